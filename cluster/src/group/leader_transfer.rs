@@ -23,6 +23,9 @@ const CATCH_UP_MAX: Duration = Duration::from_secs(2);
 /// Timeout for the election. With more than three voters, those that recently heard from the leader reject votes for up
 /// to the maximum election timeout.
 const ELECT_MAX: Duration = Duration::from_secs(5);
+/// The same for up to three voters, where the target needs only this node's vote. Each request makes it raise its term,
+/// so a target that cannot send would keep the others from electing a leader for as long as it is asked.
+const SMALL_GROUP_ELECT_MAX: Duration = Duration::from_secs(2);
 const CALL_MAX: Duration = Duration::from_millis(500);
 /// Delay between two attempts.
 const PAUSE: Duration = Duration::from_millis(10);
@@ -68,7 +71,8 @@ impl Group {
         let settled = tokio::time::timeout(waited, hold.wait_in_flight()).await;
         settled.map_err(|_| LeaderTransferError::ProposalsPending { waited })?;
         self.wait_matched(to, || self.last()).await?;
-        self.send_timeout_now(to, status.term).await?;
+        let elect_max = if status.all_voters().len() <= 3 { SMALL_GROUP_ELECT_MAX } else { ELECT_MAX };
+        self.send_timeout_now(to, status.term, elect_max).await?;
         self.metrics.transfers.inc();
         Ok(())
     }
@@ -87,7 +91,7 @@ impl Group {
         tokio::time::timeout(waited, matched).await.map_err(|_| LeaderTransferError::Behind { node, waited })
     }
 
-    async fn send_timeout_now(&self, node: NodeId, term: u64) -> Result<(), LeaderTransferError> {
+    async fn send_timeout_now(&self, node: NodeId, term: u64, waited: Duration) -> Result<(), LeaderTransferError> {
         let request = group_messages::TimeoutNow { group: self.id, term };
         let attempts = async {
             loop {
@@ -105,7 +109,6 @@ impl Group {
                 }
             }
         };
-        let waited = ELECT_MAX;
         tokio::time::timeout(waited, attempts).await.unwrap_or(Err(LeaderTransferError::NotElected { node, waited }))
     }
 

@@ -9,6 +9,9 @@ import { Expression } from "../query/expression";
 import { backtest, backtestAddress, changedFields, fieldsOfRule, requestOf, type Fields } from "./api";
 import { Result } from "./result";
 
+/** A new object on each render would restart the backtest whenever the page around it refreshes. */
+const NO_FIELDS: Fields = {};
+
 /** Returns the fields of the loaded rule that the URL names. */
 async function loadedRule({ file = "", group: name = "", rule: alert }: Fields): Promise<Fields> {
   const [group] = await rules({ type: "alert", exclude_alerts: "true", "file[]": file, "rule_group[]": name, "rule_name[]": alert ?? "" });
@@ -23,7 +26,7 @@ export function BacktestPage() {
   return <>
     <PageHead title="Backtest"><span class="soft grow">Evaluates an alerting rule on stored samples, and sends nothing.</span></PageHead>
     {loaded.error && <Note kind="warning">The rule's expression cannot be loaded: {loaded.error}</Note>}
-    {loaded.isRunning ? <p class="soft">Loading…</p> : <Form linked={linked} loaded={loaded.data ?? {}} />}
+    {loaded.isRunning ? <p class="soft">Loading…</p> : <Form linked={linked} loaded={loaded.data ?? NO_FIELDS} />}
   </>;
 }
 

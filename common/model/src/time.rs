@@ -1,7 +1,23 @@
 //! Timestamps and time intervals. Closed and half-open intervals have different types.
 
+use chrono::{DateTime, SecondsFormat};
+
 /// Milliseconds since the Unix epoch, negative for earlier times.
 pub type TimestampMs = i64;
+
+/// Formats a time like `2006-01-02T15:04:05Z`. One that is beyond the calendar is written as a number.
+pub fn rfc3339(ms: TimestampMs) -> String {
+    format(ms, SecondsFormat::Secs)
+}
+
+/// Formats a time like [`rfc3339`], with milliseconds.
+pub fn rfc3339_millis(ms: TimestampMs) -> String {
+    format(ms, SecondsFormat::Millis)
+}
+
+fn format(ms: TimestampMs, precision: SecondsFormat) -> String {
+    DateTime::from_timestamp_millis(ms).map_or_else(|| ms.to_string(), |time| time.to_rfc3339_opts(precision, true))
+}
 
 /// A closed interval, `start_ms <= t <= end_ms`. API calls and selections use this form.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -66,6 +82,13 @@ impl BlockSpan {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn every_timestamp_can_be_formatted() {
+        assert_eq!(rfc3339(951_826_154_321), "2000-02-29T12:09:14Z");
+        assert_eq!(rfc3339_millis(-1), "1969-12-31T23:59:59.999Z");
+        assert_eq!(rfc3339(TimestampMs::MAX), "9223372036854775807");
+    }
 
     #[test]
     fn slots_before_the_epoch_start_below_their_times() {

@@ -7,9 +7,8 @@ mod overlay;
 
 use std::sync::Arc;
 
-use chrono::{DateTime, SecondsFormat};
 use pharos_model::tenant::ANONYMOUS;
-use pharos_model::{LabelSet, TenantId, TimestampMs};
+use pharos_model::{LabelSet, TenantId};
 use pharos_replica::off_thread;
 use pharos_rules::replay::{Context, Plan, ReplayError};
 use pharos_write::tenant_limits::LimitError;
@@ -36,10 +35,6 @@ pub(super) async fn on_own_thread<T: Send + 'static, F: Future<Output = T> + 'st
 pub(super) fn context<'a>(app: &'a App, tenant: &TenantId, history: &'a ClusterHistory) -> Context<'a> {
     let external_labels = if tenant.as_str() == ANONYMOUS { app.external_labels() } else { LabelSet::empty() };
     Context { history, clock: &*app.clock, external_labels, external_url: Arc::clone(&app.rules.external_url) }
-}
-
-pub(super) fn rfc3339(ms: TimestampMs) -> String {
-    DateTime::from_timestamp_millis(ms).unwrap_or_default().to_rfc3339_opts(SecondsFormat::Secs, true)
 }
 
 /// Checks each rule as if it were one range query.

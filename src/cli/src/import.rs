@@ -21,6 +21,7 @@ use serde_json::{Value, json};
 
 use super::client::{Client, ClientError, connection_args};
 use super::output::{self, Output};
+use super::table::time;
 use super::{eprint_line, print_line};
 use progress::Progress;
 use source::BlockSource;
@@ -127,11 +128,6 @@ async fn import(blocks: &[Block], transfer: Transfer, mut failed: usize, output:
         eprint_line(format_args!("{failed} of the blocks were not imported, or only in part"));
     }
     Ok(ExitCode::from(u8::from(failed > 0)))
-}
-
-fn time(ms: TimestampMs) -> String {
-    let time = chrono::DateTime::from_timestamp_millis(ms);
-    time.map_or_else(|| ms.to_string(), |time| time.to_rfc3339_opts(chrono::SecondsFormat::Secs, true))
 }
 
 fn megabytes(bytes: u64) -> String {

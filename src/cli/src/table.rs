@@ -1,7 +1,7 @@
 //! Borderless tables, and the formatting of values in them.
 
 use comfy_table::{CellAlignment, Table, presets};
-use pharos_model::TimestampMs;
+pub(crate) use pharos_model::time::rfc3339 as time;
 
 /// Creates a borderless table with two spaces between columns.
 pub(crate) fn plain(columns: &[&str]) -> Table {
@@ -25,12 +25,6 @@ pub(crate) fn right(table: &mut Table, columns: &[usize]) {
 /// Renders the table without trailing spaces.
 pub(crate) fn shown(table: &Table) -> String {
     table.lines().map(|line| line.trim_end().to_owned()).collect::<Vec<_>>().join("\n")
-}
-
-/// Formats a time in RFC 3339, to the second.
-pub(crate) fn time(ms: TimestampMs) -> String {
-    let time = chrono::DateTime::from_timestamp_millis(ms);
-    time.map_or_else(|| ms.to_string(), |time| time.to_rfc3339_opts(chrono::SecondsFormat::Secs, true))
 }
 
 /// Formats a size, using binary units from 10,000 bytes on.

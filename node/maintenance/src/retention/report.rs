@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use chrono::{DateTime, SecondsFormat};
 use pharos_cluster::status::NodeName;
+use pharos_model::time::rfc3339;
 use pharos_model::{TimestampMs, byte_size};
 use serde::Serialize;
 
@@ -61,7 +61,9 @@ impl AnnouncedChange {
         let due_ms = (!announced.is_cancelled && !has_unknown_members).then_some(announced.since_ms + facts.notice_ms);
         let choices = "run `pharos cluster retention cancel` or `pharos cluster retention confirm`";
         let next = match due_ms {
-            Some(due_ms) => format!("That happens at {}, unless you correct the settings, or {choices}.", time(due_ms)),
+            Some(due_ms) => {
+                format!("That happens at {}, unless you correct the settings, or {choices}.", rfc3339(due_ms))
+            }
             None if announced.is_cancelled => {
                 "That was cancelled. Correct the settings, or run `pharos cluster retention confirm`.".to_owned()
             }
@@ -99,7 +101,8 @@ fn losses(impact: &Impact) -> String {
     if parts.is_empty() {
         return "no data yet".to_owned();
     }
-    let range = impact.from_ms.zip(impact.until_ms).map(|(from, until)| format!("{} to {}", time(from), time(until)));
+    let range =
+        impact.from_ms.zip(impact.until_ms).map(|(from, until)| format!("{} to {}", rfc3339(from), rfc3339(until)));
     let more = if impact.tenants.len() == TENANTS_NAMED_MAX { " and maybe others" } else { "" };
     let tenants = Vec::from_iter(impact.tenants.iter().map(String::as_str)).join(", ");
     let details = [range, (!tenants.is_empty()).then(|| format!("tenants: {tenants}{more}"))];
@@ -120,9 +123,4 @@ fn disagreement(requested: &BTreeMap<String, Vec<NodeName>>) -> String {
 fn size(bytes: u64) -> String {
     let unit = 1u64 << (bytes.max(1).ilog2() / 10 * 10).saturating_sub(10);
     byte_size::format((bytes / unit * unit) as i64)
-}
-
-fn time(ms: TimestampMs) -> String {
-    DateTime::from_timestamp_millis(ms)
-        .map_or_else(|| ms.to_string(), |it| it.to_rfc3339_opts(SecondsFormat::Secs, true))
 }

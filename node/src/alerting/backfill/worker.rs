@@ -8,6 +8,7 @@ use std::time::Duration;
 use pharos_cluster::meta::{Backfill, BackfillChange, BackfillProgress, BackfillState};
 use pharos_model::causes::with_causes;
 use pharos_model::supervisor::{Need, catch_panic};
+use pharos_model::time::rfc3339;
 use pharos_model::{LabelSet, ReadScope, TenantId, TimestampMs, metrics};
 use pharos_query::QueryOptions;
 use pharos_replica::ownership::OwnedPartitions;
@@ -19,7 +20,7 @@ use tracing::{info, warn};
 
 use super::{plan, write};
 use crate::App;
-use crate::alerting::replay::{ClusterHistory, context, on_own_thread, rfc3339};
+use crate::alerting::replay::{ClusterHistory, context, on_own_thread};
 
 /// How long a job runs before it lets the job of another tenant run.
 const TURN: Duration = Duration::from_secs(60);

@@ -1,8 +1,7 @@
 //! The warnings that tell a quiet rule from one that could not have fired.
 
+use pharos_model::time::rfc3339;
 use pharos_rules::replay::{MissingData, Plan, PlannedRule, RuleCounts};
-
-use crate::alerting::replay::rfc3339;
 
 /// Maximum number of warnings of each kind.
 const LISTED_MAX: usize = 20;

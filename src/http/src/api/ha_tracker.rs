@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use axum::response::Response;
+use pharos_model::time::rfc3339_millis;
 use pharos_node::App;
 use serde_json::json;
 
 use super::json_response;
-use super::status::rfc3339;
 use crate::authorization::Authorized;
 use crate::error::{ApiError, ErrorType};
 
@@ -23,11 +23,11 @@ pub(crate) async fn elections(State(app): State<Arc<App>>, authorized: Authorize
             "userID": tenant.as_str(),
             "cluster": cluster,
             "replica": pair.current.replica,
-            "electedAt": rfc3339(pair.elected_ms),
-            "renewedAt": rfc3339(pair.renewed_ms),
-            "ownsUntil": rfc3339(pair.current.until_ms.max(0)),
+            "electedAt": rfc3339_millis(pair.elected_ms),
+            "renewedAt": rfc3339_millis(pair.renewed_ms),
+            "ownsUntil": rfc3339_millis(pair.current.until_ms.max(0)),
         })
     });
     let elected: Vec<_> = elected.collect();
-    Ok(json_response(json!({"elected": elected, "now": rfc3339(app.clock.now_ms())}).to_string()))
+    Ok(json_response(json!({"elected": elected, "now": rfc3339_millis(app.clock.now_ms())}).to_string()))
 }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
-use chrono::{DateTime, SecondsFormat};
 use http::StatusCode;
+use pharos_model::time::rfc3339_millis;
 use pharos_model::{TimeRange, TimestampMs};
 use pharos_node::{App, IndexRequest, build_info, look_up};
 use pharos_storage::index::stats::NamedCount;
@@ -68,12 +68,12 @@ pub(crate) async fn runtime_info(State(app): State<Arc<App>>) -> Response {
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
     let hostname = rustix::system::uname().nodename().to_string_lossy().into_owned();
     success(&json!({
-        "startTime": rfc3339(app.started_ms),
+        "startTime": rfc3339_millis(app.started_ms),
         "CWD": std::env::current_dir().map(|path| path.display().to_string()).unwrap_or_default(),
         "hostname": hostname,
-        "serverTime": rfc3339(app.clock.now_ms()),
+        "serverTime": rfc3339_millis(app.clock.now_ms()),
         "reloadConfigSuccess": config.last_reload_successful,
-        "lastConfigTime": rfc3339(config.loaded_ms),
+        "lastConfigTime": rfc3339_millis(config.loaded_ms),
         "corruptionCount": app.node.corruptions(),
         "goroutineCount": 0,
         "GOMAXPROCS": threads,
@@ -82,10 +82,6 @@ pub(crate) async fn runtime_info(State(app): State<Arc<App>>) -> Response {
         "GODEBUG": "",
         "storageRetention": app.node.retention().text(),
     }))
-}
-
-pub(super) fn rfc3339(ms: TimestampMs) -> String {
-    DateTime::from_timestamp_millis(ms).unwrap_or_default().to_rfc3339_opts(SecondsFormat::Millis, true)
 }
 
 pub(crate) async fn tsdb(
@@ -128,10 +124,10 @@ pub(crate) async fn tsdb(
 /// Returns the notifications that the web UI shows on every page.
 pub(crate) async fn notifications(State(app): State<Arc<App>>, authorized: Authorized) -> Response {
     let config = app.config();
-    let failed =
-        json!({"text": "Configuration reload has failed.", "date": rfc3339(config.last_attempt_ms), "active": true});
+    let failed = json!({"text": "Configuration reload has failed.", "date": rfc3339_millis(config.last_attempt_ms), "active": true});
     let refusal = authorized.tenant().ok().and_then(|tenant| app.node.memory_guard().notice(&tenant));
-    let refusal = refusal.map(|(text, since_ms)| json!({"text": text, "date": rfc3339(since_ms), "active": true}));
+    let refusal =
+        refusal.map(|(text, since_ms)| json!({"text": text, "date": rfc3339_millis(since_ms), "active": true}));
     success(&(!config.last_reload_successful).then_some(failed).into_iter().chain(refusal).collect::<Vec<_>>())
 }
 

@@ -80,3 +80,12 @@ def test_a_backfill_closes_a_gap_that_begins_with_a_staleness_marker(group, phar
         assert len(query(server, "copy[1h]")[0]["values"]) == len(slots)
     assert {value for _, value in query(server, "seen[1h]")[0]["values"][2:]} == {"3"}
     assert "other values were kept" in backfill(server, rule_file("g", {"record": "copy", "expr": "orders * 2"}), start, end)["ruleError"]
+
+
+def test_a_backfill_says_that_it_could_not_compare_its_results_with_the_stored_samples(group, pharos):
+    """The release finished without a word, although it had kept other values."""
+    server, end = group.pharos(pharos, "--query.max-samples=100", config=json.dumps(WINDOW)).ready(), now() - 10 * MINUTE
+    times = range(end - 10 * MINUTE, end, MINUTE)
+    write(server, series("orders", times), *(series("copy", times, shop=str(shop)) for shop in range(200)))
+
+    assert "cannot be read" in backfill(server, rule_file("g", {"record": "copy", "expr": "orders"}), times[1], end)["ruleError"]

@@ -8,8 +8,8 @@ use pharos_model::sample::is_stale;
 use pharos_model::vector::Point;
 use pharos_model::{LabelSet, Matcher, TimestampMs};
 
-use super::history::{History, ReplayError, Steps, query_in_parts, selector_text};
-use super::output::{Output, OutputSeries};
+use super::history::{History, Parts, ReplayError, Steps, selector_text};
+use super::output::{Output, OutputSeries, Overlay};
 use super::plan::Plan;
 
 /// A sample whose timestamp is taken by a staleness marker is stored this much later.
@@ -23,6 +23,8 @@ pub struct Comparison {
     pub displaced: Vec<OutputSeries>,
     /// A series, and a time at which it has a stored value that the rule has not computed.
     pub conflict: Option<(LabelSet, TimestampMs)>,
+    /// The first time at which the stored samples could not be read, and so were not compared.
+    pub unreadable: Option<(TimestampMs, ReplayError)>,
 }
 
 impl Comparison {
@@ -34,9 +36,18 @@ impl Comparison {
         let indexes: HashMap<&LabelSet, usize> = output.series.iter().map(|series| &series.labels).zip(0..).collect();
         let selector = selector_text(&[Matcher::equal(METRIC_NAME, planned.rule().name())]);
         let (mut comparison, mut cursors) = (Self::default(), vec![Cursor::default(); output.series.len()]);
-        query_in_parts(history, &selector, steps, |first, result| {
+        let mut parts = Parts::new(steps, usize::MAX);
+        while let Some((part, result)) = parts.next(|part| history.query(&selector, part, Overlay::default())).await {
+            let result = match result {
+                Ok(result) => result,
+                Err(error @ ReplayError::Unavailable(_)) => return Err(error),
+                Err(error) => {
+                    comparison.unreadable.get_or_insert((steps.at(part.start), error));
+                    continue;
+                }
+            };
             let own: Vec<Option<usize>> = result.series.iter().map(|labels| indexes.get(labels).copied()).collect();
-            for (step, elements) in (first..).zip(&result.steps) {
+            for (step, elements) in part.zip(&result.steps) {
                 let mut stored = vec![None; output.series.len()];
                 for (at, point) in elements {
                     own[*at].into_iter().for_each(|at| stored[at] = Some(point));
@@ -45,8 +56,7 @@ impl Comparison {
                     comparison.add(series, cursor, steps.at(step), stored);
                 }
             }
-        })
-        .await?;
+        }
         Ok(comparison)
     }
 

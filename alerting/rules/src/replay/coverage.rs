@@ -8,7 +8,8 @@ use pharos_model::matcher::all_match;
 use pharos_model::{Matcher, TimeRange};
 
 use super::Slice;
-use super::history::{History, ReplayError, Steps, query_in_parts, selector_text};
+use super::history::{History, Parts, ReplayError, Steps, selector_text};
+use super::output::Overlay;
 use super::plan::Plan;
 
 /// The range is divided into at most this many windows.
@@ -104,10 +105,14 @@ async fn has_samples(
     // A step that exceeds a limit has samples.
     let mut found = vec![true; steps.count];
     let expression = format!("absent_over_time({selector}[{width_ms}ms])");
-    query_in_parts(history, &expression, steps, |first, result| {
-        result.steps.iter().zip(&mut found[first..]).for_each(|(absent, found)| *found = absent.is_empty());
-    })
-    .await?;
+    let mut parts = Parts::new(steps, usize::MAX);
+    while let Some((part, result)) = parts.next(|part| history.query(&expression, part, Overlay::default())).await {
+        match result {
+            Ok(result) => result.steps.iter().zip(&mut found[part]).for_each(|(absent, it)| *it = absent.is_empty()),
+            Err(error @ ReplayError::Unavailable(_)) => return Err(error),
+            Err(_) => {}
+        }
+    }
     Ok(found)
 }
 

@@ -7,7 +7,9 @@ use std::ops::Range;
 use futures::future::BoxFuture;
 use pharos_model::vector::Point;
 use pharos_model::{LabelSet, Matcher, TimestampMs};
+use tokio::task::coop::consume_budget;
 
+use super::RESIZE_FACTOR;
 use super::output::Overlay;
 
 /// The stored samples of a tenant.
@@ -83,29 +85,44 @@ pub enum ReplayError {
     Unavailable(String),
 }
 
-/// Queries stored samples in as few parts as the limits allow, and passes each result with the index of its first step
-/// to `take`, in order. A single step that fails is left out.
-pub(super) async fn query_in_parts(
-    history: &dyn History,
-    expression: &str,
+/// Divides steps into as few queries as possible. One bad step fails a whole range query, so the parts shrink until the
+/// steps that fail are found, and grow again afterwards.
+pub(super) struct Parts {
     steps: Steps,
-    mut take: impl FnMut(usize, RangeResult),
-) -> Result<(), ReplayError> {
-    let (mut first, mut count) = (0, steps.count);
-    while first < steps.count {
-        count = count.min(steps.count - first);
-        match history.query(expression, steps.part(first..first + count), Overlay::default()).await {
-            Ok(result) => take(first, result),
-            Err(error @ ReplayError::Unavailable(_)) => return Err(error),
-            Err(_) if count > 1 => {
-                count = count.div_ceil(super::RESIZE_FACTOR);
-                continue;
-            }
-            Err(_) => {}
-        }
-        first += count;
+    done: usize,
+    count: usize,
+    count_max: usize,
+}
+
+impl Parts {
+    pub(super) fn new(steps: Steps, count_max: usize) -> Self {
+        Self { steps, done: 0, count: count_max, count_max }
     }
-    Ok(())
+
+    /// Returns the indexes of the next steps and their result. Only [`ReplayError::Unavailable`] concerns more than one.
+    pub(super) async fn next<'a>(
+        &mut self,
+        query: impl Fn(Steps) -> BoxFuture<'a, Result<RangeResult, ReplayError>>,
+    ) -> Option<(Range<usize>, Result<RangeResult, ReplayError>)> {
+        while self.done < self.steps.count {
+            consume_budget().await;
+            let count = self.count.min(self.count_max).min(self.steps.count - self.done);
+            let part = self.done..self.done + count;
+            match query(self.steps.part(part.clone())).await {
+                Err(error @ (ReplayError::Failed(_) | ReplayError::TooLarge(_))) if count > 1 => {
+                    self.count = count.div_ceil(RESIZE_FACTOR);
+                    if matches!(error, ReplayError::TooLarge(_)) {
+                        self.count_max = self.count;
+                    }
+                }
+                result => {
+                    (self.done, self.count) = (part.end, if result.is_ok() { count * RESIZE_FACTOR } else { count });
+                    return Some((part, result));
+                }
+            }
+        }
+        None
+    }
 }
 
 pub(super) fn selector_text(matchers: &[Matcher]) -> String {

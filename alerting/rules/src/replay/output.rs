@@ -56,11 +56,7 @@ impl Overlay {
         let writes = |layer: &&Layer| {
             may_write(&layer.group.group.rules[layer.position], |name, value| labels.get_or_empty(name) == value)
         };
-        self.0
-            .iter()
-            .filter(writes)
-            .map(|layer| layer.range)
-            .reduce(|one, other| TimeRange::new(one.start_ms.min(other.start_ms), one.end_ms.max(other.end_ms)))
+        self.0.iter().filter(writes).map(|layer| layer.range).reduce(TimeRange::union)
     }
 
     /// Returns the matching samples. A series may be returned in several parts.

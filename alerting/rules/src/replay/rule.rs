@@ -5,13 +5,12 @@ use std::mem::take;
 use std::sync::Arc;
 
 use pharos_model::{LabelSet, TimeRange, TimestampMs};
-use tokio::task::coop::consume_budget;
 
+use super::Context;
 use super::alerting::{AlertChange, AlertStepper};
-use super::history::{RangeResult, ReplayError, Steps};
+use super::history::{Parts, RangeResult, ReplayError, Steps};
 use super::output::{Layer, Output, OutputBuilder, Overlay};
 use super::plan::{Plan, PlannedRule};
-use super::{Context, RESIZE_FACTOR};
 use crate::RuleError;
 use crate::alert::{self, Alerts};
 use crate::group::{AlertingRule, RecordingRule, Rule};
@@ -75,36 +74,32 @@ pub(super) struct Evaluator<'a> {
 }
 
 impl<'a> Evaluator<'a> {
-    /// Evaluates the rule's slots in `range`. One bad slot fails a whole range query, so queries shrink until the slots
-    /// that fail are found, and grow again afterwards.
+    /// Evaluates the rule's slots in `range`.
     pub(super) async fn run(self, state: RuleState, range: TimeRange) -> Result<Evaluated, ReplayError> {
         let (planned, interval_ms) = (self.planned(), self.planned().group.interval_ms);
         let mut done = Evaluated { state, outputs: Vec::new(), changes: Vec::new() };
-        let mut count_max = if planned.needs_instant_queries { 1 } else { usize::MAX };
-        let (mut start_ms, mut count) = (planned.first_slot(range.start_ms), count_max);
-        while start_ms <= range.end_ms {
-            consume_budget().await;
-            count = count.min(count_max).min(((range.end_ms - start_ms) / interval_ms) as usize + 1);
-            let slots = Steps { start_ms, interval_ms, count };
-            let steps = Steps { start_ms: start_ms - planned.offset_ms(), ..slots };
-            match self.context.history.query(planned.rule().source(), steps, self.overlay(slots)).await {
-                Ok(result) => {
-                    self.apply(slots, result, &mut done).await?;
-                    count *= RESIZE_FACTOR;
+        let start_ms = planned.first_slot(range.start_ms);
+        if start_ms > range.end_ms {
+            return Ok(done);
+        }
+        let slots = Steps { start_ms, interval_ms, count: ((range.end_ms - start_ms) / interval_ms) as usize + 1 };
+        let query = |slots: Steps| {
+            let steps = Steps { start_ms: slots.start_ms - planned.offset_ms(), ..slots };
+            self.context.history.query(planned.rule().source(), steps, self.overlay(slots))
+        };
+        let mut parts = Parts::new(slots, if planned.needs_instant_queries { 1 } else { usize::MAX });
+        while let Some((part, result)) = parts.next(query).await {
+            match result {
+                Ok(result) => self.apply(slots.part(part), result, &mut done).await?,
+                Err(ReplayError::Failed(error)) => {
+                    self.count(slots.at(part.start), Err(RuleError::Store(error)), &mut done.state);
                 }
-                Err(error @ ReplayError::Unavailable(_)) => return Err(error),
-                Err(error) if count > 1 => {
-                    count = count.div_ceil(RESIZE_FACTOR);
-                    if matches!(error, ReplayError::TooLarge(_)) {
-                        count_max = count;
-                    }
-                    continue;
-                }
-                Err(ReplayError::Failed(error)) => self.count(start_ms, Err(RuleError::Store(error)), &mut done.state),
                 // The live rule may have other limits, so its result at this slot is unknown.
-                Err(error) => return Err(ReplayError::Failed(format!("rule {}: {error}", planned.rule().name()))),
+                Err(ReplayError::TooLarge(error)) => {
+                    return Err(ReplayError::Failed(format!("rule {}: {error}", planned.rule().name())));
+                }
+                Err(error) => return Err(error),
             }
-            start_ms = slots.end_ms() + interval_ms;
         }
         Ok(done)
     }

@@ -126,9 +126,10 @@ impl Worker {
             let series = slice.outputs.iter().flat_map(|output| &output.series);
             let (mut samples, mut warning) = (write::store(app.node.router(), &tenant, series).await?, None);
             for output in &slice.outputs {
-                let Comparison { displaced, conflict } = Comparison::new(&plan, output, &history).await?;
+                let Comparison { displaced, conflict, unreadable } = Comparison::new(&plan, output, &history).await?;
                 samples += write::store(app.node.router(), &tenant, &displaced).await?;
                 warning = warning.or(conflict.map(|(labels, ts)| conflict_warning(&labels, ts)));
+                warning = warning.or(unreadable.map(|(ts, error)| unreadable_warning(ts, &error)));
             }
             self.samples.inc_by(samples);
             (progress.next_ms, progress.samples) = (slice.end_ms + 1, progress.samples + samples);
@@ -173,6 +174,10 @@ fn conflict_warning(labels: &LabelSet, ts: TimestampMs) -> String {
          {} in {labels}",
         rfc3339(ts)
     )
+}
+
+fn unreadable_warning(ts: TimestampMs, error: &ReplayError) -> String {
+    format!("samples that were already stored may differ or leave gaps, and cannot be read at {}: {error}", rfc3339(ts))
 }
 
 fn shortened(error: &str) -> String {

@@ -46,7 +46,7 @@ CASES = {
     "triton/containers": ("triton", TRITON),
     "triton/nodes": ("triton", f"{TRITON}, role: cn"),
 }
-# Targets that differ on purpose. docs/manual/differences.md explains why.
+# Targets that differ on purpose. docs/adr/0008-corner-cases.md explains why.
 EXCEPTIONS = {"hosters/hetzner-hcloud": 'server_name="inner"'}
 FOUND_LABELS = ("__address__", "__metrics_path__", "__scheme__", "instance")
 JOB_DEFAULTS = re.compile(r', (__metrics_path__="/metrics"|__scheme__="http")')

@@ -110,6 +110,11 @@ pub enum RetryAdvice {
 }
 
 impl ProposeError {
+    /// Returns whether the node lacked capacity. A command that meets an election or a shutdown goes to the next leader.
+    fn is_backpressure(&self) -> bool {
+        matches!(self, Self::Overloaded { .. } | Self::TimedOut { .. } | Self::DiskFull { .. })
+    }
+
     pub fn retry(&self) -> RetryAdvice {
         match self {
             Self::TooLarge { .. } => RetryAdvice::Never,
@@ -186,9 +191,9 @@ impl Proposer {
     ) -> Result<Bytes, ProposeError> {
         let outcome = self.wait_for(command, linger, timeout).await;
         match &outcome {
-            Ok(_) => {}
             Err(ProposeError::OutcomeUnknown { .. }) => self.metrics.proposals_unknown.inc(),
-            Err(_) => self.metrics.proposals_rejected.inc(),
+            Err(error) if error.is_backpressure() => self.metrics.proposals_rejected.inc(),
+            Ok(_) | Err(_) => {}
         }
         outcome
     }

@@ -5,6 +5,9 @@ use serde::{Deserialize, Serialize};
 /// The faults of a node that is running. Nodes of older releases report none.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeHealth {
+    /// Whether the node has not been ready yet since its process started.
+    #[serde(default)]
+    pub starting: bool,
     /// Why the WAL cannot be written or has no room for another segment. Such a node does not lead if another can.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disk_error: Option<String>,

@@ -10,6 +10,7 @@
 //! The caller locks the directory before opening anything in it, and opens a partition's store when the node calls back
 //! for it.
 
+mod catch_up;
 mod checkpointer;
 mod dir;
 mod disk_monitor;
@@ -103,6 +104,8 @@ pub struct ClusterOptions {
     pub topology: TopologyView,
     /// The supported protocol versions. Tests override them to simulate old nodes.
     pub spoken: Versions,
+    /// Whether the node reports that it is starting until the application calls [`RaftNode::set_started`].
+    pub is_starting: bool,
 }
 
 /// A node's addresses and zone. All may be empty.
@@ -134,6 +137,7 @@ impl ClusterOptions {
             addresses: NodeAddresses::default(),
             topology: TopologyView::default(),
             spoken: Versions::default(),
+            is_starting: false,
         }
     }
 }
@@ -221,6 +225,7 @@ pub struct RaftNode {
     statuses: watch::Receiver<GroupStatuses>,
     tasks: Mutex<Vec<JoinHandle<()>>>,
     stopping: watch::Sender<bool>,
+    starting: AtomicBool,
     shutting_down: AtomicBool,
     spoken: Versions,
     /// Set to the reason when a store can no longer be trusted.
@@ -403,6 +408,15 @@ impl RaftNode {
         Ok(())
     }
 
+    /// Records that the application is ready to serve.
+    pub fn set_started(&self) {
+        self.starting.store(false, Ordering::Relaxed);
+    }
+
+    pub fn is_starting(&self) -> bool {
+        self.starting.load(Ordering::Relaxed)
+    }
+
     /// Makes this node report that it is shutting down, so that the controller transfers no leadership to it.
     pub fn set_shutting_down(&self) {
         self.shutting_down.store(true, Ordering::Relaxed);
@@ -421,6 +435,7 @@ impl RaftNode {
             disk_latency_ms: u64::try_from(disk.speed.peak().as_millis()).unwrap_or(u64::MAX),
             // Only the other nodes can tell.
             network_slow: false,
+            starting: self.is_starting(),
             refuses_new_series: self.refuses_new_series.load(Ordering::Relaxed),
             ..self.reported_health.lock().clone()
         }

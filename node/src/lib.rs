@@ -17,6 +17,7 @@ mod cluster_status;
 pub mod config;
 mod lifecycle;
 mod open;
+mod readiness;
 mod shutdown_deadline;
 mod start;
 mod start_error;
@@ -256,6 +257,11 @@ impl Node {
     /// Returns the explanation if another cluster has taken over the object store.
     pub fn replacement(&self) -> Option<String> {
         self.store_monitor.replacement()
+    }
+
+    /// Returns whether the node still waits for its replicas to catch up or for its rules to load.
+    pub fn is_starting(&self) -> bool {
+        self.cluster.is_starting()
     }
 
     /// Transfers this node's leaderships while it still serves requests.

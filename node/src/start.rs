@@ -53,7 +53,7 @@ use crate::write::scrape_threads::ScrapeThreads;
 use crate::write::scraping::{self, Scraping, ScrapingContext};
 use crate::{
     App, LocalScrapes, MemoryShares, Node, NodeContext, RemoteReadClients, Services, cluster_move, config, log,
-    parser_options, process_metrics,
+    parser_options, process_metrics, readiness,
 };
 
 /// Maximum number of metrics per tenant for which senders may store metadata such as type and help.
@@ -279,6 +279,7 @@ pub async fn open(
     });
     backfill::start(&app, led)?;
     MemoryWatch::start(&app)?;
+    Box::pin(readiness::start(&app)).await;
     Ok(app)
 }
 

@@ -397,6 +397,7 @@ impl MemberStarter<'_> {
             addresses: self.options.addresses(),
             topology: self.book.view.clone(),
             spoken: given.cluster.spoken,
+            is_starting: given.cluster.is_starting,
         };
         options
     }

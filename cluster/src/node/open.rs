@@ -118,6 +118,7 @@ impl RaftNode {
             statuses,
             tasks: Mutex::new(vec![monitor, checkpointer, tokio::spawn(disk_monitor)]),
             stopping,
+            starting: AtomicBool::new(options.cluster.is_starting),
             shutting_down: AtomicBool::new(false),
             spoken: options.cluster.spoken,
             store_lost,

@@ -74,6 +74,7 @@ fn node_problems(node: &NodeStatus) -> Vec<String> {
     let is_only_slow = health.disk_slow && health.disk_error.is_none();
     let problems = [
         node.unresponsive.then(|| "does not report its status".to_owned()),
+        health.starting.then(|| "is starting".to_owned()),
         health.disk_error.as_ref().map(|error| format!("reports that its disk is full or failing: {error}")),
         is_only_slow.then(|| format!("has a slow disk: recent writes took up to {} ms", health.disk_latency_ms)),
         health.network_slow.then(|| "has a slow or lossy network".to_owned()),

@@ -219,6 +219,17 @@ impl Tenants {
         self.alertmanagers.all().iter().for_each(|service| service.charge_posted_alerts());
     }
 
+    /// Waits until the services of all tenants have tried to apply the configuration that this node knows.
+    pub(crate) async fn loaded(&self) {
+        let configs = self.node.meta().tenant_configs().borrow().clone();
+        for name in configs.tenants.keys() {
+            let Ok(tenant) = TenantId::new(name) else { continue };
+            // A service logs and retries its own failure, which must not concern the other tenants.
+            drop(self.alertmanagers.current(&tenant).await);
+            drop(self.rulers.current(&tenant).await);
+        }
+    }
+
     pub(crate) async fn stop_rules(&self) {
         self.rulers.stop().await;
     }

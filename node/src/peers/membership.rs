@@ -117,7 +117,7 @@ impl ClusterOpener<'_> {
             },
             leader_wait_max: LEADER_WAIT_MAX,
             drain_max: DRAIN_MAX,
-            cluster: ClusterOptions { remove: self.stores.remover(), ..ClusterOptions::alone() },
+            cluster: ClusterOptions { remove: self.stores.remover(), is_starting: true, ..ClusterOptions::alone() },
             clock: Arc::clone(&self.clock) as _,
             metrics: Metrics::register(self.registry)?,
             supervisor: self.supervisor.clone(),

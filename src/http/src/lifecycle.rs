@@ -11,6 +11,7 @@ use pharos_node::App;
 use super::startup_service::STOPPING;
 
 const LIFECYCLE_OFF: &str = "Lifecycle API is not enabled.";
+const STARTING: &str = "Service Unavailable: waiting for the replicas to catch up and the rules to load\n";
 
 /// The Alertmanager's response to both health checks.
 const OK: &str = "OK";
@@ -29,6 +30,9 @@ pub(crate) async fn ready(State(app): State<Arc<App>>) -> Response {
     }
     if let Some(reason) = app.node.replacement() {
         return (StatusCode::SERVICE_UNAVAILABLE, format!("Service Unavailable: {reason}\n")).into_response();
+    }
+    if app.node.is_starting() {
+        return (StatusCode::SERVICE_UNAVAILABLE, [(STOPPING, "false")], STARTING).into_response();
     }
     let text = if app.flags.node.is_only_alertmanager { OK } else { "Prometheus Server is Ready.\n" };
     text.into_response()

@@ -8,6 +8,9 @@ pub struct NodeHealth {
     /// Whether the node has not been ready yet since its process started.
     #[serde(default)]
     pub starting: bool,
+    /// Whether the node has been told to shut down. It may still serve requests for a while.
+    #[serde(default)]
+    pub stopping: bool,
     /// Why the WAL cannot be written or has no room for another segment. Such a node does not lead if another can.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disk_error: Option<String>,

@@ -9,6 +9,7 @@
 //!     link_monitor     probes the links to other nodes
 //!     announce         publishes this node's addresses; probes other nodes while no leader is in contact
 //!     clocks           compares this node's clock with those of other nodes
+//!     stop_leases      ends the permissions to stop that are used or have expired
 //!     gossip           exchanges liveness and load
 //! ```
 //!
@@ -28,6 +29,7 @@ mod replicas;
 mod report_collector;
 mod start;
 mod step_executor;
+mod stop_leases;
 mod survey;
 #[cfg(test)]
 mod tests;
@@ -59,8 +61,10 @@ use clocks::ClockPoller;
 use handover::Handover;
 use link_monitor::LinkMonitor;
 use report_collector::ReportCollector;
+use stop_leases::StopLeases;
 
 pub use options::{MemberOptions, MemberTimes, Phase};
+pub use stop_leases::STOP_LEASE_MAX;
 
 /// How often [`Member::better_cluster`] probes the peers.
 const SURVEY_INTERVAL: Duration = Duration::from_secs(3);
@@ -95,6 +99,7 @@ pub struct Member {
     flags: BootstrapFlags,
     is_query_node: bool,
     gatherer: Arc<ReportCollector>,
+    stop_leases: Arc<StopLeases>,
     gossip: Option<Arc<Gossip>>,
     limits: ControllerLimits,
     clock: Arc<AgreedClock>,
@@ -143,6 +148,12 @@ impl Member {
             began: clock.monotonic(),
             clock: Arc::clone(&clock),
         });
+        let stop_leases = Arc::new(StopLeases {
+            reports: Arc::clone(&gatherer),
+            limits: options.limits.clone(),
+            process: options.flags.process,
+            first_seen: parking_lot::Mutex::default(),
+        });
         let member = Self {
             node,
             network,
@@ -150,6 +161,7 @@ impl Member {
             flags: options.flags.clone(),
             is_query_node: options.is_query_node,
             gatherer,
+            stop_leases,
             gossip,
             limits: options.limits.clone(),
             clock,
@@ -211,6 +223,8 @@ impl Member {
             supervisor
                 .run("disk-comparison", Need::Optional, move || handover.clone().while_disk_is_slow(times.round / 2)),
         );
+        let leases = Arc::clone(&self.stop_leases);
+        self.spawn(supervisor.run("stop-leases", Need::Optional, move || Arc::clone(&leases).run(times.round)));
 
         if let Some(gossip) = &self.gossip {
             let (watching, speaking, gossip) = (Arc::clone(gossip), Arc::clone(node), Arc::clone(gossip));
@@ -304,12 +318,18 @@ impl Member {
     /// Returns the cluster status, built from this node's metadata, the reports of all nodes and gossip.
     pub async fn status(&self) -> ClusterStatus {
         let topology = Arc::clone(&self.node.meta().topology().borrow());
-        let observed = self.gatherer.collect(&topology).await;
-        let status = ClusterStatus::of(&topology, &observed, &self.limits);
+        let status = self.stop_leases.status(&topology).await;
         match &self.gossip {
             Some(gossip) => status.with_gossip(gossip, self.clock.monotonic()),
             None => status,
         }
+    }
+
+    /// Asks for permission to stop this node within `duration` from now, at most [`STOP_LEASE_MAX`]. Returns whether a
+    /// lease backs it, or the reason why the node must wait. There is no lease while the cluster has nodes of an older
+    /// release, or if the node belongs to no group that has a quorum.
+    pub async fn request_stop(&self, duration: Duration) -> Result<bool, String> {
+        self.stop_leases.request(duration).await
     }
 
     /// Drains, undrains or removes a member. The controller carries out the resulting moves.

@@ -14,6 +14,7 @@ mod members;
 mod moves;
 mod recovery;
 mod resolve;
+mod stop_leases;
 
 mod backfills;
 mod deletions;
@@ -55,5 +56,6 @@ pub use silences::{
     SilenceWrite, Silences,
 };
 pub(crate) use state_machine::MetaStateMachine;
+pub(crate) use stop_leases::LeaseChange;
 pub use tenant_configs::{StoredGroup, TENANT_TEXT_BYTES_MAX, TenantChange, TenantConfig, TenantConfigs};
-pub use topology::{Cluster, NextEra, PartitionPlacement, ReplicaMove, Topology, TopologyView};
+pub use topology::{Cluster, NextEra, PartitionPlacement, ReplicaMove, StopLease, Topology, TopologyView};

@@ -417,12 +417,13 @@ impl RaftNode {
         self.starting.load(Ordering::Relaxed)
     }
 
-    /// Makes this node report that it is shutting down, so that the controller transfers no leadership to it.
+    /// Makes this node report that it is shutting down. It then gets no leadership, and counts as down when another
+    /// node asks whether it can stop.
     pub fn set_shutting_down(&self) {
         self.shutting_down.store(true, Ordering::Relaxed);
     }
 
-    pub(crate) fn is_leaving(&self) -> bool {
+    pub fn is_leaving(&self) -> bool {
         self.shutting_down.load(Ordering::Relaxed)
     }
 
@@ -436,6 +437,7 @@ impl RaftNode {
             // Only the other nodes can tell.
             network_slow: false,
             starting: self.is_starting(),
+            stopping: self.is_leaving(),
             refuses_new_series: self.refuses_new_series.load(Ordering::Relaxed),
             ..self.reported_health.lock().clone()
         }

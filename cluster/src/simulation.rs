@@ -28,5 +28,6 @@ mod network;
 mod quiescence;
 mod run;
 mod scale;
+mod stop_leases;
 mod store;
 mod tests;

@@ -3,10 +3,11 @@
 //! size lose precision.
 
 mod problems;
+mod stopping;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use pharos_gossip::{Gossip, GossipState, Load, PeerState};
@@ -37,7 +38,7 @@ pub struct NodeName(String);
 pub struct ClusterStatus {
     /// The cluster's identity. Missing before the cluster is bootstrapped.
     pub cluster: Option<Cluster>,
-    /// The topology revision, incremented by each change of members or placement.
+    /// The topology revision, incremented by each change of members, placement or stop leases.
     pub revision: u64,
     /// The protocol version in effect, which is the newest that all members support.
     #[serde(default)]
@@ -109,6 +110,9 @@ pub struct NodeStatus {
     /// seconds. Missing if there is no agreed time.
     #[serde(default)]
     pub clock_ahead_ms: Option<i64>,
+    /// The time that is left of the node's permission to stop, if it has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stop_lease_ms: Option<u64>,
     #[serde(flatten)]
     pub health: NodeHealth,
     /// The node's gossip state, as seen by the node that served the request. Missing without gossip.
@@ -245,6 +249,14 @@ impl ClusterStatus {
         }
     }
 
+    /// Adds the milliseconds that are left of each stop lease.
+    pub(crate) fn with_stop_leases(mut self, leases: &BTreeMap<NodeId, u64>) -> Self {
+        for node in &mut self.nodes {
+            node.stop_lease_ms = node.id.id().and_then(|id| leases.get(&id).copied());
+        }
+        self
+    }
+
     /// Adds the gossip state as of the monotonic time `now`.
     pub(crate) fn with_gossip(mut self, gossip: &Gossip, now: Duration) -> Self {
         for node in &mut self.nodes {
@@ -324,6 +336,7 @@ impl View<'_> {
             replicas_damaged: report.map_or(0, |report| report.damaged.len()),
             protocol: report.and_then(|report| report.protocol),
             clock_ahead_ms: report.and_then(|report| report.clock_ahead_ms),
+            stop_lease_ms: None,
             health: report.map(|report| report.health.clone()).unwrap_or_default(),
             gossip: None,
         }

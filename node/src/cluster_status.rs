@@ -67,6 +67,14 @@ impl Node {
         ClusterStatus::of(&topology, &observed, &ControllerLimits::default())
     }
 
+    /// See [`Member::request_stop`]. A standalone node can always stop.
+    pub async fn request_stop(&self, duration: Duration) -> Result<bool, String> {
+        match &self.member {
+            Some(member) => Box::pin(member.request_stop(duration)).await,
+            None => Ok(false),
+        }
+    }
+
     /// Plans the restart of these partitions, or of all lost partitions if none are given.
     pub async fn plan_restarts(
         &self,

@@ -264,6 +264,15 @@ impl Node {
         self.cluster.is_starting()
     }
 
+    /// Makes the other nodes count this one as down, although it still serves requests.
+    pub fn set_stopping(&self) {
+        self.cluster.set_shutting_down();
+    }
+
+    pub fn is_stopping(&self) -> bool {
+        self.cluster.is_leaving()
+    }
+
     /// Transfers this node's leaderships while it still serves requests.
     pub async fn leave(&self) {
         if let Some(member) = &self.member {

@@ -39,6 +39,7 @@ pub async fn run_until_stopped(app: &App, signals: &mut Signals) -> Result<(), S
 /// Stops scraping and transfers this node's leaderships. The node reports that it is not ready, but still serves
 /// requests.
 pub async fn stop_accepting(app: &App) {
+    app.node.set_stopping();
     app.stop.cancel();
     // Stop rules before scraping, or they would see the scraped series as missing.
     info!("Stopping rule manager...");

@@ -14,8 +14,11 @@ use tracing::error;
 /// Time for the last log line. Writing it may hang too.
 const LOG_WAIT: Duration = Duration::from_millis(100);
 
-/// Ends the process `limit` after a shutdown signal, or after `stop` is cancelled.
-pub fn enforce_shutdown_deadline(stop: CancellationToken, limit: Duration) -> io::Result<()> {
+/// Ends the process `limit` after a shutdown signal, or after `stop` is cancelled. Returns a token that is cancelled
+/// when that time begins.
+pub fn enforce_shutdown_deadline(stop: CancellationToken, limit: Duration) -> io::Result<CancellationToken> {
+    let has_begun = CancellationToken::new();
+    let begin = has_begun.clone();
     let runtime = Builder::new_current_thread().enable_io().build()?;
     let entered = runtime.enter();
     let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
@@ -28,6 +31,7 @@ pub fn enforce_shutdown_deadline(stop: CancellationToken, limit: Duration) -> io
                 () = stop.cancelled() => {}
             }
         });
+        begin.cancel();
         thread::sleep(limit.saturating_sub(LOG_WAIT));
         drop(
             thread::Builder::new()
@@ -36,5 +40,5 @@ pub fn enforce_shutdown_deadline(stop: CancellationToken, limit: Duration) -> io
         thread::sleep(LOG_WAIT);
         process::exit(1);
     };
-    thread::Builder::new().name("shutdown".to_owned()).spawn(enforce).map(drop)
+    thread::Builder::new().name("shutdown".to_owned()).spawn(enforce).map(|_| has_begun)
 }

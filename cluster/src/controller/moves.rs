@@ -162,7 +162,8 @@ fn may_begin(
         })
     };
     let votes = |node: NodeId| reason == Reason::Damaged && report.voters.contains(&node);
-    let can_come = moving.add.is_none_or(|node| view.is_alive(node) && (is_empty(node) || votes(node)));
+    let stays_up = |node: NodeId| view.is_alive(node) && !view.topology.stop_leases.contains_key(&node);
+    let can_come = moving.add.is_none_or(|node| stays_up(node) && (is_empty(node) || votes(node)));
     let after = PartitionPlacement { replica_move: Some(moving), ..placed.clone() }.after_move();
     let sound = |nodes: &[NodeId]| nodes.iter().filter(|node| view.is_healthy(**node, partition, placed)).count();
     let voters: Vec<NodeId> = report.voters.iter().copied().collect();

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream;
-use pharos_model::{Clock, NodeId, PartitionId};
+use pharos_model::{Clock, Feature, NodeId, PartitionId};
 use pharos_rpc::peers::Peers;
 use pharos_wal::entry::{GroupId, META_GROUP, partition_of};
 
@@ -68,6 +68,10 @@ impl ReportCollector {
                 add(&mut observed, GroupId(group), report);
             }
             let network_slow = excluded.contains(&node);
+            // An older release reports only that it accepts no leadership, for which its disk is the other reason.
+            let is_old = !Feature::StopLeases.is_in(report.protocol);
+            let has_good_disk = report.health.disk_error.is_none() && !report.health.disk_slow;
+            let stopping = report.health.stopping || is_old && report.leaving && has_good_disk;
             let partitions = |reported: Vec<u16>| reported.into_iter().map(PartitionId).collect();
             observed.nodes.insert(
                 node,
@@ -79,7 +83,7 @@ impl ReportCollector {
                     leaving: report.leaving || network_slow,
                     protocol,
                     clock_ahead_ms: report.clock_ahead_ms,
-                    health: NodeHealth { network_slow, ..report.health },
+                    health: NodeHealth { network_slow, stopping, ..report.health },
                 },
             );
         }

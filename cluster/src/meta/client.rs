@@ -19,6 +19,7 @@ use super::documents::{DocumentVersion, Documents};
 use super::member::NodeSpec;
 use super::silences::{SilenceWrite, Silences};
 use super::state_machine::MetaStateMachine;
+use super::stop_leases::LeaseChange;
 use super::topology::{Cluster, PartitionPlacement, ReplicaMove, Topology};
 use crate::group::Group;
 use crate::leader_router::{LeaderRouter, OnUnknownOutcome, SendOptions};
@@ -202,6 +203,12 @@ impl MetaClient {
             CommandResult::Done => Ok(()),
             _ => Err(MetaError::UnexpectedResponse),
         }
+    }
+
+    /// Grants or ends a node's permission to stop.
+    pub(crate) async fn change_stop_lease(&self, change: LeaseChange) -> Result<(), MetaError> {
+        self.require(Feature::StopLeases)?;
+        self.change(Command::ChangeStopLease(change)).await.map(drop)
     }
 
     /// Fails unless all nodes know the metadata commands of the feature.

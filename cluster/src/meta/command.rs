@@ -13,6 +13,7 @@ use super::eras::EraChange;
 use super::layouts::LayoutChange;
 use super::member::NodeSpec;
 use super::silences::SilenceWrite;
+use super::stop_leases::LeaseChange;
 use super::tenant_configs::TenantChange;
 use super::topology::{Cluster, PartitionPlacement, ReplicaMove};
 
@@ -94,6 +95,7 @@ pub(super) enum Command {
         force: bool,
         at_ms: i64,
     },
+    ChangeStopLease(LeaseChange),
     BeginMove(PartitionMove),
     FinishMove(PartitionMove),
     CancelMove(PartitionMove),

@@ -42,6 +42,9 @@ impl Topology {
         if let Some(node) = add.filter(|node| !self.is_active(*node)) {
             return Err(PlacementRejection::Refused(format!("node {node} is not an active member")));
         }
+        if let Some(node) = add.filter(|node| self.stop_leases.contains_key(node)) {
+            return Err(PlacementRejection::Refused(format!("node {node} has permission to stop")));
+        }
         self.change_placement(partition, |placed| placed.replica_move = Some(moving));
         Ok(())
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use pharos_model::Era;
+use pharos_model::{Era, NodeId};
 use serde::{Deserialize, Serialize};
 
 use super::backfills::{BackfillChange, Backfills};
@@ -18,7 +18,7 @@ use super::member::{CLUSTER_NAME_BYTES_MAX, Member};
 use super::moves::PlacementRejection;
 use super::silences::{SilenceRejection, SilenceWrite, Silences};
 use super::tenant_configs::TenantConfigs;
-use super::topology::{Cluster, NextEra, PartitionPlacement, Topology};
+use super::topology::{Cluster, NextEra, PartitionPlacement, StopLease, Topology};
 use crate::state_machine::CheckpointError;
 
 /// Format version of the checkpoint document. Version 1 held only the cluster and the manifests.
@@ -51,6 +51,8 @@ struct CheckpointDocument {
     members: Vec<Member>,
     #[serde(default)]
     placement: Vec<PartitionPlacement>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    stop_leases: BTreeMap<NodeId, StopLease>,
     #[serde(default)]
     documents: Documents,
     manifests: Vec<ManifestRow>,
@@ -103,6 +105,7 @@ impl State {
             Command::DrainNode { node, at_ms } => self.member(|topology| topology.drain(node, at_ms)),
             Command::UndrainNode { node, at_ms } => self.member(|topology| topology.undrain(node, at_ms)),
             Command::RemoveNode { node, force, at_ms } => self.member(|topology| topology.remove(node, force, at_ms)),
+            Command::ChangeStopLease(change) => self.member(|topology| topology.change_stop_lease(change)),
             Command::BeginMove(at) => {
                 self.change_placement(at.partition, |topology| topology.begin_move(at.partition, at.epoch, at.moving))
             }
@@ -283,6 +286,7 @@ impl State {
             revision: self.topology.revision,
             members: self.topology.members.values().cloned().collect(),
             placement: self.topology.placement.clone(),
+            stop_leases: self.topology.stop_leases.clone(),
             documents: Documents::clone(&self.documents),
             manifests: self.rows(),
             store: self.store.clone(),
@@ -310,6 +314,7 @@ impl State {
             revision: document.revision,
             members,
             placement: document.placement,
+            stop_leases: document.stop_leases,
             raised_to: document.protocol,
             eras: document.eras,
             next_era: document.next_era,

@@ -174,6 +174,7 @@ impl MetaStateMachine {
         self.metrics.protocol.set(topology.protocol().into());
         self.metrics.tombstones.set((topology.members.len() - present) as i64);
         self.metrics.moves.set(moves as i64);
+        self.metrics.stop_leases.set(topology.stop_leases.len() as i64);
         self.metrics.partitions.set(topology.partitions_in_use().into());
         self.metrics.eras.set(topology.eras.len() as i64 + 1);
         self.metrics.era_pending.set(topology.next_era.is_some().into());

@@ -81,11 +81,21 @@ pub struct NextEra {
     pub is_fenced: bool,
 }
 
+/// A node's permission to stop. It holds no time of day, because the clocks of nodes may differ.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StopLease {
+    /// The revision that the grant creates. It identifies the lease.
+    pub revision: u64,
+    /// The random id of the process that asked for the lease.
+    pub process: u64,
+    pub duration_ms: u64,
+}
+
 /// The members and placement as of one point in the metadata group's Raft log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Topology {
     pub cluster: Option<Cluster>,
-    /// Incremented by each change of members or placement.
+    /// Incremented by each change of members, placement or stop leases.
     pub revision: u64,
     /// All past and present members, including tombstones.
     pub members: BTreeMap<NodeId, Member>,
@@ -96,6 +106,7 @@ pub struct Topology {
     /// The eras after the first.
     pub eras: Arc<[Era]>,
     pub next_era: Option<NextEra>,
+    pub stop_leases: BTreeMap<NodeId, StopLease>,
 }
 
 /// A handle to a node's local topology, available as soon as that has been read from disk. This is before the node is

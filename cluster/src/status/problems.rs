@@ -75,6 +75,8 @@ fn node_problems(node: &NodeStatus) -> Vec<String> {
     let problems = [
         node.unresponsive.then(|| "does not report its status".to_owned()),
         health.starting.then(|| "is starting".to_owned()),
+        health.stopping.then(|| "is shutting down".to_owned()),
+        node.stop_lease_ms.map(|ms| format!("has permission to stop for another {} s", ms.div_ceil(1000))),
         health.disk_error.as_ref().map(|error| format!("reports that its disk is full or failing: {error}")),
         is_only_slow.then(|| format!("has a slow disk: recent writes took up to {} ms", health.disk_latency_ms)),
         health.network_slow.then(|| "has a slow or lossy network".to_owned()),

@@ -1,4 +1,3 @@
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::*;
@@ -60,6 +59,28 @@ fn observed() -> Observed {
 
 fn status(topology: &Topology, observed: &Observed) -> ClusterStatus {
     ClusterStatus::of(topology, observed, &ControllerLimits::default())
+}
+
+/// Returns the status of a healthy cluster whose nodes, numbered from 1, are in these zones. The first nodes vote.
+pub(super) fn of_placement(zones: &[&str], placement: &[[u64; 3]]) -> ClusterStatus {
+    let (mut topology, mut observed) = (topology(), observed());
+    let led = |voters: BTreeSet<NodeId>| GroupReport {
+        match_index: voters.iter().map(|node| (*node, 100)).collect(),
+        leader: *voters.first().unwrap(),
+        voters,
+        ..report(NodeId(1))
+    };
+    for (id, zone) in (1..).map(NodeId).zip(zones) {
+        topology.put_member(NodeSpec { zone: (*zone).to_owned(), ..spec(id) }, None, false, 6).unwrap();
+        let healthy = observed.nodes[&NodeId(1)].clone();
+        observed.nodes.insert(id, healthy);
+    }
+    let placed = |ids: &[u64; 3]| PartitionPlacement { replicas: ids.map(NodeId).to_vec(), ..Default::default() };
+    topology.placement = placement.iter().map(placed).collect();
+    let reports = placement.iter().map(|ids| led(BTreeSet::from(ids.map(NodeId))));
+    observed.partitions = (0..).map(PartitionId).zip(reports).collect();
+    observed.meta = Some(led((1..=if zones.len() < 5 { 3 } else { 5 }).map(NodeId).collect()));
+    ClusterStatus { left: Imbalance::default(), ..status(&topology, &observed) }
 }
 
 #[test]

@@ -126,4 +126,6 @@ features! {
     HaProgress = 8,
     /// Workers accept a scope whose tenants have different lookback limits.
     TenantLookbacks = 8,
+    /// The metadata stores the leases that permit nodes to stop, and nodes report that they are stopping.
+    StopLeases = 8,
 }

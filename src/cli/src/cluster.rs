@@ -22,7 +22,6 @@ use std::time::Duration;
 use anyhow::Context;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use pharos_cluster::status::{ClusterStatus, NodeName};
-use pharos_model::causes::with_causes;
 use pharos_node::config::Difference;
 use serde_json::Value;
 
@@ -100,9 +99,17 @@ pub(crate) fn command() -> Command {
         .subcommand(
             Command::new("can-stop")
                 .about("Wait until the node at --url can stop without costing a quorum")
+                .arg(
+                    Arg::new("lease")
+                        .long("lease")
+                        .value_name("DURATION")
+                        .value_parser(duration)
+                        .help("Also take the permission to stop, for 1s to 1h. The node counts as down for the others until it has restarted and caught up, or until this time has passed."),
+                )
                 .arg(timeout())
                 .after_help(
-                    "Run it before you stop each node in a rolling restart. A node that is not ready can always stop, \
+                    "Run it with --lease before you stop each node in a rolling restart. Without that flag it only \
+                     asks, so several nodes can be told yes. A node that serves no requests can always stop, \
                      so that a broken node does not block its own repair.",
                 ),
         )
@@ -141,8 +148,8 @@ pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
             "drain" => drain(&client, matches).await,
             "undrain" => undrain(&client, matches).await,
             "remove" => remove(&client, matches).await,
-            "can-stop" => can_stop(&client, matches).await,
-            "can-shrink" => can_shrink(&client, matches).await,
+            "can-stop" => safety::can_stop(&client, matches).await,
+            "can-shrink" => safety::can_shrink(&client, matches).await,
             "grow" | "spread" | "unspread" => eras::run(&client, command, matches).await,
             "cancel-change" => eras::cancel(&client, matches).await,
             "restart-partitions" => restart::run(&client, matches).await,
@@ -214,28 +221,6 @@ async fn remove(client: &Client, matches: &ArgMatches) -> anyhow::Result<ExitCod
 async fn rebalance(client: &Client, matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let after = "the cluster continues by itself: pharos cluster status shows the progress".to_owned();
     wait(client, matches, 0, after, wait_state::rebalance).await
-}
-
-async fn can_stop(client: &Client, matches: &ArgMatches) -> anyhow::Result<ExitCode> {
-    let node = match client.get("status/cluster").await {
-        Ok(mut response) => response["data"]["node"].take(),
-        Err(error) if error.is_transient() => {
-            Output::of(matches)
-                .success(format_args!("the node is not serving, so it can stop: {}", with_causes(&error)))?;
-            return Ok(ExitCode::SUCCESS);
-        }
-        Err(error) => return Err(error.into()),
-    };
-    let node: NodeName =
-        serde_json::from_value(node).context("the server is of an older release: use `pharos cluster status`")?;
-    let after = "stopping the node now would cost a quorum".to_owned();
-    wait(client, matches, 0, after, move |status| safety::can_stop(status, &node)).await
-}
-
-async fn can_shrink(client: &Client, matches: &ArgMatches) -> anyhow::Result<ExitCode> {
-    let nodes = *matches.get_one::<usize>("nodes").expect("clap requires it");
-    let after = "the cluster did not report its status".to_owned();
-    wait(client, matches, 0, after, move |status| safety::can_shrink(status, nodes)).await
 }
 
 /// The node that was changed, and the first status revision that includes the change.

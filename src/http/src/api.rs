@@ -117,6 +117,7 @@ pub(crate) fn routes(state: &HttpState, mount: Mount) -> RouteTable {
         .route("/config/documents/{name}/diff", Operator, get(documents::difference))
         .route("/config/documents/{name}/rollback", Operator, post(documents::roll_back))
         .route("/status/cluster", Operator, get(cluster::status))
+        .route("/cluster/stop_lease", Operator, post(cluster::stop_lease))
         .route("/import", Tenant(Write), get(import::state).post(import::part))
         .route("/admin/cluster/drain", Operator, post(cluster::drain).put(cluster::drain))
         .route("/admin/cluster/undrain", Operator, post(cluster::undrain).put(cluster::undrain))

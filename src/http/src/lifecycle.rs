@@ -22,7 +22,7 @@ pub(crate) async fn healthy(State(app): State<Arc<App>>) -> &'static str {
 
 /// Serves `/-/ready`. Until the storage is open, [`super::startup_service`] responds instead.
 pub(crate) async fn ready(State(app): State<Arc<App>>) -> Response {
-    if app.stop.is_cancelled() {
+    if app.stop.is_cancelled() || app.node.is_stopping() {
         return (StatusCode::SERVICE_UNAVAILABLE, [(STOPPING, "true")], "Service Unavailable").into_response();
     }
     if let Some(reason) = unfit(&app.node.supervisor().failing()) {

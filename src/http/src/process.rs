@@ -50,7 +50,7 @@ pub async fn run(flags: ServerFlags) -> Result<(), ServerError> {
     let mut signals = Signals::install().map_err(ServerError::Signals)?;
     let (stop, stop_serving) = (CancellationToken::new(), CancellationToken::new());
     let shutdown_max = flags.web_shutdown_delay.unwrap_or_default().saturating_add(flags.web_shutdown_timeout);
-    pharos_node::enforce_shutdown_deadline(stop.clone(), shutdown_max).map_err(ServerError::Signals)?;
+    let shutdown = pharos_node::enforce_shutdown_deadline(stop.clone(), shutdown_max).map_err(ServerError::Signals)?;
     let phase = watch::Sender::default();
     let gate = StartupService::new(phase.subscribe());
     let listeners = listen::bind(&flags.listen_addresses).await.map_err(ServerError::Listen)?;
@@ -79,6 +79,12 @@ pub async fn run(flags: ServerFlags) -> Result<(), ServerError> {
             () = signals.end() => return Ok(()),
         };
         node = Some(app.node.clone());
+        // The main loop may be busy with a reload when the signal arrives, and the other nodes must know of it at once.
+        let stopping = app.node.clone();
+        tokio::spawn(async move {
+            shutdown.cancelled().await;
+            stopping.set_stopping();
+        });
         if let Some(access) = &access {
             access.accept_tokens(app.auth.clone(), &app.flags.web_route_prefix);
         }

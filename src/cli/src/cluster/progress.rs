@@ -40,6 +40,20 @@ impl Wait<'_> {
         self,
         look: impl Fn(&ClusterStatus, &Value) -> WaitState,
     ) -> anyhow::Result<ExitCode> {
+        let (client, revision) = (self.client, self.revision);
+        self.until(async || {
+            let status_json = client.get("status/cluster").await?["data"].take();
+            let status = read(status_json.clone())?;
+            Ok((status.revision >= revision).then(|| look(&status, &status_json)))
+        })
+        .await
+    }
+
+    /// Like [`Self::until_done`], but `poll` makes the request. It returns `None` if there is nothing to show yet.
+    pub(super) async fn until(
+        self,
+        poll: impl AsyncFn() -> anyhow::Result<Option<WaitState>>,
+    ) -> anyhow::Result<ExitCode> {
         let mut line = Line { output: self.output, last: String::new(), is_open: false };
         let interrupted = tokio::signal::ctrl_c();
         let given_up = async {
@@ -49,7 +63,7 @@ impl Wait<'_> {
             }
         };
         let ended = tokio::select! {
-            ended = self.poll_status(&mut line, look) => ended?,
+            ended = repeat(&mut line, poll) => ended?,
             _ = interrupted => Err(format!("interrupted; {}", self.after)),
             () = given_up => Err(format!("timed out; {}", self.after)),
         };
@@ -65,31 +79,25 @@ impl Wait<'_> {
             }
         }
     }
+}
 
-    async fn poll_status(
-        &self,
-        line: &mut Line,
-        look: impl Fn(&ClusterStatus, &Value) -> WaitState,
-    ) -> anyhow::Result<Result<String, String>> {
-        let began = Instant::now();
-        loop {
-            match self.client.get("status/cluster").await {
-                Ok(mut response) => {
-                    let status_json = response["data"].take();
-                    let status = read(status_json.clone())?;
-                    if status.revision >= self.revision {
-                        match look(&status, &status_json) {
-                            WaitState::Done(text) => return Ok(Ok(text)),
-                            WaitState::Failed(text) => return Ok(Err(text)),
-                            WaitState::Waits { left, details } => line.show(&left, &details, began.elapsed())?,
-                        }
-                    }
-                }
-                Err(error) if error.is_transient() => line.show(&passing(&error), "", began.elapsed())?,
-                Err(error) => return Err(error.into()),
-            }
-            sleep(LOOK_PAUSE).await;
+async fn repeat(
+    line: &mut Line,
+    poll: impl AsyncFn() -> anyhow::Result<Option<WaitState>>,
+) -> anyhow::Result<Result<String, String>> {
+    let began = Instant::now();
+    loop {
+        match poll().await {
+            Ok(None) => {}
+            Ok(Some(WaitState::Done(text))) => return Ok(Ok(text)),
+            Ok(Some(WaitState::Failed(text))) => return Ok(Err(text)),
+            Ok(Some(WaitState::Waits { left, details })) => line.show(&left, &details, began.elapsed())?,
+            Err(error) => match error.downcast_ref::<ClientError>().filter(|error| error.is_transient()) {
+                Some(error) => line.show(&passing(error), "", began.elapsed())?,
+                None => return Err(error),
+            },
         }
+        sleep(LOOK_PAUSE).await;
     }
 }
 

@@ -1,13 +1,15 @@
-//! `status/cluster` reports the state of the cluster. `admin/cluster/*` drains, undrains and removes nodes, and
-//! requires `--web.enable-admin-api`.
+//! `status/cluster` reports the state of the cluster, and `cluster/stop_lease` permits this node to stop.
+//! `admin/cluster/*` drains, undrains and removes nodes, and requires `--web.enable-admin-api`.
 //!
 //! A change is acknowledged once the metadata group has committed it. The controller carries it out afterwards, which
 //! takes time.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::extract::State;
 use axum::response::Response;
+use pharos_cluster::member::STOP_LEASE_MAX;
 use pharos_cluster::meta::MemberChange;
 use pharos_cluster::status::{ClusterStatus, NodeName};
 use pharos_model::NodeId;
@@ -40,6 +42,14 @@ fn with_configs(status: &ClusterStatus, configs: &[(NodeName, ConfigReport)]) ->
     response["problems"] = json!(status.problems());
     response["config_differences"] = json!(differences(configs));
     response
+}
+
+pub(crate) async fn stop_lease(State(app): State<Arc<App>>, params: Params) -> Result<Response, ApiError> {
+    let duration = params.duration_ms("duration")?.map(|ms| Duration::from_millis(ms.max(0).unsigned_abs()));
+    let duration = duration.filter(|duration| (Duration::from_secs(1)..=STOP_LEASE_MAX).contains(duration));
+    let duration = duration.ok_or_else(|| ApiError::bad_data("the duration of a lease must be between 1s and 1h"))?;
+    let leased = app.node.request_stop(duration).await.map_err(|reason| ApiError::new(ErrorType::Conflict, reason))?;
+    Ok(success(&json!({"node": NodeName::from(app.node.id()), "leased": leased})))
 }
 
 pub(crate) async fn drain(State(app): State<Arc<App>>, params: Params) -> Result<Response, ApiError> {

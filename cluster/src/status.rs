@@ -6,6 +6,7 @@ mod problems;
 mod stopping;
 #[cfg(test)]
 mod tests;
+mod zones;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -21,6 +22,8 @@ use crate::health::NodeHealth;
 use crate::majority::is_majority;
 use crate::meta::{Cluster, Member, MemberState, NextEra, PartitionPlacement, Topology};
 use crate::placement::{REPLICATION_FACTOR_MAX, replication_factor};
+
+pub use zones::CriticalZone;
 
 /// Minimum number of digits in an abbreviated node id. More are used if the prefix is not unique.
 const SHORT_DIGITS: usize = 8;

@@ -40,6 +40,7 @@ fn with_configs(status: &ClusterStatus, configs: &[(NodeName, ConfigReport)]) ->
         }
     }
     response["problems"] = json!(status.problems());
+    response["critical_zones"] = json!(status.critical_zones());
     response["config_differences"] = json!(differences(configs));
     response
 }

@@ -10,6 +10,7 @@
 //!     announce         publishes this node's addresses; probes other nodes while no leader is in contact
 //!     clocks           compares this node's clock with those of other nodes
 //!     stop_leases      ends the permissions to stop that are used or have expired
+//!     zone_traffic     counts the bytes sent to each zone
 //!     gossip           exchanges liveness and load
 //! ```
 //!
@@ -33,6 +34,7 @@ mod stop_leases;
 mod survey;
 #[cfg(test)]
 mod tests;
+mod zone_traffic;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -223,6 +225,10 @@ impl Member {
             supervisor
                 .run("disk-comparison", Need::Optional, move || handover.clone().while_disk_is_slow(times.round / 2)),
         );
+        let (counting, sending) = (Arc::clone(node), Arc::clone(network));
+        self.spawn(supervisor.run("zone-traffic", Need::Optional, move || {
+            zone_traffic::count(Arc::clone(&counting), Arc::clone(&sending), times.round)
+        }));
         let leases = Arc::clone(&self.stop_leases);
         self.spawn(supervisor.run("stop-leases", Need::Optional, move || Arc::clone(&leases).run(times.round)));
 

@@ -210,6 +210,14 @@ impl Network {
         }
     }
 
+    /// Adds the bytes that have been sent to `node` since the last call to the counter of its zone.
+    pub fn count_zone_bytes(&self, node: NodeId, zone: &str, is_cross_zone: bool) {
+        if let Some(record) = self.shared.records.get(node) {
+            let labels = [zone, if is_cross_zone { "true" } else { "false" }];
+            self.shared.metrics.zone_sent_bytes.with_label_values(&labels).inc_by(record.take_sent_bytes());
+        }
+    }
+
     /// Replaces the certificate and the certificate authorities for new connections. Open connections are not affected.
     pub fn replace_tls(&self, options: &TlsOptions) -> Result<(), TlsError> {
         self.shared.guard.replace(options)

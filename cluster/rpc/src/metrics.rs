@@ -26,6 +26,7 @@ pub struct RpcMetrics {
     /// Has no series if the node has no certificate.
     pub(super) certificate_expiry: IntGaugeVec,
     pub(super) certificates_reloaded: IntGauge,
+    pub(super) zone_sent_bytes: IntCounterVec,
     sent_bytes: IntCounterVec,
     received_bytes: IntCounterVec,
     queue_calls: IntGaugeVec,
@@ -187,6 +188,12 @@ impl RpcMetrics {
                 gauge.set(1);
                 gauge
             },
+            zone_sent_bytes: counters(
+                registry,
+                "pharos_rpc_zone_sent_bytes_total",
+                "Bytes sent to the nodes of a zone, and whether that is another zone than this node's.",
+                &["peer_zone", "cross_zone"],
+            )?,
             sent_bytes: counters(registry, "pharos_rpc_sent_bytes_total", "Bytes sent to a node.", peer)?,
             received_bytes: counters(registry, "pharos_rpc_received_bytes_total", "Bytes received from a node.", peer)?,
             queue_calls: gauges(registry, "pharos_rpc_queue_calls", "Calls that wait to be sent to a node.", peer)?,

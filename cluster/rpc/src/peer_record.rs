@@ -51,6 +51,8 @@ pub(super) struct PeerRecord {
     pub(super) metrics: PeerMetrics,
     /// Monotonic time of the last contact in nanoseconds, plus one. Zero means never.
     last_contact_at: AtomicU64,
+    /// The sent bytes that have been added to the counter of the peer's zone.
+    zone_counted_bytes: AtomicU64,
     serving_calls: AtomicUsize,
     serving_bytes: AtomicUsize,
     serving_transfers: AtomicUsize,
@@ -61,10 +63,17 @@ impl PeerRecord {
         Self {
             metrics,
             last_contact_at: AtomicU64::new(0),
+            zone_counted_bytes: AtomicU64::new(0),
             serving_calls: AtomicUsize::new(0),
             serving_bytes: AtomicUsize::new(0),
             serving_transfers: AtomicUsize::new(0),
         }
+    }
+
+    /// Returns the bytes that have been sent since the last call.
+    pub(super) fn take_sent_bytes(&self) -> u64 {
+        let sent = self.metrics.sent_bytes.get();
+        sent.saturating_sub(self.zone_counted_bytes.fetch_max(sent, Ordering::Relaxed))
     }
 
     pub(super) fn silence(&self, now: Duration) -> Option<Duration> {

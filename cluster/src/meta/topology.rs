@@ -195,6 +195,12 @@ impl Topology {
         self.members.get(&node).map(|member| member.state)
     }
 
+    /// Returns whether two members are in the same zone. Nodes without a zone are all in one.
+    pub fn share_zone(&self, one: NodeId, other: NodeId) -> bool {
+        let zone = |node| self.members.get(&node).map(|member| &member.spec.zone);
+        zone(one) == zone(other)
+    }
+
     pub fn is_active(&self, node: NodeId) -> bool {
         self.state(node) == Some(MemberState::Active)
     }

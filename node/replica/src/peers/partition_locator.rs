@@ -30,8 +30,8 @@ impl PartitionLocator {
         Self { own, topology, liveness }
     }
 
-    /// Returns which of `partitions` to request from each node. This node is chosen first, and then the preferred
-    /// leader.
+    /// Returns which of `partitions` to request from each node. This node is chosen first, then one in its zone, and
+    /// then the preferred leader.
     pub fn shares(
         &self,
         partitions: impl IntoIterator<Item = PartitionId>,
@@ -43,14 +43,16 @@ impl PartitionLocator {
         shares(&topology, partitions, self.own, lost, |node| alive.contains(&node), has_fallen_silent)
     }
 
-    /// Returns the replicas of a partition in the order in which to try them: this node, and then those that are alive.
+    /// Returns the replicas of a partition in the order in which to try them: this node, and then those that are alive,
+    /// beginning with its zone.
     pub fn replicas_by_preference(&self, partition: PartitionId) -> Vec<NodeId> {
-        let placed = self.topology.borrow().placement.get(usize::from(partition.0)).map(|it| it.replicas.clone());
+        let topology = Arc::clone(&self.topology.borrow());
+        let placed = topology.placement.get(usize::from(partition.0)).map(|it| it.replicas.clone());
         let mut replicas = placed.unwrap_or_default();
         let alive = self.liveness.filter_alive(replicas.iter().copied());
         // The leader comes last among equals, because it has the most other work.
         replicas.reverse();
-        replicas.sort_by_key(|node| (*node != self.own, !alive.contains(node)));
+        replicas.sort_by_key(|node| (*node != self.own, !alive.contains(node), !topology.share_zone(self.own, *node)));
         replicas
     }
 
@@ -79,7 +81,7 @@ fn shares(
         let silent = || placed.replicas.iter().filter(|node| has_fallen_silent(**node)).count();
         let node = match local {
             None if silent() * 2 > placed.replicas.len() && !lost.contains(&own) => Some(own),
-            None => candidates().find(|node| is_alive(*node)).or_else(|| candidates().next()),
+            None => candidates().min_by_key(|node| (!is_alive(*node), !topology.share_zone(own, *node))),
             local => local,
         };
         let node = node.ok_or(NoReplica { partition: id.0.into() })?;
@@ -93,7 +95,7 @@ fn shares(
 
 #[cfg(test)]
 mod tests {
-    use pharos_cluster::meta::{Cluster, PartitionPlacement};
+    use pharos_cluster::meta::{Cluster, MemberState, NodeSpec, PartitionPlacement};
 
     use super::*;
 
@@ -148,6 +150,19 @@ mod tests {
         assert_eq!(chosen(&[]), Ok(vec![(NodeId(1), vec![PartitionId(0)]), (NodeId(4), vec![PartitionId(1)])]));
         // The remaining replica may still be in contact with the others.
         assert_eq!(chosen(&[NodeId(1)]), Ok(vec![(NodeId(4), vec![PartitionId(0), PartitionId(1)])]));
+    }
+
+    #[test]
+    fn a_live_replica_in_the_same_zone_is_preferred_to_the_leader() {
+        let mut placed = topology(&[&[2, 3, 4].map(NodeId)]);
+        for (id, zone) in (1..).map(NodeId).zip(["a", "b", "c", "a"]) {
+            let spec = NodeSpec { id, peer: String::new(), http: String::new(), zone: zone.to_owned() };
+            placed.members.insert(id, pharos_cluster::meta::Member { spec, state: MemberState::Active, since_ms: 0 });
+        }
+        let chosen = |lost: &[NodeId], dead: u64| {
+            shares(&placed, ids(&[0]), NodeId(1), lost, |node| node.0 != dead, |_| false).unwrap()[0].0
+        };
+        assert_eq!([chosen(&[], 0), chosen(&[], 4), chosen(&[NodeId(4)], 0)], [4, 2, 2].map(NodeId));
     }
 
     #[test]

@@ -153,6 +153,7 @@ long)
 		run "late-samples-$round" --seconds=90 --late-window=10m "${often[@]}"
 	done
 	if [ "${#isolated[@]}" -gt 0 ]; then troubles; fi
+	if [ "$nodes" -gt 1 ]; then run zones --nodes=6 --writers=16 --seconds=180 --quiet-ms=5000 --faults=kill-zone; fi
 	cluster lasting --seconds=300 --quiet-ms=3000 --faults="$lasting"
 	disasters
 	;;

@@ -216,13 +216,14 @@ impl Environment {
     }
 
     /// Starts an additional node that joins through the others, and returns its index.
-    pub async fn grow(&mut self) -> Result<usize> {
+    pub async fn grow(&mut self, zone: usize) -> Result<usize> {
         let number = self.made;
         let address = self.net.add_node(number).await?;
         self.made += 1;
         let clustered = Some(self.joining(None));
         self.nodes.push(Node::create(number, &self.home, address, self.options.disk, clustered).await?);
         let at = self.nodes.len() - 1;
+        self.nodes[at].zone = zone;
         self.start(at).await?;
         self.publish();
         Ok(at)

@@ -21,6 +21,7 @@ use crate::env::damage::Files;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Fault {
     Kill(Extent),
+    KillZone,
     Pause(Extent),
     PowerLoss(Extent),
     PowerLossAndPause,
@@ -70,11 +71,12 @@ pub enum Reach {
 }
 
 impl Fault {
-    pub const ALL: [Self; 48] = [
+    pub const ALL: [Self; 49] = [
         Self::Kill(Extent::One),
         Self::Kill(Extent::Leader),
         Self::Kill(Extent::Majority),
         Self::Kill(Extent::All),
+        Self::KillZone,
         Self::Pause(Extent::One),
         Self::Pause(Extent::Leader),
         Self::Pause(Extent::Majority),
@@ -128,6 +130,7 @@ impl Fault {
             Self::Kill(Leader) => "kill-leader",
             Self::Kill(Majority) => "kill-majority",
             Self::Kill(All) => "kill-all",
+            Self::KillZone => "kill-zone",
             Self::Pause(One) => "pause",
             Self::Pause(Leader) => "pause-leader",
             Self::Pause(Majority) => "pause-majority",
@@ -176,6 +179,7 @@ impl Fault {
     pub fn about(self) -> &'static str {
         match self {
             Self::Kill(_) => "SIGKILL, started again after a while",
+            Self::KillZone => "SIGKILL to all nodes of one zone, which are started again after a while",
             Self::Pause(_) => "SIGSTOP, SIGCONT after a while",
             Self::PowerLoss(_) => "disks lose unsynced data simultaneously, then the nodes are killed",
             Self::PowerLossAndPause => "power loss of one node while another is paused",
@@ -239,7 +243,7 @@ impl Fault {
             Self::Clock(One) => &[Need::ShiftClock],
             Self::Clock(_) | Self::ClocksApart => &[Need::ShiftClock, Need::TwoNodes],
             Self::Damage(Files::Manifests) => &[Need::ThreeNodes, Need::StoreDirectory],
-            Self::Damage(_) | Self::Certificate | Self::GuardedRolling => &[Need::ThreeNodes],
+            Self::Damage(_) | Self::Certificate | Self::GuardedRolling | Self::KillZone => &[Need::ThreeNodes],
             Self::Undeletable => &[Need::Image, Need::ShiftClock, Need::TwoNodes, Need::StoreDirectory],
             Self::Replace | Self::Resize | Self::Grow => &[Need::ThreeNodes, Need::Join],
             Self::Lasting(fault) => fault.needs(),
@@ -280,7 +284,7 @@ impl Fault {
 
     /// Returns whether the fault stops node processes without warning.
     pub fn is_death(self) -> bool {
-        matches!(self, Self::Kill(_) | Self::PowerLoss(_))
+        matches!(self, Self::Kill(_) | Self::KillZone | Self::PowerLoss(_))
     }
 
     /// Returns whether the fault consists only of graceful shutdowns under load.
@@ -294,6 +298,7 @@ impl Fault {
             // Some nodes return before the others notice, and some stay down for longer than an election takes.
             Self::Kill(Extent::One | Extent::Leader) | Self::PowerLoss(Extent::One | Extent::Leader) => 0..8_000,
             Self::Kill(_) | Self::PowerLoss(_) => 0..3_000,
+            Self::KillZone => 8_000..20_000,
             Self::Terminate | Self::Rolling | Self::GuardedRolling | Self::Upgrade | Self::Reload => 0..500,
             Self::Grow => 0..500,
             // This is the delay before another node is killed during the change.

@@ -148,7 +148,7 @@ impl<'a> Scene<'a> {
             Cause::DiskRefuses => self.environment.nodes[0].disk.pin_files(true)?,
             Cause::StoreFull => self.store()?.fill()?,
             Cause::StoreDown => self.store()?.sync_and_cut_power().await?,
-            Cause::Join => drop(self.environment.grow().await?),
+            Cause::Join => drop(self.environment.grow(0).await?),
             Cause::ServiceDown => self.service.stop().await,
             Cause::ServiceResponds(status) => self.service.respond_with(*status).await?,
         }

@@ -72,7 +72,7 @@ pub struct Clustered {
 #[derive(Debug)]
 pub struct Node {
     pub name: String,
-    number: usize,
+    pub zone: usize,
     home: PathBuf,
     pub address: NodeAddress,
     pub disk: Disk,
@@ -98,7 +98,7 @@ impl Node {
         let disk = Disk::create(&home, disk).await.with_context(|| format!("the disk of {name}"))?;
         Ok(Self {
             name,
-            number,
+            zone: number % 3,
             home,
             address,
             disk,
@@ -131,7 +131,7 @@ impl Node {
             let peer = self.address.peer;
             command.arg("--cluster.name=jepsen").arg(format!("--cluster.listen-address={peer}"));
             command.arg(format!("--cluster.advertise-address={peer}"));
-            command.arg(format!("--cluster.zone=zone-{}", self.number % 3)).arg(entry);
+            command.arg(format!("--cluster.zone=zone-{}", self.zone)).arg(entry);
             command.arg(format!("--object-store={}", store.url)).envs(store.variables.clone());
             command.arg("--web.enable-admin-api");
             command.arg(format!("--web.shutdown-delay={SHUTDOWN_DELAY}"));

@@ -13,7 +13,7 @@ impl Environment {
 
     /// Returns whether `pharos cluster can-stop` lets a node stop within `timeout`.
     pub async fn can_stop(&self, at: usize, timeout: &str) -> Result<bool> {
-        match self.cluster_command(at, &["can-stop", &format!("--timeout={timeout}")]).await {
+        match self.cluster_command(at, &["can-stop", "--lease=1m", &format!("--timeout={timeout}")]).await {
             Ok(_) => Ok(true),
             Err(error) if error.to_string().contains("would cost a quorum") => Ok(false),
             Err(error) => Err(error),

@@ -59,6 +59,8 @@ impl Nemesis {
                 _ => None,
             };
             let step = if let Some(at) = aim { step.aimed_at(at) } else { step };
+            let zones: Vec<usize> = environment.nodes.iter().map(|node| node.zone).collect();
+            let step = if step.fault == Fault::KillZone { step.aimed_at_zone(&zones) } else { step };
             self.step(environment, &step).await.with_context(|| format!("{step:?}"))?;
         }
         tokio::time::sleep_until(deadline).await;
@@ -132,7 +134,7 @@ pub(crate) async fn inject(environment: &mut Environment, step: &Step) -> Result
             environment.nodes[first].disk.cut_power().await?;
             kill(environment, &[first]).await;
         }
-        (Fault::Kill(_), _) => kill(environment, step.victims()).await,
+        (Fault::Kill(_) | Fault::KillZone, _) => kill(environment, step.victims()).await,
         (Fault::Damage(files), _) => {
             kill(environment, step.victims()).await;
             for &at in step.victims() {

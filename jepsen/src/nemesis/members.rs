@@ -26,7 +26,9 @@ pub(super) async fn replace(environment: &mut Environment, step: &Step) -> Resul
 
 /// Adds a node, waits until it has its share of the replicas, and then permanently removes one node.
 pub(super) async fn resize(environment: &mut Environment, step: &Step) -> Result<()> {
-    environment.grow().await?;
+    // The new node is in the zone of the one that will leave, because a cluster in two zones is not all well.
+    let zone = environment.nodes[step.order[0]].zone;
+    environment.grow(zone).await?;
     disturb(environment, step, step.order[1]).await?;
     environment.wait_ready().await?;
     environment.settle().await.context("after a node has joined")?;

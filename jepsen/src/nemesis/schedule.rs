@@ -38,6 +38,8 @@ pub enum Detail {
     LinkKilobytes(u32),
     BytesPerSecond(u64),
     Clock(Clock),
+    /// The number of nodes in the affected zone.
+    ZoneNodes(usize),
     /// Whether the leaving node is killed instead of drained, and whether another node is killed in the meantime.
     Leave {
         dead: bool,
@@ -47,6 +49,9 @@ pub enum Detail {
 
 impl Step {
     pub fn victims(&self) -> &[usize] {
+        if let Detail::ZoneNodes(count) = self.detail {
+            return &self.order[..count];
+        }
         let nodes = self.order.len();
         let count = match self.fault.reach() {
             Reach::One => 1,
@@ -55,6 +60,13 @@ impl Step {
             Reach::All | Reach::Across => nodes,
         };
         &self.order[..count]
+    }
+
+    /// Returns this step with all nodes in the zone of its first node as the affected ones. `zones` has each node's.
+    pub fn aimed_at_zone(mut self, zones: &[usize]) -> Self {
+        let zone = zones[self.order[0]];
+        self.order.sort_by_key(|&node| zones[node] != zone);
+        Self { detail: Detail::ZoneNodes(zones.iter().filter(|&&other| other == zone).count()), ..self }
     }
 
     /// Returns this step with `node` as the first affected node.
@@ -148,6 +160,12 @@ mod tests {
             assert_eq!(step.victims().len(), expected, "{step:?}");
             assert!((1.0..=3.0).contains(&step.quiet.as_secs_f64()), "{step:?}");
         }
+    }
+
+    #[test]
+    fn a_step_can_be_aimed_at_a_zone() {
+        let step = Schedule::new(fastrand::Rng::with_seed(1), vec![Fault::KillZone], Duration::ZERO).next(6);
+        assert_eq!(step.unwrap().aimed_at(4).aimed_at_zone(&[0, 1, 2, 0, 1, 2]).victims(), [4, 1]);
     }
 
     #[test]

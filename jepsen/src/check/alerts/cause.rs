@@ -83,6 +83,7 @@ impl Cause {
     fn of(fault: Fault) -> Option<Self> {
         match fault {
             Fault::Kill(_)
+            | Fault::KillZone
             | Fault::GuardedRolling
             | Fault::PowerLoss(_)
             | Fault::PowerLossAndPause

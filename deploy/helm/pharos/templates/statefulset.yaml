@@ -167,7 +167,7 @@ spec:
             preStop:
               # Kubernetes does not wait for other pods to be ready here, so the node waits until it can be spared.
               exec:
-                command: [/bin/pharos, cluster, can-stop, --timeout={{ .Values.drainTimeoutSeconds }}s, "--url={{ include "pharos.url" (list $ "localhost") }}"{{ include "pharos.clientArgument" $ }}]
+                command: [/bin/pharos, cluster, can-stop, --lease=1m, --timeout={{ .Values.drainTimeoutSeconds }}s, "--url={{ include "pharos.url" (list $ "localhost") }}"{{ include "pharos.clientArgument" $ }}]
           resources: {{- toYaml .Values.resources | nindent 12 }}
           {{- else }}
           resources: {{- toYaml (.Values.queryNodes.resources | default .Values.resources) | nindent 12 }}

@@ -24,7 +24,6 @@ use pharos_model::{BlockSpan, MatchOp, Matcher, PartitionId, TenantId, TimeRange
 use serde::{Deserialize, Serialize};
 
 use crate::datafile::FileIdentity;
-use crate::head::SealRule;
 pub use crate::keys::{WriterTerm, data_key, index_key};
 pub(crate) use catalog::{Adoptable, NO_TERM, Origin, VERSION_GAP};
 pub use catalog::{COMMIT_ATTEMPTS_MAX, Catalog, Change, CommitError, ManifestPeers};
@@ -307,8 +306,11 @@ impl Manifest {
     /// Returns the manifest of a backup, which has the files of this manifest plus `head_files`. Also returns the head
     /// files that were left out because an existing file covers them.
     pub(crate) fn copied_with(&self, head_files: Vec<FileEntry>) -> (Self, Vec<FileEntry>) {
+        // Without a leader, this is itself a backup whose files have not been narrowed yet.
+        let is_sealed =
+            |file: &FileEntry| self.leader.is_some() && !file.is_imported() && self.covers(file.span(), file.level);
         let (left_over, kept): (Vec<_>, Vec<_>) =
-            head_files.into_iter().partition(|file| !file.is_imported() && self.covers(file.span(), file.level));
+            head_files.into_iter().partition(is_sealed);
         let mut copy = Self { version: self.version + 1, leader: None, retired: Vec::new(), ..self.clone() };
         copy.files.extend(kept.into_iter().map(|file| FileEntry { read_at_version: self.version, ..file }));
         copy.files.sort_by_key(|file| (file.start_ms, file.level));
@@ -333,8 +335,8 @@ impl Manifest {
 
     /// Returns whether a file of at least this level covers the span.
     pub fn covers(&self, span: BlockSpan, level: u8) -> bool {
-        let block_ms = span.end_ms.saturating_sub(span.start_ms);
-        self.files.iter().any(|file| file.level >= level && file.covers(span) && !file.is_partial(block_ms))
+        let covers = |file: &FileEntry| file.covers(span) && (file.span() == span || !file.is_partial());
+        self.files.iter().any(|file| file.level >= level && covers(file))
     }
 
     /// Returns whether another node has led after `owner`. The same node is never fenced, because an earlier term then
@@ -354,7 +356,7 @@ impl Manifest {
     /// Returns the time before which data files certainly have all samples of the head. Unlike
     /// [`Self::sealed_until_ms`], it leaves out the files of a backup, whose blocks the head may since have added to.
     pub(crate) fn complete_until_ms(&self) -> Option<TimestampMs> {
-        let is_complete = |file: &&FileEntry| self.leader.is_some() && !file.is_imported() && !file.may_be_narrowed();
+        let is_complete = |file: &&FileEntry| self.leader.is_some() && !file.is_imported() && file.has_block_span();
         self.all_files().filter(is_complete).map(|file| file.end_ms).max()
     }
 
@@ -413,27 +415,28 @@ impl FileEntry {
         self.start_ms <= span.start_ms && span.end_ms <= self.end_ms
     }
 
-    /// Narrows the span of the file to the time range of its samples. A file from a backup has only the part of its
-    /// block that existed at backup time, and the head that continues from the backup has the rest.
+    /// Records that the file may have only a part of its block, as in a backup, by narrowing its span to its samples
+    /// and never leaving that of a block. The span survives a rewrite of the file, and every release reads it. A
+    /// compacted file is never partial, because its blocks had left the head.
     fn narrow(&mut self) {
-        if self.is_imported() {
+        if self.is_imported() || self.level > 0 {
             return;
         }
         (self.start_ms, self.end_ms) = (self.min_ts, self.max_ts.saturating_add(1));
+        while self.has_block_span() {
+            self.start_ms += 1;
+        }
     }
 
-    /// Returns whether the span may come from [`Self::narrow`]. The manifest does not record that, or the width of its
-    /// blocks, so a full block of another than the default width may be mistaken for one.
-    fn may_be_narrowed(&self) -> bool {
-        let block_ms = SealRule::default().block_ms;
-        let is_aligned = self.start_ms.rem_euclid(block_ms) == 0 && self.end_ms.rem_euclid(block_ms) == 0;
-        (self.start_ms, self.end_ms) == (self.min_ts, self.max_ts.saturating_add(1)) && !is_aligned
+    /// Returns whether the span is that of a block of any width. Blocks are aligned to their width.
+    fn has_block_span(&self) -> bool {
+        let width_ms = self.end_ms.saturating_sub(self.start_ms);
+        width_ms > 1 && self.start_ms.rem_euclid(width_ms) == 0
     }
 
-    /// Returns whether this may be a file of a backup rather than that of one whole block. It can reach across blocks that
-    /// have since become shorter, and the head may have more samples of them.
-    fn is_partial(&self, block_ms: i64) -> bool {
-        self.level == 0 && self.may_be_narrowed() && self.end_ms.saturating_sub(self.start_ms) != block_ms
+    /// Returns whether the head may have more samples in the span of this file.
+    fn is_partial(&self) -> bool {
+        self.level == 0 && !self.has_block_span()
     }
 
     pub fn index_key(&self) -> String {

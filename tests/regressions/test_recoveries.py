@@ -62,20 +62,40 @@ def test_an_old_disk_catches_up_with_shipped_late_samples(group, pharos):
     assert count(start_with(server, restore_flag(group)).ready(), "late") == 8
 
 
-def test_a_restore_after_that_of_a_snapshot_has_the_samples_of_a_lagging_sender(group, pharos):
-    """The release skipped all shipped samples before the newest one of the snapshot."""
-    server = group.pharos(pharos, ONE_PARTITION, ADMIN, store_flag(group), QUICK_SHIPPING).ready()
-    write(server, series("ahead", minutes(0, 50)), series("behind", minutes(0, 30)))
+def restored_snapshot(group, pharos, *encoded, flags=()):
+    """Returns a node that was restored from a snapshot of these series, which were all in the head."""
+    server = group.pharos(pharos, ONE_PARTITION, ADMIN, store_flag(group), QUICK_SHIPPING, *flags).ready()
+    write(server, *encoded)
     name = json.loads(server.ask("POST", "/api/v1/admin/tsdb/snapshot")[1])["data"]["name"]
     server.kill()
     shutil.rmtree(store_of(group))
     (server.folder / "data/snapshots" / name).rename(store_of(group))
-    wipe(server)
-    write(start_with(server, restore_flag(group)).ready(), series("behind", minutes(30, 55)))
-    wait_until_shipped(server)
-    wipe(server)
+    return restored(group, server)
 
-    assert count(start_with(server, restore_flag(group)).ready(), "behind") == 55
+
+def restored(group, server, *flags):
+    wipe(server)
+    return start_with(server, restore_flag(group), "--object-store.restore-force", *flags).ready()
+
+
+def test_a_restore_after_that_of_a_snapshot_has_the_samples_of_a_lagging_sender(group, pharos):
+    """The release skipped all shipped samples before the newest one of the snapshot."""
+    server = restored_snapshot(group, pharos, series("ahead", minutes(0, 50)), series("behind", minutes(0, 30)))
+    write(server, series("behind", minutes(30, 55)))
+    wait_until_shipped(server)
+
+    assert count(restored(group, server), "behind") == 55
+
+
+def test_a_file_of_a_snapshot_does_not_pass_for_a_block_after_a_deletion_has_rewritten_it(group, pharos):
+    """The next restore skipped the shipped samples of its time."""
+    server = restored_snapshot(group, pharos, series("deleted", [START]), series("ahead", [START + 9, START + 40_000]), flags=[QUICK_SEALS])
+    assert server.ask("POST", "/api/v1/admin/tsdb/delete_series?match[]=deleted")[0] == 204
+    eventually("the file is rewritten", lambda: "compacted data files" in log_of(server), 30)
+    write(server, series("behind", [START + 30_000]))
+    wait_until_shipped(server)
+
+    assert count(restored(group, server), "behind") == 1
 
 
 def test_a_recovery_keeps_what_was_written_after_a_deletion(group, pharos):

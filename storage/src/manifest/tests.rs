@@ -31,7 +31,22 @@ fn entry(start_ms: i64, read_at_version: u64) -> FileEntry {
 }
 
 fn empty() -> Manifest {
-    Manifest::empty(&tenant(), PARTITION)
+    Manifest { leader: Some(owner(1)), ..Manifest::empty(&tenant(), PARTITION) }
+}
+
+#[test]
+fn a_file_of_a_backup_never_passes_for_a_whole_block() {
+    let block = entry(100, 0).span();
+    // Its samples reach from the first millisecond of the block to the last.
+    let (backup, _) = empty().copied_with(vec![entry(100, 0)]);
+    assert_eq!(backup.copied_with(vec![entry(100, 0)]).1, []);
+    let mut restored = Manifest { leader: Some(owner(1)), ..backup.apply(&Edit::Fence, 0).unwrap() };
+    for min_ts in [100, 150] {
+        // A rewrite after a deletion keeps the span, but not the times of the samples.
+        restored.files[0].min_ts = min_ts;
+        assert!(!restored.covers(block, 0) && !restored.covers(BlockSpan::new(150, 160), 0));
+        assert_eq!(restored.complete_until_ms(), None);
+    }
 }
 
 #[test]

@@ -17,7 +17,8 @@ fn excess(manifests: &[Arc<Manifest>], bytes_max: u64, other_bytes: u64) -> Opti
 
 /// Returns a manifest with consecutive files of 100 ms and 10 bytes each, starting at 0.
 fn manifest(files: i64) -> Manifest {
-    let empty = Manifest::empty(&TenantId::anonymous(), PartitionId(0));
+    let mut empty = Manifest::empty(&TenantId::anonymous(), PartitionId(0));
+    empty.leader = Some(owner(1));
     (0..files).fold(empty, |manifest, i| {
         let span = BlockSpan::new(i * 100, i * 100 + 100);
         let entry = FileEntry {

@@ -90,7 +90,9 @@ async fn a_crash_at_any_write_loses_nothing_and_doubles_nothing() {
 /// Checks that each block is covered once, that its objects exist, and that the head holds only the open block.
 async fn check_sealed(node: &TestNode) {
     let manifest = node.manifest().await;
-    let spans: BTreeSet<_> = manifest.files.iter().map(|file| file.start_ms).collect();
+    // A rebuilt manifest has narrowed spans.
+    let spans: BTreeSet<_> =
+        manifest.files.iter().map(|file| BlockSpan::aligned(file.start_ms, BLOCK_MS).start_ms).collect();
     assert_eq!(spans, BTreeSet::from([0, BLOCK_MS]));
     assert_eq!(manifest.files.len(), 2);
     for file in &manifest.files {

@@ -188,7 +188,7 @@ fn sealed_until_ms(manifest: &Manifest, block_ms: i64) -> Option<TimestampMs> {
         if manifest.leader.is_none() {
             file.narrow();
         }
-        if file.is_partial(block_ms) {
+        if file.is_partial() {
             return None;
         }
         let end_ms = file.end_ms.saturating_sub(file.end_ms.rem_euclid(block_ms));

@@ -178,10 +178,9 @@ async fn a_downsampled_file_that_outlives_its_raw_file_is_rewritten_without_dele
     };
     assert_eq!(counts(Aggregate::Ends { tail_secs: 0 }).await, counts(Aggregate::Sum).await, "durations are kept");
 
-    // As after restoring a backup, the span of each file is narrowed to its samples.
-    let mut restored = Manifest::clone(&after);
-    restored.leader = None;
-    let narrowed = restored.apply(&Edit::Fence, 0).unwrap();
+    // When 1bc0052a restored a backup, it narrowed the span of each file to its samples.
+    let mut narrowed = Manifest::clone(&after);
+    narrowed.downsampled.iter_mut().for_each(|file| (file.start_ms, file.end_ms) = (file.min_ts, file.max_ts + 1));
     assert_ne!(narrowed.downsampled[0].end_ms, narrowed.downsampled[1].end_ms);
     let any = Some(Downsampling { aggregate: Aggregate::Sum, resolution_ms: 0 });
     let (files, _) = files_of(&narrowed, TimeRange::new(0, BLOCK_MS), any, |_| true);

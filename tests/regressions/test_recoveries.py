@@ -98,6 +98,18 @@ def test_a_file_of_a_snapshot_does_not_pass_for_a_block_after_a_deletion_has_rew
     assert count(restored(group, server), "behind") == 1
 
 
+def test_two_restores_with_longer_blocks_keep_a_sample_of_the_time_of_the_old_blocks(group, pharos):
+    """The release put it into the head, and the second restore skipped it because a data file had its time."""
+    server = group.pharos(pharos, ONE_PARTITION, QUICK_SEALS, store_flag(group), QUICK_SHIPPING, config=WIDE_WINDOW).ready()
+    write(server, series("m", minutes(0, 2)), series("newest", minutes(68, 69)))
+    eventually("both blocks are sealed", lambda: metric(server, "pharos_storage_samples_sealed_total") == 2, 30)
+    wait_until_shipped(server)
+    write(restored(group, server, "--storage.seal-interval=2h"), series("late", minutes(0, 1)))
+    wait_until_shipped(server)
+
+    assert count(restored(group, server), "late") == 1
+
+
 def test_a_recovery_keeps_what_was_written_after_a_deletion(group, pharos):
     """The release repeated the deletion."""
     server = with_rewritten_range(group, pharos)

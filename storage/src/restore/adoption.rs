@@ -27,12 +27,17 @@ impl Change<'_> {
     pub async fn adopt(&self, adoption: Adoption<'_>) -> Result<bool, SealError> {
         let Adoption { log, node, expected, block_ms, now_ms } = adoption;
         let Some(found) = self.find_adoptable().await? else { return Ok(false) };
-        // Without this, the head would acknowledge samples in a block that has a file, and later drop them as sealed.
-        if let Some(until_ms) = found.sealed_until_ms(block_ms) {
-            let (tenant, partition) = self.subject();
-            let [create, _] = record::close_head(tenant, until_ms);
-            log.propose(partition, create).await?;
-            log.propose(partition, record::drop_covered(tenant, until_ms)).await?;
+        let (tenant, partition) = self.subject();
+        let covered_ms = found.sealed_until_ms(block_ms);
+        if let Some(until_ms) = covered_ms.max(found.manifest.complete_until_ms()) {
+            let [create, close] = record::close_head(tenant, until_ms);
+            // Without the drop, the head would acknowledge samples in a block that has a file, and later drop them as
+            // sealed. Files of shorter blocks cover no block, but a replay skips their time too.
+            let drop = covered_ms.map(|covered_ms| record::drop_covered(tenant, covered_ms));
+            let close = (covered_ms < Some(until_ms)).then_some(close);
+            for command in [Some(create), drop, close].into_iter().flatten() {
+                log.propose(partition, command).await?;
+            }
         }
         Ok(self.commit_adopted(found, node, expected, now_ms).await?)
     }

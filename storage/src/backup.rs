@@ -19,4 +19,4 @@ pub use give_back::{GiveBack, Takeover};
 pub use hole::{Hole, HoleKind};
 pub use inventory::Inventory;
 pub use knock::Knock;
-pub use survey::{Findings, Survey, TenantRange, partitions_in};
+pub use survey::{Findings, Survey, TenantRange, check_receipts, partitions_in};

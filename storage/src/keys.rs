@@ -11,6 +11,9 @@ pub(crate) const ROOT: &str = "v1";
 /// would report its objects as garbage.
 pub(crate) const SHIPPED_ROOT: &str = "wal-v1";
 
+/// The [receipt](crate::receipt) of the store beside the tenants. No tenant can have its name.
+pub(crate) const STORE_RECEIPT_KEY: &str = "v1/@receipt.json";
+
 /// The node and term of the leader that wrote a file. No two leaders have the same value, so they never write the same
 /// key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

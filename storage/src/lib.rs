@@ -24,6 +24,7 @@ pub mod disk_cache;
 pub mod downsample;
 pub mod import;
 pub mod inspect;
+pub mod receipt;
 pub mod restore;
 pub mod retention;
 pub mod seal;

@@ -309,8 +309,7 @@ impl Manifest {
         // Without a leader, this is itself a backup whose files have not been narrowed yet.
         let is_sealed =
             |file: &FileEntry| self.leader.is_some() && !file.is_imported() && self.covers(file.span(), file.level);
-        let (left_over, kept): (Vec<_>, Vec<_>) =
-            head_files.into_iter().partition(is_sealed);
+        let (left_over, kept): (Vec<_>, Vec<_>) = head_files.into_iter().partition(is_sealed);
         let mut copy = Self { version: self.version + 1, leader: None, retired: Vec::new(), ..self.clone() };
         copy.files.extend(kept.into_iter().map(|file| FileEntry { read_at_version: self.version, ..file }));
         copy.files.sort_by_key(|file| (file.start_ms, file.level));

@@ -15,7 +15,6 @@ mod shipper;
 mod deletion_mark;
 mod deletions;
 mod load;
-pub(crate) mod receipt;
 mod replay;
 
 mod encoding;
@@ -28,7 +27,7 @@ pub use deletions::{Applied, LogPosition, record_deletion};
 pub(crate) use deletions::{deletions_folder, deletions_of_tenant, recorded_deletions};
 pub(crate) use encoding::decode;
 pub use load::LoadError;
-pub(crate) use load::{Intact, Loaded, current_chain, load, recorded_end};
+pub(crate) use load::{Intact, Loaded, current_chain, lacks_end, load, recorded_end};
 pub(crate) use names::ObjectName;
 pub use replay::{Replay, ReplayError, Replayed, protect, unprotect};
 pub(crate) use shipper::delete_chains;

@@ -7,7 +7,7 @@ import threading
 
 import pytest
 from mocks import CLAIM, STATIC_KEYS, ListedStore, environment, mock_fixture  # noqa: F401
-from samples import MINUTE, ONE_PARTITION, QUICK_SEALS, START, metric, minutes, output, run, series, total, write
+from samples import ADMIN, MINUTE, ONE_PARTITION, QUICK_SEALS, START, metric, minutes, output, run, series, total, write
 from servers import eventually
 
 ACCEPT_LOSS = "--object-store.restore-accept-loss"
@@ -117,6 +117,7 @@ def test_a_store_that_was_taken_by_mistake_is_given_back(group, pharos, start, l
 
 def test_a_copy_of_a_running_cluster_is_verified_and_restored(group, pharos, start, live):
     store, copy = group.folder / "live", group.folder / "copy"
+    wait_for_receipts(pharos, store)
     output(pharos, "backup", "copy", store, copy)
     seal(live, 69, 4)
     output(pharos, "backup", "copy", store, copy)
@@ -129,7 +130,7 @@ def test_a_copy_of_a_running_cluster_is_verified_and_restored(group, pharos, sta
     assert contents(copy) == before
     for key, content in before.items():
         (copy / key).unlink()
-        is_loss = key.suffix in (".parquet", ".base", ".segment", ".jsonl")
+        is_loss = key.suffix in (".parquet", ".base", ".segment", ".jsonl") or key.name == "backup.json"
         assert run(pharos, "backup", "verify", copy).returncode == is_loss, key
         assert contents(copy).keys() == before.keys() - {key}
         (copy / key).write_bytes(content)
@@ -179,6 +180,50 @@ def test_a_copy_that_lacks_the_whole_wal_of_a_partition_is_not_restored_silently
     assert "partition 1, " in refusal(group.pharos(pharos, *flags))
     assert 0 < count(group.pharos(pharos, *flags, ACCEPT_LOSS).ready()) < 30
     output(pharos, "backup", "verify", store)
+
+
+def wait_for_receipts(pharos, store):
+    eventually("the store has receipts", lambda: "lacks receipts" not in output(pharos, "backup", "verify", store), 30)
+
+
+def test_a_copy_that_lacks_objects_together_with_what_names_them_is_not_restored_silently(group, pharos, start, live):
+    store, copy = group.folder / "live", group.folder / "copy"
+    wait_for_receipts(pharos, store)
+    live.kill()
+    last = str(max(store.glob("wal-v1/00000/e*")).relative_to(store))
+    for removed in (["wal-v1/00000/chain.end", last], ["state"], ["state", "wal-v1"], ["v1/anonymous", "wal-v1/00000", "state/shipped"], ["wal-v1/00000", "state/shipped/00000"]):
+        shutil.rmtree(copy, ignore_errors=True)
+        shutil.copytree(store, copy)
+        for path in (copy / key for key in removed):
+            shutil.rmtree(path) if path.is_dir() else path.unlink()
+        assert run(pharos, "backup", "verify", copy).returncode == 1, removed
+    assert run(pharos, "backup", "copy", copy, group.folder / "second").returncode == 1
+    assert "partition 0, any time" in refusal(start(copy, restore_from(copy), "--object-store.restore-force"))
+
+
+def test_a_slow_copy_that_has_a_manifest_from_before_a_deletion_is_not_restored_silently(group, pharos, start):
+    """The current manifest was replaced and deleted before the tool came to it. The deleted series came back."""
+    store = group.folder / "live"
+    server = start(store, ADMIN).ready()
+    write(server, series("m", minutes(0, 4)))
+    seal(server, 67, 2)
+    folder = shutil.copytree(store / "v1/anonymous", group.folder / "older", ignore=shutil.ignore_patterns("*#*"))
+    assert server.ask("POST", "/api/v1/admin/tsdb/delete_series?match[]=m")[0] == 204
+    server.kill()
+    shutil.rmtree(store / "v1/anonymous")
+    folder.rename(store / "v1/anonymous")
+
+    assert "data files or deletions" in refusal(start(store, restore_from(store), "--object-store.restore-force"))
+    assert run(pharos, "backup", "copy", store, group.folder / "copy").returncode == 1
+
+
+def test_a_snapshot_that_lacks_the_folder_of_a_tenant_is_not_restored_silently(group, pharos, start):
+    server = start(group.folder / "live", ADMIN).ready()
+    write(server, series("m", minutes(0, 4)))
+    snapshot = server.folder / "data/snapshots" / json.loads(server.ask("POST", "/api/v1/admin/tsdb/snapshot")[1])["data"]["name"]
+    shutil.rmtree(snapshot / "v1/anonymous")
+
+    assert "tenant anonymous, partition 0" in refusal(start(snapshot, restore_from(snapshot), "--object-store.restore-force"))
 
 
 def test_a_wal_that_was_deleted_because_shipping_is_off_is_not_missed(group, pharos, live):

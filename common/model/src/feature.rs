@@ -114,7 +114,7 @@ features! {
     ClaimGrants = 8,
     /// Every node knows the evaluation delay, and Mimir's other keys and template functions for tenants.
     MimirSettings = 8,
-    /// The shipped WAL names the manifest versions that it relies on, and its own end.
+    /// The shipped WAL names the manifest versions that it relies on, and its own end. The store has receipts.
     ShippedWalFormat2 = 8,
     /// Partitions know which recorded deletions they have applied.
     DeletionMarks = 8,

@@ -9,7 +9,7 @@ use pharos_fs::FileSystem;
 use pharos_model::{PartitionId, TenantId, TimestampMs};
 use pharos_replica::deletion_markers;
 use pharos_storage::backup::{
-    BackupError, Findings, GiveBack, Hole, HoleKind, Inventory, Survey, Takeover, partitions_in,
+    BackupError, Findings, GiveBack, Hole, HoleKind, Inventory, Survey, Takeover, check_receipts, partitions_in,
 };
 use pharos_storage::object::Bucket;
 use pharos_storage::restore::StateObjects;
@@ -51,8 +51,9 @@ impl Rehearsal<'_> {
     pub async fn run(&self) -> Result<Report, RestoreError> {
         let inventory = Inventory::read(self.bucket).await?;
         let mut report = Report { copied_at_ms: inventory.as_ref().and_then(|it| it.began_ms), ..Report::default() };
-        if let Some(inventory) = &inventory {
-            report.findings.holes = inventory.holes(self.bucket).await?;
+        match &inventory {
+            Some(inventory) => report.findings.holes = inventory.holes(self.bucket).await?,
+            None => report.findings = Box::pin(check_receipts(self.bucket)).await?,
         }
         let (inventory, mut with_samples, mut unshipped) = (inventory.unwrap_or_default(), Vec::new(), Vec::new());
         for (partition, tenants) in partitions_in(self.bucket, &inventory).await? {
@@ -81,7 +82,7 @@ impl Rehearsal<'_> {
             return Ok(report);
         };
         report.partitions = Some(state.partitions);
-        let count = state.eras_of_lost_cluster(None).iter().map(|era| era.partitions).fold(state.partitions, u16::max);
+        let count = state.partitions_of_all_eras();
         for (partition, tenant, range) in with_samples.into_iter().filter(|(partition, ..)| partition.0 >= count) {
             holes.push(Hole {
                 tenant: Some(tenant),

@@ -10,6 +10,7 @@ use pharos_replica::host::Host;
 use pharos_replica::local_partitions::LocalPartitions;
 use pharos_storage::manifest::{PointerError, WriterTerm};
 use pharos_storage::object::{Bucket, Claim, ObjectError, ObjectMetrics, UrlError};
+use pharos_storage::receipt::PartitionReceipt;
 use pharos_storage::seal::SealError;
 use pharos_storage::select::{ReadError, Readers as _};
 use pharos_storage::snapshot::DataSnapshot;
@@ -97,9 +98,11 @@ impl Admin {
                 owner: WriterTerm { node: self.local.cluster.node_id().0, term },
                 with_head: !skip_head,
             };
+            let mut receipt = PartitionReceipt::default();
             for tenant in tenants(reader).await? {
-                snapshot.write(&tenant, &target).await?;
+                receipt.manifests.insert(tenant.to_string(), snapshot.write(&tenant, &target).await?.version);
             }
+            receipt.write(&target, partition).await?;
         }
         self.snapshots.state.write_to(&target).await?;
         target.replace_claim(&Claim::new(&self.local.cluster.cluster().id, MARK, Vec::new())).await?;

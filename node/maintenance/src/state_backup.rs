@@ -15,10 +15,11 @@ use pharos_cluster::meta::{Documents, EraChange, NextEra, RegistryStatus, Silenc
 use pharos_cluster::node::RaftNode;
 use pharos_config::{ByteSize, PromDuration};
 use pharos_model::causes::with_causes;
-use pharos_model::{Clock, Era, metrics};
+use pharos_model::{Clock, Era, Feature, metrics};
 use pharos_replica::config::NodeConfig;
 use pharos_replica::off_thread;
 use pharos_storage::object::Bucket;
+use pharos_storage::receipt::StoreReceipt;
 use pharos_storage::restore::StateObjects;
 use prometheus::{IntCounter, IntGauge, Registry};
 use tokio::sync::watch;
@@ -95,20 +96,22 @@ impl StateBackup {
     pub async fn run(self, bucket: Bucket) {
         let (registry, backed_up) = watch::channel(RegistryStatus::default());
         let backups = async {
-            let (mut saved, mut is_failing) = (None, false);
+            let (mut saved, mut receipt, mut is_failing) = (None, None, false);
             loop {
                 sleep(CHECK_INTERVAL).await;
                 let current = self.local_contents();
+                // A cluster that had the store for a while has replaced the receipt.
+                let wanted_receipt = self.cluster.supports(Feature::ShippedWalFormat2).then(|| bucket.takeovers());
                 if !self.cluster.meta_group().status().is_leader {
                     saved = None;
                     self.next_era.send_replace(None);
                     self.left_out.set(0);
-                } else if saved != Some(current) {
+                } else if saved != Some(current) || receipt != wanted_receipt {
                     match self.back_up(&bucket, saved.is_none()).await {
                         Ok(contents) => {
                             registry.send_replace(contents.registry);
                             self.next_era.send_replace(contents.next_era.clone());
-                            (saved, is_failing) = (Some(contents), false);
+                            (saved, receipt, is_failing) = (Some(contents), wanted_receipt, false);
                         }
                         Err(error) => {
                             self.failures.inc();
@@ -163,8 +166,11 @@ impl StateBackup {
             }
         }
         let (state, contents) = self.capture(&keys).await?;
-        let left_out = state.left_out();
+        let (left_out, partitions) = (state.left_out(), state.partitions_of_all_eras());
         objects.add(&off_thread(move || state.encode()).await).await?;
+        if self.cluster.supports(Feature::ShippedWalFormat2) {
+            Box::pin(StoreReceipt::update(bucket, partitions)).await?;
+        }
         if left_out.len() as i64 > self.left_out.get() {
             warn!(
                 documents = left_out.join(","),

@@ -18,12 +18,13 @@ use self::transfer::{OBJECTS_AT_ONCE, Transfer};
 use super::error::BackupError;
 use super::inventory::{Inventory, PartitionInventory};
 use super::stored_manifest::StoredManifest;
-use super::survey::partitions_in;
-use crate::keys::{ROOT, SHIPPED_ROOT, folder, is_manifest_key, version_of};
+use super::survey::{check_receipts, partitions_in};
+use crate::keys::{ROOT, SHIPPED_ROOT, STORE_RECEIPT_KEY, folder, is_manifest_key, version_of};
 use crate::manifest::{Catalog, FileEntry};
 use crate::object::{Bucket, Claim, ObjectError, UnverifiedBucket};
+use crate::receipt::PartitionReceipt;
 use crate::restore::{STATE_DIRECTORY, StateObjects, stored_partitions};
-use crate::shipping::{ObjectName, current_chain, deletions_folder, receipt, recorded_end};
+use crate::shipping::{ObjectName, current_chain, deletions_folder, lacks_end, recorded_end};
 use crate::tenant_objects::DELETED_TENANTS;
 
 /// Maximum number of passes. A pass repeats only the partitions whose objects were replaced during the previous one.
@@ -46,6 +47,8 @@ pub enum CopyError {
     NotACopy,
     #[error("the target is a copy of another store, or of this one before it was restored: copy to an empty location")]
     OtherStore,
+    #[error("data is missing from the source: {0}. `pharos backup verify` lists all that is missing")]
+    IncompleteSource(String),
     #[error("the source was taken over, or tenants kept being deleted, during the copy: run it again")]
     SourceChanged,
 }
@@ -66,6 +69,11 @@ pub async fn copy(from: &Bucket, to: &Bucket, progress: &CopyProgress, now_ms: T
     let is_cluster = claim.cluster.bytes().all(|digit| digit.is_ascii_hexdigit());
     if began_ms.is_none() || !claim.restoring_from.is_empty() || !is_cluster {
         return Err(CopyError::UnfinishedSource);
+    }
+    if of_source.is_none()
+        && let Some(hole) = Box::pin(check_receipts(from)).await?.holes.first()
+    {
+        return Err(CopyError::IncompleteSource(hole.to_string()));
     }
     // A restore from the target may begin at any time. These handles check its claim before each change. The claim
     // names another cluster than the source's does if that has been recovered since the previous copy.
@@ -123,7 +131,7 @@ async fn prepare_target(transfer: &Transfer<'_>, claim: &Claim) -> Result<Invent
 
 struct Run<'a> {
     transfer: Transfer<'a>,
-    /// Empty unless the source is a copy. Nothing else shows what such a source has lost.
+    /// What the source must have, from its inventory if it is a copy, and otherwise from its receipts.
     of_source: Inventory,
     previous: Inventory,
     next: Inventory,
@@ -165,15 +173,18 @@ impl Run<'_> {
         partitions.retain(|partition| !self.needed.contains_key(partition));
         let mut chains = BTreeMap::new();
         for partition in partitions {
+            let receipt = PartitionReceipt::read(from, partition).await?.unwrap_or_default();
+            self.of_source.partitions.entry(partition.0).or_default().manifests.extend(receipt.manifests);
             let expected = recorded_end(from, partition).await?.max(self.of_source.chain_end(partition));
-            let has_shipped = receipt::is_valid(from, partition).await?;
-            chains.insert(partition, (expected, has_shipped, current_chain(from, partition).await?));
+            let chain = current_chain(from, partition).await?;
+            let is_lost = receipt.has_chain && (chain.is_empty() || lacks_end(from, partition).await?);
+            chains.insert(partition, (expected, is_lost, chain));
         }
         let stored = stored_partitions(from).await?;
         let mut failure = None;
         let mut chosen = Vec::new();
-        for (partition, (expected, has_shipped, chain)) in chains {
-            if has_shipped && chain.is_empty() {
+        for (partition, (expected, is_lost, chain)) in chains {
+            if is_lost {
                 failure = Some(BackupError::Damaged { key: format!("{SHIPPED_ROOT}/{:05}", partition.0) });
                 continue;
             }
@@ -229,6 +240,8 @@ impl Run<'_> {
     /// Copies the newest backup of the state and the markers of deleted tenants, and returns the keys of the latter.
     async fn copy_state(&mut self) -> Result<Vec<String>, BackupError> {
         let from = self.transfer.from;
+        // It shows the loss of the inventory, because the copy has no receipts of partitions.
+        let receipt = from.get_optional(STORE_RECEIPT_KEY).await?;
         let (deleted, states) = (from.list(DELETED_TENANTS).await?, StateObjects::list(from).await?);
         let state = states.newest_with_key().await?.map(|(key, _)| key.to_owned());
         let copied = self.previous.objects.iter().find(|key| key.starts_with(STATE_DIRECTORY));
@@ -237,6 +250,9 @@ impl Run<'_> {
         }
         if let Some(key) = &state {
             self.transfer.put(key, from.get(key).await?).await?;
+        }
+        if let Some(receipt) = receipt {
+            self.transfer.put(STORE_RECEIPT_KEY, receipt).await?;
         }
         for key in &deleted {
             self.transfer.copy_unless_present(key).await?;
@@ -294,8 +310,10 @@ impl Run<'_> {
             match found.get(tenant.as_str()) {
                 _ if self.is_deleted(tenant, *copied) => {}
                 Some(manifest) if manifest.pointer.version >= *copied => _ = versions.insert(tenant.clone(), *copied),
-                Some(_) => return Err(BackupError::OlderSource { key: format!("version {copied} in {key}") }),
-                None => return Err(BackupError::Damaged { key }),
+                Some(_) if self.previous.version(partition, tenant) == Some(*copied) => {
+                    return Err(BackupError::OlderSource { key: format!("version {copied} in {key}") });
+                }
+                _ => return Err(BackupError::Damaged { key }),
             }
         }
         // A manifest whose commit fails disappears again. In a copy it looks committed, so only the inventory counts.

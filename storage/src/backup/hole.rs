@@ -29,6 +29,8 @@ pub enum HoleKind {
     ShippedWal,
     /// The backup of the cluster's state is missing or outdated, or the record of a deletion is.
     State,
+    /// An object that says what the store has is missing, so nothing shows that the rest is complete.
+    Receipt,
     /// The first run of `pharos backup copy` has not ended.
     CopyIncomplete,
 }

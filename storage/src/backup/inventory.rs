@@ -64,6 +64,10 @@ impl Inventory {
         Ok(holes)
     }
 
+    pub(super) fn version(&self, partition: PartitionId, tenant: &str) -> Option<u64> {
+        self.partitions.get(&partition.0)?.manifests.get(tenant).copied()
+    }
+
     pub(super) fn chain_end(&self, partition: PartitionId) -> Option<ObjectName> {
         ObjectName::parse(self.partitions.get(&partition.0)?.chain_end.as_ref()?)
     }

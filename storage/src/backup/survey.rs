@@ -1,10 +1,11 @@
 //! Finds out what a restore would bring back of one partition, and what it would lack. Writes nothing to the store.
 //!
-//! The store may be a copy whose objects are from different moments. The shipped WAL is the reference: it records its
-//! own end, and the manifest versions that have the samples which it has dropped.
+//! The store may be a copy whose objects are from different moments. The partition's receipt says what it must have
+//! at least. The shipped WAL records its own end, and the manifest versions that have the samples which it has dropped.
 //!
 //! The store may also be in use. Each kind of object is therefore read after those that refer to it.
 
+mod receipts;
 mod seam;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,6 +18,7 @@ use pharos_fs::FileSystem;
 use pharos_model::causes::with_causes;
 use pharos_model::{PartitionId, TenantId, TimeRange, TimestampMs};
 
+pub use self::receipts::check_receipts;
 use self::seam::HeadEdge;
 pub use self::seam::TenantRange;
 use super::error::BackupError;
@@ -27,8 +29,9 @@ use crate::keys::{SHIPPED_ROOT, folder};
 use crate::manifest::{Adoptable, Catalog, CommitError, Manifest, Origin};
 use crate::object::{Bucket, ObjectError};
 use crate::read::run_blocking;
+use crate::receipt::PartitionReceipt;
 use crate::restore::stored_partitions;
-use crate::shipping::{LoadError, Loaded, ObjectName, load, receipt, recorded_deletions, recorded_end};
+use crate::shipping::{LoadError, Loaded, ObjectName, lacks_end, load, recorded_deletions, recorded_end};
 
 /// The survey of a store.
 #[derive(Debug)]
@@ -84,7 +87,7 @@ pub async fn partitions_in(
     let shipped = bucket.directories(SHIPPED_ROOT).await?;
     let shipped = shipped.iter().filter_map(|name| name.parse().ok()).map(PartitionId);
     let mut partitions: BTreeMap<_, _> = shipped.map(|partition| (partition, BTreeSet::new())).collect();
-    for partition in receipt::partitions(bucket).await? {
+    for partition in PartitionReceipt::partitions(bucket).await? {
         partitions.entry(partition).or_default();
     }
     for (tenant, partition) in stored_partitions(bucket).await? {
@@ -101,7 +104,8 @@ impl Survey<'_> {
     /// Surveys a partition. `tenants` is what [`partitions_in`] has returned for it.
     pub async fn run(&self, partition: PartitionId, tenants: &BTreeSet<TenantId>) -> Result<Findings, BackupError> {
         let mut findings = Findings::default();
-        let heads = self.read_chain(partition, &mut findings).await;
+        let receipt = &PartitionReceipt::read(self.bucket, partition).await?.unwrap_or_default();
+        let heads = self.read_chain(partition, receipt.has_chain, &mut findings).await;
         self.remove_scratch().await?;
         let heads = heads?;
         findings.with_heads.extend((!heads.is_empty()).then_some(partition.0));
@@ -110,8 +114,10 @@ impl Survey<'_> {
             findings.holes.push(Hole::new(HoleKind::State, describe(&damage)));
         }
         let (catalog, heads) = (&Catalog::of_store(partition, self.bucket), &heads);
-        let tenants: BTreeSet<TenantId> = tenants.iter().chain(heads.keys()).cloned().collect();
-        let of_tenant = |tenant: TenantId| async move { self.of_tenant(catalog, &tenant, heads.get(&tenant)).await };
+        let mut tenants: BTreeSet<TenantId> = tenants.iter().chain(heads.keys()).cloned().collect();
+        tenants.extend(receipt.manifests.keys().filter_map(|tenant| TenantId::new(tenant).ok()));
+        let of_tenant =
+            |tenant: TenantId| async move { self.of_tenant(catalog, &tenant, receipt, heads.get(&tenant)).await };
         let found: Vec<_> =
             stream::iter(tenants).map(of_tenant).buffered(Catalog::TENANTS_AT_ONCE).try_collect().await?;
         found.into_iter().for_each(|found| findings.merge(found));
@@ -122,9 +128,9 @@ impl Survey<'_> {
     async fn read_chain(
         &self,
         partition: PartitionId,
+        has_shipped: bool,
         findings: &mut Findings,
     ) -> Result<BTreeMap<TenantId, HeadEdge>, BackupError> {
-        let has_shipped = receipt::is_valid(self.bucket, partition).await?;
         let expected = recorded_end(self.bucket, partition).await?.max(self.inventory.chain_end(partition));
         self.remove_scratch().await?;
         let Loaded { intact, damage, listed_end } =
@@ -133,15 +139,18 @@ impl Survey<'_> {
         let heads = run_blocking(move || Ok(intact.as_ref().map(HeadEdge::all).unwrap_or_default())).await?;
         findings.shipped_until_ms = last.map(|last| last.until_ms);
         let missing = |end: ObjectName| format!("the shipped WAL ends before {}, which is missing", end.key(partition));
+        // Names have the time of arrival. The timestamps are older than that if a tenant's senders lag.
+        let newest_ms = heads.values().filter_map(|head| Some(head.samples?.max_time_ms)).min();
+        let from_ms = findings.shipped_until_ms.map(|until_ms| until_ms.min(newest_ms.unwrap_or(until_ms)));
         if let Some(reason) = damage.as_ref().map(describe).or(expected.filter(|end| Some(*end) > last).map(missing)) {
-            // Names have the time of arrival. The timestamps are older than that if a tenant's senders lag.
-            let newest_ms = heads.values().filter_map(|head| Some(head.samples?.max_time_ms)).min();
-            let from_ms = findings.shipped_until_ms.map(|until_ms| until_ms.min(newest_ms.unwrap_or(until_ms)));
             let until_ms = expected.max(listed_end).map(|end| end.until_ms);
             findings.holes.push(Hole::new(HoleKind::ShippedWal, reason).between(from_ms, until_ms));
         } else if has_shipped && last.is_none() {
             let reason = "the shipped WAL is missing, and with it all samples that are not in data files".to_owned();
             findings.holes.push(Hole::new(HoleKind::ShippedWal, reason));
+        } else if has_shipped && expected.is_none() && lacks_end(self.bucket, partition).await? {
+            let reason = "chain.end is missing, so the end of the shipped WAL may be missing too".to_owned();
+            findings.holes.push(Hole::new(HoleKind::Receipt, reason).between(from_ms, None));
         }
         Ok(heads)
     }
@@ -150,6 +159,7 @@ impl Survey<'_> {
         &self,
         catalog: &Catalog,
         tenant: &TenantId,
+        receipt: &PartitionReceipt,
         head: Option<&HeadEdge>,
     ) -> Result<Findings, BackupError> {
         let (mut findings, partition) = (Findings::default(), catalog.partition());
@@ -157,8 +167,8 @@ impl Survey<'_> {
         if floor == u64::MAX {
             return Ok(findings);
         }
-        let copied = self.inventory.partitions.get(&partition.0).and_then(|of| of.manifests.get(tenant.as_str()));
-        let copied = copied.copied().filter(|version| *version > floor);
+        let copied = self.inventory.version(partition, tenant.as_str());
+        let copied = copied.max(receipt.manifests.get(tenant.as_str()).copied()).filter(|version| *version > floor);
         let head = head.map(|head| HeadEdge { version: head.version.filter(|version| *version > floor), ..*head });
         let is_expected = copied.is_some() || head.is_some_and(|head| head.version.is_some());
 
@@ -183,7 +193,8 @@ impl Survey<'_> {
             findings.holes = head.map(|head| head.holes_before(&manifest)).unwrap_or_default();
         }
         if let Some(version) = copied.filter(|version| findings.holes.is_empty() && *version > manifest.version) {
-            findings.holes.push(lost(format!("version {version} of the manifest is missing")));
+            let reason = format!("version {version} of the manifest is missing, and with it data files or deletions");
+            findings.holes.push(lost(reason));
         }
         if let Some((from_ms, until_ms)) = head.and_then(|head| head.unproven_gap(&manifest)) {
             let from = from_ms.map_or_else(String::new, |from_ms| format!("from {} ", time(from_ms)));

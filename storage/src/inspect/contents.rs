@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashSet};
 
 use pharos_model::PartitionId;
 
-use crate::keys::{ROOT, copy_key};
+use crate::keys::{ROOT, STORE_RECEIPT_KEY, copy_key};
 use crate::manifest::{Manifest, ManifestError, ManifestPointer, Retired};
 use crate::object::{Bucket, ObjectError};
 
@@ -68,7 +68,7 @@ impl StoreContents {
         let files = self.manifests.iter().flat_map(Manifest::all_files);
         let mut named: HashSet<String> = files.flat_map(|file| [file.key.clone(), file.index_key()]).collect();
         named.extend(self.manifests.iter().flat_map(|manifest| &manifest.retired).map(|retired| retired.key.clone()));
-        named.insert(format!("{ROOT}/cluster.json"));
+        named.extend([format!("{ROOT}/cluster.json"), STORE_RECEIPT_KEY.to_owned()]);
         let is_unnamed = move |key: &String| !named.contains(key) && !self.lists.contains(key);
         self.objects.iter().filter(move |(key, _)| is_unnamed(key)).map(|(key, bytes)| (key.as_str(), *bytes))
     }

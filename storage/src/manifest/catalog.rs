@@ -157,6 +157,11 @@ impl Catalog {
         }
     }
 
+    /// Returns whether a deletion of the tenant covers this version of its manifest.
+    pub(crate) fn is_deleted(&self, tenant: &TenantId, version: u64) -> bool {
+        version <= self.pointers.version_floor(tenant)
+    }
+
     pub fn partition(&self) -> PartitionId {
         self.partition
     }

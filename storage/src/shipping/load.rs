@@ -81,6 +81,11 @@ pub(crate) async fn recorded_end(bucket: &Bucket, partition: PartitionId) -> Res
     Ok(name.and_then(|name| ObjectName::parse(str::from_utf8(&name).ok()?)))
 }
 
+/// Returns whether the object that names the end of the chain is missing.
+pub(crate) async fn lacks_end(bucket: &Bucket, partition: PartitionId) -> Result<bool, ObjectError> {
+    Ok(!bucket.exists(&end_key(partition)).await?)
+}
+
 /// Loads the newest chain into the empty directory `dir`, up to its first missing or corrupt object.
 pub(crate) async fn load(
     bucket: &Bucket,

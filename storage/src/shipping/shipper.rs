@@ -2,6 +2,7 @@
 
 mod base;
 mod cleanup;
+mod receipt;
 mod segments;
 
 use std::sync::Arc;
@@ -21,7 +22,6 @@ use super::context::ShippingContext;
 use super::encoding::{ManifestVersions, encode};
 use super::names::{ChainId, Listing, ObjectKind, ObjectName, end_key, folder};
 use super::plan::{Backlog, RETRY, is_renewal_due, is_segment_due};
-use super::receipt;
 use crate::manifest::{Catalog, CommitError, WriterTerm};
 use crate::object::{ObjectError, within};
 use crate::partition::Partition;
@@ -84,6 +84,8 @@ pub struct Shipper {
     leadership: Arc<dyn Leadership>,
     context: Arc<ShippingContext>,
     work: Mutex<Work>,
+    /// Held while the receipt is updated.
+    receipt: Mutex<()>,
     progress: watch::Sender<Progress>,
     /// The position that callers of [`Self::flush`] are waiting for.
     awaited: AtomicU64,
@@ -136,20 +138,34 @@ impl Shipper {
         let progress =
             watch::Sender::new(Progress { shipped: None, caught_up_ms: context.monotonic_ms(), error: None });
         let (work, awaited, wake) = (Mutex::default(), AtomicU64::new(0), Notify::new());
-        Self { partition, catalog, owner, leadership, context, work, progress, awaited, wake }
+        Self {
+            partition,
+            catalog,
+            owner,
+            leadership,
+            context,
+            work,
+            receipt: Mutex::default(),
+            progress,
+            awaited,
+            wake,
+        }
     }
 
     /// Ships until the future is dropped, which is safe at any time.
     pub async fn run(&self) {
-        loop {
-            let pause = self.step().await;
-            // A wake-up and the end of the pause both lead to the next step.
-            let _ = tokio::time::timeout(pause, self.wake.notified()).await;
-        }
+        let steps = async {
+            loop {
+                let pause = self.step().await;
+                // A wake-up and the end of the pause both lead to the next step.
+                let _ = tokio::time::timeout(pause, self.wake.notified()).await;
+            }
+        };
+        futures::future::join(steps, self.keep_receipt()).await;
     }
 
-    /// Waits until everything that has been applied is in the object store. [`Self::run`] must be running. Returns
-    /// immediately if shipping is off.
+    /// Waits until everything that has been applied is in the object store, and the receipt has the manifests that this
+    /// node has committed. [`Self::run`] must be running. Returns immediately if shipping is off.
     pub async fn flush(&self) {
         if self.interval().is_none() {
             return;
@@ -159,6 +175,7 @@ impl Shipper {
         self.wake.notify_one();
         // This cannot fail, because the shipper owns the sender.
         drop(self.progress.subscribe().wait_for(|progress| progress.shipped >= Some(position)).await);
+        Box::pin(self.flush_receipt()).await;
     }
 
     /// Ships the backlog before a shutdown, unless that would take a new base.
@@ -311,8 +328,7 @@ impl Shipper {
             let end = encode(&key, |out| out.extend_from_slice(name.to_string().as_bytes()));
             within(REQUEST_TIMEOUT, &key, self.catalog.bucket().put(&key, end)).await?;
             if name.kind == ObjectKind::Base {
-                let write = Box::pin(receipt::write(self.catalog.bucket(), self.id()));
-                within(REQUEST_TIMEOUT, &receipt::key(self.id()), write).await?;
+                Box::pin(self.update_receipt(Some(true))).await?;
             }
         }
         Ok(())
@@ -325,6 +341,12 @@ impl Shipper {
         let mut pending = self.catalog.versions().await.map_err(CommitError::from)?;
         pending.retain(|(tenant, _)| with_heads.binary_search(tenant).is_ok());
         let versions = self.leadership.all_nodes_read_format_2().then(|| pending.iter().cloned().collect());
+        self.publish(pending).await?;
+        Ok(versions)
+    }
+
+    /// Publishes the manifests of these tenants, unless this node has published these versions.
+    async fn publish(&self, mut pending: Vec<(TenantId, u64)>) -> Result<(), ShipError> {
         pending.retain(|(tenant, version)| !self.catalog.is_published(tenant, *version));
         let publish = |(tenant, _): (TenantId, u64)| async move { self.catalog.try_publish(&tenant).await };
         let mut results = stream::iter(pending).map(publish).buffer_unordered(Catalog::TENANTS_AT_ONCE);
@@ -335,7 +357,7 @@ impl Shipper {
                 Err(error) => return Err(error.into()),
             }
         }
-        Ok(versions)
+        Ok(())
     }
 }
 

@@ -164,6 +164,8 @@ pub(crate) enum Step {
         /// The number of leading parts of a key that determine the moment at which its object is copied.
         key_parts: usize,
         restarts: bool,
+        /// The number of objects or folders that the tool leaves out.
+        omitted: u8,
     },
     CopyDisks,
     /// All nodes start from the copies of their disks, and take over what is newer in the store.
@@ -298,7 +300,8 @@ impl Planner {
             }
             Kind::OldDisks => vec![Step::CopyDisks],
             Kind::StoreCopy if random.u8(..3) == 0 => {
-                vec![Step::RestoreMixedCopy { sender, key_parts: pick(random, &[1, 1, 4, 5]), restarts: random.bool() }]
+                let (key_parts, omitted) = (pick(random, &[0, 1, 1, 4, 5]), pick(random, &[0, 0, 1, 3]));
+                vec![Step::RestoreMixedCopy { sender, key_parts, restarts: random.bool(), omitted }]
             }
             Kind::StoreCopy => {
                 let copy = Step::CopyStore { sender, interrupt_after_ms: random.bool().then(|| random.u64(..800)) };

@@ -154,8 +154,8 @@ impl Run {
             Step::CopyStore { sender, interrupt_after_ms } => {
                 self.copy_store(sender, interrupt_after_ms.map(Duration::from_millis)).await?;
             }
-            Step::RestoreMixedCopy { sender, key_parts, restarts } => {
-                self.restore_mixed_copy(sender, key_parts, restarts).await?;
+            Step::RestoreMixedCopy { sender, key_parts, restarts, omitted } => {
+                self.restore_mixed_copy(sender, key_parts, restarts, omitted).await?;
             }
             Step::CopyDisks => self.copy_disks().await?,
             Step::StartFromCopies => self.start_from_copies().await?,

@@ -1,6 +1,7 @@
 //! Checks that a restore with this node's flags would neither hide nor delete data. Nothing is written.
 
 use pharos_replica::config::{NodeConfig, PARTITIONS_MAX};
+use pharos_storage::backup::{HoleKind, check_receipts};
 use pharos_storage::object::Bucket;
 use pharos_storage::restore::{StateObjects, possible_partition_counts, stored_tenants};
 
@@ -20,6 +21,12 @@ pub(super) async fn check(
     let Some(saved) = SavedState::newest(&StateObjects::list(bucket).await?).await? else {
         if bucket.read_claim().await?.is_none() && stored_tenants(bucket).await?.is_empty() {
             return Err(RestoreError::Empty);
+        }
+        // The counts below would be misleading for a cluster that had grown.
+        let mut holes = Box::pin(check_receipts(bucket)).await?.holes;
+        holes.retain(|hole| hole.kind == HoleKind::State && !config.accepts_loss);
+        if !holes.is_empty() {
+            return Err(RestoreError::Incomplete { holes });
         }
         check_partitions(partitions, &possible_partition_counts(bucket, PARTITIONS_MAX).await?)?;
         return Ok((SavedState::unknown(), keys));

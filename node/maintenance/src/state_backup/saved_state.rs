@@ -107,6 +107,11 @@ impl SavedState {
         self.eras.iter().chain(self.fenced_era.as_ref().filter(|era| !is_postponed(era))).cloned().collect()
     }
 
+    /// Returns the number of partitions that a restored cluster has.
+    pub(crate) fn partitions_of_all_eras(&self) -> u16 {
+        self.eras_of_lost_cluster(None).iter().map(|era| era.partitions).fold(self.partitions, u16::max)
+    }
+
     /// Returns the newest backup, or an empty one.
     pub(crate) async fn read(bucket: &Bucket) -> Result<Self, RestoreError> {
         Ok(Self::newest(&StateObjects::list(bucket).await?).await?.unwrap_or_default())

@@ -4,6 +4,7 @@
 //! metadata group. Ingestion waits for neither: a failed write is retried the next time the manifest is checked.
 
 use std::collections::HashMap;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -20,12 +21,14 @@ use crate::retries::Retries;
 #[derive(Debug)]
 pub(super) struct Published {
     versions: Mutex<HashMap<TenantId, u64>>,
+    /// The number of changes of `versions`.
+    changes: AtomicU64,
     failing: Retries<TenantId>,
 }
 
 impl Published {
     pub(super) fn new(failing: Retries<TenantId>) -> Self {
-        Self { versions: Mutex::default(), failing }
+        Self { versions: Mutex::default(), changes: AtomicU64::new(0), failing }
     }
 
     pub(super) fn resign(&self) {
@@ -55,6 +58,16 @@ impl Catalog {
         self.published.versions.lock().get(tenant) == Some(&version)
     }
 
+    /// Returns a number that changes whenever [`Self::published_versions`] does.
+    pub(crate) fn publications(&self) -> u64 {
+        self.published.changes.load(Ordering::Acquire)
+    }
+
+    /// Returns the last version that this process has published for each tenant.
+    pub(crate) fn published_versions(&self) -> HashMap<TenantId, u64> {
+        self.published.versions.lock().clone()
+    }
+
     pub(crate) async fn try_publish(&self, tenant: &TenantId) -> Result<(), CommitError> {
         let (manifest, Some(pointer)) = self.current_with_pointer(tenant).await? else { return Ok(()) };
         if self.is_published(tenant, pointer.version) {
@@ -66,6 +79,7 @@ impl Catalog {
         let text = Bytes::from(serde_json::to_vec(&pointer).expect("a pointer is plain data"));
         self.write_once(&pointer_key(tenant, self.partition, pointer.version), text).await?;
         self.published.versions.lock().insert(tenant.clone(), pointer.version);
+        self.published.changes.fetch_add(1, Ordering::Release);
         Ok(())
     }
 

@@ -5,8 +5,8 @@ use pharos_model::PartitionId;
 
 use super::{REQUEST_TIMEOUT, ShipError, Shipper, Work};
 use crate::object::{Bucket, ObjectError, within};
+use crate::receipt::PartitionReceipt;
 use crate::shipping::names::{Listing, ObjectName, end_key, folder, protection_key};
-use crate::shipping::receipt;
 
 /// Number of objects that are deleted concurrently.
 const DELETES_AT_ONCE: usize = 8;
@@ -15,7 +15,7 @@ const DELETES_PER_STEP: usize = 64;
 
 /// Deletes all chains of a partition. No leader may be shipping to it.
 pub(crate) async fn delete_chains(bucket: &Bucket, partition: PartitionId) -> Result<(), ObjectError> {
-    receipt::remove(bucket, partition).await?;
+    PartitionReceipt::default().write(bucket, partition).await?;
     bucket.delete(&end_key(partition)).await?;
     let listing = Listing::of(partition, &bucket.list(&folder(partition)).await?);
     for name in listing.objects.into_iter().rev() {
@@ -42,8 +42,7 @@ impl Shipper {
     /// back series that were deleted since.
     pub(super) async fn discard_chains(&self, work: &mut Work) -> Result<(), ShipError> {
         let (listing, end) = (self.list_predecessors().await?, end_key(self.id()));
-        let remove = Box::pin(receipt::remove(self.catalog.bucket(), self.id()));
-        within(REQUEST_TIMEOUT, &receipt::key(self.id()), remove).await?;
+        Box::pin(self.update_receipt(Some(false))).await?;
         if listing.has_end {
             within(REQUEST_TIMEOUT, &end, self.catalog.bucket().delete(&end)).await?;
         }

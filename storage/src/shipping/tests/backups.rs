@@ -9,6 +9,7 @@ use crate::backup::{
     BackupError, CopyError, CopyProgress, Hole, HoleKind, Inventory, Survey, Takeover, copy, partitions_in,
 };
 use crate::object::{Bucket, Claim, ObjectMetrics};
+use crate::receipt::{PartitionReceipt, StoreReceipt};
 use crate::test_node::{BLOCK_MS, Dump, memory_bucket, tenant};
 
 /// Returns a leader that has sealed and shipped block 0, and has shipped a sample of block 1.
@@ -116,7 +117,7 @@ async fn after_the_loss_of_any_object_a_hole_is_found_or_nothing_is_missing() {
             let damaged = empty_bucket();
             sync(store, &damaged, "").await;
             damaged.delete(&key).await.unwrap();
-            let is_loss = [".parquet", ".base", ".segment"].iter().any(|suffix| key.ends_with(suffix));
+            let is_loss = [".parquet", ".base", ".segment", "chain.end"].iter().any(|suffix| key.ends_with(suffix));
             assert_eq!(!holes(&damaged).await.is_empty(), is_loss, "{key}");
             assert!(is_loss || restored(&damaged).await == leader.node.dump().await, "{key}");
         }
@@ -178,4 +179,14 @@ async fn the_kept_copy_of_format_1_is_read_with_its_chain_of_format_2() {
     let only_wal = empty_bucket();
     sync(&kept, &only_wal, "wal-v1").await;
     assert_eq!(Vec::from_iter(holes(&only_wal).await.iter().map(|hole| hole.kind)), [HoleKind::ManifestOutdated]);
+}
+
+#[tokio::test]
+async fn the_kept_receipts_of_format_1_are_read() {
+    let url = format!("file://{}/testdata/receipts-v1", env!("CARGO_MANIFEST_DIR"));
+    let kept = Bucket::open(&url, [], Arc::new(Disk), ObjectMetrics::register(&Registry::new()).unwrap()).unwrap();
+    let StoreReceipt { state, partitions } = StoreReceipt::read(&kept).await.unwrap().unwrap();
+    assert_eq!((state.as_str(), partitions), ("state/00000000000000000007.jsonl", 1));
+    let expected = PartitionReceipt { has_chain: true, manifests: [("anonymous".to_owned(), 12)].into() };
+    assert_eq!(PartitionReceipt::read(&kept, PartitionId(0)).await.unwrap(), Some(expected));
 }

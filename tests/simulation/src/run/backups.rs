@@ -10,7 +10,7 @@ use pharos_model::Clock;
 use pharos_model::causes::with_causes;
 use pharos_replica::host::Host;
 use pharos_storage::backup::{CopyProgress, copy};
-use pharos_storage::object::{Bucket, ObjectMetrics};
+use pharos_storage::object::{Bucket, ObjectError, ObjectMetrics};
 use prometheus::Registry;
 use tokio::time::{sleep, timeout};
 
@@ -22,8 +22,6 @@ use crate::plan::{Pace, Sender};
 
 /// The time within which a block is sealed once it is ready.
 const SEAL_TIME_MS: u64 = 5_000;
-/// The time within which a replaced manifest is deleted.
-const CLEANUP_TIME: Duration = Duration::from_secs(15);
 /// The states of the store from which another tool takes its objects.
 const MOMENTS: [&str; 3] = ["s3://moment-0", "s3://moment-1", "s3://moment-2"];
 
@@ -63,12 +61,15 @@ impl Run {
         sender: Sender,
         key_parts: usize,
         restarts: bool,
+        omitted: u8,
     ) -> Result<(), Violation> {
         self.cluster.heal().await?;
         self.ship().await?;
-        // A copy that outlasts the delete delay can get an older manifest in place of the one that was current. D7 does
-        // not cover the deletions that it then lacks.
-        sleep(CLEANUP_TIME).await;
+        let has_receipts = async || {
+            let notes = self.verify(STORE_URL).await?.findings.notes;
+            Ok(!notes.iter().any(|note| note.contains("lacks receipts")))
+        };
+        until("the store has receipts", has_receipts).await?;
         let stores = self.cluster.world.stores.clone();
         stores.copy(STORE_URL, MOMENTS[0]);
         self.cause_seal(sender, SEAL_TIME_MS).await?;
@@ -88,12 +89,28 @@ impl Run {
             *moments.entry(group).or_insert_with(|| MOMENTS[world.draw() as usize % MOMENTS.len()])
         };
         stores.mix(&MOMENTS, STORE_URL, choose).await.map_err(|error| error.to_string())?;
+        for _ in 0..omitted {
+            self.omit_objects().await.map_err(|error| with_causes(&error))?;
+        }
         let Report { cluster, findings, .. } = self.verify(STORE_URL).await?;
         if !findings.holes.is_empty() {
             self.expect_refusal(cluster).await?;
             stores.copy(MOMENTS[2], STORE_URL);
         }
         self.restore(None).await
+    }
+
+    /// Removes a random object or folder. The claim and the receipt beside it stay, which is what D7 needs.
+    async fn omit_objects(&self) -> Result<(), ObjectError> {
+        let (bucket, world) = (self.operators_bucket(STORE_URL), &self.cluster.world);
+        let mut keys = bucket.list("").await?;
+        keys.retain(|key| !["v1/cluster.json", "v1/@receipt.json"].contains(&key.as_str()));
+        let Some(chosen) = world.random.lock().choice(&keys) else { return Ok(()) };
+        let parts = world.random.lock().usize(1..=chosen.split('/').count());
+        for key in keys.iter().filter(|key| key.split('/').take(parts).eq(chosen.split('/').take(parts))) {
+            bucket.delete(key).await?;
+        }
+        Ok(())
     }
 
     async fn expect_refusal(&mut self, owner: Option<String>) -> Result<(), Violation> {

@@ -15,6 +15,7 @@ mod format;
 mod imports;
 mod lost;
 mod pointer;
+mod substitutes;
 mod totals;
 
 use std::collections::{BTreeMap, HashSet};

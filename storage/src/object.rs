@@ -132,6 +132,8 @@ pub struct Bucket {
     owner: Option<Arc<str>>,
     /// How often this process has found that another cluster has taken the store over.
     takeovers: Arc<AtomicU64>,
+    /// The count of give-backs in the claim as this process last read it. It is `u64::MAX` until then.
+    given_back: Arc<AtomicU64>,
     is_read_only: bool,
     pub(crate) metrics: ObjectMetrics,
 }
@@ -167,6 +169,7 @@ impl Bucket {
             is_verified: Arc::new(AtomicBool::new(true)),
             owner: None,
             takeovers: Arc::default(),
+            given_back: Arc::new(AtomicU64::new(u64::MAX)),
             is_read_only: false,
             metrics,
         }

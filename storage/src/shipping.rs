@@ -24,7 +24,7 @@ mod plan;
 pub use context::ShippingContext;
 pub use deletion_mark::DeletionMark;
 pub use deletions::{Applied, LogPosition, record_deletion};
-pub(crate) use deletions::{deletions_folder, deletions_of_tenant, recorded_deletions};
+pub(crate) use deletions::{delete_records_of, deletions_folder, deletions_of_tenant, recorded_deletions};
 pub(crate) use encoding::decode;
 pub use load::LoadError;
 pub(crate) use load::{Intact, Loaded, current_chain, lacks_end, load, recorded_end};

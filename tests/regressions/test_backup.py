@@ -2,15 +2,18 @@
 
 import json
 import shutil
+import signal
 import subprocess
 import threading
 
 import pytest
 from mocks import CLAIM, STATIC_KEYS, ListedStore, environment, mock_fixture  # noqa: F401
+from nodes import start_with
 from samples import ADMIN, MINUTE, ONE_PARTITION, QUICK_SEALS, START, metric, minutes, output, run, series, total, write
 from servers import eventually
 
 ACCEPT_LOSS = "--object-store.restore-accept-loss"
+QUICK_DELETIONS = ("--object-store.delete-delay=2s", "--query.timeout=1s")
 
 
 @pytest.fixture
@@ -113,6 +116,61 @@ def test_a_store_that_was_taken_by_mistake_is_given_back(group, pharos, start, l
     assert count(live) == 7
     live.kill()
     assert count(start(store, restore_from(store), "--object-store.restore-force").ready()) == 7
+
+
+def test_a_store_that_is_given_back_after_a_compaction_keeps_the_samples_of_the_head(group, pharos, start, live):
+    """The old node adopted the compacted file, and dropped its own samples of that time."""
+    store = group.folder / "live"
+    write(live, series("m", minutes(8, 9), instance="other"))
+    wait_shipped(live)
+    sealed, flag = list(store.rglob("*.parquet")), restore_from(store)
+    rehearsal = start(store, flag, "--object-store.restore-force", *QUICK_DELETIONS).ready()
+    write(live, series("m", [START + 8 * MINUTE + 1], instance="other"))
+    live.kill()
+    write(rehearsal, series("other", minutes(80, 81)))
+    eventually("the old files are deleted", lambda: not any(path.exists() for path in sealed), 30)
+    rehearsal.kill()
+
+    assert "2023-11-15T10:01:00Z" in output(pharos, "backup", "give-back", store, "--yes")
+    assert run(pharos, "backup", "verify", store).returncode == 1
+    assert count(start_with(live, flag).ready()) == 7
+    seal(live, 135, 6)
+    assert count(live) == 8
+    output(pharos, "backup", "verify", store)
+
+
+def test_a_store_that_is_given_back_after_a_deletion_names_the_loss_and_keeps_the_head(group, pharos, start, live):
+    """The old node repeated the other cluster's deletion on its head."""
+    store = group.folder / "live"
+    live.kill()
+    sealed, flag = list(store.rglob("*.parquet")), restore_from(store)
+    rehearsal = start(store, flag, "--object-store.restore-force", ADMIN, *QUICK_DELETIONS).ready()
+    assert rehearsal.ask("POST", "/api/v1/admin/tsdb/delete_series?match[]=m")[0] == 204
+    eventually("the old files are deleted", lambda: not any(path.exists() for path in sealed), 30)
+    rehearsal.kill()
+
+    printed = output(pharos, "backup", "give-back", store, "--yes")
+    assert count(start_with(live, flag).ready()) == 3
+    assert "has deleted samples of this time" in printed
+
+
+def test_a_node_that_has_not_noticed_a_takeover_ships_again_after_the_store_is_given_back(group, pharos, start, live):
+    """It went on adding to a WAL that the other cluster had replaced, and a restore silently lacked its samples."""
+    store = group.folder / "live"
+    chain = set(store.glob("wal-v1/*/e*"))
+    live.process.send_signal(signal.SIGSTOP)
+    rehearsal = start(store, restore_from(store), "--object-store.restore-force").ready()
+    eventually("the WAL is replaced", lambda: not any(path.exists() for path in chain), 30)
+    rehearsal.kill()
+    output(pharos, "backup", "give-back", store, "--yes")
+    bases = set(store.glob("wal-v1/*/*.base"))
+    live.process.send_signal(signal.SIGCONT)
+
+    write(live, series("m", [START + 67 * MINUTE + 1]))
+    eventually("the node ships a new base", lambda: set(store.glob("wal-v1/*/*.base")) - bases, 20)
+    wait_shipped(live)
+    live.kill()
+    assert count(start(store, restore_from(store), "--object-store.restore-force").ready()) == 6
 
 
 def test_a_copy_of_a_running_cluster_is_verified_and_restored(group, pharos, start, live):

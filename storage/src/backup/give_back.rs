@@ -1,7 +1,10 @@
 //! Undoes a restore that took the store from a cluster which still has its disks.
 //!
 //! The restore records the manifests that it finds. Giving the store back puts them in place again and removes the later
-//! ones, so that the store matches the metadata of the previous cluster. Layout: `docs/format/backup.md`.
+//! ones, so that the store matches the metadata of the previous cluster. A manifest whose files are gone gets those that
+//! replaced them, in a version that the previous cluster must adopt. Layout: `docs/format/backup.md`.
+
+mod rollback;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,16 +12,19 @@ use futures::{StreamExt, TryStreamExt, stream};
 use pharos_model::{PartitionId, TenantId, TimestampMs};
 use serde::{Deserialize, Serialize};
 
+use self::rollback::{Recorded, Rollback};
 use super::error::BackupError;
+use super::hole::Hole;
 use super::inventory::Inventory;
 use super::json_object;
 use super::stored_manifest::StoredManifest;
 use super::survey::partitions_in;
-use crate::keys::{folder, is_manifest_key, owner_of, version_of};
-use crate::manifest::{Catalog, CommitError, NO_TERM, VERSION_GAP};
+use crate::keys::folder;
+use crate::manifest::{Catalog, CommitError};
 use crate::object::{Bucket, Claim};
+use crate::receipt::PartitionReceipt;
 use crate::restore::{StateObjects, stored_partitions};
-use crate::shipping::{delete_chains, unprotect};
+use crate::shipping::{delete_chains, delete_records_of, unprotect};
 use crate::tenant_objects::{self, DELETED_TENANTS};
 
 const KEY: &str = "state/takeover.json";
@@ -75,6 +81,13 @@ impl Takeover {
         Ok(json_object::write(bucket, KEY, self).await?)
     }
 
+    /// Returns the markers of the tenants that the later cluster has deleted.
+    async fn later_markers(&self, bucket: &Bucket) -> Result<Vec<String>, BackupError> {
+        let mut markers = bucket.list(DELETED_TENANTS).await?;
+        markers.retain(|key| !self.deleted_tenants.contains(key));
+        Ok(markers)
+    }
+
     /// Returns whether this takeover led to the claim `current`.
     pub fn led_to(&self, current: &Claim) -> bool {
         current.cluster == self.by || current.restoring_from.contains(&self.previous.cluster)
@@ -86,48 +99,34 @@ impl Takeover {
 pub struct GiveBack {
     pub takeover: Takeover,
     rollbacks: Vec<Rollback>,
-    /// The directories whose recorded manifest lists files that have since been compacted or have expired. They keep
-    /// their newer manifest, which the previous cluster must adopt.
-    pub kept: Vec<String>,
-}
-
-/// The changes to the manifests of one tenant in one partition.
-#[derive(Debug)]
-struct Rollback {
-    tenant: TenantId,
-    partition: PartitionId,
-    /// The keys of the later cluster's manifests, copies and pointers.
-    later: Vec<String>,
 }
 
 impl GiveBack {
     /// Only reads. The cluster that has the store must be stopped.
     pub async fn plan(bucket: &Bucket, takeover: Takeover) -> Result<Self, BackupError> {
-        let mut plan = Self { takeover, rollbacks: Vec::new(), kept: Vec::new() };
-        for (tenant, partition) in stored_partitions(bucket).await? {
-            let folder = folder(&tenant, partition);
-            let keys = bucket.list(&folder).await?;
-            let (later_from, has_all_files) = match plan.takeover.manifests.get(&folder) {
-                // A first commit that was in flight during the takeover is not recorded, but it has been adopted.
-                None => (first_adoption(&keys).unwrap_or_default(), true),
-                Some(None) => (0, false),
-                Some(Some(recorded)) => {
-                    let has_all = recorded.decode()?.all_files().all(|file| keys.binary_search(&file.key).is_ok());
-                    (recorded.pointer.version + VERSION_GAP, has_all)
-                }
+        let mut folders = BTreeSet::from_iter(stored_partitions(bucket).await?);
+        // The deletion of a tenant leaves nothing of its directories.
+        folders.extend(takeover.manifests.keys().filter_map(|folder| {
+            let mut parts = folder.split('/').skip(1);
+            Some((TenantId::new(parts.next()?).ok()?, PartitionId(parts.next()?.parse().ok()?)))
+        }));
+        let (markers, mut rollbacks) = (takeover.later_markers(bucket).await?, Vec::new());
+        for (tenant, partition) in folders {
+            let recorded = match takeover.manifests.get(&folder(&tenant, partition)) {
+                None => Recorded::Nothing,
+                Some(None) => Recorded::Unreadable,
+                Some(Some(recorded)) => Recorded::Manifest(recorded),
             };
-            let is_later = |key: &String| {
-                matches!(key.rsplit('/').nth(1), Some("manifests" | "copies" | "pointers"))
-                    && version_of(key).is_some_and(|version| version >= later_from)
-            };
-            let later: Vec<_> = keys.into_iter().filter(is_later).collect();
-            if has_all_files || later.is_empty() {
-                plan.rollbacks.push(Rollback { tenant, partition, later });
-            } else {
-                plan.kept.push(folder);
-            }
+            let is_deleted = markers.iter().any(|key| key.split('/').nth(1) == Some(tenant.as_str()));
+            rollbacks.push(Box::pin(Rollback::plan(bucket, tenant, partition, recorded, is_deleted)).await?);
         }
-        Ok(plan)
+        Ok(Self { takeover, rollbacks })
+    }
+
+    /// Returns the time ranges of the previous cluster's data files that are gone. If there are any, that cluster must
+    /// catch up with the store.
+    pub fn holes(&self) -> Vec<Hole> {
+        self.rollbacks.iter().filter_map(|rollback| Some(rollback.repaired.as_ref()?.1.clone())).collect()
     }
 
     /// Returns the number of manifests whose later versions are discarded.
@@ -136,39 +135,43 @@ impl GiveBack {
     }
 
     pub async fn run(self, bucket: &Bucket) -> Result<(), BackupError> {
-        let Self { takeover, rollbacks, .. } = self;
-        let manifests = &takeover.manifests;
-        let roll_back = |Rollback { tenant, partition, later }| async move {
-            if let Some(Some(recorded)) = manifests.get(&folder(&tenant, partition)) {
-                // A pointer object for a manifest that was never committed would make the store seem newer.
-                let count = if recorded.is_committed { 3 } else { 1 };
-                for (key, bytes) in recorded.objects(&tenant, partition).into_iter().take(count) {
-                    bucket.put(&key, bytes).await?;
-                }
+        let Self { takeover, rollbacks } = self;
+        // The shipped WAL does not fit a repaired manifest, so the store has a hole until the next version of that.
+        let mut receipts = BTreeMap::<PartitionId, PartitionReceipt>::new();
+        for Rollback { tenant, partition, repaired, .. } in &rollbacks {
+            if let Some((repaired, _)) = repaired {
+                receipts
+                    .entry(*partition)
+                    .or_default()
+                    .manifests
+                    .insert(tenant.to_string(), repaired.pointer.version + 1);
             }
-            tenant_objects::delete(bucket, later).await
+        }
+        let manifests = &takeover.manifests;
+        let roll_back = |rollback: Rollback| async move {
+            let recorded = manifests.get(&folder(&rollback.tenant, rollback.partition)).and_then(Option::as_ref);
+            rollback.run(bucket, recorded).await
         };
         stream::iter(rollbacks).map(roll_back).buffer_unordered(Catalog::TENANTS_AT_ONCE).try_collect::<()>().await?;
-        let mut markers = bucket.list(DELETED_TENANTS).await?;
-        markers.retain(|key| !takeover.deleted_tenants.contains(key));
-        tenant_objects::delete(bucket, markers).await?;
+        tenant_objects::delete(bucket, takeover.later_markers(bucket).await?).await?;
         for partition in partitions_in(bucket, &Inventory::default()).await?.into_keys() {
             // The previous cluster replaces the chains only where it has heads. There they are the backup until then.
             if takeover.with_heads.as_ref().is_some_and(|with_heads| !with_heads.contains(&partition.0)) {
                 delete_chains(bucket, partition).await?;
             }
+            // A catch-up would repeat them on the heads of the previous cluster.
+            delete_records_of(bucket, partition, &takeover.by).await?;
             unprotect(bucket, partition).await?;
         }
         if let Some(state) = &takeover.state {
             StateObjects::list(bucket).await?.add(state.as_bytes()).await?;
         }
-        bucket.replace_claim(&takeover.previous).await?;
+        let mut claim = takeover.previous;
+        claim.given_back += 1;
+        bucket.replace_claim(&claim).await?;
+        for (partition, receipt) in receipts {
+            receipt.write(bucket, partition).await?;
+        }
         Ok(bucket.delete(KEY).await?)
     }
-}
-
-/// Returns the lowest version among `keys` that an adoption wrote.
-fn first_adoption(keys: &[String]) -> Option<u64> {
-    let is_adopted = |key: &&String| is_manifest_key(key) && owner_of(key).is_some_and(|owner| owner.term == NO_TERM);
-    keys.iter().filter(is_adopted).filter_map(|key| version_of(key)).min()
 }

@@ -5,8 +5,8 @@ use pharos_model::{PartitionId, TenantId};
 use serde::{Deserialize, Serialize};
 
 use super::error::BackupError;
-use crate::keys::{copy_key, pointer_key};
-use crate::manifest::{Adoptable, Catalog, CommitError, Manifest, ManifestPointer, Origin};
+use crate::keys::{copy_key, manifest_key, pointer_key};
+use crate::manifest::{Adoptable, Catalog, CommitError, Manifest, ManifestPointer, NO_TERM, Origin, WriterTerm};
 use crate::object::Bucket;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -18,6 +18,15 @@ pub(super) struct StoredManifest {
 }
 
 impl StoredManifest {
+    /// Encodes a manifest that no node has written.
+    pub(super) fn of(tenant: &TenantId, manifest: &Manifest) -> Self {
+        let (version, bytes) = (manifest.version, manifest.encode());
+        let (checksum, owner) = (crc32fast::hash(&bytes), WriterTerm { node: 0, term: NO_TERM });
+        let key = manifest_key(tenant, PartitionId(manifest.partition), version, checksum, owner);
+        let text = String::from_utf8_lossy(&bytes).into_owned();
+        Self { pointer: ManifestPointer { version, key, checksum }, is_committed: true, text }
+    }
+
     /// Returns the manifest that a restore would adopt, or `None` if none was ever written.
     pub(super) async fn newest(
         bucket: &Bucket,

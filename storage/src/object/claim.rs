@@ -113,11 +113,18 @@ pub struct Claim {
     /// several if a cluster was lost before it had finished its own restore.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub restoring_from: Vec<String>,
+    /// How often the store was given back to `cluster`, whose nodes may not have noticed that it was taken.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub given_back: u64,
+}
+
+fn is_zero(count: &u64) -> bool {
+    *count == 0
 }
 
 impl Claim {
     pub fn new(cluster: &str, mark: &str, restoring_from: Vec<String>) -> Self {
-        Self { format: FORMAT, cluster: cluster.to_owned(), mark: mark.to_owned(), restoring_from }
+        Self { format: FORMAT, cluster: cluster.to_owned(), mark: mark.to_owned(), restoring_from, given_back: 0 }
     }
 
     pub(super) fn encode(&self) -> Bytes {
@@ -156,6 +163,7 @@ impl Bucket {
             }
             Ok(claim) if !claim.restoring_from.is_empty() => Err(ClaimError::Restoring),
             Ok(claim) if !claim.mark.is_empty() => {
+                self.note_give_back(&claim);
                 // The store is already claimed and nothing else needs conditional writes, so a warning is enough.
                 if let Ok(false) = self.supports_conditional_writes(found).await {
                     warn!(

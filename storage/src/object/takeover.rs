@@ -40,8 +40,20 @@ impl Bucket {
                 self.takeovers.fetch_add(1, Ordering::Relaxed);
                 Err(ObjectError::TakenOver { cluster })
             }
+            // The store may no longer match the metadata.
+            Ok(claim) if self.owner.is_some() && self.note_give_back(&claim) => {
+                self.is_verified.store(false, Ordering::Release);
+                Err(ObjectError::Unverified { key: CLAIM_KEY.to_owned() })
+            }
             _ => Ok(()),
         }
+    }
+
+    /// Returns whether the store was given back since the previous call, which counts as a takeover.
+    pub(super) fn note_give_back(&self, claim: &Claim) -> bool {
+        let is_new = self.given_back.swap(claim.given_back, Ordering::Relaxed) < claim.given_back;
+        self.takeovers.fetch_add(u64::from(is_new), Ordering::Relaxed);
+        is_new
     }
 
     /// Returns a number that changes whenever another cluster is found to have taken the store over.

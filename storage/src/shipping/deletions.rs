@@ -111,6 +111,21 @@ pub(crate) async fn recorded_deletions(
     Ok(commands)
 }
 
+/// Deletes the records that a cluster has written for a partition.
+pub(crate) async fn delete_records_of(
+    bucket: &Bucket,
+    partition: PartitionId,
+    cluster_id: &str,
+) -> Result<(), ObjectError> {
+    let cluster = LogPosition::new(cluster_id, 0, 0).cluster;
+    for key in bucket.list(&deletions_folder(partition)).await? {
+        if RecordName::parse(&key).and_then(|name| name.position).is_some_and(|at| at.cluster == cluster) {
+            bucket.delete(&key).await?;
+        }
+    }
+    Ok(())
+}
+
 const SUFFIX: &str = ".deletion";
 
 pub(crate) fn deletions_folder(partition: PartitionId) -> String {

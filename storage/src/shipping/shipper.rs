@@ -231,7 +231,9 @@ impl Shipper {
             work.chain = None;
         }
         // A cluster that had the store for a while has replaced the chain.
-        work.chain.take_if(|chain| chain.takeovers != self.catalog.bucket().takeovers());
+        if work.chain.take_if(|chain| chain.takeovers != self.catalog.bucket().takeovers()).is_some() {
+            self.progress.send_modify(|progress| progress.shipped = None);
+        }
         let Some(chain) = &work.chain else {
             // A partition that has never had a sample may be about to be restored from the chain in the object store.
             if self.look(|partition| partition.tenants().is_empty()).await? {

@@ -64,6 +64,13 @@ impl Cluster {
         }
     }
 
+    /// Starts a single node on a further machine, which takes the store from the cluster `from` by force.
+    pub(crate) fn start_rehearsal(&self, from: &str) -> Process {
+        let settings = Settings { retention_hours: 720, ..self.machines[0].settings };
+        let line = self.command_line(settings) + " --object-store.restore-force --object-store.restore-from=" + from;
+        Process::start(SimHost::new(&self.world, &Sim::new()), parse_flags(&line), self.window)
+    }
+
     pub(crate) fn start_all(&mut self) {
         (0..self.machines.len()).for_each(|machine| self.start(machine));
     }
@@ -149,16 +156,19 @@ impl Cluster {
         until("all partitions are replicated", is_whole).await
     }
 
-    fn flags(&self, machine: usize) -> ServerFlags {
-        let Settings { block_minutes, ship_seconds, checkpoint_seconds, retention_hours } =
-            self.machines[machine].settings;
-        let mut line = format!(
+    fn command_line(&self, settings: Settings) -> String {
+        let Settings { block_minutes, ship_seconds, checkpoint_seconds, retention_hours } = settings;
+        format!(
             "server --memory.limit=1GB --storage.path={STORAGE_PATH} --storage.cache.size=1MB \
              --storage.seal-interval={block_minutes}m --storage.checkpoint-interval={checkpoint_seconds}s \
              --storage.tsdb.retention.time={retention_hours}h --cluster.partitions={} \
              --object-store={STORE_URL} --object-store.ship-interval={ship_seconds}s",
             self.partitions
-        );
+        )
+    }
+
+    fn flags(&self, machine: usize) -> ServerFlags {
+        let mut line = self.command_line(self.machines[machine].settings);
         if self.machines.len() > 1 {
             let address = |machine| format!("node-{machine}:9094");
             let (own, all) = (address(machine), Vec::from_iter((0..self.machines.len()).map(address)).join(","));
@@ -168,12 +178,16 @@ impl Cluster {
             );
         }
         line.extend(self.restore_from.iter().map(|id| format!(" --object-store.restore-from={id}")));
-        let matches = flags::command().try_get_matches_from(line.split(' ')).expect("the flags exist");
-        let mut flags = ServerFlags::from_matches(&matches).expect("the flags are valid");
-        flags.node.object_delete_delay = DELETE_DELAY;
-        flags.node.retention_notice = RETENTION_NOTICE;
-        flags
+        parse_flags(&line)
     }
+}
+
+fn parse_flags(line: &str) -> ServerFlags {
+    let matches = flags::command().try_get_matches_from(line.split(' ')).expect("the flags exist");
+    let mut flags = ServerFlags::from_matches(&matches).expect("the flags are valid");
+    flags.node.object_delete_delay = DELETE_DELAY;
+    flags.node.retention_notice = RETENTION_NOTICE;
+    flags
 }
 
 /// Polls a condition until it holds.

@@ -167,6 +167,13 @@ pub(crate) enum Step {
         /// The number of objects or folders that the tool leaves out.
         omitted: u8,
     },
+    /// A forced restore takes the store from the running cluster. The other cluster seals, compacts and may delete
+    /// series, until the store is given back.
+    TakeAndGiveBack {
+        sender: Sender,
+        seconds: u64,
+        deletes: bool,
+    },
     CopyDisks,
     /// All nodes start from the copies of their disks, and take over what is newer in the store.
     StartFromCopies,
@@ -196,13 +203,14 @@ enum Kind {
     Snapshot,
     OldDisks,
     StoreCopy,
+    Takeover,
 }
 
-const OPTIONAL_KINDS: [Kind; 14] = {
+const OPTIONAL_KINDS: [Kind; 15] = {
     use Kind::*;
     [
         Late, Delete, Tenants, Eras, Wait, Fault, Restart, Retention, Replace, Restore, Recover, Snapshot, OldDisks,
-        StoreCopy,
+        StoreCopy, Takeover,
     ]
 };
 
@@ -302,6 +310,11 @@ impl Planner {
             Kind::StoreCopy if random.u8(..3) == 0 => {
                 let (key_parts, omitted) = (pick(random, &[0, 1, 1, 4, 5]), pick(random, &[0, 0, 1, 3]));
                 vec![Step::RestoreMixedCopy { sender, key_parts, restarts: random.bool(), omitted }]
+            }
+            // Each moves the samples hours ahead, and they must stay behind the clock.
+            Kind::Takeover if has_pending(|step| matches!(step, Step::TakeAndGiveBack { .. })) => vec![write],
+            Kind::Takeover => {
+                vec![Step::TakeAndGiveBack { sender, seconds: pick(random, &[5, 30, 30]), deletes: random.bool() }]
             }
             Kind::StoreCopy => {
                 let copy = Step::CopyStore { sender, interrupt_after_ms: random.bool().then(|| random.u64(..800)) };

@@ -6,6 +6,7 @@ mod disasters;
 mod operations;
 mod reads;
 mod retention;
+mod takeovers;
 mod writes;
 
 use std::time::Duration;
@@ -156,6 +157,9 @@ impl Run {
             }
             Step::RestoreMixedCopy { sender, key_parts, restarts, omitted } => {
                 self.restore_mixed_copy(sender, key_parts, restarts, omitted).await?;
+            }
+            Step::TakeAndGiveBack { sender, seconds, deletes } => {
+                Box::pin(self.take_and_give_back(sender, Duration::from_secs(seconds), deletes)).await?;
             }
             Step::CopyDisks => self.copy_disks().await?,
             Step::StartFromCopies => self.start_from_copies().await?,

@@ -9,6 +9,7 @@ use pharos_maintenance::backup::plan_give_back;
 use super::super::confirm;
 use super::super::location::Location;
 use super::super::output::Output;
+use super::super::rehearsal::table_of_holes;
 use super::super::table::time;
 
 pub(super) fn command() -> Command {
@@ -33,14 +34,14 @@ pub(super) async fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
         time(plan.takeover.at_ms),
         plan.rolled_back()
     ))?;
-    let next = if plan.kept.is_empty() {
+    let holes = plan.holes();
+    let next = if holes.is_empty() {
         "Its running nodes continue by themselves. Start the others with their usual flags.".to_owned()
     } else {
         output.note(format_args!(
-            "{} manifests, such as that in {}, stay as they are, because data files that {previous} knows were compacted \
-             or have expired. In the blocks that {by} has sealed there, samples that only {previous} has are lost.",
-            plan.kept.len(),
-            plan.kept[0]
+            "Cluster {by} has already deleted data files of cluster {previous}, which gets the files that replaced them \
+             and the unsealed samples of {by}.\n\n{}",
+            table_of_holes(&holes)
         ))?;
         format!("Its nodes exit. Start all of them once with --object-store.restore-from={previous}.")
     };

@@ -44,11 +44,8 @@ impl Run {
             let copied = timeout(delay, Box::pin(copy(&from, &to, &progress, now_ms))).await;
             copied.unwrap_or(Ok(())).map_err(|error| with_causes(&error))?;
         }
-        for checked in [STORE_URL, &url] {
-            if let Some(hole) = self.verify(checked).await?.findings.holes.first() {
-                return Err(format!("{checked} has a hole: {hole}"));
-            }
-        }
+        self.expect_no_hole(STORE_URL).await?;
+        self.expect_no_hole(&url).await?;
         let mut model = self.model.clone();
         model.allow_loss_of_unshipped();
         self.snapshot = Some(Snapshot { url, model });
@@ -138,6 +135,10 @@ impl Run {
         Ok(())
     }
 
+    pub(super) async fn expect_no_hole(&self, url: &str) -> Result<(), Violation> {
+        self.verify(url).await?.findings.holes.first().map_or(Ok(()), |hole| Err(format!("{url} has a hole: {hole}")))
+    }
+
     async fn verify(&self, url: &str) -> Result<Report, Violation> {
         let (bucket, files) = (&self.operators_bucket(url), SimHost::new(&self.cluster.world, &Sim::new()).files());
         let rehearsal = Rehearsal { bucket, is_deep: false, key_file: None, files, scratch: Path::new("/scratch") };
@@ -145,7 +146,7 @@ impl Run {
     }
 
     /// Opens a store from a machine outside the cluster.
-    fn operators_bucket(&self, url: &str) -> Bucket {
+    pub(super) fn operators_bucket(&self, url: &str) -> Bucket {
         let metrics = ObjectMetrics::register(&Registry::new()).expect("the registry is new");
         SimHost::new(&self.cluster.world, &Sim::new()).open_bucket(url, metrics).expect("any URL opens")
     }

@@ -8,7 +8,7 @@ use pharos_model::{LabelSet, Sample, TimeRange, TimestampMs};
 use tokio::time::sleep;
 
 use super::{Run, TimedCrash, tenant_id};
-use crate::cluster::{Violation, within};
+use crate::cluster::{Violation, retry, within};
 use crate::host::BEGAN_MS;
 use crate::model::Key;
 use crate::plan::{Pace, Sender};
@@ -66,8 +66,18 @@ impl Run {
             Pace::Jump => self.senders.newest_ms() + JUMP_MS,
         };
         let write = Write { sender, range: TimeRange::new(start_ms, start_ms + i64::from(samples - 1) * INTERVAL_MS) };
+        self.write(write).await
+    }
+
+    pub(super) async fn write(&mut self, write: Write) -> Result<(), Violation> {
         self.senders.writes.push(write);
         self.send(write, None).await
+    }
+
+    /// Sends the samples of an earlier write to another cluster too.
+    pub(super) async fn copy_write(&mut self, write: Write, other: &Server) -> Result<(), Violation> {
+        let samples = write.keys().map(|key| (key, self.model.send(key, self.senders.last_value))).collect();
+        retry("a write", async || append(other, &samples).await.map_err(|error| error.to_string())).await.map(drop)
     }
 
     pub(super) async fn rewrite(

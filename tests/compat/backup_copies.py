@@ -10,6 +10,7 @@ import argparse
 import json
 import os
 import random
+import resource
 import shutil
 import subprocess
 import threading
@@ -124,6 +125,11 @@ class Tools:
         return steps * INSTANCES * len(TENANTS)
 
 
+def linked(store: Path, target: Path) -> Path:
+    """Copies a directory with hard links, which is safe because a node replaces objects instead of changing them."""
+    return shutil.copytree(store, target, copy_function=os.link)
+
+
 def cluster_of(store: Path) -> str:
     return json.loads((store / "v1/cluster.json").read_text())["cluster"]
 
@@ -146,7 +152,7 @@ def copy_under_load(tools: Tools, node: Server, writer: Writer, copies: int) -> 
         def check(target: object = target) -> None:
             assert tools.holes(target) == []
             # A restore changes its store, so it gets a copy of the copy.
-            shutil.copytree(folder, trial) if target == folder else tools.copy(target, trial)
+            linked(folder, trial) if target == folder else tools.copy(target, trial)
             counts["samples"] += tools.assert_restores(trial, cluster_of(trial), required[target])
             counts["restores"] += 1
 
@@ -166,8 +172,8 @@ def copy_under_load(tools: Tools, node: Server, writer: Writer, copies: int) -> 
     return folder, required[folder]
 
 
-def remove_single_objects(tools: Tools, copy: Path, steps: int, restores_per_kind: int) -> None:
-    """Verifies the copy without each of its objects. Where that passes, restores some of each kind."""
+def remove_single_objects(tools: Tools, copy: Path, steps: int) -> None:
+    """Verifies the copy without each of its objects, and restores it wherever that passes."""
     paths = [path for path in copy.rglob("*") if path.is_file() and "#" not in path.name]
     random.shuffle(paths)
     cluster, trial, aside = cluster_of(copy), copy.with_name("trial"), copy.with_name("aside")
@@ -181,11 +187,9 @@ def remove_single_objects(tools: Tools, copy: Path, steps: int, restores_per_kin
             named[kind] += 1
         else:
             passed[kind] += 1
-            if passed[kind] <= restores_per_kind:
-                tools.assert_restores(shutil.copytree(copy, trial), cluster, steps)
+            tools.assert_restores(linked(copy, trial), cluster, steps)
         aside.rename(path)
-    restores = sum(min(count, restores_per_kind) for count in passed.values())
-    print(f"of {len(paths)} objects, verify named the loss of {dict(named)}\nit passed without {dict(passed)}; {restores} of these were restored")
+    print(f"of {len(paths)} objects, verify named the loss of {dict(named)}\nit passed without {dict(passed)}; all {passed.total()} of these were restored completely")
     assert not named.keys() & passed.keys(), "the kind of an object determines whether it is redundant"
 
 
@@ -193,7 +197,6 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("pharos", help="the binary")
     parser.add_argument("--copies", type=int, default=20)
-    parser.add_argument("--restores-per-kind", type=int, default=3, help="for objects whose removal passes verify")
     arguments = parser.parse_args()
     with servers() as group:
         tools = Tools(group, str(Path(arguments.pharos).resolve()), start_s3(group))
@@ -209,7 +212,9 @@ def main() -> None:
         seals, compactions = log.count("wrote a data file"), log.count("compacted")
         print(f"the node sealed {seals} data files and made {compactions} compactions meanwhile")
         assert seals and compactions
-        remove_single_objects(tools, copy, steps, arguments.restores_per_kind)
+        remove_single_objects(tools, copy, steps)
+    used = [resource.getrusage(who) for who in (resource.RUSAGE_SELF, resource.RUSAGE_CHILDREN)]
+    print(f"{sum(of.ru_utime + of.ru_stime for of in used):.0f} s of CPU time")
 
 
 if __name__ == "__main__":

@@ -135,6 +135,8 @@ ifeq ($(RELEASED),)
 else
 	$(if $(wildcard $(RELEASED)),,$(error RELEASED is set to $(RELEASED), which does not exist))
 	PHAROS_RELEASED=$(abspath $(RELEASED)) $(CARGO) test --workspace --test upgrade -- --nocapture
+	PHAROS_RELEASED=$(abspath $(RELEASED)) PHAROS=$(abspath $(DEBUG_PHAROS)) PYTHONPATH=tests/regressions:tests/compat \
+		$(PYTHON) -B -m pytest -p no:cacheprovider --quiet tests/upgrade
 endif
 
 test-regressions: $(if $(PHAROS),,debug)

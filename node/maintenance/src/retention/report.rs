@@ -16,6 +16,8 @@ pub struct RetentionReport {
     pub in_force: Option<String>,
     /// The members that ask for each set of limits.
     pub requested: BTreeMap<String, Vec<NodeName>>,
+    /// The members that have not said what they ask for. A node of an older release deletes by its own settings.
+    pub unreported: Vec<NodeName>,
     pub change: Option<AnnouncedChange>,
     /// One sentence or paragraph for each problem.
     #[serde(skip)]
@@ -50,7 +52,8 @@ impl RetentionReport {
             failure.map(|failure| format!("The retention cannot be updated: {failure}.")),
         ];
         let in_force = record.in_force.as_ref().map(|policy| policy.limits.describe());
-        Self { in_force, requested, change, problems: problems.into_iter().flatten().collect() }
+        let unreported = record.undeclared(&facts.members).map(NodeName::from).collect();
+        Self { in_force, requested, unreported, change, problems: problems.into_iter().flatten().collect() }
     }
 }
 

@@ -56,9 +56,16 @@ pub(super) async fn run(client: &Client, matches: &ArgMatches) -> anyhow::Result
 fn describe(report: &Value) -> String {
     let mut lines = vec![format!("in force: {}", report["in_force"].as_str().unwrap_or("nothing is deleted yet"))];
     for (limits, nodes) in report["requested"].as_object().into_iter().flatten() {
-        let nodes: Vec<&str> = nodes.as_array().into_iter().flatten().filter_map(Value::as_str).collect();
-        lines.push(format!("{limits} is set on {}", nodes.join(", ")));
+        lines.push(format!("{limits} is set on {}", names(nodes)));
+    }
+    let unreported = names(&report["unreported"]);
+    if !unreported.is_empty() {
+        lines.push(format!("unknown on {unreported}: nodes of an older release delete by their own settings"));
     }
     lines.push(report["change"]["summary"].as_str().unwrap_or("no change is announced").to_owned());
     lines.join("\n")
+}
+
+fn names(nodes: &Value) -> String {
+    Vec::from_iter(nodes.as_array().into_iter().flatten().filter_map(Value::as_str)).join(", ")
 }

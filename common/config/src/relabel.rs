@@ -65,6 +65,12 @@ impl Validate for RelabelConfig {
     const EMPTY: &'static str = "empty or null relabeling rule";
 }
 
+/// Maximum number of bytes that relabelling may add to a label set. Each rule can double its size, so a few dozen rules
+/// would otherwise exhaust the memory.
+pub const GROWTH_BYTES_MAX: usize = 1 << 20;
+/// What a new label counts besides its name and value.
+const LABEL_BYTES: usize = 64;
+
 const DEFAULT_SEPARATOR: &str = ";";
 const DEFAULT_PATTERN: &str = "(.*)";
 const DEFAULT_REPLACEMENT: &str = "$1";
@@ -183,76 +189,77 @@ impl RelabelConfig {
         Ok(())
     }
 
-    /// Applies the rule. Returns `false` if the set is dropped.
-    fn apply(&self, labels: &mut LabelSetBuilder, validation: NameValidation) -> bool {
-        match self.action {
-            Action::Keep => return self.regex.regex.is_match(&self.source_value(labels)),
-            Action::Drop => return !self.regex.regex.is_match(&self.source_value(labels)),
-            Action::KeepEqual => {
-                return labels.get(&self.target_label).unwrap_or_default() == self.source_value(labels);
+    /// Applies the rule. Returns `false` if the set is dropped. `room` is the number of bytes that it may still grow by.
+    fn apply(&self, labels: &mut LabelSetBuilder, validation: NameValidation, room: &mut usize) -> bool {
+        let Some(source) = self.source_value(labels) else { return false };
+        let value = match self.action {
+            Action::Keep => return self.regex.regex.is_match(&source),
+            Action::Drop => return !self.regex.regex.is_match(&source),
+            Action::KeepEqual => return labels.get(&self.target_label).unwrap_or_default() == source,
+            Action::DropEqual => return labels.get(&self.target_label).unwrap_or_default() != source,
+            Action::Replace => {
+                let Some(captures) = self.regex.regex.captures(&source) else { return true };
+                if captures.expanded_len(&self.target_label) + captures.expanded_len(&self.replacement) > GROWTH_BYTES_MAX {
+                    return false;
+                }
+                let (target, value) = (captures.expand(&self.target_label), captures.expand(&self.replacement));
+                return !validation.is_label_name(&target) || set_within(labels, &target, &value, room);
             }
-            Action::DropEqual => {
-                return labels.get(&self.target_label).unwrap_or_default() != self.source_value(labels);
+            Action::Lowercase => source.to_lowercase(),
+            Action::Uppercase => source.to_uppercase(),
+            Action::HashMod => hash_modulus(&source, self.modulus).to_string(),
+            Action::LabelMap => return self.map_names(labels, room),
+            Action::LabelDrop | Action::LabelKeep => {
+                labels.retain(|label| self.regex.regex.is_match(label.name) == (self.action == Action::LabelKeep));
+                return true;
             }
-            Action::Replace => self.replace(labels, validation),
-            Action::Lowercase => {
-                let value = self.source_value(labels).to_lowercase();
-                labels.set(&self.target_label, &value);
-            }
-            Action::Uppercase => {
-                let value = self.source_value(labels).to_uppercase();
-                labels.set(&self.target_label, &value);
-            }
-            Action::HashMod => {
-                let value = hash_modulus(&self.source_value(labels), self.modulus);
-                labels.set(&self.target_label, &value.to_string());
-            }
-            Action::LabelMap => self.map_names(labels),
-            Action::LabelDrop => labels.retain(|label| !self.regex.regex.is_match(label.name)),
-            Action::LabelKeep => labels.retain(|label| self.regex.regex.is_match(label.name)),
-        }
-        true
+        };
+        set_within(labels, &self.target_label, &value, room)
     }
 
-    /// Returns the values of the source labels, joined by the separator. An absent label has an empty value.
-    fn source_value<'a>(&self, labels: &'a LabelSetBuilder) -> Cow<'a, str> {
+    /// Returns the values of the source labels, joined by the separator, or `None` if that is too long. An absent label
+    /// has an empty value.
+    fn source_value<'a>(&self, labels: &'a LabelSetBuilder) -> Option<Cow<'a, str>> {
         let value = |name: &String| labels.get(name).unwrap_or_default();
         match self.source_labels.0.as_slice() {
-            [] => Cow::Borrowed(""),
-            [one] => Cow::Borrowed(value(one)),
-            many => Cow::Owned(many.iter().map(value).collect::<Vec<_>>().join(&self.separator)),
+            [] => Some(Cow::Borrowed("")),
+            [one] => Some(Cow::Borrowed(value(one))),
+            many => {
+                let values: Vec<&str> = many.iter().map(value).collect();
+                let bytes: usize = values.iter().map(|value| value.len() + self.separator.len()).sum();
+                (bytes <= GROWTH_BYTES_MAX).then(|| Cow::Owned(values.join(&self.separator)))
+            }
         }
     }
 
-    fn replace(&self, labels: &mut LabelSetBuilder, validation: NameValidation) {
-        let (target, value) = {
-            let source = self.source_value(labels);
-            let Some(captures) = self.regex.regex.captures(&source) else { return };
-            (captures.expand(&self.target_label), captures.expand(&self.replacement))
-        };
-        if validation.is_label_name(&target) {
-            labels.set(&target, &value);
+    fn map_names(&self, labels: &mut LabelSetBuilder, room: &mut usize) -> bool {
+        let (mut renamed, mut bytes) = (Vec::new(), 0);
+        for label in labels.iter() {
+            let Some(captures) = self.regex.regex.captures(label.name) else { continue };
+            bytes += captures.expanded_len(&self.replacement);
+            if bytes > GROWTH_BYTES_MAX {
+                return false;
+            }
+            renamed.push((captures.expand(&self.replacement), label.value.to_owned()));
         }
-    }
-
-    fn map_names(&self, labels: &mut LabelSetBuilder) {
-        let renamed: Vec<(String, String)> = labels
-            .iter()
-            .filter_map(|label| {
-                let captures = self.regex.regex.captures(label.name)?;
-                Some((captures.expand(&self.replacement), label.value.to_owned()))
-            })
-            .collect();
-        for (name, value) in renamed {
-            labels.set(&name, &value);
-        }
+        renamed.iter().all(|(name, value)| set_within(labels, name, value, room))
     }
 }
 
-/// Applies the rules in order. Returns `false` if a rule drops the set, in which case the contents of `labels` are
-/// unspecified.
+/// Sets a label and takes its growth from `room`. Returns `false` if there is not enough.
+fn set_within(labels: &mut LabelSetBuilder, name: &str, value: &str, room: &mut usize) -> bool {
+    let growth = labels.get(name).map_or(LABEL_BYTES + name.len() + value.len(), |old| value.len().saturating_sub(old.len()));
+    let Some(left) = room.checked_sub(growth) else { return false };
+    *room = left;
+    labels.set(name, value);
+    true
+}
+
+/// Applies the rules in order. Returns `false` if a rule drops the set, or if it grows by more than
+/// [`GROWTH_BYTES_MAX`]. The contents of `labels` are then unspecified.
 pub fn process(labels: &mut LabelSetBuilder, rules: &[RelabelConfig], validation: NameValidation) -> bool {
-    rules.iter().all(|rule| rule.apply(labels, validation))
+    let mut room = GROWTH_BYTES_MAX;
+    rules.iter().all(|rule| rule.apply(labels, validation, &mut room))
 }
 
 /// Returns the last eight bytes of the MD5 sum modulo `modulus`, which must not be zero.

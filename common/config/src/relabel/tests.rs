@@ -195,3 +195,14 @@ fn legacy_target_labels_may_hold_references() {
         assert_eq!(is_legacy_template(text), valid, "{text}");
     }
 }
+
+#[test]
+fn a_set_that_rules_keep_doubling_is_dropped() {
+    let repeated = |rule: &dyn Fn(usize) -> String, times| format!("[{}]", Vec::from_iter((0..times).map(rule)).join(","));
+    let doubled = |_| "{source_labels: [a], target_label: a, replacement: $1$1}".to_owned();
+    check(&repeated(&doubled, 2), "a=x", "a=xxxx");
+    check(&repeated(&doubled, 22), "a=x", "dropped");
+    check(&repeated(&|_| "{source_labels: [a, a], target_label: a}".to_owned(), 22), "a=x", "dropped");
+    let long = format!("a={}", "x".repeat(10_000));
+    check(&repeated(&|n| format!("{{action: labelmap, replacement: 'n{n}_$1'}}"), 8), &long, "dropped");
+}

@@ -27,6 +27,7 @@ pub mod scalar;
 
 pub mod block;
 pub mod environment;
+pub mod operator_variables;
 mod shared_sections;
 #[cfg(test)]
 mod tests;

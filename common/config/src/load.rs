@@ -12,6 +12,7 @@ use twox_hash::XxHash3_64;
 use super::block::{Validate, block};
 use super::environment::{self, Lookup};
 use super::error::{ConfigError, in_file};
+use super::operator_variables::POD_NAME;
 use super::scrape::{PROTOBUF_FIRST_PROTOCOLS, ScrapeConfig};
 use super::server::RetentionConfig;
 use super::yaml::parse_first;
@@ -135,7 +136,11 @@ pub fn print(config: &impl serde::Serialize) -> Result<String, Invalid> {
 }
 
 fn expand_external_labels(config: &mut Config, environment: &Lookup<'_>, warnings: &mut Vec<String>) {
-    for value in config.global.external_labels.values_mut() {
+    for (label, value) in &mut config.global.external_labels {
+        if value == POD_NAME {
+            warnings.push(format!("external label {} is omitted, because a cluster has no {POD_NAME}", quote(label)));
+            value.clear();
+        }
         *value = environment::expand(value, environment, |name| {
             warnings.push(format!("environment variable {} in external_labels is empty", quote(name)));
         });

@@ -13,6 +13,7 @@ use super::error::Invalid;
 use super::http::HttpClientConfig;
 use super::scalar::{ByteSize, PromDuration, join_dir};
 use crate::name_validation::NameValidation;
+use crate::operator_variables::remove_sharding;
 use crate::relabel::RelabelConfig;
 use crate::scrape_protocol::{DEFAULT_PROTOCOLS, EscapingScheme, ScrapeProtocol};
 
@@ -219,6 +220,7 @@ impl ScrapeConfig {
         self.complete_limits(global);
         self.complete_protocols(global)?;
         self.complete_names(global)?;
+        remove_sharding(&mut self.relabel_configs);
         let validation = self.validation();
         for rule in self.relabel_configs.iter().chain(&self.metric_relabel_configs) {
             rule.validate(validation)?;

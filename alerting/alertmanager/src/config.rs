@@ -68,8 +68,18 @@ pub struct ConfigError(String);
 impl Config {
     /// Parses a configuration. Relative paths in it are resolved against `dir`, the directory of the file.
     pub fn parse(text: &str, dir: &Path, grammar: Grammar) -> Result<Self, ConfigError> {
-        let (written, has_more): (RawConfig, bool) =
+        Self::read(text, dir, grammar, None)
+    }
+
+    /// Parses a part that will be added to another configuration, whose `global` section replaces its own.
+    pub fn parse_part(text: &str, global: Global, grammar: Grammar) -> Result<Self, ConfigError> {
+        Self::read(text, Path::new(""), grammar, Some(global))
+    }
+
+    fn read(text: &str, dir: &Path, grammar: Grammar, global: Option<Global>) -> Result<Self, ConfigError> {
+        let (mut written, has_more): (RawConfig, bool) =
             decode(text, Dialect::V2, UnknownKeys::Rejected).map_err(ConfigError)?;
+        written.global = global.or(written.global);
         let mut config = written.complete(dir, grammar).map_err(|((line, _), message)| {
             ConfigError(if line == 0 { message } else { format!("line {line}: {message}") })
         })?;

@@ -19,6 +19,7 @@ mod smtp;
 #[cfg(test)]
 pub(crate) mod testing;
 mod truncate;
+mod unavailable;
 
 mod discord;
 mod email;
@@ -46,6 +47,7 @@ use async_trait::async_trait;
 
 pub use crate::message::Message;
 pub use kinds::{Senders, sender, senders};
+pub use unavailable::unavailable_sender;
 
 /// The dependencies that all senders share.
 #[derive(Clone, Debug)]

@@ -93,7 +93,8 @@ impl Templates {
         Ok(Self { library })
     }
 
-    pub(crate) fn untrusted(self, tenant: TenantId) -> Self {
+    /// Lowers the limits on rendering, for templates that `tenant` has written.
+    pub fn untrusted(self, tenant: TenantId) -> Self {
         Self { library: self.library.untrusted(tenant) }
     }
 

@@ -24,6 +24,7 @@ use crate::config::{Config, Value};
 use crate::matcher::Grammar;
 use crate::send::{SenderOptions, Senders, senders};
 use crate::template::Templates;
+pub use restrictions::check_sns;
 
 /// Maximum size of an upload, and of the configuration in it, once YAML aliases are replaced.
 const EXPANDED_BYTES_MAX: usize = 1 << 20;
@@ -76,21 +77,31 @@ pub fn load(
     check_expansion(upload, EXPANDED_BYTES_MAX)?;
     let (Upload { template_files, alertmanager_config: text }, _) = decode(upload, Dialect::V3, UnknownKeys::Rejected)?;
     check_expansion(&text, EXPANDED_BYTES_MAX)?;
-    let (unresolved, _) = decode::<Value>(&text, Dialect::V2, UnknownKeys::Rejected)?;
-    restrictions::check(&unresolved)?;
+    check_settings(&text)?;
     let parsed = regex::with_budget(PATTERN_BYTES_MAX, || Config::parse(&text, Path::new(""), grammar));
     let (config, pattern_bytes) = parsed.map_err(|error| error.to_string())?;
     let config = config.map_err(|error| error.to_string())?;
     let bytes = upload.len() + pattern_bytes + memory::of_config(&config) + memory::of_templates(&template_files);
-    restrictions::check_sns(&config)?;
+    check_sns(&config)?;
     let templates = Arc::new(templates(template_files, &config.templates)?.untrusted(tenant.clone()));
-    let options = SenderOptions {
+    let options = sender_options(node, firewall);
+    Ok(Loaded { senders: senders(&config, &templates, &options)?, config, templates, bytes })
+}
+
+/// Rejects the text of a configuration if it uses files or proxies, or has too many routes or integrations.
+pub fn check_settings(text: &str) -> Result<(), String> {
+    let (unresolved, _) = decode::<Value>(text, Dialect::V2, UnknownKeys::Rejected)?;
+    restrictions::check(&unresolved)
+}
+
+/// Returns the options for the senders of an untrusted configuration.
+pub fn sender_options(node: &SenderOptions, firewall: Firewall) -> SenderOptions {
+    SenderOptions {
         http: ClientContext { fs: Arc::new(InMemory::default()), proxies: Default::default(), ..node.http.clone() },
         metrics: node.metrics.clone(),
         clouds: Default::default(),
         firewall: Some(firewall),
-    };
-    Ok(Loaded { senders: senders(&config, &templates, &options)?, config, templates, bytes })
+    }
 }
 
 /// Parses all uploaded files, whether or not a pattern names them.

@@ -65,7 +65,8 @@ fn visit_entry(key: &str, value: &Value, counts: &mut Counts) -> Result<(), Stri
     visit(value, counts)
 }
 
-pub(super) fn check_sns(config: &Config) -> Result<(), String> {
+/// Rejects an SNS integration that would use the cloud credentials of the nodes.
+pub fn check_sns(config: &Config) -> Result<(), String> {
     for integration in config.receivers.iter().flat_map(|receiver| &receiver.integrations) {
         let Integration::Sns(sns) = integration else { continue };
         let sigv4 = &sns.sigv4;

@@ -41,6 +41,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("alerting/rules", &["alerting", "model", "promql", "template", "yaml"]),
     ("alerting/alertmanager", &["alerting", "config", "fs", "http-client", "model", "template", "yaml"]),
     ("node/auth", &["cluster", "config", "fs", "http-client", "model", "promql"]),
+    ("node/operator", &["alertmanager", "config", "http-client", "ingest", "model", "promql", "rules"]),
     (
         "node/replica",
         &[
@@ -168,6 +169,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "maintenance",
             "model",
             "node",
+            "operator",
             "promql",
             "query",
             "replica",

@@ -199,7 +199,9 @@ impl RelabelConfig {
             Action::DropEqual => return labels.get(&self.target_label).unwrap_or_default() != source,
             Action::Replace => {
                 let Some(captures) = self.regex.regex.captures(&source) else { return true };
-                if captures.expanded_len(&self.target_label) + captures.expanded_len(&self.replacement) > GROWTH_BYTES_MAX {
+                if captures.expanded_len(&self.target_label) + captures.expanded_len(&self.replacement)
+                    > GROWTH_BYTES_MAX
+                {
                     return false;
                 }
                 let (target, value) = (captures.expand(&self.target_label), captures.expand(&self.replacement));
@@ -248,7 +250,8 @@ impl RelabelConfig {
 
 /// Sets a label and takes its growth from `room`. Returns `false` if there is not enough.
 fn set_within(labels: &mut LabelSetBuilder, name: &str, value: &str, room: &mut usize) -> bool {
-    let growth = labels.get(name).map_or(LABEL_BYTES + name.len() + value.len(), |old| value.len().saturating_sub(old.len()));
+    let growth =
+        labels.get(name).map_or(LABEL_BYTES + name.len() + value.len(), |old| value.len().saturating_sub(old.len()));
     let Some(left) = room.checked_sub(growth) else { return false };
     *room = left;
     labels.set(name, value);

@@ -13,9 +13,9 @@ mod follow;
 mod groups;
 mod kind;
 mod labels;
-pub mod monitors;
 mod object;
 mod plan;
+pub(super) mod reader;
 mod store;
 #[cfg(test)]
 mod tests;

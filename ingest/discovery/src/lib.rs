@@ -56,7 +56,8 @@ use tracing::warn;
 
 use command::Command;
 pub use file::read_groups;
-pub use kubernetes::{ServiceAccount, monitors};
+pub use kubernetes::ServiceAccount;
+pub use kubernetes::reader::{ObjectReader, ReadError};
 pub use metrics::DiscoveryMetrics;
 use state::State;
 

@@ -1,6 +1,7 @@
 //! `pharos convert`: converts Prometheus Operator objects into files that `prometheus.yml` can reference, either once
 //! or periodically.
 
+mod cluster;
 mod folder;
 
 use std::path::PathBuf;
@@ -9,18 +10,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
-use pharos_discovery::DiscoveryMetrics;
-use pharos_discovery::monitors::{Converted, MonitorCluster, MonitorObjects, convert};
+use pharos_discovery::{DiscoveryMetrics, ObjectReader};
 use pharos_fs::{Disk, read_text};
 use pharos_model::clock::SystemClock;
 use pharos_model::duration;
 use pharos_node::{client_context, discovery_options, log};
+use pharos_operator::convert::{Converted, Objects, convert};
 use pharos_promql::ParserOptions;
-use pharos_rules::check::{UnknownKeys, read_groups};
 use prometheus::Registry;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::{eprint_line, features, files, files_arg, print_line};
+use cluster::Cluster;
 use folder::Folder;
 
 pub(crate) fn command() -> Command {
@@ -28,7 +29,7 @@ pub(crate) fn command() -> Command {
         Arg::new(name).long(name).value_name(value).help(help).conflicts_with("file")
     };
     Command::new("convert")
-        .about("Turn ServiceMonitor, PodMonitor, Probe and PrometheusRule objects into files for prometheus.yml")
+        .about("Turn ServiceMonitor, PodMonitor, Probe, ScrapeConfig and PrometheusRule objects into files for prometheus.yml")
         .arg(files_arg().required(false).help("Files with objects in YAML or JSON. Default: read the objects from a Kubernetes cluster"))
         .arg(
             Arg::new("output")
@@ -61,13 +62,13 @@ pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     log::init("warn", log::Format::Logfmt);
     let folder = Folder::new(matches.get_one::<PathBuf>("output").expect("clap requires it"));
     let parser = features::parser_options(matches)?;
-    let mut objects = MonitorObjects::default();
+    let mut objects = Objects::default();
     for file in files(matches) {
         let text = read_text(&Disk, file).map_err(|error| anyhow::anyhow!("{}: {error}", file.display()))?;
         objects.read(&text).map_err(|error| anyhow::anyhow!("{}: {error}", file.display()))?;
     }
     if files(matches).next().is_some() {
-        return Ok(write(&folder, checked(&objects, &parser), &mut Vec::new())?);
+        return Ok(write(&folder, convert(&objects, parser), &mut Vec::new())?);
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
@@ -85,34 +86,20 @@ async fn follow(matches: &ArgMatches, folder: &Folder, parser: &ParserOptions) -
     let namespaces = matches.get_many("namespace").into_iter().flatten().cloned().collect();
     let metrics = DiscoveryMetrics::new(&Registry::new())?;
     let options = discovery_options(client_context(Arc::new(SystemClock::default())), metrics);
-    let cluster = MonitorCluster::new(given("kubeconfig"), namespaces, given("selector"), &options)?;
+    let reader = ObjectReader::new(given("kubeconfig"), &options)?;
+    let cluster = Cluster { reader, namespaces, label_selector: given("selector") };
     let every: Option<&Duration> = matches.get_one("every");
     let mut known = Vec::new();
     loop {
         // The existing files are kept while the Kubernetes cluster is unreachable.
         match (cluster.objects().await, every) {
-            (Ok(objects), None) => return Ok(write(folder, checked(&objects, parser), &mut known)?),
-            (Ok(objects), Some(_)) => drop(write(folder, checked(&objects, parser), &mut known)?),
-            (Err(error), None) => return Err(error.into()),
+            (Ok(objects), None) => return Ok(write(folder, convert(&objects, *parser), &mut known)?),
+            (Ok(objects), Some(_)) => drop(write(folder, convert(&objects, *parser), &mut known)?),
+            (Err(error), None) => return Err(error),
             (Err(error), Some(_)) => eprint_line(format_args!("error: {error}")),
         }
         tokio::time::sleep(*every.expect("it returns without")).await;
     }
-}
-
-/// Converts the objects and drops invalid rule files, because one invalid file would stop a server from loading any of
-/// them.
-fn checked(objects: &MonitorObjects, parser: &ParserOptions) -> Converted {
-    let mut converted = convert(objects);
-    let problems = &mut converted.problems;
-    converted.rule_files.retain(|name, text| match read_groups(text, UnknownKeys::Rejected, parser) {
-        Ok(_) => true,
-        Err(errors) => {
-            problems.extend(errors.iter().map(|error| format!("PrometheusRule {name}: {error}")));
-            false
-        }
-    });
-    converted
 }
 
 /// Writes the files and reports how many changed. Also reports the skipped objects if they differ from `known`.

@@ -198,7 +198,8 @@ fn legacy_target_labels_may_hold_references() {
 
 #[test]
 fn a_set_that_rules_keep_doubling_is_dropped() {
-    let repeated = |rule: &dyn Fn(usize) -> String, times| format!("[{}]", Vec::from_iter((0..times).map(rule)).join(","));
+    let repeated =
+        |rule: &dyn Fn(usize) -> String, times| format!("[{}]", Vec::from_iter((0..times).map(rule)).join(","));
     let doubled = |_| "{source_labels: [a], target_label: a, replacement: $1$1}".to_owned();
     check(&repeated(&doubled, 2), "a=x", "a=xxxx");
     check(&repeated(&doubled, 22), "a=x", "dropped");

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use pharos_discovery::monitors::Converted;
+use pharos_operator::convert::Converted;
 
 /// The first line of every generated file. Files without it were not generated here and are never deleted.
 const MARK: &str = "# Made by `pharos convert`: changes get lost.\n";

@@ -1,0 +1,100 @@
+//! Converts objects to files that a `prometheus.yml` can reference, for `pharos convert`. All namespaces are trusted.
+//!
+//! Invariant: an object is either converted completely or skipped with a reason.
+
+mod objects;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use pharos_config::PromDuration;
+use pharos_config::load::print;
+use pharos_model::{TenantId, duration};
+use pharos_promql::ParserOptions;
+use pharos_rules::check::{UnknownKeys, read_groups};
+use serde_json::{Value, json};
+use twox_hash::XxHash64;
+
+use crate::fields::{Keys, Translator};
+use crate::kind::{Kind, ObjectId};
+use crate::policy::{ALL_NAMESPACES, Policy};
+use crate::rejection::Rejection;
+use crate::sources::Reference;
+use crate::{rules, scrape};
+pub use objects::Objects;
+
+const FILE_NAME_BYTES_MAX: usize = 255;
+
+#[derive(Debug, Default)]
+pub struct Converted {
+    /// A configuration that contains only `scrape_configs`, for use in `scrape_config_files`.
+    pub scrape_configs: String,
+    /// The contents of the rule files, by file name.
+    pub rule_files: BTreeMap<String, String>,
+    /// The objects that were skipped, each with the reason.
+    pub problems: Vec<String>,
+    /// The Secrets and ConfigMaps that the objects refer to.
+    pub references: BTreeSet<Reference>,
+}
+
+/// Converts all objects. Invalid ones are skipped, because one of them would prevent a server from loading any.
+pub fn convert(objects: &Objects, parser: ParserOptions) -> Converted {
+    let trusted_namespaces = [ALL_NAMESPACES.to_owned()].into();
+    let policy = Policy { trusted_namespaces, kubelet_service: None, parser, ..Policy::default() };
+    let (mut converted, mut jobs) = (Converted::default(), Vec::new());
+    for (id, object) in objects.sorted() {
+        let mut translator = Translator::new(&policy, id, TenantId::anonymous(), Some(&objects.sources));
+        translator.is_strict = false;
+        let outcome = match translator.id.kind {
+            Kind::PrometheusRule => rule_file(&mut translator, &object["spec"]).map(|text| {
+                converted.rule_files.insert(rule_file_name(object), text);
+            }),
+            Kind::AlertmanagerConfig => {
+                Err(Rejection::Invalid("only a server reads it, because alertmanager.yml cannot include files".into()))
+            }
+            _ => checked_jobs(&mut translator, &object["spec"]).map(|checked| jobs.extend(checked)),
+        };
+        converted.problems.extend(outcome.err().map(|problem| format!("{}: {problem}", translator.id)));
+        converted.references.extend(translator.references);
+    }
+    converted.scrape_configs = print(&json!({"scrape_configs": jobs})).unwrap_or_default();
+    converted
+}
+
+fn checked_jobs(translator: &mut Translator<'_>, spec: &Value) -> Result<Vec<Keys>, Rejection> {
+    let check = |mut draft: scrape::Draft, translator: &Translator<'_>| {
+        // The server's interval is not known here, and may be shorter than the timeout.
+        let timeout = draft.keys.get("scrape_timeout").and_then(|text| duration::parse_ms(text.as_str()?).ok());
+        if let Some(interval) = timeout.map(PromDuration).map(scrape::interval_for) {
+            draft.keys.entry("scrape_interval").or_insert_with(|| interval.to_string().into());
+        }
+        match draft.missing {
+            Some(missing) => Err(missing),
+            None => scrape::load(translator, &draft).map(|_| draft.keys),
+        }
+    };
+    scrape::drafts(translator, spec)?.into_iter().map(|draft| check(draft, translator)).collect()
+}
+
+fn rule_file(translator: &mut Translator<'_>, spec: &Value) -> Result<String, Rejection> {
+    let text = print(&rules::file(translator, spec)?).map_err(|error| Rejection::at("spec", error))?;
+    // No API server has checked a file for misspelled fields.
+    if let Some(path) = translator.ignored.iter().find(|path| path.starts_with("spec.groups[")) {
+        return Err(Rejection::at(path, "there is no such field"));
+    }
+    let checked = read_groups(&text, UnknownKeys::Rejected, &translator.policy.parser);
+    checked.map(|_| text).map_err(|errors| Rejection::of_parser("spec.groups", &errors.join("\n")))
+}
+
+/// Returns the name of the file for a `PrometheusRule`. The name of an object can be longer than that of a file.
+pub fn rule_file_name(object: &Value) -> String {
+    let ObjectId { namespace, name, .. } = ObjectId::of(Kind::PrometheusRule, object);
+    let stem = format!("{namespace}-{name}-{}", object["metadata"]["uid"].as_str().unwrap_or_default());
+    let name = format!("{stem}.yaml");
+    if name.len() <= FILE_NAME_BYTES_MAX {
+        return name;
+    }
+    let suffix = format!("-{:016x}.yaml", XxHash64::oneshot(0, stem.as_bytes()));
+    format!("{}{suffix}", &stem[..stem.floor_char_boundary(FILE_NAME_BYTES_MAX - suffix.len())])
+}

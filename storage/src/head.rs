@@ -3,6 +3,7 @@
 //! - `append` validates and stores samples, `deltas` adds deltas up, and `delta_ids` recognizes their retries.
 //! - `histograms` and `start_timestamps` handle native histograms and start timestamps.
 //! - `expiry` seals, drops and deletes.
+//! - `ended` finds the series that have ended, and `release` removes them before their blocks are sealed.
 //! - `late` finds the samples that belong in a late head.
 //! - `memory` counts what the series cost.
 //! - [`selection`] reads.
@@ -11,13 +12,15 @@
 //! Chunk files and series references belong to the partition, because its tenants share them.
 //!
 //! Invariant: a head changes only by applying commands, as a function of its state and the command, so all replicas
-//! stay equal. Chunk boundaries are exempt: they may differ between replicas, but the results of reads may not.
+//! stay equal. Chunk boundaries and the arrival times of samples are exempt: they may differ between replicas, but the
+//! results of commands and reads may not.
 
 mod append;
 pub(crate) mod cardinality;
 pub(crate) mod checkpoint;
 mod delta_ids;
 mod deltas;
+mod ended;
 pub mod exemplars;
 mod expiry;
 mod histograms;
@@ -27,6 +30,7 @@ mod memory;
 mod out_of_order;
 mod overwrite;
 pub(crate) mod refs;
+mod release;
 mod relocation;
 pub mod sealing;
 pub mod selection;
@@ -45,6 +49,7 @@ use crate::chunk::histogram::OpenHistogramChunk;
 use crate::index::{Index, Slot};
 use crate::record::SeriesRef;
 
+pub use ended::EndedCounts;
 pub use exemplars::SeriesExemplars;
 pub use sealing::{HeadExtent, SealRule, closed_blocks};
 pub use selection::HeadSelection;
@@ -54,10 +59,12 @@ pub(crate) use append::AppendCounts;
 pub(crate) use late::LateSamples;
 
 use delta_ids::DeltaIds;
+use ended::{Activity, EndedSeries};
 use exemplars::ExemplarRing;
 use histograms::OutOfOrderHistograms;
 use out_of_order::OutOfOrderBuffer;
 use refs::SeriesRefTable;
+use release::Releases;
 use start_timestamps::HeadStartTimestamps;
 use watermark::Watermark;
 
@@ -78,6 +85,7 @@ struct Series {
     /// The most recently cut full chunk.
     last_chunk: ChunkPtr,
     series: SeriesRef,
+    activity: Activity,
 }
 
 /// The head of one tenant.
@@ -100,6 +108,8 @@ pub(crate) struct Head {
     /// The deleted time ranges of each series, disjoint and ascending.
     tombstones: HashMap<SeriesRef, Vec<TimeRange>>,
     exemplars: ExemplarRing,
+    ended: EndedSeries,
+    releases: Releases,
     /// A lower bound on the timestamps of all samples.
     min_ts: Option<TimestampMs>,
     /// The time cells that contain samples. They let `min_ts` skip a gap when the samples before the gap are dropped.
@@ -130,6 +140,8 @@ impl Head {
             delta_ids: DeltaIds::default(),
             tombstones: HashMap::new(),
             exemplars: ExemplarRing::new(options.exemplars_max),
+            ended: EndedSeries::default(),
+            releases: Releases::default(),
             min_ts: None,
             occupied: BTreeSet::new(),
             last_cell: None,

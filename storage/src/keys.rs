@@ -155,6 +155,14 @@ pub(crate) fn is_late(key: &str) -> bool {
     block.is_some_and(|(_, block)| block.starts_with(LATE_BLOCK))
 }
 
+/// The prefix of the head's name in the key of a file with ended series, which is otherwise that of a late file.
+pub(crate) const ENDED_HEAD: &str = "ended";
+
+pub(crate) fn is_ended(key: &str) -> bool {
+    let block = key.rsplit('/').next().and_then(|name| name.split_once("-i"));
+    block.and_then(|(_, block)| block.strip_prefix(LATE_BLOCK)).is_some_and(|head| head.starts_with(ENDED_HEAD))
+}
+
 pub(crate) fn is_imported(key: &str) -> bool {
     key.rsplit('/').next().is_some_and(|name| name.contains("-i"))
 }

@@ -48,6 +48,8 @@ mod history_tests;
 #[cfg(test)]
 mod late_tests;
 #[cfg(test)]
+mod release_tests;
+#[cfg(test)]
 mod test_histograms;
 #[cfg(test)]
 mod test_node;

@@ -135,8 +135,8 @@ impl Retired {
 #[derive(Clone, Debug)]
 pub enum Edit {
     AddFile(FileEntry),
-    /// Adds the files of a late head. They follow the existing files with the same start, which therefore keep
-    /// precedence for a timestamp that both have.
+    /// Adds the files of a late head or of ended series. They follow the existing files with the same start, which
+    /// therefore keep precedence for a timestamp that both have.
     AddLateFiles(Vec<FileEntry>),
     /// Removes files by key, together with their downsampled files. Keys that are not listed are ignored.
     RemoveFiles(Vec<String>),
@@ -280,7 +280,12 @@ impl Manifest {
     fn insert(&mut self, file: &FileEntry) {
         let files = if file.resolution_ms == 0 { &mut self.files } else { &mut self.downsampled };
         let key = |file: &FileEntry| (file.start_ms, file.level, file.resolution_ms);
-        let position = files.partition_point(|other| key(other) < key(file));
+        let mut position = files.partition_point(|other| key(other) < key(file));
+        if !file.is_imported() {
+            // Ended series were stored first, and keep precedence for a timestamp that both files have.
+            let is_earlier = |other: &&FileEntry| other.start_ms == file.start_ms && other.has_ended_series();
+            position += files[position..].iter().take_while(is_earlier).count();
+        }
         files.insert(position, file.clone());
         // The key may be retired if the same owner wrote and lost this file before its Raft group was recreated.
         self.retired.retain(|retired| retired.key != file.key && retired.key != file.index_key());
@@ -412,7 +417,7 @@ impl FileEntry {
     }
 
     fn covers(&self, span: BlockSpan) -> bool {
-        self.start_ms <= span.start_ms && span.end_ms <= self.end_ms
+        self.start_ms <= span.start_ms && span.end_ms <= self.end_ms && !self.has_ended_series()
     }
 
     /// Records that the file may have only a part of its block, as in a backup, by narrowing its span to its samples

@@ -41,6 +41,7 @@ pub struct StorageMetrics {
     /// Data files written from late heads.
     pub late_files: IntCounter,
     pub late_flushes_failed: IntCounter,
+    pub releases_failed: IntCounter,
     /// Data files dropped by retention, by time or by size.
     pub files_expired: IntCounter,
     /// What an announced change of the retention will delete by size.
@@ -150,6 +151,10 @@ impl StorageMetrics {
                 "Samples imported into data files from blocks of other stores.",
             )?,
             late_files: counter("pharos_storage_late_files_total", "Data files written from late samples.")?,
+            releases_failed: counter(
+                "pharos_storage_releases_failed_total",
+                "Attempts to move ended series from the heads to data files that failed.",
+            )?,
             late_flushes_failed: counter(
                 "pharos_storage_late_flushes_failed_total",
                 "Attempts to write late samples to data files that failed.",

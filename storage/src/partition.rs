@@ -12,6 +12,7 @@ mod checkpoint;
 mod checkpoint_store;
 mod counts;
 mod drop_tenant;
+mod ended;
 mod export;
 mod import;
 mod late;
@@ -29,12 +30,12 @@ mod state;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock, RwLockWriteGuard};
 use pharos_fs::FileSystem;
-use pharos_model::{BlockSpan, TenantId, TimeRange, TimestampMs};
+use pharos_model::{BlockSpan, LabelSet, TenantId, TimeRange, TimestampMs};
 
 use crate::change_log::{ChangeLog, ChangesSince, Revision};
 use crate::chunk::files::ChunkFileList;
@@ -177,6 +178,9 @@ pub struct Partition {
     /// See [`Self::removals`]. It changes only while `state` is locked for writing.
     removals: AtomicU64,
     growth: Mutex<Growth>,
+    released: Mutex<Growth>,
+    /// See [`Self::set_clock`].
+    clock_s: AtomicU32,
     copies: CopyBudget,
     captures: PendingCaptures,
 }
@@ -211,6 +215,8 @@ impl Partition {
             charged_bytes,
             removals: AtomicU64::new(0),
             growth: Mutex::default(),
+            released: Mutex::default(),
+            clock_s: AtomicU32::new(ended::NO_TIME),
             copies: CopyBudget::default(),
             captures: PendingCaptures::default(),
         };
@@ -289,6 +295,7 @@ impl Partition {
         match command {
             Command::Append(record) => {
                 let (head, mut shared) = state.head_for_append(&record.tenant);
+                head.set_clock(self.now_s());
                 let late_from_ms = head.late_from_ms(&record);
                 let (mut response, mut counts) = head.append(&record, &mut shared, others_bytes, |series, bytes| {
                     self.growth.lock().add(&record.tenant, series, bytes);
@@ -333,6 +340,19 @@ impl Partition {
             }
             Command::DropLate { tenant, generation } => {
                 state.drop_late(&tenant, generation);
+                Vec::new()
+            }
+            Command::ChooseEnded { tenant, generation, series } => {
+                if let Some((head, shared)) = state.head_mut(&tenant) {
+                    head.choose(generation, &series, &shared);
+                }
+                Vec::new()
+            }
+            Command::ReleaseEnded { tenant, generation } => {
+                let on_released = |series: &LabelSet, bytes| self.released.lock().add(&tenant, series, bytes);
+                let series = state.release(&tenant, generation, on_released);
+                self.metrics.counters().series_removed.inc_by(series);
+                self.metrics.counters().series_released.inc_by(series);
                 Vec::new()
             }
             Command::DropTenant { tenant } => {

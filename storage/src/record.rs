@@ -14,8 +14,8 @@ pub use append::{
     AppendLimits, AppendRecord, AppendRecordBuilder, FreshSeries, RECORD_BODY_BYTES_MAX, RecordTime, SeriesExemplar,
 };
 pub use control::{
-    DeleteCommand, MATCHERS_MAX, TooManyMatchers, close_head, delete_and_remove_series, delete_series, drop_covered,
-    drop_late, drop_tenant, freeze_late, read_reference_time, seal_floor,
+    DeleteCommand, MATCHERS_MAX, TooManyMatchers, choose_ended, close_head, delete_and_remove_series, delete_series,
+    drop_covered, drop_late, drop_tenant, freeze_late, read_reference_time, release_ended, seal_floor,
 };
 pub use response::{AppendResponse, RejectedSample, decode_delete_response, decode_reference_time};
 pub use start_timestamps::SampleStartTimestamps;
@@ -77,6 +77,17 @@ pub enum Command {
         tenant: TenantId,
         generation: u64,
     },
+    /// See [`choose_ended`].
+    ChooseEnded {
+        tenant: TenantId,
+        generation: u64,
+        series: Vec<SeriesRef>,
+    },
+    /// See [`release_ended`].
+    ReleaseEnded {
+        tenant: TenantId,
+        generation: u64,
+    },
     /// See [`drop_tenant`].
     DropTenant {
         tenant: TenantId,
@@ -101,6 +112,7 @@ impl Command {
             | RecordKind::AppendDelta
             | RecordKind::AppendIdentifiedDelta
             | RecordKind::AppendCeiling
+            | RecordKind::AppendActiveLimit
             | RecordKind::AppendVersion7 => AppendRecord::decode(kind, tenant, &mut reader).map(Self::Append),
             RecordKind::SealFloor => Ok(Self::SealFloor { tenant, until_ms: reader.signed("seal floor")? }),
             RecordKind::DropCovered => Ok(Self::DropCovered { tenant, until_ms: reader.signed("drop floor")? }),
@@ -109,6 +121,11 @@ impl Command {
             }
             RecordKind::FreezeLate => Ok(Self::FreezeLate { tenant, generation: reader.varint("generation")? }),
             RecordKind::DropLate => Ok(Self::DropLate { tenant, generation: reader.varint("generation")? }),
+            RecordKind::ChooseEnded => {
+                let generation = reader.varint("generation")?;
+                Ok(Self::ChooseEnded { tenant, generation, series: control::decode_series(&mut reader)? })
+            }
+            RecordKind::ReleaseEnded => Ok(Self::ReleaseEnded { tenant, generation: reader.varint("generation")? }),
             RecordKind::DropTenant => Ok(Self::DropTenant { tenant }),
             RecordKind::ReadReferenceTime => Ok(Self::ReadReferenceTime { tenant }),
             _ => Err(RecordError::UnknownKind(byte)),
@@ -123,6 +140,8 @@ impl Command {
             | Self::DropCovered { tenant, .. }
             | Self::FreezeLate { tenant, .. }
             | Self::DropLate { tenant, .. }
+            | Self::ChooseEnded { tenant, .. }
+            | Self::ReleaseEnded { tenant, .. }
             | Self::DropTenant { tenant }
             | Self::ReadReferenceTime { tenant }
             | Self::DeleteSeries(DeleteCommand { tenant, .. }) => tenant,
@@ -140,6 +159,8 @@ pub(crate) fn may_scan_head(command: &[u8]) -> bool {
                 | RecordKind::DeleteSeries
                 | RecordKind::RemoveSeries
                 | RecordKind::DropLate
+                | RecordKind::ChooseEnded
+                | RecordKind::ReleaseEnded
                 | RecordKind::DropTenant
         )
     )
@@ -147,7 +168,10 @@ pub(crate) fn may_scan_head(command: &[u8]) -> bool {
 
 /// Returns the tenant of a command that drops samples from a head because data files hold them.
 pub(crate) fn tenant_of_drop(command: &[u8]) -> Option<TenantId> {
-    let is_drop = matches!(RecordKind::of(command), Some(RecordKind::DropCovered | RecordKind::DropLate));
+    let is_drop = matches!(
+        RecordKind::of(command),
+        Some(RecordKind::DropCovered | RecordKind::DropLate | RecordKind::ReleaseEnded)
+    );
     is_drop.then(|| decode_tenant(&mut Reader::new(&command[1..])).ok()).flatten()
 }
 

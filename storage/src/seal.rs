@@ -4,7 +4,8 @@
 //! repeats the step. A file's key depends only on the block and the writer's term, the manifest accepts each block
 //! once, and the head drops only what a committed manifest covers.
 //!
-//! Samples that arrive after their block was closed are written to files of their own by the [`LateFlusher`].
+//! Samples that arrive after their block was closed are written to files of their own by the [`LateFlusher`], and so
+//! are ended series that cannot wait for their block.
 //!
 //! Invariant: readers see each sample exactly once throughout, because [`crate::select`] merges the head and the files
 //! by time.
@@ -12,13 +13,14 @@
 mod encode;
 mod error;
 mod late;
+mod release;
 mod sealer;
 mod work;
 
 pub use encode::{BlockFile, OnDamage};
 pub use error::{HeadLogError, SealError};
-pub(crate) use late::LateFiles;
 pub use late::LateFlusher;
+pub(crate) use late::{Flushed, LateFiles};
 pub(crate) use sealer::file_entry;
 pub use sealer::{HeadLog, SealReport, Sealer};
 pub use work::SealWork;

@@ -15,7 +15,7 @@ use crate::manifest::{Catalog, FileEntry, Manifest, MemoryPointers, WriterTerm, 
 use crate::object::{Bucket, ObjectError};
 use crate::partition::Partition;
 use crate::read::run_blocking;
-use crate::seal::{BlockFile, LateFiles, OnDamage, SealError, file_entry};
+use crate::seal::{BlockFile, Flushed, LateFiles, OnDamage, SealError, file_entry};
 
 /// Maximum number of blocks written from one head. A head holds hours of data, or a few days during a backfill.
 const HEAD_BLOCKS_MAX: usize = 1_024;
@@ -100,7 +100,8 @@ impl DataSnapshot<'_> {
         let mut files = Vec::new();
         for generation in run_blocking(move || Ok(partition.late_generations(&of))).await? {
             let Self { partition, owner, .. } = *self;
-            let head = LateFiles { partition, tenant, generation, owner, version: 0, damage: OnDamage::Fail };
+            let flushed = Flushed::Late(generation);
+            let head = LateFiles { partition, tenant, flushed, owner, version: 0, damage: OnDamage::Fail };
             // The manifest may have files of the same head, so these get other keys.
             let name = format!("{generation}_backup");
             let key_of = |span| late_key(tenant, self.catalog.partition(), span, &name, owner, 0);

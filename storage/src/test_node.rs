@@ -188,11 +188,15 @@ impl TestNode {
         }
     }
 
+    pub(crate) fn flusher(&self, block_ms: i64) -> LateFlusher {
+        let (partition, catalog, metrics) = (self.partition.clone(), self.catalog.clone(), self.metrics.clone());
+        LateFlusher { partition, catalog, log: self.log(), metrics, block_ms, damage: self.damage }
+    }
+
     /// Flushes the oldest late head, whether or not it is due. Returns whether there was one.
     pub(crate) async fn flush_late(&self, block_ms: i64, owner: WriterTerm) -> Result<bool, SealError> {
         let Some((tenant, generation)) = self.partition.due_late_heads(0, 0).pop() else { return Ok(false) };
-        let (partition, catalog, metrics) = (self.partition.clone(), self.catalog.clone(), self.metrics.clone());
-        let flusher = LateFlusher { partition, catalog, log: self.log(), metrics, block_ms, damage: self.damage };
+        let flusher = self.flusher(block_ms);
         flusher.run(&tenant, generation, owner, pharos_model::Clock::now_ms(&*self.clock)).await.map(|_| true)
     }
 

@@ -126,6 +126,8 @@ features! {
     HaProgress = 8,
     /// Workers accept a scope whose tenants have different lookback limits.
     TenantLookbacks = 8,
+    /// Partitions release ended series, and leave those with a staleness marker out of their series limit.
+    EndedSeries = 8,
     /// The metadata stores the leases that permit nodes to stop, and nodes report that they are stopping.
     StopLeases = 8,
 }

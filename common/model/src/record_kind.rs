@@ -57,6 +57,10 @@ kinds! {
         DropTenant = 20,
         /// A prefix of an append whose samples are deltas with IDs.
         AppendIdentifiedDelta = 24,
+        ChooseEnded = 30,
+        ReleaseEnded = 31,
+        /// A prefix like `AppendVersion7`, whose series limit does not count series that a staleness marker has ended.
+        AppendActiveLimit = 32,
         /// The state of a rule group (`docs/format/alert-state.md`).
         RuleState = 128,
         /// The position of a remote write destination (`docs/format/remote-write.md`).

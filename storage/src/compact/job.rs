@@ -5,7 +5,10 @@ use std::sync::Arc;
 use pharos_model::{BlockSpan, PartitionId, TenantId, TimestampMs};
 
 use super::CompactError;
-use crate::keys::{SEVERAL_BLOCKS, compacted_key, downsampled_key, imported_key, is_imported, rewritten_key};
+use crate::keys::{
+    ENDED_HEAD, SEVERAL_BLOCKS, compacted_key, downsampled_key, imported_key, is_ended, is_imported, late_key,
+    rewritten_key,
+};
 use crate::manifest::{FileEntry, Manifest, WriterTerm, imported_span};
 
 /// The files to compact, all taken from one version of the manifest.
@@ -37,9 +40,12 @@ impl Job {
             let keys = vec![rewritten_key(&files[0].key, owner, version)];
             return Self { manifest: Arc::clone(manifest), files, level, keys, span };
         }
+        let awaits_block = level == 0 && (files.len() > 1 || end_ms > closed_until_ms);
         // If the span of the output covered blocks that the head may still receive, those blocks would appear to be
         // sealed.
-        let key = if files.iter().all(FileEntry::is_imported) && (level == 0 || end_ms > closed_until_ms) {
+        let key = if awaits_block && files.iter().all(FileEntry::has_ended_series) {
+            late_key(tenant, partition, span, ENDED_HEAD, owner, version)
+        } else if files.iter().all(FileEntry::is_imported) && (level == 0 || end_ms > closed_until_ms) {
             imported_key(tenant, partition, span, level, SEVERAL_BLOCKS, owner, version)
         } else {
             compacted_key(tenant, partition, span, level, owner, version)
@@ -57,7 +63,7 @@ impl Job {
     /// Returns the span to record in the manifest for an output whose last sample is at `max_ts`.
     pub(super) fn span(&self, max_ts: TimestampMs) -> BlockSpan {
         // Downsampled files of the same raw file are identified by their span, so the span must not change.
-        if is_imported(&self.keys[0]) && self.lone_downsampled_file().is_none() {
+        if is_imported(&self.keys[0]) && !is_ended(&self.keys[0]) && self.lone_downsampled_file().is_none() {
             imported_span(max_ts)
         } else {
             self.span

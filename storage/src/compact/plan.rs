@@ -22,6 +22,8 @@ pub const INPUT_ROWS_MAX: u64 = 256 << 10;
 /// Maximum total size of the inputs in bytes. This bounds the work that is lost if the leader stops during a
 /// compaction.
 pub const INPUT_BYTES_MAX: u64 = 4 << 30;
+/// The number of files with ended series of one block that are merged before the block is sealed.
+const ENDED_FILES_MERGED: usize = 8;
 
 /// Limits on the files that compaction produces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,7 +65,7 @@ pub fn merges(files: &[FileEntry], closed_until_ms: TimestampMs, rule: &MergeRul
             let window = files[0].start_ms.div_euclid(width_ms);
             let is_within = (end_ms - 1).div_euclid(width_ms) == window;
             let is_closed = window.saturating_add(1).saturating_mul(width_ms) <= closed_until_ms
-                || files.iter().all(FileEntry::is_imported);
+                || files.iter().all(|file| file.is_imported() && !file.has_ended_series());
             (is_within && is_closed && files.iter().all(|file| file.level < level)).then_some(window)
         };
         let mut of_level = Vec::new();
@@ -81,7 +83,18 @@ pub fn merges(files: &[FileEntry], closed_until_ms: TimestampMs, rule: &MergeRul
         found.extend(of_level.into_iter().rev());
     }
     found.extend(late_merges(files, closed_until_ms, rule));
+    found.extend(ended_merges(files, rule));
     found
+}
+
+/// Returns the merges that keep the files of ended series few while their block is still in the head.
+fn ended_merges(files: &[FileEntry], rule: &MergeRule) -> Vec<Merge> {
+    let is_due = |part: &[FileEntry]| {
+        part.iter().all(|file| file.has_ended_series() && file.start_ms == part[0].start_ms)
+            && fits(part, rule, u64::MAX)
+    };
+    let due = files.windows(ENDED_FILES_MERGED).enumerate().filter(|(_, part)| is_due(part));
+    due.map(|(at, _)| Merge { level: 0, files: at..at + ENDED_FILES_MERGED }).collect()
 }
 
 /// Returns the merges that take late samples into the files of their time, whatever the level of those. A file of late

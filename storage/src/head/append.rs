@@ -3,6 +3,7 @@
 //! Invariant: the decision depends only on the head and the record. The time bounds come from the state of the head
 //! before the record, so that a batch of historical samples is not rejected because of its own newest samples.
 
+mod creation;
 mod deltas;
 
 use pharos_append::{RejectReason, SamplePosition};
@@ -13,8 +14,6 @@ use self::deltas::Delta;
 use super::exemplars::LateExemplars;
 use super::lookup::{SampleLookup, SampleValue};
 use super::{CELL_MS, Head, Series, Shared};
-use crate::chunk::chunk_file::ChunkPtr;
-use crate::chunk::codec::OpenChunk;
 use crate::chunk::files::ChunkFiles;
 use crate::index::{Slot, push_tight};
 use crate::record::{AppendLimits, AppendRecord, AppendResponse, RecordTime, RejectedSample, SeriesRef};
@@ -58,6 +57,9 @@ struct RecordAppender<'a, 'b> {
     is_delta: bool,
     has_version_7_rules: bool,
     series_max: usize,
+    limits_active_series: bool,
+    /// The newest timestamp that the most recently created series had when it was released.
+    resumed_ms: Option<TimestampMs>,
     /// The charge from which this head creates no more series.
     charged_bytes_max: u64,
     counts: AppendCounts,
@@ -197,6 +199,8 @@ impl Head {
             is_delta,
             has_version_7_rules: record.has_version_7_rules,
             series_max,
+            limits_active_series: record.limits_active_series,
+            resumed_ms: None,
             charged_bytes_max,
             counts,
             shared,
@@ -212,6 +216,7 @@ impl Head {
                 continue;
             };
             let sample = NewSample { ts: record.known_ts[at], value, start_ts: start_timestamps.stored(at) };
+            self.note_arrival(slot, sample.ts);
             let zero_sample_ts = start_timestamps.created_zero_sample(at);
             if let Some(&id) = record.delta_ids.get(at) {
                 deltas.push(Delta { slot, id, sample, zero_sample_ts, position: SamplePosition::Known(at) });
@@ -234,6 +239,9 @@ impl Head {
             let found = known.unwrap_or_else(|| self.find_or_create(fresh.labels.as_bytes(), fresh.ts, &mut appender));
             last = found.ok().map(|slot| (&fresh.labels, slot)).or(last);
             response.fresh.push(found.ok().map(|slot| self.series_at(slot)));
+            if let Ok(slot) = found {
+                self.note_arrival(slot, fresh.ts);
+            }
             let zero_sample_ts = start_timestamps.created_zero_sample(position);
             if let (Ok(slot), Some(&id)) = (found, record.delta_ids.get(position)) {
                 deltas.push(Delta { slot, id, sample, zero_sample_ts, position: SamplePosition::Fresh(at) });
@@ -241,7 +249,13 @@ impl Head {
                 if let (Ok(slot), Some(start)) = (found, zero_sample_ts) {
                     self.insert_zero_sample(slot, start, sample, &mut appender);
                 }
-                let result = found.and_then(|slot| self.store_sample(slot, sample, &mut appender));
+                let result = match found {
+                    Ok(slot) => self.store_sample(slot, sample, &mut appender),
+                    Err(RejectReason::DuplicateTimestamp) if self.was_released_with(&fresh.labels, value) => {
+                        Ok(StoredAs::Duplicate)
+                    }
+                    Err(reason) => Err(reason),
+                };
                 record_result(result, SamplePosition::Fresh(at), &mut response, &mut appender.counts);
             }
             if appender.counts.series_created > created_before {
@@ -260,34 +274,6 @@ impl Head {
             }
         }
         (response, appender.counts)
-    }
-
-    /// Finds or creates the series of a sample that came with labels. No series is created for a sample that would be
-    /// rejected.
-    fn find_or_create(
-        &mut self,
-        labels: &[u8],
-        ts: TimestampMs,
-        appender: &mut RecordAppender<'_, '_>,
-    ) -> Result<Slot, RejectReason> {
-        if let Some(slot) = self.index.find(labels) {
-            return Ok(slot);
-        }
-        appender.bounds.route(ts, None)?;
-        if self.index.len() >= appender.series_max || !self.index.has_space_for(labels) {
-            return Err(RejectReason::SeriesLimit);
-        }
-        if self.charged_bytes() >= appender.charged_bytes_max {
-            return Err(RejectReason::MemoryLimit);
-        }
-        let slot = self.index.insert(labels);
-        let Some(series) = appender.shared.refs.assign(self.head_number, slot) else {
-            self.index.remove(slot);
-            return Err(RejectReason::SeriesLimit);
-        };
-        self.register_series(slot, Series { chunk: OpenChunk::EMPTY, last_chunk: ChunkPtr::NONE, series });
-        appender.counts.series_created += 1;
-        Ok(slot)
     }
 
     pub(super) fn register_series(&mut self, slot: Slot, series: Series) {
@@ -363,7 +349,7 @@ impl Head {
         sample: NewSample<'_>,
         appender: &mut RecordAppender<'_, '_>,
     ) {
-        let newest = self.newest_ts(slot);
+        let newest = self.newest_ts(slot).or(appender.resumed_ms);
         let in_order = start < sample.ts && appender.bounds.route(start, newest) == Ok(AppendPath::InOrder);
         // Each delta has its own start timestamp, but only the first one is the start of the total.
         if !in_order || appender.is_delta && newest.is_some() {
@@ -408,6 +394,8 @@ impl Head {
             SampleValue::Float(bits) => self.append_float(slot, ts, bits, files),
             SampleValue::Histogram(histogram) => self.append_histogram(slot, ts, histogram, files),
         }
+        self.note_newest(slot, value.bits());
+        self.releases.keep_series(slot);
         if start_ts != 0 {
             let count = self.open_count(slot);
             self.start_timestamps.record(slot, usize::from(count) - 1, start_ts);
@@ -416,6 +404,7 @@ impl Head {
 
     fn append_out_of_order(&mut self, slot: Slot, sample: NewSample<'_>, files: &mut ChunkFiles) {
         let NewSample { ts, value, start_ts } = sample;
+        self.releases.keep_series(slot);
         if start_ts != 0 {
             self.start_timestamps.record_out_of_order(slot, ts, start_ts);
         }

@@ -6,11 +6,13 @@
 mod capture;
 mod delta_ids;
 mod histograms;
+mod releases;
 mod start_timestamps;
 
 use pharos_model::binary::{Malformed, Reader, put_prefixed, put_signed, put_varint};
 use pharos_model::{Exemplar, LabelSet, TenantId, TimeRange, TimestampMs};
 
+use super::ended::Activity;
 use super::{Head, HeadOptions, Series};
 use crate::chunk::arena::ChunkArena;
 use crate::chunk::chunk_file::ChunkPtr;
@@ -46,11 +48,16 @@ impl Head {
         self.encode_histograms(out);
         self.encode_start_timestamps(out);
         self.encode_delta_ids(out);
+        self.encode_releases(out);
     }
 
     /// Returns whether the start timestamps are written, which they also are if a later section is.
     fn encodes_start_timestamps(&self) -> bool {
-        self.start_timestamps.any || !self.delta_ids.is_empty()
+        self.start_timestamps.any || self.encodes_delta_ids()
+    }
+
+    fn encodes_delta_ids(&self) -> bool {
+        !self.delta_ids.is_empty() || self.releases.generation > 0
     }
 
     fn by_reference<'a, V>(&self, of: impl Iterator<Item = (&'a Slot, &'a V)>) -> Vec<(SeriesRef, (&'a Slot, &'a V))> {
@@ -127,6 +134,10 @@ impl Head {
         head.decode_histograms(reader, refs)?;
         head.decode_start_timestamps(reader, refs)?;
         head.decode_delta_ids(reader, refs)?;
+        head.decode_releases(reader, refs)?;
+        for slot in (0..count).map(Slot) {
+            head.note_newest(slot, head.newest_bits(slot));
+        }
         head.index.optimize();
         Ok(head)
     }
@@ -166,7 +177,7 @@ impl Head {
         let chunk = decode_open_chunk(reader, &mut self.pool)?;
         self.open_chunks += usize::from(chunk.count() > 0);
         let slot = self.index.insert_pairs(&scratch.pairs, &mut scratch.labels);
-        self.register_series(slot, Series { chunk, last_chunk, series });
+        self.register_series(slot, Series { chunk, last_chunk, series, activity: Activity::Unknown });
         if refs.set_slot(self.head_number, series, slot) { Ok(()) } else { Err(Malformed("series reference")) }
     }
 

@@ -44,6 +44,10 @@ impl DeltaIds {
         self.by_series.is_empty()
     }
 
+    pub(super) fn has(&self, slot: Slot) -> bool {
+        self.by_series.contains_key(&slot)
+    }
+
     pub(super) fn iter(&self) -> impl Iterator<Item = (&Slot, &CountedDeltas)> {
         self.by_series.iter()
     }

@@ -2,6 +2,7 @@
 
 use pharos_model::{TimeRange, TimestampMs};
 
+use super::ended::Activity;
 use super::{CELL_MS, Head, Shared};
 use crate::index::Slot;
 use crate::record::DeleteCommand;
@@ -35,6 +36,7 @@ impl Head {
             !buffer.is_empty()
         });
         self.start_timestamps.drop_out_of_order_before(until_ms);
+        self.releases.retain_traces(|trace| trace.ts >= until_ms);
         self.tombstones.retain(|_, ranges| {
             ranges.retain(|range| range.end_ms >= until_ms);
             !ranges.is_empty()
@@ -50,11 +52,15 @@ impl Head {
         for &slot in slots {
             self.remove_series(slot, shared);
         }
+        self.drop_orphaned_exemplars(shared);
+    }
+
+    pub(super) fn drop_orphaned_exemplars(&mut self, shared: &Shared<'_>) {
         let (head_number, refs) = (self.head_number, &*shared.refs);
         self.exemplars.retain(|series| refs.resolve(head_number, series).is_some());
     }
 
-    fn remove_series(&mut self, slot: Slot, shared: &mut Shared<'_>) {
+    pub(super) fn remove_series(&mut self, slot: Slot, shared: &mut Shared<'_>) {
         self.clear_samples(slot);
         self.delta_ids.take(slot);
         shared.refs.release(self.series_at(slot));
@@ -63,6 +69,8 @@ impl Head {
 
     /// Frees the open chunk, the out-of-order samples and the tombstones of a series.
     pub(super) fn clear_samples(&mut self, slot: Slot) {
+        self.set_activity(slot, Activity::Unknown);
+        self.releases.keep_series(slot);
         let series = &mut self.series[slot.0 as usize];
         self.open_chunks -= usize::from(series.chunk.count() > 0);
         series.chunk.clear(&mut self.pool);
@@ -94,6 +102,8 @@ impl Head {
             }
         }
         self.remove_all(&emptied, shared);
+        // Traces have no labels to match, and must not keep deleted samples from being written again.
+        self.releases.retain_traces(|trace| trace.is_total || trace.ts < command.range.start_ms);
         touched
     }
 

@@ -34,6 +34,7 @@ impl LateSamples {
             delta_ids: Vec::new(),
             ceiling_bytes: None,
             has_version_7_rules: true,
+            limits_active_series: false,
             known_refs: Vec::new(),
             known_ts: Vec::new(),
             known_value_bits: Vec::new(),

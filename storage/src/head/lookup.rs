@@ -72,6 +72,12 @@ impl Head {
         }
     }
 
+    /// Returns the [bits](SampleValue::bits) of the newest sample of a series.
+    pub(super) fn newest_bits(&self, slot: Slot) -> u64 {
+        let float = self.series[slot.0 as usize].chunk.newest_bits();
+        self.histograms.get(&slot).map_or(float, |open| open.newest().sum_bits)
+    }
+
     /// Looks up a sample that is older than the newest sample of its series. Returns whether the stored value equals
     /// the sought one, or `None` if there is no sample at that time. An unreadable chunk is counted in `damaged` and
     /// treated as not containing the sample, because a committed record must be applied. Readers get the error instead.
@@ -131,6 +137,15 @@ pub(super) enum SampleValue<'a> {
 }
 
 impl SampleValue<'_> {
+    /// Returns the bits of a float, or of the sum of a histogram. Either can be a staleness marker.
+    #[inline]
+    pub(super) fn bits(self) -> u64 {
+        match self {
+            Self::Float(bits) => bits,
+            Self::Histogram(histogram) => histogram.sum_bits,
+        }
+    }
+
     pub(super) fn is_float(self, bits: u64) -> bool {
         matches!(self, Self::Float(own) if own == bits)
     }

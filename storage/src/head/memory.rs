@@ -39,7 +39,8 @@ impl Head {
         let small_entries = self.exemplars.len() + self.tombstones.len() + self.start_timestamps.open.len();
         let histograms = (self.histograms.len() + self.out_of_order_histograms.len()) * self.typical_histogram_bytes();
         let buffers = self.out_of_order.len() * FLOAT_BUFFER_BYTES + small_entries * SMALL_ENTRY_BYTES;
-        (tables + chunks + spare + histograms + buffers + self.delta_ids.allocated_bytes()) as u64
+        let traces = size_of_val(self.releases.traces.as_slice());
+        (tables + chunks + spare + histograms + buffers + traces + self.delta_ids.allocated_bytes()) as u64
     }
 
     fn typical_histogram_bytes(&self) -> usize {

@@ -115,6 +115,13 @@ impl Postings {
         }
     }
 
+    pub(super) fn intersection_len(&self, bitmap: &RoaringBitmap) -> u64 {
+        match self {
+            Self::Bitmap(own) => own.intersection_len(bitmap),
+            _ => self.list().iter().filter(|&&slot| bitmap.contains(slot)).count() as u64,
+        }
+    }
+
     pub(super) fn intersects(&self, bitmap: &RoaringBitmap) -> bool {
         match self {
             Self::Bitmap(own) => !own.is_disjoint(bitmap),

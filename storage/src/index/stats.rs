@@ -39,6 +39,10 @@ impl Index {
         self.pairs.find(METRIC_NAME, metric).map_or(0, |pair| self.postings[pair.0 as usize].len())
     }
 
+    pub(crate) fn series_of_metric_among(&self, metric: &str, slots: &RoaringBitmap) -> u64 {
+        self.pairs.find(METRIC_NAME, metric).map_or(0, |pair| self.postings[pair.0 as usize].intersection_len(slots))
+    }
+
     /// Returns the `limit` metrics with the most series, largest first.
     pub(crate) fn largest_metrics(&self, limit: usize) -> Vec<NamedCount> {
         let mut largest = Vec::new();

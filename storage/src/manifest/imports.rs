@@ -8,7 +8,7 @@ use pharos_model::{BlockSpan, TimestampMs};
 use serde::{Deserialize, Serialize};
 
 use super::{FileEntry, Manifest};
-use crate::keys::is_imported;
+use crate::keys::{is_ended, is_imported};
 
 /// The import progress of one block in one partition. All samples before `until_ms` are imported, and so are the first
 /// `series` series of the part that starts there. The importing client defines the parts.
@@ -30,6 +30,12 @@ impl FileEntry {
     /// Returns whether the file contains only imported data, and so represents no block of the head.
     pub fn is_imported(&self) -> bool {
         is_imported(&self.key)
+    }
+
+    /// Returns whether the file has series that left the head before their block was sealed. It counts as imported,
+    /// but its span begins with its block, so that it precedes the sealed file.
+    pub(crate) fn has_ended_series(&self) -> bool {
+        is_ended(&self.key)
     }
 }
 

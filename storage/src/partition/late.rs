@@ -135,6 +135,6 @@ impl Partition {
 
     /// Selects from a late head what [`Self::select_block`] selects from the head.
     pub(crate) fn select_late_block(&self, tenant: &TenantId, generation: u64, span: BlockSpan) -> HeadSelection {
-        self.copy_block(tenant, span, |state| state.late_head(tenant, generation))
+        self.copy_block(tenant, span, |state| state.late_head(tenant, generation), |head| head.index().live_slots())
     }
 }

@@ -16,12 +16,12 @@ const NAMED_METRICS_MAX: usize = 4_096;
 /// The growth of a metric with a longer name is not recorded by name.
 const NAME_BYTES_MAX: usize = 512;
 /// Maximum time for which a measurement waits for the partition, which a checkpoint may hold for much longer.
-const LOCK_WAIT_MAX: Duration = Duration::from_millis(20);
+pub(super) const LOCK_WAIT_MAX: Duration = Duration::from_millis(20);
 
 /// A head takes about this many times as much memory as its checkpoint.
 pub(super) const CHECKPOINT_EXPANSION: usize = 3;
 
-/// The charge for the series that were created in a partition. It is not part of the replicated state.
+/// The charge for the series that were created in a partition, or that it released. It is not part of the replicated state.
 #[derive(Debug, Default)]
 pub struct Growth {
     tenants: HashMap<TenantId, HashMap<Box<str>, u64>>,
@@ -86,6 +86,11 @@ impl Partition {
         std::mem::take(&mut *self.growth.lock())
     }
 
+    /// Returns the charge for the series that were released since the previous call.
+    pub fn take_released(&self) -> Growth {
+        std::mem::take(&mut *self.released.lock())
+    }
+
     /// Returns the number of series of each tenant, or `None` if the partition is busy.
     pub fn series_by_tenant(&self) -> Option<HashMap<TenantId, usize>> {
         let state = self.state.try_read_for(LOCK_WAIT_MAX)?;
@@ -107,10 +112,19 @@ impl Partition {
         Some(LargestMetric { tenant: head.tenant().clone(), metric: metric.to_owned(), label: label.to_owned() })
     }
 
-    /// Returns whether the tenant's head has each of the series, which are given as canonical label bytes.
-    pub fn has_series<'a>(&self, tenant: &TenantId, series: impl Iterator<Item = &'a [u8]>) -> Vec<bool> {
+    /// Returns whether the tenant's head has each of the series, which are given as canonical label bytes. With
+    /// `counts_released`, it also has those that were released because they were silent.
+    pub fn has_series<'a>(
+        &self,
+        tenant: &TenantId,
+        series: impl Iterator<Item = &'a [u8]>,
+        counts_released: bool,
+    ) -> Vec<bool> {
         let state = self.state.read();
         let head = state.head(tenant);
-        series.map(|labels| head.is_some_and(|head| head.index().find(labels).is_some())).collect()
+        let has = |head: &Head, labels: &[u8]| {
+            head.index().find(labels).is_some() || (counts_released && head.has_released_silent(labels))
+        };
+        series.map(|labels| head.is_some_and(|head| has(head, labels))).collect()
     }
 }

@@ -39,6 +39,7 @@ pub(super) struct Counters {
     exemplars_rejected: IntCounter,
     damaged_chunks: IntCounter,
     pub(super) series_removed: IntCounter,
+    pub(super) series_released: IntCounter,
     pub(super) chunks_removed: IntCounter,
     pub(super) truncations: IntCounter,
     pub(super) malformed_commands: IntCounter,
@@ -103,6 +104,10 @@ impl Metrics {
             )?,
             series_created: counter("prometheus_tsdb_head_series_created_total", "Series created in the heads.")?,
             series_removed: counter("prometheus_tsdb_head_series_removed_total", "Series removed from the heads.")?,
+            series_released: counter(
+                "pharos_storage_series_released_total",
+                "Ended series that left the heads before their blocks were sealed.",
+            )?,
             chunks_removed: counter("prometheus_tsdb_head_chunks_removed_total", "Full chunks removed.")?,
             truncations: counter("prometheus_tsdb_head_truncations_total", "Blocks dropped from the heads.")?,
             exemplars: counter("prometheus_tsdb_exemplar_exemplars_appended_total", "Exemplars appended.")?,

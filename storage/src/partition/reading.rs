@@ -38,7 +38,7 @@ impl Partition {
     /// Selects all series that may have samples in the span, ordered by labels, as the input of a data file. Late
     /// samples are left out.
     pub fn select_block(&self, tenant: &TenantId, span: BlockSpan) -> HeadSelection {
-        self.copy_block(tenant, span, |state| state.head(tenant))
+        self.copy_block(tenant, span, |state| state.head(tenant), |head| head.index().live_slots())
     }
 
     /// Selects the input of a data file from one of the tenant's heads, within the budget for copies.
@@ -47,15 +47,17 @@ impl Partition {
         tenant: &TenantId,
         span: BlockSpan,
         head_of: impl Fn(&State) -> Option<&Head>,
+        slots_of: impl Fn(&Head) -> &RoaringBitmap,
     ) -> HeadSelection {
         let estimated_bytes = head_of(&self.state.read()).map_or(0, Head::charged_bytes);
         let mut charge = self.copies.charge_in_turn(estimated_bytes as usize);
         let request = block_request(tenant, span);
-        let selected = self.look(&CancelCheck::default(), |state, regex_matches| match head_of(state) {
-            Some(head) => head.select(&request, state.files.list(), regex_matches),
-            None => Ok(HeadSelection::empty(request.range)),
-        });
-        let mut selection = selected.expect("the caller waits");
+        let state = self.state.read();
+        let mut selection = match head_of(&state) {
+            Some(head) => head.select_slots(&request, state.files.list(), slots_of(head)),
+            None => HeadSelection::empty(request.range),
+        };
+        drop(state);
         selection.sort_by_labels();
         charge.resize(selection.memory_bytes());
         selection.with_charge(charge)

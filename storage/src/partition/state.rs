@@ -5,7 +5,7 @@ use std::io;
 
 use pharos_fs::FileSystem;
 use pharos_model::binary::Reader;
-use pharos_model::{TenantId, TimestampMs};
+use pharos_model::{LabelSet, TenantId, TimestampMs};
 
 use super::late_heads::LateHeads;
 use crate::chunk::files::ChunkFiles;
@@ -15,7 +15,7 @@ use crate::record::DeleteCommand;
 
 /// Chunks are buffered in memory until they reach this many bytes.
 const FLUSH_BYTES: usize = 64 << 10;
-/// A head is rebuilt after a deletion that removes at least one series in this many.
+/// A head is rebuilt after a deletion or a release that removes at least one series in this many.
 const REBUILD_ONE_IN: usize = 8;
 
 #[derive(Debug)]
@@ -79,7 +79,8 @@ impl State {
         let options = self.options;
         let (head, mut shared) = self.head_at(head_number);
         head.release_series(&mut shared);
-        *head = Head::new(head.tenant().clone(), head_number, options);
+        let earlier = std::mem::replace(head, Head::new(head.tenant().clone(), head_number, options));
+        head.succeed(&earlier);
         self.files.forget_head(head_number);
         self.remove_covered_segments();
     }
@@ -135,11 +136,30 @@ impl State {
         let (head, mut shared) = self.head_at(head_number);
         let before = head.index().len();
         let touched = head.delete(command, &mut shared);
+        (touched, self.reclaim(head_number, before))
+    }
+
+    /// Releases the chosen series of a tenant, and returns their number. See [`Head::release`].
+    pub(super) fn release(
+        &mut self,
+        tenant: &TenantId,
+        generation: u64,
+        on_released: impl FnMut(&LabelSet, u64),
+    ) -> u64 {
+        let Some((head, mut shared)) = self.head_mut(tenant) else { return 0 };
+        let (head_number, before) = (head.head_number(), head.index().len());
+        head.release(generation, &mut shared, on_released);
+        self.reclaim(head_number, before)
+    }
+
+    /// Rebuilds a head that had `before` series if that frees much. Returns the number of series that it has lost.
+    fn reclaim(&mut self, head_number: u32, before: usize) -> u64 {
+        let head = &self.heads[head_number as usize];
         let removed = before - head.index().len();
         if removed > 0 && (removed * REBUILD_ONE_IN >= before || head.needs_rebuild()) {
             self.rebuild(head_number);
         }
-        (touched, removed as u64)
+        removed as u64
     }
 
     /// Drops the samples of a tenant that data files cover. Returns the number of removed series and chunks.
@@ -163,10 +183,12 @@ impl State {
         let mut bytes = Vec::new();
         let old = &mut self.heads[head_number as usize];
         old.encode(&mut bytes);
+        let arrivals = old.arrivals();
         // Free the old head first, so that both are never in memory together.
         *old = Head::new(old.tenant().clone(), head_number, self.options);
-        let head = Head::decode(&mut Reader::new(&bytes), head_number, self.options, &mut self.refs)
+        let mut head = Head::decode(&mut Reader::new(&bytes), head_number, self.options, &mut self.refs)
             .expect("a head reads back what it wrote");
+        head.restore_arrivals(arrivals, &self.refs);
         self.heads[head_number as usize] = head;
     }
 

@@ -91,6 +91,8 @@ pub struct AppendRecord {
     pub ceiling_bytes: Option<u64>,
     /// Whether samples are stored at deleted times and before the seal floor, and exemplars are accepted out of order.
     pub has_version_7_rules: bool,
+    /// Whether the series limit leaves out the series whose newest sample is a staleness marker.
+    pub limits_active_series: bool,
     pub known_refs: Vec<SeriesRef>,
     pub known_ts: Vec<TimestampMs>,
     pub known_value_bits: Vec<u64>,
@@ -113,6 +115,7 @@ pub struct AppendRecordBuilder {
     fresh_delta_ids: Vec<u64>,
     ceiling_bytes: Option<u64>,
     has_version_7_rules: bool,
+    limits_active_series: bool,
     known: usize,
     last_ref: u32,
     refs: Vec<u8>,
@@ -141,6 +144,7 @@ impl AppendRecordBuilder {
             fresh_delta_ids: Vec::new(),
             ceiling_bytes: None,
             has_version_7_rules: false,
+            limits_active_series: false,
             known: 0,
             last_ref: 0,
             refs: Vec::new(),
@@ -235,6 +239,12 @@ impl AppendRecordBuilder {
         self.has_version_7_rules = is_used;
     }
 
+    /// Sets [`AppendRecord::limits_active_series`], for a record with the rules of version 7. It is encoded only if
+    /// the limit can take effect. Nodes that do not support version 8 of the cluster protocol cannot decode it.
+    pub fn limit_active_series(&mut self, is_used: bool) {
+        self.limits_active_series = is_used && self.limits.series_max != u32::MAX;
+    }
+
     /// Sets how start timestamps are handled. They are ignored unless this is called.
     pub fn use_start_timestamps(&mut self, rule: StartTimestampMode) {
         self.start_timestamps.rule = rule;
@@ -317,7 +327,8 @@ impl AppendRecordBuilder {
         // The other kinds are prefixes, each followed by another kind.
         let mut kinds = Vec::new();
         if self.has_version_7_rules {
-            kinds.push(RecordKind::AppendVersion7 as u8);
+            let is_limited = self.limits_active_series && !self.fresh_ts.is_empty();
+            kinds.push((if is_limited { RecordKind::AppendActiveLimit } else { RecordKind::AppendVersion7 }) as u8);
         }
         if let Some(bytes) = self.ceiling_bytes.filter(|_| !self.fresh_ts.is_empty()) {
             kinds.push(RecordKind::AppendCeiling as u8);

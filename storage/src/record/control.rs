@@ -4,7 +4,7 @@ use bytes::Bytes;
 use pharos_model::binary::{Malformed, Reader, put_prefixed, put_signed, put_varint};
 use pharos_model::{MatchOp, Matcher, RecordKind, TenantId, TimeRange, TimestampMs};
 
-use super::{AppendLimits, AppendRecordBuilder, RecordError, begin};
+use super::{AppendLimits, AppendRecordBuilder, RecordError, SeriesRef, begin};
 
 /// Maximum number of matchers in a delete command.
 pub const MATCHERS_MAX: usize = 256;
@@ -47,16 +47,43 @@ fn floor(kind: RecordKind, tenant: &TenantId, until_ms: TimestampMs) -> Bytes {
 /// Encodes a command that freezes the tenant's open late head, if it has this generation and no other head is frozen.
 /// Its response is empty. It needs version 7 of the cluster protocol, as all late samples do.
 pub fn freeze_late(tenant: &TenantId, generation: u64) -> Bytes {
-    of_late_head(RecordKind::FreezeLate, tenant, generation)
+    of_generation(RecordKind::FreezeLate, tenant, generation)
 }
 
 /// Encodes a command that empties the tenant's frozen late head, if it has this generation. Data files must hold its
 /// samples. Its response is empty.
 pub fn drop_late(tenant: &TenantId, generation: u64) -> Bytes {
-    of_late_head(RecordKind::DropLate, tenant, generation)
+    of_generation(RecordKind::DropLate, tenant, generation)
 }
 
-fn of_late_head(kind: RecordKind, tenant: &TenantId, generation: u64) -> Bytes {
+/// Encodes a command that chooses series for a release, if `generation` follows that of the head's previous choice. Its
+/// response is empty. It needs version 8 of the cluster protocol.
+pub fn choose_ended(tenant: &TenantId, generation: u64, series: &[SeriesRef]) -> Bytes {
+    let (mut out, mut previous) = (of_generation(RecordKind::ChooseEnded, tenant, generation).to_vec(), 0);
+    for series in series {
+        put_signed(&mut out, i64::from(series.0) - i64::from(std::mem::replace(&mut previous, series.0)));
+    }
+    out.into()
+}
+
+pub(super) fn decode_series(reader: &mut Reader<'_>) -> Result<Vec<SeriesRef>, Malformed> {
+    const FIELD: &str = "series reference";
+    let (mut series, mut previous) = (Vec::new(), 0_u32);
+    while !reader.is_empty() {
+        let next = i64::from(previous).saturating_add(reader.signed(FIELD)?);
+        previous = u32::try_from(next).map_err(|_| Malformed(FIELD))?;
+        series.push(SeriesRef(previous));
+    }
+    Ok(series)
+}
+
+/// Encodes a command that removes the series of the choice with this generation, except those that have got a sample
+/// since. Data files must hold their samples. Its response is empty.
+pub fn release_ended(tenant: &TenantId, generation: u64) -> Bytes {
+    of_generation(RecordKind::ReleaseEnded, tenant, generation)
+}
+
+fn of_generation(kind: RecordKind, tenant: &TenantId, generation: u64) -> Bytes {
     let mut out = begin(kind, tenant);
     put_varint(&mut out, generation);
     out.into()

@@ -9,7 +9,7 @@ use pharos_model::{BlockSpan, TenantId, TimeRange, TimestampMs};
 use tracing::info;
 
 use super::{BlockFile, HeadLog, OnDamage, SealError, SealReport, file_entry};
-use crate::keys::late_key;
+use crate::keys::{ENDED_HEAD, late_key};
 use crate::manifest::{Catalog, Edit, FileEntry, WriterTerm, imported_span};
 use crate::metrics::StorageMetrics;
 use crate::object::Bucket;
@@ -17,7 +17,7 @@ use crate::partition::Partition;
 use crate::read::run_blocking;
 use crate::record;
 
-/// Flushes the late heads of one partition. Only the partition's leader runs one.
+/// Flushes the late heads of one partition, and releases its ended series. Only the partition's leader runs one.
 #[derive(Debug)]
 pub struct LateFlusher {
     pub partition: Arc<Partition>,
@@ -57,7 +57,7 @@ impl LateFlusher {
         if !run_blocking(move || Ok(partition.is_late_head_frozen(&of, generation))).await? {
             return Ok(SealReport::default());
         }
-        let files = self.write_and_commit(tenant, generation, owner, now_ms).await?;
+        let files = self.write_and_commit(tenant, Flushed::Late(generation), owner, now_ms).await?;
         self.log.propose(id, record::drop_late(tenant, generation)).await?;
         let (files, samples) = (files.len(), files.iter().map(|file| file.samples).sum());
         self.metrics.late_files.inc_by(files as u64);
@@ -66,10 +66,10 @@ impl LateFlusher {
         Ok(SealReport { files, samples, expired: 0 })
     }
 
-    async fn write_and_commit(
+    pub(super) async fn write_and_commit(
         &self,
         tenant: &TenantId,
-        generation: u64,
+        flushed: Flushed,
         owner: WriterTerm,
         now_ms: TimestampMs,
     ) -> Result<Vec<FileEntry>, SealError> {
@@ -77,8 +77,12 @@ impl LateFlusher {
         self.catalog.begin_compaction(tenant, owner, now_ms).await?;
         let change = self.catalog.begin_change(tenant).await;
         let (id, version) = (self.catalog.partition(), self.catalog.current(tenant).await?.version);
-        let head = LateFiles { partition: &self.partition, tenant, generation, owner, version, damage: self.damage };
-        let key_of = |span| late_key(tenant, id, span, &generation.to_string(), owner, version);
+        let head = LateFiles { partition: &self.partition, tenant, flushed, owner, version, damage: self.damage };
+        let name = match flushed {
+            Flushed::Late(generation) => generation.to_string(),
+            Flushed::Ended(generation) => format!("{ENDED_HEAD}{generation}"),
+        };
+        let key_of = |span| late_key(tenant, id, span, &name, owner, version);
         let blocks = head.blocks(self.block_ms, key_of).await?;
         let committed = async {
             let files = head.write(&blocks, self.catalog.bucket()).await?;
@@ -96,12 +100,20 @@ impl LateFlusher {
     }
 }
 
-/// Writes one late head as data files. The caller must hold the tenant's [`Change`](crate::manifest::Change).
+/// What is written to data files, with its generation.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Flushed {
+    Late(u64),
+    /// The series that are chosen for a release.
+    Ended(u64),
+}
+
+/// Writes a late head or ended series as data files. The caller must hold the tenant's [`Change`](crate::manifest::Change).
 #[derive(Debug)]
 pub(crate) struct LateFiles<'a> {
     pub partition: &'a Arc<Partition>,
     pub tenant: &'a TenantId,
-    pub generation: u64,
+    pub flushed: Flushed,
     pub owner: WriterTerm,
     /// The current version of the manifest.
     pub version: u64,
@@ -115,8 +127,12 @@ impl LateFiles<'_> {
         block_ms: i64,
         key_of: impl Fn(BlockSpan) -> String,
     ) -> Result<Vec<(String, BlockSpan)>, SealError> {
-        let (partition, tenant, generation) = (Arc::clone(self.partition), self.tenant.clone(), self.generation);
-        let spans = run_blocking(move || Ok(partition.late_blocks(&tenant, generation, block_ms))).await?;
+        let (partition, tenant, flushed) = (Arc::clone(self.partition), self.tenant.clone(), self.flushed);
+        let list = move || match flushed {
+            Flushed::Late(generation) => Ok(partition.late_blocks(&tenant, generation, block_ms)),
+            Flushed::Ended(_) => Ok(partition.occupied_blocks(&tenant, block_ms, usize::MAX)),
+        };
+        let spans = run_blocking(list).await?;
         Ok(spans.into_iter().map(|span| (key_of(span), span)).collect())
     }
 
@@ -129,15 +145,23 @@ impl LateFiles<'_> {
         let mut files = Vec::new();
         for (key, span) in blocks {
             let (partition, tenant) = (Arc::clone(self.partition), self.tenant.clone());
-            let (generation, span) = (self.generation, *span);
-            let series = run_blocking(move || Ok(partition.select_late_block(&tenant, generation, span))).await?;
+            let (flushed, span) = (self.flushed, *span);
+            let select = move || match flushed {
+                Flushed::Late(generation) => Ok(partition.select_late_block(&tenant, generation, span)),
+                Flushed::Ended(_) => Ok(partition.select_chosen_block(&tenant, span)),
+            };
+            let series = run_blocking(select).await?;
             let range = TimeRange::new(span.start_ms, span.end_ms - 1);
             let block = BlockFile { key: key.clone(), series, range, damage: self.damage };
-            let written = block.write(bucket).await?;
-            // With the last millisecond of the block as its span, the file does not make the block appear sealed, and
-            // it follows the files that were written for the block earlier.
-            let span = imported_span(range.end_ms);
-            files.extend(written.map(|summary| file_entry(key.clone(), span, self.owner, self.version, &summary)));
+            let Some(summary) = block.write(bucket).await? else { continue };
+            let span = match (flushed, summary.times) {
+                // The end of the block may be hours ahead, and retention must not count from there.
+                (Flushed::Ended(_), Some((_, max_ts))) => BlockSpan { end_ms: max_ts + 1, ..span },
+                // With the last millisecond of the block as its span, the file does not make the block appear sealed,
+                // and it follows the files that were written for the block earlier.
+                _ => imported_span(range.end_ms),
+            };
+            files.push(file_entry(key.clone(), span, self.owner, self.version, &summary));
         }
         Ok(files)
     }

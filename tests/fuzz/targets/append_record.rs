@@ -9,8 +9,8 @@
 use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
 use pharos_storage::record::{
-    AppendRecord, AppendRecordBuilder, AppendResponse, Command, decode_delete_response, delete_series, drop_covered,
-    drop_late, drop_tenant, freeze_late, read_reference_time, seal_floor,
+    AppendRecord, AppendRecordBuilder, AppendResponse, Command, choose_ended, decode_delete_response, delete_series,
+    drop_covered, drop_late, drop_tenant, freeze_late, read_reference_time, release_ended, seal_floor,
 };
 
 fuzz_target!(|input: &[u8]| {
@@ -58,6 +58,8 @@ fn encode(command: &Command) -> Bytes {
         Command::DropCovered { tenant, until_ms } => drop_covered(tenant, *until_ms),
         Command::FreezeLate { tenant, generation } => freeze_late(tenant, *generation),
         Command::DropLate { tenant, generation } => drop_late(tenant, *generation),
+        Command::ChooseEnded { tenant, generation, series } => choose_ended(tenant, *generation, series),
+        Command::ReleaseEnded { tenant, generation } => release_ended(tenant, *generation),
         Command::DropTenant { tenant } => drop_tenant(tenant),
         Command::ReadReferenceTime { tenant } => read_reference_time(tenant),
         Command::DeleteSeries(command) => {

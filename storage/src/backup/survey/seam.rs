@@ -26,6 +26,7 @@ pub(super) struct HeadEdge {
     /// The head has dropped all samples before this time.
     pub dropped_until_ms: TimestampMs,
     pub has_flushed_late: bool,
+    pub has_released_series: bool,
     /// A version of the manifest that has all dropped samples. `None` if there was no manifest, or if it is not known.
     pub version: Option<u64>,
     /// Whether the chain records the version.
@@ -44,6 +45,7 @@ impl HeadEdge {
             let edge = Self {
                 dropped_until_ms: extent.dropped_until_ms,
                 has_flushed_late: heads.has_flushed_late(&tenant),
+                has_released_series: heads.release_generation(&tenant) > 0,
                 version: versions.get(&tenant).copied(),
                 is_version_known: *has_all_versions || versions.contains_key(&tenant),
                 samples: times.map(|(min_time_ms, max_time_ms)| TenantRange {
@@ -75,7 +77,8 @@ impl HeadEdge {
         let until_ms = manifest.sealed_until_ms().map(last_ms);
         let has_late = self.has_flushed_late && (until_ms.is_some() || sealed.is_none());
         let late = has_late.then(|| hole("late samples may be missing").between(None, until_ms));
-        sealed.into_iter().chain(late).collect()
+        let ended = self.has_released_series.then(|| hole("series that have ended may be missing"));
+        sealed.into_iter().chain(late).chain(ended).collect()
     }
 
     /// Returns the gap before the head, if the chain does not say whether it ever had samples.

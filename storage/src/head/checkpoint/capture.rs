@@ -54,7 +54,7 @@ impl Head {
         self.encode_start(&mut start);
         self.encode_end(&mut end);
         series.extend(self.index.live_slots().iter().map(|slot| {
-            let Series { chunk, last_chunk, series } = self.series[slot as usize];
+            let Series { chunk, last_chunk, series, .. } = self.series[slot as usize];
             CapturedSeries { chunk, last_chunk, series, slot: Slot(slot) }
         }));
         let (pin, pairs) = (self.pool.pin(), PairTable::default());

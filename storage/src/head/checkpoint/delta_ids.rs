@@ -1,5 +1,5 @@
 //! Serialization of the IDs of counted deltas. This section follows the start timestamps and is written only if the
-//! head has such IDs.
+//! head has such IDs, or if a later section is written.
 
 use pharos_model::TimestampMs;
 use pharos_model::binary::{Malformed, Reader, put_signed, put_varint};
@@ -11,7 +11,7 @@ use super::bounded;
 
 impl Head {
     pub(super) fn encode_delta_ids(&self, out: &mut Vec<u8>) {
-        if self.delta_ids.is_empty() {
+        if !self.encodes_delta_ids() {
             return;
         }
         out.push(u8::from(self.start_timestamps.any));

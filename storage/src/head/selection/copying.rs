@@ -1,5 +1,7 @@
 //! Copies the state that a selection needs from a head, under the partition's lock.
 
+use roaring::RoaringBitmap;
+
 use super::super::start_timestamps::OutOfOrderStartTimestamps;
 use super::super::{Head, Series};
 use super::decoding::SelectedStartTimestamps;
@@ -23,6 +25,16 @@ impl Head {
         segments: &ChunkFileList,
         regex_matches: &RegexMatches,
     ) -> Result<HeadSelection, Undecided> {
+        Ok(self.select_slots(request, segments, &self.index.select_by(&request.matchers, regex_matches)?))
+    }
+
+    /// Selects like [`Self::select`], with `slots` in place of the matchers.
+    pub(crate) fn select_slots(
+        &self,
+        request: &SelectRequest,
+        segments: &ChunkFileList,
+        slots: &RoaringBitmap,
+    ) -> HeadSelection {
         let mut selection = HeadSelection {
             segments: segments.clone(),
             totals_only: request.totals_only,
@@ -31,7 +43,6 @@ impl Head {
             has_start_timestamps: request.start_timestamps && self.start_timestamps.any,
             ..HeadSelection::empty(request.range)
         };
-        let slots = self.index.select_by(&request.matchers, regex_matches)?;
         let expected = RESERVED_SERIES_MAX.min(slots.len() as usize);
         selection.series.reserve(expected);
         selection.labels.reserve(expected * LABEL_BYTES);
@@ -52,7 +63,7 @@ impl Head {
                 self.copy_series(Slot(slot), series, &mut selection);
             }
         }
-        Ok(selection)
+        selection
     }
 
     /// Copies only the newest sample of a series. It goes into the out-of-order buffer of the selection, so that

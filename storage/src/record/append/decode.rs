@@ -21,7 +21,8 @@ impl AppendRecord {
         tenant: TenantId,
         reader: &mut Reader<'_>,
     ) -> Result<Self, RecordError> {
-        let has_version_7_rules = kind == RecordKind::AppendVersion7;
+        let limits_active_series = kind == RecordKind::AppendActiveLimit;
+        let has_version_7_rules = limits_active_series || kind == RecordKind::AppendVersion7;
         if has_version_7_rules {
             kind = next_kind(reader)?;
         }
@@ -46,7 +47,7 @@ impl AppendRecord {
             return Err(Malformed("kind of append").into());
         }
         let body = Self::decode_body(kind, has_ids, tenant, reader)?;
-        Ok(Self { has_version_7_rules, ceiling_bytes, is_delta, time, ..body })
+        Ok(Self { has_version_7_rules, limits_active_series, ceiling_bytes, is_delta, time, ..body })
     }
 
     fn decode_body(
@@ -108,6 +109,7 @@ impl AppendRecord {
             delta_ids,
             ceiling_bytes: None,
             has_version_7_rules: false,
+            limits_active_series: false,
             known_refs,
             known_ts,
             known_value_bits,

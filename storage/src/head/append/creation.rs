@@ -1,0 +1,62 @@
+//! Creates series within the limits of a record, and continues those that were [released](crate::head::release).
+
+use pharos_append::RejectReason;
+use pharos_model::{LabelSet, TimeRange, TimestampMs};
+
+use super::{AppendPath, RecordAppender};
+use crate::chunk::chunk_file::ChunkPtr;
+use crate::chunk::codec::OpenChunk;
+use crate::head::ended::Activity;
+use crate::head::lookup::SampleValue;
+use crate::head::{Head, Series};
+use crate::index::Slot;
+
+impl Head {
+    /// Finds or creates the series of a sample that came with labels. No series is created for a sample that would be
+    /// rejected.
+    pub(super) fn find_or_create(
+        &mut self,
+        labels: &[u8],
+        ts: TimestampMs,
+        appender: &mut RecordAppender<'_, '_>,
+    ) -> Result<Slot, RejectReason> {
+        if let Some(slot) = self.index.find(labels) {
+            return Ok(slot);
+        }
+        let trace = self.releases.trace(labels);
+        // Deletions leave the traces of totals in place, so those say nothing about what is stored.
+        let resumed_ms = trace.filter(|trace| !appender.is_delta && !trace.is_total).map(|trace| trace.ts);
+        match appender.bounds.route(ts, resumed_ms)? {
+            AppendPath::Newest => return Err(RejectReason::DuplicateTimestamp),
+            AppendPath::Known => return Err(RejectReason::OutOfOrder),
+            AppendPath::InOrder | AppendPath::OutOfOrder => {}
+        }
+        let spared = if appender.limits_active_series { self.ended_counts().markers as usize } else { 0 };
+        if self.index.len() - spared >= appender.series_max || !self.index.has_space_for(labels) {
+            return Err(RejectReason::SeriesLimit);
+        }
+        if self.charged_bytes() >= appender.charged_bytes_max {
+            return Err(RejectReason::MemoryLimit);
+        }
+        let slot = self.index.insert(labels);
+        let Some(series) = appender.shared.refs.assign(self.head_number, slot) else {
+            self.index.remove(slot);
+            return Err(RejectReason::SeriesLimit);
+        };
+        let (chunk, last_chunk) = (OpenChunk::EMPTY, ChunkPtr::NONE);
+        self.register_series(slot, Series { chunk, last_chunk, series, activity: Activity::Unknown });
+        appender.counts.series_created += 1;
+        appender.resumed_ms = resumed_ms;
+        if let Some(total) = trace.filter(|_| appender.is_delta) {
+            // Deltas are added to the newest sample. This copy of it is hidden, because it may have been deleted since.
+            self.push_newest(slot, total.ts, SampleValue::Float(total.bits), 0, appender.shared.files);
+            self.tombstones.insert(series, vec![TimeRange::new(total.ts, total.ts)]);
+        }
+        Ok(slot)
+    }
+
+    /// Returns whether `value` was the newest of a series when it was released.
+    pub(super) fn was_released_with(&self, labels: &LabelSet, value: SampleValue<'_>) -> bool {
+        self.releases.trace(labels.as_bytes()).is_some_and(|trace| trace.bits == value.bits())
+    }
+}

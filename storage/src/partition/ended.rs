@@ -1,0 +1,75 @@
+//! Measures the ended series of a partition's heads, and offers them for a release. The node decides when.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bytes::Bytes;
+use pharos_model::{BlockSpan, TenantId};
+
+use super::Partition;
+use super::memory::LOCK_WAIT_MAX;
+use super::state::State;
+use crate::head::{EndedCounts, Head, HeadSelection};
+use crate::record;
+
+/// Maximum number of series in one release, so that its command fits into a Raft log entry.
+const CHOSEN_SERIES_MAX: usize = 100_000;
+/// The value of the partition's clock until it is set.
+pub(super) const NO_TIME: u32 = u32::MAX;
+
+impl Partition {
+    /// Sets the monotonic time, by which series are found to be silent. No result of a command depends on it.
+    pub fn set_clock(&self, now: Duration) {
+        self.clock_s.store(u32::from(now.as_secs() as u16), Ordering::Relaxed);
+    }
+
+    pub(super) fn now_s(&self) -> Option<u16> {
+        u16::try_from(self.clock_s.load(Ordering::Relaxed)).ok()
+    }
+
+    /// Looks for silent series, unless the partition is busy. It visits every series.
+    pub fn sweep(&self) {
+        let Some(mut state) = self.state.try_write_for(LOCK_WAIT_MAX) else { return };
+        let Some(now_s) = self.now_s() else { return };
+        let State { heads, by_tenant, .. } = &mut *state;
+        by_tenant.values().for_each(|number| heads[*number as usize].sweep(now_s));
+    }
+
+    /// Estimates the charge for the ended series and for the overdue ones. Returns `None` if the partition is busy.
+    pub fn ending_bytes(&self) -> Option<(u64, u64)> {
+        let state = self.state.try_read_for(LOCK_WAIT_MAX)?;
+        Some(state.tenant_heads().fold((0, 0), |(ended, overdue), head| {
+            let counts = head.ended_counts();
+            let series_bytes = head.charged_bytes() / counts.series.max(1);
+            (ended + counts.ended() * series_bytes, overdue + counts.overdue * series_bytes)
+        }))
+    }
+
+    /// Returns the tenants whose heads have ended series.
+    pub fn ended_series(&self) -> Vec<(TenantId, EndedCounts)> {
+        let state = self.state.read();
+        let heads = state.tenant_heads().filter(|head| head.ended_counts().ended() > 0);
+        heads.map(|head| (head.tenant().clone(), head.ended_counts())).collect()
+    }
+
+    /// Returns the next generation, and the command that chooses the tenant's ended series under it.
+    pub(crate) fn next_choice(&self, tenant: &TenantId) -> Option<(u64, Bytes)> {
+        let state = self.state.read();
+        let head = state.head(tenant)?;
+        let (generation, mut series) =
+            (head.release_generation() + 1, head.ended_series().take(CHOSEN_SERIES_MAX).collect::<Vec<_>>());
+        drop(state);
+        series.sort_unstable();
+        (!series.is_empty()).then(|| (generation, record::choose_ended(tenant, generation, &series)))
+    }
+
+    /// Returns the number of times that series of the tenant were chosen for a release.
+    pub(crate) fn release_generation(&self, tenant: &TenantId) -> u64 {
+        self.state.read().head(tenant).map_or(0, Head::release_generation)
+    }
+
+    /// Selects from the chosen series what [`Self::select_block`] selects from the whole head.
+    pub(crate) fn select_chosen_block(&self, tenant: &TenantId, span: BlockSpan) -> HeadSelection {
+        self.copy_block(tenant, span, |state| state.head(tenant), Head::chosen_slots)
+    }
+}

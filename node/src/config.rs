@@ -171,6 +171,10 @@ pub(crate) fn publish(config: &Config, node: &Node) {
     node.publish_config(&config_report(config));
 }
 
+pub(crate) fn stale_series_threshold(loaded: &Loaded) -> f64 {
+    loaded.config.storage.tsdb.as_ref().map_or(0.0, |tsdb| tsdb.stale_series_compaction_threshold)
+}
+
 /// Returns the out-of-order window of a configuration.
 pub(crate) fn out_of_order_window(loaded: &Loaded) -> Duration {
     loaded
@@ -269,6 +273,7 @@ impl App {
         self.remote_read_clients.stores.set(stores);
         self.query_logs.apply(&self.engine, query_log);
         self.node.router().set_out_of_order_window(out_of_order_window(&loaded));
+        self.node.router().set_stale_series_threshold(stale_series_threshold(&loaded));
         self.node.retention().apply(&loaded.config);
         self.engine.set_subquery_step(loaded.config.global.evaluation_interval.as_std());
         log::set_level(&loaded.config.runtime.log_level);

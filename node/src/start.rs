@@ -130,6 +130,7 @@ pub async fn open(
     let loaded = &config.loaded;
     log::set_level(&loaded.config.runtime.log_level);
     node.router().set_out_of_order_window(config::out_of_order_window(loaded));
+    node.router().set_stale_series_threshold(config::stale_series_threshold(loaded));
     tenant_limits::apply_new_version(&limits, &documents, node.limits(), node.router(), flags.node.series_limit);
 
     let stores = RemoteRead::new(scraping::client_context(clock.clone()), RemoteReadMetrics::register(&registry)?);

@@ -389,7 +389,6 @@ fn each_key_without_effect_causes_one_warning() {
         "runtime.gogc",
         "global.query_max_series",
         "storage.exemplars.max_exemplars",
-        "storage.tsdb.stale_series_compaction_threshold",
         "storage.tsdb.chunk_encoding.floats",
     ];
     for key in keys {

@@ -33,11 +33,6 @@ fn keys(config: &Config) -> Vec<(&'static str, bool, &'static str)> {
         ("global.query_max_duration", !global.query_max_duration.is_zero(), "--query.timeout limits queries"),
         ("storage.exemplars.max_exemplars", storage.exemplars.is_some(), "it does not limit exemplars"),
         (
-            "storage.tsdb.stale_series_compaction_threshold",
-            tsdb.stale_series_compaction_threshold != 0.0,
-            "stale series leave memory when their block is sealed",
-        ),
-        (
             "storage.tsdb.chunk_encoding.floats",
             !tsdb.chunk_encoding.floats.is_empty(),
             "samples are stored in Pharos' own format",

@@ -1,9 +1,10 @@
-//! The background tasks that maintain the storage: sealing, flushing late samples, WAL shipping, retention, compaction,
-//! and retrying chunk writes that failed for lack of disk space.
+//! The background tasks that maintain the storage: sealing, flushing late samples, releasing ended series, WAL shipping,
+//! retention, compaction, and retrying chunk writes that failed for lack of disk space.
 
 mod compaction;
 mod damage;
 mod late;
+mod release;
 mod sealing;
 
 use std::sync::Arc;
@@ -116,6 +117,7 @@ impl Maintenance {
         // No task is vital. Without them the node still accepts samples and serves queries until it runs out of space.
         tasks.spawn("seal", Need::Optional, maintenance.clone(), sealing::seal_loop);
         tasks.spawn("late", Need::Optional, maintenance.clone(), late::flush_late_loop);
+        tasks.spawn("release", Need::Optional, maintenance.clone(), release::release_loop);
         tasks.spawn("flush", Need::Optional, maintenance.clone(), flush_loop);
         tasks.spawn("compact", Need::Optional, maintenance.clone(), compaction::compact_loop);
         tasks.spawn("uploads", Need::Optional, maintenance, abort_uploads_loop);

@@ -3,6 +3,7 @@
 //!
 //! - `report` is what a node tells the others about its heads, and `exchange` fetches it.
 //! - `offenders` decides which metrics and tenants grow too fast.
+//! - `hold` decides whether new series wait for ended ones to be released.
 //! - `plan` turns the reports into refusals and a ceiling for each partition.
 //! - `existing` tells new series from existing ones, which are never refused.
 //! - `counts` counts a tenant's series for its limits, which the router applies together with the plan.
@@ -12,6 +13,7 @@
 mod counts;
 mod exchange;
 mod existing;
+mod hold;
 mod metrics;
 mod offenders;
 mod plan;
@@ -33,14 +35,17 @@ use prometheus::Registry;
 use tokio::sync::{Notify, watch};
 use tracing::{info, warn};
 
+use hold::Hold;
 use metrics::GuardMetrics;
 use offenders::OffenderTracker;
 pub use plan::{Ceiling, Plan, Scope};
 pub use report::Offender;
-use report::{Load, Report};
+use report::{Ending, Load, METRICS_FROM, METRICS_UNTIL, Report};
 
 /// Minimum time between two estimates of the allocated memory, which visit every head.
 const ESTIMATE_EVERY: Duration = Duration::from_secs(1);
+/// Interval between searches for silent series, which visit every series. While memory is short, it is that of estimates.
+const SWEEP_EVERY: Duration = Duration::from_secs(10);
 /// After this time, only the limit of a peer's report still counts. A node that is down stays protected, because it has
 /// to load all series when it returns.
 const REPORT_AGE_MAX: Duration = Duration::from_secs(10);
@@ -75,7 +80,10 @@ struct State {
     peers: BTreeMap<NodeId, (Report, Duration)>,
     uncharged_bytes: HashMap<PartitionId, u64>,
     estimated_at: Option<Duration>,
+    swept_at: Duration,
+    ending: BTreeMap<u16, Ending>,
     offenders: OffenderTracker,
+    hold: Hold,
 }
 
 impl MemoryGuard {
@@ -150,7 +158,12 @@ impl MemoryGuard {
         for (report, _) in state.peers.values_mut().filter(|(_, at)| now.saturating_sub(*at) > REPORT_AGE_MAX) {
             *report = Report { limit_bytes: report.limit_bytes, ..Report::default() };
         }
+        let can_release = self.local.cluster.supports(Feature::EndedSeries);
+        let is_short = can_release && self.usage_ratio() >= METRICS_UNTIL;
+        // This precedes the sizes, so that a release in between cannot make ended series look live.
+        state.find_ending(&stores, is_short, now);
         let mut own = Report {
+            ending: state.ending.clone(),
             limit_bytes: self.limit_bytes.load(Ordering::Relaxed),
             uncharged_bytes: state.estimate_uncharged(&stores, now),
             partitions: stores.iter().map(|(id, store)| (id.0, store.charged_bytes())).collect(),
@@ -161,8 +174,18 @@ impl MemoryGuard {
         let mut plan = Plan::of(&placement, &peers.chain([(own_id, &own)]).collect::<Vec<_>>());
 
         let load = plan.highest_load(stores.iter().map(|(id, _)| usize::from(id.0)));
+        if can_release {
+            let (fullest, ending) = plan.fullest_node();
+            state.hold.decide(fullest, ending, now);
+        }
         state.track_offenders(&stores, load, now);
         own.offenders = state.offenders.current();
+        if can_release && plan.ratio() >= METRICS_UNTIL {
+            own.growing = state.offenders.growing_tenants(load);
+        }
+        let growing = state.peers.values().flat_map(|(report, _)| &report.growing).chain(&own.growing);
+        plan.held_tenants = state.hold.is_holding().then(|| growing.cloned().collect());
+        plan.is_stalled = state.hold.is_stalled();
         plan.set_offenders(state.peers.values().map(|(report, _)| &report.offenders).chain([&own.offenders]));
         if !self.local.cluster.supports(Feature::MemoryGuard) {
             plan.count_series(&self.plan(), stores.iter().map(|(id, store)| (id.0, store.series_by_tenant())));
@@ -183,7 +206,8 @@ impl MemoryGuard {
             for Offender { tenant, metric, label } in plan.suspects() {
                 self.metrics.offenders.with_label_values(&[tenant, metric, label]).set(1);
             }
-            let causes: Vec<_> = plan.suspects().map(|cause| format!("{cause} of tenant {}", cause.tenant)).collect();
+            let causes = plan.suspects().map(|cause| format!("{cause} of tenant {}", cause.tenant));
+            let causes: Vec<_> = causes.chain(plan.is_stalled.then(|| plan::STALLED.to_owned())).collect();
             match scope {
                 Some(scope) => warn!(
                     scope = scope.name(),
@@ -212,11 +236,38 @@ impl State {
         self.uncharged_bytes.values().sum()
     }
 
-    fn track_offenders(&mut self, stores: &Stores, load: Load, now: Duration) {
+    /// Lets the heads find their silent series. If memory is short, also measures the series that are ending.
+    fn find_ending(&mut self, stores: &Stores, is_short: bool, now: Duration) {
+        let is_sweep_due = now.saturating_sub(self.swept_at) >= if is_short { ESTIMATE_EVERY } else { SWEEP_EVERY };
+        if is_sweep_due {
+            self.swept_at = now;
+        }
+        let previous = std::mem::take(&mut self.ending);
+        for (id, store) in stores {
+            store.set_clock(now);
+            if is_sweep_due {
+                store.sweep();
+            }
+            if is_short {
+                let found =
+                    store.ending_bytes().map(|(ended_bytes, overdue_bytes)| Ending { ended_bytes, overdue_bytes });
+                self.ending.extend(found.or_else(|| previous.get(&id.0).copied()).map(|ending| (id.0, ending)));
+            }
+        }
+    }
+
+    fn track_offenders(&mut self, stores: &Stores, mut load: Load, now: Duration) {
         for (_, store) in stores {
             for (tenant, metric, bytes) in store.take_growth().iter() {
                 self.offenders.add_growth(tenant.as_str(), metric, bytes, load);
             }
+            for (tenant, metric, bytes) in store.take_released().iter() {
+                self.offenders.remove_growth(tenant.as_str(), metric, bytes);
+            }
+        }
+        if self.hold.is_holding() {
+            // Just below the first threshold, refusals neither begin nor end.
+            load.used_bytes = load.used_bytes.min((load.limit_bytes as f64 * (METRICS_FROM - 0.01)) as u64);
         }
         self.offenders.decide(load, now);
         // The largest partition is the most likely to have many series of an offender.

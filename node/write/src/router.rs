@@ -7,6 +7,7 @@ mod handles;
 mod limits;
 mod moved_markers;
 mod reference;
+mod release;
 mod route;
 mod routing;
 mod split;
@@ -39,6 +40,7 @@ use crate::sample_rates::WriteRates;
 use crate::series_limit::Ledger;
 use handles::handle;
 pub use limits::{SeriesLimits, WriteLimits};
+pub use release::ReleaseRule;
 use route::Route;
 use routing::TenantRouting;
 use split::{Part, PartitionParts, RecordRules, SamplePositions, Selection, split};
@@ -66,6 +68,7 @@ pub struct WriteRouter {
     clock: Arc<dyn Clock>,
     health: AppendHealth,
     out_of_order_window_ms: AtomicI64,
+    stale_series_threshold: Mutex<f64>,
     start_timestamps: StartTimestampMode,
     limits: ArcSwap<SeriesLimits>,
     /// All entries are of the same metadata, which may be outdated. The limit on tenants bounds their number.
@@ -106,6 +109,7 @@ impl WriteRouter {
             clock,
             health: AppendHealth::default(),
             out_of_order_window_ms: AtomicI64::new(0),
+            stale_series_threshold: Mutex::new(0.0),
             start_timestamps: write_rules.start_timestamps,
             limits: ArcSwap::from_pointee(write_rules.limits),
             guard: write_rules.guard,
@@ -167,7 +171,8 @@ impl WriteRouter {
         let has_ids = !batch.delta_ids.known.is_empty() || !batch.delta_ids.fresh.is_empty();
         let has_delta_ids = has_ids && self.cluster.supports(Feature::DeltaIds);
         let (time, start_timestamps) = (self.time_for(batch), self.start_timestamps);
-        RecordRules { limits, time, has_version_7_rules, has_delta_ids, start_timestamps }
+        let limits_active_series = self.cluster.supports(Feature::EndedSeries);
+        RecordRules { limits, time, has_version_7_rules, has_delta_ids, limits_active_series, start_timestamps }
     }
 
     /// See [`TenantRouting::copies_at`].

@@ -4,7 +4,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use pharos_storage::seal::LateFlusher;
+use pharos_storage::seal::{LateFlusher, OnDamage};
+use pharos_storage::select::PartitionReader;
 use tracing::warn;
 
 use super::{Damage, Maintenance, RaftHeadLog};
@@ -26,6 +27,17 @@ pub(super) async fn flush_late_loop(maintenance: Arc<Maintenance>) {
 }
 
 impl Maintenance {
+    pub(super) fn flusher(&self, reader: &PartitionReader, damage: OnDamage) -> LateFlusher {
+        LateFlusher {
+            partition: reader.partition().clone(),
+            catalog: reader.catalog().clone(),
+            log: Arc::new(RaftHeadLog(self.local.cluster.clone())),
+            metrics: self.metrics.clone(),
+            block_ms: self.seal_interval.as_millis() as i64,
+            damage,
+        }
+    }
+
     /// Flushes the late heads that are due, and returns the pause before the next round.
     async fn flush_late(&self, damage: &Damage) -> Duration {
         let block_ms = self.seal_interval.as_millis() as i64;
@@ -47,14 +59,7 @@ impl Maintenance {
                 continue;
             }
             let (head, now) = ((partition, tenant.clone()), self.clock.monotonic());
-            let flusher = LateFlusher {
-                partition: reader.partition().clone(),
-                catalog: reader.catalog().clone(),
-                log: Arc::new(RaftHeadLog(self.local.cluster.clone())),
-                metrics: self.metrics.clone(),
-                block_ms,
-                damage: damage.verdict(&head, now),
-            };
+            let flusher = self.flusher(&reader, damage.verdict(&head, now));
             let flushed = flusher.run(&tenant, generation, owner, self.clock.now_ms()).await;
             damage.note(head, &flushed, now);
             has_succeeded |= flushed.is_ok();

@@ -45,7 +45,7 @@ impl MemoryGuard {
                 .map_err(|panicked| rejected(panicked.to_string()))
         });
         counts::serve_peers(handlers, &self.local);
-        existing::serve_peers(handlers, &self.local);
+        existing::serve_peers(handlers, self);
     }
 
     async fn fetch_reports(&self) -> Vec<(NodeId, Report)> {

@@ -9,13 +9,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use pharos_model::binary::{Malformed, Reader, put_prefixed, put_varint};
 use pharos_model::{Feature, LabelSet, NodeId, PartitionId, TenantId};
-use pharos_replica::local_partitions::LocalPartitions;
 use pharos_replica::peers::{Handlers, Raw, client, rejected};
 use pharos_replica::{peer_request, raw_message};
 use pharos_rpc::peers::CallError;
 use pharos_storage::select::Readers;
 
 use super::MemoryGuard;
+use super::report::ALL_FROM;
 
 /// A request is sent once it has this size, which bounds how long the lookup holds the partition.
 const REQUEST_BYTES_FULL: usize = 256 << 10;
@@ -46,7 +46,7 @@ impl MemoryGuard {
         let is_local_only = !cluster.supports(Feature::MemoryGuard);
         let call = |leader: NodeId| async move {
             if is_local_only || leader == cluster.node_id() {
-                respond(&self.local, request.clone()).await.ok()
+                respond(self, request.clone()).await.ok()
             } else {
                 let request = LookupRequest(request.clone());
                 client::call(&**self.liveness.peers(), leader, &request, CALL_MAX).await.ok().map(|Raw(bytes)| bytes)
@@ -86,18 +86,20 @@ fn decode_request(bytes: &[u8]) -> Result<Request<'_>, Malformed> {
     Ok(Request { partition, tenant, series })
 }
 
-pub(crate) fn serve_peers(handlers: &Handlers, local: &Arc<LocalPartitions>) {
-    handlers.serve_call(local, |local, LookupRequest(request)| async move { respond(&local, request).await.map(Raw) });
+pub(crate) fn serve_peers(handlers: &Handlers, guard: &Arc<MemoryGuard>) {
+    handlers.serve_call(guard, |guard, LookupRequest(request)| async move { respond(&guard, request).await.map(Raw) });
 }
 
 /// Handles a request with the local replica. The response has one byte for each series, which is 1 if it exists.
-async fn respond(local: &LocalPartitions, request: Bytes) -> Result<Bytes, CallError> {
+async fn respond(guard: &MemoryGuard, request: Bytes) -> Result<Bytes, CallError> {
     let malformed = |error: Malformed| rejected(error.to_string());
     let partition = decode_request(&request).map_err(malformed)?.partition;
-    let readers = local.readers(&[partition]).await.map_err(|error| rejected(error.to_string()))?;
+    // A sender that was cut off must get its series back, unless they would exceed the budget.
+    let counts_released = guard.usage_ratio() < ALL_FROM;
+    let readers = guard.local.readers(&[partition]).await.map_err(|error| rejected(error.to_string()))?;
     let found = pharos_blocking::spawn(move || {
         let Request { tenant, series, .. } = decode_request(&request).map_err(malformed)?;
-        let exist = readers[0].partition().has_series(&tenant, series.into_iter());
+        let exist = readers[0].partition().has_series(&tenant, series.into_iter(), counts_released);
         Ok(exist.into_iter().map(u8::from).collect())
     });
     found.await.map_err(|panicked| rejected(panicked.to_string()))?

@@ -3,7 +3,7 @@
 //! An offender is chosen by its growth and not by its size, because the largest metric or tenant is often innocent.
 //! After each choice the growth of all others is forgotten, so the next offender is one that keeps growing.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::Hash;
 use std::time::Duration;
 
@@ -49,6 +49,20 @@ impl OffenderTracker {
         if !metric.is_empty() {
             self.metrics.add((tenant.to_owned(), metric.to_owned()), bytes);
         }
+    }
+
+    /// Takes released series out of the recorded growth, so that a metric is not blamed for series that it has replaced.
+    pub(super) fn remove_growth(&mut self, tenant: &str, metric: &str, bytes: u64) {
+        if !is_essential(metric) {
+            self.tenants.subtract(&tenant.to_owned(), bytes);
+            self.metrics.subtract(&(tenant.to_owned(), metric.to_owned()), bytes);
+        }
+    }
+
+    /// Returns the tenants that have grown enough to become offenders.
+    pub(super) fn growing_tenants(&self, load: Load) -> BTreeSet<String> {
+        let growing = self.tenants.growth_bytes.iter().filter(|(_, bytes)| **bytes >= growth_bytes_min(load));
+        growing.map(|(tenant, _)| tenant.clone()).collect()
     }
 
     /// Starts and ends refusals. `now` is a monotonic time.
@@ -101,6 +115,10 @@ impl OffenderTracker {
     }
 }
 
+fn growth_bytes_min(load: Load) -> u64 {
+    (load.limit_bytes / 100 * GROWTH_PERCENT_MIN).max(1)
+}
+
 /// The growth of metrics or of tenants, and the time since which each offender is refused.
 #[derive(Debug, Default)]
 struct Ranking<K> {
@@ -116,6 +134,12 @@ impl<K: Hash + Ord> Ranking<K> {
         }
         if self.growth_bytes.len() > TRACKED_MAX {
             self.growth_bytes = self.take_fastest().into_iter().take(TRACKED_MAX / 2).collect();
+        }
+    }
+
+    fn subtract(&mut self, key: &K, bytes: u64) {
+        if let Some(growth) = self.growth_bytes.get_mut(key) {
+            *growth = growth.saturating_sub(bytes);
         }
     }
 
@@ -139,7 +163,7 @@ impl<K: Hash + Ord> Ranking<K> {
             return;
         }
         let most = self.growth_bytes.values().copied().max().unwrap_or(0);
-        if most >= (load.limit_bytes / 100 * GROWTH_PERCENT_MIN).max(1) {
+        if most >= growth_bytes_min(load) {
             // Metrics that share a label, such as the sum and the count of a summary, grow equally fast.
             let offenders = self.take_fastest().into_iter().take_while(|(_, bytes)| *bytes >= most / 4 * 3);
             let room = REFUSED_MAX - self.refused.len();
@@ -194,6 +218,15 @@ mod tests {
             bench.grow(&[]);
         }
         assert_eq!(bench.grow(&[("a/leak", 11)]), ["a/leak"]);
+    }
+
+    #[test]
+    fn a_metric_is_not_blamed_for_series_that_were_released() {
+        let mut bench = Bench::default();
+        bench.grow(&[("a/of_pods", 60)]);
+        bench.tracker.remove_growth("a", "of_pods", 50_000);
+        bench.used_bytes -= 50_000;
+        assert_eq!(bench.grow(&[("a/other", 21), ("a/leak", 50)]), ["a/leak"]);
     }
 
     #[test]

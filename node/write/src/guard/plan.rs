@@ -4,11 +4,13 @@
 //! A partition is judged by the fullest node that has a replica of it. Its size is the largest that any replica
 //! reports, so a follower that lags is protected from what it has yet to apply.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 use pharos_model::{NodeId, TenantId, TimestampMs};
 
-use super::report::{ALL_FROM, Load, METRICS_UNTIL, Offender, Offenders, Report, TENANTS_UNTIL, is_essential};
+use super::report::{
+    ALL_FROM, Ending, Load, METRICS_FROM, METRICS_UNTIL, Offender, Offenders, Report, TENANTS_UNTIL, is_essential,
+};
 
 /// The ceilings of a node's partitions together let it reach this part of its budget, just past the first refusals.
 const CEILING_MIN: f64 = 0.83;
@@ -16,6 +18,8 @@ const CEILING_MIN: f64 = 0.83;
 const CEILING_STEP: f64 = 0.03;
 /// The assumed charge for a series, where a ceiling has to be expressed as a number of series.
 const SERIES_BYTES: u64 = 512;
+/// The cause of refusals while releases fail.
+pub(super) const STALLED: &str = "series that have ended cannot be moved to the object store";
 
 /// Whose new series are refused, from the narrowest scope to the widest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -61,6 +65,12 @@ pub struct Plan {
     /// The number of series of each tenant in the local partitions, if ceilings must be expressed in series.
     series: Option<HashMap<u16, HashMap<TenantId, usize>>>,
     pub(super) refusing_since_ms: Option<TimestampMs>,
+    /// The load of each node, and the part of it that may soon be free.
+    nodes: Vec<(Load, Ending)>,
+    /// The tenants whose new series wait for a release. While it is `Some`, the load alone refuses nothing.
+    pub(super) held_tenants: Option<BTreeSet<String>>,
+    /// Whether ended series are the cause of any refusals, because releases fail.
+    pub(super) is_stalled: bool,
 }
 
 impl Plan {
@@ -74,12 +84,14 @@ impl Plan {
         }
         let unlimited = |size_bytes| Allowance { size_bytes, room_bytes: u64::MAX, load: Load::default() };
         let mut allowances: Vec<_> = sizes.iter().map(|size| size.map(unlimited)).collect();
+        let mut nodes = Vec::with_capacity(reports.len());
         for (node, report) in reports {
             // A node that is receiving a replica reports it before the placement lists it.
             let is_held = |at: &usize| placement[*at].contains(node) || report.partitions.contains_key(&(*at as u16));
             let held: Vec<usize> = (0..placement.len()).filter(is_held).collect();
             let used_bytes = held.iter().filter_map(|at| sizes[*at]).fold(report.uncharged_bytes, u64::saturating_add);
             let load = Load { used_bytes, limit_bytes: report.limit_bytes };
+            nodes.push((load, ending_of(&held, reports)));
             let room = report.limit_bytes as f64 * (CEILING_MIN - load.ratio()).max(CEILING_STEP);
             let room_bytes = ((room / held.len() as f64).round() as u64).max(1);
             for at in held {
@@ -89,7 +101,23 @@ impl Plan {
                 }
             }
         }
-        Self { allowances, ..Self::default() }
+        Self { allowances, nodes, ..Self::default() }
+    }
+
+    pub(super) fn fullest_node(&self) -> (Load, Ending) {
+        self.nodes.iter().copied().max_by(|a, b| a.0.ratio().total_cmp(&b.0.ratio())).unwrap_or_default()
+    }
+
+    /// Returns whether any node is short of memory that a release would free.
+    pub(crate) fn wants_release(&self) -> bool {
+        self.nodes.iter().any(|(load, ending)| ending.is_worth_a_release(*load))
+    }
+
+    /// Returns whether a new series that is not refused has to wait for a release.
+    pub(crate) fn holds(&self, partition: usize, tenant: &TenantId, metric: &str) -> bool {
+        let Some((held, allowance)) = self.held_tenants.as_ref().zip(self.allowance(partition)) else { return false };
+        let from = if held.contains(tenant.as_str()) { METRICS_FROM } else { ALL_FROM };
+        allowance.load.ratio() >= from && !is_essential(metric)
     }
 
     /// Sets the offenders to the union of those that the nodes have found.
@@ -138,9 +166,9 @@ impl Plan {
         Some(Ceiling::Series(u32::try_from(count + room_bytes.div_ceil(SERIES_BYTES)).unwrap_or(u32::MAX)))
     }
 
-    /// Returns whether any new series of the tenant may be refused.
+    /// Returns whether any new series of the tenant may be refused or held.
     pub(crate) fn restricts(&self, tenant: &TenantId) -> bool {
-        self.refusing_since_ms.is_some() && self.scope_of(tenant).is_some()
+        self.held_tenants.is_some() || (self.refusing_since_ms.is_some() && self.scope_of(tenant).is_some())
     }
 
     /// Returns why a new series of this metric is refused in a partition, or `None` if it is accepted.
@@ -151,7 +179,7 @@ impl Plan {
             (ratio >= ALL_FROM && *is_reserve_spent).then_some(Scope::All)
         } else if ratio >= METRICS_UNTIL && metrics.iter().any(|one| one.metric == metric && one.tenant == tenant) {
             Some(Scope::Metric)
-        } else if ratio >= ALL_FROM {
+        } else if ratio >= ALL_FROM && self.held_tenants.is_none() {
             Some(Scope::All)
         } else {
             (ratio >= TENANTS_UNTIL && tenants.contains(tenant)).then_some(Scope::Tenant)
@@ -169,7 +197,7 @@ impl Plan {
 
     fn widest_scope_among(&self, is_included: impl Fn(&str) -> bool) -> Option<Scope> {
         let (ratio, Offenders { metrics, tenants, .. }) = (self.ratio(), &self.offenders);
-        if ratio >= ALL_FROM {
+        if ratio >= ALL_FROM && self.held_tenants.is_none() {
             Some(Scope::All)
         } else if ratio >= TENANTS_UNTIL && tenants.iter().any(|tenant| is_included(tenant)) {
             Some(Scope::Tenant)
@@ -181,7 +209,7 @@ impl Plan {
     /// Returns the metrics that are named as the cause of refusals.
     pub fn suspects(&self) -> impl Iterator<Item = &Offender> {
         let Offenders { metrics, largest, .. } = &self.offenders;
-        let is_refusing = self.widest_scope().is_some();
+        let is_refusing = self.widest_scope().is_some() && !self.is_stalled;
         metrics.iter().chain(largest.as_ref().filter(|_| metrics.is_empty())).filter(move |_| is_refusing)
     }
 
@@ -196,7 +224,13 @@ impl Plan {
             one.tenant == tenant.as_str() && (scope != Scope::Metric || metric.is_none_or(|name| one.metric == name))
         };
         let causes: Vec<_> = self.suspects().filter(is_cause).take(3).map(Offender::to_string).collect();
-        let cause = if causes.is_empty() { String::new() } else { format!("; likely cause: {}", causes.join(", ")) };
+        let cause = if self.is_stalled {
+            format!("; {STALLED}")
+        } else if causes.is_empty() {
+            String::new()
+        } else {
+            format!("; likely cause: {}", causes.join(", "))
+        };
         format!("{refused} are refused, because the heads use {:.0}% of their budget{cause}", self.ratio() * 100.0)
     }
 
@@ -207,6 +241,18 @@ impl Plan {
             None => "Memory is short: new series of another tenant are refused.".to_owned(),
         })
     }
+}
+
+/// Adds up what may soon be free in these partitions. As with sizes, the replica that reports the most counts.
+fn ending_of(partitions: &[usize], reports: &[(NodeId, &Report)]) -> Ending {
+    let of_partition = |at: &usize| {
+        let reported = reports.iter().filter_map(|(_, report)| report.ending.get(&(*at as u16)).copied());
+        reported.max_by_key(|ending| ending.ended_bytes.saturating_add(ending.overdue_bytes))
+    };
+    partitions.iter().filter_map(of_partition).fold(Ending::default(), |sum, ending| Ending {
+        ended_bytes: sum.ended_bytes.saturating_add(ending.ended_bytes),
+        overdue_bytes: sum.overdue_bytes.saturating_add(ending.overdue_bytes),
+    })
 }
 
 #[cfg(test)]

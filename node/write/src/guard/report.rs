@@ -14,6 +14,8 @@ pub(super) const ALL_FROM: f64 = 0.95;
 /// The parts of the budget below which refused metrics and tenants are accepted again.
 pub(super) const METRICS_UNTIL: f64 = 0.7;
 pub(super) const TENANTS_UNTIL: f64 = 0.85;
+/// The part of the budget that ended series must take to be released. Releasing fewer would cost many small files.
+const ENDED_MIN: f64 = 0.03;
 
 /// Returns whether alerting depends on new series of this metric, so that they are accepted when others are not.
 pub(super) fn is_essential(metric: &str) -> bool {
@@ -29,6 +31,26 @@ pub(super) struct Report {
     /// The charge for each partition that the node has a replica of.
     pub partitions: BTreeMap<u16, u64>,
     pub offenders: Offenders,
+    /// The part of each partition's charge that may soon be free. It is reported only while memory is short.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub ending: BTreeMap<u16, Ending>,
+    /// The tenants whose series have grown enough to make them wait for a release.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub growing: BTreeSet<String>,
+}
+
+/// The charge for the series that have ended, and for those that have missed a sample.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Ending {
+    pub ended_bytes: u64,
+    pub overdue_bytes: u64,
+}
+
+impl Ending {
+    /// Releases begin where refusals end, so that ended series never keep one in force.
+    pub(super) fn is_worth_a_release(self, load: Load) -> bool {
+        load.ratio() >= METRICS_UNTIL && load.share(self.ended_bytes) >= ENDED_MIN
+    }
 }
 
 /// Who is responsible for the growth of the heads.
@@ -70,7 +92,11 @@ pub(super) struct Load {
 
 impl Load {
     pub(super) fn ratio(self) -> f64 {
-        self.used_bytes as f64 / self.limit_bytes.max(1) as f64
+        self.share(self.used_bytes)
+    }
+
+    pub(super) fn share(self, bytes: u64) -> f64 {
+        bytes as f64 / self.limit_bytes.max(1) as f64
     }
 
     pub(super) fn max(self, other: Self) -> Self {

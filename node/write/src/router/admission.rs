@@ -4,12 +4,13 @@
 //!
 //! Series that are refused are never proposed, so they cost neither WAL nor replication. The others are proposed with a
 //! ceiling. Reaching a ceiling only means that memory must be measured again, so the samples that it holds back
-//! are proposed again under the next plan.
+//! are proposed again under the next plan. So are the series that the plan holds until ended series are released.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use pharos_append::{AppendError, AppendOutcome, RejectReason, SampleBatch, SamplePosition};
+use pharos_model::sample::is_stale;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::candidates::{Candidate, group_lookups, pending_series, without_existing};
@@ -25,12 +26,16 @@ use crate::series_limit::Verdict;
 const DELAY_MAX: Duration = Duration::from_secs(10);
 /// The pause of a batch while other writes hold all of this node's share of the headroom.
 const HEADROOM_PAUSE: Duration = Duration::from_millis(25);
+/// The pause of a batch that waits for a release. Each round costs a lookup and a measurement.
+const RELEASE_PAUSE: Duration = Duration::from_millis(250);
 
 /// The series that one round does not propose.
 #[derive(Debug, Default)]
 struct Admission {
     /// The new series that the plan refuses.
     refused: Vec<Candidate>,
+    /// The positions of the samples that wait for a release of ended series.
+    held: Vec<usize>,
     /// The positions of the samples that need another count of the tenant's series.
     waiting: Vec<usize>,
     /// It must be kept until the admitted samples have been proposed.
@@ -49,19 +54,24 @@ impl WriteRouter {
         let (mut pending, mut is_repeat) = (vec![true; batch.fresh.len()], false);
         loop {
             let plan = guard.plan();
-            let Admission { refused, waiting, grant } =
-                self.admit(guard, &plan, batch, &route.routing, &mut pending, outcome).await?;
+            let Admission { refused, held, waiting, grant } =
+                self.admit(guard, &plan, batch, &route.routing, &mut pending, is_repeat, outcome).await?;
             let has_progress = pending.contains(&true);
             let ceilings = self.ceilings(&plan, batch);
-            let delayed = self
+            let mut delayed = self
                 .propose(batch, route, Selection { fresh: Some(pending), is_repeat, ceilings, times: None }, outcome)
                 .await?;
             drop(grant);
             record_refused(guard, &plan, batch, &refused, outcome);
+            let is_held = !held.is_empty();
+            delayed.extend(held);
             if delayed.is_empty() && waiting.is_empty() {
                 return Ok(());
             }
             let next_round = async {
+                if is_held {
+                    sleep(RELEASE_PAUSE).await;
+                }
                 if !delayed.is_empty() {
                     guard.next_plan(delayed.len()).await;
                 } else if !has_progress {
@@ -85,6 +95,7 @@ impl WriteRouter {
     }
 
     /// Leaves only the admitted samples in `pending`, and adds those that exceed a series limit to `outcome`.
+    #[expect(clippy::too_many_arguments, reason = "they are the state of one round of its only caller")]
     async fn admit(
         &self,
         guard: &MemoryGuard,
@@ -92,6 +103,7 @@ impl WriteRouter {
         batch: &Arc<SampleBatch>,
         routing: &Arc<TenantRouting>,
         pending: &mut [bool],
+        is_repeat: bool,
         outcome: &mut AppendOutcome,
     ) -> Result<Admission, AppendError> {
         let (limits, is_restricted) = (self.global_limits(&batch.tenant, routing), plan.restricts(&batch.tenant));
@@ -117,11 +129,15 @@ impl WriteRouter {
         // The plan comes first, so that the series which it refuses take none of the tenant's headroom.
         let refused: Vec<_> = series.extract_if(.., |series| series.refusal.is_some()).collect();
         refused.iter().for_each(|series| pending[series.samples.clone()].fill(false));
-        let Some(usage) = usage else { return Ok(Admission { refused, ..Admission::default() }) };
+        let held: Vec<_> = series.extract_if(.., |series| series.is_held).flat_map(|series| series.samples).collect();
+        held.iter().for_each(|at| pending[*at] = false);
+        let Some(usage) = usage else { return Ok(Admission { refused, held, ..Admission::default() }) };
+        // The count does not show the series that this batch ends.
+        let may_make_room = is_near_limit && !is_repeat && has_markers(batch);
         let ((verdicts, grant), mut waiting) = (self.grant(batch, &series, &usage), Vec::new());
         for (series, verdict) in series.into_iter().zip(verdicts).filter(|(_, verdict)| *verdict != Verdict::Admit) {
             pending[series.samples.clone()].fill(false);
-            if verdict == Verdict::Wait {
+            if verdict == Verdict::Wait || may_make_room {
                 waiting.extend(series.samples);
             } else {
                 self.stores.metrics().count_over_series_limit(series.samples.len());
@@ -129,8 +145,12 @@ impl WriteRouter {
                 reject(outcome, &series, RejectReason::SeriesLimit);
             }
         }
-        Ok(Admission { refused, waiting, grant })
+        Ok(Admission { refused, held, waiting, grant })
     }
+}
+
+fn has_markers(batch: &SampleBatch) -> bool {
+    batch.known.iter().map(|known| known.value).chain(batch.fresh.iter().map(|fresh| fresh.sample.value)).any(is_stale)
 }
 
 fn reject(outcome: &mut AppendOutcome, series: &Candidate, reason: RejectReason) {

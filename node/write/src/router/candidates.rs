@@ -18,6 +18,8 @@ pub(super) struct Candidate {
     pub samples: Range<usize>,
     /// Why the plan refuses it, unless it exists.
     pub refusal: Option<Scope>,
+    /// Whether it has to wait for a release of ended series, unless it exists.
+    pub is_held: bool,
 }
 
 impl Candidate {
@@ -32,7 +34,7 @@ pub(super) fn pending_series(batch: &SampleBatch, pending: &[bool]) -> Vec<Candi
     for at in (0..pending.len()).filter(|at| pending[*at]) {
         match found.last_mut().map(|last| &mut last.samples) {
             Some(last) if last.end == at && batch.fresh[last.start].labels == batch.fresh[at].labels => last.end += 1,
-            _ => found.push(Candidate { samples: at..at + 1, refusal: None }),
+            _ => found.push(Candidate { samples: at..at + 1, refusal: None, is_held: false }),
         }
     }
     found
@@ -41,7 +43,7 @@ pub(super) fn pending_series(batch: &SampleBatch, pending: &[bool]) -> Vec<Candi
 /// Series by the partition in which they are looked up. Those under `None` need no lookup.
 type Lookups = BTreeMap<Option<PartitionId>, Vec<Candidate>>;
 
-/// Marks the series that the plan would refuse. Only they are looked up, unless the tenant is near a series limit.
+/// Marks the series that the plan would refuse or hold. Only they are looked up, unless the tenant is near a series limit.
 pub(super) fn group_lookups(
     batch: &SampleBatch,
     routing: &TenantRouting,
@@ -53,8 +55,13 @@ pub(super) fn group_lookups(
     for mut series in series {
         let first = &batch.fresh[series.samples.start];
         let partition = routing.partition_of(&first.labels, first.sample.ts);
-        series.refusal = plan.refusal(usize::from(partition.0), &batch.tenant, series.metric(batch));
-        lookups.entry((is_near_limit || series.refusal.is_some()).then_some(partition)).or_default().push(series);
+        let (at, metric) = (usize::from(partition.0), series.metric(batch));
+        series.refusal = plan.refusal(at, &batch.tenant, metric);
+        series.is_held = series.refusal.is_none() && plan.holds(at, &batch.tenant, metric);
+        lookups
+            .entry((is_near_limit || series.refusal.is_some() || series.is_held).then_some(partition))
+            .or_default()
+            .push(series);
     }
     lookups
 }

@@ -64,6 +64,17 @@ fn refusals_widen_from_the_metric_to_the_tenant_to_all() {
 }
 
 #[test]
+fn during_a_hold_growing_tenants_wait_first_and_nobody_new_is_refused() {
+    let held = |percent| {
+        let plan = Plan { held_tenants: Some(["t".to_owned()].into()), ..plan_at(percent, false) };
+        assert_eq!(plan.refusal(0, &tenant("v"), "m"), None);
+        assert_eq!(plan.refusal(0, &tenant("t"), "m"), Some(Scope::Metric), "an earlier refusal stays");
+        [("t", "other"), ("v", "m"), ("t", "up")].map(|(name, metric)| plan.holds(0, &tenant(name), metric))
+    };
+    assert_eq!([held(79), held(83), held(96)], [[false; 3], [true, false, false], [true, true, false]]);
+}
+
+#[test]
 fn an_offender_is_named_only_to_its_own_tenant() {
     let plan = plan_at(96, false);
     let message = "all new series are refused, because the heads use 96% of their budget";

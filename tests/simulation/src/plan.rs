@@ -95,6 +95,12 @@ pub(crate) enum Step {
         back: usize,
         is_one_series: bool,
     },
+    /// Ends the series of a write's sender with staleness markers, and lets the running nodes release ended series from
+    /// now on. The next step begins after `wait_ms`, so it may meet a release in progress.
+    EndSeries {
+        back: usize,
+        wait_ms: u64,
+    },
     DeleteTenant,
     /// Sets the number of partitions that the second tenant gets when it is next registered.
     SetShardSize(u16),
@@ -204,13 +210,14 @@ enum Kind {
     OldDisks,
     StoreCopy,
     Takeover,
+    Ended,
 }
 
-const OPTIONAL_KINDS: [Kind; 15] = {
+const OPTIONAL_KINDS: [Kind; 16] = {
     use Kind::*;
     [
         Late, Delete, Tenants, Eras, Wait, Fault, Restart, Retention, Replace, Restore, Recover, Snapshot, OldDisks,
-        StoreCopy, Takeover,
+        StoreCopy, Takeover, Ended,
     ]
 };
 
@@ -267,6 +274,13 @@ impl Planner {
             }
             Kind::Delete if random.bool() => vec![Step::Delete { back, is_one_series: random.bool() }],
             Kind::Delete => vec![Step::Delete { back, is_one_series: false }, Step::Rewrite { back, offset_ms: 0 }],
+            Kind::Ended => {
+                let soon_ms = random.u64(..2_000);
+                let end = Step::EndSeries { back, wait_ms: pick(random, &[soon_ms, 5_000]) };
+                let (retry, older) = (Step::Rewrite { back, offset_ms: 0 }, Step::Rewrite { back, offset_ms: 5 });
+                let deletion = Step::Delete { back, is_one_series: random.bool() };
+                vec![end, pick(random, &[retry, older, deletion, write, Step::Crash(crash), Step::Ship])]
+            }
             Kind::Tenants => vec![pick(random, &[Step::DeleteTenant, Step::SetShardSize(1), Step::SetShardSize(2)])],
             Kind::Eras if random.u8(..3) == 0 => match random.u8(..3) {
                 0 => vec![Step::Cancel],

@@ -120,6 +120,10 @@ impl Run {
                 self.count_deltas(sender, (crash, Duration::from_millis(after_ms))).await?;
             }
             Step::Delete { back, is_one_series } => self.delete(back, is_one_series).await?,
+            Step::EndSeries { back, wait_ms } => {
+                self.end_series(back).await?;
+                sleep(Duration::from_millis(wait_ms)).await;
+            }
             Step::DeleteTenant => self.delete_tenant().await?,
             Step::SetShardSize(size) => self.set_shard_size(size).await?,
             Step::Grow { added } => self.grow(added).await?,

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use pharos_append::{AppendError, FreshSample, KnownSample, RejectReason, SampleBatch, SamplePosition, Sink};
+use pharos_model::sample::stale_nan;
 use pharos_model::{LabelSet, Sample, TimeRange, TimestampMs};
 use tokio::time::sleep;
 
@@ -22,6 +23,8 @@ const FIRST_MS: TimestampMs = BEGAN_MS - 4 * 24 * 3_600_000;
 const INTERVAL_MS: i64 = 20_000;
 /// A block is sealed once its head has a sample that is 65 minutes newer.
 const JUMP_MS: i64 = 72 * 60_000;
+/// A marker follows the last write of its sender by this time, at which no repetition of that write has a sample.
+const MARKER_DELAY_MS: i64 = 100;
 
 /// The timestamps of one write, for every instance of a sender.
 #[derive(Clone, Copy)]
@@ -88,6 +91,22 @@ impl Run {
     ) -> Result<(), Violation> {
         let Some(Write { sender, range }) = self.senders.earlier(back) else { return Ok(()) };
         self.send(Write { sender, range: TimeRange::new(range.start_ms + by_ms, range.end_ms + by_ms) }, crash).await
+    }
+
+    /// The model is unchanged, because a range selector returns no markers.
+    pub(super) async fn end_series(&mut self, back: usize) -> Result<(), Violation> {
+        let Some(Write { sender, .. }) = self.senders.earlier(back) else { return Ok(()) };
+        let Some(server) = self.cluster.any_server()? else { return Ok(()) };
+        let last = self.senders.writes.iter().rfind(|write| write.sender == sender).expect("the sender has written");
+        let ts = last.range.end_ms + MARKER_DELAY_MS;
+        self.senders.newest_ms = self.senders.newest_ms.max(Some(ts));
+        let sample = Sample { ts, value: stale_nan() };
+        let fresh =
+            (0..INSTANCES).map(|instance| FreshSample { labels: labels(&Key { sender, instance, ts }), sample });
+        let batch = SampleBatch { tenant: tenant_id(sender.tenant), fresh: fresh.collect(), ..SampleBatch::default() };
+        drop(within("a write", server.node.router().append(Arc::new(batch))).await?);
+        self.cluster.servers()?.iter().for_each(|server| server.node.router().set_stale_series_threshold(0.01));
+        Ok(())
     }
 
     async fn send(&mut self, write: Write, crash: Option<TimedCrash>) -> Result<(), Violation> {

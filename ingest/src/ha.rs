@@ -11,6 +11,7 @@ mod pair;
 mod progress;
 mod sent;
 mod settings;
+mod targets;
 mod tracker;
 
 pub use elections::Elections;

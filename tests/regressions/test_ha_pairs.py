@@ -68,3 +68,15 @@ def test_an_undecided_pair_does_not_hold_up_the_rest_of_its_request(server):
     assert server.write(compressed(sample(1, "up", at - MINUTE)))[0] == 204
     assert server.write(compressed(sample(2, "up", at - 1000), sample(2, "up", at), series("other", [at])))[0] == 503
     assert total(server, "other") == 1
+
+
+def test_a_quiet_pair_loses_one_scrape_of_each_target(server):
+    """Only progress of the whole pair counted, so a target that was due just after the failure lost two scrapes."""
+    interval, began = 4000, now()
+    # The first server fails before its second scrape of `x`.
+    scrapes = [(0, 1, "x"), (1500, 2, "x"), (2000, 1, "y"), (3500, 2, "y"), (interval + 1500, 2, "x")]
+    for offset, replica, name in scrapes:
+        time.sleep(max(0, began + offset - now()) / 1000)
+        request = compressed(sample(replica, name, began + offset))
+        eventually("the scrape is accepted", lambda request=request: server.write(request)[0] in (202, 204), 10)
+    assert stored(server, "x") == [(began, "1"), (began + interval + 1500, "2")]

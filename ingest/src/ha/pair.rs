@@ -89,7 +89,9 @@ impl Pair {
     pub(super) fn new(claim: &Claim) -> Self {
         let (current, now_ms) = (claim.slice_from(TimestampMs::MIN), claim.now_ms);
         let progress = claim.report.as_ref().map(|report| Progress::new(report.reached_ms, claim.failover_timeout_ms));
-        Self { current, progress, elected_ms: now_ms, renewed_ms: now_ms, claimed_ms: now_ms, ..Self::default() }
+        let mut pair = Self { current, progress, elected_ms: now_ms, renewed_ms: now_ms, ..Self::default() };
+        pair.apply(claim);
+        pair
     }
 
     /// Applies a claim, and returns whether it elected another replica.
@@ -107,8 +109,7 @@ impl Pair {
         let progress = self.progress.get_or_insert_with(|| Progress::new(known_ms, timeout_ms));
         if claim.replica == self.current.replica {
             self.current.until_ms = self.current.until_ms.max(claim.until_ms());
-            if report.reached_ms > progress.reached_ms {
-                progress.advance(report.reached_ms, timeout_ms);
+            if progress.follow(report, claim.now_ms, timeout_ms) {
                 (self.renewed_ms, self.contested_ms) = (claim.now_ms, None);
             }
             return false;
@@ -120,7 +121,8 @@ impl Pair {
         // Other signs of a failure than a standby that is ahead are less certain, and have to last longer.
         let is_certain = !progress.is_quiet() && is_ahead(claim, report, progress);
         let wait_ms = if is_certain { claim.renewal_interval_ms() } else { claim.lead_max_ms() };
-        if self.is_duplicate(claim) || !self.contest(claim, wait_ms) {
+        let is_silent = claim.now_ms.abs_diff(self.renewed_ms) >= progress.missed_interval_ms + claim.lead_max_ms();
+        if self.is_duplicate(claim) || !self.contest(claim, wait_ms) || !is_silent {
             return false;
         }
         // The slice may stay empty, but its end has to remain after all samples of the replicas before.
@@ -128,7 +130,7 @@ impl Pair {
         self.elect(claim);
         self.current.until_ms = until_ms;
         if let Some(progress) = &mut self.progress {
-            progress.advance(report.reached_ms, timeout_ms);
+            progress.restart(report, claim.now_ms, timeout_ms);
         }
         true
     }
@@ -201,6 +203,7 @@ impl Pair {
                 (Some(report), Some(progress)) => {
                     has_passed(progress.reached_ms, report.reached_ms)
                         || report.reached_ms > progress.reached_ms && has_passed(self.renewed_ms, claim.now_ms)
+                        || progress.lacks_scrape(report)
                 }
             }
     }

@@ -5,6 +5,7 @@
 use pharos_model::TimestampMs;
 
 use super::sent::{SIGHTINGS_MAX, Sighting};
+use super::targets::{self, Target};
 
 /// A replica that pauses for longer than this is not quiet, but down. A pair also counts as quiet for at most this long.
 const PAUSE_MAX_MS: i64 = 10 * 60_000;
@@ -34,6 +35,11 @@ pub(super) struct Progress {
     /// Whether a standby has scraped a target twice since then.
     #[prost(bool, tag = "4")]
     is_overdue: bool,
+    #[prost(message, repeated, tag = "5")]
+    targets: Vec<Target>,
+    /// If the elected replica has missed a target but sent others, it has failed only once it is silent for this long.
+    #[prost(uint64, tag = "6")]
+    pub missed_interval_ms: u64,
 }
 
 impl Progress {
@@ -42,13 +48,35 @@ impl Progress {
         Self { reached_ms, quiet_until_ms: reached_ms.saturating_add_unsigned(failover_timeout_ms), ..Self::default() }
     }
 
-    pub(super) fn advance(&mut self, reached_ms: TimestampMs, failover_timeout_ms: u64) {
+    /// Notes what the elected replica has sent, and returns whether that shows it to be alive.
+    pub(super) fn follow(&mut self, report: &Report, now_ms: TimestampMs, failover_timeout_ms: u64) -> bool {
+        let has_scraped = targets::note(&mut self.targets, &report.sightings, now_ms) && self.is_quiet();
+        let is_alive = has_scraped || report.reached_ms > self.reached_ms;
+        if is_alive {
+            self.advance(self.reached_ms.max(report.reached_ms), failover_timeout_ms);
+        }
+        is_alive
+    }
+
+    /// Starts to follow a replica that has just been elected.
+    pub(super) fn restart(&mut self, report: &Report, now_ms: TimestampMs, failover_timeout_ms: u64) {
+        self.targets.clear();
+        self.advance(report.reached_ms, failover_timeout_ms);
+        targets::note(&mut self.targets, &report.sightings, now_ms);
+    }
+
+    /// Returns whether the pair is quiet, and does not know of a scrape of its elected replica.
+    pub(super) fn lacks_scrape(&self, report: &Report) -> bool {
+        self.is_quiet() && report.sightings.iter().any(|new| targets::lacks(&self.targets, new))
+    }
+
+    fn advance(&mut self, reached_ms: TimestampMs, failover_timeout_ms: u64) {
         let pause_ms = reached_ms.saturating_sub(self.reached_ms);
         let mut quiet_until_ms = self.quiet_until_ms.min(reached_ms.saturating_add(PAUSE_MAX_MS));
         if ((failover_timeout_ms / 3 * 2) as i64..=PAUSE_MAX_MS).contains(&pause_ms) {
             quiet_until_ms = quiet_until_ms.max(reached_ms.saturating_add(PAUSE_MAX_MS.min(pause_ms * QUIET_PAUSES)));
         }
-        *self = Self { reached_ms, quiet_until_ms, ..Self::default() };
+        *self = Self { reached_ms, quiet_until_ms, targets: std::mem::take(&mut self.targets), ..Self::default() };
     }
 
     pub(super) fn is_quiet(&self) -> bool {
@@ -73,6 +101,10 @@ impl Progress {
             }
         }
         self.is_overdue |= self.sightings.len() > SIGHTINGS_MAX;
+        let missed = report.sightings.iter().filter_map(|new| targets::observe(&mut self.targets, new)).min();
+        if let Some(interval_ms) = missed.filter(|_| !self.is_overdue) {
+            (self.is_overdue, self.missed_interval_ms) = (true, interval_ms.min(PAUSE_MAX_MS as u64));
+        }
         if self.is_overdue {
             self.sightings = Vec::new();
         }

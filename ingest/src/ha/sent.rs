@@ -33,14 +33,14 @@ impl Sent {
         Self { oldest_ms, newest_ms, now_ms, current_ms: None, sightings: Vec::new() }
     }
 
-    /// Adds a sample. `series` returns the hash of its labels.
-    pub(crate) fn add(&mut self, ts: TimestampMs, series: impl FnOnce() -> u64) {
+    /// Adds a sample. `series` is the hash of its labels, which is the same for all servers.
+    pub(crate) fn add(&mut self, ts: TimestampMs, series: u64) {
         (self.oldest_ms, self.newest_ms) = (self.oldest_ms.min(ts), self.newest_ms.max(ts));
         self.current_ms = self.current_ms.max(Some(ts).filter(|ts| *ts <= self.now_ms));
         if self.sightings.len() <= SIGHTINGS_MAX {
             match self.sightings.iter_mut().rfind(|sighting| sighting.ts == ts) {
-                Some(sighting) => sighting.series = sighting.series.min(series()),
-                None => self.sightings.push(Sighting { series: series(), ts }),
+                Some(sighting) => sighting.series = sighting.series.min(series),
+                None => self.sightings.push(Sighting { series, ts }),
             }
         }
     }

@@ -56,6 +56,10 @@ enum Fate {
 }
 use Fate::{Dropped, Kept, KeptIfNewest, Refused, Retried};
 
+fn hash(series: u64) -> u64 {
+    series.wrapping_mul(0x9e37_79b9_7f4a_7c15)
+}
+
 struct Node {
     tracker: Tracker,
     clock: Arc<ManualClock>,
@@ -75,7 +79,7 @@ impl Node {
     fn send_all(&self, cluster: &str, replica: &str, samples: &[(u64, i64)]) -> Vec<Fate> {
         let (tenant, settings) = (TenantId::anonymous(), Settings { clusters_max: 2, ..Settings::default() });
         let mut sent = Sent::new(self.clock.now_ms());
-        samples.iter().for_each(|(series, ts)| sent.add(*ts, || *series));
+        samples.iter().for_each(|(series, ts)| sent.add(*ts, hash(*series)));
         let verdict = self.tracker.decide(&tenant, &settings, cluster, replica, &sent).now_or_never().unwrap();
         let fate = |(_, ts): &(u64, i64)| match &verdict {
             Ok(Verdict::Refused(_)) => Refused,

@@ -80,7 +80,8 @@ fn a_failover_costs_each_series_at_most_the_documented_gap_whatever_the_other_ti
         let (is_sharded, lag_s) = (pick(&[0, 1]) == 1, pick(&[0, 0, 2, 40]).min(if interval_s > 15 { 2 } else { 40 }));
         let scenario =
             Scenario { interval_s, skews_s, is_sharded, lag_s, outage_s: fails_s..fails_s + pick(&[400, 9_000]) };
-        let gap_max_ms = (interval_s.max(15) + 2 * interval_s) * SECOND;
+        // In its first intervals, a pair has not yet shown that it is quiet.
+        let gap_max_ms = (if fails_s < 3 * interval_s { interval_s } else { 15 } + 2 * interval_s) * SECOND;
         for stored in run(&scenario, &mut random).stored {
             let mut changes = 0;
             for ((before, old), (after, new)) in stored.iter().zip(&stored[1..]) {
@@ -105,6 +106,22 @@ fn a_quiet_pair_does_not_fail_over_and_never_has_to_retry() {
             assert!(stored.len() as i64 >= 1_500 / interval_s && stored.iter().all(|(_, server)| *server == 0));
         }
     }
+}
+
+#[test]
+fn a_target_that_only_the_standby_still_scrapes_causes_no_failover() {
+    let node = Node::new(&Arc::new(MemoryLog::default()), START);
+    let send = |after_s, replica, target| {
+        let now_ms = node.after(after_s * SECOND).clock.now_ms();
+        node.send_all("c", replica, &[(target, now_ms)])[0]
+    };
+    assert_eq!([send(0, "a", 1), send(20, "b", 1), send(20, "a", 2)], [Kept, Dropped, Kept]);
+    assert_eq!(
+        [send(100, "b", 1), node.after(19 * SECOND).send_all("c", "b", &[(1, START + 140 * SECOND)])[0]],
+        [Retried; 2]
+    );
+    assert_eq!(send(1, "a", 2), Kept);
+    assert_eq!([send(100, "b", 1), send(20, "a", 2), send(100, "b", 1)], [Dropped, Kept, Dropped]);
 }
 
 #[test]

@@ -48,8 +48,8 @@ struct Found<'b> {
     cluster: &'b str,
     replica: &'b str,
     replica_label_at: usize,
-    /// The start of the series up to its last label.
-    labels: &'b [u8],
+    /// The hash of the labels other than the replica label.
+    hash: u64,
 }
 
 impl Survey {
@@ -71,7 +71,7 @@ impl Survey {
             tag.expect(BYTES)?;
             let message = request.message(TIMESERIES)?;
             let Some(found) = read_labels(message, settings)? else { continue };
-            let Found { cluster, replica, replica_label_at, labels } = found;
+            let Found { cluster, replica, replica_label_at, hash } = found;
             let sender = *numbers.entry((cluster, replica)).or_insert(survey.senders.len());
             if sender == survey.senders.len() {
                 meter.add(cluster.len() + replica.len())?;
@@ -80,13 +80,13 @@ impl Survey {
                     Sender { cluster: cluster.into(), replica: replica.into(), sent: Sent::new(now_ms) },
                 )?;
             }
-            let (mut fields, mut hash, mut newest_ms) = (message, None, TimestampMs::MIN);
+            let (mut fields, mut newest_ms) = (message, TimestampMs::MIN);
             fields.skip_run(LABELS)?;
             while let Some(tag) = fields.tag()? {
                 if let Some(ts) = read_timestamp(&mut fields, tag)?.filter(|ts| tag.field != EXEMPLARS && *ts <= ts_max)
                 {
                     newest_ms = newest_ms.max(ts);
-                    survey.senders[sender].sent.add(ts, || *hash.get_or_insert_with(|| XxHash3_64::oneshot(labels)));
+                    survey.senders[sender].sent.add(ts, hash);
                 }
             }
             meter.add(size_of::<HaSeries>())?;
@@ -100,25 +100,32 @@ impl Survey {
 
 /// Returns `None` unless the series has both HA labels. Repeated or invalid ones are left for the decoder to reject.
 fn read_labels<'b>(mut fields: Reader<'b>, settings: &Settings) -> Result<Option<Found<'b>>, WireError> {
-    let mut found = Found { cluster: "", replica: "", replica_label_at: 0, labels: &[] };
+    let mut found = Found { cluster: "", replica: "", replica_label_at: 0, hash: 0 };
     let (mut ha_labels, start) = (0, fields.position());
+    let (mut replica_label_end, mut labels_end) = (start, start);
     while let Some(tag) = fields.tag()? {
         if tag.field == LABELS {
             tag.expect(BYTES)?;
             let (name, value) = label_pair(fields.message(LABELS)?)?;
-            found.labels = fields.slice(start, fields.position());
+            labels_end = fields.position();
             if name == settings.cluster_label.as_bytes() {
                 found.cluster = std::str::from_utf8(value).unwrap_or_default();
                 ha_labels += 1;
             } else if name == settings.replica_label.as_bytes() {
                 (found.replica, found.replica_label_at) = (std::str::from_utf8(value).unwrap_or_default(), tag.at);
+                replica_label_end = labels_end;
                 ha_labels += 1;
             }
         } else {
             fields.skip(tag)?;
         }
     }
-    Ok((ha_labels == 2 && !found.cluster.is_empty() && !found.replica.is_empty()).then_some(found))
+    if ha_labels != 2 || found.cluster.is_empty() || found.replica.is_empty() {
+        return Ok(None);
+    }
+    let before = XxHash3_64::oneshot(fields.slice(start, found.replica_label_at));
+    found.hash = XxHash3_64::oneshot_with_seed(before, fields.slice(replica_label_end, labels_end));
+    Ok(Some(found))
 }
 
 /// Consumes a field of a series. Returns its timestamp if it is a sample, an exemplar or a histogram.

@@ -6,6 +6,7 @@
 //!
 //! Invariant: the elected server's samples are stored only within its slice, and only before it can have been replaced.
 
+mod ahead;
 mod elections;
 mod pair;
 mod progress;

@@ -1,6 +1,7 @@
 """Failovers of Prometheus HA pairs."""
 
 import itertools
+import json
 import time
 
 import pytest
@@ -80,3 +81,51 @@ def test_a_quiet_pair_loses_one_scrape_of_each_target(server):
         request = compressed(sample(replica, name, began + offset))
         eventually("the scrape is accepted", lambda request=request: server.write(request)[0] in (202, 204), 10)
     assert stored(server, "x") == [(began, "1"), (began + interval + 1500, "2")]
+
+
+def delta(server, replica, name, start, at):
+    attributes = [{"key": key, "value": {"stringValue": value}} for key, value in [("cluster", "c"), ("__replica__", str(replica))]]
+    point = {"attributes": attributes, "startTimeUnixNano": f"{start}000000", "timeUnixNano": f"{at}000000", "asInt": 1}
+    counter = {"name": name, "sum": {"aggregationTemporality": 1, "isMonotonic": True, "dataPoints": [point]}}
+    body = json.dumps({"resourceMetrics": [{"scopeMetrics": [{"metrics": [counter]}]}]})
+    return server.ask("POST", "/api/v1/otlp/v1/metrics", body.encode(), {"Content-Type": "application/json"})[0]
+
+
+def test_a_failover_counts_each_acknowledged_delta_once(server):
+    """The standby's deltas were acknowledged and dropped, for longer if an exporter was ahead."""
+    skews, times, waiting = {"current": 0, "ahead": 25_000}, [now()], []
+    while len(times) < 14 or waiting or times[-1] - times[12] < 2 * TIMEOUT_MS:
+        time.sleep(INTERVAL_MS / 1000)
+        times.append(now())
+        for name, skew in skews.items():
+            point = (name, times[-2] + skew, times[-1] + skew)
+            assert len(times) > 13 or delta(server, 1, *point) == 200
+            # A collector retries in any order.
+            waiting.insert(0, point)
+        statuses = [delta(server, 2, *point) for point in waiting]
+        assert set(statuses) <= {200, 202, 503}
+        waiting = [point for point, status in zip(waiting, statuses) if status == 503]
+    assert [total(server, f"{name}_total", now() + MINUTE) for name in skews] == [len(times) - 1] * 2
+
+
+def test_an_exporter_that_is_ahead_costs_other_series_no_late_samples(server):
+    """A failover dropped the samples that were out of order, until half a timeout after the election."""
+    at = now()
+    assert server.write(compressed(sample(1, "up", at), sample(1, "ahead", at + 5 * MINUTE)))[0] == 204
+    time.sleep(TIMEOUT_MS / 1000)
+    newest = compressed(sample(2, "up", at + TIMEOUT_MS - 100), sample(2, "up", at + TIMEOUT_MS))
+    eventually("the standby is elected", lambda: server.write(newest)[0] == 204, 10)
+    assert server.write(compressed(sample(2, "up", at + TIMEOUT_MS - 200)))[0] == 204
+    assert [ts - at for ts, _ in stored(server, "up")] == [0, TIMEOUT_MS - 200, TIMEOUT_MS - 100, TIMEOUT_MS]
+
+
+def test_a_failover_does_not_drop_a_series_that_trails_by_hours(server):
+    """It could not continue in order, and was taken for a duplicate until its timestamps had passed the failover."""
+    limits = f"default: {{accept_ha_samples: true, ha_tracker_failover_timeout: {TIMEOUT_MS}ms, out_of_order_time_window: 1d}}"
+    assert server.ask("PUT", "/api/v1/config/documents/limits.yml?expected=1", limits.encode())[0] == 200
+    assert server.write(compressed(sample(1, "up", now())))[0] == 204
+    eventually("the standby is elected", lambda: server.write(compressed(sample(2, "up", now())))[0] == 204, 10)
+    time.sleep(TIMEOUT_MS / 2000)
+    at = now()
+    assert server.write(compressed(sample(2, "up", at), sample(2, "behind", at - 90 * MINUTE)))[0] == 204
+    assert total(server, "count_over_time(behind[2h])") == 1

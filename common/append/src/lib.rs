@@ -52,6 +52,10 @@ pub struct BatchStartTimestamps {
     pub fresh: Vec<(usize, TimestampMs)>,
 }
 
+/// The bits of a delta's ID from this one up are its source: a number for each election of an HA pair, or 0. A delta is a
+/// duplicate if another such source has counted one that is at least as new.
+pub const DELTA_SOURCE_SHIFT: u32 = 48;
+
 /// What distinguishes each delta of a batch from the other deltas of its series. A retry has the same ID. The lists are
 /// empty, or as long as those of the known and the fresh samples.
 #[derive(Clone, Debug, Default)]

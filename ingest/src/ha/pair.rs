@@ -2,12 +2,15 @@
 
 use pharos_model::TimestampMs;
 
+use super::ahead;
 use super::progress::{Progress, Report};
 
 /// Maximum number of slices before the current one. Samples that are older than all slices have no owner.
 const EARLIER_SLICES_MAX: usize = 15;
 /// A pair without a claim for this long has expired.
 pub(super) const IDLE_MS: i64 = 30 * 60_000;
+/// A head appends no sample in order that is this far behind its newest one.
+const TRAILING_MS: i64 = 3_600_000;
 
 /// A replica's request to own the time up to its newest sample.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -62,6 +65,15 @@ pub struct Pair {
     /// It is missing until the first claim of format 2.
     #[prost(message, optional, tag = "7")]
     progress: Option<Progress>,
+    /// The filter of the series for which elected replicas have sent timestamps in the future.
+    #[prost(bytes = "vec", tag = "8")]
+    ahead: Vec<u8>,
+    /// Earlier replicas have stored nothing of the other series from this time on.
+    #[prost(int64, optional, tag = "9")]
+    others_from_ms: Option<TimestampMs>,
+    /// The number of failovers in format 2.
+    #[prost(uint64, tag = "10")]
+    failovers: u64,
 }
 
 impl Claim {
@@ -76,7 +88,7 @@ impl Claim {
     }
 
     fn renewal_interval_ms(&self) -> u64 {
-        self.failover_timeout_ms / 6
+        renewal_interval_ms(self.failover_timeout_ms)
     }
 
     fn slice_from(&self, from_ms: TimestampMs) -> Slice {
@@ -112,6 +124,12 @@ impl Pair {
             if progress.follow(report, claim.now_ms, timeout_ms) {
                 (self.renewed_ms, self.contested_ms) = (claim.now_ms, None);
             }
+            ahead::merge(&mut self.ahead, &report.ahead);
+            let is_none_ahead =
+                self.current.until_ms <= progress.reached_ms.saturating_add_unsigned(claim.lead_max_ms());
+            if is_none_ahead && claim.now_ms.saturating_sub(self.elected_ms) >= IDLE_MS {
+                (self.ahead, self.others_from_ms) = (Vec::new(), None);
+            }
             return false;
         }
         progress.observe(report);
@@ -122,9 +140,15 @@ impl Pair {
         let is_certain = !progress.is_quiet() && is_ahead(claim, report, progress);
         let wait_ms = if is_certain { claim.renewal_interval_ms() } else { claim.lead_max_ms() };
         let is_silent = claim.now_ms.abs_diff(self.renewed_ms) >= progress.missed_interval_ms + claim.lead_max_ms();
+        let others_until_ms = progress.reached_ms.saturating_add_unsigned(claim.lead_max_ms());
         if self.is_duplicate(claim) || !self.contest(claim, wait_ms) || !is_silent {
             return false;
         }
+        // Without a filter, either no series is ahead or the slice is of format 1.
+        let before_ms = self.others_from_ms.unwrap_or(self.current.from_ms);
+        self.others_from_ms = (!self.ahead.is_empty()).then(|| before_ms.max(others_until_ms.saturating_add(1)));
+        ahead::merge(&mut self.ahead, &report.ahead);
+        self.failovers += 1;
         // The slice may stay empty, but its end has to remain after all samples of the replicas before.
         let until_ms = self.current.until_ms.max(claim.until_ms());
         self.elect(claim);
@@ -163,11 +187,42 @@ impl Pair {
     }
 
     /// Returns whether the samples of a standby can be dropped, because the elected replica keeps up with them. The
-    /// time of the node counts too, because series whose timestamps trail the others never get ahead.
+    /// time of the node counts too, because series whose timestamps trail the others never get ahead. A lost delta
+    /// would be missing from its total for good, so deltas may not be ahead at all.
     pub(super) fn is_duplicate(&self, claim: &Claim) -> bool {
         let (Some(report), Some(progress)) = (&claim.report, &self.progress) else { return false };
         !is_ahead(claim, report, progress)
+            && !self.lacks_deltas(claim, report, progress)
             && claim.now_ms <= self.renewed_ms.saturating_add_unsigned(claim.lead_max_ms())
+    }
+
+    fn lacks_deltas(&self, claim: &Claim, report: &Report, progress: &Progress) -> bool {
+        let newest_ms = self.current.until_ms.saturating_sub_unsigned(claim.lead_max_ms());
+        report.deltas_ms > Some(progress.reached_ms) || report.future_deltas_ms > Some(newest_ms)
+    }
+
+    /// Returns whether the elected replica's samples stay within the bounds that a failover would assume.
+    pub(super) fn expects(&self, claim: &Claim) -> bool {
+        let (Some(report), Some(progress)) = (&claim.report, &self.progress) else { return false };
+        let others_ms = if report.ahead.is_empty() { claim.newest_ms } else { report.reached_ms };
+        self.covers(claim.newest_ms)
+            && others_ms <= progress.reached_ms.saturating_add_unsigned(claim.lead_max_ms())
+            && ahead::includes(&self.ahead, &report.ahead)
+    }
+
+    /// Returns whether an earlier replica may have stored a series at `ts` or later. `newest_ms` is the newest timestamp
+    /// of the series in its request.
+    pub(super) fn may_overlap(&self, series: u64, ts: TimestampMs, newest_ms: TimestampMs) -> bool {
+        // Once the elected replica has caught up, such old samples are not its backlog, and could not continue a series.
+        let trails = |it: &Progress| it.reached_ms >= self.elected_ms && newest_ms < it.reached_ms - TRAILING_MS;
+        ts < self.current.from_ms
+            && (self.others_from_ms.is_none_or(|from_ms| ts < from_ms) || ahead::may_contain(&self.ahead, series))
+            && !self.progress.as_ref().is_some_and(trails)
+    }
+
+    /// Returns a number other than 0 that tells the deltas of the elected replica from those of the replicas before.
+    pub(super) fn delta_source(&self) -> u16 {
+        (self.failovers % u64::from(u16::MAX)) as u16 + 1
     }
 
     /// Returns whether the samples of a standby are dropped once the log has seen them.
@@ -204,6 +259,9 @@ impl Pair {
                     has_passed(progress.reached_ms, report.reached_ms)
                         || report.reached_ms > progress.reached_ms && has_passed(self.renewed_ms, claim.now_ms)
                         || progress.lacks_scrape(report)
+                        // The standby's copies of these deltas wait for this.
+                        || report.deltas_ms.is_some() && report.reached_ms > progress.reached_ms
+                        || report.future_deltas_ms.is_some() && !self.covers(claim.until_ms())
                 }
             }
     }
@@ -211,6 +269,10 @@ impl Pair {
     pub(super) fn has_expired(&self, now_ms: TimestampMs) -> bool {
         now_ms.saturating_sub(self.claimed_ms) >= IDLE_MS
     }
+}
+
+pub(super) fn renewal_interval_ms(failover_timeout_ms: u64) -> u64 {
+    failover_timeout_ms / 6
 }
 
 fn is_ahead(claim: &Claim, report: &Report, progress: &Progress) -> bool {

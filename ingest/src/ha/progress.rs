@@ -19,6 +19,15 @@ pub(super) struct Report {
     pub reached_ms: TimestampMs,
     #[prost(message, repeated, tag = "2")]
     pub sightings: Vec<Sighting>,
+    /// The filter of the series that are ahead. It is left out if none is more than a renewal interval ahead.
+    #[prost(bytes = "vec", tag = "3")]
+    pub ahead: Vec<u8>,
+    /// The progress by which the deltas have been counted.
+    #[prost(int64, optional, tag = "4")]
+    pub deltas_ms: Option<TimestampMs>,
+    /// The same for deltas in the future, in terms of the newest timestamp.
+    #[prost(int64, optional, tag = "5")]
+    pub future_deltas_ms: Option<TimestampMs>,
 }
 
 /// The progress of the elected replica, in the time of its samples.

@@ -2,8 +2,12 @@
 
 use pharos_model::TimestampMs;
 
+use super::ahead;
+
 /// Maximum number of sightings that a pair keeps. A standby that sends more is not quiet.
 pub(super) const SIGHTINGS_MAX: usize = 64;
+/// The timestamps of a delta's two copies may differ by this fraction of the failover timeout, or by half its interval.
+const DELTA_TOLERANCE_PARTS: u64 = 60;
 
 /// One series of a scrape, by which the next scrape of its target is recognized.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
@@ -15,7 +19,7 @@ pub(super) struct Sighting {
     pub ts: TimestampMs,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Sent {
     pub(crate) oldest_ms: TimestampMs,
     pub(super) newest_ms: TimestampMs,
@@ -25,18 +29,51 @@ pub(crate) struct Sent {
     current_ms: Option<TimestampMs>,
     /// It ends after one more than a pair keeps.
     pub(super) sightings: Vec<Sighting>,
+    /// The filter of the series with timestamps in the future.
+    pub(super) ahead: Vec<u8>,
+    /// How far another server must have come to have counted the deltas, for those in the past and those in the future.
+    pub(super) deltas_ms: Option<TimestampMs>,
+    pub(super) future_deltas_ms: Option<TimestampMs>,
 }
 
 impl Sent {
     pub(crate) fn new(now_ms: TimestampMs) -> Self {
         let (oldest_ms, newest_ms) = (TimestampMs::MAX, TimestampMs::MIN);
-        Self { oldest_ms, newest_ms, now_ms, current_ms: None, sightings: Vec::new() }
+        Self { oldest_ms, newest_ms, now_ms, ..Self::default() }
     }
 
     /// Adds a sample. `series` is the hash of its labels, which is the same for all servers.
     pub(crate) fn add(&mut self, ts: TimestampMs, series: u64) {
         (self.oldest_ms, self.newest_ms) = (self.oldest_ms.min(ts), self.newest_ms.max(ts));
-        self.current_ms = self.current_ms.max(Some(ts).filter(|ts| *ts <= self.now_ms));
+        if ts <= self.now_ms {
+            self.current_ms = self.current_ms.max(Some(ts));
+        } else {
+            ahead::insert(&mut self.ahead, series);
+        }
+        self.sight(ts, series);
+    }
+
+    /// Notes that the next sample is a delta, whose `start_ms` is 0 if it is unknown. The other server may have given
+    /// its copy a slightly earlier timestamp.
+    pub(crate) fn expect_delta(
+        &mut self,
+        start_ms: TimestampMs,
+        ts: TimestampMs,
+        series: u64,
+        failover_timeout_ms: u64,
+    ) {
+        let mut tolerance_ms = failover_timeout_ms / DELTA_TOLERANCE_PARTS;
+        if (1..ts).contains(&start_ms) {
+            // Like two scrapes, its two ends show a quiet pair that an interval has passed.
+            self.sight(start_ms + 1, series);
+            tolerance_ms = tolerance_ms.min(ts.abs_diff(start_ms) / 2);
+        }
+        let position_ms = ts.saturating_sub_unsigned(tolerance_ms);
+        let newest_ms = if position_ms <= self.now_ms { &mut self.deltas_ms } else { &mut self.future_deltas_ms };
+        *newest_ms = (*newest_ms).max(Some(position_ms));
+    }
+
+    fn sight(&mut self, ts: TimestampMs, series: u64) {
         if self.sightings.len() <= SIGHTINGS_MAX {
             match self.sightings.iter_mut().rfind(|sighting| sighting.ts == ts) {
                 Some(sighting) => sighting.series = sighting.series.min(series),

@@ -81,10 +81,10 @@ impl Node {
         let mut sent = Sent::new(self.clock.now_ms());
         samples.iter().for_each(|(series, ts)| sent.add(*ts, hash(*series)));
         let verdict = self.tracker.decide(&tenant, &settings, cluster, replica, &sent).now_or_never().unwrap();
-        let fate = |(_, ts): &(u64, i64)| match &verdict {
+        let fate = |(series, ts): &(u64, i64)| match &verdict {
             Ok(Verdict::Refused(_)) => Refused,
             Ok(Verdict::Undecided) | Err(_) => Retried,
-            Ok(verdict) => match verdict.treatment(replica, *ts) {
+            Ok(verdict) => match verdict.treatment(replica, hash(*series), *ts, i64::MAX) {
                 Treatment::Store => Kept,
                 Treatment::Continue => KeptIfNewest,
                 Treatment::Drop => Dropped,

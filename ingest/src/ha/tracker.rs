@@ -16,7 +16,7 @@ use prost::Message as _;
 use tracing::info;
 
 use super::elections::{Record, Response};
-use super::pair::{Claim, Pair};
+use super::pair::{Claim, Pair, renewal_interval_ms};
 use super::progress::Report;
 use super::sent::Sent;
 use super::settings::Settings;
@@ -42,10 +42,10 @@ pub trait ElectionLog: fmt::Debug + Send + Sync {
 /// What happens to the samples of one replica in a request.
 #[derive(Debug)]
 pub(crate) enum Verdict {
-    /// The replica is elected. Other replicas may have stored samples before this time.
     Elected {
-        from_ms: TimestampMs,
-        /// The time since the election, in which other replicas can have stored only series that are ahead.
+        pair: Arc<Pair>,
+        /// The time since the election, in which other replicas can have stored only series that are still ahead. It
+        /// limits the cost of a series that the filter takes for one of those.
         present: RangeInclusive<TimestampMs>,
     },
     Standby,
@@ -73,26 +73,32 @@ impl Verdict {
             Some(_) if pair.current.replica == claim.replica => {
                 let with_lead = |ms: TimestampMs| ms.saturating_add_unsigned(claim.lead_max_ms());
                 let present = with_lead(pair.elected_ms)..=with_lead(claim.now_ms);
-                Self::Elected { from_ms: pair.current.from_ms, present }
+                Self::Elected { pair: Arc::clone(pair), present }
             }
             Some(_) if pair.may_be_waiting() || pair.is_duplicate(claim) => Self::Standby,
             _ => Self::Undecided,
         }
     }
 
-    pub(crate) fn treatment(&self, replica: &str, ts: TimestampMs) -> Treatment {
+    /// `series` is the hash of the sample's series, and `newest_ms` is the newest timestamp of that in the request.
+    pub(crate) fn treatment(&self, replica: &str, series: u64, ts: TimestampMs, newest_ms: TimestampMs) -> Treatment {
         match self {
-            Self::Elected { from_ms, .. } if ts < *from_ms => Treatment::Continue,
+            Self::Elected { present, .. } if present.contains(&ts) && present.contains(&newest_ms) => Treatment::Store,
+            Self::Elected { pair, .. } if pair.may_overlap(series, ts, newest_ms) => Treatment::Continue,
             Self::Elected { .. } => Treatment::Store,
             Self::BySlices(pair) if pair.is_owner(replica, ts) => Treatment::Store,
             _ => Treatment::Drop,
         }
     }
 
-    /// Returns whether a sample belongs to the elected replica even if an exporter with a wrong clock has moved the
-    /// start of the slice into the future. `newest_ms` is the newest timestamp of its series in the request.
-    pub(crate) fn is_present(&self, ts: TimestampMs, newest_ms: TimestampMs) -> bool {
-        matches!(self, Self::Elected { present, .. } if present.contains(&ts) && present.contains(&newest_ms))
+    /// Returns whether samples from `oldest_ms` on may have to [continue](Treatment::Continue) their series.
+    pub(crate) fn may_continue(&self, oldest_ms: TimestampMs) -> bool {
+        matches!(self, Self::Elected { pair, .. } if oldest_ms < pair.current.from_ms)
+    }
+
+    /// Returns the source that the IDs of the replica's deltas name, or 0 for none.
+    pub(crate) fn delta_source(&self) -> u16 {
+        if let Self::Elected { pair, .. } = self { pair.delta_source() } else { 0 }
     }
 
     /// An exemplar has the time of the target's clock, which may be beyond all slices.
@@ -166,10 +172,7 @@ impl Tracker {
             now_ms: self.clock.now_ms(),
             failover_timeout_ms: settings.failover_timeout_ms,
             clusters_max: settings.clusters_max,
-            report: self
-                .log
-                .accepts_reports()
-                .then(|| Report { reached_ms: sent.reached_ms(), sightings: sent.sightings.clone() }),
+            report: self.log.accepts_reports().then(|| report(sent, settings)),
         };
         match self.cached(tenant, cluster).filter(|pair| can_decide(pair, &claim)) {
             Some(pair) if pair.needs_renewal(&claim) => {
@@ -229,11 +232,24 @@ impl Tracker {
     }
 }
 
+fn report(sent: &Sent, settings: &Settings) -> Report {
+    let reached_ms = sent.reached_ms();
+    // Clocks always differ a little, which would fill the filter.
+    let is_far = sent.newest_ms > reached_ms.saturating_add_unsigned(renewal_interval_ms(settings.failover_timeout_ms));
+    Report {
+        reached_ms,
+        sightings: sent.sightings.clone(),
+        ahead: if is_far { sent.ahead.clone() } else { Vec::new() },
+        deltas_ms: sent.deltas_ms,
+        future_deltas_ms: sent.future_deltas_ms,
+    }
+}
+
 /// Returns whether a cached pair, which may be outdated, is enough to decide about a claim.
 fn can_decide(pair: &Pair, claim: &Claim) -> bool {
     match claim.report {
         None => pair.covers(claim.newest_ms),
-        Some(_) if pair.current.replica == claim.replica => pair.covers(claim.newest_ms) && !pair.has_timed_out(claim),
+        Some(_) if pair.current.replica == claim.replica => pair.expects(claim) && !pair.has_timed_out(claim),
         Some(_) => pair.is_duplicate(claim) && !pair.may_be_waiting(),
     }
 }

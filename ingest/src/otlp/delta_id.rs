@@ -5,6 +5,7 @@
 
 use std::collections::HashMap;
 
+use pharos_append::DELTA_SOURCE_SHIFT;
 use twox_hash::XxHash3_64;
 
 use super::attributes::{self, Attribute};
@@ -78,6 +79,6 @@ impl Occurrences {
         let identity = metric.with_point(point)?;
         let count = self.0.entry(identity.0).or_default();
         *count += 1;
-        Ok(identity.with_numbers(&[*count]).0)
+        Ok(identity.with_numbers(&[*count]).0 % (1 << DELTA_SOURCE_SHIFT))
     }
 }

@@ -5,14 +5,16 @@
 
 mod survey;
 
+use pharos_append::DELTA_SOURCE_SHIFT;
 use pharos_model::TimestampMs;
 
 pub(super) use self::survey::Survey;
-use self::survey::{EXEMPLARS, HISTOGRAMS, HaSeries, TIMESERIES, read_timestamp};
+use self::survey::{EXEMPLARS, HISTOGRAMS, HaSeries, TIMESERIES, read_times};
 use super::rejections::{HA_CLUSTER, Rejections};
+use super::request::DELTA_ID;
 use super::{Decode, DecodeOptions, Deduplicated, WriteError};
 use crate::ha::{Settings, Treatment, Verdict};
-use crate::wire::{Reader, WireError, put_bytes};
+use crate::wire::{Reader, WireError, put_bytes, put_fixed64};
 
 /// One part of a request in remote write 1.0 encoding. Decoding it yields what is to be stored.
 pub(super) struct HaPart {
@@ -42,7 +44,7 @@ impl HaPart {
         let (mut body, mut rejections) = (Vec::new(), Rejections::default());
         let length = request.decode(options, &mut body, &mut rejections)?.len();
         body.truncate(length);
-        let survey = Survey::of(&body, options, settings, now_ms, ts_max)?;
+        let survey = Survey::of(&body, options, settings, is_delta, now_ms, ts_max)?;
         Ok(Self {
             body,
             rejections,
@@ -57,17 +59,16 @@ impl HaPart {
     }
 
     pub(super) fn has_continuations(&self) -> bool {
-        let mut senders = self.survey.senders.iter().enumerate();
-        senders.any(|(at, sender)| self.treatment(at, sender.sent.oldest_ms, TimestampMs::MAX) == Treatment::Continue)
+        let mut senders = self.survey.senders.iter().zip(&self.verdicts);
+        !self.is_delta && senders.any(|(sender, verdict)| verdict.may_continue(sender.sent.oldest_ms))
     }
 
-    /// `newest_ms` is the newest timestamp of the sample's series, or the maximum for any series.
-    fn treatment(&self, sender: usize, ts: TimestampMs, newest_ms: TimestampMs) -> Treatment {
-        match self.verdicts[sender].treatment(&self.survey.senders[sender].replica, ts) {
+    fn treatment(&self, series: &HaSeries, ts: TimestampMs) -> Treatment {
+        let replica = &self.survey.senders[series.sender].replica;
+        match self.verdicts[series.sender].treatment(replica, series.hash, ts, series.newest_ms) {
             _ if ts > self.ts_max => Treatment::Store,
-            Treatment::Continue if self.verdicts[sender].is_present(ts, newest_ms) => Treatment::Store,
-            // A delta is counted even if it is not newer than its series.
-            Treatment::Continue if self.is_delta => Treatment::Drop,
+            // The source in its ID tells the head whether another server has counted a delta.
+            Treatment::Continue if self.is_delta => Treatment::Store,
             treatment => treatment,
         }
     }
@@ -77,11 +78,16 @@ impl HaPart {
         let replica = self.survey.senders[series.sender].replica.as_str();
         let (mut fields, mut has_data) = (Reader::within(&self.body, series.fields.start, series.fields.end), false);
         while let Some(tag) = fields.tag()? {
-            let ts = read_timestamp(&mut fields, tag)?;
+            if self.is_delta && tag.field == DELTA_ID {
+                let source = u64::from(self.verdicts[series.sender].delta_source());
+                put_fixed64(out, DELTA_ID, source << DELTA_SOURCE_SHIFT | fields.fixed64()?);
+                continue;
+            }
+            let ts = read_times(&mut fields, tag)?.map(|times| times.ts);
             let is_kept = match (ts, &self.verdicts[series.sender]) {
                 (None, _) => tag.at != series.replica_label_at,
                 (Some(ts), _) if self.yields_continuations => {
-                    tag.field != EXEMPLARS && self.treatment(series.sender, ts, series.newest_ms) == Treatment::Continue
+                    tag.field != EXEMPLARS && self.treatment(series, ts) == Treatment::Continue
                 }
                 (Some(_), Verdict::Undecided) => false,
                 (Some(_), Verdict::Refused(reason)) => {
@@ -94,7 +100,7 @@ impl HaPart {
                     is_kept
                 }
                 (Some(ts), _) => {
-                    let treatment = self.treatment(series.sender, ts, series.newest_ms);
+                    let treatment = self.treatment(series, ts);
                     let dropped =
                         if tag.field == HISTOGRAMS { &mut self.dropped.histograms } else { &mut self.dropped.floats };
                     *dropped += usize::from(treatment == Treatment::Drop);

@@ -7,6 +7,7 @@
 
 use std::collections::HashMap;
 
+use pharos_append::DELTA_SOURCE_SHIFT;
 use pharos_model::TimestampMs;
 
 use crate::index::Slot;
@@ -96,9 +97,12 @@ impl DeltaIds {
 }
 
 impl CountedDeltas {
-    /// Returns whether a delta has been counted, or `None` if that is no longer known.
+    /// Returns whether a delta has been counted, also as the copy of another source, or `None` if that is no longer known.
     pub(super) fn contains(&self, key: DeltaKey) -> Option<bool> {
-        let is_listed = self.keys.binary_search(&key).is_ok();
+        let source = key.1 >> DELTA_SOURCE_SHIFT;
+        let mut newer = self.keys.iter().rev().take_while(|(ts, _)| *ts >= key.0);
+        let is_copy = source != 0 && newer.any(|(_, id)| ![0, source].contains(&(id >> DELTA_SOURCE_SHIFT)));
+        let is_listed = is_copy || self.keys.binary_search(&key).is_ok();
         (is_listed || key.0 > self.forgotten_until_ms).then_some(is_listed)
     }
 

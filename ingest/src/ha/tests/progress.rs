@@ -111,7 +111,7 @@ fn a_quiet_pair_does_not_fail_over_and_never_has_to_retry() {
 #[test]
 fn a_target_that_only_the_standby_still_scrapes_causes_no_failover() {
     let node = Node::new(&Arc::new(MemoryLog::default()), START);
-    let send = |after_s, replica, target| {
+    let send = |after_s: i64, replica: &str, target: u64| {
         let now_ms = node.after(after_s * SECOND).clock.now_ms();
         node.send_all("c", replica, &[(target, now_ms)])[0]
     };
@@ -122,6 +122,15 @@ fn a_target_that_only_the_standby_still_scrapes_causes_no_failover() {
     );
     assert_eq!(send(1, "a", 2), Kept);
     assert_eq!([send(100, "b", 1), send(20, "a", 2), send(100, "b", 1)], [Dropped, Kept, Dropped]);
+}
+
+#[test]
+fn only_series_that_are_ahead_continue_in_order_beyond_the_gap() {
+    let node = Node::new(&Arc::new(MemoryLog::default()), START);
+    assert_eq!(node.send_all("c", "a", &[(1, START), (2, START + 500 * SECOND)]), [Kept, Kept]);
+    let backlog = [(1, START + 15 * SECOND), (1, START + 16 * SECOND), (2, START + 17 * SECOND)];
+    assert_eq!(node.after(20 * SECOND).send_all("c", "b", &backlog), [Retried; 3]);
+    assert_eq!(node.after(15 * SECOND).send_all("c", "b", &backlog), [KeptIfNewest, Kept, KeptIfNewest]);
 }
 
 #[test]

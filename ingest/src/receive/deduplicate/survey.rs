@@ -41,6 +41,7 @@ pub(super) struct HaSeries {
     pub replica_label_at: usize,
     /// An index into [`Survey::senders`].
     pub sender: usize,
+    pub hash: u64,
     pub newest_ms: TimestampMs,
 }
 
@@ -57,6 +58,7 @@ impl Survey {
         body: &[u8],
         options: DecodeOptions<'_>,
         settings: &Settings,
+        is_delta: bool,
         now_ms: TimestampMs,
         ts_max: TimestampMs,
     ) -> Result<Self, WriteError> {
@@ -83,16 +85,20 @@ impl Survey {
             let (mut fields, mut newest_ms) = (message, TimestampMs::MIN);
             fields.skip_run(LABELS)?;
             while let Some(tag) = fields.tag()? {
-                if let Some(ts) = read_timestamp(&mut fields, tag)?.filter(|ts| tag.field != EXEMPLARS && *ts <= ts_max)
-                {
+                let times = read_times(&mut fields, tag)?;
+                if let Some(Times { ts, start_ms }) = times.filter(|it| tag.field != EXEMPLARS && it.ts <= ts_max) {
+                    let sent = &mut survey.senders[sender].sent;
+                    if is_delta {
+                        sent.expect_delta(start_ms, ts, hash, settings.failover_timeout_ms);
+                    }
                     newest_ms = newest_ms.max(ts);
-                    survey.senders[sender].sent.add(ts, hash);
+                    sent.add(ts, hash);
                 }
             }
             meter.add(size_of::<HaSeries>())?;
             let fields = message.position()..message.end();
             series_limit
-                .push(&mut survey.series, HaSeries { at: tag.at, fields, replica_label_at, sender, newest_ms })?;
+                .push(&mut survey.series, HaSeries { at: tag.at, fields, replica_label_at, sender, hash, newest_ms })?;
         }
         Ok(survey)
     }
@@ -128,23 +134,32 @@ fn read_labels<'b>(mut fields: Reader<'b>, settings: &Settings) -> Result<Option
     Ok(Some(found))
 }
 
-/// Consumes a field of a series. Returns its timestamp if it is a sample, an exemplar or a histogram.
-pub(super) fn read_timestamp(series: &mut Reader<'_>, tag: Tag) -> Result<Option<TimestampMs>, WireError> {
-    let timestamp_field = match tag.field {
-        SAMPLES => 2,
-        EXEMPLARS => 3,
-        HISTOGRAMS => 15,
+#[derive(Clone, Copy, Default)]
+pub(super) struct Times {
+    pub ts: TimestampMs,
+    /// The start timestamp, or 0.
+    start_ms: TimestampMs,
+}
+
+/// Consumes a field of a series. Returns its times if it is a sample, an exemplar or a histogram.
+pub(super) fn read_times(series: &mut Reader<'_>, tag: Tag) -> Result<Option<Times>, WireError> {
+    let (timestamp_field, start_field) = match tag.field {
+        SAMPLES => (2, Some(3)),
+        EXEMPLARS => (3, None),
+        HISTOGRAMS => (15, Some(17)),
         _ => return series.skip(tag).map(|()| None),
     };
     tag.expect(BYTES)?;
-    let (mut fields, mut ts) = (series.message(tag.field)?, 0);
+    let (mut fields, mut times) = (series.message(tag.field)?, Times::default());
     while let Some(tag) = fields.tag()? {
         if tag.field == timestamp_field {
             tag.expect(VARINT)?;
-            ts = fields.varint()? as TimestampMs;
+            times.ts = fields.varint()? as TimestampMs;
+        } else if Some(tag.field) == start_field && tag.wire_type == VARINT {
+            times.start_ms = fields.varint()? as TimestampMs;
         } else {
             fields.skip(tag)?;
         }
     }
-    Ok(Some(ts))
+    Ok(Some(times))
 }

@@ -13,10 +13,16 @@ fn add(partition: &Partition, window_ms: i64, samples: &[(i64, u64)]) -> (u64, V
     outcome(&partition.apply(&builder(window_ms, samples).finish()))
 }
 
-/// Like [`add`], with the bits of each value as its ID.
+/// Like [`add`], with an ID that depends on each value.
 fn count(partition: &Partition, samples: &[(i64, u64)]) -> (u64, Vec<RejectReason>) {
+    count_from(0, partition, samples)
+}
+
+fn count_from(source: u64, partition: &Partition, samples: &[(i64, u64)]) -> (u64, Vec<RejectReason>) {
     let mut builder = builder(0, samples);
-    samples.iter().for_each(|(_, bits)| builder.identify_fresh(*bits));
+    samples
+        .iter()
+        .for_each(|(_, bits)| builder.identify_fresh(source << pharos_append::DELTA_SOURCE_SHIFT | (bits % 1_000_003)));
     outcome(&partition.apply(&builder.finish()))
 }
 
@@ -136,6 +142,17 @@ fn deltas_with_ids_are_counted_once_in_any_order() {
     assert_eq!(count(&partition, &floats(&[(4_000, marker), (5_000, 3.0)])), (0, vec![]));
     let expected = [(1_100, 0.0), (2_000, 1.0), (3_000, 321.0), (3_001, 54_321.0), (4_000, marker), (5_000, 3.0)];
     assert_eq!(bits_of(&stored(&partition)), floats(&expected));
+}
+
+#[test]
+fn a_source_counts_only_what_is_newer_than_the_deltas_of_the_source_before() {
+    let dir = tempfile::tempdir().unwrap();
+    let partition = open(dir.path()).partition;
+    count_from(1, &partition, &floats(&[(1_000, 1.0), (2_000, 20.0)]));
+    for (ts, value, duplicates) in [(4_000, 4_000.0, 0), (2_000, 20.0, 1), (1_999, 20.0, 1), (3_000, 300.0, 0)] {
+        assert_eq!(count_from(2, &partition, &floats(&[(ts, value)])), (duplicates, vec![]), "{ts}");
+    }
+    assert_eq!(stored(&partition).values.last(), Some(&4_321.0));
 }
 
 #[test]

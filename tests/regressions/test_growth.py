@@ -2,7 +2,7 @@
 
 import pytest
 from nodes import status
-from samples import ADMIN, HOUR, MINUTE, QUICK_SEALS, START, metric, minutes, now, output, run, series, total, url, write
+from samples import ADMIN, HOUR, MINUTE, QUICK_SEALS, START, compressed, metric, minutes, now, output, run, series, total, url, write
 from servers import eventually
 
 
@@ -35,6 +35,21 @@ def test_a_sender_that_pauses_alone_in_its_partition_can_deliver_its_backlog(gro
 
     write(server, series("m", range(START + 15_000, START + 2 * HOUR, 15_000), instance="silent"))
     assert total(server, "count_over_time(m[3h])", START + 2 * HOUR) == 480
+
+
+def test_a_sender_can_deliver_a_backlog_that_spans_a_growth(group, pharos):
+    """Its head was sealed once its series seemed to have moved, and its new partition was too far ahead."""
+    config = "storage: {tsdb: {out_of_order_time_window: 0s}}\n"
+    server = group.pharos(pharos, "--cluster.partitions=4", QUICK_SEALS, ADMIN, config=config).ready()
+    write(server, series("m", [START], instance="silent"))
+    output(*command(pharos, server, "cluster", "grow", "--partitions=5", f"--start={(START + MINUTE) // 1000}"))
+    write(server, *(series("running", [START + HOUR, START + 3 * HOUR], instance=str(number)) for number in range(16)))
+    eventually("the old blocks are sealed", lambda: metric(server, "pharos_storage_samples_sealed_total") == 17, 60)
+
+    for times in (range(START + 15_000, START + 90 * MINUTE, 15_000), range(START + 90 * MINUTE, START + 3 * HOUR, 15_000)):
+        write(server, series("m", times, instance="silent"))
+    assert total(server, "count_over_time(m[4h])", START + 3 * HOUR) == 720
+    assert server.write(compressed(series("m", [START + 3 * HOUR - MINUTE - 1], instance="silent")))[0] == 400
 
 
 def test_series_that_growth_moves_leave_their_former_heads(group, pharos):

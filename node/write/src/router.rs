@@ -1,6 +1,7 @@
 //! Routes a batch of samples to their partitions, and merges the responses into one outcome.
 
 mod admission;
+mod backlog;
 mod candidates;
 mod global_limits;
 mod handles;
@@ -170,8 +171,9 @@ impl WriteRouter {
         let has_version_7_rules = self.cluster.supports(Feature::LateSamples);
         let has_ids = !batch.delta_ids.known.is_empty() || !batch.delta_ids.fresh.is_empty();
         let has_delta_ids = has_ids && self.cluster.supports(Feature::DeltaIds);
-        let (time, start_timestamps) = (self.time_for(batch), self.start_timestamps);
         let limits_active_series = self.cluster.supports(Feature::EndedSeries);
+        let (mut time, start_timestamps) = (self.time_for(batch), self.start_timestamps);
+        time.settled_ms = time.settled_ms.min(self.backlog_from_ms(batch, routing).unwrap_or(TimestampMs::MAX));
         RecordRules { limits, time, has_version_7_rules, has_delta_ids, limits_active_series, start_timestamps }
     }
 
@@ -209,6 +211,11 @@ impl WriteRouter {
         match self.guard.as_deref().filter(|_| !batch.fresh.is_empty()) {
             Some(guard) => self.append_guarded(guard, &batch, route, &mut outcome).await?,
             None => drop(self.propose(&batch, route, Selection::default(), &mut outcome).await?),
+        }
+        // Deltas cannot be late.
+        if route.routing.has_changed_layout() && !(outcome.rejected.is_empty() || batch.in_order_only || batch.is_delta)
+        {
+            Box::pin(self.store_sealed_backlog(&batch, route, &mut outcome)).await?;
         }
         route.routing.stamp(&batch, &mut outcome.handles);
         let left_out = outcome.rejected.len() + outcome.unknown_handles.len();

@@ -10,6 +10,8 @@ use pharos_model::{LabelSet, Layout, Layouts, PartitionId, TenantId, TimeRange, 
 /// A series that moves stays in the head of its former partition for at most about this long, which is the time after
 /// which even the head of an idle tenant is sealed.
 const MOVING_MS: i64 = 28 * 3_600_000;
+/// A sender may pause for this long, which is the time for which an idle head waits for it.
+const PAUSE_MS: u64 = 25 * 3_600_000;
 
 /// The layouts of one tenant and the generations of the partitions. All batches share it until the metadata changes.
 #[derive(Debug)]
@@ -64,6 +66,11 @@ impl TenantRouting {
     #[inline]
     pub(super) fn span_at(&self, ts: TimestampMs) -> &Span {
         self.spans.iter().rfind(|span| span.from_ms <= ts).unwrap_or(&self.spans[0])
+    }
+
+    /// Returns whether a sample may be part of a backlog that spans a change which has taken effect.
+    pub(super) fn is_near_change(&self, ts: TimestampMs, now_ms: TimestampMs) -> bool {
+        self.spans[1..].iter().any(|span| span.from_ms <= now_ms && span.from_ms.abs_diff(ts) <= PAUSE_MS)
     }
 
     /// Returns the last timestamp of the span that has `ts`.

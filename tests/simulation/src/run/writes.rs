@@ -115,6 +115,9 @@ impl Run {
         self.senders.newest_ms = self.senders.newest_ms.max(Some(write.range.end_ms));
         let samples: BTreeMap<Key, u64> =
             write.keys().map(|key| (key, self.model.send(key, self.senders.last_value))).collect();
+        let has_changed_layout =
+            || server.node.meta().layouts_of(&tenant_id(write.sender.tenant)).is_some_and(|it| it.changes().len() > 1);
+        let had_changed_layout = has_changed_layout();
         let crashing = async {
             if let Some((crash, delay)) = crash {
                 sleep(delay).await;
@@ -129,6 +132,11 @@ impl Run {
             return Ok(());
         };
         samples.keys().filter(|key| !rejected.contains_key(key)).for_each(|key| self.model.acknowledge(*key));
+        // The samples of a history span less than a day, so all are near any change (I4).
+        let too_old = rejected.iter().find(|(_, reason)| **reason == RejectReason::OutOfBounds);
+        if let Some((key, _)) = too_old.filter(|_| had_changed_layout && has_changed_layout()) {
+            return Err(format!("{key:?} is near a change of the layout, but is rejected as too old"));
+        }
         match rejected.first_key_value().filter(|_| self.has_window) {
             Some((key, reason)) => Err(format!("{key:?} is within the out-of-order window, but is rejected: {reason}")),
             None => Ok(()),

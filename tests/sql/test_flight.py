@@ -1,5 +1,6 @@
 """Arrow Flight SQL with the ADBC client, and authorization on both interfaces."""
 
+import base64
 import json
 import subprocess
 
@@ -56,8 +57,15 @@ def test_a_login_returns_credentials_that_work_as_a_bearer_token(group: Servers)
             assert cursor.fetchall() == [(2,)]
     with flight.connect(f"grpc://127.0.0.1:{node.port}") as client:
         of_a = flight.FlightCallOptions(headers=[(b"x-scope-orgid", b"a")])
-        assert client.authenticate_basic_token("any", token, of_a) == (b"authorization", f"Bearer {token}".encode())
         bearer = client.authenticate_basic_token("ann", "secret")
+        # The client of a proxy that adds the credentials must not learn them.
+        for login, secret in [(client.authenticate_basic_token("any", token, of_a), f"any:{token}"), (bearer, "ann:secret")]:
+            password, encoded = secret.split(":")[1].encode(), base64.b64encode(secret.encode()).rstrip(b"=")
+            assert password not in login[1] and encoded not in login[1]
+            sealed = base64.urlsafe_b64decode(login[1].removeprefix(b"Bearer login.") + b"==")
+            assert password not in sealed and encoded not in sealed
+        with pytest.raises(flight.FlightUnauthenticatedError):
+            list(client.do_action("CloseSession", flight.FlightCallOptions(headers=[(bearer[0], bearer[1][:-8] + b"AAAAAAAA")])))
         with pytest.raises(flight.FlightUnauthenticatedError):
             client.authenticate_basic_token("ann", "wrong")
         assert list(client.do_action("CloseSession", flight.FlightCallOptions(headers=[bearer])))
@@ -117,6 +125,10 @@ def test_a_caller_sees_only_its_tenants_and_series_on_every_node(group: Servers)
         assert run(node, f"SELECT value FROM promql('count(m)', {NEW_MS / 1000})", of_a) == [[20]]
         listed = str(run(node, "SELECT * FROM information_schema.columns", of_both))
         assert "team" in listed and "secret" not in listed and "hidden" not in listed
+    with flight.connect(f"grpc://127.0.0.1:{nodes[0].port}") as client:
+        tenant = flight.FlightCallOptions(headers=[(b"x-scope-orgid", b"a")])
+        login = client.authenticate_basic_token("any", reader["authorization"].split()[1], tenant)[1].decode()
+    assert fetch(nodes[3], "SELECT count(*) FROM m", {**of_a, "authorization": login}) == [[20]]
     assert b"not found" in ask(nodes[0], "SELECT * FROM hidden", of_both)[1]
     for headers, refusal in [({}, "UNAUTHENTICATED"), (of_c, "UNAUTHORIZED")]:
         with pytest.raises(dbapi.Error, match=refusal):

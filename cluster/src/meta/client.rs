@@ -334,6 +334,23 @@ impl MetaClient {
         }
     }
 
+    /// Returns the key that encrypts the tokens of logins. It never changes, so a node that has it needs no quorum.
+    pub async fn login_key(&self) -> Result<Option<[u8; 32]>, MetaError> {
+        if self.machine.login_key().is_none() {
+            self.read_barrier().await?;
+        }
+        Ok(self.machine.login_key())
+    }
+
+    /// Returns the login key, which becomes `key` if there is none yet.
+    pub async fn login_key_or(&self, key: [u8; 32]) -> Result<[u8; 32], MetaError> {
+        if self.machine.login_key().is_none() {
+            self.require(Feature::LoginKey)?;
+            self.change(Command::CreateLoginKey { key }).await?;
+        }
+        self.login_key().await?.ok_or(MetaError::UnexpectedResponse)
+    }
+
     /// Returns a consistent snapshot of a tenant's manifest pointers in the given partitions.
     pub async fn manifests_of(
         &self,

@@ -131,6 +131,10 @@ pub(super) enum Command {
     MarkStore {
         mark: String,
     },
+    /// Sets the key that encrypts the tokens of logins, unless one is already set.
+    CreateLoginKey {
+        key: [u8; 32],
+    },
     /// Writes all of these silences or none, and deletes those whose retention has expired.
     WriteSilences {
         writes: BTreeMap<String, SilenceWrite>,

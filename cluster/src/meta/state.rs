@@ -37,6 +37,7 @@ pub(super) struct State {
     pub manifests: BTreeMap<(u16, String), ManifestPointer>,
     /// The marker that identifies the cluster's object store.
     pub store: Option<String>,
+    pub login_key: Option<[u8; 32]>,
 }
 
 /// The serialized form of the state, in which maps become lists of rows.
@@ -60,6 +61,8 @@ struct CheckpointDocument {
     store: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     protocol: Option<u32>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    login_key: Option<[u8; 32]>,
     #[serde(default, skip_serializing_if = "Silences::is_empty")]
     silences: Silences,
     #[serde(default, skip_serializing_if = "Backfills::is_empty")]
@@ -133,6 +136,10 @@ impl State {
                 CommandResult::Refused(format!("mark of {bytes} bytes, the limit is {STORE_MARK_BYTES_MAX}"))
             }
             Command::MarkStore { mark } => CommandResult::Store(self.store.get_or_insert(mark).clone()),
+            Command::CreateLoginKey { key } => {
+                self.login_key.get_or_insert(key);
+                CommandResult::Done
+            }
             Command::WriteSilences { writes, forget_before_ms } => self.write_silences(writes, forget_before_ms),
             Command::DeleteTenant { tenant, deletion } => self.delete_tenant(&tenant, deletion),
             Command::ChangeTenant { tenant, .. } if self.deletions.is_deleting(&tenant) => {
@@ -290,6 +297,7 @@ impl State {
             documents: Documents::clone(&self.documents),
             manifests: self.rows(),
             store: self.store.clone(),
+            login_key: self.login_key,
             protocol: self.topology.raised_to,
             silences: Silences::clone(&self.silences),
             tenant_configs: Arc::clone(&self.tenant_configs),
@@ -338,6 +346,7 @@ impl State {
             layouts: document.tenant_layouts.opened(partitions).map_err(damaged)?,
             manifests,
             store,
+            login_key: document.login_key,
         })
     }
 }

@@ -89,6 +89,10 @@ impl MetaStateMachine {
         self.state.read().store.clone()
     }
 
+    pub(crate) fn login_key(&self) -> Option<[u8; 32]> {
+        self.state.read().login_key
+    }
+
     pub(crate) fn manifests_of(&self, tenant: &str, partitions: &[PartitionId]) -> Vec<Option<ManifestPointer>> {
         let state = self.state.read();
         let of = |partition: &PartitionId| state.manifests.get(&(partition.0, tenant.to_owned())).cloned();

@@ -124,6 +124,8 @@ features! {
     DeltaIds = 8,
     /// The failover of an HA pair follows the progress of its servers.
     HaProgress = 8,
+    /// The metadata stores the key that encrypts the tokens of Flight SQL logins.
+    LoginKey = 8,
     /// Workers accept a scope whose tenants have different lookback limits.
     TenantLookbacks = 8,
     /// Partitions release ended series, and leave those with a staleness marker out of their series limit.

@@ -8,6 +8,7 @@ mod body;
 mod cross_origin;
 mod error;
 mod federate;
+mod flight_login;
 mod guarded_body;
 mod json;
 mod lifecycle;

@@ -64,7 +64,8 @@ pub async fn run(flags: ServerFlags) -> Result<(), ServerError> {
     if let Some(access) = &access {
         access.register(&registry)?;
     }
-    let guarded = ProtectedService { gate: gate.clone(), access: access.clone() };
+    let guarded = ProtectedService { gate: gate.clone(), access: access.clone(), meta: Arc::default() };
+    let meta = Arc::clone(&guarded.meta);
     let serving = tokio::spawn(server::serve(listeners, guarded, limits, stop_serving.clone()));
 
     let mut node = None;
@@ -85,6 +86,7 @@ pub async fn run(flags: ServerFlags) -> Result<(), ServerError> {
             shutdown.cancelled().await;
             stopping.set_stopping();
         });
+        meta.get_or_init(|| app.node.meta().clone());
         if let Some(access) = &access {
             access.accept_tokens(app.auth.clone(), &app.flags.web_route_prefix);
         }

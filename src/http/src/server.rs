@@ -278,7 +278,7 @@ mod tests {
             serve_one(
                 near,
                 Peer { address: ([127, 0, 0, 1], 1).into(), names: None },
-                ProtectedService { gate, access: None },
+                ProtectedService { gate, access: None, meta: Default::default() },
                 builder,
                 LIMIT,
                 CancellationToken::new(),

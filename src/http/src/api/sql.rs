@@ -15,13 +15,12 @@ use pharos_query::sql::{Format, Output, StartSql, serve_flight};
 use pharos_query::{QueryError, QueryOptions};
 
 use super::query::{options, resolution};
-use crate::HttpState;
-use crate::authorization::credentials::as_bearer;
 use crate::error::ApiError;
 use crate::params::Params;
 use crate::read_scope::{Scope, lookback_warnings};
 use crate::request_origin::RequestOrigin;
 use crate::warning_header::{WARNINGS_HEADER, warning_headers};
+use crate::{HttpState, flight_login};
 
 /// The status is sent only after this much output, so that most failures get an ordinary error response.
 const BUFFERED_BYTES: usize = 1 << 20;
@@ -98,8 +97,7 @@ pub(crate) async fn flight(
 ) -> Result<Response, ApiError> {
     let (parts, body) = request.into_parts();
     let is_login = parts.uri.path().ends_with("/Handshake") && parts.headers.contains_key(header::AUTHORIZATION);
-    // gRPC needs HTTP/2. A request over HTTP/1 may come from a proxy, whose own password its client must not learn.
-    let bearer = (is_login && parts.version == http::Version::HTTP_2).then(|| as_bearer(&parts.headers)).flatten();
+    let bearer = if is_login { flight_login::issue(state.app.node.meta(), &parts.headers).await? } else { None };
     // Only these calls read their request. In the others, the client may wait for a response before it ends its own.
     let is_read = is_login
         || ["/GetFlightInfo", "/GetSchema", "/DoGet", "/DoAction"].iter().any(|it| parts.uri.path().ends_with(it));

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
-use http::{Extensions, HeaderMap, HeaderValue, header};
+use http::{Extensions, HeaderMap, header};
 use pharos_auth::{AuthState, Credentials, Identity, TokenHash, is_jwt};
 
 /// The ADBC driver sends its password without padding.
@@ -12,9 +12,6 @@ const BASE64: GeneralPurpose = GeneralPurpose::new(
     &base64::alphabet::STANDARD,
     GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
 );
-/// The start of a bearer token whose rest is the value of a `Basic` header. See [`as_bearer`].
-const WRAPPED_BASIC: &str = "basic-";
-const FLIGHT_PREFIX: &str = "/arrow.flight.protocol.FlightService/";
 
 /// A request extension that names the user of `--web.config.file` whose password was verified.
 #[derive(Clone, Debug)]
@@ -53,37 +50,11 @@ pub(crate) fn token(headers: &HeaderMap) -> Option<Credentials<'_>> {
     }
 }
 
-/// Returns the user and password of a request. Only Flight SQL also accepts them as the token of [`as_bearer`].
-pub(crate) fn user_and_password(path: &str, headers: &HeaderMap) -> Option<(String, Vec<u8>)> {
-    match of_scheme(headers, "bearer") {
-        Some(token) if path.starts_with(FLIGHT_PREFIX) => decode_basic(token.strip_prefix(WRAPPED_BASIC)?),
-        _ => basic_credentials(headers),
-    }
-}
-
 /// Returns the user and password from an `Authorization: Basic …` header.
-fn basic_credentials(headers: &HeaderMap) -> Option<(String, Vec<u8>)> {
-    decode_basic(of_scheme(headers, "basic")?)
-}
-
-fn decode_basic(encoded: &str) -> Option<(String, Vec<u8>)> {
-    let decoded = BASE64.decode(encoded).ok()?;
+pub(crate) fn basic_credentials(headers: &HeaderMap) -> Option<(String, Vec<u8>)> {
+    let decoded = BASE64.decode(of_scheme(headers, "basic")?).ok()?;
     let colon = decoded.iter().position(|&byte| byte == b':')?;
     Some((String::from_utf8(decoded[..colon].to_vec()).ok()?, decoded[colon + 1..].to_vec()))
-}
-
-/// Returns the Basic credentials of a request as an `Authorization: Bearer …` header, which Flight clients expect from a
-/// login. It holds the password itself, so every node can check it, and it ends when the password changes.
-pub(crate) fn as_bearer(headers: &HeaderMap) -> Option<HeaderValue> {
-    let (_, password) = basic_credentials(headers)?;
-    let token = if TokenHash::of(&password).is_some() {
-        String::from_utf8(password).ok()?
-    } else {
-        format!("{WRAPPED_BASIC}{}", of_scheme(headers, "basic")?)
-    };
-    let mut value = HeaderValue::try_from(format!("Bearer {token}")).ok()?;
-    value.set_sensitive(true);
-    Some(value)
 }
 
 /// Returns whether a script sent the request. A challenge would make the browser cover the script's login form with a

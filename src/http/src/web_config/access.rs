@@ -17,6 +17,7 @@ use futures::future::BoxFuture;
 use http::{HeaderMap, HeaderValue, Method, Request, StatusCode, header};
 use parking_lot::Mutex;
 use pharos_auth::{Authenticator, Credentials, Refusal};
+use pharos_cluster::meta::MetaClient;
 use pharos_fs::ConfigFiles;
 use pharos_model::Clock;
 use prometheus::{IntCounterVec, Opts, Registry};
@@ -32,11 +33,11 @@ use super::rate_limit::Bucket;
 use super::tls::{Material, TlsError};
 use super::{WebConfig, WebConfigError, handshake, read};
 use crate::authorization::credentials::{
-    VerifiedNames, VerifiedToken, VerifiedUser, has_login_form, token, user_and_password,
+    VerifiedNames, VerifiedToken, VerifiedUser, basic_credentials, has_login_form, token,
 };
 use crate::error::with_retry_after;
-use crate::pages;
 use crate::startup_service::StartupService;
+use crate::{flight_login, pages};
 
 /// The `Retry-After` when too many password checks are queued or the rate limit is exceeded.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
@@ -197,6 +198,13 @@ impl Access {
         Ok((stream, names.map(|names| VerifiedNames(names.into()))))
     }
 
+    /// Counts a request, and returns the error response if it exceeds the rate limit.
+    fn limit_rate(&self) -> Option<Response> {
+        self.bucket.as_ref().filter(|bucket| !bucket.lock().take(self.clock.monotonic()))?;
+        self.refused.with_label_values(&["rate_limit"]).inc();
+        Some(with_retry_after(plain(StatusCode::TOO_MANY_REQUESTS), Some(RETRY_AFTER)))
+    }
+
     /// Returns the error response if the request is not allowed.
     async fn admit(&self, method: &Method, path: &str, headers: &HeaderMap) -> Result<Admitted, Response> {
         let refused = |reason| self.refused.with_label_values(&[reason]).inc();
@@ -205,12 +213,6 @@ impl Access {
             error!(err = %error, "Unable to parse configuration");
             plain(StatusCode::INTERNAL_SERVER_ERROR)
         })?;
-        if let Some(bucket) = &self.bucket
-            && !bucket.lock().take(self.clock.monotonic())
-        {
-            refused("rate_limit");
-            return Err(with_retry_after(plain(StatusCode::TOO_MANY_REQUESTS), Some(RETRY_AFTER)));
-        }
         if config.users.is_empty()
             || self.is_open(path)
             || is_preflight(method, headers)
@@ -218,7 +220,7 @@ impl Access {
         {
             return Ok(Admitted { headers: config.headers.clone(), login: None });
         }
-        let login = match (token(headers), user_and_password(path, headers)) {
+        let login = match (token(headers), basic_credentials(headers)) {
             (Some(token), _) => {
                 Ok(self.verify_token(&token).await.map_err(|it| crate::refusals::response(&it))?.map(Login::Token))
             }
@@ -312,6 +314,8 @@ fn add(response: &mut Response, headers: HeaderMap) {
 pub struct ProtectedService {
     pub gate: StartupService,
     pub access: Option<Arc<Access>>,
+    /// It is set once the node is open.
+    pub meta: Arc<OnceLock<MetaClient>>,
 }
 
 impl<B> Service<Request<B>> for ProtectedService
@@ -328,10 +332,19 @@ where
     }
 
     fn call(&mut self, request: Request<B>) -> Self::Future {
-        let Some(access) = self.access.clone() else { return self.gate.call(request) };
-        let mut gate = self.gate.clone();
+        if self.access.is_none() && flight_login::token(request.uri().path(), request.headers()).is_none() {
+            return self.gate.call(request);
+        }
+        let Self { mut gate, access, meta } = self.clone();
         Box::pin(async move {
+            if let Some(response) = access.as_ref().and_then(|access| access.limit_rate()) {
+                return Ok(response);
+            }
             let (mut parts, body) = request.into_parts();
+            if let Err(error) = flight_login::redeem(meta.get(), &mut parts).await {
+                return Ok(error.into_response());
+            }
+            let Some(access) = access else { return gate.call(Request::from_parts(parts, body)).await };
             match access.admit(&parts.method, parts.uri.path(), &parts.headers).await {
                 Ok(Admitted { headers, login }) => {
                     match login {

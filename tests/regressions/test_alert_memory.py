@@ -79,6 +79,24 @@ def test_alerts_that_fire_are_not_resolved_at_the_limit_of_their_tenant(group, p
         assert receiver.notified("Down", "resolved") == []
 
 
+def test_alerts_that_fit_only_later_are_notified_on_time(group, pharos):
+    """The pending summary was dropped, and the alerts began their `for` afresh."""
+    with serving(Receiver()) as receiver:
+        server = start(group, pharos, receiver, ruler_max_alerts_size_bytes=1)
+        write_pods(server, "storm", range(3))
+        set_rules(server, "storm", {"alert": "Down", "expr": "pod_up == 0", "for": "8s"})
+
+        def alerts():
+            groups = json.loads(server.ask("GET", "/mimir/prometheus/api/v1/rules", b"", of("storm"))[1])["data"]["groups"]
+            return [alert for it in groups for alert in it["rules"][0]["alerts"]]
+
+        eventually("the summary is pending", alerts, PATIENCE)
+        limits = {"ruler_min_rule_evaluation_interval": "1s", "alertmanager_receivers_firewall_block_private_addresses": False}
+        assert server.ask("PUT", "/api/v1/config/documents/limits.yml?expected=1", json.dumps({"default": limits}).encode())[0] == 200
+        eventually("the alerts fit", lambda: len(alerts()) >= 3, PATIENCE)
+        assert "alerts_omitted" in receiver.wait_until_notified("Down", "firing")["labels"]
+
+
 def integrations(count, http_config=lambda _: {}):
     hooks = [{"url": f"http://127.0.0.1:1/{at}", "http_config": http_config(at)} for at in range(count)]
     return {"alertmanager_config": json.dumps({"route": {"receiver": "r"}, "receivers": [{"name": "r", "webhook_configs": hooks}]})}

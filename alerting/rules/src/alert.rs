@@ -110,8 +110,9 @@ pub fn step(
     Ok(alerts)
 }
 
-/// Returns the firing summaries that the evaluation no longer has, but whose alerts are still pending. Their receivers
-/// would otherwise take the problem for resolved. Later alerts do not count, so this lasts for at most the rule's `for`.
+/// Returns the summaries that the evaluation no longer has, but whose alerts are still pending. Those alerts have begun
+/// their `for` late, so a receiver would otherwise hear of the problem late, or take it for resolved. Later alerts do not
+/// count, so this lasts for at most the rule's `for`.
 fn held_summaries(
     rule: &AlertingRule,
     alerts: &Alerts,
@@ -120,10 +121,7 @@ fn held_summaries(
 ) -> Vec<LabelSet> {
     let mut held = Vec::new();
     for (summary, alert) in alerts {
-        if alert.state != AlertState::Firing
-            || summary.get(SUMMARY_MARKER).is_none()
-            || active_alerts.contains_key(summary)
-        {
+        if !alert.is_active() || summary.get(SUMMARY_MARKER).is_none() || active_alerts.contains_key(summary) {
             continue;
         }
         let is_awaited = |labels: &LabelSet| {
@@ -341,6 +339,23 @@ mod tests {
         };
         assert_eq!(states("t"), [(Firing, Pending), (Firing, Pending), (Inactive, Firing)]);
         assert_eq!(states("other"), [(Inactive, Pending), (Inactive, Pending), (Inactive, Firing)]);
+    }
+
+    #[test]
+    fn a_pending_summary_fires_on_time_if_its_alerts_last() {
+        // Returns the minutes in which something fires, if the alert fits from minute 2 on and lasts until `end`.
+        let firing = |end: i64| {
+            let (mut alerts, mut minutes) = (Alerts::new(), Vec::new());
+            for minute in 0..7 {
+                let labels = LabelSet::from_pairs([if minute < 2 { (SUMMARY_MARKER, "true") } else { ("pod", "1") }]);
+                let active = ActiveAlert { annotations: Annotations::default(), value: 1.0 };
+                let active = (minute < end).then_some((labels, active)).into_iter().collect();
+                alerts = step(&rule(3, 0), 0, alerts, active, minute * MINUTE).unwrap();
+                minutes.extend(alerts.values().filter(|it| it.state == AlertState::Firing).map(|_| minute));
+            }
+            minutes
+        };
+        assert_eq!((firing(7), firing(3)), (vec![3, 4, 5, 6], vec![]));
     }
 
     #[test]

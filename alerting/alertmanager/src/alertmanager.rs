@@ -343,8 +343,8 @@ impl Shared {
     /// and fails if the message is lost.
     fn enqueue(&self, to: NodeId, message: PeerMessage, wants_receipt: bool) -> oneshot::Receiver<()> {
         let (receipt, received) = oneshot::channel();
-        if self.outbox.push(to, message, wants_receipt.then_some(receipt)) {
-            self.tasks.spawn(self.outbox.clone().empty(to));
+        if let Some(queue) = self.outbox.push(to, message, wants_receipt.then_some(receipt)) {
+            self.tasks.spawn(self.outbox.clone().empty(queue));
         }
         received
     }

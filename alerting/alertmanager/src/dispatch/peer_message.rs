@@ -116,6 +116,14 @@ impl PeerMessage {
             (Self::Rules { group, as_of, .. }, Self::Rules { group: other, as_of: other_as_of, .. }) => {
                 group == other && as_of >= other_as_of
             }
+            // These are repeated until the peer responds, each time with the whole log entry.
+            (Self::Lease { key, message, .. }, Self::Lease { key: other, message: repeated, .. }) => {
+                key == other && message == repeated
+            }
+            (Self::Lease { key, entry: Some(_), .. }, Self::Begun { key: other, .. }) => key == other,
+            (Self::Changes(Changes { up_to, .. }), Self::Changes(Changes { up_to: before, .. })) => {
+                up_to.run == before.run && up_to.log >= before.log && up_to.alerts >= before.alerts
+            }
             _ => false,
         }
     }

@@ -19,6 +19,7 @@ mod stop_leases;
 mod backfills;
 mod deletions;
 mod documents;
+mod kubernetes;
 mod layouts;
 mod silences;
 mod tenant_configs;
@@ -42,6 +43,7 @@ pub use documents::{
     DocumentVersion, Documents, RETENTION_RECORD_DOCUMENT,
 };
 pub use eras::{EraChange, SPREAD_TARGETS_MAX};
+pub use kubernetes::{KubernetesObjects, OBJECT_CHANGE_BYTES_MAX, OBJECTS_BYTES_MAX, ObjectChange};
 pub use layouts::{LayoutChange, LayoutRecord, Registration, RegistryStatus, TenantLayouts};
 pub use member::{
     ADDRESS_BYTES_MAX, CLUSTER_NAME_BYTES_MAX, MEMBERS_MAX, Member, MemberState, NodeSpec, TOMBSTONES_MAX,

@@ -3,6 +3,7 @@
 
 mod backfills;
 mod deletions;
+mod kubernetes;
 mod layouts;
 mod tenants;
 

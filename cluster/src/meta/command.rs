@@ -10,6 +10,7 @@ use super::backfills::BackfillChange;
 use super::deletions::TenantDeletion;
 use super::documents::DocumentVersion;
 use super::eras::EraChange;
+use super::kubernetes::ObjectChange;
 use super::layouts::LayoutChange;
 use super::member::NodeSpec;
 use super::silences::SilenceWrite;
@@ -155,6 +156,7 @@ pub(super) enum Command {
     AdvanceTenantRevision {
         to: u64,
     },
+    ChangeKubernetesObjects(ObjectChange),
     ChangeLayouts(LayoutChange),
     ChangeEras(EraChange),
 }
@@ -221,10 +223,17 @@ impl CommandResult {
     }
 }
 
-/// Returns whether an encoded command changes what nodes enforce without a quorum: access, limits, silences and the
-/// alerting of tenants.
+/// Returns whether an encoded command changes what nodes enforce without a quorum: access, limits, silences, the
+/// alerting of tenants and Kubernetes objects.
 pub(super) fn is_irrevocable(command: &[u8]) -> bool {
-    let names = ["put_document", "roll_back_document", "write_silences", "change_tenant", "delete_tenant"];
+    let names = [
+        "put_document",
+        "roll_back_document",
+        "write_silences",
+        "change_tenant",
+        "delete_tenant",
+        "change_kubernetes_objects",
+    ];
     let name = command.split(|byte| *byte == b'"').nth(1);
     names.iter().any(|known| name == Some(known.as_bytes()))
 }

@@ -13,6 +13,7 @@ use super::command::{
 };
 use super::deletions::{TenantDeletion, TenantDeletions};
 use super::documents::{DocumentRejection, DocumentVersion, Documents};
+use super::kubernetes::KubernetesObjects;
 use super::layouts::{LayoutChange, TenantLayouts};
 use super::member::{CLUSTER_NAME_BYTES_MAX, Member};
 use super::moves::PlacementRejection;
@@ -32,6 +33,7 @@ pub(super) struct State {
     pub silences: Arc<Silences>,
     pub backfills: Arc<Backfills>,
     pub tenant_configs: Arc<TenantConfigs>,
+    pub kubernetes_objects: Arc<KubernetesObjects>,
     pub layouts: TenantLayouts,
     pub deletions: Arc<TenantDeletions>,
     pub manifests: BTreeMap<(u16, String), ManifestPointer>,
@@ -69,6 +71,8 @@ struct CheckpointDocument {
     backfills: Arc<Backfills>,
     #[serde(default, skip_serializing_if = "TenantConfigs::is_unused")]
     tenant_configs: Arc<TenantConfigs>,
+    #[serde(default, skip_serializing_if = "KubernetesObjects::is_unused")]
+    kubernetes_objects: Arc<KubernetesObjects>,
     #[serde(default, skip_serializing_if = "TenantDeletions::is_empty")]
     deletions: Arc<TenantDeletions>,
     #[serde(default, skip_serializing_if = "TenantLayouts::is_off")]
@@ -148,6 +152,9 @@ impl State {
             Command::ChangeTenant { tenant, change, at_ms } => Arc::make_mut(&mut self.tenant_configs)
                 .change(tenant, change, at_ms)
                 .map_or_else(rejected, |()| CommandResult::Done),
+            Command::ChangeKubernetesObjects(change) => Arc::make_mut(&mut self.kubernetes_objects)
+                .change(change)
+                .map_or_else(CommandResult::Refused, |()| CommandResult::Done),
             Command::ChangeLayouts(change) => {
                 self.change_layouts(change).map_or_else(CommandResult::Refused, |()| CommandResult::Done)
             }
@@ -301,6 +308,7 @@ impl State {
             protocol: self.topology.raised_to,
             silences: Silences::clone(&self.silences),
             tenant_configs: Arc::clone(&self.tenant_configs),
+            kubernetes_objects: Arc::clone(&self.kubernetes_objects),
             backfills: Arc::clone(&self.backfills),
             deletions: Arc::clone(&self.deletions),
             tenant_layouts: self.layouts.clone(),
@@ -341,6 +349,7 @@ impl State {
             documents,
             silences,
             tenant_configs: document.tenant_configs,
+            kubernetes_objects: document.kubernetes_objects,
             backfills: document.backfills,
             deletions: document.deletions,
             layouts: document.tenant_layouts.opened(partitions).map_err(damaged)?,

@@ -15,6 +15,7 @@ use super::command::{CommandResult, ManifestPointer, ManifestRow, is_irrevocable
 use super::deletions::TenantDeletions;
 use super::documents::Documents;
 use super::eras::EraChange;
+use super::kubernetes::KubernetesObjects;
 use super::layouts::{LayoutChange, RegistryStatus, TenantLayouts};
 use super::recovery::Takeover;
 use super::silences::Silences;
@@ -134,6 +135,10 @@ impl MetaStateMachine {
 
     pub(crate) fn tenant_configs(&self) -> watch::Receiver<Arc<TenantConfigs>> {
         self.tenant_configs.subscribe()
+    }
+
+    pub(super) fn kubernetes_objects(&self) -> Arc<KubernetesObjects> {
+        Arc::clone(&self.state.read().kubernetes_objects)
     }
 
     pub(super) fn registry(&self) -> &watch::Sender<RegistryStatus> {

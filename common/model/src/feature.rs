@@ -106,6 +106,8 @@ features! {
     PartitionRestarts = 7,
     /// Nodes report the memory of their alerts, and know `ruler_max_alerts_size_bytes`.
     AlertMemory = 8,
+    /// The metadata stores Kubernetes objects.
+    KubernetesObjects = 8,
     /// Nodes read format 2 of the alert history.
     AlertIdentities = 8,
     /// Every storage node declares its retention settings in the metadata.

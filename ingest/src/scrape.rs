@@ -45,7 +45,7 @@ use pharos_model::histogram::packed::PackError;
 use tokio::runtime::Handle;
 
 pub use body_budget::BODIES_BYTES_MAX;
-pub use manager::ScrapeManager;
+pub use manager::{PoolError, ScrapeManager};
 pub use metrics::ScrapeMetrics;
 pub use ownership::{Ownership, OwnsAll};
 pub use status::{Health, ScrapeStatus, TargetStatus};

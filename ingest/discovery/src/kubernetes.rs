@@ -13,6 +13,7 @@ mod follow;
 mod groups;
 mod kind;
 mod labels;
+pub mod mirror;
 mod object;
 mod plan;
 pub(super) mod reader;

@@ -43,7 +43,7 @@ mod metrics;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use hickory_resolver::TokioResolver;
@@ -56,8 +56,8 @@ use tracing::warn;
 
 use command::Command;
 pub use file::read_groups;
-pub use kubernetes::ServiceAccount;
-pub use kubernetes::reader::{ObjectReader, ReadError};
+pub use kubernetes::reader::{KubernetesClient, ReadError};
+pub use kubernetes::{ServiceAccount, mirror};
 pub use metrics::DiscoveryMetrics;
 use state::State;
 
@@ -101,6 +101,7 @@ pub fn system_resolver() -> Option<TokioResolver> {
 pub struct Discovery {
     commands: mpsc::Sender<Command>,
     targets: watch::Receiver<Arc<TargetSets>>,
+    pending: watch::Receiver<BTreeSet<String>>,
     _task: JoinSet<()>,
 }
 
@@ -110,9 +111,10 @@ impl Discovery {
         let (commands, queue) = mpsc::channel(QUEUED_MAX);
         let (publish, targets) = watch::channel(Arc::default());
         let state = State::new(options, commands.downgrade(), publish);
+        let pending = state.pending.subscribe();
         let mut task = JoinSet::new();
         task.spawn(state.run(queue));
-        Self { commands, targets, _task: task }
+        Self { commands, targets, pending, _task: task }
     }
 
     /// Replaces the set of jobs. When this returns, [`Self::targets`] contains the static targets of all jobs.
@@ -133,5 +135,10 @@ impl Discovery {
     /// Returns a receiver for the latest target groups of each job.
     pub fn targets(&self) -> watch::Receiver<Arc<TargetSets>> {
         self.targets.clone()
+    }
+
+    /// Returns a receiver for the jobs with a mechanism that has not reported yet, whose targets are therefore unknown.
+    pub fn pending(&self) -> watch::Receiver<BTreeSet<String>> {
+        self.pending.clone()
     }
 }

@@ -24,6 +24,7 @@ pub(super) struct State {
     /// though mechanisms are still running.
     reports: mpsc::WeakSender<Command>,
     publish: watch::Sender<Arc<TargetSets>>,
+    pub(super) pending: watch::Sender<BTreeSet<String>>,
 }
 
 #[derive(Default)]
@@ -49,7 +50,16 @@ impl State {
         publish: watch::Sender<Arc<TargetSets>>,
     ) -> Self {
         let (jobs, providers) = (BTreeMap::new(), BTreeMap::new());
-        Self { options, jobs, providers, running: JoinSet::new(), next_id: 0, reports, publish }
+        Self {
+            options,
+            jobs,
+            providers,
+            running: JoinSet::new(),
+            next_id: 0,
+            reports,
+            publish,
+            pending: watch::Sender::default(),
+        }
     }
 
     pub(super) async fn run(mut self, mut queue: mpsc::Receiver<Command>) {
@@ -150,6 +160,8 @@ impl State {
         }
         self.options.metrics.sent_update(sets.keys(), self.options.context.clock.now_ms());
         self.publish.send_replace(Arc::new(sets));
+        let pending = self.jobs.iter().filter(|(_, job)| job.is_waiting(&self.providers));
+        self.pending.send_replace(pending.map(|(name, _)| name.clone()).collect());
     }
 }
 

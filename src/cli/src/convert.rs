@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
-use pharos_discovery::{DiscoveryMetrics, ObjectReader};
+use pharos_discovery::{DiscoveryMetrics, KubernetesClient};
 use pharos_fs::{Disk, read_text};
 use pharos_model::clock::SystemClock;
 use pharos_model::duration;
@@ -86,7 +86,7 @@ async fn follow(matches: &ArgMatches, folder: &Folder, parser: &ParserOptions) -
     let namespaces = matches.get_many("namespace").into_iter().flatten().cloned().collect();
     let metrics = DiscoveryMetrics::new(&Registry::new())?;
     let options = discovery_options(client_context(Arc::new(SystemClock::default())), metrics);
-    let reader = ObjectReader::new(given("kubeconfig"), &options)?;
+    let reader = KubernetesClient::new(given("kubeconfig"), &options)?;
     let cluster = Cluster { reader, namespaces, label_selector: given("selector") };
     let every: Option<&Duration> = matches.get_one("every");
     let mut known = Vec::new();

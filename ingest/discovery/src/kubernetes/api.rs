@@ -4,8 +4,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::header::{ACCEPT, AUTHORIZATION, RETRY_AFTER};
-use http::{HeaderMap, HeaderValue, StatusCode};
+use bytes::Bytes;
+use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, RETRY_AFTER};
+use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use pharos_http_client::{ClientError, HttpClient, RequestError, body_problem};
 use reqwest::{Response, Url};
 
@@ -13,7 +14,7 @@ use super::KubernetesMetrics;
 use super::access::Access;
 use super::exec::ExecTokens;
 use super::kind::Kind;
-use super::object::{Object, Page};
+use super::object::{Page, Parsed};
 use super::plan::Watch;
 use crate::DiscoveryOptions;
 
@@ -97,11 +98,11 @@ impl Api {
     }
 
     /// Lists all objects for `watch`, and returns them with the resource version to watch from.
-    pub(super) async fn list(
+    pub(super) async fn list<T: Parsed>(
         &self,
         watch: &Watch,
         mut freshness: Freshness,
-    ) -> Result<(Vec<Object>, String), ApiError> {
+    ) -> Result<(Vec<T>, String), ApiError> {
         let (mut objects, mut next) = (Vec::new(), String::new());
         loop {
             // Only the first request may name a version. The later pages belong to the same one.
@@ -109,7 +110,7 @@ impl Api {
             let (version, bytes_max) = if is_cached { ("0", CACHED_LIST_BYTES_MAX) } else { ("", PAGE_BYTES_MAX) };
             let url =
                 self.url(watch, &[("limit", PAGE_OBJECTS_MAX), ("resourceVersion", version), ("continue", &next)]);
-            let page = tokio::time::timeout(PAGE_TIME_MAX, self.page(watch.kind, &url, bytes_max)).await;
+            let page = tokio::time::timeout(PAGE_TIME_MAX, self.page::<T>(watch.kind, &url, bytes_max)).await;
             let page = match page.unwrap_or(Err(ApiError::Timeout(PAGE_TIME_MAX))) {
                 Err(ApiError::TooLong(_) | ApiError::Timeout(_)) if is_cached => continue,
                 page => page?,
@@ -122,12 +123,12 @@ impl Api {
         }
     }
 
-    async fn page(&self, kind: Kind, url: &Url, bytes_max: usize) -> Result<Page, ApiError> {
+    async fn page<T: Parsed>(&self, kind: Kind, url: &Url, bytes_max: usize) -> Result<Page<T>, ApiError> {
         let mut response = self.get(url).await?;
         let body = body(&mut response, bytes_max).await?;
         // Parsing thousands of objects is too slow for an async worker thread.
         let read = tokio::task::spawn_blocking(move || {
-            let mut page = Object::read_page(kind, &body)?;
+            let mut page = T::read_page(kind, &body)?;
             page.objects.iter_mut().for_each(|object| drop(object.strip()));
             Ok::<_, serde_json::Error>(page)
         });
@@ -161,6 +162,13 @@ impl Api {
         serde_json::from_slice(&body).map_err(|error| ApiError::Broken(error.to_string()))
     }
 
+    /// Adds an object to the collection at `path`.
+    pub(super) async fn create(&self, path: &str, object: &serde_json::Value) -> Result<(), ApiError> {
+        let url = self.at(path, std::iter::empty());
+        let sent = tokio::time::timeout(PAGE_TIME_MAX, self.send(Method::POST, &url, object.to_string().into())).await;
+        sent.map_err(|_| ApiError::Timeout(PAGE_TIME_MAX))?.map(drop)
+    }
+
     fn url(&self, watch: &Watch, parameters: &[(&str, &str)]) -> Url {
         let selectors = [("labelSelector", &*watch.label_selector), ("fieldSelector", &*watch.field_selector)];
         self.at(&watch.kind.path(watch.namespace.as_deref()), parameters.iter().copied().chain(selectors))
@@ -174,18 +182,25 @@ impl Api {
         url
     }
 
-    /// Sends a GET request and returns the response if its status is 200.
     async fn get(&self, url: &Url) -> Result<Response, ApiError> {
+        self.send(Method::GET, url, Bytes::new()).await
+    }
+
+    /// Sends a request and returns the response if its status is 200 or 201.
+    async fn send(&self, method: Method, url: &Url, content: Bytes) -> Result<Response, ApiError> {
         let mut headers = HeaderMap::from_iter([(ACCEPT, HeaderValue::from_static("application/json"))]);
+        if !content.is_empty() {
+            headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+        }
         if let Some(exec) = &self.exec {
             headers.insert(AUTHORIZATION, exec.header().await.map_err(ApiError::Credentials)?);
         }
-        let reply = self.client.get(url, &headers).await;
+        let reply = self.client.send(method, url, &headers, content).await;
         let status = reply.as_ref().map_or("<error>".to_owned(), |response| response.status().as_u16().to_string());
         self.metrics.requests.with_label_values(&[&status]).inc();
         let mut response = reply?;
         let status = response.status();
-        if status == StatusCode::OK {
+        if matches!(status, StatusCode::OK | StatusCode::CREATED) {
             return Ok(response);
         }
         if let (Some(exec), StatusCode::UNAUTHORIZED) = (&self.exec, status) {
@@ -227,9 +242,9 @@ pub(super) struct Stream {
 
 /// A change to an object, with the resulting resource version.
 #[derive(Debug)]
-pub(super) enum WatchEvent {
-    Changed(Object, String),
-    Gone(Object, String),
+pub(super) enum WatchEvent<T> {
+    Changed(T, String),
+    Gone(T, String),
     /// A new resource version without a change to any object.
     Bookmark(String),
 }
@@ -253,7 +268,7 @@ struct Marked {
 
 impl Stream {
     /// Returns the next event, or `None` at the end of the stream.
-    pub(super) async fn next(&mut self) -> Result<Option<WatchEvent>, ApiError> {
+    pub(super) async fn next<T: Parsed>(&mut self) -> Result<Option<WatchEvent<T>>, ApiError> {
         loop {
             if let Some(at) = self.read[self.searched..].iter().position(|byte| *byte == b'\n') {
                 let line: Vec<u8> = self.read.drain(..=self.searched + at).collect();
@@ -278,7 +293,7 @@ impl Stream {
         }
     }
 
-    fn event(&self, line: &[u8]) -> Result<WatchEvent, ApiError> {
+    fn event<T: Parsed>(&self, line: &[u8]) -> Result<WatchEvent<T>, ApiError> {
         let broken = |error: serde_json::Error| ApiError::Broken(error.to_string());
         // Parse the event type first, because a `Status` would also parse as an object of any kind.
         let Head { event } = serde_json::from_slice(line).map_err(broken)?;
@@ -293,7 +308,7 @@ impl Stream {
                 Ok(WatchEvent::Bookmark(object.metadata.resource_version))
             }
             "ADDED" | "MODIFIED" | "DELETED" => {
-                let mut object = Object::read_event(self.kind, line).map_err(broken)?;
+                let mut object = T::read_event(self.kind, line).map_err(broken)?;
                 let version = object.strip();
                 Ok(if event == "DELETED" {
                     WatchEvent::Gone(object, version)

@@ -11,6 +11,8 @@ use tracing::error;
 
 use super::api::{Api, ApiError, Freshness, WatchEvent};
 use super::backoff::BackoffOptions;
+use super::kind::Kind;
+use super::object::Parsed;
 use super::plan::Watch;
 use super::store::Event;
 
@@ -20,13 +22,13 @@ const WATCH_TIME_MIN: Duration = Duration::from_secs(300);
 
 /// Runs one watch and forwards its events.
 #[derive(Debug)]
-pub(super) struct Follower {
+pub(super) struct Follower<T> {
     pub(super) api: Api,
     pub(super) watch: Watch,
     /// The index of this watch among those of the configuration.
     pub(super) number: usize,
     pub(super) pace: BackoffOptions,
-    pub(super) events: mpsc::Sender<(usize, Event)>,
+    pub(super) events: mpsc::Sender<(usize, Event<T>)>,
 }
 
 /// The receiver of the events is gone.
@@ -49,12 +51,14 @@ impl From<ApiError> for WatchError {
     }
 }
 
-impl Follower {
+impl<T: Parsed> Follower<T> {
     pub(super) async fn run(self) {
         // A source of jitter that is seeded differently on each node.
         let random = RandomState::new();
         let (mut version, mut failures, mut rounds) = (None, 0, 0_u64);
-        let mut freshness = Freshness::Any;
+        // A mirror's reader may already know of changes that the server's cache lacks.
+        let is_mirror = matches!(self.watch.kind, Kind::Mirrored { .. });
+        let mut freshness = if is_mirror { Freshness::Latest } else { Freshness::Any };
         loop {
             let began = Instant::now();
             rounds += 1;
@@ -74,18 +78,23 @@ impl Follower {
                 Err(WatchError::Failed(error)) => error,
             };
             failures += 1;
-            self.api.metrics.failures.inc();
-            self.log_error(&error);
-            if matches!(error, ApiError::Expired(_)) {
+            if !is_mirror {
+                self.api.metrics.failures.inc();
+                self.log_error(&error);
+            }
+            let status = if let ApiError::Rejected { status, .. } = error { Some(status) } else { None };
+            let is_expired = matches!(error, ApiError::Expired(_));
+            if is_expired || is_mirror && status == Some(StatusCode::NOT_FOUND) {
                 // A cache may be older than what has been seen, and would bring deleted objects back.
                 (version, freshness) = (None, Freshness::Latest);
             }
-            let is_forbidden = matches!(error, ApiError::Rejected { status: StatusCode::FORBIDDEN, .. });
+            let is_forbidden = status == Some(StatusCode::FORBIDDEN);
             let event = match self.watch.is_optional {
                 true => Some(Event::Unreadable),
                 false => is_forbidden.then_some(Event::Forbidden),
             };
-            if let Some(event) = event.filter(|_| version.is_none())
+            let failed = (is_mirror && !is_expired).then(|| Event::Failed { error: error.to_string(), status });
+            if let Some(event) = failed.or(event.filter(|_| version.is_none()))
                 && self.send(event).await.is_err()
             {
                 return;
@@ -114,6 +123,7 @@ impl Follower {
             }
         };
         let mut stream = self.api.watch(&self.watch, from, lasts).await?;
+        self.send(Event::Watching).await?;
         while let Some(watch_event) = stream.next().await? {
             let (event, newer) = match watch_event {
                 WatchEvent::Changed(object, version) => (Some(Event::Changed(object)), version),
@@ -128,7 +138,7 @@ impl Follower {
         Ok(())
     }
 
-    async fn send(&self, event: Event) -> Result<(), Closed> {
+    async fn send(&self, event: Event<T>) -> Result<(), Closed> {
         self.events.send((self.number, event)).await.map_err(|_| Closed)
     }
 

@@ -15,6 +15,11 @@ pub(super) enum Kind {
     Ingress,
     ReplicaSet,
     Job,
+    /// A resource of a [mirror](super::mirror).
+    Mirrored {
+        api_version: &'static str,
+        resource: &'static str,
+    },
 }
 
 impl Kind {
@@ -30,6 +35,10 @@ impl Kind {
             Self::Ingress => ("networking.k8s.io", "v1", "ingresses"),
             Self::ReplicaSet => ("apps", "v1", "replicasets"),
             Self::Job => ("batch", "v1", "jobs"),
+            Self::Mirrored { api_version, resource } => {
+                let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
+                (group, version, resource)
+            }
         }
     }
 
@@ -60,7 +69,7 @@ impl Kind {
             Self::Endpoints => Some(KubernetesRole::Endpoints),
             Self::EndpointSlice => Some(KubernetesRole::EndpointSlice),
             Self::Ingress => Some(KubernetesRole::Ingress),
-            Self::Namespace | Self::ReplicaSet | Self::Job => None,
+            Self::Namespace | Self::ReplicaSet | Self::Job | Self::Mirrored { .. } => None,
         }
     }
 

@@ -3,7 +3,8 @@
 
 use std::fmt;
 
-use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
+use serde::de::{Deserialize, Deserializer, Error as _, MapAccess, Visitor};
+use serde_json::Value;
 
 use super::super::fields::{fields, or_default};
 use super::kind::Kind;
@@ -147,6 +148,19 @@ pub(super) fn key(namespace: &str, name: &str) -> String {
     if namespace.is_empty() { name.to_owned() } else { format!("{namespace}/{name}") }
 }
 
+/// The form in which the objects of a watch are held: an [`Object`] for discovery, or JSON for a mirror.
+pub(super) trait Parsed: Sized + Send + Sync + 'static {
+    /// Parses the object of a watch event.
+    fn read_event(kind: Kind, json: &[u8]) -> serde_json::Result<Self>;
+
+    /// Parses one page of a list.
+    fn read_page(kind: Kind, json: &[u8]) -> serde_json::Result<Page<Self>>;
+
+    /// Removes the fields that nothing is built from. Returns the resource version, which changes even when no relevant
+    /// field does.
+    fn strip(&mut self) -> String;
+}
+
 macro_rules! objects {
     ($( $variant:ident($ty:ident), )*) => {
         #[derive(Clone, Debug, PartialEq)]
@@ -154,25 +168,35 @@ macro_rules! objects {
             $( $variant(Box<$ty>), )*
         }
 
-        impl Object {
-            /// Parses the object of a watch event.
-            pub(super) fn read_event(kind: Kind, json: &[u8]) -> serde_json::Result<Self> {
+        impl Parsed for Object {
+            fn read_event(kind: Kind, json: &[u8]) -> serde_json::Result<Self> {
                 Ok(match kind {
                     $( Kind::$variant => Self::$variant(Box::new(serde_json::from_slice::<Event<$ty>>(json)?.object)), )*
+                    Kind::Mirrored { .. } => return Err(serde_json::Error::custom("discovery has no such kind")),
                 })
             }
 
-            /// Parses one page of a list.
-            pub(super) fn read_page(kind: Kind, json: &[u8]) -> serde_json::Result<Page> {
+            fn read_page(kind: Kind, json: &[u8]) -> serde_json::Result<Page<Self>> {
                 match kind {
                     $( Kind::$variant => {
                         let list: List<$ty> = serde_json::from_slice(json)?;
                         let objects = list.items.into_iter().map(|item| Self::$variant(Box::new(item))).collect();
                         Ok(Page { metadata: list.metadata, objects })
                     } )*
+                    Kind::Mirrored { .. } => Err(serde_json::Error::custom("discovery has no such kind")),
                 }
             }
 
+            fn strip(&mut self) -> String {
+                if let Self::ReplicaSet(owned) | Self::Job(owned) = self {
+                    let meta = &mut owned.metadata;
+                    (meta.labels, meta.annotations) = (Pairs::default(), Pairs::default());
+                }
+                std::mem::take(&mut self.meta_mut().resource_version)
+            }
+        }
+
+        impl Object {
             pub(super) fn kind(&self) -> Kind {
                 match self {
                     $( Self::$variant(_) => Kind::$variant, )*
@@ -206,22 +230,55 @@ objects! {
     Job(Bare),
 }
 
-impl Object {
-    /// Removes the fields that no label is built from. Returns the resource version, which changes even when no
-    /// relevant field does.
-    pub(super) fn strip(&mut self) -> String {
-        if let Self::ReplicaSet(owned) | Self::Job(owned) = self {
-            let meta = &mut owned.metadata;
-            (meta.labels, meta.annotations) = (Pairs::default(), Pairs::default());
+impl Parsed for Value {
+    fn read_event(_: Kind, json: &[u8]) -> serde_json::Result<Self> {
+        Ok(serde_json::from_slice::<Event<Self>>(&shallow(json))?.object)
+    }
+
+    fn read_page(_: Kind, json: &[u8]) -> serde_json::Result<Page<Self>> {
+        let list: List<Self> = serde_json::from_slice(&shallow(json))?;
+        if list.metadata.resource_version.is_empty() {
+            // Any other response with status 200, such as a proxy's, would pass for an empty list.
+            return Err(serde_json::Error::custom("the list has no resource version"));
         }
-        std::mem::take(&mut self.meta_mut().resource_version)
+        Ok(Page { metadata: list.metadata, objects: list.items })
+    }
+
+    fn strip(&mut self) -> String {
+        let version = self["metadata"]["resourceVersion"].as_str().unwrap_or_default().to_owned();
+        if let Some(fields) = self.as_object_mut() {
+            fields.retain(|key, _| ["metadata", "spec", "data"].contains(&key.as_str()));
+        }
+        if let Some(Self::Object(fields)) = self.get_mut("metadata") {
+            fields.retain(|key, _| ["namespace", "name", "uid", "generation", "labels"].contains(&key.as_str()));
+        }
+        version
     }
 }
 
+/// Empties what is nested too deeply for the parser, which would fail the whole list because of one object.
+fn shallow(json: &[u8]) -> Vec<u8> {
+    const DEPTH_MAX: usize = 100;
+    let (mut depth, mut is_quoted, mut is_escaped) = (0_usize, false, false);
+    let is_kept = |byte: &u8| {
+        let before = depth;
+        match byte {
+            _ if is_escaped => is_escaped = false,
+            b'\\' => is_escaped = true,
+            b'"' => is_quoted = !is_quoted,
+            b'{' | b'[' if !is_quoted => depth += 1,
+            b'}' | b']' if !is_quoted => depth = depth.saturating_sub(1),
+            _ => {}
+        }
+        before.min(depth) < DEPTH_MAX
+    };
+    json.iter().copied().filter(is_kept).collect()
+}
+
 #[derive(Debug)]
-pub(super) struct Page {
+pub(super) struct Page<T> {
     pub(super) metadata: PageMeta,
-    pub(super) objects: Vec<Object>,
+    pub(super) objects: Vec<T>,
 }
 
 #[derive(Debug, Default, serde::Deserialize)]

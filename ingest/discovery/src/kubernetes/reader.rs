@@ -9,8 +9,9 @@ use super::super::DiscoveryOptions;
 use super::access::{Access, AccessError};
 use super::api::{Api, ApiError, PAGE_OBJECTS_MAX};
 
-#[derive(Debug)]
-pub struct ObjectReader(Api);
+/// A client for the objects of a cluster. It can also [mirror](Self::mirror) them.
+#[derive(Clone, Debug)]
+pub struct KubernetesClient(pub(super) Api);
 
 #[derive(Debug, thiserror::Error)]
 #[error(transparent)]
@@ -36,7 +37,7 @@ impl ReadError {
     }
 }
 
-impl ObjectReader {
+impl KubernetesClient {
     /// Creates a client for the cluster in `kubeconfig`, or for this pod's cluster if the path is empty.
     pub fn new(kubeconfig: String, options: &DiscoveryOptions) -> Result<Self, ReadError> {
         let config = KubernetesSdConfig { kubeconfig_file: kubeconfig, ..KubernetesSdConfig::default() };

@@ -8,6 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
+use http::StatusCode;
 use pharos_config::TargetGroup;
 use pharos_config::discovery::AttachMetadata;
 use tracing::warn;
@@ -20,15 +21,22 @@ use super::plan::Watch;
 
 /// An event from a watch.
 #[derive(Debug)]
-pub(super) enum Event {
+pub(super) enum Event<T = Object> {
     /// The complete list of objects. Objects that are not in it have been deleted.
-    Listed(Vec<Object>),
-    Changed(Object),
-    Gone(Object),
+    Listed(Vec<T>),
+    Changed(T),
+    Gone(T),
     /// The initial list of an optional watch failed, and discovery proceeds without it.
     Unreadable,
     /// The account is not allowed to list the objects, so the watch's namespace has no targets.
     Forbidden,
+    /// The server has accepted the watch.
+    Watching,
+    /// A request of a mirror failed, and will be repeated.
+    Failed {
+        error: String,
+        status: Option<StatusCode>,
+    },
 }
 
 /// The type of a change to an object, as counted in metrics.
@@ -102,6 +110,7 @@ impl Store {
             }
             Event::Changed(object) => self.insert(watch, object, &mut count),
             Event::Gone(object) => self.remove(ObjectId::of(&object), &mut count),
+            Event::Watching | Event::Failed { .. } => {}
             Event::Unreadable => drop(self.waits_for.remove(&watch)),
             Event::Forbidden => {
                 if self.waits_for.remove(&watch) {

@@ -2,7 +2,7 @@
 
 use anyhow::{anyhow, ensure};
 use http::StatusCode;
-use pharos_discovery::ObjectReader;
+use pharos_discovery::KubernetesClient;
 use pharos_operator::convert::{Objects, convert};
 use pharos_operator::{Kind, Reference};
 use pharos_promql::ParserOptions;
@@ -11,7 +11,7 @@ use pharos_promql::ParserOptions;
 const OPTIONAL: [Kind; 2] = [Kind::ScrapeConfig, Kind::AlertmanagerConfig];
 
 pub(super) struct Cluster {
-    pub(super) reader: ObjectReader,
+    pub(super) reader: KubernetesClient,
     /// The namespaces to read. Empty means all namespaces.
     pub(super) namespaces: Vec<String>,
     pub(super) label_selector: String,

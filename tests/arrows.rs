@@ -114,6 +114,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "maintenance",
             "memory",
             "model",
+            "operator",
             "promql",
             "query",
             "remote-read",

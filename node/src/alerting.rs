@@ -9,6 +9,7 @@ pub(crate) mod health;
 mod history;
 mod host;
 pub(crate) mod instance;
+pub(crate) mod objects;
 pub(crate) mod peer_handlers;
 pub(crate) mod replay;
 pub(crate) mod rule_log;

@@ -253,7 +253,15 @@ impl App {
         outcome
     }
 
-    async fn activate(&self, loaded: Loaded, origin: Origin, scraping: Option<&Scraping>) -> Result<(), ReloadError> {
+    async fn activate(
+        &self,
+        mut loaded: Loaded,
+        origin: Origin,
+        scraping: Option<&Scraping>,
+    ) -> Result<(), ReloadError> {
+        let objects = self.kubernetes.applied();
+        let own = objects.of_anonymous();
+        objects.add_external_labels(&mut loaded);
         let rule_files = rules::read(&loaded, &self.flags, &self.parser_options)?;
         let documents = self.node.meta().documents().borrow().clone();
         let alertmanager = self.alertmanager.read(&documents).inspect_err(|error| self.alertmanager.failed(error))?;
@@ -267,7 +275,7 @@ impl App {
         if let Some(scraping) = scraping {
             // This is applied first, because it is all-or-nothing.
             self.remote_write.apply(&loaded.config).map_err(|error| ReloadError::Apply(error.to_string()))?;
-            scraping.apply(&loaded).await.map_err(ReloadError::Apply)?;
+            scraping.apply(&loaded, &objects.jobs).await.map_err(ReloadError::Apply)?;
             self.alertmanagers.apply(&loaded.config).await.map_err(|error| ReloadError::Apply(error.to_string()))?;
         }
         self.remote_read_clients.stores.set(stores);
@@ -277,9 +285,9 @@ impl App {
         self.node.retention().apply(&loaded.config);
         self.engine.set_subquery_step(loaded.config.global.evaluation_interval.as_std());
         log::set_level(&loaded.config.runtime.log_level);
-        self.alertmanager.set_rules(&loaded.config, &rule_files.groups);
+        self.alertmanager.set_rules(&loaded.config, rule_files.groups.iter().chain(&own.groups));
         self.alertmanager.apply(alertmanager).map_err(|error| ReloadError::Apply(error.to_string()))?;
-        self.rules.apply(rule_files, &loaded).await;
+        self.rules.apply(rule_files, &own.groups, &loaded).await;
         let now = self.clock.now_ms();
         self.show(Config {
             loaded,

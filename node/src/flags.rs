@@ -11,6 +11,7 @@ mod cluster;
 #[cfg(test)]
 mod compatibility_tests;
 mod features;
+mod kubernetes;
 mod limits;
 mod node;
 mod peers;
@@ -34,6 +35,7 @@ pub use alertmanager::{AlertmanagerFlags, grammar};
 pub use as_alertmanager::alertmanager_command;
 pub use features::FEATURES;
 use features::{AUTO_RELOAD, CONCURRENT_RULES};
+pub use kubernetes::KubernetesFlags;
 pub use limits::ReadLimits;
 use reader::FlagReader;
 use table::{AGENT, Effect, FLAGS, Flag, Kind};
@@ -111,6 +113,8 @@ pub struct ServerFlags {
     pub notifications: remote_alertmanagers::Options,
     /// The flags of the built-in Alertmanager.
     pub alertmanager: AlertmanagerFlags,
+    /// `None` if the node reads no Kubernetes objects.
+    pub kubernetes: Option<Box<KubernetesFlags>>,
     pub features: Vec<String>,
     pub log_level: String,
     pub log_format: crate::log::Format,
@@ -265,6 +269,7 @@ impl ServerFlags {
                 resend_delay_ms: read.milliseconds("rules.alert.resend-delay")? as i64,
             },
             alertmanager: AlertmanagerFlags::read(&read, &chosen.features)?,
+            kubernetes: KubernetesFlags::read(&read)?,
             features: chosen.features,
             log_level: read.one_of("log.level", &["debug", "info", "warn", "error"])?,
             log_format: match read.one_of("log.format", &["logfmt", "json"])?.as_str() {

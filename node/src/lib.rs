@@ -25,6 +25,7 @@ mod start_error;
 // The paths through a node.
 mod alerting;
 mod deleted_tenants;
+mod kubernetes;
 mod read;
 mod write;
 
@@ -84,6 +85,8 @@ pub use alerting::rules::elements;
 pub use alerting::{backfill, backtest, cluster_move, silences, tenants};
 pub use config::Config;
 pub use deleted_tenants::DeletionTasks;
+use kubernetes::Kubernetes;
+pub use kubernetes::KubernetesStatus;
 pub use lifecycle::{run_until_stopped, stop_accepting};
 pub use memory_budget::MemoryShares;
 pub use open::NodeContext;
@@ -319,6 +322,7 @@ pub struct Services {
     pub alertmanager: Arc<OwnAlertmanager>,
     /// The rules and Alertmanagers of the tenants other than `anonymous`.
     pub tenants: tenants::Tenants,
+    kubernetes: Kubernetes,
     /// The tasks that end as soon as the shutdown begins.
     tasks: Tasks,
     /// The remote read endpoints that queries also read from.

@@ -32,7 +32,7 @@ use prometheus::Registry;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::alerting::alertmanager::OwnAlertmanager;
+use crate::alerting::alertmanager::{Checked, OwnAlertmanager};
 use crate::alerting::backfill;
 use crate::alerting::backtest::BacktestGate;
 use crate::alerting::budget::BudgetMonitor;
@@ -42,6 +42,7 @@ use crate::alerting::rules::{self, ClusterStore, RuleFiles, Rules};
 use crate::alerting::tenants::Tenants;
 use crate::deleted_tenants::DeletionTasks;
 use crate::flags::ServerFlags;
+use crate::kubernetes::{self, Kubernetes};
 use crate::memory_budget::MemoryWatch;
 use crate::query_threads::QueryThreads;
 use crate::read::active_queries;
@@ -126,7 +127,7 @@ pub async fn open(
     let node = Box::pin(Node::open(&flags.node, retention, context)).await?;
     let limits = AppliedVersion::default();
     let documents = node.meta().documents().borrow().clone();
-    let (config, rule_files) = config::first(&flags, files.loaded, files.rules, &node, &clock);
+    let (mut config, rule_files) = config::first(&flags, files.loaded, files.rules, &node, &clock);
     let loaded = &config.loaded;
     log::set_level(&loaded.config.runtime.log_level);
     node.router().set_out_of_order_window(config::out_of_order_window(loaded));
@@ -168,7 +169,7 @@ pub async fn open(
         threads: ScrapeThreads::start().map_err(|error| StartError::Scrape(error.to_string()))?,
     };
     let scraping = Scraping::start(node.router().clone(), clock.clone(), context, &registry)?;
-    scraping.apply(loaded).await.map_err(StartError::Scrape)?;
+    scraping.apply(loaded, &[]).await.map_err(StartError::Scrape)?;
     let external = external_address(&flags, begun.uses_tls);
     let engine = Arc::new(engine);
     let query_logs = QueryLogs::register(clock.clone(), &registry)?;
@@ -188,13 +189,24 @@ pub async fn open(
     };
     let (finding, supervisor) = (scraping.alertmanager_discovery(), node.supervisor().clone());
     let alertmanagers = Alertmanagers::start(flags.notifications, finding, supervisor, &registry)?;
-    alertmanagers.apply(&loaded.config).await.map_err(|error| StartError::Alertmanagers(error.to_string()))?;
     let external_url: Arc<str> = format!("{}://{}{}", external.scheme, external.host, flags.web_external_prefix).into();
     let alertmanager = Arc::new(OwnAlertmanager::new(node.clone(), &flags, external_url.clone(), &registry)?);
-    alertmanager.set_rules(&loaded.config, &rule_files.groups);
     alertmanager.take_over_silences().await;
     cluster_move::finish(&alertmanager, &flags.node).await.map_err(StartError::Move)?;
-    alertmanager.apply(alertmanager.read_first(&documents)?).map_err(StartError::NotificationLog)?;
+    let first = alertmanager.read_first(&documents)?;
+    // Alerting starts with the objects, because it would otherwise take their alerts for resolved.
+    let inputs = kubernetes::inputs(loaded, first.as_ref().and_then(Checked::global), &node);
+    let kubernetes = Box::pin(Kubernetes::open(&flags, &node, inputs, &scraping, &registry)).await?;
+    let objects = kubernetes.applied();
+    objects.add_external_labels(&mut config.loaded);
+    let (loaded, own_objects) = (&config.loaded, objects.of_anonymous());
+    if !objects.jobs.is_empty() {
+        objects.note_failed_jobs(&scraping.apply_jobs(loaded, &objects.jobs).await);
+    }
+    alertmanagers.apply(&loaded.config).await.map_err(|error| StartError::Alertmanagers(error.to_string()))?;
+    alertmanager.set_rules(&loaded.config, rule_files.groups.iter().chain(&own_objects.groups));
+    alertmanager.set_routings(own_objects.routings.clone());
+    alertmanager.apply(first).map_err(StartError::NotificationLog)?;
     peer_handlers::serve_own(&node.handlers, &alertmanager);
     let scrapes = Arc::new(LocalScrapes { status: scraping.status(), external, metadata: receiver.metadata().clone() });
     scrapes.serve_peers(&node.handlers);
@@ -214,8 +226,9 @@ pub async fn open(
     remote_write.apply(&loaded.config)?;
     let notifiers: Vec<Arc<dyn Notifier>> = vec![alertmanagers.notifier(), alertmanager.clone()];
     let rules = Rules::new(store.clone(), led.clone(), notifiers, &flags, external_url.clone(), &registry)?;
-    rules.apply(rule_files, loaded).await;
-    let tenants = Tenants::start(store, led.clone(), &rules, &alertmanager, &flags, &registry)?;
+    rules.apply(rule_files, &own_objects.groups, loaded).await;
+    let tenants =
+        Tenants::start(store, led.clone(), &rules, &alertmanager, objects.alerting.clone(), &flags, &registry)?;
     peer_handlers::serve_tenants(&node.handlers, &tenants);
     let health_monitor = HealthMonitor {
         node: node.clone(),
@@ -266,6 +279,7 @@ pub async fn open(
         alertmanagers,
         alertmanager,
         tenants,
+        kubernetes,
         tasks,
         remote_read_clients,
         remote_write,
@@ -278,6 +292,7 @@ pub async fn open(
         query_logs,
         limits,
     });
+    kubernetes::start(&app);
     backfill::start(&app, led)?;
     MemoryWatch::start(&app)?;
     Box::pin(readiness::start(&app)).await;

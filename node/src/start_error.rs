@@ -35,6 +35,8 @@ pub enum StartError {
     Metrics(#[from] prometheus::Error),
     #[error("scraping: {0}")]
     Scrape(String),
+    #[error("--kubernetes.read-objects: {0}")]
+    Kubernetes(String),
     #[error("alertmanagers: {0}")]
     Alertmanagers(String),
     #[error(transparent)]

@@ -41,7 +41,7 @@ section! {
     }
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Loaded {
     pub config: Config,
     pub templates: Arc<Templates>,

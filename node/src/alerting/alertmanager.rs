@@ -12,12 +12,13 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use pharos_alerting::notifier::{AlertBatch, Notifier};
 use pharos_alertmanager::alertmanager::{AlertLabels, Alertmanager};
-use pharos_alertmanager::config::Config;
+use pharos_alertmanager::config::{Config, Global};
 use pharos_alertmanager::send;
 use pharos_alertmanager::template::Templates;
 use pharos_alertmanager::untrusted::Loaded;
 use pharos_cluster::meta::Documents;
 use pharos_fs::{Disk, read_text};
+use pharos_model::TenantId;
 use pharos_model::supervisor::Need;
 use pharos_rules::configured_group::ConfiguredGroup;
 use prometheus::Registry;
@@ -26,6 +27,7 @@ use tracing::{error, info, warn};
 use crate::Node;
 use crate::alerting::host::{Host, HostContext};
 use crate::alerting::instance::AlertmanagerInstance;
+use crate::alerting::objects::{self, NOBODY, Routing};
 use crate::flags::ServerFlags;
 use crate::silences::ClusterSilences;
 use metrics::Metrics;
@@ -34,8 +36,6 @@ use metrics::Metrics;
 pub(crate) const ALERTMANAGER_DOCUMENT: &str = "alertmanager.yml";
 /// The Alertmanager's directory in the storage path.
 const DIR: &str = "alertmanager";
-/// A configuration that notifies no receiver. It is used when the document was removed and there is no file.
-const NOBODY: &str = "route: {receiver: nobody}\nreceivers: [{name: nobody}]\n";
 
 /// The text of a configuration and its origin.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,9 +50,17 @@ struct Source {
 }
 
 /// A parsed and validated configuration, with the senders for its receivers.
+#[derive(Clone, Debug)]
 pub(crate) struct Checked {
     source: Source,
     loaded: Loaded,
+}
+
+impl Checked {
+    /// Returns the global settings, unless the configuration only stands in for one that was removed.
+    pub(crate) fn global(&self) -> Option<Global> {
+        (self.source.version != u64::MAX).then(|| self.loaded.config.global.clone())
+    }
 }
 
 /// The reason why a configuration cannot be loaded.
@@ -73,6 +81,8 @@ pub struct OwnAlertmanager {
     /// The version of the document that was tried last, or 0 if there is none.
     seen: Mutex<u64>,
     alert_labels: Mutex<AlertLabels>,
+    /// The configuration in effect, and what Kubernetes objects add to it.
+    parts: Mutex<(Option<Checked>, Vec<Routing>)>,
     silences: Arc<ClusterSilences>,
     rule_groups: Mutex<BTreeMap<Arc<str>, Duration>>,
 }
@@ -93,6 +103,7 @@ impl OwnAlertmanager {
             metrics: Metrics::register(registry)?,
             seen: Mutex::default(),
             alert_labels: Mutex::default(),
+            parts: Mutex::default(),
             silences: host.silences(flags.alertmanager.silences),
             rule_groups: Mutex::default(),
             host,
@@ -184,13 +195,34 @@ impl OwnAlertmanager {
 
     /// Applies a configuration. `None` means that there never was one, and changes nothing.
     pub(crate) fn apply(&self, checked: Option<Checked>) -> std::io::Result<()> {
-        let Some(Checked { source, loaded }) = checked else { return Ok(()) };
-        let HostContext { node, storage_path, .. } = &*self.host.context;
-        let dir = storage_path.join(DIR);
-        self.host.apply(loaded, source.version, self.silences.clone(), &dir, |instance| self.connect(instance))?;
-        self.metrics.loaded(&source.text, node.clock().now_ms());
-        info!(file = source.name, "Completed loading of configuration file of the Alertmanager");
+        let Some(checked) = checked else { return Ok(()) };
+        let mut parts = self.parts.lock();
+        self.apply_merged(&checked, &parts.1)?;
+        self.metrics.loaded(&checked.source.text, self.host.context.node.clock().now_ms());
+        info!(file = checked.source.name, "Completed loading of configuration file of the Alertmanager");
+        parts.0 = Some(checked);
         Ok(())
+    }
+
+    /// Replaces what Kubernetes objects add to the configuration.
+    pub(crate) fn set_routings(&self, routings: Vec<Routing>) {
+        let mut parts = self.parts.lock();
+        if let Some(Err(error)) = parts.0.as_ref().map(|base| self.apply_merged(base, &routings)) {
+            self.failed(&error);
+        }
+        parts.1 = routings;
+    }
+
+    /// Returns the global settings of the configuration, if there is one.
+    pub(crate) fn global(&self) -> Option<Global> {
+        self.parts.lock().0.as_ref()?.global()
+    }
+
+    fn apply_merged(&self, base: &Checked, routings: &[Routing]) -> std::io::Result<()> {
+        let HostContext { node, storage_path, sending, .. } = &*self.host.context;
+        let (mut loaded, dir) = (base.loaded.clone(), storage_path.join(DIR));
+        objects::merge(routings, &mut loaded, sending, &node.limits().of(&TenantId::anonymous()).firewall());
+        self.host.apply(loaded, base.source.version, self.silences.clone(), &dir, |instance| self.connect(instance))
     }
 
     /// Applies the newest version of the document, unless it has already been tried.
@@ -226,9 +258,13 @@ impl OwnAlertmanager {
     }
 
     /// Passes the settings of `prometheus.yml` that concern the cluster's own alerts to the Alertmanager.
-    pub(crate) fn set_rules(&self, config: &pharos_config::Config, groups: &[ConfiguredGroup]) {
+    pub(crate) fn set_rules<'a>(
+        &self,
+        config: &pharos_config::Config,
+        groups: impl Iterator<Item = &'a ConfiguredGroup>,
+    ) {
         let interval = |group: &ConfiguredGroup| Duration::from_millis(group.interval_ms as u64);
-        let groups: BTreeMap<_, _> = groups.iter().map(|group| (group.key(), interval(group))).collect();
+        let groups: BTreeMap<_, _> = groups.map(|group| (group.key(), interval(group))).collect();
         let alert_labels = AlertLabels::new(config);
         if let Some(alertmanager) = self.get() {
             alertmanager.set_alert_labels(alert_labels.clone());

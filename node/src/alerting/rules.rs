@@ -8,6 +8,7 @@ mod hour_tests;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use parking_lot::Mutex;
 use pharos_alerting::notifier::Notifier;
 use pharos_config::Loaded;
 use pharos_fs::{Disk, read_text};
@@ -78,6 +79,8 @@ pub(crate) fn read(loaded: &Loaded, flags: &ServerFlags, parser: &ParserOptions)
 #[derive(Debug)]
 pub struct Rules {
     manager: Arc<RuleManager>,
+    /// The groups in effect that come from rule files.
+    files: Mutex<Vec<ConfiguredGroup>>,
     pub(super) external_url: Arc<str>,
     outage: OutageOptions,
     metrics: RuleMetrics,
@@ -108,7 +111,7 @@ impl Rules {
             permits: flags.rules_side_by_side_max.map(|max| Arc::new(Semaphore::new(max.min(Semaphore::MAX_PERMITS)))),
         }));
         node.serve_rules(Arc::clone(&manager));
-        Ok(Self { manager, external_url, outage: flags.rules_outage, metrics })
+        Ok(Self { manager, files: Mutex::default(), external_url, outage: flags.rules_outage, metrics })
     }
 
     pub(crate) fn metrics(&self) -> &RuleMetrics {
@@ -119,21 +122,35 @@ impl Rules {
         &self.manager
     }
 
-    /// Applies the rule groups of a configuration.
-    pub async fn apply(&self, RuleFiles { groups, warnings }: RuleFiles, loaded: &Loaded) {
+    /// Applies the rule groups of a configuration, beside those of Kubernetes objects.
+    pub async fn apply(
+        &self,
+        RuleFiles { groups, warnings }: RuleFiles,
+        of_objects: &[ConfiguredGroup],
+        loaded: &Loaded,
+    ) {
         warnings.iter().for_each(|warning| warn!("{warning}"));
         if !loaded.config.rule_files.is_empty() {
             let rules: usize = groups.iter().map(|group| group.group.rules.len()).sum();
             info!(files = loaded.rule_files.len(), groups = groups.len(), rules, "loaded rule files");
         }
+        *self.files.lock() = groups;
+        self.apply_groups(self.with_files(of_objects), loaded).await;
+    }
+
+    /// Returns the groups of the rule files in effect, followed by `of_objects`.
+    pub(crate) fn with_files(&self, of_objects: &[ConfiguredGroup]) -> Vec<ConfiguredGroup> {
+        self.files.lock().iter().chain(of_objects).cloned().collect()
+    }
+
+    pub(crate) async fn apply_groups(&self, groups: Vec<ConfiguredGroup>, loaded: &Loaded) {
         let external_labels = LabelSet::from_pairs(loaded.config.global.external_labels.iter());
         let settings = Settings { external_labels, external_url: Arc::clone(&self.external_url), outage: self.outage };
         self.manager.apply(groups, &settings).await;
     }
 
-    /// Returns whether `groups` differ from the groups in effect.
+    /// Returns whether `groups` differ from those of the rule files in effect.
     pub fn differ(&self, groups: &[ConfiguredGroup]) -> bool {
-        let in_force = self.manager.configured();
-        in_force.len() != groups.len() || groups.iter().any(|group| !in_force.iter().any(|known| **known == *group))
+        *self.files.lock() != groups
     }
 }

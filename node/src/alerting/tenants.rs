@@ -25,6 +25,7 @@ use pharos_rules::manager::{EvaluatedGroup, Settings};
 use pharos_rules::status::GroupStatus;
 use prometheus::Registry;
 use tokio::runtime::Handle;
+use tokio::sync::watch;
 
 use self::alertmanager::TenantAlertmanager;
 pub use self::group_names::check_names;
@@ -33,6 +34,7 @@ use self::ruler::TenantRuler;
 use self::services::{Metrics, Services};
 use super::alertmanager::OwnAlertmanager;
 use super::instance::AlertmanagerInstance;
+use super::objects::ObjectsByTenant;
 use super::rule_status::AlertLists;
 use super::rules::{ClusterStore, Rules};
 use crate::Node;
@@ -61,21 +63,23 @@ pub struct Tenants {
     node: Arc<Node>,
     rulers: Arc<Services<TenantRuler>>,
     alertmanagers: Arc<Services<TenantAlertmanager>>,
+    objects: watch::Sender<Arc<ObjectsByTenant>>,
 }
 
 impl Tenants {
     /// Starts the services. The arguments are those of `anonymous`, whose settings and metrics the tenants share.
-    pub fn start(
+    pub(crate) fn start(
         store: ClusterStore,
         led: Arc<OwnedPartitions>,
         rules: &Rules,
         own: &OwnAlertmanager,
+        objects: Arc<ObjectsByTenant>,
         flags: &ServerFlags,
         registry: &Registry,
     ) -> Result<Self, TenantsError> {
         let (node, metrics) = (store.node.clone(), Metrics::register(registry)?);
-        let hosts = &own.host.context;
-        let alertmanagers = Services::start(node.clone(), hosts.clone(), metrics.clone());
+        let (hosts, objects) = (&own.host.context, watch::Sender::new(objects));
+        let alertmanagers = Services::start(node.clone(), hosts.clone(), objects.subscribe(), metrics.clone());
         // A configuration may have been deleted while this node was down.
         alertmanager::tenants_on_disk(&hosts.storage_path)
             .iter()
@@ -89,8 +93,13 @@ impl Tenants {
             metrics: rules.metrics().clone(),
             alertmanagers: alertmanagers.clone(),
         };
-        let rulers = Services::start(node.clone(), Arc::new(context), metrics);
-        Ok(Self { node, rulers, alertmanagers })
+        let rulers = Services::start(node.clone(), Arc::new(context), objects.subscribe(), metrics);
+        Ok(Self { node, rulers, alertmanagers, objects })
+    }
+
+    /// Replaces what Kubernetes objects add to the configurations.
+    pub(crate) fn set_objects(&self, objects: Arc<ObjectsByTenant>) {
+        self.objects.send_replace(objects);
     }
 
     /// Returns the status of a tenant's groups in the whole cluster, with their namespaces as files.
@@ -222,7 +231,8 @@ impl Tenants {
     /// Waits until the services of all tenants have tried to apply the configuration that this node knows.
     pub(crate) async fn loaded(&self) {
         let configs = self.node.meta().tenant_configs().borrow().clone();
-        for name in configs.tenants.keys() {
+        let objects = self.objects.borrow().clone();
+        for name in configs.tenants.keys().chain(objects.keys()) {
             let Ok(tenant) = TenantId::new(name) else { continue };
             // A service logs and retries its own failure, which must not concern the other tenants.
             drop(self.alertmanagers.current(&tenant).await);

@@ -1,21 +1,23 @@
 //! Runs service discovery and scraping as one component of the server.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use http::HeaderValue;
 use pharos_append::Sink;
-use pharos_config::Loaded;
-use pharos_discovery::{Discovery, DiscoveryMetrics, DiscoveryOptions, ServiceAccount, system_resolver};
+use pharos_config::{Loaded, ScrapeConfig};
+use pharos_discovery::{Discovery, DiscoveryMetrics, DiscoveryOptions, ServiceAccount, TargetSets, system_resolver};
 use pharos_fs::Disk;
 use pharos_http_client::cloud::Clouds;
 use pharos_http_client::{ClientContext, EnvironmentProxies, check_clients};
 use pharos_ingest::scrape::{
-    Ownership, SYNC_PAUSE_DEFAULT, ScrapeFeatures, ScrapeManager, ScrapeMetrics, ScrapeOptions, ScrapeStatus,
+    Ownership, PoolError, SYNC_PAUSE_DEFAULT, ScrapeFeatures, ScrapeManager, ScrapeMetrics, ScrapeOptions, ScrapeStatus,
 };
 use pharos_ingest::series_hash::SeriesHasher;
 use pharos_model::Clock;
 use prometheus::Registry;
+use tokio::sync::watch;
 
 use crate::build_info;
 use crate::write::scrape_threads::ScrapeThreads;
@@ -31,6 +33,23 @@ pub(crate) struct Scraping {
     manager: ScrapeManager,
     /// Declared after the manager, so that no loop outlives its runtime.
     _threads: ScrapeThreads,
+}
+
+/// A handle to the discovered targets.
+#[derive(Debug)]
+pub(crate) struct Discovered {
+    targets: watch::Receiver<Arc<TargetSets>>,
+    pending: watch::Receiver<BTreeSet<String>>,
+}
+
+impl Discovered {
+    /// Returns the target groups of the jobs whose mechanisms have all reported.
+    pub(crate) fn known(&self) -> TargetSets {
+        let pending = self.pending.borrow().clone();
+        let mut targets = TargetSets::clone(&self.targets.borrow());
+        targets.retain(|job, _| !pending.contains(job));
+        targets
+    }
 }
 
 /// Returns the context that the HTTP clients of this process share.
@@ -103,12 +122,30 @@ impl Scraping {
         DiscoveryOptions { metrics: self.options.metrics.of_alertmanagers(), ..self.options.clone() }
     }
 
-    /// Applies the jobs of a configuration. If their HTTP client settings are invalid, none is applied.
-    pub(crate) async fn apply(&self, loaded: &Loaded) -> Result<(), String> {
+    pub(crate) fn discovery_options(&self) -> &DiscoveryOptions {
+        &self.options
+    }
+
+    pub(crate) fn discovered(&self) -> Discovered {
+        Discovered { targets: self.discovery.targets(), pending: self.discovery.pending() }
+    }
+
+    /// Applies the jobs of a configuration and those of Kubernetes objects, and returns the ones that failed.
+    pub(crate) async fn apply_jobs(&self, loaded: &Loaded, of_objects: &[Arc<ScrapeConfig>]) -> Vec<PoolError> {
+        let names: BTreeSet<&str> = loaded.scrape_configs.iter().map(|job| job.job_name.as_str()).collect();
+        let of_objects = of_objects.iter().filter(|job| !names.contains(job.job_name.as_str()));
+        let jobs: Vec<_> = loaded.scrape_configs.iter().chain(of_objects).cloned().collect();
+        self.discovery.apply(&jobs).await;
+        self.manager.apply(&jobs).await
+    }
+
+    /// Applies a new configuration. If its HTTP client settings are invalid, nothing is applied. The jobs of objects
+    /// cannot make it fail.
+    pub(crate) async fn apply(&self, loaded: &Loaded, of_objects: &[Arc<ScrapeConfig>]) -> Result<(), String> {
         check_clients(loaded, &self.options.context).map_err(|error| error.to_string())?;
-        self.discovery.apply(&loaded.scrape_configs).await;
         // This can fail only if a file changed since the check. The jobs that fail keep their old configuration.
-        let failed = self.manager.apply(&loaded.scrape_configs).await;
+        let mut failed = self.apply_jobs(loaded, of_objects).await;
+        failed.retain(|error| loaded.scrape_configs.iter().any(|job| job.job_name == error.job));
         if failed.is_empty() {
             return Ok(());
         }

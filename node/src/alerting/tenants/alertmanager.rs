@@ -25,6 +25,7 @@ use super::group_names;
 use super::services::Service;
 use crate::alerting::host::{Host, HostContext};
 use crate::alerting::instance::AlertmanagerInstance;
+use crate::alerting::objects::{AlertingObjects, NOBODY, Routing, merge};
 
 /// The directory in the storage path that has a subdirectory for each tenant.
 const DIR: &str = "tenant-alertmanagers";
@@ -34,8 +35,8 @@ pub(super) struct TenantAlertmanager {
     pub runtime: Handle,
     tenant: TenantId,
     host: Host,
-    /// The revision of the configuration, and the limits, that are in effect.
-    built_from: Mutex<Option<(u64, Keys)>>,
+    /// The revision of the configuration, the limits and the routings that are in effect.
+    built_from: Mutex<Option<(u64, Keys, Vec<Routing>)>>,
     pub config_memory: Account,
     posted_memory: Account,
 }
@@ -54,8 +55,8 @@ impl Service for TenantAlertmanager {
     const NAME: &'static str = "alertmanager";
     type Context = HostContext;
 
-    fn is_configured(config: &TenantConfig) -> bool {
-        config.alertmanager.is_some()
+    fn is_configured(config: &TenantConfig, objects: &AlertingObjects) -> bool {
+        config.alertmanager.is_some() || !objects.routings.is_empty()
     }
 
     fn new(tenant: TenantId, context: Arc<HostContext>) -> Self {
@@ -65,15 +66,22 @@ impl Service for TenantAlertmanager {
         Self { runtime: Handle::current(), tenant, host, built_from: Mutex::default(), config_memory, posted_memory }
     }
 
-    fn apply(&self, config: Arc<TenantConfig>, limits: Keys) -> BoxFuture<'_, Result<(), String>> {
+    fn apply(
+        &self,
+        config: Arc<TenantConfig>,
+        objects: Arc<AlertingObjects>,
+        limits: Keys,
+    ) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(async move {
-            let Some(upload) = &config.alertmanager else { return self.delete().await };
-            let source = (config.alertmanager_revision, limits);
+            if !Self::is_configured(&config, &objects) {
+                return self.delete().await;
+            }
+            let source = (config.alertmanager_revision, limits, objects.routings.clone());
             if self.built_from.lock().as_ref() != Some(&source) {
-                block_in_place(|| self.build(upload, &config, &source.1))?;
+                block_in_place(|| self.build(&config, &objects, &source.1))?;
             }
             if let Some(instance) = self.instance() {
-                self.configure(&instance.alertmanager, &config, &source.1);
+                self.configure(&instance.alertmanager, &config, &objects, &source.1);
                 instance.reload_silences(self.host.context.node.clock().now_ms()).await;
             }
             *self.built_from.lock() = Some(source);
@@ -108,14 +116,17 @@ impl TenantAlertmanager {
     }
 
     /// Reconfigures the running Alertmanager, or opens one.
-    fn build(&self, upload: &str, config: &TenantConfig, limits: &Keys) -> Result<(), String> {
+    fn build(&self, config: &TenantConfig, objects: &AlertingObjects, limits: &Keys) -> Result<(), String> {
         let (context, dir) = (&*self.host.context, self.state_dir());
-        let loaded = load(context, &self.tenant, upload, limits)?;
+        let nobody = format!("alertmanager_config: {NOBODY:?}");
+        let mut loaded = load(context, &self.tenant, config.alertmanager.as_deref().unwrap_or(&nobody), limits)?;
+        merge(&objects.routings, &mut loaded, &context.sending, &limits.firewall());
         self.config_memory.set(loaded.bytes);
         let silences = limits.alertmanager_max_silences_count.unwrap_or(0);
         let silence_bytes = limits.alertmanager_max_silence_size_bytes.unwrap_or(context.flags.silences.silence_bytes);
         let silences = self.host.silences(SilenceLimits { silences, silence_bytes, ..context.flags.silences });
-        let configure = |instance: &AlertmanagerInstance| self.configure(&instance.alertmanager, config, limits);
+        let configure =
+            |instance: &AlertmanagerInstance| self.configure(&instance.alertmanager, config, objects, limits);
         let created = if self.instance().is_none() { self.create_dir(&dir) } else { Ok(()) };
         created
             .and_then(|()| self.host.apply(loaded, config.alertmanager_revision, silences, &dir, configure))
@@ -130,12 +141,14 @@ impl TenantAlertmanager {
     }
 
     /// Passes on the tenant's limits and rule groups.
-    fn configure(&self, alertmanager: &Alertmanager, config: &TenantConfig, limits: &Keys) {
+    fn configure(&self, alertmanager: &Alertmanager, config: &TenantConfig, objects: &AlertingObjects, limits: &Keys) {
         let count = limits.alertmanager_max_alerts_count.unwrap_or(0);
         alertmanager.set_alert_limits(Limits { per_alertname: 0, total_bytes: limits.alerts_bytes_max(), count });
-        let groups = config.groups().map(|(namespace, name, group)| {
+        let uploaded = config.groups().map(|(namespace, name, group)| (namespace, name, group.interval_ms));
+        let of_objects = objects.groups.iter().map(|it| (&*it.file, &*it.group.name, it.interval_ms));
+        let groups = uploaded.chain(of_objects).map(|(namespace, name, interval_ms)| {
             let key = format!("{};{name}", group_names::file(&self.tenant, namespace));
-            (key.into(), Duration::from_millis(group.interval_ms.unsigned_abs()))
+            (key.into(), Duration::from_millis(interval_ms.unsigned_abs()))
         });
         alertmanager.set_rule_groups(&groups.collect());
     }
@@ -145,7 +158,7 @@ impl TenantAlertmanager {
         self.host.close().await;
         // After a restart, the local metadata may be older than the acknowledged alerts on the disk.
         let configs = self.host.context.node.meta().read_tenant_configs().await.map_err(|error| with_causes(&error))?;
-        if configs.tenants.get(self.tenant.as_str()).is_some_and(|config| Self::is_configured(config)) {
+        if configs.tenants.get(self.tenant.as_str()).is_some_and(|config| config.alertmanager.is_some()) {
             return Ok(());
         }
         match tokio::fs::remove_dir_all(self.dir()).await {

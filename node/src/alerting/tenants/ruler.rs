@@ -22,6 +22,7 @@ use tokio::task::block_in_place;
 use super::alertmanager::TenantAlertmanager;
 use super::group_names;
 use super::services::{Service, Services};
+use crate::alerting::objects::AlertingObjects;
 use crate::alerting::rules::ClusterStore;
 
 pub(super) struct Context {
@@ -45,8 +46,8 @@ impl Service for TenantRuler {
     const NAME: &'static str = "ruler";
     type Context = Context;
 
-    fn is_configured(config: &TenantConfig) -> bool {
-        !config.rules.is_empty()
+    fn is_configured(config: &TenantConfig, objects: &AlertingObjects) -> bool {
+        !config.rules.is_empty() || !objects.groups.is_empty()
     }
 
     fn new(tenant: TenantId, context: Arc<Context>) -> Self {
@@ -71,11 +72,20 @@ impl Service for TenantRuler {
         Self { manager, tenant, context, applied: Mutex::default(), config_memory }
     }
 
-    fn apply(&self, config: Arc<TenantConfig>, limits: Keys) -> BoxFuture<'_, Result<(), String>> {
+    fn apply(
+        &self,
+        config: Arc<TenantConfig>,
+        objects: Arc<AlertingObjects>,
+        limits: Keys,
+    ) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(async move {
             let (previous, previous_limits) = std::mem::take(&mut *self.applied.lock());
             let previous = if previous_limits == limits { previous } else { Arc::default() };
-            let (groups, result) = block_in_place(|| self.parse(&config, &previous, &limits));
+            let (mut groups, result) = block_in_place(|| self.parse(&config, &previous, &limits));
+            groups.extend(objects.groups.iter().filter_map(|ConfiguredGroup { file, group, interval_ms, .. }| {
+                let (file, group) = (group_names::file(&self.tenant, file), within_limits(group.clone(), 0, &limits)?);
+                Some(ConfiguredGroup { file_key: file.clone(), file, group, interval_ms: *interval_ms })
+            }));
             self.config_memory.set(groups.iter().map(|configured| configured.group.estimated_bytes()).sum());
             self.manager.apply(groups, &self.context.settings).await;
             result.map(|()| *self.applied.lock() = (config, limits))

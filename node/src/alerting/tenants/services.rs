@@ -13,6 +13,7 @@ use futures::future::{BoxFuture, join, join_all};
 use parking_lot::Mutex;
 use pharos_cluster::meta::{TenantConfig, TenantConfigs};
 use pharos_model::supervisor::{Need, catch_panic};
+use pharos_model::tenant::ANONYMOUS;
 use pharos_model::{TenantId, metrics};
 use pharos_replica::tasks::Tasks;
 use pharos_write::tenant_limits::Keys;
@@ -23,6 +24,7 @@ use tokio::time::{sleep, timeout};
 use tracing::warn;
 
 use crate::Node;
+use crate::alerting::objects::{AlertingObjects, ObjectsByTenant};
 use crate::owned_runtime::OwnedRuntime;
 
 /// How long a request waits for a change to take effect. A changed group first finishes its evaluation.
@@ -38,17 +40,23 @@ pub(super) trait Service: Send + Sync + Sized + 'static {
     const NAME: &'static str;
     type Context: Send + Sync;
 
-    fn is_configured(config: &TenantConfig) -> bool;
+    fn is_configured(config: &TenantConfig, objects: &AlertingObjects) -> bool;
     /// The current runtime is that of the services.
     fn new(tenant: TenantId, context: Arc<Self::Context>) -> Self;
     /// Applies a configuration, which is empty once it has been deleted. Calls do not overlap.
-    fn apply(&self, config: Arc<TenantConfig>, limits: Keys) -> BoxFuture<'_, Result<(), String>>;
+    fn apply(
+        &self,
+        config: Arc<TenantConfig>,
+        objects: Arc<AlertingObjects>,
+        limits: Keys,
+    ) -> BoxFuture<'_, Result<(), String>>;
     fn stop(&self) -> BoxFuture<'_, ()>;
 }
 
 pub(super) struct Services<S: Service> {
     pub context: Arc<S::Context>,
     node: Arc<Node>,
+    objects: watch::Receiver<Arc<ObjectsByTenant>>,
     running: Mutex<BTreeMap<String, Running<S>>>,
     metrics: Metrics,
     tasks: Tasks,
@@ -77,19 +85,21 @@ struct Desired {
     /// The revision of the metadata from which `config` was read.
     revision: u64,
     config: Arc<TenantConfig>,
+    objects: Arc<AlertingObjects>,
     limits: Keys,
 }
 
 impl Desired {
     fn of(tenant: &TenantId, configs: &TenantConfigs, limits: Keys) -> Self {
         let config = configs.tenants.get(tenant.as_str()).cloned().unwrap_or_default();
-        Self { revision: configs.revision, config, limits }
+        Self { revision: configs.revision, config, objects: Arc::default(), limits }
     }
 
-    /// Wakes the tenant's task only if its own configuration or limits have changed.
+    /// Wakes the tenant's task only if its own configuration, objects or limits have changed.
     fn publish(self, to: &watch::Sender<Self>) {
         to.send_if_modified(|desired| {
-            let has_changed = (desired.config.revision, &desired.limits) != (self.config.revision, &self.limits);
+            let has_changed = (desired.config.revision, &desired.objects, &desired.limits)
+                != (self.config.revision, &self.objects, &self.limits);
             *desired = self;
             has_changed
         });
@@ -111,20 +121,32 @@ pub(super) struct Metrics {
 }
 
 impl<S: Service> Services<S> {
-    pub(super) fn start(node: Arc<Node>, context: Arc<S::Context>, metrics: Metrics) -> Arc<Self> {
+    pub(super) fn start(
+        node: Arc<Node>,
+        context: Arc<S::Context>,
+        objects: watch::Receiver<Arc<ObjectsByTenant>>,
+        metrics: Metrics,
+    ) -> Arc<Self> {
         metrics.failures.with_label_values(&[S::NAME]).reset();
         metrics.services.with_label_values(&[S::NAME]).set(0);
         let tasks = Tasks::new(node.supervisor().clone());
-        let services =
-            Arc::new(Self { context, node, running: Mutex::default(), metrics, tasks, threads: Mutex::default() });
+        let services = Arc::new(Self {
+            context,
+            node,
+            objects,
+            running: Mutex::default(),
+            metrics,
+            tasks,
+            threads: Mutex::default(),
+        });
         services.tasks.spawn(TASK, Need::Optional, services.clone(), Self::watch_changes);
         services
     }
 
     /// Returns a tenant's service once it has applied the configuration that this node knows.
     pub(super) async fn current(self: &Arc<Self>, tenant: &TenantId) -> Result<Option<Arc<S>>, String> {
-        let config = self.desired(tenant).config;
-        if !S::is_configured(&config) {
+        let Desired { config, objects, .. } = self.desired(tenant);
+        if !S::is_configured(&config, &objects) {
             return Ok(None);
         }
         self.update(tenant).map_err(|error| format!("this node cannot start the threads for tenants: {error}"))?;
@@ -169,7 +191,9 @@ impl<S: Service> Services<S> {
 
     fn desired(&self, tenant: &TenantId) -> Desired {
         let configs = self.node.meta().tenant_configs().borrow().clone();
-        Desired::of(tenant, &configs, self.node.limits().of(tenant))
+        // The objects of `anonymous` belong to the cluster's own rules and Alertmanager.
+        let objects = self.objects.borrow().get(tenant.as_str()).filter(|_| tenant.as_str() != ANONYMOUS).cloned();
+        Desired { objects: objects.unwrap_or_default(), ..Desired::of(tenant, &configs, self.node.limits().of(tenant)) }
     }
 
     fn deletion_id(&self, tenant: &TenantId) -> Option<u64> {
@@ -199,21 +223,27 @@ impl<S: Service> Services<S> {
 
     async fn watch_changes(self: Arc<Self>) -> io::Result<()> {
         let (mut changes, mut limits) = (self.node.meta().tenant_configs(), self.node.limits().changes());
+        let mut object_changes = self.objects.clone();
         loop {
-            let configs = changes.borrow_and_update().clone();
+            let (configs, objects) = (changes.borrow_and_update().clone(), object_changes.borrow_and_update().clone());
             self.metrics.bytes.set(configs.bytes() as i64);
             for (tenant, running) in &*self.running.lock() {
                 if let Ok(tenant) = TenantId::new(tenant) {
                     self.desired(&tenant).publish(&running.desired);
                 }
             }
-            let new =
-                configs.tenants.iter().filter(|(name, config)| S::is_configured(config) && self.get(name).is_none());
-            new.filter_map(|(name, _)| TenantId::new(name).ok()).try_for_each(|tenant| self.update(&tenant))?;
+            let new = configs.tenants.keys().chain(objects.keys()).filter(|name| self.get(name).is_none());
+            for tenant in new.filter_map(|name| TenantId::new(name).ok()) {
+                let Desired { config, objects, .. } = self.desired(&tenant);
+                if S::is_configured(&config, &objects) {
+                    self.update(&tenant)?;
+                }
+            }
             // The node owns both senders, so they outlive this task.
             tokio::select! {
             _ = changes.changed() => {}
             _ = limits.changed() => {}
+            Ok(()) = object_changes.changed() => {}
             }
         }
     }
@@ -222,7 +252,7 @@ impl<S: Service> Services<S> {
     async fn follow(self: Arc<Self>, service: Arc<S>, follower: Follower) {
         let Follower { tenant, started_after, mut changes, report } = follower;
         loop {
-            let Desired { revision, config, limits } = changes.borrow_and_update().clone();
+            let Desired { revision, config, objects, limits } = changes.borrow_and_update().clone();
             if self.deletion_id(&tenant) != started_after {
                 // The state of a deleted tenant is abandoned. A new service cleans up, or serves the name's next owner.
                 service.stop().await;
@@ -230,14 +260,14 @@ impl<S: Service> Services<S> {
                 self.metrics.services.with_label_values(&[S::NAME]).dec();
                 return self.update(&tenant).expect("only the first service can fail to start");
             }
-            let error = catch_panic(service.apply(config.clone(), limits)).await.flatten().err();
+            let error = catch_panic(service.apply(config.clone(), objects.clone(), limits)).await.flatten().err();
             let previous = report.send_replace(Applied { revision, error: error.clone() });
             if let Some(error) = &error {
                 self.metrics.failures.with_label_values(&[S::NAME]).inc();
                 if previous.error.is_none() {
                     warn!(%tenant, service = S::NAME, error, "cannot apply the configuration of a tenant, retrying");
                 }
-            } else if !S::is_configured(&config) && self.remove(&tenant) {
+            } else if !S::is_configured(&config, &objects) && self.remove(&tenant) {
                 return;
             }
             tokio::select! {
@@ -251,7 +281,7 @@ impl<S: Service> Services<S> {
     fn remove(&self, tenant: &TenantId) -> bool {
         let mut running = self.running.lock();
         let desired = self.desired(tenant);
-        let is_deleted = !S::is_configured(&desired.config);
+        let is_deleted = !S::is_configured(&desired.config, &desired.objects);
         if is_deleted {
             running.remove(tenant.as_str());
             self.metrics.services.with_label_values(&[S::NAME]).dec();

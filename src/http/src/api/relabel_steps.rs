@@ -39,8 +39,7 @@ fn required<'a>(params: &'a Params, name: &str) -> Result<&'a str, ApiError> {
 }
 
 fn job(app: &App, pool: &str) -> Result<Arc<ScrapeConfig>, ApiError> {
-    let config = app.config();
-    let found = config.loaded.scrape_configs.iter().find(|job| job.job_name == pool).cloned();
+    let found = app.scrape_jobs().into_iter().find(|job| job.job_name == pool);
     found.ok_or_else(|| {
         ApiError::bad_data(format!("error retrieving scrape config: scrape pool {} not found", quote(pool)))
     })

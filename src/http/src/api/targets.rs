@@ -77,8 +77,8 @@ fn shown(pool: &str, target: &TargetSnapshot) -> Value {
 }
 
 pub(crate) async fn scrape_pools(State(app): State<Arc<App>>, TargetTenant(tenant): TargetTenant) -> Response {
-    let config = app.config();
-    let mut names: BTreeSet<&str> = config.loaded.scrape_configs.iter().map(|job| job.job_name.as_str()).collect();
+    let jobs = app.scrape_jobs();
+    let mut names: BTreeSet<&str> = jobs.iter().map(|job| job.job_name.as_str()).collect();
     if tenant != TenantId::anonymous() {
         let own = app.scrape_status().pools_of(&tenant);
         names.retain(|name| own.contains_key(*name));

@@ -1,0 +1,130 @@
+//! The jobs, rule groups and routes that the accepted objects give on this node.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use pharos_config::{Loaded, ScrapeConfig};
+use pharos_ingest::scrape::PoolError;
+use pharos_model::TenantId;
+use pharos_model::tenant::ANONYMOUS;
+use pharos_operator::{Job, ObjectId, Output, Rejection, rule_file_name};
+
+use super::record::Records;
+use super::sources::SourceWatches;
+use super::translator::{Translated, Translator};
+use crate::alerting::objects::{AlertingObjects, ObjectsByTenant, Routing};
+
+/// Where the sidecar of earlier charts writes rule files. The name of its file decides which node evaluates a group.
+const SIDECAR_RULES: &str = "/etc/pharos-monitors/rules";
+
+#[derive(Default)]
+pub(crate) struct Applied {
+    pub(super) records: Arc<Records>,
+    pub(super) objects: BTreeMap<ObjectId, AppliedObject>,
+    pub jobs: Vec<Arc<ScrapeConfig>>,
+    pub alerting: Arc<ObjectsByTenant>,
+    /// The external labels of the adopted object.
+    pub(super) external_labels: BTreeMap<String, String>,
+    /// Whether no first response of the API server is outstanding.
+    pub(super) is_settled: bool,
+    /// The number of Secrets and ConfigMaps that are watched.
+    pub(super) sources: usize,
+}
+
+pub(super) struct AppliedObject {
+    pub translated: Arc<Translated>,
+    /// Why jobs or receivers lack a Secret, by their names.
+    pub unavailable: BTreeMap<String, String>,
+}
+
+impl Applied {
+    /// With `is_upgrading`, the result agrees with nodes of an older release, which get their objects from a sidecar.
+    pub(super) fn of(
+        records: Arc<Records>,
+        translator: &mut Translator,
+        sources: &SourceWatches,
+        is_upgrading: bool,
+    ) -> Self {
+        let (mut objects, mut jobs, mut alerting) = (BTreeMap::new(), Vec::new(), ObjectsByTenant::new());
+        for (id, record) in &records.objects {
+            let (Some(object), Ok(tenant)) = (&record.accepted, TenantId::new(&record.tenant)) else { continue };
+            let translated = translator.get(id, object, &tenant, &sources.values);
+            match &translated.translation.outcome {
+                Ok(Output::Jobs(own)) => jobs.extend(own.iter().map(|job| job.config.clone())),
+                Ok(Output::Rules(groups)) => {
+                    let all = &mut Arc::make_mut(alerting.entry(record.tenant.clone()).or_default()).groups;
+                    all.extend(groups.iter().cloned().map(|mut group| {
+                        if is_upgrading && record.tenant == ANONYMOUS {
+                            group.file_key = format!("{SIDECAR_RULES}/{}", rule_file_name(object));
+                            group.file.clone_from(&group.file_key);
+                        }
+                        group
+                    }));
+                }
+                Ok(Output::Alerting(fragment)) if !is_upgrading => {
+                    let routing = Routing { fragment: fragment.clone().into(), failures: translated.failures.clone() };
+                    Arc::make_mut(alerting.entry(record.tenant.clone()).or_default()).routings.push(routing);
+                }
+                Ok(Output::Alerting(_)) | Err(_) => {}
+            }
+            objects.insert(id.clone(), AppliedObject { translated, unavailable: BTreeMap::new() });
+        }
+        let external_labels = translator.policy.global.external_labels.iter();
+        let external_labels = external_labels.map(|(name, value)| (name.clone(), value.clone())).collect();
+        Self { records, objects, jobs, alerting: Arc::new(alerting), external_labels, is_settled: false, sources: 0 }
+    }
+
+    /// Adds the state of the watches, once they have been started for these objects.
+    pub(super) fn explain(&mut self, sources: &SourceWatches) {
+        (self.is_settled, self.sources) = (sources.is_settled(), sources.count());
+        for AppliedObject { translated, unavailable } in self.objects.values_mut() {
+            for (name, rejection) in &translated.translation.unavailable {
+                let reason = match rejection {
+                    Rejection::Missing(reference) => sources.absence(reference),
+                    other => other.to_string(),
+                };
+                unavailable.insert(name.clone(), reason);
+            }
+        }
+    }
+
+    pub(crate) fn of_anonymous(&self) -> Arc<AlertingObjects> {
+        self.alerting.get(ANONYMOUS).cloned().unwrap_or_default()
+    }
+
+    /// Adds the external labels of the adopted object that a configuration does not set itself.
+    pub(crate) fn add_external_labels(&self, loaded: &mut Loaded) {
+        for (name, value) in &self.external_labels {
+            loaded.config.global.external_labels.entry(name.clone()).or_insert_with(|| value.clone());
+        }
+    }
+
+    /// Records the jobs for which no HTTP client could be built.
+    pub(crate) fn note_failed_jobs(&self, failed: &[PoolError]) {
+        let failed: BTreeMap<_, _> = failed.iter().map(|error| (&error.job, error.source.to_string())).collect();
+        for object in self.objects.values().filter(|object| !object.jobs().is_empty()) {
+            let names = object.jobs().iter().map(|job| &job.config.job_name);
+            let failures = names.filter_map(|name| Some((name.clone(), failed.get(name)?.clone())));
+            *object.translated.failures.lock() = failures.collect();
+        }
+    }
+}
+
+impl AppliedObject {
+    pub(super) fn jobs(&self) -> &[Job] {
+        match &self.translated.translation.outcome {
+            Ok(Output::Jobs(jobs)) => jobs,
+            _ => &[],
+        }
+    }
+
+    /// Returns why the object or parts of it do not work on this node.
+    pub(super) fn problems(&self) -> Vec<String> {
+        if let Err(rejection) = &self.translated.translation.outcome {
+            return vec![format!("the accepted generation is invalid with this node's settings: {rejection}")];
+        }
+        let mut all = self.translated.failures.lock().clone();
+        all.extend(self.unavailable.clone());
+        all.iter().map(|(name, reason)| format!("{name}: {reason}")).collect()
+    }
+}

@@ -1,0 +1,161 @@
+//! The state of a node's Kubernetes objects, and the step that advances it. A step without a change costs almost nothing.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use pharos_alertmanager::config::Global;
+use pharos_cluster::meta::KubernetesObjects;
+use pharos_config::GlobalConfig;
+use pharos_discovery::KubernetesClient;
+use pharos_http_client::firewall::Firewall;
+use serde_json::Value;
+use tracing::{info, warn};
+
+use super::applied::Applied;
+use super::judge::Judge;
+use super::record::{Change, Records, Stored};
+use super::sources::SourceWatches;
+use super::translator::{Translated, Translator};
+use super::watcher::{Seen, Watcher};
+use crate::flags::KubernetesFlags;
+
+/// The settings of a node that a reload can change.
+#[derive(Clone, PartialEq)]
+pub(crate) struct Inputs {
+    pub global: GlobalConfig,
+    pub jobs: BTreeSet<String>,
+    /// `None` if there is no `alertmanager.yml`.
+    pub alertmanager: Option<Global>,
+    /// It is not part of the policy, but a change must build the senders again.
+    pub firewall: Firewall,
+}
+
+pub(super) struct Step {
+    /// What the leader should commit.
+    pub changes: Vec<Change>,
+    /// What this node should apply. It is the same `Arc` until that changes.
+    pub applied: Arc<Applied>,
+}
+
+pub(super) struct Controller {
+    flags: KubernetesFlags,
+    client: KubernetesClient,
+    stored: Stored,
+    /// During an upgrade nothing can be replicated, so each upgraded node judges the objects itself.
+    local: Option<Arc<Records>>,
+    /// The inputs and the adopted object from which the translator's policy was built.
+    basis: Option<(Inputs, Option<Arc<Value>>)>,
+    translator: Translator,
+    sources: SourceWatches,
+    watching: Option<Watching>,
+    applied: Arc<Applied>,
+}
+
+struct Watching {
+    watcher: Watcher,
+    /// What the last pass was based on, and whether this node led. `None` if another pass is needed.
+    judged: Option<(Seen, Arc<Records>, bool)>,
+    translations: Vec<Arc<Translated>>,
+    is_settled: bool,
+}
+
+impl Controller {
+    pub(super) fn new(flags: KubernetesFlags, client: KubernetesClient, is_upgrading: bool) -> Self {
+        Self {
+            translator: Translator::new(flags.policy.clone(), flags.kubeconfig.clone()),
+            flags,
+            client,
+            stored: Stored::default(),
+            local: is_upgrading.then(Arc::default),
+            basis: None,
+            sources: SourceWatches::default(),
+            watching: None,
+            applied: Arc::default(),
+        }
+    }
+
+    pub(super) fn step(&mut self, inputs: Inputs, stored: Arc<KubernetesObjects>, is_leader: bool) -> Step {
+        self.stored.follow(stored);
+        if self.stored.records.is_complete && self.local.take().is_some() {
+            info!("using the replicated Kubernetes objects from now on");
+        }
+        let has_new_policy = self.follow_policy(inputs);
+        let has_new_sources = self.sources.refresh();
+        let changes = self.judge(is_leader, has_new_policy);
+        let records = self.records();
+        let is_listed = self.local.is_none() || self.watching.as_ref().is_some_and(|it| it.is_settled);
+        let has_settled = is_listed && self.sources.is_settled() && !self.applied.is_settled;
+        if has_new_policy || has_new_sources || has_settled || !Arc::ptr_eq(&records, &self.applied.records) {
+            let mut applied = Applied::of(records, &mut self.translator, &self.sources, self.local.is_some());
+            let references = applied.objects.values().flat_map(|object| &object.translated.translation.references);
+            self.sources.watch(&references.collect(), &self.client, &self.translator.policy);
+            applied.explain(&self.sources);
+            applied.is_settled &= is_listed;
+            self.applied = Arc::new(applied);
+            self.translator.forget_unused();
+        }
+        Step { changes, applied: self.applied.clone() }
+    }
+
+    fn records(&self) -> Arc<Records> {
+        self.local.as_ref().unwrap_or(&self.stored.records).clone()
+    }
+
+    /// Starts over with a new translator if the policy has changed, and returns whether it has.
+    fn follow_policy(&mut self, inputs: Inputs) -> bool {
+        let adopted = self.flags.prometheus.as_ref().and_then(|id| self.records().objects.get(id)?.accepted.clone());
+        let basis = (inputs, adopted);
+        if self.basis.as_ref() == Some(&basis) {
+            return false;
+        }
+        let (Inputs { global, jobs, alertmanager, .. }, adopted) = self.basis.insert(basis).clone();
+        let mut policy = self.flags.policy.clone();
+        (policy.global, policy.reserved_jobs) = (global, jobs);
+        if let Some(global) = alertmanager {
+            policy.alertmanager = global;
+        }
+        if let Some(Err(error)) = adopted.map(|object| policy.adopt(&object)) {
+            warn!(%error, "cannot adopt the Prometheus object with the settings of this node");
+        }
+        self.translator = Translator::new(policy, self.flags.kubeconfig.clone());
+        true
+    }
+
+    /// Judges the objects if this node has to, and returns the changes for the metadata.
+    fn judge(&mut self, is_leader: bool, has_new_policy: bool) -> Vec<Change> {
+        if !is_leader && self.local.is_none() {
+            self.watching = None;
+            return Vec::new();
+        }
+        let previous = self.records();
+        let watching = self.watching.get_or_insert_with(|| Watching {
+            watcher: Watcher::start(&self.flags, &self.client),
+            judged: None,
+            translations: Vec::new(),
+            is_settled: false,
+        });
+        let seen = watching.watcher.seen();
+        let is_same = |(old, records, led): &(Seen, Arc<Records>, bool)| {
+            old.is_same(&seen) && Arc::ptr_eq(records, &previous) && *led == is_leader
+        };
+        if !has_new_policy && watching.judged.as_ref().is_some_and(is_same) {
+            return Vec::new();
+        }
+        let mut judge = Judge {
+            translator: &mut self.translator,
+            sources: &self.sources.values,
+            prometheus: self.flags.prometheus.as_ref(),
+            notifies: self.basis.as_ref().is_some_and(|(inputs, _)| inputs.alertmanager.is_some()),
+        };
+        let (wanted, translations) = judge.judge(&seen, &previous);
+        (watching.translations, watching.is_settled) = (translations, seen.is_settled());
+        self.translator.forget_unused();
+        let changes = if is_leader { self.stored.changes(&wanted) } else { Vec::new() };
+        if let Some(local) = self.local.as_mut().filter(|local| ***local != wanted) {
+            *local = Arc::new(wanted);
+        }
+        // A commit may fail, so only a pass without changes is final.
+        watching.judged = changes.is_empty().then_some((seen, previous, is_leader));
+        changes
+    }
+}

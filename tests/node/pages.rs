@@ -67,6 +67,7 @@ fn every_page_shows_the_data_of_the_node() {
             ("query?g0.expr=drawn&g1.expr=drawn&g1.tab=graph&g1.range_input=10m", &[drawn]),
             ("graph?g0.expr=sum(drawn)&g0.tab=explain", &["Aggregate", "Result series"]),
             ("sql?query=SELECT DISTINCT job FROM drawn", &["<b>a</b>", "1 row"]),
+            ("kubernetes", &["This node reads no Kubernetes objects"]),
             ("tenants", &["1 tenant", "All limits"]),
             ("alerts", &["firing 1", "Down job=api", "notifies nobody"]),
             ("alert-history", &["--alerts.history"]),

@@ -22,6 +22,7 @@ import { FlagsPage } from "./state/flags_page";
 import { StatusPage } from "./state/status_page";
 import { StorePage } from "./store/store_page";
 import { DiscoveryPage } from "./targets/discovery_page";
+import { KubernetesPage } from "./targets/kubernetes_page";
 import { TargetsPage } from "./targets/targets_page";
 import { TenantsPage } from "./tenants/tenants_page";
 
@@ -49,6 +50,7 @@ export const PAGES: [Page, ...Page[]] = [
   { path: "runbooks", title: "Runbooks", section: "Alerts", needs: "nothing", component: RunbooksPage },
   { path: "targets", title: "Targets", section: "Targets", needs: "tenant", component: TargetsPage },
   { path: "service-discovery", title: "Discovery", section: "Targets", needs: "tenant", component: DiscoveryPage },
+  { path: "kubernetes", title: "Kubernetes", section: "Targets", needs: "tenant or cluster", component: KubernetesPage },
   { path: "cluster", title: "Cluster", section: "Cluster", needs: "cluster", component: ClusterPage },
   { path: "active-queries", title: "Queries", section: "Cluster", needs: "tenant or cluster", component: QueriesPage },
   { path: "store", title: "Store", section: "Cluster", needs: "tenant or cluster", component: StorePage },

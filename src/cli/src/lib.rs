@@ -20,6 +20,7 @@ mod check;
 mod cluster;
 mod convert;
 mod import;
+mod kubernetes;
 mod pages;
 mod printable;
 mod query;
@@ -113,6 +114,7 @@ fn dispatch(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
         Some(("cluster", matches)) => cluster::run(matches),
         Some(("convert", matches)) => convert::run(matches),
         Some(("import", matches)) => import::run(matches),
+        Some(("kubernetes", matches)) => kubernetes::run(matches),
         Some(("series", matches)) => series::run(matches),
         Some(("store", matches)) => store::run(matches),
         Some(("tenant", matches)) => tenant::run(matches),
@@ -218,6 +220,7 @@ fn command() -> Command {
         .subcommand(rules::command())
         .subcommand(cluster::command())
         .subcommand(convert::command())
+        .subcommand(kubernetes::command())
         .subcommand(import::command())
         .subcommand(series::command())
         .subcommand(store::command())

@@ -15,6 +15,7 @@ pub(crate) mod features;
 pub(crate) mod ha_tracker;
 mod identity;
 pub(crate) mod import;
+mod kubernetes;
 pub(crate) mod metric_usage;
 mod notifications;
 pub(crate) mod query;
@@ -102,6 +103,7 @@ pub(crate) fn routes(state: &HttpState, mount: Mount) -> RouteTable {
             post(active_queries::cancel).put(active_queries::cancel),
         )
         .route("/status/slow_queries", TenantOrOperator(Read), get(active_queries::slow))
+        .route("/status/kubernetes", TenantOrOperator(Read), get(kubernetes::status))
         .route("/status/metric_usage", Tenant(Read), get(metric_usage::list))
         .route("/status/self_metrics", Operator, get(self_metrics::self_metrics))
         .route("/status/walreplay", Identity, get(status::wal_replay))

@@ -97,7 +97,7 @@ fn matched_route(request: &Parts) -> Option<&str> {
     request.extensions.get::<MatchedPath>().map(MatchedPath::as_str)
 }
 
-/// An extractor for the tenants whose queries a request may see and cancel.
+/// An extractor for the tenants whose queries and Kubernetes objects a request may see.
 #[derive(Debug)]
 pub(crate) enum Reach {
     AllTenants,

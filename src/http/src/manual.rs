@@ -14,7 +14,7 @@ pub(crate) static JSON: LazyLock<String> = LazyLock::new(|| {
     let pages = pages! {
         "manual/README" "manual/alerting" "manual/alerts" "manual/backup" "manual/cluster"
         "manual/commands" "manual/concepts" "manual/configuration" "manual/differences" "manual/flags"
-        "manual/helm" "manual/http-api" "manual/install" "manual/limits" "manual/metrics"
+        "manual/helm" "manual/http-api" "manual/install" "manual/kubernetes" "manual/limits" "manual/metrics"
         "manual/migration" "manual/monitoring" "manual/multi-tenancy" "manual/push" "manual/query"
         "manual/remote-write" "manual/rules" "manual/security" "manual/service-discovery" "manual/sizing"
         "manual/sql" "manual/storage" "manual/troubleshooting" "manual/tutorial" "manual/upgrade"

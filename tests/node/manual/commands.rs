@@ -17,7 +17,8 @@ use crate::harness::{BINARY, Node};
 use crate::import::import;
 
 /// The commands that are only parsed, because a standalone node cannot execute them or because they keep running.
-const READ_ONLY: [&str; 12] = [
+const READ_ONLY: [&str; 13] = [
+    "pharos kubernetes",
     "pharos rules",
     "pharos server",
     "pharos alertmanager",

@@ -487,6 +487,32 @@ tests:
             exp_annotations:
               summary: "Remote write destination u is rejecting samples from a."
               runbook_url: /runbooks#pharosremotewriterefused
+  - name: PharosKubernetesObjectsNotApplied
+    interval: 1m
+    input_series:
+      - {series: 'pharos_kubernetes_objects{job="pharos", instance="a", state="rejected"}', values: '2x60'}
+      - {series: 'pharos_kubernetes_objects{job="pharos", instance="b", state="rejected"}', values: '2x60'}
+      - {series: 'pharos_kubernetes_objects{job="pharos", instance="a", state="not_selected"}', values: '9x60'}
+    alert_rule_test:
+      - eval_time: 30m
+        alertname: PharosKubernetesObjectsNotApplied
+        exp_alerts:
+          - exp_labels: {job: "pharos", state: "rejected", severity: "warning"}
+            exp_annotations:
+              summary: "2 objects of the Prometheus Operator are rejected."
+              runbook_url: /runbooks#pharoskubernetesobjectsnotapplied
+  - name: PharosKubernetesUnreadable
+    interval: 1m
+    input_series:
+      - {series: 'pharos_kubernetes_watches_failing{job="pharos", instance="a"}', values: '7x60'}
+    alert_rule_test:
+      - eval_time: 30m
+        alertname: PharosKubernetesUnreadable
+        exp_alerts:
+          - exp_labels: {job: "pharos", severity: "warning"}
+            exp_annotations:
+              summary: "Changes to the objects of the Prometheus Operator do not reach the cluster."
+              runbook_url: /runbooks#pharoskubernetesunreadable
   - name: PharosDiscoveryFailing
     interval: 1m
     input_series:

@@ -250,6 +250,20 @@ groups:
         annotations:
           summary: "Remote write destination {{ $labels.url }} is rejecting samples from {{ $labels.instance }}."
           runbook_url: "{{ $externalURL }}/runbooks#pharosremotewriterefused"
+      - alert: PharosKubernetesObjectsNotApplied
+        expr: max by (job, state) (pharos_kubernetes_objects{job="pharos", state=~"rejected|failing"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} objects of the Prometheus Operator are {{ $labels.state }}."
+          runbook_url: "{{ $externalURL }}/runbooks#pharoskubernetesobjectsnotapplied"
+      - alert: PharosKubernetesUnreadable
+        expr: max by (job) (pharos_kubernetes_watches_failing{job="pharos"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Changes to the objects of the Prometheus Operator do not reach the cluster."
+          runbook_url: "{{ $externalURL }}/runbooks#pharoskubernetesunreadable"
       - alert: PharosDiscoveryFailing
         # The range is 10m because some mechanisms refresh only every five minutes.
         expr: >

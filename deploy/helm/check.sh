@@ -32,6 +32,10 @@ check --set replicas=5 --set objectStore.accessKeyId=a --set objectStore.secretA
 	--set serviceMonitor.enabled=true --set dashboards.enabled=true --set persistence.storageClass=fast \
 	--set 'networkPolicy.from[0].podSelector.matchLabels.app=grafana' --set 'extraEnv[0].name=A' --set 'extraEnv[0].value=b'
 check --set monitors.enabled=true --set monitors.selector=release=stack --set monitors.credentials=true --set rbac.clusterWide=false
+monitors=(--set monitors.enabled=true --set monitors.prometheus=stack/k8s --set 'monitors.secretNamespaces={stack,shop}'
+	--set 'monitors.trustedNamespaces={stack,infra}' --set monitors.tenants=label:team)
+check "${monitors[@]}"
+expect statefulset.yaml '--kubernetes.trusted-namespaces=stack,infra' "${monitors[@]}"
 check --set existingConfigMap=mine --set tls.existingSecret=mine --set objectStore.existingSecret=mine
 extras=(--set-string 'podLabels.azure\.workload\.identity/use=true' --set 'podLabels.app\.kubernetes\.io/name=other'
 	--set 'extraVolumes[0].name=ca' --set 'extraVolumes[0].secret.secretName=store-ca'

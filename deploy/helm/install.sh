@@ -82,7 +82,12 @@ before="$(authority)"
 account=system:serviceaccount:monitoring:try-pharos
 [ "$(k auth can-i list pods --all-namespaces --as="$account")" = yes ] || fail "nodes may not see pods"
 [ "$(k auth can-i list secrets --as="$account")" = no ] || fail "nodes may see secrets"
-echo "three nodes run; growing"
+echo "three nodes run; reading monitors"
+kubectl create namespace shop >/dev/null
+chart upgrade --reuse-values --set monitors.enabled=true --set 'monitors.secretNamespaces={shop}' --wait
+[ "$(kubectl auth can-i watch secrets --namespace=shop --as="$account")" = yes ] || fail "nodes may not see the secrets of shop"
+[ "$(k auth can-i watch secrets --as="$account")" = no ] || fail "nodes may see the secrets of other namespaces"
+echo "growing"
 chart upgrade --reuse-values --set replicas=5 --wait
 is pods 5
 echo "five nodes run; shrinking"

@@ -101,6 +101,24 @@ def test_the_pods_of_hooks_pass_quotas_and_taints(render):
     assert set(spec["containers"][0]["resources"]) == {"requests", "limits"}
 
 
+def test_nodes_read_monitors_without_a_sidecar_and_secrets_only_in_listed_namespaces(render):
+    """The release ran a sidecar, and could only allow the Secrets of all namespaces."""
+    objects = render(monitors={"enabled": True, "selector": "release in (a, b)", "secretNamespaces": ["shop"]})
+    (container,) = pod(objects)["spec"]["containers"]
+    assert {"--kubernetes.read-objects", "--kubernetes.selector=release in (a, b)"} <= set(container["args"])
+    readers = [one for one in objects if any("secrets" in rule.get("resources", []) for rule in one.get("rules", []))]
+    assert [(one["kind"], one["metadata"]["namespace"]) for one in readers] == [("Role", "shop")]
+
+
+def test_the_sidecars_of_the_release_keep_their_files_and_permissions_during_an_upgrade(render):
+    added = dict.fromkeys(["namespaceSelector", "kinds", "prometheus", "trustedNamespaces", "secretNamespaces", "tenants"])
+    objects = render(monitors={"enabled": True, "credentials": True, **added})
+    config = next(one for one in of_kind(objects, "ConfigMap") if "prometheus.yml" in one["data"])["data"]["prometheus.yml"]
+    assert "/etc/pharos-monitors/scrape_configs.yml" in config and "/etc/pharos-monitors/rules/*.yaml" in config
+    allowed = {(name, verb) for rule in of_kind(objects, "ClusterRole")[0]["rules"] for name in rule.get("resources", []) for verb in rule["verbs"]}
+    assert {("secrets", "get"), ("secrets", "watch"), ("servicemonitors", "list")} <= allowed
+
+
 def test_query_nodes_can_be_added_with_the_values_of_a_release_that_had_none(render):
     """`--reuse-values` omits the defaults of a newer chart, and the release failed on a nil pointer."""
     objects = render(web=None, queryNodes={"replicas": 2, "autoscaling": None, "resources": None})

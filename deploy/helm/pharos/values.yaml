@@ -147,14 +147,25 @@ networkPolicy:
   # The NetworkPolicy peers that may connect to port 9090. An empty list allows all clients.
   from: []
 
-# Reads the Prometheus Operator's ServiceMonitor, PodMonitor, Probe and PrometheusRule objects every 30 s. With
+# Reads the Prometheus Operator's monitors, rules and AlertmanagerConfigs. See docs/manual/kubernetes.md. With
 # `rbac.clusterWide: false`, it reads only those in the release's namespace.
 monitors:
   enabled: false
-  # A label selector for the objects to read, such as release=kube-prometheus-stack.
+  # A label selector for the objects to read, such as release=kube-prometheus-stack, and one for their namespaces.
   selector: ""
-  # Allows nodes to read Secrets and ConfigMaps. If false, monitors that take their credentials from them are skipped.
+  namespaceSelector: ""
+  # The kinds to read, such as [ServiceMonitor, PrometheusRule]. Defaults to all six.
+  kinds: []
+  # A Prometheus object whose selectors and settings are adopted, as NAMESPACE/NAME.
+  prometheus: ""
+  # The namespaces, in addition to the release's, whose objects may use the files and the cloud identity of the nodes.
+  trustedNamespaces: []
+  # The namespaces in which nodes may read Secrets and ConfigMaps. Each must exist.
+  secretNamespaces: []
+  # Allows nodes to read the Secrets and ConfigMaps of all namespaces instead.
   credentials: false
+  # Gives objects a tenant: `namespace` for the name of their namespace, or `label:NAME` for the value of its label.
+  tenants: ""
 
 # Creates a ServiceMonitor, so that a Prometheus managed by the Prometheus Operator scrapes Pharos.
 serviceMonitor:

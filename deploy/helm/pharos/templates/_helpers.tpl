@@ -58,7 +58,7 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
 {{ .Values.tls.existingSecret | default (printf "%s-tls" (include "pharos.name" .)) }}
 {{- end }}
 
-{{/* prometheus.yml, extended with the way to the nodes' own metrics and the files that `pharos convert` generates. */}}
+{{/* prometheus.yml, extended with the way to the nodes' own metrics. */}}
 {{- define "pharos.config" -}}
 {{- $config := deepCopy .Values.config }}
 {{- range $job := $config.scrape_configs }}
@@ -72,6 +72,7 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
 {{- end }}
 {{- end }}
 {{- if (.Values.monitors).enabled }}
+{{- /* During an upgrade, the pods of an earlier chart reload this file, and need what their sidecar writes. */}}
 {{- range $key, $file := dict "scrape_config_files" "scrape_configs.yml" "rule_files" "rules/*.yaml" }}
 {{- $_ := set $config $key (append (get $config $key | default list) (printf "/etc/pharos-monitors/%s" $file)) }}
 {{- end }}

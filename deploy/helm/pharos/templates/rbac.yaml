@@ -10,7 +10,7 @@ metadata:
   annotations: {{- toYaml . | nindent 4 }}
   {{- end }}
 ---
-# Read access for kubernetes_sd_configs.
+# Access for kubernetes_sd_configs and monitors.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: {{ $kind }}
 metadata:
@@ -23,9 +23,12 @@ rules:
   - {apiGroups: [apps], resources: [replicasets], verbs: [get, list, watch]}
   - {apiGroups: [batch], resources: [jobs], verbs: [get, list, watch]}
   {{- if (.Values.monitors).enabled }}
-  - {apiGroups: [monitoring.coreos.com], resources: [servicemonitors, podmonitors, probes, prometheusrules], verbs: [get, list]}
+  - apiGroups: [monitoring.coreos.com]
+    resources: [servicemonitors, podmonitors, probes, scrapeconfigs, prometheusrules, alertmanagerconfigs{{ if .Values.monitors.prometheus }}, prometheuses{{ end }}]
+    verbs: [get, list, watch]
+  - {apiGroups: [""], resources: [events], verbs: [create]}
   {{- if (.Values.monitors).credentials }}
-  - {apiGroups: [""], resources: [secrets, configmaps], verbs: [get]}
+  - {apiGroups: [""], resources: [secrets, configmaps], verbs: [get, list, watch]}
   {{- end }}
   {{- end }}
   {{- if .Values.rbac.clusterWide }}
@@ -42,3 +45,28 @@ metadata:
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: {{ $kind }}, name: {{ $role }}}
 subjects:
   - {kind: ServiceAccount, name: {{ $name }}, namespace: {{ .Release.Namespace }}}
+{{- if (.Values.monitors).enabled }}
+{{- $reader := printf "%s-%s-secrets" .Release.Namespace $name }}
+{{- range $namespace := .Values.monitors.secretNamespaces | default list | uniq }}
+---
+# Nodes watch single objects by name, which needs the same verbs as watching all.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: {{ $reader }}
+  namespace: {{ $namespace | quote }}
+  labels: {{- include "pharos.labels" $ | nindent 4 }}
+rules:
+  - {apiGroups: [""], resources: [secrets, configmaps], verbs: [list, watch]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: {{ $reader }}
+  namespace: {{ $namespace | quote }}
+  labels: {{- include "pharos.labels" $ | nindent 4 }}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $reader }}}
+subjects:
+  - {kind: ServiceAccount, name: {{ $name }}, namespace: {{ $.Release.Namespace }}}
+{{- end }}
+{{- end }}

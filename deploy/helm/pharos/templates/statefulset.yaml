@@ -127,6 +127,19 @@ spec:
             {{- $_ := required "auth.required needs auth.existingSecret, or nobody could push auth.yml" .Values.auth.existingSecret }}
             - --auth.required
             {{- end }}
+            {{- if (.Values.monitors).enabled }}
+            - --kubernetes.read-objects
+            - --kubernetes.own-namespace={{ .Release.Namespace }}
+            {{- range $key := list "selector" "namespaceSelector" "kinds" "prometheus" "trustedNamespaces" "tenants" }}
+            {{- with get $.Values.monitors $key }}
+            - {{ printf "--kubernetes.%s=%s" (kebabcase $key) (join "," .) | quote }}
+            {{- end }}
+            {{- end }}
+            {{- if not .Values.rbac.clusterWide }}
+            - --kubernetes.namespaces={{ .Release.Namespace }}
+            - --kubernetes.kubelet-service=
+            {{- end }}
+            {{- end }}
             {{- range .Values.extraArgs }}
             - {{ . | quote }}
             {{- end }}
@@ -177,9 +190,6 @@ spec:
             - {name: config, mountPath: /etc/pharos}
             - {name: tls, mountPath: /etc/pharos-tls}
             - {name: tmp, mountPath: /tmp}
-            {{- if (.Values.monitors).enabled }}
-            - {name: monitors, mountPath: /etc/pharos-monitors, readOnly: true}
-            {{- end }}
             {{- if $webSecret }}
             - {name: web, mountPath: /etc/pharos-web, readOnly: true}
             {{- end }}
@@ -189,27 +199,6 @@ spec:
             {{- with .Values.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
-        {{- if (.Values.monitors).enabled }}
-        - name: monitors
-          image: {{ include "pharos.image" . }}
-          imagePullPolicy: {{ .Values.image.pullPolicy }}
-          securityContext: {{- include "pharos.containerSecurity" . | nindent 12 }}
-          args:
-            - convert
-            - --output=/etc/pharos-monitors
-            - --every=30s
-            {{- with (.Values.monitors).selector }}
-            - --selector={{ . }}
-            {{- end }}
-            {{- if not .Values.rbac.clusterWide }}
-            - --namespace={{ .Release.Namespace }}
-            {{- end }}
-          resources:
-            requests: {cpu: 10m, memory: 32Mi}
-            limits: {memory: 256Mi}
-          volumeMounts:
-            - {name: monitors, mountPath: /etc/pharos-monitors}
-        {{- end }}
       volumes:
         - name: config
           projected:
@@ -224,10 +213,6 @@ spec:
           emptyDir: {}
         {{- if $isQuery }}
         - name: data
-          emptyDir: {}
-        {{- end }}
-        {{- if (.Values.monitors).enabled }}
-        - name: monitors
           emptyDir: {}
         {{- end }}
         {{- with $webSecret }}

@@ -27,6 +27,7 @@ use pharos_model::supervisor::Need;
 use pharos_model::{Feature, TenantId};
 use pharos_replica::off_thread;
 use prometheus::Registry;
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use tracing::warn;
 
@@ -50,6 +51,8 @@ const START_PAUSE: Duration = Duration::from_millis(50);
 pub(crate) struct Kubernetes {
     enabled: Option<(KubernetesClient, Arc<Mutex<Controller>>)>,
     applied: Mutex<Arc<Applied>>,
+    /// The number of times that the replicated objects have been read and applied.
+    rounds: watch::Sender<u64>,
     discovered: Discovered,
     /// Lets one request at a time count targets.
     counting: Arc<tokio::sync::Mutex<()>>,
@@ -84,7 +87,23 @@ impl Kubernetes {
             enabled = Some((client, controller));
         }
         let (discovered, metrics) = (scraping.discovered(), Metrics::register(registry)?);
-        Ok(Self { enabled, applied: Mutex::new(applied), discovered, counting: Arc::default(), metrics })
+        Ok(Self {
+            enabled,
+            applied: Mutex::new(applied),
+            rounds: watch::Sender::new(0),
+            discovered,
+            counting: Arc::default(),
+            metrics,
+        })
+    }
+
+    /// Waits until the objects that this node's metadata has now are in effect.
+    pub(crate) async fn loaded(&self) {
+        if self.enabled.is_some() {
+            // The round in progress may have read older metadata.
+            let target = *self.rounds.borrow() + 2;
+            drop(self.rounds.subscribe().wait_for(|rounds| *rounds >= target).await);
+        }
     }
 
     /// Returns the objects in effect.
@@ -137,6 +156,7 @@ async fn follow(app: &App, controller: &Arc<Mutex<Controller>>, mut events: Even
         let inputs = inputs(&app.config().loaded, app.alertmanager.global(), node);
         let Step { changes, applied } = step(controller, node, inputs, is_leader).await;
         app.apply_objects(applied.clone()).await;
+        app.kubernetes.rounds.send_modify(|rounds| *rounds += 1);
         app.kubernetes.metrics.show(&applied);
         events.report_failures(&applied, is_leader);
         let mut pause = STEP_PAUSE;

@@ -13,13 +13,13 @@ use tracing::warn;
 
 use crate::App;
 
-/// Maximum time for which the rules and Alertmanagers of tenants keep a node from being ready.
-const TENANTS_WAIT_MAX: Duration = Duration::from_secs(120);
+/// Maximum time for which loading the rules keeps a node from being ready.
+const RULES_WAIT_MAX: Duration = Duration::from_secs(120);
 
 pub(crate) async fn start(app: &Arc<App>) {
     // A node that is only an Alertmanager must work without its peers.
     if app.node.member.is_none() || app.flags.node.is_only_alertmanager {
-        return finish(app).await;
+        return finish(app, app.tenants.loaded()).await;
     }
     app.tasks.spawn("readiness", Need::Vital, app.clone(), |app| async move {
         if !app.node.cluster.catch_up().await {
@@ -27,13 +27,17 @@ pub(crate) async fn start(app: &Arc<App>) {
         }
         // The configuration may have changed while the node was down.
         app.apply_document_change().await;
-        finish(&app).await;
+        let loading = async {
+            app.kubernetes.loaded().await;
+            app.tenants.loaded().await;
+        };
+        finish(&app, loading).await;
     });
 }
 
-async fn finish(app: &App) {
-    if timeout(TENANTS_WAIT_MAX, app.tenants.loaded()).await.is_err() {
-        warn!(waited = ?TENANTS_WAIT_MAX, "the rules of some tenants are still being loaded, so the node stops waiting");
+async fn finish(app: &App, loading: impl Future<Output = ()>) {
+    if timeout(RULES_WAIT_MAX, loading).await.is_err() {
+        warn!(waited = ?RULES_WAIT_MAX, "some rules are still being loaded, so the node stops waiting");
     }
     app.node.cluster.set_started();
 }

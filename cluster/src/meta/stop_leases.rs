@@ -1,4 +1,4 @@
-//! The leases that permit nodes to stop. See `docs/adr/0046-stop-leases.md`.
+//! The leases that permit nodes to stop. See `docs/adr/0047-stop-leases.md`.
 //!
 //! Invariant: a lease is granted only at the revision for which it was decided, and each grant raises the revision. Of
 //! two nodes that decide at the same time, one must therefore decide again.

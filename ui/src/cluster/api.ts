@@ -33,6 +33,10 @@ export interface Node {
   network_slow?: boolean;
   /** The node did not respond to the request for its status. */
   unresponsive?: boolean;
+  starting?: boolean;
+  stopping?: boolean;
+  /** The time that is left of the node's permission to stop. */
+  stop_lease_ms?: number;
   replicas_catching_up?: number;
   replicas_stalled?: number;
   replicas_damaged?: number;
@@ -82,6 +86,8 @@ export interface Cluster {
   next_era?: { era: Era } | null;
   recommended_partitions?: number | null;
   retention_problems?: string[];
+  /** The zones whose loss would cost a quorum. */
+  critical_zones?: { zone: string }[];
   config_differences?: (Config & { nodes: string[] })[];
 }
 

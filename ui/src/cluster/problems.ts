@@ -33,6 +33,10 @@ export function problems(status: Cluster): Problem[] {
     ...status.nodes.filter((node) => node.alive && node.replicas_stalled).map((node) =>
       warning(`Node ${nameOf(node.id)} makes no progress in ${many(node.replicas_stalled ?? 0, "replica")}. Check its disk and its network link.`)),
     ...status.nodes.filter((node) => node.object_store_error).map((node) => warning(`Object store error on node ${nameOf(node.id)}: ${node.object_store_error}`)),
+    ...status.nodes.filter((node) => node.starting).map((node) => warning(`Node ${nameOf(node.id)} is starting.`)),
+    ...status.nodes.filter((node) => node.stopping).map((node) => warning(`Node ${nameOf(node.id)} is shutting down.`)),
+    ...status.nodes.filter((node) => node.stop_lease_ms).map((node) => warning(`Node ${nameOf(node.id)} has permission to stop.`)),
+    ...criticalZones(status).map(warning),
     ...differences(status, nameOf).map(warning),
     ...status.nodes.filter((node) => node.gossip?.refused).map((node) => warning(`Gossip from node ${nameOf(node.id)} is rejected: ${node.gossip?.refused}`)),
     ...wrongClocks(status, nameOf).map(warning),
@@ -43,6 +47,12 @@ export function problems(status: Cluster): Problem[] {
 /** The message for a cluster without problems. A partition's state only covers its current replicas, and a growing cluster adds more. */
 export function allWell({ left }: Cluster): string {
   return left.replicas ? "All partitions have a leader. Replicas are still being added or moved." : "All partitions have a leader and all of their replicas.";
+}
+
+/** A cluster in a single zone is not meant to survive its loss. */
+function criticalZones({ nodes, critical_zones = [] }: Cluster): string[] {
+  const zones = new Set(nodes.filter(({ zone, state }) => zone && state !== "query").map(({ zone }) => zone));
+  return zones.size > 1 ? critical_zones.map(({ zone }) => `Losing zone ${zone} would cost a quorum.`) : [];
 }
 
 /** Skips nodes that have never been in contact, because they are still starting. */

@@ -30,7 +30,7 @@ export function AlertDetails({ alert: { labels, annotations, since, state, sourc
       <Pill tone={TONES[delivery]}>{delivery}</Pill> <b>{receiver}</b> <span class="soft">{integration}</span> {error && <span class="failed annotation">{error}</span>}
     </div>)}
     {source && <>
-      <div><ExpressionLink expr={source.rule.query} /> <span class="soft">{waits(source.rule)}, in {source.group.name} of {source.group.file}</span></div>
+      <div><ExpressionLink expr={source.rule.query} /> <span class="soft">{waits(source.rule)}, in the group {source.group.name} of {source.group.file}</span></div>
       {source.rule.lastError && <Note kind="error">{source.rule.lastError}</Note>}
       <AlertGraph {...source} />
     </>}

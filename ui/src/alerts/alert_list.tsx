@@ -32,13 +32,13 @@ function AlertGroup({ alerts, by, value, isLinked, onFilter }: Properties & { va
   const [shown, more] = useFirst(alerts, by ? ROWS : UNGROUPED_ROWS);
   // The line of an alert already has its name.
   const hasHead = by !== "" && (alerts.length > 1 || by !== "alertname");
-  return <div class="alert-group">
+  return <div class={`alert-group ${hasHead ? "headed" : ""}`}>
     {hasHead && <div class="group-head">
       <h2>{by === "alertname" ? value || "(no name)" : value ? `${by}: ${value}` : `No ${by}`}</h2>
       <span class="soft grow">{many(alerts.length, "alert")}</span>
       {value && alerts.length > 1 && <SilenceLink labels={{ [by]: value }} text="Silence all" />}
     </div>}
-    {shown.map((alert) => <AlertRow key={alert.key} {...{ alert, isLinked, onFilter }} />)}
+    {shown.map((alert) => <AlertRow key={alert.key} isNamedAbove={hasHead && by === "alertname"} {...{ alert, isLinked, onFilter }} />)}
     {more}
   </div>;
 }

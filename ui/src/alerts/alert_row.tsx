@@ -19,7 +19,15 @@ function unmentioned({ alertname: _name, severity: _severity, ...labels }: Label
   return Object.entries(labels).filter(([, value]) => !words.has(value)).map(([name, value]) => `${name}=${value}`).join(" ");
 }
 
-export function AlertRow({ alert, isLinked, onFilter }: { alert: Listed; isLinked: boolean; onFilter: (matcher: string) => void }) {
+interface Properties {
+  alert: Listed;
+  isLinked: boolean;
+  /** Whether the heading of the group has the alert's name, which leaves more room for the summary. */
+  isNamedAbove: boolean;
+  onFilter: (matcher: string) => void;
+}
+
+export function AlertRow({ alert, isLinked, isNamedAbove, onFilter }: Properties) {
   const [chosen, setChosen] = useState<boolean>();
   const isOpen = chosen ?? isLinked;
   const { labels: { alertname = "(no name)", severity }, annotations, state, source, received } = alert;
@@ -31,7 +39,7 @@ export function AlertRow({ alert, isLinked, onFilter }: { alert: Listed; isLinke
     <div class="alert-line">
       <Pill tone={state === "firing" ? severityTone(alert.labels) : "quiet"}>{severity ?? "alert"}</Pill>
       <button type="button" class="plain alert-text" aria-expanded={isOpen} title={summary} onClick={() => setChosen(!isOpen)}>
-        <b>{alertname}</b> <span>{withNodeNames(summary, nodes)} <span class="soft">{unmentioned(source?.alert.labels ?? alert.labels, summary)}</span></span>
+        {!(isNamedAbove && summary) && <b>{alertname}</b>} <span>{withNodeNames(summary, nodes)} <span class="soft">{unmentioned(source?.alert.labels ?? alert.labels, summary)}</span></span>
       </button>
       <span class="age soft" title={`Active since ${alert.since}`}>{age(alert.since)}</span>
       <span class="delivery"><DeliveryState alert={alert} /></span>

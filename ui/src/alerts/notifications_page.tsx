@@ -79,14 +79,14 @@ function ReceiverRow({ receiver }: { receiver: Integration }) {
       {lastError && <Note kind="error">{lastError}</Note>}
     </td>
     <td data-head="Notified of">{told.length ? shown.map((alert, index) => <div key={index} class="told">
-      <span><LabelBoxes labels={alert.labels} /> <span class="soft" title={alert.startsAt}>since {ago(alert.startsAt)}</span></span> <SilenceLink labels={alert.labels} />
+      <span><LabelBoxes labels={alert.labels} /> <span class="soft nowrap" title={alert.startsAt}>began {ago(alert.startsAt)}</span></span> <SilenceLink labels={alert.labels} />
     </div>) : <span class="soft">nothing</span>}{more}</td>
     <td class="nowrap" data-head="Last notified" title={lastChange ?? ""}>{wasTold ? ago(lastChange) : "never"}</td>
   </tr>;
 }
 
 function MutedAlert({ alert }: { alert: AlertGroup["muted"][number] }) {
-  return <div class="muted">
+  return <div class="label-set">
     <LabelBoxes labels={alert.labels} />{" "}
     {alert.silencedBy.map((id) => <a key={id} href={`silences#${id}`}>silence {id.slice(0, 8)} </a>)}
     {alert.inhibitedBy && <span>inhibited by <LabelBoxes labels={alert.inhibitedBy} /></span>}

@@ -111,7 +111,7 @@ function PreviewList({ preview }: { preview: Preview }) {
   const { alerts } = preview;
   return <>
     <div class="soft">{alerts.length ? `Matches ${many(alerts.length, "firing alert")}:` : "Matches no firing alerts."}</div>
-    {alerts.slice(0, PREVIEW_MAX).map((labels, index) => <div key={index}><LabelBoxes labels={labels} /></div>)}
+    {alerts.slice(0, PREVIEW_MAX).map((labels, index) => <div key={index} class="label-set"><LabelBoxes labels={labels} /></div>)}
     {alerts.length > PREVIEW_MAX && <div class="soft">and {alerts.length - PREVIEW_MAX} more</div>}
   </>;
 }

@@ -131,7 +131,7 @@ function MutedAlerts({ alerts }: { alerts: Received[] }) {
   if (!alerts.length) return <div class="soft">Mutes no alert at present.</div>;
   return <details class="job-config" open={alerts.length <= 3}>
     <summary class="soft">Mutes {many(alerts.length, "alert")}</summary>
-    {shown.map(({ labels }, index) => <div key={index} class="muted"><LabelBoxes labels={labels} /></div>)}
+    {shown.map(({ labels }, index) => <div key={index} class="label-set"><LabelBoxes labels={labels} /></div>)}
     {more}
   </details>;
 }

@@ -1,6 +1,7 @@
 /** The cluster page: problems, nodes, replica moves and partitions. */
 import { usePolled } from "../api/polled";
 import { many } from "../lib/numbers";
+import { linkTo } from "../manual/names";
 import { Note } from "../parts/notes";
 import { PageHead } from "../parts/page";
 import { cluster, type Cluster } from "./api";
@@ -36,6 +37,9 @@ function Shown({ status }: { status: Cluster }) {
   const nameOf = nodeNames(status.nodes);
   return <>
     {found.map(({ kind, text }) => <Note key={text} kind={kind}>{text}</Note>)}
+    {found.length > 0 && <p>
+      The manual explains <a href={linkTo("troubleshooting")}>what to do</a>, and how to <a href={`${linkTo("backup")}#disaster-recovery`}>recover if disks are lost</a>.
+    </p>}
     {!found.length && <Note kind="info">{allWell(status)}</Note>}
     <section class="card">
       <h2>{many(status.nodes.length, "node")}</h2>

@@ -1,6 +1,6 @@
 import type { ComponentChildren } from "preact";
 import { usePolled } from "../api/polled";
-import { bytes, short as shortNumber } from "../lib/numbers";
+import { bytes, count } from "../lib/numbers";
 import { Pill } from "../parts/pill";
 import { Wide } from "../parts/wide";
 import { ownMetrics, sumOf } from "../store/own_metrics";
@@ -57,23 +57,25 @@ interface Column {
   cell: (node: Row, isAlone: boolean) => ComponentChildren;
 }
 
+/** The least urgent columns come last, because a small window scrolls them out of view. */
 const COLUMNS: Column[] = [
   { head: "Zone", cell: (node) => node.zone },
-  { head: "Configuration", cell: (node) => configText(node.config) },
   { head: "Last contact", cell: (node) => heard(node.silence_ms) },
-  { head: "Gossip", cell: ({ gossip }) => gossip && <Gossip of={gossip} /> },
   { head: "Leaders", isNumber: true, cell: (node) => String(node.leaders) },
   { head: "Replicas", isNumber: true, cell: (node) => String(node.replicas) },
   { head: "Moving in", isNumber: true, cell: (node) => node.coming > 0 && String(node.coming) },
   { head: "CPU", isNumber: true, cell: ({ load }) => load?.cpu.toFixed(2) },
-  { head: "Samples/s", isNumber: true, cell: ({ load }) => load && shortNumber(Math.round(load.samples)) },
-  { head: "Series", isNumber: true, cell: ({ load }) => load && shortNumber(load.series) },
+  { head: "Samples/s", isNumber: true, cell: ({ load }) => load && count(Math.round(load.samples)) },
+  { head: "Series", isNumber: true, cell: ({ load }) => load && count(load.series) },
   { head: "Memory", isNumber: true, cell: ({ memory }) => memory && <MemoryUse {...memory} /> },
   { head: "Free disk", isNumber: true, cell: ({ load }, isAlone) => (load?.free_bytes !== undefined ? bytes(load.free_bytes) : isAlone && <OwnFreeDisk />) },
+  { head: "Configuration", cell: (node) => configText(node.config) },
+  { head: "Gossip", cell: ({ gossip }) => gossip && <Gossip of={gossip} /> },
+  { head: "Peer address", cell: (node) => node.peer },
 ];
 
 function MemoryUse({ residentBytes, limitBytes, headShare }: Memory) {
-  return <>{bytes(residentBytes)} of {bytes(limitBytes)}<div class="soft">series budget: {Math.round(100 * headShare)}%</div></>;
+  return <>{bytes(residentBytes)} of {bytes(limitBytes)}<div class="soft">{Math.round(100 * headShare)}% of series budget</div></>;
 }
 
 export function Nodes({ status: { nodes, node: serving } }: { status: Cluster }) {
@@ -88,8 +90,9 @@ export function Nodes({ status: { nodes, node: serving } }: { status: Cluster })
     <thead><tr><th>Node</th><th>State</th>{columns.map(({ head, isNumber }) => <th key={head} class={isNumber ? "value" : ""}>{head}</th>)}</tr></thead>
     <tbody>{rows.map((row) => <tr key={row.id} class="nowrap">
       <td>
-        <b title={row.http}>{nameOf(row.id)}</b> {row.id === serving && <span class="label">serves this page</span>}
-        <div class="soft mono" title={row.id}>ID {shortId(nodes, row.id)}{row.peer && `, peer ${row.peer}`}</div>
+        <b title={row.http}>{nameOf(row.id)}</b>
+        <div class="soft mono" title={row.id}>ID {shortId(nodes, row.id)}</div>
+        {row.id === serving && <span class="label">serves this page</span>}
       </td>
       <td><State node={row} /></td>
       {columns.map(({ head, isNumber, cell }) => <td key={head} class={isNumber ? "value" : ""} data-head={head}>{cell(row, isAlone) || "–"}</td>)}

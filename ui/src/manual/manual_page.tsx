@@ -34,7 +34,7 @@ function Manual({ title, name }: { title: string; name: string }) {
   return <>
     <div class="manual-search">
       <a href={linkTo(INDEX)}>Contents</a>
-      <input type="search" aria-label="Search the manual" placeholder="Search for a task, a flag or an error message" value={query}
+      <input type="search" aria-label="Search the manual" placeholder="Search for a task, flag or error" value={query}
         onInput={(event) => setQuery(event.currentTarget.value)} />
     </div>
     {query.trim() ? <Results pages={pages} query={query} onChoose={() => setQuery("")} /> : page}

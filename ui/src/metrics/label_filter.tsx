@@ -22,7 +22,7 @@ async function offered({ label, match }: { label: string; match: string }, signa
 function Menu({ title, label, match, value, onChoose }: { title: string; label: string; match: string; value: string; onChoose: (value: string) => void }) {
   const { data = [], error } = useRequested(offered, useMemo(() => ({ label, match }), [label, match]));
   return <select aria-label={title} title={error} value={value} onChange={(event) => onChoose(event.currentTarget.value)}>
-    <option value="">{title}{error && " (cannot be loaded)"}</option>
+    <option value="">{error ? `The ${label ? "values" : "labels"} are unknown` : title}</option>
     {data.map((one) => <option key={one} value={one}>{one}</option>)}
     {data.length === VALUES_MAX && <option disabled>and more</option>}
   </select>;

@@ -31,11 +31,11 @@ function compose({ name, type }: Metric, { range, by }: View, series: string): {
   const aggregate = (operator: string, names: string[], inner: string) => `${operator}${names.length ? ` by (${names.join(", ")}) ` : ""}(${inner})`;
   const rate = `rate(${series}[${formatDuration(Math.max(WINDOW_MIN, 60 * Math.ceil(range / STEPS / 60)))}])`;
   const isBucket = name.endsWith("_bucket");
-  if (isBucket && by === "le") return { about: "per second", expr: aggregate("sum", labels, rate) };
+  if (isBucket && by === "le") return { about: "rate", expr: aggregate("sum", labels, rate) };
   if (isBucket || (type === "histogram" && !/_(count|sum)$/.test(name))) {
     return { about: "99th percentile", expr: `histogram_quantile(0.99, ${aggregate("sum", isBucket ? [...labels, "le"] : labels, rate)})` };
   }
-  if (type === "counter" || (type !== "gauge" && /_(total|count|sum)$/.test(name))) return { about: "per second", expr: aggregate("sum", labels, rate) };
+  if (type === "counter" || (type !== "gauge" && /_(total|count|sum)$/.test(name))) return { about: "rate", expr: aggregate("sum", labels, rate) };
   return name.endsWith("_info") ? { about: "series", expr: aggregate("count", labels, series) } : { about: "average", expr: aggregate("avg", labels, series) };
 }
 

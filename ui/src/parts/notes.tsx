@@ -3,10 +3,13 @@ import { toChildArray, type ComponentChildren } from "preact";
 import { useContext } from "preact/hooks";
 import { KnownNodes, withNodeNames } from "../cluster/names";
 
+/** Messages of the server put commands in backticks. Other backticks may be part of a quoted query, so they stay. */
+const withCommands = (text: string) => text.split(/`(pharos [^`]+)`/).map((part, at) => (at % 2 ? <code key={at}>{part}</code> : part));
+
 export function Note({ kind, children }: { kind: "error" | "warning" | "info"; children: ComponentChildren }) {
   const nodes = useContext(KnownNodes);
   return <div class={`note ${kind}`} role={kind === "error" ? "alert" : undefined}>
-    {toChildArray(children).map((child) => (typeof child === "string" ? withNodeNames(child, nodes) : child))}
+    {toChildArray(children).map((child) => (typeof child === "string" ? withCommands(withNodeNames(child, nodes)) : child))}
   </div>;
 }
 

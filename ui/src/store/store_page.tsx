@@ -26,7 +26,7 @@ export function StorePage() {
     <Warnings warnings={own.data && warnings(own.data)} />
     <Warnings warnings={shipped.data && shippingWarnings(shipped.data)} />
     {all.length > 0 && <><Summary blocks={all} /><Levels blocks={all} /></>}
-    {files.data?.length === 0 && !files.error && <div class="card"><Empty title="No data files yet">The most recent two to three hours of samples are held in memory and in the WAL.</Empty></div>}
+    {files.data?.length === 0 && !files.error && <div class="card"><Empty title="No data files yet">The most recent one to three hours of samples are held in memory and in the WAL.</Empty></div>}
     {shipped.data && !shipped.error && <section class="card">
       <div class="card-head"><h2>Newest samples</h2> <span class="soft">of all tenants, on all nodes</span></div>
       <Fields data={shippingFields(shipped.data)} mono={false} />

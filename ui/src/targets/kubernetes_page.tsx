@@ -91,7 +91,7 @@ function Row({ object, setNamespace }: { object: KubernetesObject; setNamespace:
       {[object.reason, ...object.problems].filter(Boolean).map((text) => <div key={text}>{text}</div>)}
       {object.state === "rejected" && object.appliedGeneration !== null && <div class="soft">Generation {object.appliedGeneration} stays in effect.</div>}
       {object.jobs.map(({ name, targets, explanation }) => <div key={name}>
-        <span class="soft">Targets of {name}:</span> {targets ? STEPS.map((step) => `${step} ${count(targets[step])}`).join(" → ") : "unknown"}
+        <span class="soft">Targets of {name}:</span> {targets ? STEPS.map((step) => `${step}\u00A0${count(targets[step])}`).join(" → ") : "unknown"}
         {explanation && <div>{explanation}</div>}
       </div>)}
       {object.ignoredFields.length > 0 && <div class="soft">Ignored: {object.ignoredFields.join(", ")}</div>}

@@ -54,7 +54,7 @@ function AllTenants() {
     {found.length > 0 && <section class="card">
       <h2>{many(found.length, "tenant")}</h2>
       <table class="stacked usage">
-        <thead><tr><th>Tenant</th><th>Series</th><th>Samples per second</th><th>Uploaded rule groups</th></tr></thead>
+        <thead><tr><th>Tenant</th><th>Series</th><th>Samples per second</th><th>Rule groups</th></tr></thead>
         <tbody>{shown.map((usage) => <Row key={usage.tenant} usage={usage} isComplete={isComplete} />)}</tbody>
       </table>
       {more}
@@ -74,7 +74,7 @@ function Row({ usage, isComplete }: { usage: Usage; isComplete: boolean }) {
     </td>
     <td data-head="Series"><Used used={usage.series} limit={usage.seriesLimit} isComplete={isComplete} /></td>
     <td data-head="Samples/s"><Used used={usage.ingestionRate} limit={usage.ingestionRateLimit} isComplete={isComplete} /></td>
-    <td data-head="Uploaded rule groups"><Used used={usage.ruleGroups} limit={usage.ruleGroupsLimit} /></td>
+    <td data-head="Rule groups"><Used used={usage.ruleGroups} limit={usage.ruleGroupsLimit} /></td>
   </tr>;
 }
 

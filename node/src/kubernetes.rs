@@ -43,8 +43,9 @@ use status::Metrics;
 
 /// The pause between two steps, in which a burst of changes becomes one.
 const STEP_PAUSE: Duration = Duration::from_millis(500);
-/// How long a node that starts waits for an API server that does not respond.
-const START_WAIT_MAX: Duration = Duration::from_secs(10);
+/// How long a node that starts waits for its Secrets, and for the objects if none have been replicated yet.
+const SOURCES_WAIT_MAX: Duration = Duration::from_secs(10);
+const LIST_WAIT_MAX: Duration = Duration::from_secs(60);
 const START_PAUSE: Duration = Duration::from_millis(50);
 
 /// The Kubernetes objects of a node. There are none without `--kubernetes.read-objects`.
@@ -76,10 +77,11 @@ impl Kubernetes {
                 (parser_options(|name| flags.feature(name)), flags.alertmanager.grammar);
             let is_upgrading = !node.cluster.supports(Feature::KubernetesObjects);
             let controller = Arc::new(Mutex::new(Controller::new(*own, client.clone(), is_upgrading)));
-            let deadline = Instant::now() + START_WAIT_MAX;
+            let began = Instant::now();
             loop {
                 applied = step(&controller, node, inputs.clone(), false).await.applied;
-                if applied.is_settled || Instant::now() >= deadline {
+                let wait_max = if applied.is_listed { SOURCES_WAIT_MAX } else { LIST_WAIT_MAX };
+                if applied.is_listed && applied.has_sources || began.elapsed() >= wait_max {
                     break;
                 }
                 sleep(START_PAUSE).await;
@@ -97,12 +99,12 @@ impl Kubernetes {
         })
     }
 
-    /// Waits until the objects that this node's metadata has now are in effect.
+    /// Waits until the objects that this node's metadata has now, or else those of a first list, are in effect.
     pub(crate) async fn loaded(&self) {
         if self.enabled.is_some() {
             // The round in progress may have read older metadata.
             let target = *self.rounds.borrow() + 2;
-            drop(self.rounds.subscribe().wait_for(|rounds| *rounds >= target).await);
+            drop(self.rounds.subscribe().wait_for(|rounds| *rounds >= target && self.applied().is_listed).await);
         }
     }
 

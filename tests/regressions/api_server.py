@@ -19,7 +19,7 @@ class ApiServer(ThreadingHTTPServer):
         # The resource version of a change is its position in `log`, counted from 1.
         self.objects, self.log, self.events = {}, [], []
         # The status with which the requests for a resource fail. The key "*" stands for all.
-        self.refusals = {}
+        self.refusals, self.refused = {}, 0
         self.kubeconfig = folder / "kubeconfig"
         cluster = {"name": "it", "cluster": {"server": f"http://127.0.0.1:{self.server_port}"}}
         self.kubeconfig.write_text(json.dumps({"current-context": "it", "contexts": [{"name": "it", "context": {"cluster": "it"}}], "clusters": [cluster]}))
@@ -74,6 +74,7 @@ class _Handler(BaseHTTPRequestHandler):
             return api.refusals.get(resource) or api.refusals.get("*")
 
         if status := refusal():
+            api.refused += 1
             return self.respond(status, {"message": "refused by the test"})
         if "watch" not in query:
             with api.changed:

@@ -2,6 +2,7 @@
 
 import base64
 import json
+import shutil
 
 import pytest
 from alerts import Receiver, serving, webhook
@@ -143,6 +144,24 @@ def test_a_restart_of_all_nodes_needs_no_api_server_and_resolves_no_alert(group,
     assert api.reasons("web") == ["Accepted", "Rejected"]
     api.delete("PrometheusRule", "shop", "web")
     receiver.wait_until_notified("Always", "resolved")
+
+
+def test_a_single_node_keeps_the_alerts_of_its_sidecar_although_its_first_list_fails(group, pharos, api, receiver):
+    rule(api, "shop", "web")
+    output(pharos, "convert", f"--kubeconfig={api.kubeconfig}", f"--output={group.folder / 'monitors'}")
+    config = f"rule_files: ['{group.folder}/monitors/rules/*.yaml']"
+    server = group.pharos(pharos, ONE_PARTITION, notifying(group, webhook(receiver)), config=config).ready()
+    receiver.wait_until_notified("Always", "firing")
+    evaluates(server, 1)
+    server.kill()
+    shutil.rmtree(group.folder / "monitors")
+    api.refuse({"prometheusrules": 503})
+    start_with(server, *flags(api))
+    eventually("the list has failed twice", lambda: api.refused >= 2, 20)
+    api.refuse({})
+    assert [one["file"] for one in server.ready().data("/api/v1/rules")["groups"]] == ["prometheusRule/shop/web"]
+    evaluates(server, 3)
+    assert not receiver.notified("Always", "resolved")
 
 
 def test_a_missing_definition_removes_nothing_and_is_retried(group, pharos, api):

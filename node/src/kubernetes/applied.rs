@@ -25,8 +25,10 @@ pub(crate) struct Applied {
     pub alerting: Arc<ObjectsByTenant>,
     /// The external labels of the adopted object.
     pub(super) external_labels: BTreeMap<String, String>,
-    /// Whether no first response of the API server is outstanding.
-    pub(super) is_settled: bool,
+    /// Whether the records come from the metadata or from a complete list.
+    pub(super) is_listed: bool,
+    /// Whether the watch of each Secret and ConfigMap has had a response or a failure.
+    pub(super) has_sources: bool,
     /// The number of Secrets and ConfigMaps that are watched.
     pub(super) sources: usize,
 }
@@ -71,12 +73,12 @@ impl Applied {
         }
         let external_labels = translator.policy.global.external_labels.iter();
         let external_labels = external_labels.map(|(name, value)| (name.clone(), value.clone())).collect();
-        Self { records, objects, jobs, alerting: Arc::new(alerting), external_labels, is_settled: false, sources: 0 }
+        Self { records, objects, jobs, alerting: Arc::new(alerting), external_labels, ..Self::default() }
     }
 
     /// Adds the state of the watches, once they have been started for these objects.
     pub(super) fn explain(&mut self, sources: &SourceWatches) {
-        (self.is_settled, self.sources) = (sources.is_settled(), sources.count());
+        (self.has_sources, self.sources) = (sources.is_settled(), sources.count());
         for AppliedObject { translated, unavailable } in self.objects.values_mut() {
             for (name, rejection) in &translated.translation.unavailable {
                 let reason = match rejection {

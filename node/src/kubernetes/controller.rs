@@ -41,8 +41,10 @@ pub(super) struct Controller {
     flags: KubernetesFlags,
     client: KubernetesClient,
     stored: Stored,
-    /// During an upgrade nothing can be replicated, so each upgraded node judges the objects itself.
+    /// Until a complete list has been replicated, as during an upgrade, each node judges the objects itself.
     local: Option<Arc<Records>>,
+    /// Whether the cluster had nodes of an older release when this one started.
+    is_upgrading: bool,
     /// The inputs and the adopted object from which the translator's policy was built.
     basis: Option<(Inputs, Option<Arc<Value>>)>,
     translator: Translator,
@@ -56,7 +58,7 @@ struct Watching {
     /// What the last pass was based on, and whether this node led. `None` if another pass is needed.
     judged: Option<(Seen, Arc<Records>, bool)>,
     translations: Vec<Arc<Translated>>,
-    is_settled: bool,
+    is_complete: bool,
 }
 
 impl Controller {
@@ -66,7 +68,8 @@ impl Controller {
             flags,
             client,
             stored: Stored::default(),
-            local: is_upgrading.then(Arc::default),
+            local: Some(Arc::default()),
+            is_upgrading,
             basis: None,
             sources: SourceWatches::default(),
             watching: None,
@@ -77,20 +80,23 @@ impl Controller {
     pub(super) fn step(&mut self, inputs: Inputs, stored: Arc<KubernetesObjects>, is_leader: bool) -> Step {
         self.stored.follow(stored);
         if self.stored.records.is_complete && self.local.take().is_some() {
-            info!("using the replicated Kubernetes objects from now on");
+            info!("using the replicated Kubernetes objects");
         }
         let has_new_policy = self.follow_policy(inputs);
         let has_new_sources = self.sources.refresh();
         let changes = self.judge(is_leader, has_new_policy);
         let records = self.records();
-        let is_listed = self.local.is_none() || self.watching.as_ref().is_some_and(|it| it.is_settled);
-        let has_settled = is_listed && self.sources.is_settled() && !self.applied.is_settled;
-        if has_new_policy || has_new_sources || has_settled || !Arc::ptr_eq(&records, &self.applied.records) {
-            let mut applied = Applied::of(records, &mut self.translator, &self.sources, self.local.is_some());
+        // An object that has just been adopted selects the others only in the next step.
+        let has_adopted = self.basis.as_ref().is_some_and(|(_, adopted)| *adopted == self.adopted());
+        let is_listed = self.local.is_none() || has_adopted && self.watching.as_ref().is_some_and(|it| it.is_complete);
+        let has_new_records = is_listed != self.applied.is_listed || !Arc::ptr_eq(&records, &self.applied.records);
+        if has_new_policy || has_new_sources || has_new_records {
+            let mut applied =
+                Applied::of(records, &mut self.translator, &self.sources, self.is_upgrading && self.local.is_some());
             let references = applied.objects.values().flat_map(|object| &object.translated.translation.references);
             self.sources.watch(&references.collect(), &self.client, &self.translator.policy);
             applied.explain(&self.sources);
-            applied.is_settled &= is_listed;
+            applied.is_listed = is_listed;
             self.applied = Arc::new(applied);
             self.translator.forget_unused();
         }
@@ -101,10 +107,13 @@ impl Controller {
         self.local.as_ref().unwrap_or(&self.stored.records).clone()
     }
 
+    fn adopted(&self) -> Option<Arc<Value>> {
+        self.records().objects.get(self.flags.prometheus.as_ref()?)?.accepted.clone()
+    }
+
     /// Starts over with a new translator if the policy has changed, and returns whether it has.
     fn follow_policy(&mut self, inputs: Inputs) -> bool {
-        let adopted = self.flags.prometheus.as_ref().and_then(|id| self.records().objects.get(id)?.accepted.clone());
-        let basis = (inputs, adopted);
+        let basis = (inputs, self.adopted());
         if self.basis.as_ref() == Some(&basis) {
             return false;
         }
@@ -132,7 +141,7 @@ impl Controller {
             watcher: Watcher::start(&self.flags, &self.client),
             judged: None,
             translations: Vec::new(),
-            is_settled: false,
+            is_complete: false,
         });
         let seen = watching.watcher.seen();
         let is_same = |(old, records, led): &(Seen, Arc<Records>, bool)| {
@@ -148,7 +157,7 @@ impl Controller {
             notifies: self.basis.as_ref().is_some_and(|(inputs, _)| inputs.alertmanager.is_some()),
         };
         let (wanted, translations) = judge.judge(&seen, &previous);
-        (watching.translations, watching.is_settled) = (translations, seen.is_settled());
+        (watching.translations, watching.is_complete) = (translations, seen.is_complete());
         self.translator.forget_unused();
         let changes = if is_leader { self.stored.changes(&wanted) } else { Vec::new() };
         if let Some(local) = self.local.as_mut().filter(|local| ***local != wanted) {

@@ -68,7 +68,7 @@ impl Events {
 
     /// Every node tracks the problems, so that a new leader knows which ones have been reported.
     pub(super) fn report_failures(&mut self, applied: &Applied, is_leader: bool) {
-        if !applied.is_settled {
+        if !applied.has_sources {
             return;
         }
         let all = applied.objects.iter().map(|(id, object)| (id, object.problems().join("; ")));

@@ -10,17 +10,16 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use pharos_model::TenantId;
-use pharos_operator::{Kind, Labels, ObjectId, Quota, Sources};
+use pharos_operator::{Kind, Labels, ObjectId, Quota};
 use serde_json::Value;
 
 use super::record::{Record, Records, Verdict};
+use super::sources::SourceValues;
 use super::translator::{Translated, Translator};
 use super::watcher::Seen;
 
-/// Maximum size of an object as JSON, so that its record fits into one change of the metadata.
-const OBJECT_BYTES_MAX: usize = 400 << 10;
-/// Maximum nesting of an object. A mirror cuts off far deeper ones.
-const DEPTH_MAX: usize = 64;
+/// The number of objects of a namespace that are translated although they exceed a limit. Later ones are not.
+const OVER_LIMIT_MAX: usize = 10;
 const REASON_BYTES_MAX: usize = 800;
 /// What an object is charged in addition to its size.
 const RECORD_BYTES: usize = 1 << 10;
@@ -30,6 +29,7 @@ const ACCEPTED_MAX: Share = Share { all: 32 << 20, untrusted_namespace: 4 << 20 
 const OTHERS_MAX: Share = Share { all: 10_000, untrusted_namespace: 1000 };
 
 struct Share {
+    /// The last quarter is reserved for trusted namespaces.
     all: usize,
     untrusted_namespace: usize,
 }
@@ -43,7 +43,7 @@ struct Usage {
 /// One pass over all objects.
 pub(super) struct Judge<'a> {
     pub translator: &'a mut Translator,
-    pub sources: &'a Sources,
+    pub sources: &'a SourceValues,
     /// The `Prometheus` object to adopt.
     pub prometheus: Option<&'a ObjectId>,
     /// Whether the cluster has an `alertmanager.yml`.
@@ -55,6 +55,7 @@ pub(super) struct Judge<'a> {
 struct Taken {
     quota: Quota,
     bytes: Usage,
+    over_limit: HashMap<String, usize>,
     translations: Vec<Arc<Translated>>,
 }
 
@@ -156,8 +157,8 @@ impl Judge<'_> {
         tenant: &TenantId,
         taken: &mut Taken,
     ) -> Result<(), String> {
-        if depth(object) > DEPTH_MAX {
-            return Err(format!("it is nested more than {DEPTH_MAX} levels deep"));
+        if taken.over_limit.get(&id.namespace).is_some_and(|count| *count >= OVER_LIMIT_MAX) {
+            return Err(format!("{OVER_LIMIT_MAX} other objects of its namespace already exceed a limit"));
         }
         let translated = self.translator.get(id, object, tenant, self.sources);
         taken.translations.push(translated.clone());
@@ -166,14 +167,13 @@ impl Judge<'_> {
         if id.kind == Kind::Prometheus {
             policy.clone().adopt(object).map_err(|rejection| rejection.to_string())?;
         }
-        if bytes > OBJECT_BYTES_MAX {
-            return Err(format!("it has {bytes} bytes as JSON, and the limit is {OBJECT_BYTES_MAX}: split it"));
-        }
-        if !taken.bytes.has_room(&ACCEPTED_MAX, &id.namespace, policy.is_trusted(&id.namespace), RECORD_BYTES + bytes) {
-            let Share { all, untrusted_namespace } = ACCEPTED_MAX;
-            return Err(format!("the objects would exceed {all} bytes, or {untrusted_namespace} in this namespace"));
-        }
-        taken.quota.admit(policy, &id.namespace, output).map_err(|rejection| rejection.to_string())?;
+        let is_trusted = policy.is_trusted(&id.namespace);
+        let admitted = if taken.bytes.has_room(&ACCEPTED_MAX, &id.namespace, is_trusted, RECORD_BYTES + bytes) {
+            taken.quota.admit(policy, &id.namespace, output).map_err(|rejection| rejection.to_string())
+        } else {
+            Err("the objects of its namespace or of the cluster would exceed their size limit".to_owned())
+        };
+        admitted.inspect_err(|_| *taken.over_limit.entry(id.namespace.clone()).or_default() += 1)?;
         taken.bytes.add(&id.namespace, RECORD_BYTES + bytes);
         Ok(())
     }
@@ -193,19 +193,14 @@ impl Judge<'_> {
 impl Usage {
     fn has_room(&self, max: &Share, namespace: &str, is_trusted: bool, amount: usize) -> bool {
         let used = self.by_namespace.get(namespace).copied().unwrap_or(0);
-        self.all + amount <= max.all && (is_trusted || used + amount <= max.untrusted_namespace)
+        if is_trusted {
+            return self.all + amount <= max.all;
+        }
+        self.all + amount <= max.all / 4 * 3 && used + amount <= max.untrusted_namespace
     }
 
     fn add(&mut self, namespace: &str, amount: usize) {
         self.all += amount;
         *self.by_namespace.entry(namespace.to_owned()).or_default() += amount;
-    }
-}
-
-fn depth(value: &Value) -> usize {
-    match value {
-        Value::Array(items) => 1 + items.iter().map(depth).max().unwrap_or(0),
-        Value::Object(fields) => 1 + fields.values().map(depth).max().unwrap_or(0),
-        _ => 0,
     }
 }

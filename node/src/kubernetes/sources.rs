@@ -5,18 +5,21 @@ use std::sync::Arc;
 
 use pharos_discovery::KubernetesClient;
 use pharos_discovery::mirror::{Mirror, Mirrored, Resources};
-use pharos_operator::{Policy, Reference, Sources};
+use pharos_operator::{Policy, Reference};
 use serde_json::Value;
 
 const SOURCES_MAX: usize = 4000;
-/// The limit of an untrusted namespace.
+/// The limits of all untrusted namespaces, and of each.
+const UNTRUSTED_SOURCES_MAX: usize = 3000;
 const NAMESPACE_SOURCES_MAX: usize = 200;
+
+pub(super) type SourceValues = BTreeMap<Reference, Arc<Value>>;
 
 #[derive(Default)]
 pub(super) struct SourceWatches {
     /// Each mirror, with the state that `values` was taken from.
     mirrors: BTreeMap<Reference, (Mirror, Arc<Mirrored>)>,
-    pub values: Sources,
+    pub values: SourceValues,
 }
 
 impl SourceWatches {
@@ -29,7 +32,8 @@ impl SourceWatches {
         for &reference in wanted {
             let Reference { kind, namespace, name } = reference;
             let count = counts.entry(namespace.clone()).or_default();
-            let has_room = *count < NAMESPACE_SOURCES_MAX || policy.is_trusted(namespace);
+            let has_room = policy.is_trusted(namespace)
+                || *count < NAMESPACE_SOURCES_MAX && self.mirrors.len() < UNTRUSTED_SOURCES_MAX;
             if has_room && self.mirrors.len() < SOURCES_MAX && !self.mirrors.contains_key(reference) {
                 let (namespace, name) = (Some(namespace.as_str()), Some(name.as_str()));
                 let mirror = client.mirror(Resources { api_version: "v1", resource: kind.resource(), namespace, name });
@@ -46,7 +50,7 @@ impl SourceWatches {
             let state = mirror.state();
             if !Arc::ptr_eq(&state, known) {
                 match state.objects.get(&(reference.namespace.clone(), reference.name.clone())) {
-                    Some(object) => self.values.insert(reference.clone(), Value::clone(object)),
+                    Some(object) => self.values.insert(reference.clone(), object.clone()),
                     None => self.values.remove(reference),
                 };
                 (*known, has_changed) = (state, true);

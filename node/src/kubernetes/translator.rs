@@ -8,7 +8,13 @@ use pharos_model::TenantId;
 use pharos_operator::{ObjectId, Output, Policy, Rejection, Sources, Translation, translate};
 use serde_json::Value;
 
+use super::sources::SourceValues;
 use crate::alerting::objects::Failures;
+
+/// Maximum size of an object as JSON, so that its record fits into one change of the metadata.
+const OBJECT_BYTES_MAX: usize = 400 << 10;
+/// Maximum nesting of an object. A mirror cuts off far deeper ones.
+const DEPTH_MAX: usize = 64;
 
 pub(super) struct Translator {
     pub policy: Policy,
@@ -21,7 +27,7 @@ pub(super) struct Translated {
     object: Arc<Value>,
     tenant: TenantId,
     /// The Secrets and ConfigMaps that were used, in the order of the references.
-    sources: Vec<Option<Value>>,
+    sources: Vec<Option<Arc<Value>>>,
     pub translation: Translation,
     /// The size of the object as JSON.
     pub bytes: usize,
@@ -38,7 +44,7 @@ impl Translator {
         id: &ObjectId,
         object: &Arc<Value>,
         tenant: &TenantId,
-        sources: &Sources,
+        sources: &SourceValues,
     ) -> Arc<Translated> {
         let is_current = |known: &Arc<Translated>| {
             let current = known.translation.references.iter().map(|reference| sources.get(reference));
@@ -47,10 +53,18 @@ impl Translator {
         if let Some(known) = self.known.get(id).into_iter().flatten().filter_map(Weak::upgrade).find(is_current) {
             return known;
         }
-        // A bug that one object triggers must not keep every node from starting.
-        let translation = catch_unwind(AssertUnwindSafe(|| translate(&self.policy, id.kind, object, tenant, sources)));
-        let mut translation = translation.unwrap_or_else(|_| Translation {
-            outcome: Err(Rejection::Invalid("it triggers a bug in Pharos: see the log".to_owned())),
+        let bytes = object.to_string().len();
+        let translation = if bytes > OBJECT_BYTES_MAX {
+            Err(format!("it has {bytes} bytes as JSON, and the limit is {OBJECT_BYTES_MAX}: split it"))
+        } else if depth(object) > DEPTH_MAX {
+            Err(format!("it is nested more than {DEPTH_MAX} levels deep"))
+        } else {
+            // A bug that one object triggers must not keep every node from starting.
+            catch_unwind(AssertUnwindSafe(|| self.translate(id, object, tenant, sources)))
+                .map_err(|_| "it triggers a bug in Pharos: see the log".to_owned())
+        };
+        let mut translation = translation.unwrap_or_else(|reason| Translation {
+            outcome: Err(Rejection::Invalid(reason)),
             references: BTreeSet::new(),
             ignored: Vec::new(),
             unavailable: BTreeMap::new(),
@@ -68,11 +82,19 @@ impl Translator {
             tenant: tenant.clone(),
             sources: translation.references.iter().map(|reference| sources.get(reference).cloned()).collect(),
             translation,
-            bytes: object.to_string().len(),
+            bytes,
             failures: Failures::default(),
         });
         self.known.entry(id.clone()).or_default().push(Arc::downgrade(&translated));
         translated
+    }
+
+    /// A first pass finds the references, so that only their values are copied.
+    fn translate(&self, id: &ObjectId, object: &Value, tenant: &TenantId, values: &SourceValues) -> Translation {
+        let blank = translate(&self.policy, id.kind, object, tenant, &Sources::new());
+        let used = blank.references.iter().filter_map(|it| Some((it.clone(), Value::clone(values.get(it)?))));
+        let used: Sources = used.collect();
+        if used.is_empty() { blank } else { translate(&self.policy, id.kind, object, tenant, &used) }
     }
 
     pub(super) fn forget_unused(&mut self) {
@@ -80,5 +102,13 @@ impl Translator {
             known.retain(|translated| translated.strong_count() > 0);
             !known.is_empty()
         });
+    }
+}
+
+fn depth(value: &Value) -> usize {
+    match value {
+        Value::Array(items) => 1 + items.iter().map(depth).max().unwrap_or(0),
+        Value::Object(fields) => 1 + fields.values().map(depth).max().unwrap_or(0),
+        _ => 0,
     }
 }

@@ -67,11 +67,6 @@ impl Seen {
         self.states().map(Arc::as_ptr).eq(other.states().map(Arc::as_ptr))
     }
 
-    /// Returns whether each watch has had a response or a failure.
-    pub(super) fn is_settled(&self) -> bool {
-        self.states().all(|state| state.is_settled())
-    }
-
     /// Returns whether everything has been listed, except for kinds that the cluster lacks or withholds.
     pub(super) fn is_complete(&self) -> bool {
         let is_final = |state: &Mirrored| matches!(state.status, Some(StatusCode::NOT_FOUND | StatusCode::FORBIDDEN));

@@ -27,7 +27,8 @@ fn judge(records: &mut Records, seen: &Seen) -> Vec<String> {
     let policy = Policy::default();
     let policy = Policy { limits: Limits { objects: 2, ..policy.limits }, ..policy };
     let translator = &mut Translator::new(policy, String::new());
-    *records = Judge { translator, sources: &Sources::new(), prometheus: None, notifies: true }.judge(seen, records).0;
+    *records =
+        Judge { translator, sources: &SourceValues::new(), prometheus: None, notifies: true }.judge(seen, records).0;
     let shown = |record: &Arc<Record>| {
         let expr = record.accepted.as_ref().and_then(|it| it["spec"]["groups"][0]["rules"][0]["expr"].as_str());
         format!("{} {:?} {}", record.id.name, record.verdict, expr.unwrap_or("-"))

@@ -20,6 +20,8 @@ use crate::DiscoveryOptions;
 
 /// Maximum number of objects per page.
 pub(super) const PAGE_OBJECTS_MAX: &str = "500";
+/// The number of objects in a page that fits even if all have the largest size that the API server stores.
+const PAGE_LARGE_OBJECTS_MAX: &str = "50";
 /// Maximum size of a page.
 const PAGE_BYTES_MAX: usize = 128 << 20;
 /// Maximum size of a list from the server's watch cache, which may ignore the page size. A longer list is paginated.
@@ -103,16 +105,19 @@ impl Api {
         watch: &Watch,
         mut freshness: Freshness,
     ) -> Result<(Vec<T>, String), ApiError> {
-        let (mut objects, mut next) = (Vec::new(), String::new());
+        let (mut objects, mut next, mut limit) = (Vec::new(), String::new(), PAGE_OBJECTS_MAX);
         loop {
             // Only the first request may name a version. The later pages belong to the same one.
             let is_cached = std::mem::replace(&mut freshness, Freshness::Latest) == Freshness::Any;
             let (version, bytes_max) = if is_cached { ("0", CACHED_LIST_BYTES_MAX) } else { ("", PAGE_BYTES_MAX) };
-            let url =
-                self.url(watch, &[("limit", PAGE_OBJECTS_MAX), ("resourceVersion", version), ("continue", &next)]);
+            let url = self.url(watch, &[("limit", limit), ("resourceVersion", version), ("continue", &next)]);
             let page = tokio::time::timeout(PAGE_TIME_MAX, self.page::<T>(watch.kind, &url, bytes_max)).await;
             let page = match page.unwrap_or(Err(ApiError::Timeout(PAGE_TIME_MAX))) {
                 Err(ApiError::TooLong(_) | ApiError::Timeout(_)) if is_cached => continue,
+                Err(ApiError::TooLong(_)) if limit == PAGE_OBJECTS_MAX => {
+                    limit = PAGE_LARGE_OBJECTS_MAX;
+                    continue;
+                }
                 page => page?,
             };
             objects.extend(page.objects);

@@ -154,8 +154,8 @@ monitors:
   # A label selector for the objects to read, such as release=kube-prometheus-stack, and one for their namespaces.
   selector: ""
   namespaceSelector: ""
-  # The kinds to read, such as [ServiceMonitor, PrometheusRule]. Defaults to all six.
-  kinds: []
+  # Also reads AlertmanagerConfigs. The alerts that one of them matches no longer reach the root receiver.
+  alertmanagerConfigs: false
   # A Prometheus object whose selectors and settings are adopted, as NAMESPACE/NAME.
   prometheus: ""
   # The namespaces, in addition to the release's, whose objects may use the files and the cloud identity of the nodes.

@@ -130,10 +130,13 @@ spec:
             {{- if (.Values.monitors).enabled }}
             - --kubernetes.read-objects
             - --kubernetes.own-namespace={{ .Release.Namespace }}
-            {{- range $key := list "selector" "namespaceSelector" "kinds" "prometheus" "trustedNamespaces" "tenants" }}
+            {{- range $key := list "selector" "namespaceSelector" "prometheus" "trustedNamespaces" "tenants" }}
             {{- with get $.Values.monitors $key }}
             - {{ printf "--kubernetes.%s=%s" (kebabcase $key) (join "," .) | quote }}
             {{- end }}
+            {{- end }}
+            {{- if not .Values.monitors.alertmanagerConfigs }}
+            - --kubernetes.kinds=ServiceMonitor,PodMonitor,Probe,ScrapeConfig,PrometheusRule
             {{- end }}
             {{- if not .Values.rbac.clusterWide }}
             - --kubernetes.namespaces={{ .Release.Namespace }}

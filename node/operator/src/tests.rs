@@ -1,5 +1,5 @@
 mod alerting;
-mod differential;
+mod generated;
 mod policy;
 mod scrape;
 

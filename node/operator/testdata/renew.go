@@ -1,6 +1,6 @@
 // Prints what the Prometheus operator makes of objects.yaml: scrape_configs.json. In an empty folder:
 //
-//	cp …/discovery/testdata/monitors/* . && go mod init renew
+//	cp …/operator/testdata/* . && go mod init renew
 //	go get github.com/prometheus-operator/prometheus-operator@v0.93.0 && go mod tidy
 //	go run renew.go objects.yaml >scrape_configs.json
 package main

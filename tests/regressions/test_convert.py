@@ -1,0 +1,69 @@
+"""`pharos convert`, and the configuration that the Prometheus Operator generates."""
+
+import json
+
+from mocks import Response, as_json, mock_fixture  # noqa: F401
+from samples import ONE_PARTITION, output, run
+from servers import eventually
+
+GENERATED = """
+global: {external_labels: {prometheus_replica: $(POD_NAME)}}
+scrape_configs:
+  - job_name: generated
+    static_configs: [{targets: ['ADDRESS']}]
+    relabel_configs:
+      - {target_label: __tmp_current_shard, replacement: $(SHARD)}
+      - {source_labels: [__tmp_current_shard], regex: 0|1, action: keep}
+      - {source_labels: [__address__], target_label: __tmp_hash, modulus: 2, action: hashmod}
+      - {source_labels: [__tmp_hash, __tmp_disable_sharding], regex: '$(SHARD);|.+;.+', action: keep}
+"""
+
+
+def one(kind, spec):
+    return {"kind": kind, "metadata": {"namespace": "shop", "name": "web"}, "spec": spec}
+
+
+def test_the_operators_own_configuration_keeps_its_targets(group, pharos, mock):
+    server = group.pharos(pharos, ONE_PARTITION, config=GENERATED.replace("ADDRESS", mock().address)).ready()
+
+    def data(path):
+        return json.loads(server.ask("GET", f"/api/v1/{path}")[1])["data"]
+
+    assert "prometheus_replica" not in data("status/config")["yaml"]
+    eventually("the target is active", lambda: data("targets")["activeTargets"], 10)
+
+
+def test_no_kind_is_skipped_without_a_message(pharos, tmp_path):
+    objects = [one("ScrapeConfig", {"dnsSDConfigs": [{"names": ["web.invalid"]}]}), one("AlertmanagerConfig", {})]
+    (tmp_path / "objects.json").write_text(json.dumps({"kind": "List", "items": objects}))
+    (tmp_path / "prometheus.yml").write_text("scrape_config_files: [out/scrape_configs.yml]")
+
+    done = run(pharos, "convert", tmp_path / "objects.json", f"--output={tmp_path}/out")
+    assert done.returncode == 1 and "skipped: AlertmanagerConfig shop/web" in done.stderr
+    assert "web.invalid" in (tmp_path / "out/scrape_configs.yml").read_text()
+    output(pharos, "check", "config", tmp_path / "prometheus.yml")
+
+
+def test_a_role_of_the_release_suffices_to_read_monitors_and_their_secrets(pharos, mock, tmp_path):
+    monitor = one("ServiceMonitor", {"endpoints": [{"bearerTokenSecret": {"name": "login", "key": "token"}}]})
+    secret = {"kind": "Secret", "metadata": {"namespace": "shop", "name": "login"}, "data": {"token": "c2VzYW1l"}}
+
+    def respond(request):
+        if request.path == "/apis/monitoring.coreos.com/v1/servicemonitors":
+            page = {"items": [monitor]} if request.query.get("continue") else {"metadata": {"continue": "more"}}
+            return as_json({"kind": "ServiceMonitorList", **page})
+        if request.path == "/api/v1/namespaces/shop/secrets/login":
+            return as_json(secret)
+        return Response(403 if "v1alpha1" in request.path else 404)
+
+    api = mock(respond)
+    kubeconfig = {
+        "current-context": "c",
+        "contexts": [{"name": "c", "context": {"cluster": "c", "user": "u"}}],
+        "users": [{"name": "u", "user": {"token": "t"}}],
+        "clusters": [{"name": "c", "cluster": {"server": api.url}}],
+    }
+    (tmp_path / "kubeconfig").write_text(json.dumps(kubeconfig))
+    output(pharos, "convert", f"--kubeconfig={tmp_path}/kubeconfig", "--selector=release=stack", f"--output={tmp_path}/out")
+    assert "bearer_token: sesame" in (tmp_path / "out/scrape_configs.yml").read_text()
+    assert api.requests[0].query["labelSelector"] == "release=stack"

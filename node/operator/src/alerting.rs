@@ -105,6 +105,7 @@ fn parse(translator: &mut Translator<'_>, mut keys: Keys, receivers: &[Value]) -
     let config = if translator.is_trusted { read(policy.alertmanager.clone()) } else { read_untrusted() };
     let mut config = config.map_err(|error| Rejection::of_parser("spec", &error))?;
     config.receivers.pop();
+    config.route.routes.iter_mut().for_each(|route| route.is_separate = true);
     Ok(config)
 }
 

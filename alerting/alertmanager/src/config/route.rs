@@ -32,6 +32,9 @@ pub struct Route {
     pub repeat_interval: Option<Duration>,
     /// Route labels, whose values are templates.
     pub labels: BTreeMap<String, String>,
+    /// Whether the route was added from elsewhere, with receivers of its own. Its presence then changes the identity of
+    /// no other route.
+    pub is_separate: bool,
 }
 
 /// How alerts are grouped into notifications.
@@ -146,6 +149,7 @@ impl RawRoute {
             group_interval: self.group_interval,
             repeat_interval: self.repeat_interval,
             labels: self.labels,
+            is_separate: false,
         })
     }
 }

@@ -61,7 +61,7 @@ impl Tree {
             position: 0,
             children: Vec::new(),
         };
-        Self(root.below(route, None, &mut Vec::new()))
+        Self(root.below(route, None, &mut Vec::new(), &mut 0))
     }
 
     pub fn root(&self) -> &Node {
@@ -80,7 +80,15 @@ impl Tree {
 impl Node {
     /// Builds the node for `route`, which inherits its missing settings from `self`. For the root, `self` holds the
     /// defaults.
-    fn below(&self, route: &Route, above: Option<&str>, known: &mut Vec<(Arc<str>, GroupBy)>) -> Self {
+    fn below(
+        &self,
+        route: &Route,
+        above: Option<&str>,
+        known: &mut Vec<(Arc<str>, GroupBy)>,
+        count: &mut usize,
+    ) -> Self {
+        let mut separate = Vec::new();
+        let known = if route.is_separate { &mut separate } else { known };
         let mut labels = self.labels.clone();
         labels.extend(route.labels.clone());
         let mut node = Self {
@@ -96,13 +104,14 @@ impl Node {
             continues: route.continues,
             key: route_key(above, &route.matchers).into(),
             duplicates_before: 0,
-            position: known.len(),
+            position: *count,
             children: Vec::new(),
         };
         let own = (node.key.clone(), node.group_by.clone());
         node.duplicates_before = known.iter().filter(|other| **other == own).count();
         known.push(own);
-        node.children = route.routes.iter().map(|route| node.below(route, Some(&*node.key), known)).collect();
+        *count += 1;
+        node.children = route.routes.iter().map(|route| node.below(route, Some(&*node.key), known, count)).collect();
         node
     }
 

@@ -62,6 +62,19 @@ fn a_route_gets_the_alerts_of_its_namespace_and_takes_none_from_others() {
 }
 
 #[test]
+fn another_object_in_the_namespace_leaves_the_identity_of_a_route_alone() {
+    let fragment = fragment(&Policy::default(), "{route: {receiver: r}, receivers: [{name: r}]}", &Sources::new());
+    let mut root = merged(&fragment, "base").0.config.route;
+    root.routes.insert(0, root.routes[0].clone());
+    let tree = Tree::new(&root);
+    assert!(tree.root().children.iter().map(|node| (node.duplicates_before, node.position)).eq([
+        (0, 1),
+        (0, 2),
+        (0, 3)
+    ]));
+}
+
+#[test]
 fn a_name_of_the_base_rejects_the_object_and_changes_nothing() {
     let fragment = fragment(&Policy::default(), "{route: {receiver: r}, receivers: [{name: r}]}", &Sources::new());
     let (base, outcome) = merged(&fragment, "shop/web/r");

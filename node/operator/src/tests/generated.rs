@@ -24,7 +24,9 @@ fn every_field_of_the_schemas_has_a_key_and_none_gives_privileges() {
         let problem = trusted.outcome.as_ref().err().or(trusted.unavailable.values().next()).map(Rejection::to_string);
         println!("{id}: {}", problem.as_deref().unwrap_or("accepted"));
         match problem {
-            Some(text) => assert!(!text.contains("unknown field") && !text.contains("not found in type"), "{id}: {text}"),
+            Some(text) => {
+                assert!(!text.contains("unknown field") && !text.contains("not found in type"), "{id}: {text}")
+            }
             None => *accepted.entry(id.kind).or_default() += 1,
         }
         let output = format!("{:?}", untrusted.outcome.ok());

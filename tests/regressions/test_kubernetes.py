@@ -275,3 +275,15 @@ def test_the_adopted_settings_and_the_kubelet_targets_outlive_the_operator(group
     server.kill()
     start_with(server).ready()
     assert b'prometheus="own/k8s"' in server.ask("GET", "/federate?match[]=probe")[1]
+
+
+def test_the_targets_of_an_untrusted_namespace_have_a_memory_budget(group, pharos, api, target, mock):
+    found = json.dumps([{"targets": [target.address] * 1000, "labels": {"__large": "x" * 200_000}}])
+    discovery = mock(lambda _: Response(200, found, {"Content-Type": "application/json"}))
+    api.put("ScrapeConfig", "greedy", "many", spec={"httpSDConfigs": [{"url": discovery.url}]})
+    service(api, "shop", target)
+    monitor(api, "shop", "web")
+    server = start(group, pharos, api)
+    failed = b'prometheus_target_sync_failed_total{scrape_job="scrapeConfig/greedy/many"} 1'
+    eventually("targets are omitted", lambda: failed in server.ask("GET", "/metrics")[1], 20)
+    eventually("the other namespace is scraped", lambda: scrapes(target, "/web/0"), 20)

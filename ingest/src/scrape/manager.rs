@@ -22,6 +22,8 @@ use super::status::{Pools, ScrapeStatus};
 
 /// Capacity of the task's command queue.
 const COMMANDS_MAX: usize = 16;
+/// The memory for the targets of the jobs that share a budget, which are those of an untrusted namespace.
+const TARGET_BUDGET_BYTES: usize = 128 << 20;
 /// How often the metadata gauges are updated.
 const METADATA_GAUGES_EVERY: Duration = Duration::from_secs(15);
 
@@ -202,8 +204,15 @@ impl State {
     fn sync(&mut self) {
         let sets = self.targets.borrow_and_update().clone();
         let mut changed = false;
+        let mut used = BTreeMap::<String, usize>::new();
+        for (budget, bytes) in self.pools.values().filter_map(ScrapePool::target_budget) {
+            *used.entry(budget).or_default() += bytes;
+        }
         for (name, pool) in &mut self.pools {
-            changed |= pool.sync(sets.get(name).map_or(&[], Vec::as_slice), &mut self.running);
+            let of_others = pool.target_budget().map(|(budget, own)| used[&budget] - own);
+            let room = of_others.map_or(usize::MAX, |bytes| TARGET_BUDGET_BYTES.saturating_sub(bytes));
+            changed |= pool.sync(sets.get(name).map_or(&[], Vec::as_slice), room, &mut self.running);
+            used.extend(pool.target_budget().zip(of_others).map(|((budget, own), others)| (budget, own + others)));
         }
         if changed {
             self.publish();

@@ -17,8 +17,11 @@ use super::body_budget::BodyBudget;
 use super::fetch::Request;
 use super::scrape_loop::Spec;
 use super::status::{PoolStatus, TargetStatus};
-use super::target::{DroppedTarget, RelabelOutcome, Target, targets_of};
+use super::target::{BUDGET_LABEL, DroppedTarget, RelabelOutcome, Target, each_target};
 use super::{ScrapeError, ScrapeOptions};
+
+/// The estimated memory of a target besides its labels and URL.
+const TARGET_BYTES: usize = 4 << 10;
 
 /// The scrape pool of one job.
 #[derive(Debug)]
@@ -37,6 +40,15 @@ pub(super) struct ScrapePool {
     dropped_count: usize,
     /// The groups of the last sync. `None` forces the next sync to rebuild all targets.
     groups: Option<Vec<Arc<TargetGroup>>>,
+    size: Size,
+}
+
+#[derive(Debug, Default)]
+struct Size {
+    /// The estimated memory of the targets.
+    bytes: usize,
+    /// The room that the last sync had, if some targets did not fit into it.
+    exceeded: Option<usize>,
 }
 
 impl ScrapePool {
@@ -51,8 +63,21 @@ impl ScrapePool {
         // Create the counter up front, so that the first failure shows as an increase.
         options.metrics.sync_failed.with_label_values(&[&name]);
         let (loops, elsewhere, dropped) = (Vec::new(), Vec::new(), Vec::new());
-        let (forced, dropped_count, groups) = (None, 0, None);
-        Ok(Self { name, options, config, client, budget, loops, elsewhere, forced, dropped, dropped_count, groups })
+        let (forced, dropped_count, groups, size) = (None, 0, None, Size::default());
+        Ok(Self {
+            name,
+            options,
+            config,
+            client,
+            budget,
+            loops,
+            elsewhere,
+            forced,
+            dropped,
+            dropped_count,
+            groups,
+            size,
+        })
     }
 
     /// Applies a new configuration. The targets are updated by the next sync. On failure, the pool is unchanged.
@@ -67,17 +92,24 @@ impl ScrapePool {
         Ok(())
     }
 
-    /// Updates the loops to match the targets in `groups` that this node owns. Returns whether anything changed.
-    pub(super) fn sync(&mut self, groups: &[Arc<TargetGroup>], running: &mut JoinSet<()>) -> bool {
+    /// Returns the name of the memory budget that the targets count towards, if there is one, and how much they take.
+    pub(super) fn target_budget(&self) -> Option<(String, usize)> {
+        let last = self.config.relabel_configs.last().filter(|step| step.target_label == BUDGET_LABEL)?;
+        Some((last.replacement.clone(), self.size.bytes))
+    }
+
+    /// Updates the loops to match the targets in `groups` that this node owns, as far as they fit into `room` bytes.
+    /// Returns whether anything changed.
+    pub(super) fn sync(&mut self, groups: &[Arc<TargetGroup>], room: usize, running: &mut JoinSet<()>) -> bool {
         let same = |known: &Vec<Arc<TargetGroup>>| {
             known.len() == groups.len() && known.iter().zip(groups).all(|(a, b)| Arc::ptr_eq(a, b) || a == b)
         };
         self.forget_ended_loops();
-        if self.groups.as_ref().is_some_and(same) {
+        if self.groups.as_ref().is_some_and(same) && self.size.exceeded.is_none_or(|before| room <= before) {
             return false;
         }
         let started = self.options.context.clock.monotonic();
-        let targets = self.make_targets(groups);
+        let targets = self.make_targets(groups, room);
         self.forced = self.target_limit(targets.len());
         self.assign(targets, running);
         self.groups = Some(groups.to_vec());
@@ -122,16 +154,31 @@ impl ScrapePool {
     }
 
     /// Builds the distinct targets of the groups, regardless of ownership.
-    fn make_targets(&mut self, groups: &[Arc<TargetGroup>]) -> Vec<Arc<Target>> {
-        (self.dropped, self.dropped_count) = (Vec::new(), 0);
+    fn make_targets(&mut self, groups: &[Arc<TargetGroup>], room: usize) -> Vec<Arc<Target>> {
+        (self.dropped, self.dropped_count, self.size) = (Vec::new(), 0, Size::default());
         let mut targets: Vec<(u64, Target)> = Vec::new();
         let kept = usize::try_from(self.config.keep_dropped_targets).unwrap_or(usize::MAX);
-        for made in groups.iter().flat_map(|group| targets_of(group, &self.config)) {
+        for made in groups.iter().flat_map(|group| each_target(group, &self.config)) {
+            let is_shown = kept == 0 || self.dropped.len() < kept;
+            let bytes = match &made {
+                Ok(RelabelOutcome::Target(it)) => {
+                    TARGET_BYTES + it.discovered.as_bytes().len() + it.labels.as_bytes().len() + 2 * it.url_text.len()
+                }
+                Ok(RelabelOutcome::Dropped(discovered)) if is_shown => discovered.as_bytes().len(),
+                _ => 0,
+            };
+            if self.size.bytes + bytes > room {
+                error!(job = &*self.name, room, "omitting targets that exceed the memory budget of their namespace");
+                self.options.metrics.sync_failed.with_label_values(&[&self.name]).inc();
+                self.size.exceeded = Some(room);
+                break;
+            }
+            self.size.bytes += bytes;
             match made {
                 Ok(RelabelOutcome::Target(target)) => targets.push((target.identity(), *target)),
                 Ok(RelabelOutcome::Dropped(discovered)) => {
                     self.dropped_count += 1;
-                    if kept == 0 || self.dropped.len() < kept {
+                    if is_shown {
                         self.dropped.push(DroppedTarget { discovered, job: self.name.clone() });
                     }
                 }

@@ -27,6 +27,8 @@ pub const CLASSIC_HISTOGRAMS_LABEL: &str = "__always_scrape_classic_histograms__
 pub const CLASSIC_TO_NHCB_LABEL: &str = "__convert_classic_histograms_to_nhcb__";
 /// The label that selects the tenant of a target.
 pub const TENANT_LABEL: &str = "__tenant_id__";
+/// The jobs whose last relabelling step sets this label to the same value share a memory budget for their targets.
+pub const BUDGET_LABEL: &str = "__target_budget__";
 pub const PARAM_LABEL_PREFIX: &str = "__param_";
 pub const JOB_LABEL: &str = "job";
 pub const INSTANCE_LABEL: &str = "instance";
@@ -65,11 +67,18 @@ pub enum RelabelOutcome {
 
 /// Builds the targets of a group. An invalid address yields an error and does not affect the others.
 pub fn targets_of(group: &TargetGroup, config: &ScrapeConfig) -> Vec<Result<RelabelOutcome, Invalid>> {
-    let make = |(i, labels)| {
+    each_target(group, config).collect()
+}
+
+/// Like [`targets_of`], but builds one target at a time.
+pub(super) fn each_target(
+    group: &TargetGroup,
+    config: &ScrapeConfig,
+) -> impl Iterator<Item = Result<RelabelOutcome, Invalid>> {
+    group.label_sets().enumerate().map(move |(i, labels)| {
         let in_group = |e| Invalid::new(format!("instance {i} in group {}: {e}", group.source));
         make_target(&labels, group.is_local, config).map_err(in_group)
-    };
-    group.label_sets().enumerate().map(make).collect()
+    })
 }
 
 /// Returns the input labels for relabelling: the discovered labels, plus the job's defaults for any that are missing.

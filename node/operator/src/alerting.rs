@@ -38,9 +38,10 @@ pub(crate) fn fragment<'a>(
     };
     let blanks = (0..items(&spec["receivers"]).count()).map(|at| receiver(translator, at));
     let blanks = blanks.collect::<Result<Vec<_>, _>>()?;
-    let mut config = parse(translator, keys, &blanks)?;
+    let config = parse(translator, keys, &blanks)?;
+    let mut receivers = config.receivers.clone();
     let (mut reader, mut unavailable) = (translator.with_sources(sources), BTreeMap::new());
-    for (at, (blank, parsed)) in blanks.iter().zip(&mut config.receivers).enumerate() {
+    for (at, (blank, parsed)) in blanks.iter().zip(&mut receivers).enumerate() {
         let filled = match (receiver(&mut reader, at), reader.missing.take()) {
             (Err(problem), _) | (_, Some(problem)) => Err(problem),
             (Ok(filled), None) if filled == *blank => continue,
@@ -52,7 +53,7 @@ pub(crate) fn fragment<'a>(
         }
     }
     let untrusted_namespace = (!translator.is_trusted).then(|| translator.id.namespace.clone());
-    Ok(Fragment { config, untrusted_namespace, unavailable })
+    Ok(Fragment { config, receivers, untrusted_namespace, unavailable, bytes: 0 })
 }
 
 /// Lets alerts continue past the object's route, and adds the namespace matchers that the strategy asks for.

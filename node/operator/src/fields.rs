@@ -66,7 +66,8 @@ pub(crate) struct Translator<'a> {
     pub(crate) ignored: BTreeSet<String>,
     /// The first value that `sources` lacks. The caller takes it after each job or receiver.
     pub(crate) missing: Option<Rejection>,
-    bytes: usize,
+    /// The size of the result so far.
+    pub(crate) bytes: usize,
 }
 
 impl<'a> Translator<'a> {
@@ -205,9 +206,9 @@ impl<'a> Translator<'a> {
             Some(Ok(text)) => text,
             Some(Err(missing)) => {
                 self.missing.get_or_insert(missing);
-                placeholder(key).to_owned()
+                placeholder(key, name, entry)
             }
-            None => placeholder(key).to_owned(),
+            None => placeholder(key, name, entry),
         };
         self.charge(text.len())?;
         Ok(Some(text.into()))
@@ -233,13 +234,13 @@ impl<'a> Translator<'a> {
     }
 }
 
-/// Returns a value that is valid for the key. It is never sent anywhere.
-fn placeholder(key: &str) -> &'static str {
+/// Returns a value that is valid for the key, and tells the references apart if it can. It is never sent anywhere.
+fn placeholder(key: &str, name: &str, entry: &str) -> String {
     match key {
-        "secret_key" => "00000000-0000-0000-0000-000000000000",
+        "secret_key" => "00000000-0000-0000-0000-000000000000".to_owned(),
         // Slack's `update_message` allows no other URL.
-        "api_url" => "https://slack.com/api/chat.postMessage",
-        _ => "https://placeholder.invalid",
+        "api_url" => "https://slack.com/api/chat.postMessage".to_owned(),
+        _ => format!("https://secret.invalid/{name}/{}", entry.replace(|c: char| !c.is_ascii_alphanumeric(), "_")),
     }
 }
 

@@ -169,13 +169,18 @@ impl FromStr for MatcherStrategy {
 #[serde(default, deny_unknown_fields)]
 pub struct Limits {
     pub objects: usize,
+    /// A job counts once for each of its discovery mechanisms.
     pub jobs: usize,
     pub rules: usize,
     pub integrations: usize,
+    /// Routes and inhibit rules.
+    pub routes: usize,
+    /// The estimated memory of the configuration, including its regular expressions.
+    pub bytes: usize,
 }
 
 impl Default for Limits {
     fn default() -> Self {
-        Self { objects: 500, jobs: 1000, rules: 5000, integrations: 200 }
+        Self { objects: 500, jobs: 1000, rules: 5000, integrations: 200, routes: 1000, bytes: 256 << 20 }
     }
 }

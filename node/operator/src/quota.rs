@@ -4,11 +4,16 @@ use std::collections::BTreeMap;
 
 use crate::policy::{Limits, Policy};
 use crate::rejection::Rejection;
+use crate::scrape::Job;
 use crate::translate::Output;
 
-/// The objects, jobs, rules and integrations of each namespace.
+const COUNTED: [&str; 6] = ["objects", "jobs", "rules", "integrations", "routes", "bytes"];
+
+type Usage = [usize; COUNTED.len()];
+
+/// What each namespace has.
 #[derive(Debug, Default)]
-pub struct Quota(BTreeMap<String, [usize; 4]>);
+pub struct Quota(BTreeMap<String, Usage>);
 
 impl Quota {
     /// Counts an object, or rejects it if its namespace would exceed a limit. Admit the objects that were accepted
@@ -18,15 +23,20 @@ impl Quota {
             return Ok(());
         }
         let added = match output {
-            Output::Jobs(jobs) => [1, jobs.len(), 0, 0],
-            Output::Rules(groups) => [1, 0, groups.iter().map(|it| it.group.rules.len().max(1)).sum(), 0],
-            Output::Alerting(fragment) => [1, 0, 0, fragment.integrations()],
+            Output::Jobs(jobs) => {
+                [1, jobs.iter().map(Job::mechanisms).sum(), 0, 0, 0, jobs.iter().map(|job| job.bytes).sum()]
+            }
+            Output::Rules(groups) => {
+                let rules = groups.iter().map(|it| it.group.rules.len().max(1)).sum();
+                [1, 0, rules, 0, 0, groups.iter().map(|it| it.group.estimated_bytes()).sum()]
+            }
+            Output::Alerting(fragment) => [1, 0, 0, fragment.integrations(), fragment.routes(), fragment.bytes],
         };
         let used = self.0.entry(namespace.to_owned()).or_default();
-        let totals: [usize; 4] = std::array::from_fn(|at| used[at] + added[at]);
-        let Limits { objects, jobs, rules, integrations } = policy.limits;
-        let limits = [("objects", objects), ("jobs", jobs), ("rules", rules), ("integrations", integrations)];
-        for ((what, max), total) in limits.into_iter().zip(totals) {
+        let totals: Usage = std::array::from_fn(|at| used[at] + added[at]);
+        let Limits { objects, jobs, rules, integrations, routes, bytes } = policy.limits;
+        let limits = COUNTED.into_iter().zip([objects, jobs, rules, integrations, routes, bytes]);
+        for ((what, max), total) in limits.zip(totals) {
             if max > 0 && total > max {
                 return Err(Rejection::Invalid(format!("its namespace would have {total} {what}, the limit is {max}")));
             }

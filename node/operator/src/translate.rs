@@ -55,7 +55,15 @@ pub fn translate(policy: &Policy, kind: Kind, object: &Value, tenant: &TenantId,
         }
         _ => scrape::jobs(&mut translator, spec, sources, &mut unavailable).map(Output::Jobs),
     });
-    let outcome = outcome.map_err(|error| Rejection::at("spec", error)).and_then(|(outcome, _)| outcome);
+    let outcome = outcome.map_err(|error| Rejection::at("spec", error)).and_then(|(outcome, pattern_bytes)| {
+        let (mut output, bytes) = (outcome?, pattern_bytes + translator.bytes);
+        match &mut output {
+            Output::Jobs(jobs) => jobs.iter_mut().take(1).for_each(|job| job.bytes = bytes),
+            Output::Alerting(fragment) => fragment.bytes = bytes,
+            Output::Rules(_) => {}
+        }
+        Ok(output)
+    });
     let ignored = translator.ignored.into_iter().take(IGNORED_MAX).collect();
     Translation { outcome, unavailable, references: translator.references, ignored }
 }

@@ -174,7 +174,7 @@ pub(super) const FLAGS: &[Flag] = &[
         "kubernetes.namespace-limits",
         "LIMITS",
         "",
-        "Limits of each untrusted namespace. They default to objects=500,jobs=1000,rules=5000,integrations=200, and 0 is unlimited.",
+        "Limits of each untrusted namespace. They default to objects=500,jobs=1000,rules=5000,integrations=200,routes=1000,bytes=268435456, and 0 is unlimited.",
     ),
     text(
         "kubernetes.matcher-strategy",

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use pharos_alertmanager::config::Config;
+use pharos_alertmanager::config::{Config, Receiver, Route};
 use pharos_alertmanager::send::{SenderOptions, sender, unavailable_sender};
 use pharos_alertmanager::template::Templates;
 use pharos_alertmanager::untrusted::{Loaded, sender_options};
@@ -15,8 +15,12 @@ use crate::rejection::Rejection;
 /// The route, receivers, inhibit rules and time intervals of one `AlertmanagerConfig`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Fragment {
-    /// The object's route is the only child of the root.
+    /// The object's route is the only child of the root. The API shows this, so it has placeholders for all Secrets.
     pub(crate) config: Config,
+    /// The receivers with the values of their Secrets, from which the senders are built.
+    pub(crate) receivers: Vec<Receiver>,
+    /// An estimate of its memory.
+    pub(crate) bytes: usize,
     pub(super) untrusted_namespace: Option<String>,
     /// The receivers that have placeholders instead of the values of their Secrets.
     pub(crate) unavailable: BTreeMap<String, Rejection>,
@@ -29,6 +33,14 @@ impl Fragment {
 
     pub(crate) fn integrations(&self) -> usize {
         self.config.receivers.iter().map(|receiver| receiver.integrations.len()).sum()
+    }
+
+    /// Returns the number of its routes and inhibit rules.
+    pub(crate) fn routes(&self) -> usize {
+        fn below(route: &Route) -> usize {
+            route.routes.iter().map(|child| 1 + below(child)).sum()
+        }
+        below(&self.config.route) + self.config.inhibit_rules.len()
     }
 
     /// Adds the object to `base`, with its route before all others, and returns the receivers that cannot send. The
@@ -57,7 +69,7 @@ impl Fragment {
             }
         };
         let mut unavailable = self.unavailable.clone();
-        for receiver in &receivers {
+        for receiver in &self.receivers {
             let senders = receiver.integrations.iter().map(|integration| {
                 let built = match self.unavailable.get(&receiver.name) {
                     Some(problem) => Err(problem.clone()),

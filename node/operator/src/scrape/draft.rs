@@ -1,6 +1,6 @@
 //! Completes the keys of a job with its scrape class, and with the steps that its object cannot override.
 
-use pharos_ingest::scrape::target::{SCRAPE_INTERVAL_LABEL, TENANT_LABEL, UNIX_SOCKET_LABEL};
+use pharos_ingest::scrape::target::{BUDGET_LABEL, SCRAPE_INTERVAL_LABEL, TENANT_LABEL, UNIX_SOCKET_LABEL};
 use pharos_model::tenant::ANONYMOUS;
 use serde_json::{Value, json};
 
@@ -52,7 +52,11 @@ impl Draft {
             self.keys.entry(key).or_insert(value);
         }
         self.missing = translator.missing.take();
-        translator.charge(self.text().len())?;
+        // Each static target gets a copy of the labels of its group.
+        let groups = self.keys.get("static_configs").into_iter().flat_map(items);
+        let copied: usize =
+            groups.map(|group| items(&group["targets"]).count() * group["labels"].to_string().len()).sum();
+        translator.charge(self.text().len() + copied)?;
         Ok(self)
     }
 
@@ -105,6 +109,9 @@ fn confinement(translator: &Translator<'_>) -> Vec<Value> {
     }
     if translator.tenant.as_str() != ANONYMOUS {
         steps.push(set(TENANT_LABEL, translator.tenant.as_str()));
+    }
+    if !translator.is_trusted {
+        steps.push(set(BUDGET_LABEL, &translator.id.namespace));
     }
     steps
 }

@@ -10,6 +10,8 @@ use serde::{Deserialize, Serialize};
 pub struct Job {
     pub config: Arc<ScrapeConfig>,
     filter: Filter,
+    /// An estimate of the memory of its object, for the first of its jobs.
+    pub(crate) bytes: usize,
 }
 
 /// How the first relabelling steps of a job select its targets.
@@ -23,6 +25,8 @@ pub(crate) struct Filter {
     pub(super) candidate: &'static str,
     pub(super) selector: String,
     pub(super) port: String,
+    /// The number of discovery mechanisms that the object lists.
+    pub(super) mechanisms: usize,
 }
 
 /// The number of targets that are left after each step.
@@ -36,16 +40,20 @@ pub struct Survivors {
 
 impl Job {
     pub(crate) fn new(config: ScrapeConfig, filter: Filter) -> Self {
-        Self { config: Arc::new(config), filter }
+        Self { config: Arc::new(config), filter, bytes: 0 }
     }
 
     pub(crate) fn unfiltered(config: ScrapeConfig) -> Self {
         Self::new(config, Filter::default())
     }
 
+    pub(crate) fn mechanisms(&self) -> usize {
+        self.filter.mechanisms.max(1)
+    }
+
     /// Counts the targets in the groups that discovery has found for this job.
     pub fn survivors(&self, groups: &[Arc<TargetGroup>]) -> Survivors {
-        let Self { config, filter: Filter { labels_end, port_end, .. } } = self;
+        let Self { config, filter: Filter { labels_end, port_end, .. }, .. } = self;
         let steps = &config.relabel_configs;
         let stages = [&steps[..*labels_end], &steps[*labels_end..*port_end], &steps[*port_end..]];
         let mut counts = [0; 4];

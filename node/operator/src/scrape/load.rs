@@ -12,6 +12,8 @@ use crate::policy::Policy;
 use crate::rejection::Rejection;
 use crate::sources::is_object_name;
 
+/// Maximum number of dropped targets that an untrusted job keeps for display.
+const DROPPED_TARGETS_MAX: u64 = 100;
 /// The operator's default interval.
 const INTERVAL_DEFAULT: PromDuration = PromDuration::from_secs(30);
 
@@ -29,6 +31,9 @@ pub(crate) fn load(translator: &Translator<'_>, draft: &Draft) -> Result<ScrapeC
     }
     if !translator.is_trusted {
         confine(translator, path, &mut config.discovery)?;
+        if !(1..DROPPED_TARGETS_MAX).contains(&config.keep_dropped_targets) {
+            config.keep_dropped_targets = DROPPED_TARGETS_MAX;
+        }
     }
     enforce(policy, &mut config);
     Ok(config)

@@ -100,7 +100,7 @@ impl Monitor<'_> {
             false => format!("the container port {port}"),
         });
         let (selector, port) = (self.selector.to_string(), port.unwrap_or_default());
-        draft.filter = Filter { labels_end, port_end: steps.len(), candidate, selector, port };
+        draft.filter = Filter { labels_end, port_end: steps.len(), candidate, selector, port, mechanisms: 1 };
         if is_pod {
             steps.extend(renamed(&[
                 ("namespace", "namespace"),

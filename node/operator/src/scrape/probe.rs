@@ -44,7 +44,7 @@ pub(super) fn draft(translator: &mut Translator<'_>, spec: &Value) -> Result<Dra
             steps.extend(steps::selecting("ingress", &selector));
             let (end, selector) = (steps.len(), selector.to_string());
             draft.filter =
-                Filter { labels_end: end, port_end: end, candidate: "Ingress", selector, port: String::new() };
+                Filter { labels_end: end, port_end: end, candidate: "Ingress", selector, ..Filter::default() };
             steps.extend(ingress_steps());
             let discovery = steps::discovery(translator, path, "ingress", ingress);
             draft.keys.insert("kubernetes_sd_configs".to_owned(), json!([discovery]));

@@ -7,7 +7,7 @@ use super::steps;
 use super::tables::{NAMES, RELABELINGS, SPEC};
 use crate::client::{CLIENT, TLS};
 use crate::fields::Rule::*;
-use crate::fields::{Fields, Rule, Translator, take_list, text};
+use crate::fields::{Fields, Rule, Translator, items, take_list, text};
 use crate::rejection::Rejection;
 
 const SCRAPE_CONFIG: &Fields = &[
@@ -105,5 +105,9 @@ pub(super) fn draft(translator: &mut Translator<'_>, spec: &Value) -> Result<Dra
     let name = text(&spec["jobName"]).map(|name| steps::set("job", name));
     let own = name.into_iter().chain(take_list(&mut keys, "relabel_configs")).collect();
     keys.insert("relabel_configs".to_owned(), own);
-    Draft::new("spec".to_owned(), translator.id.path(), keys).finish(translator, class, vec![steps::first()])
+    let mechanisms =
+        keys.iter().filter(|(key, _)| key.ends_with("_sd_configs")).flat_map(|(_, list)| items(list)).count();
+    let mut draft = Draft::new("spec".to_owned(), translator.id.path(), keys);
+    draft.filter.mechanisms = mechanisms;
+    draft.finish(translator, class, vec![steps::first()])
 }

@@ -104,8 +104,10 @@ fn a_receiver_without_a_usable_secret_keeps_its_integrations() {
     let sources = login("{good: \"http://h/hook\\n\", bad: 'hidden://h'}");
     let spec = format!("receivers: [{}]", ["good", "bad", "gone"].map(receiver).join(","));
     let fragment = fragment(&Policy::default(), &spec, &sources);
-    let Integration::Slack(slack) = &fragment.config.receivers[0].integrations[0] else { panic!("{fragment:?}") };
+    let Integration::Slack(slack) = &fragment.receivers[0].integrations[0] else { panic!("{fragment:?}") };
     assert_eq!(slack.api_url.as_ref().unwrap().expose(), "http://h/hook");
+    let spec = "receivers: [{name: r, webhookConfigs: [{url: 'http://h', httpConfig: {basicAuth: {username: {name: login, key: bad}}}}]}]";
+    assert!(!self::fragment(&Policy::default(), spec, &sources).config.to_yaml().contains("hidden"));
     assert!(!format!("{:?}", fragment.unavailable).contains("hidden"));
     let spec = format!("receivers: [{}, {}]", receiver("bad"), receiver("gone"));
     let (base, unavailable) = merged(&self::fragment(&Policy::default(), &spec, &sources), "base");

@@ -98,6 +98,25 @@ fn rules_stay_in_their_tenant_and_their_enforced_namespace() {
 }
 
 #[test]
+fn mechanisms_routes_and_patterns_count_towards_the_limits() {
+    let limits = Limits { jobs: 2, routes: 2, bytes: 100_000, ..Limits::default() };
+    let policy = Policy { limits, ..Policy::default() };
+    for (kind, spec, reason) in [
+        (Kind::ScrapeConfig, "dnsSDConfigs: [{names: [a]}, {names: [b]}, {names: [c]}]", "3 jobs"),
+        (Kind::ScrapeConfig, "relabelings: [{action: drop, regex: '.{900}a'}]", "bytes"),
+        (
+            Kind::AlertmanagerConfig,
+            "{route: {receiver: r, routes: [{}]}, inhibitRules: [{}], receivers: [{name: r}]}",
+            "3 routes",
+        ),
+    ] {
+        let output = translated(&policy, kind, spec, &Sources::new()).outcome.unwrap();
+        let rejection = Quota::default().admit(&policy, "shop", &output).expect_err(spec);
+        assert!(rejection.to_string().contains(reason), "{rejection}");
+    }
+}
+
+#[test]
 fn an_object_beyond_the_limit_of_its_namespace_is_not_counted() {
     let policy = Policy { limits: Limits { jobs: 3, ..Limits::default() }, ..trusting() };
     let (one, mut quota) = (job(&policy, Kind::ScrapeConfig, "{}"), Quota::default());

@@ -91,7 +91,8 @@ def delta(server, replica, name, start, at):
     return server.ask("POST", "/api/v1/otlp/v1/metrics", body.encode(), {"Content-Type": "application/json"})[0]
 
 
-def test_a_failover_counts_each_acknowledged_delta_once(server):
+@pytest.mark.parametrize("offset", [0, 5])
+def test_a_failover_counts_each_acknowledged_delta_once(server, offset):
     """The standby's deltas were acknowledged and dropped, for longer if an exporter was ahead."""
     skews, times, waiting = {"current": 0, "ahead": 25_000}, [now()], []
     while len(times) < 14 or waiting or times[-1] - times[12] < 2 * TIMEOUT_MS:
@@ -101,11 +102,22 @@ def test_a_failover_counts_each_acknowledged_delta_once(server):
             point = (name, times[-2] + skew, times[-1] + skew)
             assert len(times) > 13 or delta(server, 1, *point) == 200
             # A collector retries in any order.
-            waiting.insert(0, point)
+            waiting.insert(0, (name, point[1] + offset, point[2] + offset))
         statuses = [delta(server, 2, *point) for point in waiting]
         assert set(statuses) <= {200, 202, 503}
         waiting = [point for point, status in zip(waiting, statuses) if status == 503]
     assert [total(server, f"{name}_total", now() + MINUTE) for name in skews] == [len(times) - 1] * 2
+
+
+@pytest.mark.parametrize("offset", [-5, 5])
+def test_the_failover_of_a_quiet_pair_counts_each_delta_once(server, offset):
+    """The standby's first delta after the failure looked like any other that it sends before the elected server."""
+    interval, at = 2 * TIMEOUT_MS, now()
+    for end in (at - 2 * interval, at - interval):
+        assert [delta(server, replica, "n", end - interval + late, end + late) for replica, late in [(1, 0), (2, offset)]] == [200, 200]
+    eventually("the standby is elected", lambda: delta(server, 2, "n", at - interval + offset, at + offset) == 200, 15)
+    assert delta(server, 2, "n", at - 2 * interval + offset, at - interval + offset) == 200
+    assert total(server, "n_total") == 3
 
 
 def test_an_exporter_that_is_ahead_costs_other_series_no_late_samples(server):

@@ -53,7 +53,7 @@ pub struct BatchStartTimestamps {
 }
 
 /// The bits of a delta's ID from this one up are its source: a number for each election of an HA pair, or 0. A delta is a
-/// duplicate if another such source has counted one that is at least as new.
+/// duplicate if another such source has counted one that is about as new, or newer.
 pub const DELTA_SOURCE_SHIFT: u32 = 48;
 
 /// What distinguishes each delta of a batch from the other deltas of its series. A retry has the same ID. The lists are

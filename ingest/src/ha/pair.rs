@@ -118,6 +118,7 @@ impl Pair {
     fn apply_report(&mut self, claim: &Claim, report: &Report) -> bool {
         let timeout_ms = claim.failover_timeout_ms;
         let known_ms = self.current.until_ms.saturating_sub_unsigned(claim.lead_max_ms()).min(self.renewed_ms);
+        let lacks_deltas = self.lacks_deltas(claim);
         let progress = self.progress.get_or_insert_with(|| Progress::new(known_ms, timeout_ms));
         if claim.replica == self.current.replica {
             self.current.until_ms = self.current.until_ms.max(claim.until_ms());
@@ -133,13 +134,13 @@ impl Pair {
             return false;
         }
         progress.observe(report);
-        if progress.may_be_waiting() {
+        if progress.may_be_waiting() && !lacks_deltas {
             return false;
         }
         // Other signs of a failure than a standby that is ahead are less certain, and have to last longer.
         let is_certain = !progress.is_quiet() && is_ahead(claim, report, progress);
         let wait_ms = if is_certain { claim.renewal_interval_ms() } else { claim.lead_max_ms() };
-        let is_silent = claim.now_ms.abs_diff(self.renewed_ms) >= progress.missed_interval_ms + claim.lead_max_ms();
+        let is_silent = claim.now_ms.abs_diff(self.renewed_ms) >= progress.pause_max_ms(report) + claim.lead_max_ms();
         let others_until_ms = progress.reached_ms.saturating_add_unsigned(claim.lead_max_ms());
         if self.is_duplicate(claim) || !self.contest(claim, wait_ms) || !is_silent {
             return false;
@@ -192,11 +193,13 @@ impl Pair {
     pub(super) fn is_duplicate(&self, claim: &Claim) -> bool {
         let (Some(report), Some(progress)) = (&claim.report, &self.progress) else { return false };
         !is_ahead(claim, report, progress)
-            && !self.lacks_deltas(claim, report, progress)
+            && !self.lacks_deltas(claim)
             && claim.now_ms <= self.renewed_ms.saturating_add_unsigned(claim.lead_max_ms())
     }
 
-    fn lacks_deltas(&self, claim: &Claim, report: &Report, progress: &Progress) -> bool {
+    /// Returns whether a standby has deltas that the elected replica has not come to yet.
+    pub(super) fn lacks_deltas(&self, claim: &Claim) -> bool {
+        let (Some(report), Some(progress)) = (&claim.report, &self.progress) else { return false };
         let newest_ms = self.current.until_ms.saturating_sub_unsigned(claim.lead_max_ms());
         report.deltas_ms > Some(progress.reached_ms) || report.future_deltas_ms > Some(newest_ms)
     }

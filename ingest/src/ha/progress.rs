@@ -28,6 +28,9 @@ pub(super) struct Report {
     /// The same for deltas in the future, in terms of the newest timestamp.
     #[prost(int64, optional, tag = "5")]
     pub future_deltas_ms: Option<TimestampMs>,
+    /// The longest time that a delta covers.
+    #[prost(uint64, tag = "6")]
+    pub delta_interval_ms: u64,
 }
 
 /// The progress of the elected replica, in the time of its samples.
@@ -48,7 +51,7 @@ pub(super) struct Progress {
     targets: Vec<Target>,
     /// If the elected replica has missed a target but sent others, it has failed only once it is silent for this long.
     #[prost(uint64, tag = "6")]
-    pub missed_interval_ms: u64,
+    missed_interval_ms: u64,
 }
 
 impl Progress {
@@ -97,6 +100,12 @@ impl Progress {
         self.is_quiet() && !self.is_overdue
     }
 
+    /// Returns for how long the elected replica may be silent, because it is waiting for its next scrape or delta.
+    pub(super) fn pause_max_ms(&self, report: &Report) -> u64 {
+        let pause_ms = if self.may_be_waiting() { report.delta_interval_ms } else { self.missed_interval_ms };
+        pause_ms.min(PAUSE_MAX_MS as u64)
+    }
+
     /// Notes what a standby has sent. A retry changes nothing, and neither does a backlog.
     pub(super) fn observe(&mut self, report: &Report) {
         if !self.may_be_waiting() {
@@ -112,7 +121,7 @@ impl Progress {
         self.is_overdue |= self.sightings.len() > SIGHTINGS_MAX;
         let missed = report.sightings.iter().filter_map(|new| targets::observe(&mut self.targets, new)).min();
         if let Some(interval_ms) = missed.filter(|_| !self.is_overdue) {
-            (self.is_overdue, self.missed_interval_ms) = (true, interval_ms.min(PAUSE_MAX_MS as u64));
+            (self.is_overdue, self.missed_interval_ms) = (true, interval_ms);
         }
         if self.is_overdue {
             self.sightings = Vec::new();

@@ -34,6 +34,8 @@ pub(crate) struct Sent {
     /// How far another server must have come to have counted the deltas, for those in the past and those in the future.
     pub(super) deltas_ms: Option<TimestampMs>,
     pub(super) future_deltas_ms: Option<TimestampMs>,
+    /// The longest time that a delta covers, which is the maximum if it has no start.
+    pub(super) delta_interval_ms: u64,
 }
 
 impl Sent {
@@ -50,36 +52,23 @@ impl Sent {
         } else {
             ahead::insert(&mut self.ahead, series);
         }
-        self.sight(ts, series);
-    }
-
-    /// Notes that the next sample is a delta, whose `start_ms` is 0 if it is unknown. The other server may have given
-    /// its copy a slightly earlier timestamp.
-    pub(crate) fn expect_delta(
-        &mut self,
-        start_ms: TimestampMs,
-        ts: TimestampMs,
-        series: u64,
-        failover_timeout_ms: u64,
-    ) {
-        let mut tolerance_ms = failover_timeout_ms / DELTA_TOLERANCE_PARTS;
-        if (1..ts).contains(&start_ms) {
-            // Like two scrapes, its two ends show a quiet pair that an interval has passed.
-            self.sight(start_ms + 1, series);
-            tolerance_ms = tolerance_ms.min(ts.abs_diff(start_ms) / 2);
-        }
-        let position_ms = ts.saturating_sub_unsigned(tolerance_ms);
-        let newest_ms = if position_ms <= self.now_ms { &mut self.deltas_ms } else { &mut self.future_deltas_ms };
-        *newest_ms = (*newest_ms).max(Some(position_ms));
-    }
-
-    fn sight(&mut self, ts: TimestampMs, series: u64) {
         if self.sightings.len() <= SIGHTINGS_MAX {
             match self.sightings.iter_mut().rfind(|sighting| sighting.ts == ts) {
                 Some(sighting) => sighting.series = sighting.series.min(series),
                 None => self.sightings.push(Sighting { series, ts }),
             }
         }
+    }
+
+    /// Notes that a sample is a delta, whose `start_ms` is 0 if it is unknown. The other server may have given
+    /// its copy a slightly earlier timestamp.
+    pub(crate) fn add_delta(&mut self, start_ms: TimestampMs, ts: TimestampMs, failover_timeout_ms: u64) {
+        let interval_ms = if (1..ts).contains(&start_ms) { ts.abs_diff(start_ms) } else { u64::MAX };
+        self.delta_interval_ms = self.delta_interval_ms.max(interval_ms);
+        let position_ms =
+            ts.saturating_sub_unsigned((failover_timeout_ms / DELTA_TOLERANCE_PARTS).min(interval_ms / 2));
+        let newest_ms = if position_ms <= self.now_ms { &mut self.deltas_ms } else { &mut self.future_deltas_ms };
+        *newest_ms = (*newest_ms).max(Some(position_ms));
     }
 
     /// Returns how far the server has come. A timestamp in the future tells only about the clock of an exporter.

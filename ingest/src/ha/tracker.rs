@@ -75,7 +75,7 @@ impl Verdict {
                 let present = with_lead(pair.elected_ms)..=with_lead(claim.now_ms);
                 Self::Elected { pair: Arc::clone(pair), present }
             }
-            Some(_) if pair.may_be_waiting() || pair.is_duplicate(claim) => Self::Standby,
+            Some(_) if pair.may_be_waiting() && !pair.lacks_deltas(claim) || pair.is_duplicate(claim) => Self::Standby,
             _ => Self::Undecided,
         }
     }
@@ -242,6 +242,7 @@ fn report(sent: &Sent, settings: &Settings) -> Report {
         ahead: if is_far { sent.ahead.clone() } else { Vec::new() },
         deltas_ms: sent.deltas_ms,
         future_deltas_ms: sent.future_deltas_ms,
+        delta_interval_ms: sent.delta_interval_ms,
     }
 }
 

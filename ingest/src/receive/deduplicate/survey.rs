@@ -89,7 +89,7 @@ impl Survey {
                 if let Some(Times { ts, start_ms }) = times.filter(|it| tag.field != EXEMPLARS && it.ts <= ts_max) {
                     let sent = &mut survey.senders[sender].sent;
                     if is_delta {
-                        sent.expect_delta(start_ms, ts, hash, settings.failover_timeout_ms);
+                        sent.add_delta(start_ms, ts, settings.failover_timeout_ms);
                     }
                     newest_ms = newest_ms.max(ts);
                     sent.add(ts, hash);

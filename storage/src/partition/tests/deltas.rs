@@ -149,7 +149,7 @@ fn a_source_counts_only_what_is_newer_than_the_deltas_of_the_source_before() {
     let dir = tempfile::tempdir().unwrap();
     let partition = open(dir.path()).partition;
     count_from(1, &partition, &floats(&[(1_000, 1.0), (2_000, 20.0)]));
-    for (ts, value, duplicates) in [(4_000, 4_000.0, 0), (2_000, 20.0, 1), (1_999, 20.0, 1), (3_000, 300.0, 0)] {
+    for (ts, value, duplicates) in [(4_000, 4_000.0, 0), (2_000, 20.0, 1), (2_005, 20.0, 1), (3_000, 300.0, 0)] {
         assert_eq!(count_from(2, &partition, &floats(&[(ts, value)])), (duplicates, vec![]), "{ts}");
     }
     assert_eq!(stored(&partition).values.last(), Some(&4_321.0));

@@ -214,6 +214,21 @@ async fn totals_of_deltas_continue_and_count_no_retry() {
     assert_eq!(count(10, 5.0), (1, vec![RejectReason::UndecidableDelta]));
     count(20, 7.0);
     assert_eq!(stored(&node, "m").await, [(10, 5.0), (20, 12.0)]);
+    delete(&node, "m").await;
+    count(30, 1.0);
+    assert_eq!(stored(&node, "m").await, [(30, 1.0)]);
+}
+
+#[tokio::test]
+async fn a_series_that_only_paused_keeps_its_place_under_the_limit() {
+    let node = TestNode::new();
+    node.append(&series("paused"), 10, 5.0);
+    release_silent(&node).await;
+    let outcome = apply(&node, AppendLimits { series_max: 1, ..NO_WINDOW }, |builder| {
+        builder.limit_active_series(true);
+        ["first", "second", "paused"].into_iter().for_each(|name| builder.push_fresh(&series(name), 20, 5.0));
+    });
+    assert_eq!((outcome.1, stored(&node, "paused").await.len()), (vec![RejectReason::SeriesLimit], 2));
 }
 
 #[tokio::test]

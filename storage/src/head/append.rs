@@ -258,7 +258,8 @@ impl Head {
                 };
                 record_result(result, SamplePosition::Fresh(at), &mut response, &mut appender.counts);
             }
-            if appender.counts.series_created > created_before {
+            // A series that returns after a pause is no growth.
+            if appender.counts.series_created > created_before && !self.has_released_silent(fresh.labels.as_bytes()) {
                 on_created(&fresh.labels, self.series_charged_bytes() - charged_before);
             }
         }

@@ -48,6 +48,13 @@ impl Releases {
         self.traces.binary_search_by_key(&hash, |trace| trace.hash).ok().map(|at| self.traces[at])
     }
 
+    /// Makes the trace of a total an ordinary one, because the head has that total again.
+    pub(super) fn end_total(&mut self, hash: u64) {
+        if let Ok(at) = self.traces.binary_search_by_key(&hash, |trace| trace.hash) {
+            self.traces[at].is_total = false;
+        }
+    }
+
     #[inline]
     pub(super) fn keep_series(&mut self, slot: Slot) {
         if !self.chosen.is_empty() {

@@ -1,6 +1,7 @@
 //! Creates series within the limits of a record, and continues those that were [released](crate::head::release).
 
 use pharos_append::RejectReason;
+use pharos_model::sample::STALE_NAN_BITS;
 use pharos_model::{LabelSet, TimeRange, TimestampMs};
 
 use super::{AppendPath, RecordAppender};
@@ -32,7 +33,9 @@ impl Head {
             AppendPath::InOrder | AppendPath::OutOfOrder => {}
         }
         let spared = if appender.limits_active_series { self.ended_counts().markers as usize } else { 0 };
-        if self.index.len() - spared >= appender.series_max || !self.index.has_space_for(labels) {
+        // A series that only paused must not lose its place under the limit.
+        let has_place = appender.limits_active_series && trace.is_some_and(|trace| trace.bits != STALE_NAN_BITS);
+        if (!has_place && self.index.len() - spared >= appender.series_max) || !self.index.has_space_for(labels) {
             return Err(RejectReason::SeriesLimit);
         }
         if self.charged_bytes() >= appender.charged_bytes_max {
@@ -51,6 +54,7 @@ impl Head {
             // Deltas are added to the newest sample. This copy of it is hidden, because it may have been deleted since.
             self.push_newest(slot, total.ts, SampleValue::Float(total.bits), 0, appender.shared.files);
             self.tombstones.insert(series, vec![TimeRange::new(total.ts, total.ts)]);
+            self.releases.end_total(total.hash);
         }
         Ok(slot)
     }

@@ -1,9 +1,10 @@
 #!/usr/bin/env python3
 """Replaces all pods again and again on three nodes whose live series take half of the budget for heads.
 
-It passes if no series is refused and every sample can be read. The pods of each generation have a sender of their own,
-which retries in order, as an agent does. The rollouts take turns in how the old series end:
+It passes if no series is refused and every sample can be read. Senders retry in order, as agents do. Each generation
+of pods has its own, except in the first of these ways in which the old series end. The rollouts take turns in them:
 
+  shared   One sender scrapes the new pods one after another during an interval, and sends the markers two intervals later.
   markers  Their staleness markers come just before the new series.
   overlap  Their markers come two intervals after the new series, as those of Prometheus do.
   silence  They get no markers. This needs a period that is longer than two intervals and 40 s.
@@ -21,6 +22,8 @@ from servers import Server, servers
 
 STALE = struct.unpack("<d", struct.pack("<Q", 0x7FF0000000000002))[0]
 METRICS = 50
+# The number of requests into which staggered scrapes are divided.
+PARTS = 10
 
 
 def metric(node: Server, name: str) -> float:
@@ -34,6 +37,7 @@ class Generation:
     def __init__(self, nodes: list[Server], number: int, pods: int) -> None:
         self.nodes, self.number, self.pods = nodes, number, pods
         self.sender = ThreadPoolExecutor(1)
+        self.is_staggered = False
         self.requests: list[Future[float]] = []
         self.values: list[int] = []
 
@@ -49,14 +53,18 @@ class Generation:
             raise SystemExit(f"generation {self.number} got status {status}: {body.decode()}")
         return time.monotonic() - began
 
-    def push(self, value: float) -> Future[float]:
+    def push(self, value: float, pods: range | None = None) -> Future[float]:
         at_ms = now_ms()
-        self.requests.append(self.sender.submit(self.deliver, b"".join(self.encode(pod, at_ms, value) for pod in range(self.pods))))
+        request = b"".join(self.encode(pod, at_ms, value) for pod in pods or range(self.pods))
+        self.requests.append(self.sender.submit(self.deliver, request))
         return self.requests[-1]
 
-    def scrape(self) -> None:
+    def scrape(self, interval: float) -> None:
         self.values.append(len(self.values) + 1)
-        self.push(float(self.values[-1]))
+        parts = PARTS if self.is_staggered else 1
+        for part in range(parts):
+            time.sleep(interval / parts if part else 0)
+            self.push(float(self.values[-1]), range(part, self.pods, parts))
 
     def check(self, node: Server) -> int:
         """Checks the number and the sum of the samples of each series. Returns the number of all samples."""
@@ -90,7 +98,7 @@ def main() -> None:
     parser.add_argument("--period", type=float, default=300, help="seconds between rollouts")
     parser.add_argument("--rollouts", type=int, default=12)
     parser.add_argument("--interval", type=float, default=15, help="seconds between scrapes")
-    parser.add_argument("--endings", default="markers,overlap,silence")
+    parser.add_argument("--endings", default="shared,markers,overlap,silence")
     options = parser.parse_args()
     endings = options.endings.split(",")
     with servers() as group:
@@ -100,15 +108,18 @@ def main() -> None:
             ending = endings[(number - 1) % len(endings)] if number else "start"
             if number:
                 generations.append(Generation(nodes, number, generations[0].pods))
+            if ending == "shared":
+                generations[-1].sender = generations[-2].sender
+            generations[-1].is_staggered = "shared" in (ending, endings[number % len(endings)])
             # The first generation only has to show its interval.
             for scrape in range(round(options.period / options.interval) if number else 3):
                 time.sleep(max(0.0, due - time.monotonic()))
                 due += options.interval
                 if (ending, scrape) == ("markers", 0):
                     generations[-2].push(STALE).result()
-                elif (ending, scrape) == ("overlap", 2):
+                elif ending in ("overlap", "shared") and scrape == 2:
                     generations[-2].push(STALE)
-                generations[-1].scrape()
+                generations[-1].scrape(options.interval)
                 peak = max(peak, metric(nodes[0], "pharos_memory_head_usage_ratio"))
             waited = max(request.result() for request in generations[-1].requests)
             ratio, memory = metric(nodes[0], "pharos_memory_head_usage_ratio"), max(node.memory_mib() for node in nodes)

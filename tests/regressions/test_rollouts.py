@@ -1,6 +1,7 @@
 """Series that have ended count neither against the memory of the heads nor against the limits of tenants."""
 
 import struct
+import time
 
 import pytest
 from nodes import log_of
@@ -38,6 +39,17 @@ def test_rollouts_do_not_trip_the_memory_guard(group, pharos):
     assert total(server, f"count({ALL})", at) == 5000
     assert len(server.data("/api/v1/label/pod/values")) == 5 * 50
     assert "refusing new series" not in log_of(server)
+
+
+def test_an_explosion_holds_up_the_live_series_of_its_sender_only_briefly(group, pharos):
+    """A sender that waits sends nothing else, which must not be taken for the end of its series."""
+    server = group.pharos(pharos, "--storage.head.max-memory=2MB", ONE_PARTITION).ready()
+    for _ in range(2):
+        write(server, pods(0, now(), count=35))
+        time.sleep(1)
+    explosion = b"".join(series("requests", [now()], id=f"{n:032}") for n in range(4000))
+    status, body = server.write(compressed(pods(0, now(), count=35), explosion))
+    assert status == 400 and b'label "id" of metric "requests"' in body, body
 
 
 @pytest.mark.parametrize("limit", ["series_limit", "max_global_series_per_user", "max_global_series_per_metric"])

@@ -23,7 +23,7 @@ mod test_plan;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -59,6 +59,7 @@ pub struct MemoryGuard {
     liveness: Liveness,
     clock: Arc<dyn Clock>,
     limit_bytes: AtomicU64,
+    holds_live_series: AtomicBool,
     state: Mutex<State>,
     plan: watch::Sender<Arc<Plan>>,
     /// Notified when a write waits for the next plan.
@@ -102,6 +103,7 @@ impl MemoryGuard {
             liveness,
             clock,
             limit_bytes: limit_bytes.into(),
+            holds_live_series: AtomicBool::new(false),
             state,
             plan,
             wanted,
@@ -136,6 +138,11 @@ impl MemoryGuard {
         rounds.wait_for(|rounds| rounds.finished > begun).await.expect("the guard holds the sender");
     }
 
+    /// Records that a request which waits for a release also has samples of existing series.
+    pub(crate) fn note_held_live_series(&self) {
+        self.holds_live_series.store(true, Ordering::Relaxed);
+    }
+
     pub fn count_refused(&self, scope: Scope, samples: usize) {
         self.metrics.refused.with_label_values(&[scope.name()]).inc_by(samples as u64);
     }
@@ -162,6 +169,8 @@ impl MemoryGuard {
         let is_short = can_release && self.usage_ratio() >= METRICS_UNTIL;
         // This precedes the sizes, so that a release in between cannot make ended series look live.
         state.find_ending(&stores, is_short, now);
+        // A follower that lags finds all series silent.
+        state.ending.retain(|id, _| self.local.owner(PartitionId(*id)).is_some());
         let mut own = Report {
             ending: state.ending.clone(),
             limit_bytes: self.limit_bytes.load(Ordering::Relaxed),
@@ -176,6 +185,9 @@ impl MemoryGuard {
         let load = plan.highest_load(stores.iter().map(|(id, _)| usize::from(id.0)));
         if can_release {
             let (fullest, ending) = plan.fullest_node();
+            if self.holds_live_series.swap(false, Ordering::Relaxed) {
+                state.hold.note_blocked_series();
+            }
             state.hold.decide(fullest, ending, now);
         }
         state.track_offenders(&stores, load, now);
@@ -185,7 +197,7 @@ impl MemoryGuard {
         }
         let growing = state.peers.values().flat_map(|(report, _)| &report.growing).chain(&own.growing);
         plan.held_tenants = state.hold.is_holding().then(|| growing.cloned().collect());
-        plan.is_stalled = state.hold.is_stalled();
+        (plan.is_overlap, plan.is_stalled) = (state.hold.is_overlap(), state.hold.is_stalled());
         plan.set_offenders(state.peers.values().map(|(report, _)| &report.offenders).chain([&own.offenders]));
         if !self.local.cluster.supports(Feature::MemoryGuard) {
             plan.count_series(&self.plan(), stores.iter().map(|(id, store)| (id.0, store.series_by_tenant())));

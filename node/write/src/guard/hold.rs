@@ -16,16 +16,25 @@ const STALL_MAX: Duration = Duration::from_secs(20);
 const HOLD_MAX: Duration = Duration::from_secs(180);
 /// The part of the budget from which overdue series count. Some series are always overdue, because senders batch.
 const OVERDUE_MIN: f64 = 0.1;
+/// Series that are overdue this early in a hold cannot be so because the hold has blocked their sender.
+const UNBIASED: Duration = Duration::from_millis(1_500);
+/// Later, only this part of the budget counts, and only if the heads had room for [`CALM_MIN`] before the hold.
+const LATE_OVERDUE_MIN: f64 = 0.25;
+const CALM_MIN: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Default)]
 pub(super) struct Hold {
     phase: Phase,
     decided_at: Duration,
+    /// The last time at which the heads were at the first threshold.
+    short_at: Option<Duration>,
     /// The part of [`HOLD_MAX`] that is used up.
     spent: Duration,
     /// The time since which a release would have made room but has not, and the charge for the ended series then.
     unreleased: Option<(Duration, u64)>,
     is_stalled: bool,
+    is_overlap: bool,
+    blocks_live_series: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -34,10 +43,22 @@ enum Phase {
     #[default]
     Clear,
     Holding {
+        since: Duration,
         until: Duration,
+        overdue: Overdue,
     },
     /// The guard refuses series, until the heads are below the first threshold again.
     Over,
+}
+
+/// What overdue series say during a hold. A sender that waits sends nothing else, so its live series get overdue too.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Overdue {
+    /// They were overdue before any sender had to wait, so they are ending.
+    Ending,
+    /// They are probably ending, if they are many.
+    Likely,
+    Meaningless,
 }
 
 impl Hold {
@@ -45,9 +66,19 @@ impl Hold {
         matches!(self.phase, Phase::Holding { .. })
     }
 
+    /// Returns whether new series take the place of old ones that are ending, and may exist beside them meanwhile.
+    pub(super) fn is_overlap(&self) -> bool {
+        self.is_holding() && self.is_overlap
+    }
+
     /// Returns whether memory is short only because ended series are not being released.
     pub(super) fn is_stalled(&self) -> bool {
         self.is_stalled
+    }
+
+    /// Records that a request with samples of existing series is waiting.
+    pub(super) fn note_blocked_series(&mut self) {
+        self.blocks_live_series = true;
     }
 
     /// Takes in a measurement of the fullest node. `now` is a monotonic time.
@@ -55,22 +86,39 @@ impl Hold {
         let elapsed = now.saturating_sub(std::mem::replace(&mut self.decided_at, now));
         self.spent = if self.is_holding() { self.spent + elapsed } else { self.spent.saturating_sub(elapsed) };
         let fits_without = |bytes: u64| load.ratio() - load.share(bytes) < METRICS_FROM;
-        let has_ended = ending.is_worth_a_release(load);
-        self.watch_releases((has_ended && fits_without(ending.ended_bytes)).then_some(ending.ended_bytes), load, now);
-
-        let overdue_bytes = if load.share(ending.overdue_bytes) >= OVERDUE_MIN { ending.overdue_bytes } else { 0 };
-        let expects_room = (has_ended || overdue_bytes > 0) && fits_without(ending.ended_bytes + overdue_bytes);
-        self.phase = match self.phase {
-            _ if load.ratio() < METRICS_FROM => Phase::Clear,
-            Phase::Over => Phase::Over,
-            _ if self.is_stalled || self.spent >= HOLD_MAX => Phase::Over,
-            _ if expects_room => Phase::Holding { until: now + GRACE },
+        let has_ended = ending.is_worth_a_release(load) && fits_without(ending.ended_bytes);
+        self.watch_releases(has_ended.then_some(ending.ended_bytes), load, now);
+        if load.ratio() < METRICS_FROM {
+            (self.phase, self.blocks_live_series) = (Phase::Clear, false);
+            return;
+        }
+        let was_calm = self.short_at.replace(now).is_none_or(|at| now.saturating_sub(at) >= CALM_MIN);
+        let (since, mut until, mut overdue) = match self.phase {
+            Phase::Over => return,
+            Phase::Holding { since, until, overdue } => (since, until, overdue),
             // Growth stops at a ceiling, so a load this high comes from a start or from a lower budget.
-            Phase::Clear if load.ratio() >= ALL_FROM => Phase::Over,
-            Phase::Clear => Phase::Holding { until: now + GRACE },
-            Phase::Holding { until } if now < until => self.phase,
-            Phase::Holding { .. } => Phase::Over,
+            Phase::Clear if load.ratio() >= ALL_FROM => (now, now, Overdue::Meaningless),
+            Phase::Clear => (now, now + GRACE, if was_calm { Overdue::Likely } else { Overdue::Meaningless }),
         };
+        let overdue_share = load.share(ending.overdue_bytes);
+        let is_early = now.saturating_sub(since) <= UNBIASED;
+        if overdue == Overdue::Likely && is_early && overdue_share >= OVERDUE_MIN {
+            overdue = Overdue::Ending;
+        } else if overdue == Overdue::Likely && !is_early && self.blocks_live_series {
+            overdue = Overdue::Meaningless;
+        }
+        let is_ending = match overdue {
+            Overdue::Ending => true,
+            Overdue::Likely => overdue_share >= LATE_OVERDUE_MIN,
+            Overdue::Meaningless => false,
+        };
+        let is_ending = is_ending && fits_without(ending.ended_bytes + ending.overdue_bytes);
+        if has_ended || is_ending {
+            until = now + GRACE;
+        }
+        self.is_overlap = is_ending && overdue == Overdue::Ending;
+        let is_over = now >= until || self.is_stalled || self.spent >= HOLD_MAX;
+        self.phase = if is_over { Phase::Over } else { Phase::Holding { since, until, overdue } };
     }
 
     fn watch_releases(&mut self, ended_bytes: Option<u64>, load: Load, now: Duration) {
@@ -113,6 +161,24 @@ mod tests {
             let held = held_for(&mut hold, 0..600, |_| percentages);
             assert_eq!((held, hold.is_stalled()), (seconds, is_stalled), "{percentages:?}");
         }
+    }
+
+    #[test]
+    fn series_that_the_hold_itself_may_have_made_overdue_do_not_prolong_it() {
+        let overdue_later = |percent| move |second: u64| [83, 0, if second < 3 { 0 } else { percent }];
+        assert_eq!(held_for(&mut Hold::default(), 0..60, overdue_later(20)), 6);
+        let (mut of_new_pods, mut of_all_pods) = (Hold::default(), Hold::default());
+        of_all_pods.note_blocked_series();
+        assert_eq!(held_for(&mut of_all_pods, 0..60, overdue_later(50)), 6);
+        assert_eq!((held_for(&mut of_new_pods, 0..60, overdue_later(50)), of_new_pods.is_overlap()), (60, false));
+    }
+
+    #[test]
+    fn new_series_overlap_with_those_that_were_overdue_before_the_hold() {
+        let mut hold = Hold::default();
+        hold.note_blocked_series();
+        assert_eq!((held_for(&mut hold, 0..20, |second| [80 + second, 0, 25 + second]), hold.is_overlap()), (20, true));
+        assert_eq!((held_for(&mut hold, 20..40, |_| [99, 0, 5]), hold.is_overlap()), (5, false));
     }
 
     #[test]

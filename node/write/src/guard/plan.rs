@@ -16,6 +16,8 @@ use super::report::{
 const CEILING_MIN: f64 = 0.83;
 /// They also let a fuller node grow by this part of its budget.
 const CEILING_STEP: f64 = 0.03;
+/// The part of the budget up to which new series may exist beside those that they replace. The node's reserve covers it.
+const OVERLAP_MAX: f64 = 1.1;
 /// The assumed charge for a series, where a ceiling has to be expressed as a number of series.
 const SERIES_BYTES: u64 = 512;
 /// The cause of refusals while releases fail.
@@ -69,6 +71,8 @@ pub struct Plan {
     nodes: Vec<(Load, Ending)>,
     /// The tenants whose new series wait for a release. While it is `Some`, the load alone refuses nothing.
     pub(super) held_tenants: Option<BTreeSet<String>>,
+    /// Whether new series wait only from [`OVERLAP_MAX`], because those that they replace are ending.
+    pub(super) is_overlap: bool,
     /// Whether ended series are the cause of any refusals, because releases fail.
     pub(super) is_stalled: bool,
 }
@@ -116,7 +120,11 @@ impl Plan {
     /// Returns whether a new series that is not refused has to wait for a release.
     pub(crate) fn holds(&self, partition: usize, tenant: &TenantId, metric: &str) -> bool {
         let Some((held, allowance)) = self.held_tenants.as_ref().zip(self.allowance(partition)) else { return false };
-        let from = if held.contains(tenant.as_str()) { METRICS_FROM } else { ALL_FROM };
+        let from = match (self.is_overlap, held.contains(tenant.as_str())) {
+            (true, _) => OVERLAP_MAX,
+            (false, true) => METRICS_FROM,
+            (false, false) => ALL_FROM,
+        };
         allowance.load.ratio() >= from && !is_essential(metric)
     }
 
@@ -243,7 +251,7 @@ impl Plan {
     }
 }
 
-/// Adds up what may soon be free in these partitions. As with sizes, the replica that reports the most counts.
+/// Adds up what may soon be free in these partitions. During an election, two nodes may report the same one.
 fn ending_of(partitions: &[usize], reports: &[(NodeId, &Report)]) -> Ending {
     let of_partition = |at: &usize| {
         let reported = reports.iter().filter_map(|(_, report)| report.ending.get(&(*at as u16)).copied());

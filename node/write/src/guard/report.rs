@@ -31,7 +31,7 @@ pub(super) struct Report {
     /// The charge for each partition that the node has a replica of.
     pub partitions: BTreeMap<u16, u64>,
     pub offenders: Offenders,
-    /// The part of each partition's charge that may soon be free. It is reported only while memory is short.
+    /// What may soon be free in each partition that the node leads. It is reported only while memory is short.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub ending: BTreeMap<u16, Ending>,
     /// The tenants whose series have grown enough to make them wait for a release.

@@ -19,7 +19,7 @@ use super::route::Route;
 use super::routing::TenantRouting;
 use super::split::Selection;
 use super::{RETRY_AFTER, WriteRouter, scan_batch};
-use crate::guard::{Ceiling, MemoryGuard, Plan};
+use crate::guard::{Ceiling, MemoryGuard, Plan, Scope};
 use crate::series_limit::Verdict;
 
 /// Maximum time for which a batch waits for higher ceilings or for headroom. The sender is then asked to retry.
@@ -28,6 +28,15 @@ const DELAY_MAX: Duration = Duration::from_secs(10);
 const HEADROOM_PAUSE: Duration = Duration::from_millis(25);
 /// The pause of a batch that waits for a release. Each round costs a lookup and a measurement.
 const RELEASE_PAUSE: Duration = Duration::from_millis(250);
+/// Maximum time for which a scrape or a rule waits for a release. Nobody would retry it, and its next run must not be
+/// late, so its new series are then refused.
+const OWN_WRITE_HOLD_MAX: Duration = Duration::from_secs(2);
+
+#[derive(Clone, Copy, Debug)]
+struct Round {
+    is_repeat: bool,
+    may_hold: bool,
+}
 
 /// The series that one round does not propose.
 #[derive(Debug, Default)]
@@ -50,12 +59,14 @@ impl WriteRouter {
         route: &Route,
         outcome: &mut AppendOutcome,
     ) -> Result<(), AppendError> {
-        let deadline = Instant::now() + DELAY_MAX;
+        let began = Instant::now();
+        let deadline = began + DELAY_MAX;
         let (mut pending, mut is_repeat) = (vec![true; batch.fresh.len()], false);
         loop {
             let plan = guard.plan();
+            let round = Round { is_repeat, may_hold: batch.request.is_some() || began.elapsed() < OWN_WRITE_HOLD_MAX };
             let Admission { refused, held, waiting, grant } =
-                self.admit(guard, &plan, batch, &route.routing, &mut pending, is_repeat, outcome).await?;
+                self.admit(guard, &plan, batch, &route.routing, &mut pending, round, outcome).await?;
             let has_progress = pending.contains(&true);
             let ceilings = self.ceilings(&plan, batch);
             let mut delayed = self
@@ -64,6 +75,9 @@ impl WriteRouter {
             drop(grant);
             record_refused(guard, &plan, batch, &refused, outcome);
             let is_held = !held.is_empty();
+            if is_held && batch.known.iter().any(|known| !is_stale(known.value)) {
+                guard.note_held_live_series();
+            }
             delayed.extend(held);
             if delayed.is_empty() && waiting.is_empty() {
                 return Ok(());
@@ -103,7 +117,7 @@ impl WriteRouter {
         batch: &Arc<SampleBatch>,
         routing: &Arc<TenantRouting>,
         pending: &mut [bool],
-        is_repeat: bool,
+        Round { is_repeat, may_hold }: Round,
         outcome: &mut AppendOutcome,
     ) -> Result<Admission, AppendError> {
         let (limits, is_restricted) = (self.global_limits(&batch.tenant, routing), plan.restricts(&batch.tenant));
@@ -126,6 +140,7 @@ impl WriteRouter {
             series = without_existing(guard, batch, lookups.await?).await?;
         }
 
+        series.iter_mut().filter(|series| series.is_held && !may_hold).for_each(|it| it.refusal = Some(Scope::All));
         // The plan comes first, so that the series which it refuses take none of the tenant's headroom.
         let refused: Vec<_> = series.extract_if(.., |series| series.refusal.is_some()).collect();
         refused.iter().for_each(|series| pending[series.samples.clone()].fill(false));

@@ -333,7 +333,7 @@ impl Member {
 
     /// Asks for permission to stop this node within `duration` from now, at most [`STOP_LEASE_MAX`]. Returns whether a
     /// lease backs it, or the reason why the node must wait. There is no lease while the cluster has nodes of an older
-    /// release, or if the node belongs to no group that has a quorum.
+    /// release, if the node belongs to no group that has a quorum, or if it is too broken to get one.
     pub async fn request_stop(&self, duration: Duration) -> Result<bool, String> {
         self.stop_leases.request(duration).await
     }

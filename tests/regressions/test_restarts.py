@@ -64,12 +64,15 @@ def test_a_node_is_ready_only_once_it_has_caught_up(group, pharos):
     """The release was ready at once. The node hears no leader while it listens at an address that it does not advertise."""
     nodes = at_rest(cluster(group, pharos, 3, TWO_PARTITIONS))
     [listen] = [flag for flag in nodes[2].command if flag.startswith("--cluster.listen-address=")]
+    eventually("leases are in effect", lambda: status(nodes[2])["protocol"] >= 8, 15)
     nodes[2].kill()
     eventually("the others accept writes", lambda: nodes[0].write(compressed(series("m", [now()])))[0] == 204, 30)
     start_with(nodes[2], f"--cluster.listen-address=127.0.0.1:{free_port()}", listen.replace("listen", "advertise"))
     eventually("it serves requests", lambda: nodes[2].ask("GET", "/api/v1/status/buildinfo")[0] == 200, 30)
     code, reason = nodes[2].ask("GET", "/-/ready")
     assert code == 503 and b"catch up" in reason
+    assert run(pharos, "cluster", "drain", status(nodes[2])["node"], f"--url={url(nodes[0])}", "--timeout=1s").returncode == 1
+    assert can_stop(pharos, nodes[2], "--lease=1m", "--timeout=30s"), "its outdated metadata does not block its repair"
     nodes[2].kill()
     start_with(nodes[2], listen).ready()
     assert metric(nodes[2], "prometheus_tsdb_head_series") == 1

@@ -15,7 +15,7 @@ use tracing::{debug, info};
 
 use super::report_collector::ReportCollector;
 use crate::controller::ControllerLimits;
-use crate::meta::{LeaseChange, StopLease, Topology};
+use crate::meta::{LeaseChange, MetaError, StopLease, Topology};
 use crate::status::{ClusterStatus, NodeName};
 
 /// Maximum duration of a stop lease.
@@ -45,8 +45,7 @@ impl StopLeases {
     pub(super) async fn request(&self, duration: Duration) -> Result<bool, String> {
         let node = self.reports.node();
         let (meta, own) = (node.meta(), NodeName::from(node.node_id()));
-        // An outdated topology does no harm, because no lease is granted at its revision.
-        drop(timeout(META_WAIT_MAX, meta.read_topology()).await);
+        let read = within(META_WAIT_MAX, meta.read_topology()).await;
         let topology = Arc::clone(&meta.topology().borrow());
         let mut status = self.status(&topology).await;
         if status.metadata.voters.is_empty() {
@@ -58,11 +57,20 @@ impl StopLeases {
         if !Feature::StopLeases.is_in(topology.protocol()) || !status.needs_stop_lease(&own) {
             return Ok(false);
         }
+        if let Err(reason) = read {
+            // No lease is granted at an outdated revision, and the restart may be what repairs this node.
+            return if status.is_out_of_service(&own) {
+                Ok(false)
+            } else {
+                Err(format!("no lease was granted: {reason}"))
+            };
+        }
         // A renewal must not shorten what an earlier request was promised.
         let left_ms = self.remaining_ms(&topology).get(&node.node_id()).copied().unwrap_or(0);
         let duration_ms = left_ms.max(duration.min(STOP_LEASE_MAX).as_millis() as u64);
         let lease = StopLease { revision: topology.revision + 1, process: self.process, duration_ms };
-        let granted = self.change(LeaseChange::Grant { node: node.node_id(), lease }, duration).await;
+        let grant = meta.change_stop_lease(LeaseChange::Grant { node: node.node_id(), lease });
+        let granted = within(duration.min(META_WAIT_MAX), grant).await;
         granted.map_err(|reason| format!("no lease was granted: {reason}"))?;
         info!(duration_ms, "this node has permission to stop");
         Ok(true)
@@ -80,9 +88,9 @@ impl StopLeases {
             for (&holder, lease) in &topology.stop_leases {
                 let has_expired = !remaining.contains_key(&holder) && node.meta_group().status().is_leader;
                 let has_restarted = holder == node.node_id() && lease.process != self.process && !node.is_starting();
-                if has_expired || has_restarted && node.catch_up().await {
+                if has_expired || has_restarted && timeout(META_WAIT_MAX, node.catch_up()).await == Ok(true) {
                     let end = LeaseChange::End { node: holder, revision: lease.revision };
-                    if let Err(reason) = self.change(end, META_WAIT_MAX).await {
+                    if let Err(reason) = within(META_WAIT_MAX, node.meta().change_stop_lease(end)).await {
                         debug!(%holder, reason, "cannot end a stop lease, retrying");
                     }
                 }
@@ -94,13 +102,6 @@ impl StopLeases {
         }
     }
 
-    async fn change(&self, change: LeaseChange, wait_max: Duration) -> Result<(), String> {
-        match timeout(wait_max.min(META_WAIT_MAX), self.reports.node().meta().change_stop_lease(change)).await {
-            Ok(changed) => changed.map_err(|error| with_causes(&error)),
-            Err(_) => Err("the metadata group did not respond in time".to_owned()),
-        }
-    }
-
     /// Returns the time that is left of each lease that has not expired.
     fn remaining_ms(&self, topology: &Topology) -> BTreeMap<NodeId, u64> {
         let (now, mut first_seen) = (self.reports.clock.monotonic(), self.first_seen.lock());
@@ -109,5 +110,12 @@ impl StopLeases {
             Some((*node, lease.duration_ms.checked_sub(age.as_millis() as u64)?))
         };
         topology.stop_leases.iter().filter_map(remaining).collect()
+    }
+}
+
+async fn within<T>(wait_max: Duration, request: impl Future<Output = Result<T, MetaError>>) -> Result<T, String> {
+    match timeout(wait_max, request).await {
+        Ok(result) => result.map_err(|error| with_causes(&error)),
+        Err(_) => Err("the metadata group did not respond in time".to_owned()),
     }
 }

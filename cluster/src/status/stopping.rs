@@ -45,13 +45,22 @@ impl ClusterStatus {
         })
     }
 
+    /// Returns whether the other nodes already count this one as down in all of its groups.
+    pub(crate) fn is_out_of_service(&self, node: &NodeName) -> bool {
+        let sets = self.partitions.iter().flat_map(|partition| self.voter_sets(partition)).chain([self.meta_voters()]);
+        let mut own = sets.flatten().filter(|voter| voter.id == node);
+        own.all(|voter| voter.is_broken() || voter.is(|node| node.health.starting))
+    }
+
     /// Any active node may become a voter of the metadata group during its lease.
     fn may_vote(&self, node: &NodeStatus) -> bool {
         node.state == MemberState::Active || self.metadata.voters.contains(&node.id)
     }
 
     fn meta_voters(&self) -> Vec<Voter<'_>> {
-        self.metadata.voters.iter().map(|id| self.voter(id, Some(true))).collect()
+        // The status does not say which of a node's replicas are stalled.
+        let keeps_up = |id: &NodeName| !self.nodes.iter().any(|node| node.id == *id && node.replicas_stalled > 0);
+        self.metadata.voters.iter().map(|id| self.voter(id, Some(keeps_up(id)))).collect()
     }
 
     /// Returns the voters of a partition, and those that it will have after a move in progress.
@@ -83,6 +92,10 @@ impl Voter<'_> {
         self.is(|node| node.alive && node.health.disk_error.is_none())
     }
 
+    fn is_broken(&self) -> bool {
+        !self.is_up() || self.keeps_up == Some(false)
+    }
+
     fn is_leaving(&self) -> bool {
         self.is(|node| node.health.stopping || node.stop_lease_ms.is_some())
     }
@@ -103,8 +116,8 @@ fn group_needs(voters: &[Voter<'_>], node: &NodeName) -> bool {
     // A group of one or two can never spare a voter. It is enough there that the other one works.
     let needed = (voters.len() / 2 + 1).min(voters.len() - 1);
     // Neither a lost quorum nor a broken replica may block the restart that repairs it.
-    let is_broken = (!own.is_up() || own.keeps_up == Some(false)) && !others().any(Voter::is_leaving);
-    has_quorum(voters) && !is_broken && others().filter(|voter| voter.is_reliable()).count() < needed
+    let is_excused = own.is_broken() && !others().any(Voter::is_leaving);
+    has_quorum(voters) && !is_excused && others().filter(|voter| voter.is_reliable()).count() < needed
 }
 
 /// Returns whether one more lease besides `leases` could cost a group of `voters` its quorum.

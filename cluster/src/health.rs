@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 /// The faults of a node that is running. Nodes of older releases report none.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeHealth {
-    /// Whether the node has not been ready yet since its process started.
+    /// Whether the node is not ready yet, because it catches up or loads its rules after its start.
     #[serde(default)]
     pub starting: bool,
     /// Whether the node has been told to shut down. It may still serve requests for a while.

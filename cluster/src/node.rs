@@ -104,7 +104,7 @@ pub struct ClusterOptions {
     pub topology: TopologyView,
     /// The supported protocol versions. Tests override them to simulate old nodes.
     pub spoken: Versions,
-    /// Whether the node reports that it is starting until the application calls [`RaftNode::set_started`].
+    /// Whether the node reports that it is starting until the application calls [`RaftNode::set_starting`].
     pub is_starting: bool,
 }
 
@@ -408,9 +408,9 @@ impl RaftNode {
         Ok(())
     }
 
-    /// Records that the application is ready to serve.
-    pub fn set_started(&self) {
-        self.starting.store(false, Ordering::Relaxed);
+    /// Records whether the application is not ready to serve yet.
+    pub fn set_starting(&self, is_starting: bool) {
+        self.starting.store(is_starting, Ordering::Relaxed);
     }
 
     pub fn is_starting(&self) -> bool {

@@ -121,6 +121,8 @@ struct Chain {
     position: u64,
     started: Duration,
     has_segments: bool,
+    /// Whether its base has the versions of the manifests, and is in the receipt.
+    has_format_2: bool,
     /// The number of takeovers of the store when the chain was started.
     takeovers: u64,
     /// A segment whose write has an unknown outcome. It must be repeated with the same contents.
@@ -250,7 +252,8 @@ impl Shipper {
             is_awaited: self.awaited.load(Ordering::Relaxed) > chain.position,
             is_pressed: self.context.budget.is_half_used(),
         };
-        let renews = is_renewal_due(self.context.clock.monotonic().saturating_sub(chain.started), chain.has_segments);
+        let renews = is_renewal_due(self.context.clock.monotonic().saturating_sub(chain.started), chain.has_segments)
+            || (!chain.has_format_2 && self.leadership.all_nodes_read_format_2());
         // A renewal does not wait for its turn, because the segments must keep flowing meanwhile.
         let permit = renews.then(|| self.context.bases.try_acquire().ok()).flatten();
         if chain.position == end {

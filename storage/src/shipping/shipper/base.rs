@@ -31,13 +31,15 @@ impl Shipper {
             self.partition.recorder().discard_before(position);
         }
         let versions = self.publish_manifests().await?;
+        let has_format_2 = versions.is_some();
         let first = ObjectName { chain, number: 0, until_ms, kind: ObjectKind::Part };
         let (last, object) = self.put_parts(export, first, versions).await?;
 
         // The write below may take effect even if it fails, and a replay would then ignore the previous chain.
         work.chain = None;
         self.put(last, object).await?;
-        work.chain = Some(Chain { last, position, started, has_segments: false, takeovers, unconfirmed: None });
+        work.chain =
+            Some(Chain { last, position, started, has_segments: false, has_format_2, takeovers, unconfirmed: None });
         work.garbage = listing.objects;
         self.partition.recorder().discard_before(position);
         self.record_shipped(position, caught_up_ms);

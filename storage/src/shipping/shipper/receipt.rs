@@ -65,6 +65,8 @@ impl Shipper {
             .manifests
             .retain(|tenant, version| TenantId::new(tenant).is_ok_and(|id| !self.catalog.is_deleted(&id, *version)));
         if stored.as_ref() != Some(&receipt) {
+            // A later leader may have written a newer receipt since the read.
+            self.leadership.confirm(self.id(), self.owner).await.map_err(ShipError::Leadership)?;
             within(REQUEST_TIMEOUT, &key, receipt.write(bucket, self.id())).await?;
         }
         Ok(())

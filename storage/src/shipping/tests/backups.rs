@@ -108,6 +108,18 @@ async fn a_chain_that_is_older_than_the_manifests_and_empty_blocks_leave_no_hole
 }
 
 #[tokio::test]
+async fn a_chain_from_before_an_upgrade_is_replaced_by_one_that_the_receipt_names() {
+    let leader = Leader::new();
+    leader.append(1);
+    leader.ship().await;
+    leader.leadership.has_format_2.store(true, Ordering::SeqCst);
+    leader.ship().await;
+    let without_wal = empty_bucket();
+    sync(&leader.node.bucket, &without_wal, "state").await;
+    assert_eq!(Vec::from_iter(holes(&without_wal).await.iter().map(|hole| hole.kind)), [HoleKind::ShippedWal]);
+}
+
+#[tokio::test]
 async fn after_the_loss_of_any_object_a_hole_is_found_or_nothing_is_missing() {
     let (leader, copied) = (leader().await, empty_bucket());
     advance(&leader, 2).await;

@@ -361,6 +361,7 @@ impl Manifest {
     /// Returns the time before which data files certainly have all samples of the head. Unlike
     /// [`Self::sealed_until_ms`], it leaves out the files of a backup, whose blocks the head may since have added to.
     pub(crate) fn complete_until_ms(&self) -> Option<TimestampMs> {
+        // A compacted file needs such a span too, because a release may have narrowed it, or it may be a substitute.
         let is_complete = |file: &&FileEntry| self.leader.is_some() && !file.is_imported() && file.has_block_span();
         self.all_files().filter(is_complete).map(|file| file.end_ms).max()
     }

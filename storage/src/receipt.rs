@@ -46,6 +46,11 @@ impl PartitionReceipt {
         write(bucket, &Self::key(partition), self).await
     }
 
+    /// Writes a receipt that is void until the store's claim has this mark.
+    pub(crate) async fn prepare(&self, bucket: &Bucket, partition: PartitionId, mark: &str) -> Result<(), ObjectError> {
+        bucket.put(&Self::key(partition), encode(mark, self)).await
+    }
+
     /// Returns the partitions that have a receipt, which may be void.
     pub(crate) async fn partitions(bucket: &Bucket) -> Result<Vec<PartitionId>, ObjectError> {
         let keys = bucket.list(DIRECTORY).await?;
@@ -106,8 +111,12 @@ async fn read<T: DeserializeOwned + Send>(bucket: &Bucket, key: &str) -> Result<
 
 async fn write(bucket: &Bucket, key: &str, content: &(impl Serialize + Sync)) -> Result<(), ObjectError> {
     let mark = bucket.read_claim_of_any_format().await?.map(|claim| claim.mark).unwrap_or_default();
-    let bytes = serde_json::to_vec(&Stored { format: FORMAT, mark, content }).expect("a receipt is plain data");
     // This follows the read, so that a cluster which has been replaced does not write under its successor's mark.
     bucket.ensure_owned().await?;
-    bucket.put(key, bytes.into()).await
+    bucket.put(key, encode(&mark, content)).await
+}
+
+fn encode(mark: &str, content: &impl Serialize) -> Bytes {
+    let stored = Stored { format: FORMAT, mark: mark.to_owned(), content };
+    serde_json::to_vec(&stored).expect("a receipt is plain data").into()
 }

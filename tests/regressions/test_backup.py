@@ -134,7 +134,7 @@ def test_a_store_that_is_given_back_after_a_compaction_keeps_the_samples_of_the_
     assert "2023-11-15T10:01:00Z" in output(pharos, "backup", "give-back", store, "--yes")
     assert run(pharos, "backup", "verify", store).returncode == 1
     assert count(start_with(live, flag).ready()) == 7
-    seal(live, 135, 6)
+    seal(live, 135, 5)
     assert count(live) == 8
     output(pharos, "backup", "verify", store)
 

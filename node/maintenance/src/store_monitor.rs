@@ -217,6 +217,10 @@ impl StoreMonitor {
     /// Returns the manifests that seem to be newer in the store, or `None` if the store cannot be listed. Fails if
     /// this node's disk is an old copy.
     async fn find_outdated(&self) -> Result<Option<Vec<Outdated>>, RestoreError> {
+        // A store that was given back may have a single manifest that must be adopted, so none is left out.
+        if self.adopter.bucket.takeovers() > 0 {
+            return Ok(Some(self.adopter.find_outdated(usize::MAX).await?));
+        }
         let compare = async {
             match &self.counter {
                 Some(counter) if counter.is_behind().await? => Ok(None),

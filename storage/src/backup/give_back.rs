@@ -168,10 +168,10 @@ impl GiveBack {
         }
         let mut claim = takeover.previous;
         claim.given_back += 1;
-        bucket.replace_claim(&claim).await?;
         for (partition, receipt) in receipts {
-            receipt.write(bucket, partition).await?;
+            receipt.prepare(bucket, partition, &claim.mark).await?;
         }
+        bucket.replace_claim(&claim).await?;
         Ok(bucket.delete(KEY).await?)
     }
 }

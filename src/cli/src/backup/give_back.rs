@@ -40,10 +40,10 @@ pub(super) async fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     } else {
         output.note(format_args!(
             "Cluster {by} has already deleted data files of cluster {previous}, which gets the files that replaced them \
-             and the unsealed samples of {by}.\n\n{}",
+             and the unsealed samples of {by}. Stop its nodes before you go on.\n\n{}",
             table_of_holes(&holes)
         ))?;
-        format!("Its nodes exit. Start all of them once with --object-store.restore-from={previous}.")
+        format!("Start all of its nodes once with --object-store.restore-from={previous}.")
     };
     if confirm::proceed(matches)? {
         Box::pin(plan.run(&bucket)).await?;

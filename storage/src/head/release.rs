@@ -17,8 +17,7 @@ use crate::index::Slot;
 use crate::record::SeriesRef;
 
 // Applying a record depends on the traces, so their bounds are part of its format: see `docs/format/append-record.md`.
-/// A head has room for this many traces for each of its series, and at least for the minimum.
-const TRACES_PER_SERIES: usize = 2;
+/// A head has room for one trace for each of its series, which their charge covers, and at least for this many.
 const TRACES_MIN: usize = 256;
 
 #[derive(Debug, Default)]
@@ -69,7 +68,7 @@ impl Releases {
 
     /// Adds traces. The oldest ones are evicted beyond the room for a head of `series` series.
     fn add_traces(&mut self, mut traces: Vec<Trace>, series: usize) {
-        let room = (series * TRACES_PER_SERIES).max(TRACES_MIN).max(self.traces.len());
+        let room = series.max(TRACES_MIN).max(self.traces.len());
         traces.append(&mut self.traces);
         traces.sort_by_key(|trace| (trace.hash, Reverse(trace.ts)));
         traces.dedup_by_key(|trace| trace.hash);

@@ -67,11 +67,11 @@ def test_a_node_is_ready_only_once_it_has_caught_up(group, pharos):
     eventually("leases are in effect", lambda: status(nodes[2])["protocol"] >= 8, 15)
     nodes[2].kill()
     eventually("the others accept writes", lambda: nodes[0].write(compressed(series("m", [now()])))[0] == 204, 30)
-    start_with(nodes[2], f"--cluster.listen-address=127.0.0.1:{free_port()}", listen.replace("listen", "advertise"))
+    start_with(nodes[2], f"--cluster.listen-address=127.0.0.1:{free_port()}", listen.replace("listen", "advertise"), "--cluster.zone=new")
     eventually("it serves requests", lambda: nodes[2].ask("GET", "/api/v1/status/buildinfo")[0] == 200, 30)
     code, reason = nodes[2].ask("GET", "/-/ready")
     assert code == 503 and b"catch up" in reason
-    assert run(pharos, "cluster", "drain", status(nodes[2])["node"], f"--url={url(nodes[0])}", "--timeout=1s").returncode == 1
+    eventually("its new zone raises the revision", lambda: status(nodes[0])["revision"] > status(nodes[2])["revision"], 15)
     assert can_stop(pharos, nodes[2], "--lease=1m", "--timeout=30s"), "its outdated metadata does not block its repair"
     nodes[2].kill()
     start_with(nodes[2], listen).ready()

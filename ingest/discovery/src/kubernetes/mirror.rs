@@ -112,7 +112,8 @@ fn apply(state: &mut Arc<Mirrored>, event: Event<Value>, path: &str) {
             let state = Arc::make_mut(state);
             (state.error, state.status) = (None, None);
         }
-        Event::Failed { error, status } if state.error.as_ref() != Some(&error) => {
+        // The text differs between attempts, because it has the URL.
+        Event::Failed { error, status } if state.error.is_none() || state.status != status => {
             if state.error.is_none() {
                 warn!(path, error, "cannot read Kubernetes objects, keeping the known ones and retrying");
             }

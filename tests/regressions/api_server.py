@@ -79,7 +79,7 @@ class _Handler(BaseHTTPRequestHandler):
         if "watch" not in query:
             with api.changed:
                 items = [found for key, found in api.objects.items() if is_wanted(key)]
-                return self.respond(200, {"metadata": {"resourceVersion": str(len(api.log))}, "items": items})
+                return self.respond(200, {"kind": "List", "metadata": {"resourceVersion": str(len(api.log))}, "items": items})
         self.respond(200)
         version = int(query["resourceVersion"])
         while not refusal():

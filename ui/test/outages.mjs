@@ -32,6 +32,7 @@ const PAGES = {
   runbooks: ["PharosDown", "PharosDown"],
   targets: ["scraped by node 127.0.0.1:", /unhealthy only \((\?|≥ \d)\)[^]*targets of node 127.0.0.1:/],
   "service-discovery": ["3 targets", "targets of node 127.0.0.1:"],
+  kubernetes: ["reads no Kubernetes objects", "reads no Kubernetes objects"],
   cluster: ["serves this page", /Node 127.0.0.1:\d+ is not responding/],
   "active-queries": ["Slow queries", "no list of queries from node 127.0.0.1:"],
   store: ["WAL shipping", /nodes' disks\s+(unknown|at least)/],

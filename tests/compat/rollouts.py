@@ -7,7 +7,7 @@ of pods has its own, except in the first of these ways in which the old series e
   shared   One sender scrapes the new pods one after another during an interval, and sends the markers two intervals later.
   markers  Their staleness markers come just before the new series.
   overlap  Their markers come two intervals after the new series, as those of Prometheus do.
-  silence  They get no markers. This needs a period that is longer than two intervals and 40 s.
+  silence  They get no markers. This needs a period that is longer than two intervals and 50 s.
 
 The defaults take an hour. Needs `pip install cramjam`.
 """
@@ -112,7 +112,7 @@ def main() -> None:
                 generations[-1].sender = generations[-2].sender
             generations[-1].is_staggered = "shared" in (ending, endings[number % len(endings)])
             # The first generation only has to show its interval.
-            for scrape in range(round(options.period / options.interval) if number else 3):
+            for scrape in range(round(options.period / options.interval) if number else 4):
                 time.sleep(max(0.0, due - time.monotonic()))
                 due += options.interval
                 if (ending, scrape) == ("markers", 0):

@@ -20,7 +20,7 @@ const OVERDUE_MIN: f64 = 0.1;
 const UNBIASED: Duration = Duration::from_millis(1_500);
 /// Later, only this part of the budget counts, and only if the heads had room for [`CALM_MIN`] before the hold.
 const LATE_OVERDUE_MIN: f64 = 0.25;
-const CALM_MIN: Duration = Duration::from_secs(30);
+const CALM_MIN: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Default)]
 pub(super) struct Hold {

@@ -160,7 +160,6 @@ async fn follow(app: &App, controller: &Arc<Mutex<Controller>>, mut events: Even
         app.apply_objects(applied.clone()).await;
         app.kubernetes.rounds.send_modify(|rounds| *rounds += 1);
         app.kubernetes.metrics.show(&applied);
-        events.report_failures(&applied, is_leader);
         let mut pause = STEP_PAUSE;
         for (change, news) in changes {
             if let Err(error) = node.meta().change_kubernetes_objects(change).await {
@@ -173,6 +172,8 @@ async fn follow(app: &App, controller: &Arc<Mutex<Controller>>, mut events: Even
             // The leader applies its own changes sooner, but still limits their rate.
             (is_failing, pause) = (false, STEP_PAUSE / 2);
         }
+        // This follows the verdicts, so that the newest Event of a failing object is not its acceptance.
+        events.report_failures(&applied, is_leader);
         sleep(pause).await;
     }
 }

@@ -116,6 +116,7 @@ def test_a_bad_object_affects_only_itself_and_prometheus_yml_affects_none(group,
     eventually("the good monitor is scraped", lambda: scrapes(target, "/good/0"), 20)
     evaluates(server, 1)
     assert [metric(server, f'pharos_kubernetes_objects{{state="{state}"}}') for state in ["accepted", "failing", "rejected"]] == [3, 1, 2]
+    eventually("the Events are created", lambda: api.reasons("good"), 10)
     assert (api.reasons("bad"), api.reasons("no-ca")) == (["Rejected"], ["Accepted", "Failing"])
 
 

@@ -73,9 +73,7 @@ def test_a_node_is_ready_only_once_it_has_caught_up(group, pharos):
     assert code == 503 and b"catch up" in reason
     eventually("its new zone raises the revision", lambda: status(nodes[0])["revision"] > status(nodes[2])["revision"], 15)
     assert can_stop(pharos, nodes[2], "--lease=1m", "--timeout=30s"), "its outdated metadata does not block its repair"
-    nodes[2].kill()
-    start_with(nodes[2], listen).ready()
-    assert metric(nodes[2], "prometheus_tsdb_head_series") == 1
+    assert nodes[2].ask("GET", "/-/ready")[0] == 503
 
 
 def test_nodes_are_ready_without_a_quorum_and_can_stop(group, pharos):

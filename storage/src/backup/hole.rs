@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-use chrono::{DateTime, SecondsFormat};
 use pharos_model::TimestampMs;
+use pharos_model::time::rfc3339;
 use serde::Serialize;
 
 /// Data that a store once had, and lacks now. A field that is `None` does not narrow it down.
@@ -54,7 +54,7 @@ impl fmt::Display for Hole {
         if let Some(partition) = self.partition {
             write!(f, "partition {partition}, ")?;
         }
-        match (self.min_time_ms.map(time), self.max_time_ms.map(time)) {
+        match (self.min_time_ms.map(rfc3339), self.max_time_ms.map(rfc3339)) {
             (Some(from), Some(to)) => write!(f, "samples from {from} to {to}: ")?,
             (Some(from), None) => write!(f, "samples from {from} on: ")?,
             (None, Some(to)) => write!(f, "samples up to {to}: ")?,
@@ -63,9 +63,4 @@ impl fmt::Display for Hole {
         }
         f.write_str(&self.reason)
     }
-}
-
-pub(super) fn time(ms: TimestampMs) -> String {
-    let time = DateTime::from_timestamp_millis(ms);
-    time.map_or_else(|| ms.to_string(), |time| time.to_rfc3339_opts(SecondsFormat::Secs, true))
 }

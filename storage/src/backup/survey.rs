@@ -16,13 +16,14 @@ use std::sync::Arc;
 use futures::{StreamExt, TryStreamExt, stream};
 use pharos_fs::FileSystem;
 use pharos_model::causes::with_causes;
+use pharos_model::time::rfc3339;
 use pharos_model::{PartitionId, TenantId, TimeRange, TimestampMs};
 
 pub use self::receipts::check_receipts;
 use self::seam::HeadEdge;
 pub use self::seam::TenantRange;
 use super::error::BackupError;
-use super::hole::{Hole, HoleKind, time};
+use super::hole::{Hole, HoleKind};
 use super::inventory::Inventory;
 use crate::inspect::{CheckDepth, check_file};
 use crate::keys::{SHIPPED_ROOT, folder};
@@ -197,11 +198,11 @@ impl Survey<'_> {
             findings.holes.push(lost(reason));
         }
         if let Some((from_ms, until_ms)) = head.and_then(|head| head.unproven_gap(&manifest)) {
-            let from = from_ms.map_or_else(String::new, |from_ms| format!("from {} ", time(from_ms)));
+            let from = from_ms.map_or_else(String::new, |from_ms| format!("from {} ", rfc3339(from_ms)));
             findings.notes.push(format!(
                 "tenant {tenant} has no samples {from}until {} in partition {partition}, and the WAL is from a release \
                  that does not record whether it had any",
-                time(until_ms)
+                rfc3339(until_ms)
             ));
         }
         if let Some(range) = head.and_then(|head| head.samples) {
@@ -219,7 +220,7 @@ impl Survey<'_> {
         findings: &mut Findings,
     ) -> Result<(), BackupError> {
         for lost in manifest.lost_in(TimeRange::ALL) {
-            let (from, to) = (time(lost.min_ts), time(lost.max_ts));
+            let (from, to) = (rfc3339(lost.min_ts), rfc3339(lost.max_ts));
             findings
                 .notes
                 .push(format!("a repair gave up {} samples of tenant {tenant} from {from} to {to}", lost.samples));

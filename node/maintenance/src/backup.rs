@@ -73,8 +73,9 @@ impl Rehearsal<'_> {
         } else if !unshipped.is_empty() {
             // This is no proof of a hole, because shipping may be off, or the store may be of an earlier release.
             notes.push(format!(
-                "these partitions have no shipped WAL, so they have only the samples that are in data files: {}",
-                unshipped.join(", ")
+                "there is no shipped WAL of partition {}, so only samples in data files would be restored there, \
+                 which is harmless for a partition that had received nothing by the time of the last shipping",
+                unshipped.join(", partition ")
             ));
         }
         let Some(state) = state else {

@@ -70,7 +70,8 @@ pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let (source, found) = runtime.block_on(BlockSource::open(folder, download_dir))?;
     if found.is_empty() {
         anyhow::bail!(
-            "{} has no blocks: pass the directory that contains block directories such as 01HV8Z2J4T0000000000000000, each with a meta.json",
+            "{} has no blocks: pass the directory that contains block directories such as 01HV8Z2J4T0000000000000000, each with a meta.json. \
+             The newest hours of a Prometheus are only in its WAL: to import them, take a snapshot (docs/manual/migration.md#import-history)",
             folder.display()
         );
     }

@@ -8,7 +8,8 @@ const LISTED_MAX: usize = 20;
 
 pub(super) fn about_data(plan: &Plan, missing: &MissingData) -> Vec<String> {
     let periods = missing.periods.iter().map(|period| {
-        format!("the rules found no samples from {} to {}", rfc3339(period.start_ms), rfc3339(period.end_ms))
+        let (start, end) = (rfc3339(period.start_ms), rfc3339(period.end_ms));
+        format!("the rules found no samples from {start} to {end}, and the gap may be longer")
     });
     let selectors = missing.selectors.iter().map(|(selector, rule)| {
         format!("rule {}: the selector {selector} matched no series", plan.rules[*rule].rule().name())

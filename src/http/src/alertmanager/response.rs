@@ -53,7 +53,7 @@ impl Rejection {
     }
 
     pub(super) fn not_configured() -> Self {
-        let text = "the Alertmanager is disabled because this cluster has no alertmanager.yml: set --alertmanager.config.file on each node, or configure all nodes with `pharos cluster config push alertmanager.yml FILE`";
+        let text = "the Alertmanager is disabled because this cluster has no alertmanager.yml: set --alertmanager.config.file on each node, or configure all nodes with `pharos cluster config push alertmanager.yml FILE`, which needs --web.enable-admin-api";
         Self::Text { status: StatusCode::SERVICE_UNAVAILABLE, text: text.to_owned(), retry_after: None }
     }
 }

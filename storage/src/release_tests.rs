@@ -37,7 +37,7 @@ fn end(node: &TestNode, name: &str, ts: TimestampMs) {
 
 fn sweep_at(node: &TestNode, seconds: u64) {
     node.partition.set_clock(Duration::from_secs(seconds));
-    node.partition.sweep();
+    node.partition.sweep(None);
 }
 
 /// Lets all series go silent, and releases them.
@@ -137,6 +137,21 @@ fn a_series_is_silent_after_two_of_its_intervals_and_half_a_minute() {
     }
     node.append(&series("once"), 15_000, 1.0);
     assert_eq!(active(&node), 1, "an exporter may repeat its timestamp");
+}
+
+#[test]
+fn a_regular_series_is_awaited_until_its_next_sample() {
+    let node = TestNode::new();
+    let awaits_after = |second: u64| {
+        sweep_at(&node, second);
+        node.append(&series("m"), second as i64 * 1_000, 1.0);
+        node.partition.set_clock(Duration::from_secs(second + 5));
+        [5, 6].map(|awaited_s| {
+            node.partition.sweep(Some(Duration::from_secs(awaited_s)));
+            node.partition.ending_bytes().unwrap().2 > 0
+        })
+    };
+    assert_eq!([awaits_after(0), awaits_after(60)], [[false, false], [true, false]]);
 }
 
 #[test]

@@ -41,6 +41,19 @@ def test_rollouts_do_not_trip_the_memory_guard(group, pharos):
     assert "refusing new series" not in log_of(server)
 
 
+def test_new_pods_wait_for_old_ones_whose_next_sample_is_not_due_yet(group, pharos):
+    """The old pods are scraped once a minute, and the new ones appear just after a scrape."""
+    server, at = group.pharos(pharos, "--storage.head.max-memory=2MB", ONE_PARTITION).ready(), now() - 10 * MINUTE
+    for scraped_at in (at, at + MINUTE):
+        write(server, pods(0, scraped_at, count=44))
+        time.sleep(2.2)
+    new = pods(1, at + MINUTE, count=44)
+    assert server.write(compressed(new))[0] == 503
+    write(server, pods(0, at + 2 * MINUTE, STALE, count=44))
+    assert send(server, new) == (204, b"")
+    assert stored(server) == 3 * 3 * 44
+
+
 def test_an_explosion_holds_up_the_live_series_of_its_sender_only_briefly(group, pharos):
     """A sender that waits sends nothing else, which must not be taken for the end of its series."""
     server = group.pharos(pharos, "--storage.head.max-memory=2MB", ONE_PARTITION).ready()

@@ -258,11 +258,14 @@ impl State {
         for (id, store) in stores {
             store.set_clock(now);
             if is_sweep_due {
-                store.sweep();
+                store.sweep(self.hold.held_for(now));
             }
             if is_short {
-                let found =
-                    store.ending_bytes().map(|(ended_bytes, overdue_bytes)| Ending { ended_bytes, overdue_bytes });
+                let found = store.ending_bytes().map(|(ended_bytes, overdue_bytes, awaited_bytes)| Ending {
+                    ended_bytes,
+                    overdue_bytes,
+                    awaited_bytes,
+                });
                 self.ending.extend(found.or_else(|| previous.get(&id.0).copied()).map(|ending| (id.0, ending)));
             }
         }

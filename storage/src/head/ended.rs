@@ -38,6 +38,7 @@ pub(super) struct EndedSeries {
     markers: RoaringBitmap,
     silent: RoaringBitmap,
     overdue: u64,
+    awaited: u64,
 }
 
 /// The series of a head, by whether they have ended.
@@ -48,6 +49,8 @@ pub struct EndedCounts {
     pub silent: u64,
     /// The series that had missed a sample at the last sweep, but were not silent yet.
     pub overdue: u64,
+    /// The overdue series, and those whose next sample was still awaited.
+    pub awaited: u64,
 }
 
 impl EndedCounts {
@@ -111,9 +114,10 @@ impl Head {
         }
     }
 
-    /// Finds the series that have become silent, and counts those that are overdue.
-    pub(crate) fn sweep(&mut self, now_s: u16) {
-        let (mut silent, mut overdue) = (Vec::new(), 0);
+    /// Finds the series that have become silent, and counts those that are overdue. A series with a known interval is
+    /// also awaited if it has had no sample in the last `awaited_s` seconds.
+    pub(crate) fn sweep(&mut self, now_s: u16, awaited_s: u16) {
+        let (mut silent, mut overdue, mut awaited) = (Vec::new(), 0, 0);
         for slot in self.index.live_slots() {
             match self.series[slot as usize].activity {
                 Activity::Unknown => {
@@ -123,15 +127,19 @@ impl Head {
                     let (idle_s, interval_s) = (now_s.wrapping_sub(at_s), u16::from(interval_s));
                     let silence_s = if interval_s == 0 { SILENCE_DEFAULT_S } else { 2 * interval_s + SILENCE_EXTRA_S };
                     let is_overdue = interval_s > 0 && idle_s > interval_s + 1;
-                    if (is_overdue || idle_s >= silence_s) && self.can_release(Slot(slot)) {
-                        if idle_s >= silence_s { silent.push(Slot(slot)) } else { overdue += 1 }
+                    let is_awaited = is_overdue || (interval_s > 0 && idle_s >= awaited_s);
+                    if idle_s >= silence_s && self.can_release(Slot(slot)) {
+                        silent.push(Slot(slot));
+                    } else if is_awaited && self.can_release(Slot(slot)) {
+                        overdue += u64::from(is_overdue);
+                        awaited += 1;
                     }
                 }
                 Activity::Silent | Activity::Marker => {}
             }
         }
         silent.into_iter().for_each(|slot| self.set_activity(slot, Activity::Silent));
-        self.ended.overdue = overdue;
+        (self.ended.overdue, self.ended.awaited) = (overdue, awaited);
     }
 
     /// Returns false for a total of delta histograms that may continue, because nothing else could keep that total.
@@ -141,9 +149,9 @@ impl Head {
     }
 
     pub(crate) fn ended_counts(&self) -> EndedCounts {
-        let EndedSeries { markers, silent, overdue, .. } = &self.ended;
+        let EndedSeries { markers, silent, overdue, awaited, .. } = &self.ended;
         let series = self.index.len() as u64;
-        EndedCounts { series, markers: markers.len(), silent: silent.len(), overdue: *overdue }
+        EndedCounts { series, markers: markers.len(), silent: silent.len(), overdue: *overdue, awaited: *awaited }
     }
 
     /// Returns the number of series of a metric that have not ended.

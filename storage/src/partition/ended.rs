@@ -27,21 +27,27 @@ impl Partition {
         u16::try_from(self.clock_s.load(Ordering::Relaxed)).ok()
     }
 
-    /// Looks for silent series, unless the partition is busy. It visits every series.
-    pub fn sweep(&self) {
+    /// Looks for silent series, unless the partition is busy. It visits every series. Regular series that have had no
+    /// sample for `awaited_for` are counted as awaited, as overdue ones always are.
+    pub fn sweep(&self, awaited_for: Option<Duration>) {
+        let awaited_s = awaited_for.and_then(|time| u16::try_from(time.as_secs()).ok()).unwrap_or(u16::MAX);
         let Some(mut state) = self.state.try_write_for(LOCK_WAIT_MAX) else { return };
         let Some(now_s) = self.now_s() else { return };
         let State { heads, by_tenant, .. } = &mut *state;
-        by_tenant.values().for_each(|number| heads[*number as usize].sweep(now_s));
+        by_tenant.values().for_each(|number| heads[*number as usize].sweep(now_s, awaited_s));
     }
 
-    /// Estimates the charge for the ended series and for the overdue ones. Returns `None` if the partition is busy.
-    pub fn ending_bytes(&self) -> Option<(u64, u64)> {
+    /// Estimates the charge for the ended, the overdue and the awaited series. Returns `None` if the partition is busy.
+    pub fn ending_bytes(&self) -> Option<(u64, u64, u64)> {
         let state = self.state.try_read_for(LOCK_WAIT_MAX)?;
-        Some(state.tenant_heads().fold((0, 0), |(ended, overdue), head| {
+        Some(state.tenant_heads().fold((0, 0, 0), |(ended, overdue, awaited), head| {
             let counts = head.ended_counts();
             let series_bytes = head.charged_bytes() / counts.series.max(1);
-            (ended + counts.ended() * series_bytes, overdue + counts.overdue * series_bytes)
+            (
+                ended + counts.ended() * series_bytes,
+                overdue + counts.overdue * series_bytes,
+                awaited + counts.awaited * series_bytes,
+            )
         }))
     }
 

@@ -18,8 +18,9 @@ const HOLD_MAX: Duration = Duration::from_secs(180);
 const OVERDUE_MIN: f64 = 0.1;
 /// Series that are overdue this early in a hold cannot be so because the hold has blocked their sender.
 const UNBIASED: Duration = Duration::from_millis(1_500);
-/// Later, only this part of the budget counts, and only if the heads had room for [`CALM_MIN`] before the hold.
-const LATE_OVERDUE_MIN: f64 = 0.25;
+/// A hold continues while series that take this part of the budget have had no sample since it began, however long their
+/// interval is. That needs the heads to have had room for [`CALM_MIN`] before the hold.
+const AWAITED_MIN: f64 = 0.25;
 const CALM_MIN: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Default)]
@@ -56,7 +57,7 @@ enum Phase {
 enum Overdue {
     /// They were overdue before any sender had to wait, so they are ending.
     Ending,
-    /// They are probably ending, if they are many.
+    /// They are probably ending, if they are many. So may be those whose next sample is not due yet.
     Likely,
     Meaningless,
 }
@@ -64,6 +65,12 @@ enum Overdue {
 impl Hold {
     pub(super) fn is_holding(&self) -> bool {
         matches!(self.phase, Phase::Holding { .. })
+    }
+
+    /// Returns how long the current hold has lasted.
+    pub(super) fn held_for(&self, now: Duration) -> Option<Duration> {
+        let Phase::Holding { since, .. } = self.phase else { return None };
+        Some(now.saturating_sub(since))
     }
 
     /// Returns whether new series take the place of old ones that are ending, and may exist beside them meanwhile.
@@ -107,16 +114,14 @@ impl Hold {
         } else if overdue == Overdue::Likely && !is_early && self.blocks_live_series {
             overdue = Overdue::Meaningless;
         }
-        let is_ending = match overdue {
-            Overdue::Ending => true,
-            Overdue::Likely => overdue_share >= LATE_OVERDUE_MIN,
-            Overdue::Meaningless => false,
-        };
-        let is_ending = is_ending && fits_without(ending.ended_bytes + ending.overdue_bytes);
-        if has_ended || is_ending {
+        self.is_overlap = overdue == Overdue::Ending && fits_without(ending.ended_bytes + ending.overdue_bytes);
+        let may_be_ending = overdue != Overdue::Meaningless
+            && !self.blocks_live_series
+            && load.share(ending.awaited_bytes) >= AWAITED_MIN
+            && fits_without(ending.ended_bytes + ending.awaited_bytes);
+        if has_ended || self.is_overlap || may_be_ending {
             until = now + GRACE;
         }
-        self.is_overlap = is_ending && overdue == Overdue::Ending;
         let is_over = now >= until || self.is_stalled || self.spent >= HOLD_MAX;
         self.phase = if is_over { Phase::Over } else { Phase::Holding { since, until, overdue } };
     }
@@ -140,7 +145,11 @@ mod tests {
         let is_held = |second: &u64| {
             let [used_bytes, ended_bytes, overdue_bytes] = at(*second);
             let load = Load { used_bytes, limit_bytes: 100 };
-            hold.decide(load, Ending { ended_bytes, overdue_bytes }, Duration::from_secs(*second));
+            hold.decide(
+                load,
+                Ending { ended_bytes, overdue_bytes, awaited_bytes: overdue_bytes },
+                Duration::from_secs(*second),
+            );
             hold.is_holding()
         };
         seconds.filter(is_held).count()
@@ -171,6 +180,21 @@ mod tests {
         of_all_pods.note_blocked_series();
         assert_eq!(held_for(&mut of_all_pods, 0..60, overdue_later(50)), 6);
         assert_eq!((held_for(&mut of_new_pods, 0..60, overdue_later(50)), of_new_pods.is_overlap()), (60, false));
+    }
+
+    #[test]
+    fn a_hold_lasts_until_the_old_series_have_shown_that_they_continue() {
+        let held = |awaited_until: u64| {
+            let mut hold = Hold::default();
+            let is_held = |second: &u64| {
+                let awaited_bytes = if (2..awaited_until).contains(second) { 50 } else { 0 };
+                let load = Load { used_bytes: 83, limit_bytes: 100 };
+                hold.decide(load, Ending { awaited_bytes, ..Ending::default() }, Duration::from_secs(*second));
+                hold.is_holding()
+            };
+            (0..150).filter(is_held).count()
+        };
+        assert_eq!([held(0), held(60), held(150)], [6, 65, 150]);
     }
 
     #[test]

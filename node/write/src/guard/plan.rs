@@ -255,11 +255,12 @@ impl Plan {
 fn ending_of(partitions: &[usize], reports: &[(NodeId, &Report)]) -> Ending {
     let of_partition = |at: &usize| {
         let reported = reports.iter().filter_map(|(_, report)| report.ending.get(&(*at as u16)).copied());
-        reported.max_by_key(|ending| ending.ended_bytes.saturating_add(ending.overdue_bytes))
+        reported.max_by_key(|ending| ending.ended_bytes.saturating_add(ending.awaited_bytes))
     };
     partitions.iter().filter_map(of_partition).fold(Ending::default(), |sum, ending| Ending {
         ended_bytes: sum.ended_bytes.saturating_add(ending.ended_bytes),
         overdue_bytes: sum.overdue_bytes.saturating_add(ending.overdue_bytes),
+        awaited_bytes: sum.awaited_bytes.saturating_add(ending.awaited_bytes),
     })
 }
 

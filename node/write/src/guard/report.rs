@@ -44,6 +44,8 @@ pub(super) struct Report {
 pub(super) struct Ending {
     pub ended_bytes: u64,
     pub overdue_bytes: u64,
+    /// The overdue series, and the regular ones that have had no sample since the node's hold began.
+    pub awaited_bytes: u64,
 }
 
 impl Ending {

@@ -62,7 +62,7 @@ mod tests {
             let limits = Arc::new(SeriesLimits { default: limit, ..SeriesLimits::default() });
             let (rule, counts) = (
                 ReleaseRule { is_memory_short, threshold, limits },
-                EndedCounts { series: 320, markers, silent, overdue: 0 },
+                EndedCounts { series: 320, markers, silent, ..EndedCounts::default() },
             );
             assert_eq!(rule.is_due(&TenantId::anonymous(), counts), expected, "{rule:?} {counts:?}");
         }

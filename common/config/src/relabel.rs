@@ -189,34 +189,34 @@ impl RelabelConfig {
         Ok(())
     }
 
-    /// Applies the rule. Returns `false` if the set is dropped. `room` is the number of bytes that it may still grow by.
-    fn apply(&self, labels: &mut LabelSetBuilder, validation: NameValidation, room: &mut usize) -> bool {
-        let Some(source) = self.source_value(labels) else { return false };
+    /// Applies the rule, and returns whether the set is kept, or `None` if it would grow by more than `room` bytes.
+    fn apply(&self, labels: &mut LabelSetBuilder, validation: NameValidation, room: &mut usize) -> Option<bool> {
+        let source = self.source_value(labels)?;
         let value = match self.action {
-            Action::Keep => return self.regex.regex.is_match(&source),
-            Action::Drop => return !self.regex.regex.is_match(&source),
-            Action::KeepEqual => return labels.get(&self.target_label).unwrap_or_default() == source,
-            Action::DropEqual => return labels.get(&self.target_label).unwrap_or_default() != source,
+            Action::Keep => return Some(self.regex.regex.is_match(&source)),
+            Action::Drop => return Some(!self.regex.regex.is_match(&source)),
+            Action::KeepEqual => return Some(labels.get(&self.target_label).unwrap_or_default() == source),
+            Action::DropEqual => return Some(labels.get(&self.target_label).unwrap_or_default() != source),
             Action::Replace => {
-                let Some(captures) = self.regex.regex.captures(&source) else { return true };
-                if captures.expanded_len(&self.target_label) + captures.expanded_len(&self.replacement)
-                    > GROWTH_BYTES_MAX
-                {
-                    return false;
+                let Some(captures) = self.regex.regex.captures(&source) else { return Some(true) };
+                let bytes = captures.expanded_len(&self.target_label) + captures.expanded_len(&self.replacement);
+                if bytes > GROWTH_BYTES_MAX {
+                    return None;
                 }
                 let (target, value) = (captures.expand(&self.target_label), captures.expand(&self.replacement));
-                return !validation.is_label_name(&target) || set_within(labels, &target, &value, room);
+                return (!validation.is_label_name(&target) || set_within(labels, &target, &value, room))
+                    .then_some(true);
             }
             Action::Lowercase => source.to_lowercase(),
             Action::Uppercase => source.to_uppercase(),
             Action::HashMod => hash_modulus(&source, self.modulus).to_string(),
-            Action::LabelMap => return self.map_names(labels, room),
+            Action::LabelMap => return self.map_names(labels, room).then_some(true),
             Action::LabelDrop | Action::LabelKeep => {
                 labels.retain(|label| self.regex.regex.is_match(label.name) == (self.action == Action::LabelKeep));
-                return true;
+                return Some(true);
             }
         };
-        set_within(labels, &self.target_label, &value, room)
+        set_within(labels, &self.target_label, &value, room).then_some(true)
     }
 
     /// Returns the values of the source labels, joined by the separator, or `None` if that is too long. An absent label
@@ -261,8 +261,18 @@ fn set_within(labels: &mut LabelSetBuilder, name: &str, value: &str, room: &mut 
 /// Applies the rules in order. Returns `false` if a rule drops the set, or if it grows by more than
 /// [`GROWTH_BYTES_MAX`]. The contents of `labels` are then unspecified.
 pub fn process(labels: &mut LabelSetBuilder, rules: &[RelabelConfig], validation: NameValidation) -> bool {
+    try_process(labels, rules, validation).unwrap_or(false)
+}
+
+/// Like [`process`], but returns `None` for a set that grows too much.
+pub fn try_process(labels: &mut LabelSetBuilder, rules: &[RelabelConfig], validation: NameValidation) -> Option<bool> {
     let mut room = GROWTH_BYTES_MAX;
-    rules.iter().all(|rule| rule.apply(labels, validation, &mut room))
+    for rule in rules {
+        if !rule.apply(labels, validation, &mut room)? {
+            return Some(false);
+        }
+    }
+    Some(true)
 }
 
 /// Returns the last eight bytes of the MD5 sum modulo `modulus`, which must not be zero.

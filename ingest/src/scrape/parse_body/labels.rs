@@ -10,6 +10,7 @@ use super::{SampleRules, ScrapeError};
 use crate::exposition::{ExposedLabels, ParseError, ParseErrorKind, Sample};
 
 const EXPORTED_PREFIX: &str = "exported_";
+const SHOWN_NAME_CHARS_MAX: usize = 50;
 
 /// The result of relabelling a line.
 pub(super) enum Relabelled {
@@ -32,7 +33,13 @@ impl SampleRules<'_> {
             exposed => with_target_labels(exposed?, &self.target.labels, self.config.honor_labels),
         };
         let validation = self.config.validation();
-        if !relabel::process(&mut labels, &self.config.metric_relabel_configs, validation) || labels.is_empty() {
+        let Some(is_kept) = relabel::try_process(&mut labels, &self.config.metric_relabel_configs, validation) else {
+            let metric = labels.get(METRIC_NAME).unwrap_or_default().chars().take(SHOWN_NAME_CHARS_MAX).collect();
+            // Relabelling stopped early, so the length is a lower bound.
+            let (bytes, limit) = (relabel::GROWTH_BYTES_MAX, LabelLimits::CEILING.set_bytes_max);
+            return Ok(Relabelled::TooLarge(LabelLimitError::Set { metric, bytes, limit }));
+        };
+        if !is_kept || labels.is_empty() {
             return Ok(Relabelled::Dropped);
         }
         let name = labels.get(METRIC_NAME).ok_or(ScrapeError::NoName)?;

@@ -7,6 +7,7 @@ import pytest
 from nodes import log_of
 from samples import MINUTE, ONE_PARTITION, QUICK_SEALS, compressed, metric, now, push_document, series, total, write
 from servers import eventually
+from test_replays import post, rule_file
 
 STALE = struct.unpack("<d", struct.pack("<Q", 0x7FF0000000000002))[0]
 ALL = "{job='j'}"
@@ -42,15 +43,19 @@ def test_rollouts_do_not_trip_the_memory_guard(group, pharos):
 
 
 def test_new_pods_wait_for_old_ones_whose_next_sample_is_not_due_yet(group, pharos):
-    """The old pods are scraped once a minute, and the new ones appear just after a scrape."""
+    """The old pods are scraped once a minute, and the new ones appear just after a scrape. A backfill waits too."""
     server, at = group.pharos(pharos, "--storage.head.max-memory=2MB", ONE_PARTITION).ready(), now() - 10 * MINUTE
     for scraped_at in (at, at + MINUTE):
         write(server, pods(0, scraped_at, count=44))
         time.sleep(2.2)
     new = pods(1, at + MINUTE, count=44)
     assert server.write(compressed(new))[0] == 503
+    post(server, "backfills", rules=rule_file("g", {"record": "filled", "expr": "vector(1)"}), start=(at - 5 * MINUTE) / 1000, end=at / 1000)
+    time.sleep(3)
     write(server, pods(0, at + 2 * MINUTE, STALE, count=44))
     assert send(server, new) == (204, b"")
+    eventually("the backfill has ended", lambda: server.data("/api/v1/rules/backfills")[0]["state"] != "running", 60)
+    assert server.data("/api/v1/rules/backfills")[0]["state"] == "done"
     assert stored(server) == 3 * 3 * 44
 
 

@@ -135,7 +135,12 @@ impl HistoryRecorder {
         let mut stored_bytes = 0;
         while let Some(fresh) = self.next_events(stored_bytes) {
             stored_bytes = fresh.iter().map(bytes_of).sum();
-            let batch = Arc::new(SampleBatch { tenant: self.tenant.clone(), fresh, ..SampleBatch::default() });
+            let batch = Arc::new(SampleBatch {
+                tenant: self.tenant.clone(),
+                fresh,
+                is_retried: true,
+                ..SampleBatch::default()
+            });
             let lost = loop {
                 match self.shared.sink.append(batch.clone()).await {
                     Ok(outcome) => break outcome.rejected.len(),

@@ -19,7 +19,8 @@ pub(super) async fn store(
     tenant: &TenantId,
     series: impl IntoIterator<Item = &OutputSeries>,
 ) -> Result<u64, ReplayError> {
-    let new_batch = || SampleBatch { tenant: tenant.clone(), may_be_any_age: true, ..SampleBatch::default() };
+    let new_batch =
+        || SampleBatch { tenant: tenant.clone(), may_be_any_age: true, is_retried: true, ..SampleBatch::default() };
     let (mut batch, mut bytes, mut stored) = (new_batch(), 0, 0);
     for OutputSeries { labels, samples } in series {
         for (ts, point) in samples {

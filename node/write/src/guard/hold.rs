@@ -22,12 +22,15 @@ const UNBIASED: Duration = Duration::from_millis(1_500);
 /// interval is. That needs the heads to have had room for [`CALM_MIN`] before the hold.
 const AWAITED_MIN: f64 = 0.25;
 const CALM_MIN: Duration = Duration::from_secs(10);
+/// A hold that ends this early makes few series overdue, so it does not count against [`CALM_MIN`]. A rollout often has
+/// one, while the last series of the previous rollout are released.
+const BRIEF: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Default)]
 pub(super) struct Hold {
     phase: Phase,
     decided_at: Duration,
-    /// The last time at which the heads were at the first threshold.
+    /// The last time at which series were refused, or held for longer than [`BRIEF`].
     short_at: Option<Duration>,
     /// The part of [`HOLD_MAX`] that is used up.
     spent: Duration,
@@ -99,7 +102,10 @@ impl Hold {
             (self.phase, self.blocks_live_series) = (Phase::Clear, false);
             return;
         }
-        let was_calm = self.short_at.replace(now).is_none_or(|at| now.saturating_sub(at) >= CALM_MIN);
+        let was_calm = self.short_at.is_none_or(|at| now.saturating_sub(at) >= CALM_MIN);
+        if matches!(self.phase, Phase::Over) || self.held_for(now).is_some_and(|held| held > BRIEF) {
+            self.short_at = Some(now);
+        }
         let (since, mut until, mut overdue) = match self.phase {
             Phase::Over => return,
             Phase::Holding { since, until, overdue } => (since, until, overdue),
@@ -203,6 +209,15 @@ mod tests {
         hold.note_blocked_series();
         assert_eq!((held_for(&mut hold, 0..20, |second| [80 + second, 0, 25 + second]), hold.is_overlap()), (20, true));
         assert_eq!((held_for(&mut hold, 20..40, |_| [99, 0, 5]), hold.is_overlap()), (5, false));
+    }
+
+    #[test]
+    fn only_a_long_hold_casts_doubt_on_the_overdue_series_of_the_next() {
+        for (first_seconds, expected) in [(2, (28, true)), (6, (6, false))] {
+            let (mut hold, next) = (Hold::default(), first_seconds + 2);
+            held_for(&mut hold, 0..next, |second| if second < first_seconds { [81, 7, 8] } else { [75, 0, 12] });
+            assert_eq!((held_for(&mut hold, next..next + 28, |_| [82, 0, 20]), hold.is_overlap()), expected);
+        }
     }
 
     #[test]

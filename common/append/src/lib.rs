@@ -79,7 +79,8 @@ pub struct SampleBatch {
     pub in_order_only: bool,
     /// Accepts samples that are older than the out-of-order window. This is for backfills.
     pub may_be_any_age: bool,
-    /// Whether a writer inside the node repeats the batch after a temporary error, as the sender of a request does.
+    /// Whether the writer repeats the batch after a temporary error. Senders and backfills do, but scrapes and rules do
+    /// not.
     pub is_retried: bool,
     /// Whether the values are deltas, which the store adds to the newest value of their series. They may be in any
     /// order. One whose timestamp and ID the series has already counted is a duplicate.

@@ -244,6 +244,7 @@ impl Receiver {
         let mut waiting = PendingAppend { sent, rejections, scratch };
         // The loop repeats only for samples with stale handles. They are resent by labels, which cannot be stale.
         while !(batch.known.is_empty() && batch.fresh.is_empty() && batch.exemplars.is_empty()) {
+            batch.is_retried = true;
             let mut outcome = self.sink.append(Arc::new(batch)).await?;
             if in_order_only {
                 // The other server of an HA pair has already stored these times.

@@ -61,11 +61,10 @@ impl WriteRouter {
     ) -> Result<(), AppendError> {
         let began = Instant::now();
         let deadline = began + DELAY_MAX;
-        let is_retried = batch.request.is_some() || batch.is_retried;
         let (mut pending, mut is_repeat) = (vec![true; batch.fresh.len()], false);
         loop {
             let plan = guard.plan();
-            let round = Round { is_repeat, may_hold: is_retried || began.elapsed() < OWN_WRITE_HOLD_MAX };
+            let round = Round { is_repeat, may_hold: batch.is_retried || began.elapsed() < OWN_WRITE_HOLD_MAX };
             let Admission { refused, held, waiting, grant } =
                 self.admit(guard, &plan, batch, &route.routing, &mut pending, round, outcome).await?;
             let has_progress = pending.contains(&true);

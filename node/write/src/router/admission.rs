@@ -32,8 +32,10 @@ const RELEASE_PAUSE: Duration = Duration::from_millis(250);
 /// late, so its new series are then refused.
 const OWN_WRITE_HOLD_MAX: Duration = Duration::from_secs(2);
 
-#[derive(Clone, Copy, Debug)]
+/// One attempt to admit the pending samples of a batch.
+#[derive(Debug)]
 struct Round {
+    plan: Arc<Plan>,
     is_repeat: bool,
     may_hold: bool,
 }
@@ -63,10 +65,10 @@ impl WriteRouter {
         let deadline = began + DELAY_MAX;
         let (mut pending, mut is_repeat) = (vec![true; batch.fresh.len()], false);
         loop {
-            let plan = guard.plan();
-            let round = Round { is_repeat, may_hold: batch.is_retried || began.elapsed() < OWN_WRITE_HOLD_MAX };
+            let (plan, may_hold) = (guard.plan(), batch.is_retried || began.elapsed() < OWN_WRITE_HOLD_MAX);
+            let round = Round { plan: Arc::clone(&plan), is_repeat, may_hold };
             let Admission { refused, held, waiting, grant } =
-                self.admit(guard, &plan, batch, &route.routing, &mut pending, round, outcome).await?;
+                self.admit(guard, batch, &route.routing, &mut pending, round, outcome).await?;
             let has_progress = pending.contains(&true);
             let ceilings = self.ceilings(&plan, batch);
             let mut delayed = self
@@ -109,15 +111,13 @@ impl WriteRouter {
     }
 
     /// Leaves only the admitted samples in `pending`, and adds those that exceed a series limit to `outcome`.
-    #[expect(clippy::too_many_arguments, reason = "they are the state of one round of its only caller")]
     async fn admit(
         &self,
         guard: &MemoryGuard,
-        plan: &Arc<Plan>,
         batch: &Arc<SampleBatch>,
         routing: &Arc<TenantRouting>,
         pending: &mut [bool],
-        Round { is_repeat, may_hold }: Round,
+        Round { plan, is_repeat, may_hold }: Round,
         outcome: &mut AppendOutcome,
     ) -> Result<Admission, AppendError> {
         let (limits, is_restricted) = (self.global_limits(&batch.tenant, routing), plan.restricts(&batch.tenant));
@@ -133,7 +133,6 @@ impl WriteRouter {
         // If all series fit, this count cannot refuse any of them, so the limits need not know which are new.
         let is_near_limit = usage.as_ref().is_some_and(|usage| !self.all_fit(batch, &series, usage));
         if is_restricted || is_near_limit {
-            let plan = Arc::clone(plan);
             let lookups = scan_batch(batch, routing, move |batch, routing| {
                 group_lookups(batch, routing, &plan, series, is_near_limit)
             });

@@ -44,6 +44,7 @@ use crate::head::{Head, HeadExtent, HeadOptions};
 use crate::index::stats::IndexStats;
 use crate::record::{Command, encode_delete_response, encode_malformed_response, encode_reference_time, may_scan_head};
 
+pub use ended::EndingBytes;
 pub use export::Export;
 pub use import::Import;
 pub use memory::{Growth, LargestMetric};

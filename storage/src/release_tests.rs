@@ -133,7 +133,7 @@ fn a_series_is_silent_after_two_of_its_intervals_and_half_a_minute() {
     for (idle_s, expected) in [(16, (2, false)), (17, (2, true)), (59, (2, true)), (60, (1, false)), (300, (0, false))]
     {
         sweep_at(&node, 65_515 + idle_s);
-        assert_eq!((active(&node), node.partition.ending_bytes().unwrap().1 > 0), expected, "{idle_s}");
+        assert_eq!((active(&node), node.partition.ending_bytes().unwrap().overdue > 0), expected, "{idle_s}");
     }
     node.append(&series("once"), 15_000, 1.0);
     assert_eq!(active(&node), 1, "an exporter may repeat its timestamp");
@@ -148,7 +148,7 @@ fn a_regular_series_is_awaited_until_its_next_sample() {
         node.partition.set_clock(Duration::from_secs(second + 5));
         [5, 6].map(|awaited_s| {
             node.partition.sweep(Some(Duration::from_secs(awaited_s)));
-            node.partition.ending_bytes().unwrap().2 > 0
+            node.partition.ending_bytes().unwrap().awaited > 0
         })
     };
     assert_eq!([awaits_after(0), awaits_after(60)], [[false, false], [true, false]]);

@@ -261,10 +261,10 @@ impl State {
                 store.sweep(self.hold.held_for(now));
             }
             if is_short {
-                let found = store.ending_bytes().map(|(ended_bytes, overdue_bytes, awaited_bytes)| Ending {
-                    ended_bytes,
-                    overdue_bytes,
-                    awaited_bytes,
+                let found = store.ending_bytes().map(|bytes| Ending {
+                    ended_bytes: bytes.ended,
+                    overdue_bytes: bytes.overdue,
+                    awaited_bytes: bytes.awaited,
                 });
                 self.ending.extend(found.or_else(|| previous.get(&id.0).copied()).map(|ending| (id.0, ending)));
             }

@@ -17,6 +17,17 @@ const CHOSEN_SERIES_MAX: usize = 100_000;
 /// The value of the partition's clock until it is set.
 pub(super) const NO_TIME: u32 = u32::MAX;
 
+/// The charge for the series of a partition that have ended or may be ending.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct EndingBytes {
+    /// The series that have a staleness marker or are silent.
+    pub ended: u64,
+    /// The series that have missed a sample, but are not silent yet.
+    pub overdue: u64,
+    /// The overdue series, and those whose next sample is still awaited.
+    pub awaited: u64,
+}
+
 impl Partition {
     /// Sets the monotonic time, by which series are found to be silent. No result of a command depends on it.
     pub fn set_clock(&self, now: Duration) {
@@ -38,17 +49,17 @@ impl Partition {
     }
 
     /// Estimates the charge for the ended, the overdue and the awaited series. Returns `None` if the partition is busy.
-    pub fn ending_bytes(&self) -> Option<(u64, u64, u64)> {
+    pub fn ending_bytes(&self) -> Option<EndingBytes> {
         let state = self.state.try_read_for(LOCK_WAIT_MAX)?;
-        Some(state.tenant_heads().fold((0, 0, 0), |(ended, overdue, awaited), head| {
+        let mut bytes = EndingBytes::default();
+        for head in state.tenant_heads() {
             let counts = head.ended_counts();
             let series_bytes = head.charged_bytes() / counts.series.max(1);
-            (
-                ended + counts.ended() * series_bytes,
-                overdue + counts.overdue * series_bytes,
-                awaited + counts.awaited * series_bytes,
-            )
-        }))
+            bytes.ended += counts.ended() * series_bytes;
+            bytes.overdue += counts.overdue * series_bytes;
+            bytes.awaited += counts.awaited * series_bytes;
+        }
+        Some(bytes)
     }
 
     /// Returns the tenants whose heads have ended series.

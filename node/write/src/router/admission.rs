@@ -26,7 +26,7 @@ use crate::series_limit::Verdict;
 const DELAY_MAX: Duration = Duration::from_secs(10);
 /// The pause of a batch while other writes hold all of this node's share of the headroom.
 const HEADROOM_PAUSE: Duration = Duration::from_millis(25);
-/// The pause of a batch that waits for a release. Each round costs a lookup and a measurement.
+/// The pause of a batch that waits for a release. Each round costs a measurement.
 const RELEASE_PAUSE: Duration = Duration::from_millis(250);
 /// Maximum time for which a scrape or a rule waits for a release. Nobody would retry it, and its next run must not be
 /// late, so its new series are then refused.
@@ -38,6 +38,8 @@ struct Round {
     plan: Arc<Plan>,
     is_repeat: bool,
     may_hold: bool,
+    /// Whether the previous round held all pending series, which it does only with those that it knows to be new.
+    were_all_held: bool,
 }
 
 /// The series that one round does not propose.
@@ -63,10 +65,10 @@ impl WriteRouter {
     ) -> Result<(), AppendError> {
         let began = Instant::now();
         let deadline = began + DELAY_MAX;
-        let (mut pending, mut is_repeat) = (vec![true; batch.fresh.len()], false);
+        let (mut pending, mut is_repeat, mut were_all_held) = (vec![true; batch.fresh.len()], false, false);
         loop {
             let (plan, may_hold) = (guard.plan(), batch.is_retried || began.elapsed() < OWN_WRITE_HOLD_MAX);
-            let round = Round { plan: Arc::clone(&plan), is_repeat, may_hold };
+            let round = Round { plan: Arc::clone(&plan), is_repeat, may_hold, were_all_held };
             let Admission { refused, held, waiting, grant } =
                 self.admit(guard, batch, &route.routing, &mut pending, round, outcome).await?;
             let has_progress = pending.contains(&true);
@@ -80,6 +82,7 @@ impl WriteRouter {
             if is_held && batch.known.iter().any(|known| !is_stale(known.value)) {
                 guard.note_held_live_series();
             }
+            were_all_held = delayed.is_empty() && waiting.is_empty();
             delayed.extend(held);
             if delayed.is_empty() && waiting.is_empty() {
                 return Ok(());
@@ -117,7 +120,7 @@ impl WriteRouter {
         batch: &Arc<SampleBatch>,
         routing: &Arc<TenantRouting>,
         pending: &mut [bool],
-        Round { plan, is_repeat, may_hold }: Round,
+        Round { plan, is_repeat, may_hold, were_all_held }: Round,
         outcome: &mut AppendOutcome,
     ) -> Result<Admission, AppendError> {
         let (limits, is_restricted) = (self.global_limits(&batch.tenant, routing), plan.restricts(&batch.tenant));
@@ -136,7 +139,14 @@ impl WriteRouter {
             let lookups = scan_batch(batch, routing, move |batch, routing| {
                 group_lookups(batch, routing, &plan, series, is_near_limit)
             });
-            series = without_existing(guard, batch, lookups.await?).await?;
+            let lookups = lookups.await?;
+            // Another sender may have created a series meanwhile. That matters only once its wait ends.
+            let keeps_waiting = were_all_held && may_hold && lookups.values().flatten().all(|series| series.is_held);
+            series = if keeps_waiting {
+                lookups.into_values().flatten().collect()
+            } else {
+                without_existing(guard, batch, lookups).await?
+            };
         }
 
         series.iter_mut().filter(|series| series.is_held && !may_hold).for_each(|it| it.refusal = Some(Scope::All));

@@ -160,9 +160,10 @@ impl WriteRouter {
         if self.cluster.supports(Feature::LateSamples) { 0 } else { self.out_of_order_window_ms() }
     }
 
-    /// Returns the rules by which the samples of a batch are accepted or rejected.
-    fn record_rules(&self, batch: &SampleBatch, routing: &TenantRouting) -> RecordRules {
-        let window_ms = if batch.may_be_any_age { i64::MAX } else { self.window_ms_of(&batch.tenant) };
+    /// Returns the rules by which the selected samples of a batch are accepted or rejected.
+    fn record_rules(&self, batch: &SampleBatch, selection: &Selection, routing: &TenantRouting) -> RecordRules {
+        let may_be_any_age = batch.may_be_any_age || selection.may_be_any_age;
+        let window_ms = if may_be_any_age { i64::MAX } else { self.window_ms_of(&batch.tenant) };
         let limits = AppendLimits {
             out_of_order_window_ms: if batch.in_order_only { 0 } else { window_ms },
             max_timestamp_ms: self.clock.now_ms() + FUTURE_TOLERANCE.as_millis() as i64,
@@ -255,7 +256,7 @@ impl WriteRouter {
         selection: Selection,
         outcome: &mut AppendOutcome,
     ) -> Result<Vec<usize>, AppendError> {
-        let (selection, mut rules) = (Arc::new(selection), self.record_rules(batch, &route.routing));
+        let (mut rules, selection) = (self.record_rules(batch, &selection, &route.routing), Arc::new(selection));
         // The total of a late delta is stored at a later timestamp, which must belong to the same partition.
         if rules.has_delta_ids
             && let Some(ts) = times_of(batch).find(|ts| selection.times.is_none_or(|times| times.contains(*ts)))

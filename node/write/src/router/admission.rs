@@ -73,9 +73,8 @@ impl WriteRouter {
                 self.admit(guard, batch, &route.routing, &mut pending, round, outcome).await?;
             let has_progress = pending.contains(&true);
             let ceilings = self.ceilings(&plan, batch);
-            let mut delayed = self
-                .propose(batch, route, Selection { fresh: Some(pending), is_repeat, ceilings, times: None }, outcome)
-                .await?;
+            let selection = Selection { fresh: Some(pending), is_repeat, ceilings, ..Selection::default() };
+            let mut delayed = self.propose(batch, route, selection, outcome).await?;
             drop(grant);
             record_refused(guard, &plan, batch, &refused, outcome);
             let is_held = !held.is_empty();

@@ -24,7 +24,7 @@ impl WriteRouter {
     /// out of bounds.
     pub(super) async fn store_sealed_backlog(
         &self,
-        batch: &SampleBatch,
+        batch: &Arc<SampleBatch>,
         route: &Route,
         outcome: &mut AppendOutcome,
     ) -> Result<(), AppendError> {
@@ -44,9 +44,9 @@ impl WriteRouter {
         }
         if late.contains(&true) {
             // Late samples create no series in a head, so they need no admission.
-            let batch = Arc::new(SampleBatch { may_be_any_age: true, ..batch.clone() });
-            let selection = Selection { fresh: Some(late), is_repeat: true, ..Selection::default() };
-            self.propose(&batch, route, selection, outcome).await?;
+            let selection =
+                Selection { fresh: Some(late), is_repeat: true, may_be_any_age: true, ..Selection::default() };
+            self.propose(batch, route, selection, outcome).await?;
         }
         Ok(())
     }

@@ -55,6 +55,8 @@ pub(super) struct Selection {
     pub ceilings: Vec<Option<Ceiling>>,
     /// The timestamps that are included.
     pub times: Option<TimeRange>,
+    /// Whether the included samples are accepted at any age, even if those of the batch are not.
+    pub may_be_any_age: bool,
 }
 
 impl Selection {

@@ -305,7 +305,7 @@ fn a_selection_keeps_histograms_start_timestamps_and_exemplars_with_their_series
     let rules = RecordRules { start_timestamps: StartTimestampMode { stored: true, zero_samples: false }, ..RULES };
     for (is_repeat, known, with_exemplars) in [(false, 1, &series[1..]), (true, 0, &series[1..2])] {
         let ceilings = vec![Some(Ceiling::Bytes(7))];
-        let selection = Selection { fresh: Some(vec![false, true]), is_repeat, ceilings, times: None };
+        let selection = Selection { fresh: Some(vec![false, true]), is_repeat, ceilings, ..Selection::default() };
         let part = split(&batch, &selection, rules, &fixed(1)).remove(0).parts.remove(0);
         let Ok(Command::Append(record)) = Command::decode(&part.command) else { panic!("it is an append record") };
         assert_eq!((record.known_refs.len(), part.positions.fresh, record.ceiling_bytes), (known, vec![1], Some(7)));

@@ -1,8 +1,15 @@
 //! Decides whether new series wait for ended series to be released, instead of being refused. It has no clock and does
 //! no IO.
 //!
-//! When all pods are replaced at once, the new series may arrive before the old ones are known to have ended. Refusals
-//! therefore begin only after a short grace, which lasts for as long as a release can be expected to make room.
+//! A hold lasts while the heads would fit without the series that are ending, and for [`GRACE`] longer. It ends early if
+//! releases stall or [`HOLD_MAX`] is used up, and new series are then refused.
+//!
+//! Series that have ended always count as ending. Those that merely lack a sample need more care, because a sender that
+//! waits sends nothing else, so a hold makes live series look the same:
+//!
+//! - Many series that were overdue before the hold could cause it count, and new series may exist beside them.
+//! - Many series that have had no sample since the hold began count, unless live series are known to be waiting.
+//! - Neither kind counts if the hold closely follows a refusal or a long hold.
 
 use std::time::Duration;
 

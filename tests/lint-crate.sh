@@ -46,7 +46,7 @@ case " ${shared_args[*]} " in
 esac
 
 # Cargo lints the crate again if one of the files in this list changes. Its paths are relative to the workspace.
-sed --in-place '1s|$| tests/lint-crate.sh|' "$out_dir/$crate$suffix.d"
+sed --in-place '1s|$| tests/lint-crate.sh clippy.toml|' "$out_dir/$crate$suffix.d"
 
 # Cargo skips an unchanged crate only if its output exists. The names differ from those of real builds.
 case " ${shared_args[*]} " in

@@ -24,6 +24,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use openraft::Raft;
 use parking_lot::Mutex;
+use pharos_model::watch::Latest;
 use pharos_model::{Clock, NodeId, Opaque};
 use pharos_rpc::peers::Peers;
 use pharos_wal::entry::{GroupId, LogId, META_GROUP};
@@ -165,7 +166,7 @@ impl Group {
 
     /// Returns this replica's current term, whether or not it is the leader.
     pub fn term(&self) -> u64 {
-        self.raft.metrics().borrow().current_term
+        self.raft.metrics().peek(|metrics| metrics.current_term)
     }
 
     /// Returns the openraft handle, for serving requests from other members.
@@ -298,7 +299,7 @@ impl Drop for Installing<'_> {
 
 /// Returns the log index of the Raft configuration in effect; see [`Group::config`].
 fn config(raft: &Raft<TypeConfig>) -> u64 {
-    raft.server_metrics().borrow().membership_config.log_id().map_or(0, |id| id.index)
+    raft.server_metrics().peek(|metrics| metrics.membership_config.log_id().map_or(0, |id| id.index))
 }
 
 /// Returns whether a recreated replica may not vote yet; see [`Group::is_vote_suspended`].

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use pharos_gossip::Gossip;
 use pharos_model::NodeId;
+use pharos_model::watch::Latest;
 use pharos_rpc::peers::Peers;
 use tokio::sync::watch;
 
@@ -46,7 +47,7 @@ impl Liveness {
 
     /// Returns those of `nodes` that were heard from recently.
     pub fn filter_alive(&self, nodes: impl IntoIterator<Item = NodeId>) -> BTreeSet<NodeId> {
-        let neighbours = group_peers(&self.topology.borrow(), self.own);
+        let neighbours = group_peers(&self.topology.latest(), self.own);
         let called = |node: NodeId| self.peers.is_reachable(node, self.silence_max);
         let is_alive_in_gossip = |node: NodeId| self.gossip.as_ref().is_some_and(|gossip| gossip.is_alive(node));
         nodes.into_iter().filter(|node| is_alive(*node, &neighbours, called, is_alive_in_gossip)).collect()

@@ -44,6 +44,7 @@ use pharos_fs::FileSystem;
 use pharos_gossip::{Gossip, LocalNode};
 use pharos_model::Clock;
 use pharos_model::supervisor::Need;
+use pharos_model::watch::Latest;
 use pharos_rpc::introduction::Introduction;
 use pharos_rpc::peers::Peers;
 use pharos_rpc::{Network, StartError};
@@ -323,7 +324,7 @@ impl Member {
 
     /// Returns the cluster status, built from this node's metadata, the reports of all nodes and gossip.
     pub async fn status(&self) -> ClusterStatus {
-        let topology = Arc::clone(&self.node.meta().topology().borrow());
+        let topology = self.node.meta().topology().latest();
         let status = self.stop_leases.status(&topology).await;
         match &self.gossip {
             Some(gossip) => status.with_gossip(gossip, self.clock.monotonic()),

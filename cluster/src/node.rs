@@ -30,6 +30,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::{pending, select_all};
 use parking_lot::Mutex;
+use pharos_model::watch::Latest;
 use pharos_model::{Clock, Feature, NodeId, PartitionId, Supervisor};
 use pharos_rpc::peers::{NoPeers, Peers};
 use pharos_rpc::protocol::Versions;
@@ -266,7 +267,7 @@ impl RaftNode {
 
     /// Returns the number of partitions that can have samples, according to the local metadata.
     pub fn partitions(&self) -> u16 {
-        self.meta.topology().borrow().partitions_in_use()
+        self.meta.topology().latest().partitions_in_use()
     }
 
     pub fn meta(&self) -> &MetaClient {
@@ -400,7 +401,7 @@ impl RaftNode {
 
     /// Records the protocol version in effect on disk.
     pub(crate) fn note_protocol(&self) -> Result<(), DirError> {
-        let protocol = self.meta.topology().borrow().protocol();
+        let protocol = self.meta.topology().latest().protocol();
         if protocol > self.protocol() {
             self.dir.lock().note_protocol(protocol)?;
             self.context.protocol.store(protocol, Ordering::Relaxed);

@@ -11,6 +11,7 @@ use pharos_cluster::node::{PartitionRestart, RestartError};
 use pharos_cluster::status::{ClusterStatus, PartitionState};
 use pharos_gossip::Gossip;
 use pharos_maintenance::open_error::OpenError;
+use pharos_model::watch::Latest;
 use pharos_model::{Feature, NodeId, PartitionId};
 use pharos_replica::config::NodeConfig;
 use pharos_replica::peers::client;
@@ -45,7 +46,7 @@ impl Node {
         if let Some(member) = &self.member {
             return member.status().await;
         }
-        let topology = self.meta().topology().borrow().clone();
+        let topology = self.meta().topology().latest();
         let replicas = self.cluster.replicas();
         let led = |partition: &PartitionId| Some((*partition, self.cluster.replica(*partition)?.report()?));
         let partitions = replicas.iter().filter_map(led).collect();
@@ -126,7 +127,7 @@ impl Node {
     /// Returns the configuration reports of the other live members.
     pub(crate) async fn peer_configs(&self) -> Vec<(NodeId, ConfigReport)> {
         let peers = self.local.locator.peers();
-        let topology = self.meta().topology().borrow().clone();
+        let topology = self.meta().topology().latest();
         let others = topology.current_members().map(|member| member.spec.id).filter(|node| *node != self.id());
         let alive = self.local.locator.liveness.filter_alive(others);
         let requests: Vec<_> = alive

@@ -16,6 +16,7 @@ use pharos_cluster::tenant_ids;
 use pharos_config::{ConfigError, Loaded};
 use pharos_maintenance::retention::RetentionRules;
 use pharos_maintenance::retention_rules::RETENTION_DOCUMENT;
+use pharos_model::watch::Latest;
 use pharos_model::{Clock, TimestampMs, metrics};
 use pharos_write::tenant_limits::{self, LIMITS_DOCUMENT};
 use prometheus::{Gauge, IntGauge, Opts, Registry};
@@ -128,7 +129,7 @@ pub(crate) fn first(
     node: &Node,
     clock: &Arc<dyn Clock>,
 ) -> (Config, RuleFiles) {
-    let documents = node.meta().documents().borrow().clone();
+    let documents = node.meta().documents().latest();
     let wanted = Source::of(&documents);
     let from_file = |last_attempt: Origin, file: Loaded| Config {
         loaded: file,
@@ -204,7 +205,7 @@ impl App {
     /// Reloads if the configuration or its rule files differ from those in effect. An unreadable configuration is
     /// retried and logged on every call.
     pub async fn reload_if_changed(&self) {
-        let documents = self.node.meta().documents().borrow().clone();
+        let documents = self.node.meta().documents().latest();
         let found = Source::of(&documents).read(&self.flags);
         let is_in_force = |found: Loaded| {
             found.hash == self.config().loaded.hash
@@ -221,7 +222,7 @@ impl App {
     /// Applies the newest version of the document, unless it has already been tried.
     pub async fn apply_document_change(&self) {
         let scraping = self.scraping.lock().await;
-        let wanted = Source::of(&self.node.meta().documents().borrow()).origin;
+        let wanted = Source::of(&self.node.meta().documents().latest()).origin;
         if self.config().last_attempt != wanted {
             // `load` logs a failure and keeps the old configuration.
             let _ = self.load(scraping.as_ref()).await;
@@ -230,7 +231,7 @@ impl App {
 
     async fn load(&self, scraping: Option<&Scraping>) -> Result<(), ReloadError> {
         let started = self.clock.monotonic();
-        let documents = self.node.meta().documents().borrow().clone();
+        let documents = self.node.meta().documents().latest();
         let source = Source::of(&documents);
         let name = source.name(&self.flags);
         info!(filename = %name.display(), "Loading configuration file");
@@ -263,7 +264,7 @@ impl App {
         let own = objects.of_anonymous();
         objects.add_external_labels(&mut loaded);
         let rule_files = rules::read(&loaded, &self.flags, &self.parser_options)?;
-        let documents = self.node.meta().documents().borrow().clone();
+        let documents = self.node.meta().documents().latest();
         let alertmanager = self.alertmanager.read(&documents).inspect_err(|error| self.alertmanager.failed(error))?;
         let query_log = self.query_logs.open(&loaded.config.global.query_log_file);
         let query_log = query_log.map_err(|error| ReloadError::Apply(error.to_string()))?;

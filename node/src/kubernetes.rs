@@ -24,6 +24,7 @@ use pharos_config::{Loaded, ScrapeConfig};
 use pharos_discovery::KubernetesClient;
 use pharos_model::causes::with_causes;
 use pharos_model::supervisor::Need;
+use pharos_model::watch::Latest;
 use pharos_model::{Feature, TenantId};
 use pharos_replica::off_thread;
 use prometheus::Registry;
@@ -103,7 +104,7 @@ impl Kubernetes {
     pub(crate) async fn loaded(&self) {
         if self.enabled.is_some() {
             // The round in progress may have read older metadata.
-            let target = *self.rounds.borrow() + 2;
+            let target = self.rounds.latest() + 2;
             drop(self.rounds.subscribe().wait_for(|rounds| *rounds >= target && self.applied().is_listed).await);
         }
     }

@@ -55,6 +55,7 @@ use pharos_maintenance::open_error::OpenError;
 use pharos_maintenance::retention::Retention;
 use pharos_maintenance::store_monitor::StoreMonitor;
 use pharos_memory::MemoryBudget;
+use pharos_model::watch::Latest;
 use pharos_model::{Clock, LabelSet, NodeId, Opaque, Supervisor, TenantId, TimestampMs};
 use pharos_promql::ParserOptions;
 use pharos_query::distributed::{Channels, Placement, Worker};
@@ -374,7 +375,7 @@ impl App {
 
     /// Applies the newest version of the limits, unless it has already been tried.
     pub(crate) fn follow_limits(&self) {
-        let documents = self.node.meta().documents().borrow().clone();
+        let documents = self.node.meta().documents().latest();
         tenant_limits::apply_new_version(
             &self.limits,
             &documents,

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use pharos_model::watch::Latest;
 use tokio::time::MissedTickBehavior;
 use tracing::{info, warn};
 
@@ -18,7 +19,7 @@ pub async fn run_until_stopped(app: &App, signals: &mut Signals) -> Result<(), S
     loop {
         app.apply_document_change().await;
         app.follow_limits();
-        app.alertmanager.follow(&documents.borrow().clone());
+        app.alertmanager.follow(&documents.latest());
         tokio::select! {
             Ok(()) = documents.changed() => {}
             _ = looks.tick(), if app.flags.config_auto_reload.is_some() => app.reload_if_changed().await,

@@ -17,6 +17,7 @@ use pharos_ingest::scrape::ScrapeFeatures;
 use pharos_ingest::scrape::target::ExternalAddress;
 use pharos_maintenance::retention::Retention;
 use pharos_memory::MemoryBudget;
+use pharos_model::watch::Latest;
 use pharos_model::{Clock, Supervisor, TenantId};
 use pharos_query::{Engine, EngineOptions};
 use pharos_remote_read::{Metrics as RemoteReadMetrics, RemoteRead};
@@ -126,7 +127,7 @@ pub async fn open(
     cluster_move::resume(&mut flags.node).map_err(StartError::Move)?;
     let node = Box::pin(Node::open(&flags.node, retention, context)).await?;
     let limits = AppliedVersion::default();
-    let documents = node.meta().documents().borrow().clone();
+    let documents = node.meta().documents().latest();
     let (mut config, rule_files) = config::first(&flags, files.loaded, files.rules, &node, &clock);
     let loaded = &config.loaded;
     log::set_level(&loaded.config.runtime.log_level);

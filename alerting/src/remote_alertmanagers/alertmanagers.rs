@@ -7,6 +7,7 @@ use pharos_config::Config;
 use pharos_discovery::{Discovery, DiscoveryOptions, TargetSets};
 use pharos_http_client::{ClientContext, ClientError};
 use pharos_model::Supervisor;
+use pharos_model::watch::Latest;
 use prometheus::Registry;
 use tokio::sync::{Mutex, watch};
 use tokio::task::JoinSet;
@@ -107,7 +108,7 @@ impl Shared {
     }
 
     fn update_recipients(&self, configured: &AlertingSection) {
-        let targets = self.targets.borrow().clone();
+        let targets = self.targets.latest();
         let (recipients, dropped) = configured.recipients(&targets);
         let Recipients { sets, .. } = &recipients;
         let mut active: Vec<String> = sets.iter().flat_map(|set| set.urls.iter().cloned()).collect();

@@ -4,6 +4,7 @@ mod nodes;
 mod sealed_datagrams;
 
 use pharos_model::clock::SystemClock;
+use pharos_model::watch::Latest;
 use pharos_rpc::identity::PeerMembership;
 use prometheus::Registry;
 use tokio::sync::watch;
@@ -25,7 +26,7 @@ fn metrics() -> GossipMetrics {
 type Addresses = BTreeMap<NodeId, Option<SocketAddr>>;
 
 fn members(roster: watch::Receiver<Addresses>) -> Members {
-    Arc::new(move |node| match roster.borrow().get(&node) {
+    Arc::new(move |node| match roster.latest().get(&node) {
         Some(None) => PeerMembership::Removed,
         Some(Some(address)) => PeerMembership::Member { address: address.to_string() },
         None => PeerMembership::Unknown,
@@ -34,5 +35,5 @@ fn members(roster: watch::Receiver<Addresses>) -> Members {
 
 fn addresses(roster: watch::Receiver<Addresses>) -> ReadAddresses {
     let called = |(node, address): (&NodeId, &Option<SocketAddr>)| Some((*node, address.as_ref()?.to_string()));
-    Arc::new(move || roster.borrow().iter().filter_map(called).collect())
+    Arc::new(move || roster.latest().iter().filter_map(called).collect())
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use openraft::Raft;
+use pharos_model::watch::Latest;
 use pharos_wal::{GroupLog, Log, LogError};
 use tokio::sync::oneshot;
 use tracing::{error, info, warn};
@@ -20,12 +21,12 @@ impl Group {
         let mut statuses = self.watch_status();
         while statuses.next().await {}
         let metrics = self.raft.metrics();
-        let reason = metrics.borrow().running_state.as_ref().err().map(ToString::to_string);
+        let reason = metrics.peek(|metrics| metrics.running_state.as_ref().err().map(ToString::to_string));
         reason.unwrap_or_else(|| "the core is gone".to_owned())
     }
 
     pub(crate) fn is_ended(&self) -> bool {
-        self.raft.metrics().borrow().running_state.is_err()
+        self.raft.metrics().peek(|metrics| metrics.running_state.is_err())
     }
 
     /// Stops accepting commands and waits for the queued ones to finish.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pharos_model::NodeId;
+use pharos_model::watch::Latest;
 use pharos_wal::LogError;
 use tokio::sync::oneshot;
 use tracing::info;
@@ -74,7 +75,7 @@ impl Group {
 
     /// Informs openraft of a checkpoint, then records in the WAL which entries it covers.
     async fn cover_log(&self, upto: RaftLogId) -> Result<(), String> {
-        let known = self.raft.metrics().borrow().snapshot;
+        let known = self.raft.metrics().peek(|metrics| metrics.snapshot);
         if known < Some(upto) {
             self.raft.trigger().snapshot().await.map_err(|fatal| fatal.to_string())?;
             let wait = self.raft.wait(Some(CORE_ROUND_MAX));

@@ -6,6 +6,7 @@ use std::time::Duration;
 use openraft::error::{ChangeMembershipError, ClientWriteError, RaftError};
 use openraft::{BasicNode, ChangeMembers};
 use pharos_model::NodeId;
+use pharos_model::watch::Latest;
 use serde::{Deserialize, Serialize};
 
 use super::{Group, GroupStatus};
@@ -164,7 +165,7 @@ impl Group {
     /// Returns whether the configuration in effect is committed.
     pub(super) fn members_committed(&self) -> bool {
         let metrics = self.raft.server_metrics();
-        let since = *metrics.borrow().membership_config.log_id();
+        let since = metrics.peek(|metrics| *metrics.membership_config.log_id());
         since <= self.machine.applied()
     }
 }

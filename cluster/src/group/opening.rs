@@ -8,6 +8,7 @@ use openraft::storage::StorageHelper;
 use openraft::{BasicNode, Raft};
 use parking_lot::Mutex;
 use pharos_model::supervisor::catch_panic;
+use pharos_model::watch::Latest;
 use pharos_model::{NodeId, Opaque};
 use pharos_wal::GroupLog;
 use pharos_wal::entry::{GroupId, LogId};
@@ -197,9 +198,7 @@ impl RunningCore<'_> {
         if !initialized && start == StartMode::Bootstrap {
             let members = BTreeMap::from([(node_id, BasicNode::default())]);
             raft.initialize(members).await.map_err(|error| core_error(error.to_string()))?;
-        } else if !GroupStatus::of(&raft.server_metrics().borrow()).is_sole_voter(node_id)
-            || is_vote_suspended(log, raft)
-        {
+        } else if !raft.server_metrics().peek(GroupStatus::of).is_sole_voter(node_id) || is_vote_suspended(log, raft) {
             // A suspended vote means that this node was once the only voter, was dropped and recreated, and has not yet
             // caught up beyond that old configuration.
             return Ok(());

@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use pharos_model::causes::with_causes;
+use pharos_model::watch::Latest;
 use pharos_model::{Clock, NodeId};
 use pharos_wal::entry::{LogId, Vote};
 use pharos_wal::{GroupLog, LogError, OnDurable};
@@ -54,7 +55,7 @@ impl StoppedReplica {
     }
 
     pub(crate) fn applied(&self) -> Option<LogId> {
-        *self.driver.progress().borrow()
+        self.driver.progress().latest()
     }
 
     /// Applies the rest of the Raft log, including the entries that are not known to be committed. A follower learns

@@ -6,6 +6,7 @@ use std::time::Duration;
 use openraft::metrics::RaftServerMetrics;
 use openraft::{BasicNode, Raft};
 use pharos_model::NodeId;
+use pharos_model::watch::{Latest, TakeLatest};
 use pharos_wal::entry::LogId;
 use tokio::sync::watch;
 
@@ -73,7 +74,7 @@ impl StatusWatch {
     }
 
     pub(crate) fn status(&mut self) -> GroupStatus {
-        GroupStatus::of(&self.0.borrow_and_update())
+        GroupStatus::of(&self.0.take_latest())
     }
 }
 
@@ -142,7 +143,7 @@ impl Group {
 
     /// Returns what [`Self::applied_in_term`] would return at once, or `None` if it would wait.
     pub(crate) fn applied_as_leader(&self, term: u64) -> Option<u64> {
-        let applied = (*self.applied().borrow())?;
+        let applied = self.applied().latest()?;
         let leader = LeaderTerm { term, node: self.node_id };
         has_applied_own_entry(Some(applied), leader, self.resumed_at).then_some(applied.index)
     }
@@ -179,19 +180,17 @@ impl Group {
 
     /// Returns the id of the last entry in the Raft log.
     pub(crate) fn last(&self) -> Option<LogId> {
-        self.raft.data_metrics().borrow().last_log.as_ref().map(to_log_id)
+        self.raft.data_metrics().peek(|metrics| metrics.last_log.as_ref().map(to_log_id))
     }
 
     /// Returns the newest entry that a member is known to have. Only the leader knows this.
     pub(super) fn matched(&self, member: NodeId) -> Option<LogId> {
-        let metrics = self.raft.data_metrics();
-        let metrics = metrics.borrow();
-        metrics.replication.as_ref()?.get(&member)?.as_ref().map(to_log_id)
+        self.raft.data_metrics().peek(|metrics| metrics.replication.as_ref()?.get(&member)?.as_ref().map(to_log_id))
     }
 }
 
 fn status(raft: &Raft<TypeConfig>) -> GroupStatus {
-    GroupStatus::of(&raft.server_metrics().borrow())
+    raft.server_metrics().peek(GroupStatus::of)
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use pharos_gossip::ReadAddresses;
 use pharos_model::NodeId;
+use pharos_model::watch::Latest;
 use pharos_rpc::identity::{Members, PeerMembership};
 use pharos_rpc::protocol::{SupportedVersions, Versions};
 use pharos_wal::entry::{GroupId, META_GROUP, partition_of};
@@ -72,7 +73,7 @@ impl AddressBook {
 
     /// Returns the newest member list that this node knows.
     pub(super) fn known(&self) -> KnownMembers {
-        let learned = self.learned.borrow().clone();
+        let learned = self.learned.latest();
         match self.view.get() {
             Some(topology) if topology.revision >= learned.revision => of(&topology),
             _ => learned,
@@ -108,18 +109,17 @@ impl AddressBook {
 
     fn recorded_status(&self, node: NodeId) -> PeerMembership {
         let own = self.view.get();
-        let learned = self.learned.borrow();
+        let (by_learned, learned_revision) = self.learned.peek(|learned| (learned.status(node), learned.revision));
         let by_own = own.as_ref().map_or(PeerMembership::Unknown, |topology| in_topology(topology, node));
-        let by_learned = learned.status(node);
         // Removal is permanent, so a tombstone in either source counts.
         if by_own == PeerMembership::Removed || by_learned == PeerMembership::Removed {
             return PeerMembership::Removed;
         }
         // A query node leaves no tombstone, so an older list would keep it a member for ever.
-        if own.as_ref().is_some_and(|it| it.revision > learned.revision && !it.members.contains_key(&node)) {
+        if own.as_ref().is_some_and(|it| it.revision > learned_revision && !it.members.contains_key(&node)) {
             return PeerMembership::Unknown;
         }
-        let own_is_newer = own.is_some_and(|topology| topology.revision >= learned.revision);
+        let own_is_newer = own.is_some_and(|topology| topology.revision >= learned_revision);
         let (first, second) = if own_is_newer { (by_own, by_learned) } else { (by_learned, by_own) };
         if first == PeerMembership::Unknown { second } else { first }
     }
@@ -170,7 +170,7 @@ impl AddressBook {
 /// Returns a callback for the addresses of the current members, according to the metadata.
 pub(super) fn addresses(topology: watch::Receiver<Arc<Topology>>) -> ReadAddresses {
     let address = |member: &Member| (member.spec.id, member.spec.peer.clone());
-    Arc::new(move || topology.borrow().current_members().map(address).collect())
+    Arc::new(move || topology.latest().current_members().map(address).collect())
 }
 
 impl KnownMembers {

@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::stream;
 use pharos_model::Clock;
+use pharos_model::watch::TakeLatest;
 use pharos_rpc::Network;
 use tracing::{info, warn};
 
@@ -28,7 +29,7 @@ pub(super) async fn announce(node: Arc<RaftNode>, addresses: NodeAddresses, cloc
     let mut topology = node.meta().topology();
     loop {
         let differs = topology
-            .borrow_and_update()
+            .take_latest()
             .members
             .get(&spec.id)
             .is_some_and(|known| known.state != MemberState::Query && !known.is_removed() && known.spec != spec);

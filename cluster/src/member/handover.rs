@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use futures::{StreamExt, stream};
 use pharos_model::NodeId;
+use pharos_model::watch::Latest;
 use pharos_rpc::peers::Peers;
 use pharos_wal::entry::partition_of;
 use tracing::warn;
@@ -43,7 +44,7 @@ impl Handover {
             if self.node.health().disk_error.is_none() || !leads() {
                 continue;
             }
-            let topology = Arc::clone(&self.node.meta().topology().borrow());
+            let topology = self.node.meta().topology().latest();
             let observed = self.reports.collect(&topology).await;
             self.transfer_all(&|group, node| {
                 let accepts =
@@ -59,7 +60,7 @@ impl Handover {
     pub(super) async fn while_disk_is_slow(self, interval: Duration) {
         loop {
             tokio::time::sleep(interval).await;
-            let topology = Arc::clone(&self.node.meta().topology().borrow());
+            let topology = self.node.meta().topology().latest();
             let is_slow = self.node.health().disk_slow;
             let observed = if is_slow { self.reports.collect(&topology).await } else { Observed::default() };
             let own = self.node.node_id();
@@ -91,7 +92,7 @@ impl Handover {
         if !status.is_leader {
             return Vec::new();
         }
-        let topology = Arc::clone(&self.node.meta().topology().borrow());
+        let topology = self.node.meta().topology().latest();
         let placed = partition_of(group.id()).and_then(|at| topology.placement.get(usize::from(at.0)));
         let preferred = placed.into_iter().flat_map(|placed| placed.replicas.iter().copied());
         let own = self.node.node_id();

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pharos_model::PartitionId;
+use pharos_model::watch::TakeLatest;
 use tracing::warn;
 
 use crate::node::RaftNode;
@@ -14,7 +15,7 @@ use crate::node::RaftNode;
 pub(super) async fn reconcile_replicas(node: Arc<RaftNode>, every: Duration) {
     let mut topology = node.meta().topology();
     loop {
-        let now = Arc::clone(&topology.borrow_and_update());
+        let now = topology.take_latest();
         let placed = (0..).map(PartitionId).zip(&now.placement);
         let own = placed.filter(|(_, placed)| placed.includes(node.node_id())).map(|(partition, _)| partition);
         if now.current_members().count() > 1

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream;
+use pharos_model::watch::Latest;
 use pharos_model::{Clock, Feature, NodeId, PartitionId};
 use pharos_rpc::peers::Peers;
 use pharos_wal::entry::{GroupId, META_GROUP, partition_of};
@@ -37,7 +38,7 @@ pub(super) struct ReportCollector {
 /// Builds this node's report.
 pub(super) fn report(node: &RaftNode, clock: &AgreedClock) -> Report {
     // Read the revision first, so that the other fields are at least as recent.
-    let revision = node.meta().topology().borrow().revision;
+    let revision = node.meta().topology().latest().revision;
     let leads = node.groups().iter().filter_map(|group| Some((group.id().0, group.report()?))).collect();
     let replicas = node.replicas().into_iter().map(|partition| partition.0).collect();
     let damaged = node.damaged_replicas().into_iter().map(|partition| partition.0).collect();

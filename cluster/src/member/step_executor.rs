@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use pharos_model::PartitionId;
+use pharos_model::watch::Latest;
 use pharos_wal::entry::{GroupId, META_GROUP, partition_of};
 
 use super::messages::{StepGuard, StepRequest};
@@ -49,7 +50,7 @@ fn guarded_group(node: &RaftNode, at: StepGuard) -> Result<std::sync::Arc<Group>
 
 fn check_epoch(node: &RaftNode, partition: PartitionId, epoch: u64) -> Result<(), RejectReason> {
     let topology = node.meta().topology();
-    let here = topology.borrow().placement.get(usize::from(partition.0)).map(|placed| placed.epoch);
+    let here = topology.latest().placement.get(usize::from(partition.0)).map(|placed| placed.epoch);
     if here == Some(epoch) {
         return Ok(());
     }
@@ -66,7 +67,7 @@ fn check_drop(
 ) -> Result<(), RejectReason> {
     check_epoch(node, partition, epoch)?;
     let topology = node.meta().topology();
-    let named = topology.borrow().placement.get(usize::from(partition.0)).is_some_and(|at| at.includes(node.node_id()));
+    let named = topology.latest().placement.get(usize::from(partition.0)).is_some_and(|at| at.includes(node.node_id()));
     if named {
         return Err(format!("partition {partition} belongs on this node"));
     }

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use pharos_model::causes::with_causes;
+use pharos_model::watch::{Latest, TakeLatest};
 use pharos_model::{Clock, Feature, NodeId};
 use tokio::time::timeout;
 use tracing::{debug, info};
@@ -46,7 +47,7 @@ impl StopLeases {
         let node = self.reports.node();
         let (meta, own) = (node.meta(), NodeName::from(node.node_id()));
         let read = within(META_WAIT_MAX, meta.read_topology()).await;
-        let topology = Arc::clone(&meta.topology().borrow());
+        let topology = meta.topology().latest();
         let mut status = self.status(&topology).await;
         if status.metadata.voters.is_empty() {
             status.metadata.voters = node.meta_group().status().all_voters().into_iter().map(NodeName::from).collect();
@@ -81,7 +82,7 @@ impl StopLeases {
         let node = self.reports.node();
         let mut changes = node.meta().topology();
         loop {
-            let topology = Arc::clone(&changes.borrow_and_update());
+            let topology = changes.take_latest();
             let is_kept = |revision: u64| topology.stop_leases.values().any(|lease| lease.revision == revision);
             self.first_seen.lock().retain(|revision, _| *revision > topology.revision || is_kept(*revision));
             let remaining = self.remaining_ms(&topology);

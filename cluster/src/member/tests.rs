@@ -16,6 +16,7 @@ use bytes::Bytes;
 use futures::future::join_all;
 use parking_lot::Mutex;
 use pharos_fs::sim::Sim;
+use pharos_model::watch::Latest;
 use pharos_model::{NodeId, PartitionId};
 use pharos_rpc::metrics::RpcMetrics;
 use pharos_rpc::options::RpcOptions;
@@ -272,7 +273,7 @@ impl TestCluster {
             let topology = self.members[port].node().meta().topology();
             let own = self.id(*port);
             let all = async || {
-                let placement = topology.borrow().placement.clone();
+                let placement = topology.latest().placement.clone();
                 let own = (0..).map(PartitionId).zip(placement).filter(|(_, placed)| placed.replicas.contains(&own));
                 let stores = self.stores[port].lock().clone();
                 own.into_iter()

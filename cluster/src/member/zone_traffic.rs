@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use pharos_model::watch::Latest;
 use pharos_rpc::Network;
 
 use crate::node::RaftNode;
@@ -10,7 +11,7 @@ use crate::node::RaftNode;
 pub(super) async fn count(node: Arc<RaftNode>, network: Arc<Network>, interval: Duration) {
     loop {
         tokio::time::sleep(interval).await;
-        let topology = Arc::clone(&node.meta().topology().borrow());
+        let topology = node.meta().topology().latest();
         for peer in topology.current_members().map(|member| &member.spec) {
             network.count_zone_bytes(peer.id, &peer.zone, !topology.share_zone(node.node_id(), peer.id));
         }

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use pharos_model::watch::Latest;
 use pharos_model::{Feature, NodeId, PartitionId, TenantId};
 use tokio::sync::watch;
 
@@ -185,7 +186,7 @@ impl MetaClient {
     /// Reads the members and placement linearizably.
     pub async fn read_topology(&self) -> Result<Arc<Topology>, MetaError> {
         self.read_barrier().await?;
-        Ok(Arc::clone(&self.machine.topology().borrow()))
+        Ok(self.machine.topology().latest())
     }
 
     /// Applies a membership change. `at_ms` is the current time in milliseconds since the Unix epoch.
@@ -214,7 +215,7 @@ impl MetaClient {
 
     /// Fails unless all nodes know the metadata commands of the feature.
     fn require(&self, feature: Feature) -> Result<(), MetaError> {
-        MetaError::unless_supported(feature, self.machine.topology().borrow().protocol())
+        MetaError::unless_supported(feature, self.machine.topology().latest().protocol())
     }
 
     /// Raises the protocol version in effect to `to`. `speakers` are the nodes that support it, and the call fails if
@@ -257,7 +258,7 @@ impl MetaClient {
     /// Reads the documents linearizably.
     pub async fn read_documents(&self) -> Result<Arc<Documents>, MetaError> {
         self.read_barrier().await?;
-        Ok(Arc::clone(&self.machine.documents().borrow()))
+        Ok(self.machine.documents().latest())
     }
 
     /// Stores `content` as a document's new version if the document is still at version `expected` (0 if it does not
@@ -303,7 +304,7 @@ impl MetaClient {
     /// Reads the silences linearizably.
     pub async fn read_silences(&self) -> Result<Arc<Silences>, MetaError> {
         self.read_barrier().await?;
-        Ok(Arc::clone(&self.machine.silences().borrow()))
+        Ok(self.machine.silences().latest())
     }
 
     /// Writes all of these silences atomically, or none if any is not at its expected version. Also deletes the

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use parking_lot::RwLock;
 use pharos_fs::FileSystem;
 use pharos_model::PartitionId;
+use pharos_model::watch::Latest;
 use tokio::sync::watch;
 
 use super::backfills::Backfills;
@@ -176,7 +177,7 @@ impl MetaStateMachine {
     }
 
     fn count(&self) {
-        let (topology, documents) = (self.topology.borrow(), self.documents.borrow());
+        let (topology, documents) = (self.topology.latest(), self.documents.latest());
         let present = topology.current_members().count();
         let moves = topology.placement.iter().filter(|placed| placed.replica_move.is_some()).count();
         self.metrics.members.set(present as i64);
@@ -189,7 +190,7 @@ impl MetaStateMachine {
         self.metrics.era_pending.set(topology.next_era.is_some().into());
         self.metrics.documents.set(documents.listed().count() as i64);
         self.metrics.document_bytes.set(documents.bytes() as i64);
-        let silences = self.silences.borrow();
+        let silences = self.silences.latest();
         self.metrics.silences.set(silences.len() as i64);
         self.metrics.silence_bytes.set(silences.bytes() as i64);
     }

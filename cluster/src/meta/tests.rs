@@ -7,6 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use pharos_fs::FileSystem;
 use pharos_fs::sim::Sim;
+use pharos_model::watch::{Latest, TakeLatest};
 use pharos_model::{NodeId, PartitionId};
 use prometheus::Registry;
 use proptest::prelude::*;
@@ -115,7 +116,7 @@ fn a_checkpoint_from_before_members_opens_and_founds_with_who_opened_it() {
     let (machine, _) = open(&fs);
     let pointers = machine.manifests_of("anonymous", &[PartitionId(0)]);
     assert_eq!(pointers[0].as_ref().unwrap().version, 3);
-    let topology = machine.topology().borrow().clone();
+    let topology = machine.topology().latest();
     assert!(topology.is_active(NodeId(7)) && topology.placement.iter().all(|placed| placed.replicas == [NodeId(7)]));
 }
 
@@ -418,11 +419,11 @@ fn readers_see_applied_state_and_are_notified_only_of_changes() {
     let (mut topology, mut documents) = (machine.topology(), machine.documents());
     apply(&bootstrap(1, Some(NodeId(1))));
     assert!(topology.has_changed().unwrap() && !documents.has_changed().unwrap());
-    assert!(topology.borrow_and_update().is_active(NodeId(1)));
+    assert!(topology.take_latest().is_active(NodeId(1)));
     apply(&put_document(0, "a"));
     apply(&bootstrap(1, Some(NodeId(1))));
     assert!(!topology.has_changed().unwrap() && documents.has_changed().unwrap());
-    assert_eq!(documents.borrow_and_update().get("scrape").unwrap().current().content, "a");
+    assert_eq!(documents.take_latest().get("scrape").unwrap().current().content, "a");
 }
 
 #[test]

@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 
+use pharos_model::watch::Latest;
 use pharos_model::{Era, NodeId};
 use pharos_rpc::protocol::{PROTOCOL, PROTOCOL_OLDEST};
 use serde::{Deserialize, Serialize};
@@ -125,7 +126,7 @@ impl TopologyView {
 
     /// Returns the topology, or `None` before the node has read it.
     pub fn get(&self) -> Option<Arc<Topology>> {
-        self.0.get().map(|topology| Arc::clone(&topology.borrow()))
+        self.0.get().map(Latest::latest)
     }
 }
 

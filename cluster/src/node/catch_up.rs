@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use pharos_model::PartitionId;
+use pharos_model::watch::Latest;
 use pharos_wal::entry::{GroupId, META_GROUP, group_of};
 use tokio::time::{Instant, sleep};
 
@@ -44,12 +45,12 @@ impl RaftNode {
     /// Returns this node's groups that have no target yet or have not applied it.
     fn groups_behind(&self, targets: &BTreeMap<GroupId, u64>) -> BTreeSet<GroupId> {
         let is_behind = |id: &GroupId| {
-            let applied = self.groups.get(*id).and_then(|group| *group.applied().borrow());
+            let applied = self.groups.get(*id).and_then(|group| group.applied().latest());
             applied.zip(targets.get(id)).is_none_or(|(applied, target)| applied.index < *target)
         };
         // The metadata is checked first, so that the placement below is at least as new as its target.
         let mut behind: BTreeSet<GroupId> = [META_GROUP].into_iter().filter(is_behind).collect();
-        let topology = self.meta.topology().borrow().clone();
+        let topology = self.meta.topology().latest();
         let in_use = (0..topology.partitions_in_use()).map(PartitionId).zip(&topology.placement);
         let own = in_use.filter(|(_, placed)| placed.replicas.contains(&self.node_id));
         behind.extend(own.map(|(partition, _)| group_of(partition)).filter(is_behind));

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use futures::future::join_all;
 use parking_lot::Mutex;
 use pharos_model::supervisor::Need;
+use pharos_model::watch::Latest;
 use pharos_model::{NodeId, PartitionId, Supervisor};
 use pharos_rpc::protocol::PROTOCOL_OLDEST;
 use pharos_wal::entry::{META_GROUP, group_of, partition_of};
@@ -72,7 +73,7 @@ impl RaftNode {
             }
         };
         dir.record(&cluster)?;
-        let protocol = meta.topology().borrow().protocol();
+        let protocol = meta.topology().latest().protocol();
         dir.note_protocol(protocol)?;
         context.protocol.store(protocol, Ordering::Relaxed);
 
@@ -242,7 +243,7 @@ impl NodeOpener<'_> {
         // partitions yet.
         let is_bootstrap = self.options.cluster.start == StartMode::Bootstrap && !self.dir.is_initialized();
         let damaged = if alone || is_bootstrap {
-            let placed = meta.topology().borrow().placement.len().max(cluster.partitions.into());
+            let placed = meta.topology().latest().placement.len().max(cluster.partitions.into());
             self.open_partitions((0..placed as u16).map(PartitionId), StartMode::Bootstrap).await?
         } else {
             let had = self.context.log.groups().into_iter().filter_map(partition_of);
@@ -279,7 +280,7 @@ impl NodeOpener<'_> {
             return Err(NodeError::Partitions { stored: cluster.partitions, requested });
         }
         let newest = self.options.cluster.spoken.newest;
-        if newest <= meta.topology().borrow().protocol() {
+        if newest <= meta.topology().latest().protocol() {
             return Ok(cluster);
         }
         match meta.raise_protocol(newest, BTreeSet::from([self.context.node_id])).await {
@@ -296,7 +297,7 @@ impl NodeOpener<'_> {
         let mut applied = group.applied();
         let named = async {
             loop {
-                applied.borrow_and_update();
+                applied.mark_unchanged();
                 if let Some(cluster) = machine.cluster() {
                     return Ok(cluster);
                 }

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{StreamExt, stream};
+use pharos_model::watch::Latest;
 use pharos_model::{Feature, NodeId, PartitionId};
 use pharos_wal::entry::{LogId, group_of};
 use tracing::{info, warn};
@@ -104,7 +105,7 @@ impl RaftNode {
 
     /// Returns the partitions that wait for this node to restart them, according to its local metadata.
     pub fn pending_restarts(&self) -> Vec<PartitionId> {
-        let topology = Arc::clone(&self.meta.topology().borrow());
+        let topology = self.meta.topology().latest();
         let partitions = (0..topology.placement.len() as u16).map(PartitionId);
         partitions.filter(|partition| self.pending_generation(&topology, *partition).is_some()).collect()
     }

@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use pharos_fs::FileSystem;
+use pharos_model::watch::Latest;
 use pharos_model::{Clock, Era, NodeId, PartitionId};
 use pharos_wal::entry::{LogId, META_GROUP, group_of};
 use pharos_wal::{Log, LogOptions};
@@ -112,7 +113,7 @@ impl Survivor {
     }
 
     pub fn topology(&self) -> Arc<Topology> {
-        Arc::clone(&self.meta.topology().borrow())
+        self.meta.topology().latest()
     }
 
     pub fn manifests(&self) -> Vec<ManifestRow> {
@@ -142,11 +143,11 @@ impl Survivor {
     }
 
     pub fn document_count(&self) -> usize {
-        self.meta.documents().borrow().listed().count()
+        self.meta.documents().latest().listed().count()
     }
 
     pub fn silence_count(&self) -> usize {
-        self.meta.silences().borrow().len()
+        self.meta.silences().latest().len()
     }
 
     /// Returns the index of the newest entry of the metadata group. Of two nodes, the one with the greater index has

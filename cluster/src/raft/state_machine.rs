@@ -9,6 +9,7 @@ use bytes::Bytes;
 use openraft::storage::SnapshotMeta;
 use openraft::{BasicNode, EntryPayload, StoredMembership};
 use parking_lot::Mutex;
+use pharos_model::watch::Latest;
 use pharos_model::{Clock, NodeId};
 use pharos_wal::entry;
 use tokio::sync::watch;
@@ -98,7 +99,7 @@ impl StateMachineDriver {
 
     /// Returns the id of the newest applied entry.
     pub(crate) fn applied(&self) -> Option<LogId> {
-        (*self.progress.borrow()).map(from_log_id)
+        self.progress.latest().map(from_log_id)
     }
 
     pub(crate) fn state_machine(&self) -> Arc<dyn StateMachine> {
@@ -121,7 +122,7 @@ impl StateMachineDriver {
     /// Returns the number of installed snapshots. Entries that a snapshot covers take effect without their proposers
     /// receiving a result.
     pub(crate) fn install_count(&self) -> u64 {
-        *self.install_count.borrow()
+        self.install_count.latest()
     }
 
     /// Waits until the number of installed snapshots differs from `known`.

@@ -9,6 +9,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use pharos_fs::sim::Sim as Disk;
 use pharos_model::PartitionId;
+use pharos_model::watch::Latest;
 use tokio::sync::watch;
 use turmoil::Sim;
 
@@ -270,7 +271,7 @@ impl SimCluster {
         for member in members {
             let node = member.node().node_id();
             for group in member.node().groups() {
-                let applied = *group.applied().borrow();
+                let applied = group.applied().latest();
                 if let Some(wrong) = self.seen.note(node, group.id(), &group.status(), applied) {
                     self.history().violated(wrong);
                 }
@@ -293,7 +294,7 @@ impl SimCluster {
     /// Returns whether every group has at least three voters and no membership change in progress.
     pub(super) fn has_three_of_all(&self) -> bool {
         let members: Vec<_> = self.present().iter().filter_map(SimHost::member).collect();
-        let newest = members.iter().map(|member| Arc::clone(&member.node().meta().topology().borrow()));
+        let newest = members.iter().map(|member| member.node().meta().topology().latest());
         let Some(topology) = newest.max_by_key(|topology| topology.revision) else { return false };
         let has_three = |group| {
             let open = members.iter().flat_map(|member| member.node().groups()).filter(|open| open.id() == group);

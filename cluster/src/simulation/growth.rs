@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
 
 use pharos_model::Era;
+use pharos_model::watch::Latest;
 use tokio::time::sleep;
 
 use crate::meta::{EraChange, MetaError, Topology};
@@ -19,7 +20,7 @@ pub(super) async fn run(node: &RaftNode, wanted: &AtomicU16) {
         for partition in node.pending_restarts() {
             drop(node.restart_replica(partition, |_, _| std::future::ready(Ok(()))).await);
         }
-        let (topology, wanted) = (node.meta().topology().borrow().clone(), wanted.load(Ordering::SeqCst));
+        let (topology, wanted) = (node.meta().topology().latest(), wanted.load(Ordering::SeqCst));
         if node.meta_group().status().is_leader && topology.partitions_in_use() < wanted {
             drop(node.restart_unused_partitions(&topology).await);
             drop(advance(node, &topology, wanted).await);

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use pharos_model::watch::Latest;
 use pharos_model::{NodeId, PartitionId};
 
 use super::host::SimHost;
@@ -19,7 +20,7 @@ pub(super) fn convergence_blocker(hosts: &[SimHost]) -> Option<String> {
     let members: Option<Vec<Arc<Member>>> = hosts.iter().map(SimHost::member).collect();
     let Some(members) = members else { return Some("not all members are open".to_owned()) };
     let topologies: Vec<Arc<Topology>> =
-        members.iter().map(|member| Arc::clone(&member.node().meta().topology().borrow())).collect();
+        members.iter().map(|member| member.node().meta().topology().latest()).collect();
     let topology = &topologies[0];
     if topologies.iter().any(|other| other != topology) {
         return Some("members know different topologies".to_owned());
@@ -93,7 +94,7 @@ fn partitions(members: &[Arc<Member>], topology: &Topology) -> Option<String> {
 pub(super) fn all_apply(hosts: &[SimHost]) -> impl Fn() -> bool + use<> {
     let groups = hosts.iter().filter_map(SimHost::member).flat_map(|member| member.node().groups());
     let ends: Vec<_> = groups.map(|group| (group.applied(), group.last().map(|id| id.index))).collect();
-    move || ends.iter().all(|(applied, end)| applied.borrow().map(|id| id.index) >= *end)
+    move || ends.iter().all(|(applied, end)| applied.latest().map(|id| id.index) >= *end)
 }
 
 /// Returns the status of the single leader of these replicas, provided that all have the same entries and one has
@@ -102,7 +103,7 @@ fn sole_leader(groups: &[Arc<Group>]) -> Result<GroupStatus, String> {
     let leaders: Vec<GroupStatus> =
         groups.iter().map(|group| group.status()).filter(|status| status.is_leader).collect();
     let [leader] = &leaders[..] else { return Err(format!("{} leaders", leaders.len())) };
-    let applied: Vec<Option<u64>> = groups.iter().map(|group| group.applied().borrow().map(|id| id.index)).collect();
+    let applied: Vec<Option<u64>> = groups.iter().map(|group| group.applied().latest().map(|id| id.index)).collect();
     let ends: Vec<Option<u64>> = groups.iter().map(|group| group.last().map(|id| id.index)).collect();
     if ends.iter().any(|end| Some(end) != applied.iter().max()) {
         return Err(format!("replicas have applied {applied:?} of {ends:?}"));

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use pharos_model::watch::Latest;
 use pharos_model::{NodeId, PartitionId};
 
 use super::checks;
@@ -223,7 +224,7 @@ impl Run {
     /// Returns the newest topology that any member has.
     fn topology(&self) -> Option<Arc<Topology>> {
         let members = self.members();
-        let topologies = members.iter().map(|member| Arc::clone(&member.node().meta().topology().borrow()));
+        let topologies = members.iter().map(|member| member.node().meta().topology().latest());
         topologies.max_by_key(|topology| topology.revision)
     }
 

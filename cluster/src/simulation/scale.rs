@@ -10,6 +10,7 @@ use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::join_all;
 use pharos_model::PartitionId;
+use pharos_model::watch::Latest;
 
 use super::cluster::SimCluster;
 use super::host::SimHost;
@@ -54,7 +55,7 @@ impl Scale {
         let began = self.cluster.now();
         let has_preferred_leaders = |host: SimHost| {
             let Some(member) = host.member() else { return false };
-            let placement = member.node().meta().topology().borrow().placement.clone();
+            let placement = member.node().meta().topology().latest().placement.clone();
             let preferred =
                 (0..).map(PartitionId).zip(placement).filter(|(_, it)| it.replicas[0] == member.node().node_id());
             preferred.map(|(partition, _)| partition).collect::<BTreeSet<_>>() == led(&member)
@@ -137,7 +138,7 @@ async fn send(member: &Member, request: Request, partitions: u16, random: &mut f
         Request::WriteOne => drop(write(random.u16(..partitions)).await.unwrap()),
         Request::WriteAll => {
             let outbox = node.outbox().expect("all nodes run this release");
-            let generation = |at| node.meta().topology().borrow().placement[usize::from(at)].generation;
+            let generation = |at| node.meta().topology().latest().placement[usize::from(at)].generation;
             let write = |at| outbox.propose_in(PartitionId(at), generation(at), command.clone(), sending);
             assert!(join_all((0..partitions).map(write)).await.iter().all(Result::is_ok));
         }

@@ -23,6 +23,7 @@ use pharos_config::load::parse;
 use pharos_fs::Disk;
 use pharos_http_client::EnvironmentProxies;
 use pharos_model::clock::SystemClock;
+use pharos_model::watch::Latest;
 use pharos_test_server::{TestServer, respond};
 use prometheus::Registry;
 use tokio::net::UdpSocket;
@@ -66,7 +67,7 @@ pub(crate) async fn await_targets(targets: &mut watch::Receiver<Arc<TargetSets>>
     };
     let waited = targets.wait_for(|sets| show(sets) == expected);
     let found = tokio::time::timeout(Duration::from_secs(60), waited).await.map(|found| found.is_ok());
-    assert_eq!(found, Ok(true), "expected\n{expected}\nbut there is\n{}", show(&targets.borrow().clone()));
+    assert_eq!(found, Ok(true), "expected\n{expected}\nbut there is\n{}", show(&targets.latest()));
 }
 
 pub(crate) fn sample(registry: &Registry, line: &str) -> bool {
@@ -119,7 +120,7 @@ async fn static_targets_are_there_once_applied() {
     .await;
     assert!(sample(&registry, "prometheus_sd_discovered_targets{config=\"a\",name=\"scrape\"} 3"));
     discovery.apply(&[a]).await;
-    assert_eq!(targets.borrow().keys().collect::<Vec<_>>(), ["a"]);
+    assert_eq!(targets.latest().keys().collect::<Vec<_>>(), ["a"]);
     assert!(!sample(&registry, "prometheus_sd_discovered_targets{config=\"b\",name=\"scrape\"} 1"));
 }
 
@@ -428,7 +429,7 @@ async fn jobs_with_the_same_configuration_share_one_discoverer() {
     await_targets(&mut targets, "b", &expected).await;
     // A job that joins a running mechanism gets its targets immediately, and keeps them when the first job is removed.
     discovery.apply(&[config("c")]).await;
-    assert_eq!(targets.borrow().keys().collect::<Vec<_>>(), ["c"]);
+    assert_eq!(targets.latest().keys().collect::<Vec<_>>(), ["c"]);
     await_targets(&mut targets, "c", &expected).await;
     assert_eq!(server.requests().len(), 1);
 }

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use pharos_config::ScrapeConfig;
 use pharos_discovery::TargetSets;
 use pharos_http_client::ClientError;
+use pharos_model::watch::TakeLatest;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::{Duration, Instant, sleep_until, timeout};
@@ -202,7 +203,7 @@ impl State {
     }
 
     fn sync(&mut self) {
-        let sets = self.targets.borrow_and_update().clone();
+        let sets = self.targets.take_latest();
         let mut changed = false;
         let mut used = BTreeMap::<String, usize>::new();
         for (budget, bytes) in self.pools.values().filter_map(ScrapePool::target_budget) {

@@ -16,6 +16,7 @@ use parking_lot::Mutex;
 use pharos_config::ScrapeConfig;
 use pharos_http_client::HttpClient;
 use pharos_model::TimestampMs;
+use pharos_model::watch::TakeLatest;
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep_until};
 use tracing::{debug, warn};
@@ -193,7 +194,7 @@ impl ScrapeLoop {
         if self.instructions.changed().await.is_err() {
             return Some(LoopEvent::Leave);
         }
-        let instruction = self.instructions.borrow_and_update().clone();
+        let instruction = self.instructions.take_latest();
         match instruction {
             LoopCommand::End => Some(LoopEvent::End),
             LoopCommand::HandOver => Some(LoopEvent::HandOver),
@@ -236,6 +237,7 @@ impl ScrapeLoop {
     /// Commits to exiting, unless the target came back at the last moment, in which case it returns `false`. The
     /// channel's lock prevents a race, because the pool also checks `left` while holding it.
     fn leave(&mut self) -> bool {
+        #[expect(clippy::disallowed_methods, reason = "the lock must be held until `left` is set")]
         let newest = self.instructions.borrow_and_update();
         let back = match &*newest {
             LoopCommand::Scrape(spec) => Some(spec.clone()),

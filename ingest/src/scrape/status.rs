@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use pharos_config::ScrapeConfig;
+use pharos_model::watch::Latest;
 use pharos_model::{Metadata, TenantId, TimestampMs, tenant};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
@@ -123,7 +124,7 @@ pub struct ScrapeStatus(pub(super) watch::Receiver<Arc<Pools>>);
 impl ScrapeStatus {
     /// Returns the pools as of the latest sync.
     pub fn pools(&self) -> Arc<Pools> {
-        self.0.borrow().clone()
+        self.0.latest()
     }
 
     /// Returns the pools as a tenant sees them.

@@ -162,7 +162,7 @@ impl Recorder {
         let mut appends = self.appends.subscribe();
         let waited = tokio::time::timeout(Duration::from_secs(60), async {
             while !condition(self) {
-                appends.borrow_and_update();
+                appends.mark_unchanged();
                 if !condition(self) {
                     appends.changed().await.unwrap();
                 }

@@ -16,6 +16,7 @@ use parking_lot::Mutex;
 use pharos_cluster::meta::Documents;
 use pharos_fs::{Disk, read_text};
 use pharos_http_client::ClientContext;
+use pharos_model::watch::TakeLatest;
 use pharos_model::{Feature, TimestampMs};
 use prometheus::Registry;
 use tokio::sync::watch;
@@ -129,7 +130,7 @@ impl Authenticator {
 
     fn refresh(&self) -> AuthState {
         let mut seen = self.documents.lock();
-        let documents = Arc::clone(&seen.borrow_and_update());
+        let documents = seen.take_latest();
         let current = documents.get(AUTH_DOCUMENT).map(|document| document.current());
         let (version, text) = current.map_or((0, ""), |current| (current.version, current.content.as_str()));
         let state = match &*self.parsed.load() {

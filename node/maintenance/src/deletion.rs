@@ -8,6 +8,7 @@ use pharos_cluster::leader_router::{OnUnknownOutcome, SendOptions};
 use pharos_cluster::node::RaftNode;
 use pharos_cluster::tenant_ids;
 use pharos_model::causes::with_causes;
+use pharos_model::watch::Latest;
 use pharos_model::{Feature, Layout, Matcher, NodeId, PartitionId, TenantId, TimeRange};
 use pharos_replica::local_partitions::LocalPartitions;
 use pharos_replica::peer_request;
@@ -115,7 +116,7 @@ async fn run(
     if let Err(error) = deletion.run(&reader, &log, owner, now_ms).await {
         return Some(Err(error));
     }
-    let applied = (*local.cluster.replica(partition)?.applied().borrow())?;
+    let applied = local.cluster.replica(partition)?.applied().latest()?;
     let position = LogPosition::new(&local.cluster.cluster().id, applied.term, applied.index);
     // Until the deletion is shipped, a restore would bring the series back.
     let shipped = local.shippers.flush(partition, SHIP_TIMEOUT).await;

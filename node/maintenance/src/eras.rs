@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use pharos_cluster::liveness::Liveness;
 use pharos_cluster::meta::{EraChange, MetaError, NextEra, Topology};
+use pharos_model::watch::Latest;
 use pharos_model::{BlockSpan, Clock, Era, NodeId, SpreadTarget, TenantId, TimestampMs};
 use pharos_replica::local_partitions::LocalPartitions;
 use pharos_replica::off_thread;
@@ -132,7 +133,7 @@ impl Eras {
         meta.change_eras(EraChange::Cancel { number }).await?;
         info!(era = number, "requested the cancellation of a change of the partitions");
         // The era may have become active in the meantime, and then needs a successor.
-        let topology = meta.topology().borrow().clone();
+        let topology = meta.topology().latest();
         Ok((topology.eras.len() + usize::from(topology.next_era.is_some()), outcome))
     }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use pharos_cluster::tenant_ids;
 use pharos_model::causes::with_causes;
+use pharos_model::watch::Latest;
 use pharos_model::{Era, Layout, Layouts, NodeId, PartitionId, Schedule, TenantId, TimeRange, TimestampMs};
 use pharos_replica::local_partitions::LocalPartitions;
 use pharos_replica::peers::{Empty, Handlers, client};
@@ -115,7 +116,7 @@ impl Admin {
     /// Checks that all live peers support imports. Older releases would keep serving cached results that lack the
     /// imported data.
     async fn check_others_know_imports(&self) -> Result<(), ImportRefused> {
-        let topology = self.local.cluster.meta().topology().borrow().clone();
+        let topology = self.local.cluster.meta().topology().latest();
         let others = topology
             .current_members()
             .map(|member| member.spec.id)
@@ -225,7 +226,7 @@ async fn take(local: &LocalPartitions, tenant: &TenantId, part: Bytes, now_ms: T
         return ImportResponse::Failed(temporary(with_causes(&error)));
     }
     let times = TimeRange::new(part.header.start_ms, part.header.end_ms - 1);
-    if meta.topology().borrow().next_era.as_ref().is_some_and(|next| next.era.from_ms <= times.end_ms) {
+    if meta.topology().latest().next_era.as_ref().is_some_and(|next| next.era.from_ms <= times.end_ms) {
         return ImportResponse::Failed(temporary("a change of the partitions is being prepared"));
     }
     let Some(layouts) = meta.layouts_of(tenant) else {

@@ -22,6 +22,7 @@ use parking_lot::{Mutex, MutexGuard};
 use pharos_cluster::meta::Documents;
 use pharos_config::server::RetentionConfig;
 use pharos_config::{ByteSize, Config, PromDuration};
+use pharos_model::watch::TakeLatest;
 use pharos_model::{NodeId, TimestampMs};
 use pharos_replica::config::{Downsampling, NodeConfig};
 use pharos_replica::disk_space::DiskSpace;
@@ -230,7 +231,7 @@ impl Retention {
     fn state(&self) -> MutexGuard<'_, State> {
         let mut state = self.state.lock();
         if let Some(source) = state.source.as_mut().filter(|source| source.has_changed().unwrap_or(false)) {
-            let documents = source.borrow_and_update().clone();
+            let documents = source.take_latest();
             let record = Record::read(&documents, &state.cluster);
             state.read_failure = record.as_ref().err().cloned();
             (state.record, state.documents) = (record.unwrap_or_default(), documents);

@@ -15,6 +15,7 @@ use pharos_cluster::meta::{Documents, EraChange, NextEra, RegistryStatus, Silenc
 use pharos_cluster::node::RaftNode;
 use pharos_config::{ByteSize, PromDuration};
 use pharos_model::causes::with_causes;
+use pharos_model::watch::Latest;
 use pharos_model::{Clock, Era, Feature, metrics};
 use pharos_replica::config::NodeConfig;
 use pharos_replica::off_thread;
@@ -130,11 +131,11 @@ impl StateBackup {
 
     fn local_contents(&self) -> Contents {
         let meta = self.cluster.meta();
-        let topology = meta.topology().borrow().clone();
+        let topology = meta.topology().latest();
         Contents {
-            documents: meta.documents().borrow().clone(),
-            silences: meta.silences().borrow().clone(),
-            tenants_revision: meta.tenant_configs().borrow().revision,
+            documents: meta.documents().latest(),
+            silences: meta.silences().latest(),
+            tenants_revision: meta.tenant_configs().latest().revision,
             registry: meta.registry_status(),
             eras: topology.eras.len(),
             next_era: topology.next_era.clone(),

@@ -15,6 +15,7 @@ use pharos_cluster::member::Phase;
 use pharos_cluster::node::RaftNode;
 use pharos_model::causes::with_causes;
 use pharos_model::supervisor::Need;
+use pharos_model::watch::Latest;
 use pharos_replica::config::NodeConfig;
 use pharos_replica::host::Host;
 use pharos_replica::tasks::Tasks;
@@ -109,7 +110,7 @@ impl StoreMonitor {
 
     /// Returns the reason why this node must not get requests, if another cluster has taken the store over.
     pub fn replacement(&self) -> Option<String> {
-        self.replaced.borrow().clone()
+        self.replaced.latest()
     }
 
     /// Checks the store periodically. A shutdown ends the retries of all requests to the store.
@@ -178,7 +179,7 @@ impl StoreMonitor {
     async fn lose_store(&self, found: String) -> OpenError {
         let ours = self.cluster.cluster().id.clone();
         // The record can be large, so it is read only by a node that has not seen the takeover itself.
-        let has_seen = self.replaced.borrow().is_some() || self.adopter.bucket.takeovers() > 0;
+        let has_seen = self.replaced.latest().is_some() || self.adopter.bucket.takeovers() > 0;
         let is_ours = |takeover: Takeover| takeover.previous.cluster == ours;
         let error = if supersedes(&found, &ours) {
             OpenError::Recovered { cluster: ours }

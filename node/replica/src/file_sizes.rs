@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures::{StreamExt, stream};
 use pharos_cluster::liveness::Liveness;
+use pharos_model::watch::Latest;
 use pharos_model::{Feature, PartitionId};
 use pharos_rpc::peers::CallError;
 use pharos_storage::manifest::PointerError;
@@ -52,7 +53,7 @@ async fn of_partition(
 }
 
 async fn request_from_replica(local: &LocalPartitions, peers: &Liveness, partition: PartitionId) -> Option<FileSizes> {
-    let topology = local.cluster.meta().topology().borrow().clone();
+    let topology = local.cluster.meta().topology().latest();
     let mut nodes = peers.filter_alive(topology.placement.get(usize::from(partition.0))?.replicas.iter().copied());
     nodes.remove(&local.cluster.node_id());
     // Different partitions choose different replicas, so that no node answers for all of them.

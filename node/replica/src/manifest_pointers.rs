@@ -2,6 +2,7 @@
 
 use async_trait::async_trait;
 use pharos_cluster::meta::{self, MetaClient, SwapError};
+use pharos_model::watch::Latest;
 use pharos_model::{PartitionId, TenantId};
 use pharos_storage::manifest::{ManifestFormat, ManifestPointer, PointerError, PointerStore, SwapOutcome};
 
@@ -54,7 +55,7 @@ impl PointerStore for MetaPointers {
     }
 
     fn manifest_format(&self) -> ManifestFormat {
-        ManifestFormat::of_protocol(self.0.topology().borrow().protocol())
+        ManifestFormat::of_protocol(self.0.topology().latest().protocol())
     }
 }
 

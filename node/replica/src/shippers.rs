@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use pharos_cluster::node::RaftNode;
+use pharos_model::watch::Latest;
 use pharos_model::{Feature, PartitionId};
 use pharos_storage::manifest::WriterTerm;
 use pharos_storage::shipping::{Leadership, Shipper, ShippingContext, ShippingStatus};
@@ -42,11 +43,11 @@ impl Shippers {
     }
 
     pub fn all(&self) -> Vec<Arc<Shipper>> {
-        self.running.borrow().values().cloned().collect()
+        self.running.latest().into_values().collect()
     }
 
     pub fn statuses(&self) -> BTreeMap<PartitionId, ShippingStatus> {
-        self.running.borrow().iter().map(|(partition, shipper)| (*partition, shipper.status())).collect()
+        self.running.latest().iter().map(|(partition, shipper)| (*partition, shipper.status())).collect()
     }
 
     /// Waits until all that a partition has applied is in the object store. This node must be its leader.
@@ -80,7 +81,7 @@ impl Leadership for RaftLeadership {
         let index = index.ok_or("no leader responded")?.map_err(|error| error.to_string())?;
         group.wait_applied(index, CONFIRM_TIMEOUT).await.map_err(|error| error.to_string())?;
         // A read index covers an entry of the leader that gave it out, and that may have been another node.
-        let applied = *group.applied().borrow();
+        let applied = group.applied().latest();
         let is_own = applied.is_some_and(|entry| (entry.term, entry.node.0) == (owner.term, owner.node));
         if is_own { Ok(()) } else { Err("another leader has been elected".to_owned()) }
     }

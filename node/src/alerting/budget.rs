@@ -9,6 +9,7 @@ use pharos_cluster::node::RaftNode;
 use pharos_memory::MemoryBudget;
 use pharos_model::supervisor::Need;
 use pharos_model::tenant::ANONYMOUS;
+use pharos_model::watch::Latest;
 use pharos_model::{Feature, NodeId, metrics};
 use pharos_replica::peers::partition_locator::PartitionLocator;
 use pharos_replica::peers::{Message, Raw, client};
@@ -40,7 +41,7 @@ impl Peers for ClusterPeers {
             if !self.cluster.supports(Feature::AlertMemory) {
                 return Vec::new();
             }
-            let topology = Arc::clone(&self.locator.topology.borrow());
+            let topology = self.locator.topology.latest();
             let others = topology.storage_members().map(|member| member.spec.id).filter(|id| *id != self.locator.own);
             let request = |peer: NodeId| async move {
                 let response =

@@ -12,6 +12,7 @@ use std::time::Duration;
 use pharos_alertmanager::mute::silence::Silence;
 use pharos_fs::{Disk, replace};
 use pharos_model::causes::with_causes;
+use pharos_model::watch::Latest;
 use pharos_replica::config::NodeConfig;
 use serde::{Deserialize, Serialize};
 use tracing::{info, warn};
@@ -84,7 +85,7 @@ pub async fn wanted(node: &Node, config: &NodeConfig) -> Vec<String> {
 pub fn begin(node: &Node, config: &NodeConfig, through: Vec<String>) -> io::Result<()> {
     // The silences of an earlier move may not have been imported yet.
     let mut silences = Move::read(&config.storage_path)?.unwrap_or_default().silences;
-    let stored = node.meta().silences().borrow().clone();
+    let stored = node.meta().silences().latest();
     silences.extend(stored.iter().map(|(id, text)| (id.to_string(), text.content.to_string())));
     let from = node.cluster_id().to_owned();
     Move { version: VERSION, from, through, is_set_aside: false, silences }.write(&config.storage_path)

@@ -13,6 +13,7 @@ use futures::future::join_all;
 use pharos_alerting::notifier::{Alert, AlertBatch, Notifier};
 use pharos_alertmanager::dispatch::StaleRules;
 use pharos_model::supervisor::Need;
+use pharos_model::watch::Latest;
 use pharos_model::{Feature, LabelSet, NodeId, TimestampMs, metrics};
 use pharos_replica::peers::{Message, Raw, client};
 use pharos_rules::manager::RuleManager;
@@ -99,7 +100,7 @@ impl HealthMonitor {
 
     async fn check(&self, previous: &mut Previous) {
         let node = &self.node;
-        let topology = node.meta().topology().borrow().clone();
+        let topology = node.meta().topology().latest();
         let others = topology.storage_members().map(|member| member.spec.id).filter(|id| *id != node.id());
         let mut alive = node.local.locator.liveness.filter_alive(others);
         let failure = node.router().health().longest_failure(node.clock().monotonic());

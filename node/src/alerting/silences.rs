@@ -12,6 +12,7 @@ use pharos_cluster::meta::{
     self, MetaClient, MetaError, SILENCE_BYTES_MAX, SILENCE_WRITES_MAX, SilenceWrite, TenantChange,
 };
 use pharos_maintenance::open_error::{OpenError, random_bytes};
+use pharos_model::watch::Latest;
 use pharos_model::{Clock, TenantId};
 use serde::{Deserialize, Serialize};
 use tracing::error;
@@ -190,8 +191,8 @@ impl ClusterSilences {
     }
 
     fn stored(&self) -> Arc<meta::Silences> {
-        let Some(tenant) = &self.tenant else { return self.meta.silences().borrow().clone() };
-        let configs = self.meta.tenant_configs().borrow().clone();
+        let Some(tenant) = &self.tenant else { return self.meta.silences().latest() };
+        let configs = self.meta.tenant_configs().latest();
         configs.tenants.get(tenant.as_str()).map(|config| config.silences.clone()).unwrap_or_default()
     }
 

@@ -15,6 +15,7 @@ use pharos_alertmanager::dispatch::StaleRules;
 use pharos_alertmanager::untrusted;
 use pharos_cluster::meta::TenantConfig;
 use pharos_memory::Account;
+use pharos_model::watch::Latest;
 use pharos_model::{Feature, LabelSet, NodeId, TenantId};
 use pharos_replica::ownership::OwnedPartitions;
 use pharos_replica::peers::rejected;
@@ -168,7 +169,7 @@ impl Tenants {
     /// Returns the query offset of a group that sets none, once it is uploaded. `file` is a [`namespace_file`].
     pub(super) fn delay_ms(&self, tenant: &TenantId, file: &str, name: &str) -> i64 {
         let config =
-            self.node.meta().tenant_configs().borrow().tenants.get(tenant.as_str()).cloned().unwrap_or_default();
+            self.node.meta().tenant_configs().latest().tenants.get(tenant.as_str()).cloned().unwrap_or_default();
         let namespace = file.strip_prefix(&namespace_file(tenant, "")).unwrap_or(file);
         self.node.limits().of(tenant).evaluation_delay_ms(self.default_delay_ms(&config, namespace, name))
     }
@@ -230,8 +231,8 @@ impl Tenants {
 
     /// Waits until the services of all tenants have tried to apply the configuration that this node knows.
     pub(crate) async fn loaded(&self) {
-        let configs = self.node.meta().tenant_configs().borrow().clone();
-        let objects = self.objects.borrow().clone();
+        let configs = self.node.meta().tenant_configs().latest();
+        let objects = self.objects.latest();
         for name in configs.tenants.keys().chain(objects.keys()) {
             let Ok(tenant) = TenantId::new(name) else { continue };
             // A service logs and retries its own failure, which must not concern the other tenants.

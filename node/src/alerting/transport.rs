@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use pharos_alertmanager::alertmanager::Peers;
 use pharos_cluster::meta::MemberState;
 use pharos_cluster::node as cluster;
+use pharos_model::watch::Latest;
 use pharos_model::{Feature, NodeId, TenantId};
 use pharos_replica::peers::client::{self, RESPONSE_TIMEOUT};
 use pharos_replica::peers::partition_locator::PartitionLocator;
@@ -99,7 +100,7 @@ impl RejectionCounts {
 #[async_trait]
 impl Peers for ClusterPeers {
     fn alive_peers(&self) -> BTreeSet<u64> {
-        let topology = Arc::clone(&self.locator.topology.borrow());
+        let topology = self.locator.topology.latest();
         if topology.state(self.locator.own) == Some(MemberState::Query) {
             return BTreeSet::new();
         }
@@ -108,7 +109,7 @@ impl Peers for ClusterPeers {
     }
 
     fn members(&self) -> usize {
-        self.locator.topology.borrow().storage_members().count().max(1)
+        self.locator.topology.latest().storage_members().count().max(1)
     }
 
     fn support_leases(&self) -> bool {

@@ -13,6 +13,7 @@ use pharos_cluster::meta::{MemberState, Topology};
 use pharos_cluster::node::RaftNode;
 use pharos_cluster::placement::replication_factor;
 use pharos_fs::FileSystem;
+use pharos_model::watch::Latest;
 use tokio::sync::watch;
 use tracing::{info, warn};
 
@@ -45,7 +46,7 @@ impl Formation {
     pub(crate) async fn wait(&self, node: &RaftNode, phase: &watch::Sender<Phase>) {
         let is_formed = || async {
             let meta_voters = node.meta_group().status().all_voters().len();
-            self.is_formed(&node.meta().topology().borrow(), meta_voters)
+            self.is_formed(&node.meta().topology().latest(), meta_voters)
         };
         wait_until(is_formed, Phase::Forming { replicas: self.replicas }, phase).await;
     }
@@ -73,7 +74,7 @@ impl Formation {
 /// be enough to serve, so it does not wait for the last replica while a member is down.
 pub(crate) async fn wait_after_catch_up(member: &Member, phase: &watch::Sender<Phase>) {
     let is_replicated = || async {
-        let topology = Arc::clone(&member.node().meta().topology().borrow());
+        let topology = member.node().meta().topology().latest();
         let fewest = fewest_replicas(&topology);
         fewest >= replication_factor(topology.active().count())
             || fewest >= SAFE_REPLICAS_MIN && {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use pharos_model::partition::NoReplica;
+use pharos_model::watch::Latest;
 use pharos_model::{Matcher, NodeId, PartitionId, SeriesFilter, TenantId, TimeRange};
 use pharos_query::QueryError;
 use pharos_query::read_plan::{ReadKind, ReadPlan};
@@ -72,7 +73,7 @@ impl AllPartitions for ClusterPartitions {
     /// In a cluster that has never changed, a storage node leaves a missing replica to another worker. The nodes may
     /// then be of a release that cannot copy heads.
     fn reads_in_place(&self, partition: PartitionId) -> bool {
-        let has_one_era = || self.locator.topology.borrow().eras.is_empty();
+        let has_one_era = || self.locator.topology.latest().eras.is_empty();
         !self.is_query_node && (has_one_era() || self.local.stores.get(partition).is_some())
     }
 

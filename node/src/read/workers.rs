@@ -9,6 +9,7 @@ use futures::{StreamExt, TryStreamExt};
 use pharos_cluster::meta::NodeSpec;
 use pharos_cluster::node::RaftNode;
 use pharos_model::partition::NoReplica;
+use pharos_model::watch::Latest;
 use pharos_model::{Feature, NodeId, PartitionId, TenantId};
 use pharos_query::distributed::{
     ByteStream, Channels, InProcess, LocalAndRemote, Placement, PlacementSnapshot, Remote, Transport, Worker, WorkerId,
@@ -51,7 +52,7 @@ impl Placement for WorkerPlacement {
     }
 
     fn has_query_nodes(&self) -> bool {
-        self.0.topology.borrow().query_nodes().next().is_some()
+        self.0.topology.latest().query_nodes().next().is_some()
     }
 
     fn on_query_nodes(
@@ -60,7 +61,7 @@ impl Placement for WorkerPlacement {
         partitions: &[PartitionId],
         lost: &[WorkerId],
     ) -> Result<Option<PlacementSnapshot>, NoReplica> {
-        let topology = Arc::clone(&self.0.topology.borrow());
+        let topology = self.0.topology.latest();
         let lost: Vec<NodeId> = lost.iter().filter_map(node_of).collect();
         let alive = self.0.liveness.filter_alive(topology.query_nodes().map(|member| member.spec.id));
         let usable = topology.query_nodes().map(|member| &member.spec);

@@ -16,6 +16,7 @@ use pharos_ingest::scrape::{
 };
 use pharos_ingest::series_hash::SeriesHasher;
 use pharos_model::Clock;
+use pharos_model::watch::Latest;
 use prometheus::Registry;
 use tokio::sync::watch;
 
@@ -45,8 +46,8 @@ pub(crate) struct Discovered {
 impl Discovered {
     /// Returns the target groups of the jobs whose mechanisms have all reported.
     pub(crate) fn known(&self) -> TargetSets {
-        let pending = self.pending.borrow().clone();
-        let mut targets = TargetSets::clone(&self.targets.borrow());
+        let pending = self.pending.latest();
+        let mut targets = TargetSets::clone(&self.targets.latest());
         targets.retain(|job, _| !pending.contains(job));
         targets
     }

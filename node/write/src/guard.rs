@@ -28,6 +28,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use pharos_cluster::liveness::Liveness;
+use pharos_model::watch::Latest;
 use pharos_model::{Clock, Feature, NodeId, PartitionId, TenantId, TimestampMs};
 use pharos_replica::local_partitions::LocalPartitions;
 use pharos_storage::partition::{LargestMetric, Partition};
@@ -120,7 +121,7 @@ impl MemoryGuard {
     }
 
     pub fn plan(&self) -> Arc<Plan> {
-        self.plan.borrow().clone()
+        self.plan.latest()
     }
 
     /// Returns the part of its budget for heads that the fullest node uses.
@@ -133,7 +134,7 @@ impl MemoryGuard {
     pub(crate) async fn next_plan(&self, samples: usize) {
         self.metrics.delayed.inc_by(samples as u64);
         let mut rounds = self.rounds.subscribe();
-        let begun = rounds.borrow().begun;
+        let begun = rounds.peek(|rounds| rounds.begun);
         self.wanted.notify_one();
         rounds.wait_for(|rounds| rounds.finished > begun).await.expect("the guard holds the sender");
     }
@@ -157,7 +158,7 @@ impl MemoryGuard {
     /// It may block briefly.
     fn measure(&self, reports: Vec<(NodeId, Report)>) -> Report {
         let (own_id, stores) = (self.local.cluster.node_id(), self.local.stores.all());
-        let topology = self.local.cluster.meta().topology().borrow().clone();
+        let topology = self.local.cluster.meta().topology().latest();
         let mut state = self.state.lock();
         let now = self.clock.monotonic();
         state.peers.extend(reports.into_iter().map(|(node, report)| (node, (report, now))));

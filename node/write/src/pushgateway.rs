@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use pharos_cluster::leader_router::{OnUnknownOutcome, SendOptions};
 use pharos_cluster::proposer::ProposeError;
+use pharos_model::watch::Latest;
 use pharos_model::{Feature, NodeId, PartitionId};
 use pharos_pushgateway::{Command, GROUPS_BYTES_MAX, Groups, PushResult};
 use pharos_replica::local_partitions::LocalPartitions;
@@ -69,7 +70,7 @@ impl Pushgateway {
             Ok(groups) => return Ok(groups),
             Err(problem) => problem,
         };
-        let topology = Arc::clone(&self.local.locator.topology.borrow());
+        let topology = self.local.locator.topology.latest();
         let placed = topology.placement.first().map(|placed| placed.replicas.clone()).unwrap_or_default();
         for node in placed.into_iter().filter(|node| *node != self.local.cluster.node_id()) {
             match self.pushed_at(node).await {

@@ -16,6 +16,7 @@ use parking_lot::Mutex;
 use pharos_cluster::meta::Documents;
 use pharos_cluster::tenant_ids;
 use pharos_config::PromDuration;
+use pharos_model::watch::Latest;
 use pharos_model::{Clock, Feature, TenantId, metrics};
 use pharos_replica::applied_version::AppliedVersion;
 use pharos_replica::peer_request;
@@ -159,7 +160,7 @@ impl TenantLimits {
             if report.is_empty() {
                 continue;
             }
-            let topology = Arc::clone(&locator.topology.borrow());
+            let topology = locator.topology.latest();
             let others = topology.current_members().map(|member| member.spec.id).filter(|node| *node != locator.own);
             let (others, peers, request) =
                 (locator.liveness.filter_alive(others), locator.peers().clone(), RatesRequest(report));

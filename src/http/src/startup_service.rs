@@ -14,6 +14,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use http::{Request, StatusCode};
 use pharos_cluster::member::Phase;
+use pharos_model::watch::Latest;
 use serde_json::json;
 use tokio::sync::watch;
 use tower::Service;
@@ -65,7 +66,7 @@ where
                 Box::pin(async move { router.call(request.map(Body::new)).await })
             }
             None => {
-                let response = before_ready(request.uri().path(), &self.phase.borrow());
+                let response = before_ready(request.uri().path(), &self.phase.latest());
                 Box::pin(async move { Ok(response) })
             }
         }

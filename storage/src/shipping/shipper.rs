@@ -13,6 +13,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 use pharos_model::causes::with_causes;
+use pharos_model::watch::Latest;
 use pharos_model::{PartitionId, TenantId, TimestampMs};
 use tokio::sync::{Mutex, Notify, watch};
 use tracing::{info, warn};
@@ -186,7 +187,7 @@ impl Shipper {
     }
 
     pub fn status(&self) -> ShippingStatus {
-        let Progress { shipped, caught_up_ms, error } = self.progress.borrow().clone();
+        let Progress { shipped, caught_up_ms, error } = self.progress.latest();
         let is_behind = shipped != Some(self.partition.recorder().end());
         let age_ms = if is_behind { self.context.monotonic_ms().saturating_sub(caught_up_ms).max(0) } else { 0 };
         ShippingStatus { unshipped_age: Duration::from_millis(age_ms as u64), error }
@@ -266,7 +267,7 @@ impl Shipper {
 
     /// Finds out how far the earlier leaders got, so that a change of leader does not reset the age.
     async fn survey(&self, work: &mut Work) -> Result<(), ShipError> {
-        if work.has_surveyed || self.progress.borrow().shipped.is_some() {
+        if work.has_surveyed || self.progress.latest().shipped.is_some() {
             return Ok(());
         }
         let listing = self.list().await;

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use pharos_cluster::status::PartitionState;
 use pharos_fs::sim::Sim;
+use pharos_model::watch::Latest;
 use pharos_node::flags::{self, ServerFlags};
 use tokio::time::{sleep, timeout};
 
@@ -112,7 +113,7 @@ impl Cluster {
 
     /// Returns whether a machine is down or isolated.
     pub(crate) fn is_impaired(&self, machine: usize) -> bool {
-        self.machines[machine].process.as_ref().is_none_or(|process| *process.host.link.borrow() != Link::Up)
+        self.machines[machine].process.as_ref().is_none_or(|process| process.host.link.latest() != Link::Up)
     }
 
     /// Returns the server of a machine that is ready and not impaired. Fails if its process has exited.

@@ -14,6 +14,7 @@ use pharos_maintenance::retention::Retention;
 use pharos_memory::MemoryBudget;
 use pharos_model::Supervisor;
 use pharos_model::causes::with_causes;
+use pharos_model::watch::Latest;
 use pharos_node::flags::ServerFlags;
 use pharos_node::{DeletionTasks, MemoryShares, Node, NodeContext};
 use pharos_query::{Engine, EngineOptions};
@@ -139,7 +140,7 @@ impl Server {
         state.lock().server = Some(self.clone());
         let (node, limits, mut documents) = (&self.node, AppliedVersion::default(), self.node.meta().documents());
         loop {
-            tenant_limits::apply_new_version(&limits, &documents.borrow(), node.limits(), node.router(), None);
+            tenant_limits::apply_new_version(&limits, &documents.latest(), node.limits(), node.router(), None);
             tokio::select! {
                 Ok(()) = documents.changed() => {}
                 reason = node.log_failed() => return reason,

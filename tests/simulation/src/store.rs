@@ -16,6 +16,7 @@ use object_store::{
     PutMultipartOptions, PutOptions, PutPayload, PutResult, Result,
 };
 use parking_lot::Mutex;
+use pharos_model::watch::Latest;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
@@ -76,7 +77,7 @@ impl Client {
     async fn transmit(&self) -> Result<()> {
         let latency = Duration::from_millis(self.random.lock().u64(..=LATENCY_MS_MAX));
         sleep(latency).await;
-        if *self.link.borrow() == Link::Dead || self.stores.is_down.load(Ordering::Relaxed) {
+        if self.link.latest() == Link::Dead || self.stores.is_down.load(Ordering::Relaxed) {
             return Err(Error::Generic { store: "simulated", source: "the store cannot be reached".into() });
         }
         Ok(())

@@ -1,5 +1,6 @@
 //! Tests of nodes whose disks were damaged while they were down.
 
+use pharos_model::watch::Latest;
 use pharos_wal::entry::GroupId;
 use pharos_wal::segment::{self, Scan, SegmentPosition};
 
@@ -48,7 +49,7 @@ async fn a_damaged_replica_of_a_partition_is_rebuilt_automatically() {
     cluster.write(3, "y").await;
     written.push("y".to_owned());
     cluster.has(&ports, &written.iter().map(String::as_str).collect::<Vec<_>>()).await;
-    let topology = Arc::clone(&cluster.members[&1].node().meta().topology().borrow());
+    let topology = cluster.members[&1].node().meta().topology().latest();
     let least = topology.placement.iter().map(|placed| placed.epoch).min();
     assert!(topology.placement[1].epoch >= least.unwrap() + 2, "out and in again: {:?}", topology.placement);
     cluster.stop().await;
@@ -65,11 +66,11 @@ async fn a_leader_with_unreadable_data_transfers_leadership_and_is_rebuilt() {
     let leader = || ports.into_iter().find(|port| cluster.members[port].node().led_partitions().contains(&partition));
     eventually("somebody leads", async || leader().is_some()).await;
     let node = cluster.members[&leader().unwrap()].node();
-    let before = node.meta().topology().borrow().placement[0].epoch;
+    let before = node.meta().topology().latest().placement[0].epoch;
     node.set_unreadable([partition].into());
     eventually("its replica is dropped", async || node.damaged_replicas().is_empty()).await;
     cluster.rests(&ports).await;
-    eventually("it is out and in again", async || node.meta().topology().borrow().placement[0].epoch >= before + 2)
+    eventually("it is out and in again", async || node.meta().topology().latest().placement[0].epoch >= before + 2)
         .await;
     cluster.write(2, "y").await;
     cluster.has(&ports, &["x", "y"]).await;
@@ -94,7 +95,7 @@ async fn a_node_whose_metadata_may_be_damaged_comes_back_as_another() {
     cluster.write(3, "y").await;
     written.push("y".to_owned());
     cluster.has(&ports, &written.iter().map(String::as_str).collect::<Vec<_>>()).await;
-    let topology = Arc::clone(&cluster.members[&1].node().meta().topology().borrow());
+    let topology = cluster.members[&1].node().meta().topology().latest();
     assert_eq!(topology.state(old), Some(MemberState::Removed));
     // The node keeps its new id across a restart.
     let now = cluster.id(3);

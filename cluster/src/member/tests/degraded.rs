@@ -2,6 +2,7 @@
 
 mod broken_links;
 
+use pharos_model::watch::Latest;
 use pharos_wal::LogOptions;
 use pharos_wal::entry::{GroupId, group_of};
 use tokio::runtime::Handle;
@@ -125,7 +126,7 @@ impl Scene {
 
     fn applied(&self, port: u16) -> Vec<u64> {
         let applied =
-            |partition| self.node(port).partition(PartitionId(partition)).applied().borrow().map(|id| id.index);
+            |partition| self.node(port).partition(PartitionId(partition)).applied().latest().map(|id| id.index);
         (0..self.partitions).map(|partition| applied(partition).unwrap_or(0)).collect()
     }
 
@@ -180,7 +181,7 @@ async fn raft_snapshots_get_through_a_slow_link() {
     sleep(SECOND).await;
     for port in [1, 2] {
         for group in (0..scene.partitions).map(|partition| scene.node(port).partition(PartitionId(partition))) {
-            let last = group.applied().borrow().unwrap().index;
+            let last = group.applied().latest().unwrap().index;
             group.checkpoint().await.unwrap();
             group.checkpoint().await.unwrap();
             group.trim_log(u64::MAX, true).await;

@@ -1,5 +1,6 @@
 //! Tests of rolling upgrades.
 
+use pharos_model::watch::Latest;
 use pharos_rpc::protocol::PROTOCOL;
 
 use super::*;
@@ -13,8 +14,7 @@ impl TestCluster {
             let mut report = String::new();
             for port in ports {
                 let member = &self.members[port];
-                let (raft, status) =
-                    (member.node().meta_group().raft().metrics().borrow().clone(), member.status().await);
+                let (raft, status) = (member.node().meta_group().raft().metrics().latest(), member.status().await);
                 report += &format!("node {port} speaks {}: {raft:?}\n{status:?}\n", member.node().protocol());
             }
             panic!("protocol version {protocol} is not in force everywhere\n{report}");

@@ -1,5 +1,7 @@
 //! Tests of draining, removing and replacing nodes.
 
+use pharos_model::watch::Latest;
+
 use super::*;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -60,7 +62,7 @@ async fn a_wiped_node_at_the_same_address_takes_the_place_of_the_old_one() {
     cluster.rests(&[1, 2, 3]).await;
     cluster.write(3, "y").await;
     cluster.has(&[1, 2, 3], &["x", "y"]).await;
-    let topology = Arc::clone(&cluster.members[&1].node().meta().topology().borrow());
+    let topology = cluster.members[&1].node().meta().topology().latest();
     assert_eq!(topology.state(old), Some(MemberState::Removed));
     cluster.stop().await;
 }
@@ -102,7 +104,7 @@ async fn nodes_find_each_other_after_all_of_their_addresses_have_changed() {
     cluster.write(5, "y").await;
     cluster.has(&[4, 5, 6], &["x", "y"]).await;
     let recorded = || {
-        let topology = Arc::clone(&cluster.members[&4].node().meta().topology().borrow());
+        let topology = cluster.members[&4].node().meta().topology().latest();
         topology.current_members().map(|member| member.spec.peer.clone()).collect::<BTreeSet<_>>()
     };
     eventually("the new addresses are recorded", async || recorded().into_iter().eq(addresses(&[4, 5, 6]))).await;

@@ -1,5 +1,7 @@
 //! Tests that silences are committed by a quorum and replicated to every node.
 
+use pharos_model::watch::Latest;
+
 use super::*;
 use crate::meta::{MetaError, SilenceError, SilenceWrite};
 
@@ -15,7 +17,7 @@ impl TestCluster {
         for port in ports {
             let silences = self.members[port].node().meta().silences();
             let all = async || {
-                silences.borrow().iter().map(|(_, silence)| silence.content.clone()).eq(expected.iter().copied())
+                silences.latest().iter().map(|(_, silence)| silence.content.clone()).eq(expected.iter().copied())
             };
             eventually("all silences are there", all).await;
         }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use pharos_model::Feature;
+use pharos_model::watch::Latest;
 use tokio::sync::watch;
 
 use super::{MetaClient, MetaError};
@@ -18,7 +19,7 @@ impl MetaClient {
     /// Reads the jobs of all tenants linearizably.
     pub async fn read_backfills(&self) -> Result<Arc<Backfills>, MetaError> {
         self.read_barrier().await?;
-        Ok(Arc::clone(&self.machine.backfills().borrow()))
+        Ok(self.machine.backfills().latest())
     }
 
     /// Applies a change, and returns the jobs once this node has applied it too.

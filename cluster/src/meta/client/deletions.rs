@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use pharos_model::watch::Latest;
 use pharos_model::{Feature, TenantId};
 use tokio::sync::watch;
 
@@ -12,7 +13,7 @@ use crate::meta::deletions::{TenantDeletion, TenantDeletions};
 impl MetaClient {
     /// Returns the locally applied deletions. Not linearizable.
     pub fn deletions(&self) -> Arc<TenantDeletions> {
-        Arc::clone(&self.machine.deletions().borrow())
+        self.machine.deletions().latest()
     }
 
     pub fn deletion_changes(&self) -> watch::Receiver<Arc<TenantDeletions>> {
@@ -38,7 +39,7 @@ impl MetaClient {
         }
         deletions.check_room(tenant.as_str()).map_err(|reason| MetaError::Refused { reason })?;
         let highest = self.highest_version(tenant).max(deletions.version_floor(tenant.as_str()));
-        let configured_ms = self.tenant_configs().borrow().at_ms;
+        let configured_ms = self.tenant_configs().latest().at_ms;
         let deletion = TenantDeletion::after(highest, now_ms.max(configured_ms.saturating_add(1)));
         self.record_deletion(tenant, deletion).await?;
         Ok(deletion)

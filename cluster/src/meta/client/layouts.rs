@@ -1,6 +1,7 @@
 //! Reads and changes the eras and the tenant registry. Lookups use the local replica, and are linearizable only after
 //! [`MetaClient::refresh_layouts`].
 
+use pharos_model::watch::Latest;
 use pharos_model::{Feature, Layouts, Schedule, TenantId};
 use tokio::sync::watch;
 
@@ -11,7 +12,7 @@ use crate::meta::layouts::{LayoutChange, Registration, RegistryStatus, TenantLay
 
 impl MetaClient {
     pub fn registry_status(&self) -> RegistryStatus {
-        *self.machine.registry().borrow()
+        self.machine.registry().latest()
     }
 
     pub fn registry_changes(&self) -> watch::Receiver<RegistryStatus> {
@@ -28,7 +29,7 @@ impl MetaClient {
     }
 
     pub fn schedule(&self) -> Schedule {
-        self.topology().borrow().schedule()
+        self.topology().latest().schedule()
     }
 
     /// Returns a tenant's layouts, or `None` if it is not registered. A reader must then read all partitions.

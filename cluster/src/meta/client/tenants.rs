@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use pharos_model::Feature;
+use pharos_model::watch::Latest;
 use tokio::sync::watch;
 
 use super::{MetaClient, MetaError, SilenceError};
@@ -19,7 +20,7 @@ impl MetaClient {
     /// Reads the configuration of all tenants linearizably.
     pub async fn read_tenant_configs(&self) -> Result<Arc<TenantConfigs>, MetaError> {
         self.read_barrier().await?;
-        Ok(Arc::clone(&self.machine.tenant_configs().borrow()))
+        Ok(self.machine.tenant_configs().latest())
     }
 
     /// Applies a change. Only a write of silences can end in a conflict.

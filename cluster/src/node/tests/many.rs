@@ -9,6 +9,7 @@ mod snapshots;
 mod transfers;
 
 use pharos_model::NodeId;
+use pharos_model::watch::Latest;
 use pharos_rpc::peers::Service;
 
 use super::*;
@@ -203,7 +204,7 @@ async fn heartbeats(count: u32) {
 
 /// Checkpoints the group twice and purges its Raft log, retaining nothing for other members.
 async fn drop_log_of(group: &Group) {
-    let last = group.applied().borrow().unwrap();
+    let last = group.applied().latest().unwrap();
     group.checkpoint().await.unwrap();
     group.checkpoint().await.unwrap();
     eventually(async || {

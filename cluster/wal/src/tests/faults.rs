@@ -1,6 +1,7 @@
 //! Tests of full disks, failing writes and syncs, and corruption.
 
 use pharos_model::NodeId;
+use pharos_model::watch::Latest;
 
 use super::*;
 use crate::record::{self, Frame, Kind};
@@ -163,7 +164,7 @@ fn a_failed_sync_stops_the_log_permanently() {
     // The next sync would succeed, but the WAL must not trust it.
     let next = append(&group(&log, 2), vec![command_entry(0, b"x")]).wait();
     assert!(matches!(next, Err(LogError::Failed { .. })), "{next:?}");
-    assert!(failed.borrow().as_ref().is_some_and(|reason| reason.contains("sync of /node/log/")));
+    assert!(failed.latest().as_ref().is_some_and(|reason| reason.contains("sync of /node/log/")));
     assert!(matches!(block_on(log.space().reserve(1)), Err(SpaceError::Failed { .. })));
     assert_eq!(log.shared.metrics.writes_failed.get(), 1);
 }
@@ -178,7 +179,7 @@ fn a_thread_that_panics_ends_the_log_and_leaves_nobody_waiting() {
         let one = group(&log, 1);
         let refused = (0..).find_map(|index| append(&one, vec![command_entry(index, &[1; 4000])]).wait().err());
         assert!(refused.is_some());
-        let failure = log.failed().borrow().clone().unwrap();
+        let failure = log.failed().latest().unwrap();
         assert!(failure.contains("a log thread panicked: ") && failure.contains("injected panic"), "{failure}");
     }
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
 
+use pharos_model::watch::TakeLatest;
 use pharos_test_server::{TestServer, respond};
 
 use super::super::Discovery;
@@ -66,7 +67,7 @@ async fn a_page_that_is_missing_changes_nothing() {
     for status in [503, 401, 206] {
         second.store(status, Ordering::SeqCst);
         await_failures(&registry, "ec2", "e").await;
-        assert_eq!(count(&targets.borrow_and_update()), 3);
+        assert_eq!(count(&targets.take_latest()), 3);
     }
 }
 

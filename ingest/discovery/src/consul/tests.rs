@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use pharos_model::watch::Latest;
 use pharos_test_server::{Body, TestServer, respond, streamed};
 use serde_json::{Value, json};
 use tokio::sync::watch;
@@ -46,7 +47,7 @@ impl Agent {
 }
 
 fn handle_request(state: &Arc<watch::Sender<State>>, request: &http::request::Parts) -> http::Response<Body> {
-    let (now, path) = (state.borrow().clone(), request.uri.path().to_owned());
+    let (now, path) = (state.latest(), request.uri.path().to_owned());
     let requested = |name: &str| {
         let pairs = request.uri.query().unwrap_or_default().split('&');
         pairs.filter_map(|pair| pair.split_once('=')).find(|(key, _)| *key == name).map(|(_, value)| value.to_owned())

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
 
 use pharos_http_client::cloud::Clouds;
+use pharos_model::watch::TakeLatest;
 use pharos_test_server::{TestServer, respond};
 
 use super::super::tests::mock_service::{Service, recorded_responses};
@@ -116,7 +117,7 @@ async fn a_list_that_fails_keeps_its_machines_and_an_empty_one_has_none() {
     for failure in [401, 429, 500, 206] {
         status.store(failure, Ordering::SeqCst);
         await_failures(&registry, "vultr", "v").await;
-        assert_eq!(count(&targets.borrow_and_update()), 2, "{failure}");
+        assert_eq!(count(&targets.take_latest()), 2, "{failure}");
     }
     status.store(204, Ordering::SeqCst);
     targets.wait_for(|sets| count(sets) == 0).await.unwrap();

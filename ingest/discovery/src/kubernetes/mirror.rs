@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use http::StatusCode;
+use pharos_model::watch::Latest;
 use serde_json::Value;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
@@ -83,7 +84,7 @@ impl KubernetesClient {
 impl Mirror {
     /// Returns the current state, which stays the same `Arc` until something changes.
     pub fn state(&self) -> Arc<Mirrored> {
-        self.state.borrow().clone()
+        self.state.latest()
     }
 }
 

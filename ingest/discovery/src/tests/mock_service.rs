@@ -10,6 +10,7 @@ use ::http::Response;
 use ::http::request::Parts;
 use bytes::Bytes;
 use pharos_http_client::cloud::Clouds;
+use pharos_model::watch::{Latest, TakeLatest};
 use pharos_test_server::{Body, TestServer, respond};
 use prometheus::Registry;
 use serde_json::Value;
@@ -59,7 +60,7 @@ impl Service {
         let seen = requests.clone();
         let server = TestServer::start_reading(move |request, body| {
             let requested = format!("{} {:?} {body:?}", request.uri, request.headers.get("x-amz-target"));
-            let (state, only) = now.borrow().clone();
+            let (state, only) = now.latest();
             let state = if only.is_none_or(|only: String| only == requested) { state } else { State::Whole };
             seen.send_modify(|seen| _ = seen.insert(requested));
             handle_request(&responses, state, request, body)
@@ -86,16 +87,16 @@ impl Service {
         let mut targets = discovery.targets();
         let count = |sets: &TargetSets| sets["k"].iter().map(|group| group.targets.len()).sum::<usize>();
         let all = count(&targets.wait_for(|sets| count(sets) > 0).await.unwrap());
-        let requests = self.requests.borrow().clone();
+        let requests = self.requests.latest();
         for state in [State::Fails, State::Half, State::Silent] {
             self.state.send_replace((state, None));
             await_failures(&registry, mechanism, "k").await;
-            assert_eq!(count(&targets.borrow_and_update()), all, "{mechanism}: {state:?}");
+            assert_eq!(count(&targets.take_latest()), all, "{mechanism}: {state:?}");
             for request in &requests {
                 self.state.send_replace((state, Some(request.clone())));
                 // The refresh may still succeed, because some responses are cached and some only add labels.
                 await_refreshes(&registry, mechanism, "k").await;
-                assert_eq!(count(&targets.borrow_and_update()), all, "{mechanism}: {state:?} of {request}");
+                assert_eq!(count(&targets.take_latest()), all, "{mechanism}: {state:?} of {request}");
             }
         }
         self.state.send_replace((State::Empty, None));

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use pharos_model::watch::Latest;
 use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
 
@@ -47,7 +48,7 @@ impl LoopHandle {
 
     /// Returns whether the loop's current command is to keep scraping.
     pub(super) fn is_scraping(&self) -> bool {
-        matches!(*self.instructions.borrow(), LoopCommand::Scrape(_))
+        matches!(self.instructions.latest(), LoopCommand::Scrape(_))
     }
 
     pub(super) fn phase(&self) -> LoopPhase {

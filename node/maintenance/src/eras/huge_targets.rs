@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use pharos_cluster::placement::REPLICATION_FACTOR_MAX;
 use pharos_model::causes::with_causes;
+use pharos_model::watch::Latest;
 use pharos_model::{Era, Feature, SpreadTarget, TenantId};
 use pharos_replica::off_thread;
 use tracing::{info, warn};
@@ -41,7 +42,7 @@ impl Eras {
     /// Searches the partitions that this node leads.
     async fn find_huge_targets(&self, series_min: usize) -> Vec<Reshape> {
         let (cluster, meta) = (&self.local.cluster, self.local.cluster.meta());
-        let topology = meta.topology().borrow().clone();
+        let topology = meta.topology().latest();
         // While every node holds every partition, spreading saves nothing.
         let is_useful = topology.active().count() > REPLICATION_FACTOR_MAX;
         if !is_useful || topology.next_era.is_some() || !cluster.supports(Feature::Layouts) {

@@ -18,6 +18,7 @@ use pharos_cluster::node::RestartError;
 use pharos_cluster::placement::are_new_partitions_replicated;
 use pharos_cluster::proposer::ProposeError;
 use pharos_model::causes::with_causes;
+use pharos_model::watch::Latest;
 use pharos_model::{PartitionId, TimestampMs};
 use pharos_replica::fence::{self, EraEnd};
 use pharos_storage::manifest::CommitError;
@@ -64,7 +65,7 @@ impl Eras {
         let (cluster, mut fenced, mut last_error) = (&self.local.cluster, None, String::new());
         loop {
             sleep(CHECK_INTERVAL).await;
-            let topology = cluster.meta().topology().borrow().clone();
+            let topology = cluster.meta().topology().latest();
             let Some(next) = topology.next_era.as_ref().filter(|_| cluster.meta_group().status().is_leader) else {
                 cluster.set_era_obstacle(None);
                 continue;

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use pharos_cluster::meta::{DocumentError, Documents, MetaError, RETENTION_RECORD_DOCUMENT};
 use pharos_model::causes::with_causes;
+use pharos_model::watch::Latest;
 use pharos_model::{Clock, Feature, TimestampMs};
 use pharos_replica::config::NodeConfig;
 use pharos_replica::local_partitions::LocalPartitions;
@@ -93,7 +94,7 @@ impl RetentionCoordinator {
 
     /// Returns the state of the retention as this node knows it. It needs no quorum.
     pub fn report(&self) -> RetentionReport {
-        let documents = self.local.cluster.meta().documents().borrow().clone();
+        let documents = self.local.cluster.meta().documents().latest();
         let (record, failure) = (self.retention.record(), self.retention.failure());
         RetentionReport::of(&record, &self.facts(&documents), failure)
     }
@@ -125,7 +126,7 @@ impl RetentionCoordinator {
             Ok(self.advance(record, facts))
         };
         // The local replica shows whether there is anything to do, so an idle cluster sends no request.
-        let (documents, known) = (self.local.cluster.meta().documents().borrow().clone(), self.retention.record());
+        let (documents, known) = (self.local.cluster.meta().documents().latest(), self.retention.record());
         let mut record = known.clone();
         if !is_first && advance(&mut record, &self.facts(&documents))?.is_none() && record == known {
             return Ok(());
@@ -196,7 +197,7 @@ impl RetentionCoordinator {
     }
 
     fn facts(&self, documents: &Documents) -> Facts {
-        let topology = self.local.cluster.meta().topology().borrow().clone();
+        let topology = self.local.cluster.meta().topology().latest();
         Facts {
             members: topology.storage_members().map(|member| member.spec.id).collect(),
             rules: RulesDigest::of(current_rules(documents)),

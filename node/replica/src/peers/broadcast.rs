@@ -1,10 +1,9 @@
 //! Sends requests about their current activity to all other nodes.
 
-use std::sync::Arc;
-
 use futures::future::join_all;
 use pharos_memory::Account;
 use pharos_model::NodeId;
+use pharos_model::watch::Latest;
 
 use crate::peers::client;
 use crate::peers::partition_locator::PartitionLocator;
@@ -26,7 +25,7 @@ impl PartitionLocator {
         request: &R,
         memory: &Account,
     ) -> Vec<(NodeId, Result<R::Response, String>)> {
-        let topology = Arc::clone(&self.topology.borrow());
+        let topology = self.topology.latest();
         // Query nodes come and go, so one that is silent is not worth a warning.
         let query_nodes = self.liveness.filter_alive(topology.query_nodes().map(|member| member.spec.id));
         let others = topology.storage_members().map(|member| member.spec.id).chain(query_nodes);

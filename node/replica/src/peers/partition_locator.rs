@@ -9,6 +9,7 @@ use pharos_cluster::meta::Topology;
 use pharos_cluster::node::RaftNode;
 use pharos_cluster::quorum::QUORUM_SILENCE_MAX;
 use pharos_model::partition::NoReplica;
+use pharos_model::watch::Latest;
 use pharos_model::{NodeId, PartitionId};
 use pharos_rpc::peers::Peers;
 use tokio::sync::watch;
@@ -37,7 +38,7 @@ impl PartitionLocator {
         partitions: impl IntoIterator<Item = PartitionId>,
         lost: &[NodeId],
     ) -> Result<Vec<(NodeId, Vec<PartitionId>)>, NoReplica> {
-        let topology = Arc::clone(&self.topology.borrow());
+        let topology = self.topology.latest();
         let alive = LazyCell::new(|| self.liveness.filter_alive(topology.current_members().map(|it| it.spec.id)));
         let has_fallen_silent = |node| self.peers().since_last_message(node) > Some(QUORUM_SILENCE_MAX);
         shares(&topology, partitions, self.own, lost, |node| alive.contains(&node), has_fallen_silent)
@@ -46,7 +47,7 @@ impl PartitionLocator {
     /// Returns the replicas of a partition in the order in which to try them: this node, and then those that are alive,
     /// beginning with its zone.
     pub fn replicas_by_preference(&self, partition: PartitionId) -> Vec<NodeId> {
-        let topology = Arc::clone(&self.topology.borrow());
+        let topology = self.topology.latest();
         let placed = topology.placement.get(usize::from(partition.0)).map(|it| it.replicas.clone());
         let mut replicas = placed.unwrap_or_default();
         let alive = self.liveness.filter_alive(replicas.iter().copied());

@@ -9,6 +9,7 @@ use pharos_cluster::meta::{Backfill, BackfillChange, BackfillProgress, BackfillS
 use pharos_model::causes::with_causes;
 use pharos_model::supervisor::{Need, catch_panic};
 use pharos_model::time::rfc3339;
+use pharos_model::watch::Latest;
 use pharos_model::{LabelSet, ReadScope, TenantId, TimestampMs, metrics};
 use pharos_query::QueryOptions;
 use pharos_replica::ownership::OwnedPartitions;
@@ -74,7 +75,7 @@ impl Worker {
 
     /// Returns the jobs that this node must run now.
     fn own_jobs(&self) -> Vec<Arc<Backfill>> {
-        let all = Arc::clone(&self.app.node.meta().backfills().borrow());
+        let all = self.app.node.meta().backfills().latest();
         let is_led = |job: &Backfill| {
             TenantId::new(&job.tenant).is_ok_and(|tenant| self.led.of_tenant(tenant).is_leader("backfill", &job.id))
         };

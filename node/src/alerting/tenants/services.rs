@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 use pharos_cluster::meta::{TenantConfig, TenantConfigs};
 use pharos_model::supervisor::{Need, catch_panic};
 use pharos_model::tenant::ANONYMOUS;
+use pharos_model::watch::{Latest, TakeLatest};
 use pharos_model::{TenantId, metrics};
 use pharos_replica::tasks::Tasks;
 use pharos_write::tenant_limits::Keys;
@@ -190,9 +191,9 @@ impl<S: Service> Services<S> {
     }
 
     fn desired(&self, tenant: &TenantId) -> Desired {
-        let configs = self.node.meta().tenant_configs().borrow().clone();
+        let configs = self.node.meta().tenant_configs().latest();
         // The objects of `anonymous` belong to the cluster's own rules and Alertmanager.
-        let objects = self.objects.borrow().get(tenant.as_str()).filter(|_| tenant.as_str() != ANONYMOUS).cloned();
+        let objects = self.objects.latest().get(tenant.as_str()).filter(|_| tenant.as_str() != ANONYMOUS).cloned();
         Desired { objects: objects.unwrap_or_default(), ..Desired::of(tenant, &configs, self.node.limits().of(tenant)) }
     }
 
@@ -225,7 +226,7 @@ impl<S: Service> Services<S> {
         let (mut changes, mut limits) = (self.node.meta().tenant_configs(), self.node.limits().changes());
         let mut object_changes = self.objects.clone();
         loop {
-            let (configs, objects) = (changes.borrow_and_update().clone(), object_changes.borrow_and_update().clone());
+            let (configs, objects) = (changes.take_latest(), object_changes.take_latest());
             self.metrics.bytes.set(configs.bytes() as i64);
             for (tenant, running) in &*self.running.lock() {
                 if let Ok(tenant) = TenantId::new(tenant) {
@@ -252,7 +253,7 @@ impl<S: Service> Services<S> {
     async fn follow(self: Arc<Self>, service: Arc<S>, follower: Follower) {
         let Follower { tenant, started_after, mut changes, report } = follower;
         loop {
-            let Desired { revision, config, objects, limits } = changes.borrow_and_update().clone();
+            let Desired { revision, config, objects, limits } = changes.take_latest();
             if self.deletion_id(&tenant) != started_after {
                 // The state of a deleted tenant is abandoned. A new service cleans up, or serves the name's next owner.
                 service.stop().await;
@@ -347,7 +348,9 @@ mod tests {
             let mut limits = Keys::default();
             limits.series_limit = series_limit;
             Desired::of(&tenant, &configs, limits).publish(&desired);
-            changes.borrow_and_update().has_changed()
+            let has_changed = changes.has_changed().unwrap();
+            changes.mark_unchanged();
+            has_changed
         };
         assert_eq!([wakes("b", None), wakes("a", None), wakes("b", None)], [false, true, false]);
         assert_eq!([wakes("b", Some(1)), wakes("b", Some(1))], [true, false]);

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use pharos_memory::{Account, MemoryError};
 use pharos_model::histogram::{CounterResetHint, Span};
+use pharos_model::watch::Latest;
 use pharos_model::{Exemplar, Feature, FloatHistogram, LabelSet, Matcher, PartitionId, TenantId, TimeRange};
 use pharos_query::QueryError;
 use pharos_query::distributed::WorkerId;
@@ -156,7 +157,7 @@ pub(crate) async fn respond(local: &LocalPartitions, wire: WireRequest, memory: 
     let epoch = wire.layout_epoch.map_or(0, NonZeroU64::get);
     let version = LayoutVersion { epoch, era: wire.era.map_or(0, NonZeroUsize::get) };
     let (what, request, partitions) = wire.read(memory).map_err(FindFailure::Words)?;
-    let count = local.cluster.meta().topology().borrow().placement.len();
+    let count = local.cluster.meta().topology().latest().placement.len();
     if let Some(unknown) = partitions.iter().find(|partition| usize::from(partition.0) >= count) {
         return Err(FindFailure::Words(format!("there is no partition {unknown}")));
     }

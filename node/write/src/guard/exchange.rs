@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use pharos_model::watch::Latest;
 use pharos_model::{Feature, NodeId};
 use pharos_replica::peers::{Handlers, client, rejected};
 use pharos_replica::{empty_message, peer_request};
@@ -53,7 +54,7 @@ impl MemoryGuard {
         if !cluster.supports(Feature::MemoryGuard) {
             return Vec::new();
         }
-        let topology = cluster.meta().topology().borrow().clone();
+        let topology = cluster.meta().topology().latest();
         let others = topology.current_members().map(|member| member.spec.id).filter(|node| *node != cluster.node_id());
         let alive = self.liveness.filter_alive(others);
         join_all(alive.into_iter().map(|node| self.fetch_report(node))).await.into_iter().flatten().collect()

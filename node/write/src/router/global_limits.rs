@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use pharos_append::SampleBatch;
+use pharos_model::watch::Latest;
 use pharos_model::{Clock, TenantId};
 
 use super::WriteRouter;
@@ -41,7 +42,7 @@ impl WriteRouter {
         limits: GlobalLimits,
     ) -> Usage {
         let metrics = if limits.series_per_metric.is_some() { metric_names(batch, series) } else { Vec::new() };
-        let nodes = self.cluster.meta().topology().borrow().current_members().count() as u64;
+        let nodes = self.cluster.meta().topology().latest().current_members().count() as u64;
         let partitions = routing.newest_layout().partitions().collect();
         let counted_at = self.clock.monotonic();
         Usage { limits, counts: guard.count_series(&batch.tenant, partitions, &metrics).await, counted_at, nodes }

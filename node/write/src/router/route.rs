@@ -7,6 +7,7 @@ use parking_lot::Mutex;
 use pharos_append::AppendError;
 use pharos_cluster::meta::{LayoutChange, MetaError, Registration};
 use pharos_model::causes::with_causes;
+use pharos_model::watch::Latest;
 use pharos_model::{Layouts, TenantId};
 use pharos_replica::fence::{self, Refusal};
 use tokio::time::{sleep, timeout};
@@ -82,7 +83,7 @@ impl WriteRouter {
         let meta = self.cluster.meta();
         // A restarted partition may have lost its fence, so the layout must not be older than the generations. The
         // topology is therefore read before the registry.
-        let topology = Arc::clone(&meta.topology().borrow());
+        let topology = meta.topology().latest();
         let layout_epoch = meta.registry_status().epoch;
         // A shard needs the registry. Its size can be configured without a change of the metadata.
         if layout_epoch == 0 && self.shard_size(tenant) > 0 {

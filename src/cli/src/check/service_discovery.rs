@@ -13,6 +13,7 @@ use pharos_discovery::{Discovery, DiscoveryMetrics};
 use pharos_fs::Disk;
 use pharos_ingest::scrape::check::{Relabelled, relabelled};
 use pharos_model::clock::SystemClock;
+use pharos_model::watch::Latest;
 use pharos_model::{LabelSet, duration};
 use pharos_node::{client_context, discovery_options, log};
 use prometheus::Registry;
@@ -74,7 +75,7 @@ async fn find(job: &Arc<ScrapeConfig>, timeout: Duration) -> io::Result<Vec<Rela
     let discovery = Discovery::start(discovery_options(client_context(Arc::new(SystemClock::default())), metrics));
     discovery.apply(std::slice::from_ref(job)).await;
     tokio::time::sleep(timeout).await;
-    let targets = discovery.targets().borrow().clone();
+    let targets = discovery.targets().latest();
     Ok(targets.values().flatten().flat_map(|group| relabelled(group, job)).collect())
 }
 

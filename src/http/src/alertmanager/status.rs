@@ -8,6 +8,7 @@ use axum::response::Response;
 use pharos_alertmanager::alertmanager::View;
 use pharos_alertmanager::api;
 use pharos_model::NodeId;
+use pharos_model::watch::Latest;
 use pharos_node::{AlertmanagerInstance, App, build_info};
 use serde_json::{Value, json};
 
@@ -50,7 +51,7 @@ fn cluster(app: &App, view: &View<'_>, tenant: &AlertingTenant) -> Value {
     if app.flags.node.cluster.is_none() {
         return json!({"peers": [], "status": "disabled"});
     }
-    let topology = app.node.meta().topology().borrow().clone();
+    let topology = app.node.meta().topology().latest();
     let own = app.node.id();
     let is_alive = |id: NodeId| id == own || view.ctx.alive_peers.contains(&id.0);
     // Tenants are not shown the addresses of the nodes.

@@ -13,6 +13,7 @@ use pharos_cluster::member::STOP_LEASE_MAX;
 use pharos_cluster::meta::MemberChange;
 use pharos_cluster::status::{ClusterStatus, NodeName};
 use pharos_model::NodeId;
+use pharos_model::watch::Latest;
 use pharos_node::App;
 use pharos_node::config::{ConfigReport, differences};
 use serde_json::{Value, json};
@@ -85,7 +86,7 @@ async fn change(app: &App, node: NodeId, change: MemberChange) -> Result<Respons
     let meta = app.node.meta();
     meta.change_members(change, app.clock.now_ms()).await?;
     // The read waits until the local replica includes the change. If it times out, the change is still committed.
-    let topology = meta.read_topology().await.unwrap_or_else(|_| meta.topology().borrow().clone());
+    let topology = meta.read_topology().await.unwrap_or_else(|_| meta.topology().latest());
     Ok(success(&json!({"node": NodeName::from(node), "revision": topology.revision})))
 }
 

@@ -8,6 +8,7 @@ use axum::response::Response;
 use pharos_maintenance::eras::{EraError, EraRequest, Reshape};
 use pharos_model::schedule::PARTITIONS_MAX;
 use pharos_model::tenant::ANONYMOUS;
+use pharos_model::watch::Latest;
 use pharos_model::{SpreadTarget, TenantId};
 use pharos_node::App;
 use serde_json::json;
@@ -41,7 +42,7 @@ pub(super) async fn unspread(State(app): State<Arc<App>>, params: Params) -> Res
 pub(super) async fn cancel(State(app): State<Arc<App>>) -> Result<Response, ApiError> {
     allowed(&app)?;
     let (era, layout) = app.node.eras().cancel().await.map_err(api_error)?;
-    Ok(success(&json!({"era": era, "layout": layout, "revision": app.node.meta().topology().borrow().revision})))
+    Ok(success(&json!({"era": era, "layout": layout, "revision": app.node.meta().topology().latest().revision})))
 }
 
 fn named_target(params: &Params) -> Result<(TenantId, SpreadTarget), ApiError> {
@@ -57,7 +58,7 @@ async fn request(app: &App, params: &Params, change: Reshape) -> Result<Response
     let from_ms = params.get("start").map(|_| params.required_time("start")).transpose()?;
     let request = EraRequest { changes: vec![change], from_ms, force: params.flag("force")? };
     let era = app.node.eras().request(&request).await.map_err(api_error)?;
-    Ok(success(&json!({"era": era, "revision": app.node.meta().topology().borrow().revision})))
+    Ok(success(&json!({"era": era, "revision": app.node.meta().topology().latest().revision})))
 }
 
 fn api_error(error: EraError) -> ApiError {

@@ -9,6 +9,7 @@ use axum::response::Response;
 use pharos_cluster::node::{PartitionRestart, PlanError, RestartError};
 use pharos_cluster::status::NodeName;
 use pharos_model::PartitionId;
+use pharos_model::watch::Latest;
 use pharos_node::App;
 use serde_json::json;
 
@@ -32,7 +33,7 @@ pub(super) async fn partitions(State(app): State<Arc<App>>, params: Params) -> R
     }
     let meta = app.node.meta();
     // The read waits until the local replica includes the change. If it times out, the change is still committed.
-    let topology = meta.read_topology().await.unwrap_or_else(|_| meta.topology().borrow().clone());
+    let topology = meta.read_topology().await.unwrap_or_else(|_| meta.topology().latest());
     let row = |restart: &PartitionRestart| json!({"partition": restart.partition, "node": NodeName::from(restart.node), "source": restart.source});
     Ok(success(&json!({"partitions": restarts.iter().map(row).collect::<Vec<_>>(), "revision": topology.revision})))
 }

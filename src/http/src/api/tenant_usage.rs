@@ -7,6 +7,7 @@ use axum::extract::State;
 use axum::response::Response;
 use pharos_model::TenantId;
 use pharos_model::tenant::ANONYMOUS;
+use pharos_model::watch::Latest;
 use pharos_node::App;
 use pharos_replica::off_thread;
 use serde_json::json;
@@ -35,7 +36,7 @@ pub(super) async fn user_stats(State(app): State<Arc<App>>, authorized: Authoriz
 pub(super) async fn list(State(app): State<Arc<App>>) -> Response {
     let mut all = app.node.usage().collect(None).await;
     off_thread(move || {
-        let configs = app.node.meta().tenant_configs().borrow().clone();
+        let configs = app.node.meta().tenant_configs().latest();
         let mut names: BTreeSet<String> = all.tenants.keys().chain(configs.tenants.keys()).cloned().collect();
         names.extend(app.node.meta().local_manifests().into_iter().map(|row| row.tenant));
         let deletions = app.node.meta().deletions();

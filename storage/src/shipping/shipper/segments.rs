@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use pharos_model::watch::Latest;
 
 use super::{Chain, ShipError, Shipper, Work};
 use crate::read::run_blocking;
@@ -33,7 +34,7 @@ impl Shipper {
             let until = chain.unconfirmed.as_ref().map_or(end, |segment| segment.end);
             let Some(commands) = recorder.read(chain.position, until, SEGMENT_BYTES_MAX) else { break };
             let segment_end = chain.position + commands.len() as u64;
-            let caught_up_ms = if segment_end == end { started_ms } else { self.progress.borrow().caught_up_ms };
+            let caught_up_ms = if segment_end == end { started_ms } else { self.progress.latest().caught_up_ms };
             let segment = match chain.unconfirmed.clone() {
                 Some(segment) => segment,
                 None => {

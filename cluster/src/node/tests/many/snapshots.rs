@@ -1,5 +1,7 @@
 //! Tests of lagging followers, which catch up from the Raft log, or from a snapshot if the log has been purged.
 
+use pharos_model::watch::Latest;
+
 use super::*;
 
 /// Writes while a node is isolated. If `drop_log` is set, also purges the entries that the node lacks.
@@ -193,7 +195,7 @@ async fn the_log_after_a_copy_is_there_when_the_copy_is() {
     let leader = cluster.group(NodeId(1), 0);
     eventually(async || leader.caught_up(NodeId(3), 0) == Ok(true)).await;
     // Simulate a snapshot of the current state that is being sent to node 3.
-    leader.copies.note(NodeId(3), leader.applied().borrow().unwrap().index);
+    leader.copies.note(NodeId(3), leader.applied().latest().unwrap().index);
     cluster.network.isolate(NodeId(3));
     for command in numbered(100) {
         cluster.propose(NodeId(1), 0, command).await.unwrap();

@@ -4,6 +4,7 @@ use pharos_cluster::generation::Generation;
 use pharos_cluster::meta::{EraChange, LayoutChange, Topology};
 use pharos_model::Era;
 use pharos_model::layout::SpreadTarget;
+use pharos_model::watch::Latest;
 
 use super::*;
 
@@ -13,7 +14,7 @@ impl Bench {
     }
 
     fn topology(&self) -> Arc<Topology> {
-        Arc::clone(&self.cluster.meta().topology().borrow())
+        self.cluster.meta().topology().latest()
     }
 }
 

@@ -23,3 +23,17 @@ def test_a_node_that_joins_without_the_retention_deletes_nothing(group, pharos):
         eventually("the change is announced", lambda: "waits for the nodes that have not reported their retention" in problems(new), 30)
         assert len(status()["retention"]["unreported"]) == 1
         assert "delete by their own settings" in output(pharos, "cluster", "retention", "status", f"--url={url(new)}")
+
+
+def test_a_node_that_joins_before_any_data_is_old_deletes_nothing_later(group, pharos):  # noqa: F811
+    """Its default of 15 days deleted nothing at first, and so became the retention of the cluster."""
+    old, peers = members(group, os.environ["PHAROS_RELEASED"], keeping("1y"))
+    new = start(group, pharos, "", NAME, f"--cluster.listen-address=127.0.0.1:{free_port()}", f"--cluster.join={peers[0]}").ready()
+
+    def leads():
+        return bool(new.data("/api/v1/status/shipping")["partitions"])
+
+    eventually("the new node leads a partition", leads, 60)
+    fill([*old, new])
+    assert kept_after_passes(new) == SERIES
+    assert new.data("/api/v1/status/cluster")["retention"]["in_force"] in (None, "1y")

@@ -2,7 +2,8 @@
 //! `docs/format/retention.md`.
 //!
 //! Invariant: the policy in force keeps whatever any member asks for. It is narrowed only by a change that deletes
-//! nothing, by an announcement that has ended, or on a standalone node.
+//! nothing, by an announcement that has ended, or on a standalone node. While a member has not said what it asks for, only
+//! a confirmation sets or narrows it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +17,7 @@ use super::policy::{Limits, Policy, RulesDigest};
 const FORMAT: u32 = 1;
 /// After an announcement has ended, leaders may delete a large excess over the retention size for this long.
 const APPROVAL_MS: i64 = 3_600_000;
-/// The impact of an announced change is measured again after this time.
+/// The impact of an announced or deferred change is measured again after this time.
 const IMPACT_AGE_MS_MAX: i64 = 3_600_000;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -31,6 +32,9 @@ pub(super) struct Record {
     pub is_restored: bool,
     pub announced: Option<Announcement>,
     pub approved_until_ms: TimestampMs,
+    /// When a change was last found to delete nothing, but had to wait for a member that may keep more.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    deferred_ms: Option<TimestampMs>,
 }
 
 /// What a member asks for. It counts until the member is removed.
@@ -140,6 +144,7 @@ impl Record {
             return None;
         }
         self.announced.take_if(|announced| announced.policy != wanted);
+        let is_deferred = self.deferred_ms.is_some_and(|deferred_ms| facts.now_ms < deferred_ms + IMPACT_AGE_MS_MAX);
         match &self.announced {
             Some(announced) if self.is_due(announced, facts) => {
                 self.confirm(facts.now_ms);
@@ -147,23 +152,27 @@ impl Record {
             }
             Some(announced) if facts.now_ms < announced.measured_ms + IMPACT_AGE_MS_MAX => None,
             // A member that has just started may ask for more.
-            _ if facts.do_all_declare && self.undeclared(&facts.members).next().is_some() => None,
+            _ if (facts.do_all_declare || is_deferred) && self.undeclared(&facts.members).next().is_some() => None,
             _ => Some(self.question(wanted, facts)),
         }
     }
 
-    /// Applies or announces the change that `question` was about.
+    /// Applies, announces or defers the change that `question` was about.
     pub(super) fn decide(&mut self, question: Question, impact: Impact, facts: &Facts) {
         // A restore with other limits is probably an accident, even if no sample is old enough yet.
         let is_suspect =
             self.is_restored && self.in_force.as_ref().is_some_and(|it| it.limits != question.wanted.limits);
         let deletes = if self.acts_as_prometheus(facts) { impact.is_large } else { !impact.is_empty() };
         let (policy, now_ms) = (question.wanted, facts.now_ms);
+        self.deferred_ms = None;
         if let Some(announced) = &mut self.announced {
             (announced.impact, announced.measured_ms) = (impact, now_ms);
         } else if deletes || is_suspect || self.held_back(now_ms).is_some() {
             self.announced =
                 Some(Announcement { policy, since_ms: now_ms, is_cancelled: false, impact, measured_ms: now_ms });
+        } else if self.undeclared(&facts.members).next().is_some() {
+            // It would later delete what a member of an older release keeps. A notice would alert in every upgrade.
+            self.deferred_ms = Some(now_ms);
         } else {
             (self.in_force, self.is_restored, self.approved_until_ms) = (Some(policy), false, 0);
         }

@@ -120,8 +120,25 @@ fn a_member_of_an_older_release_may_keep_more_so_the_notice_does_not_end() {
     scene.pass(2 * NOTICE_MS);
     assert_eq!(scene.state(), (None, true));
     scene.impact = Impact::default();
-    scene.start(0, 90);
+    (0..2).for_each(|node| scene.start(node, 90));
     assert_eq!(scene.state(), (Some(90), false));
+}
+
+#[test]
+fn a_change_that_deletes_nothing_yet_waits_for_the_members_of_an_older_release() {
+    for grows_old in [false, true] {
+        let mut scene = Scene::of(&[90, 90]);
+        (scene.record, scene.impact, scene.facts.do_all_declare) = (Record::new("old"), Impact::default(), false);
+        scene.start(2, 10);
+        assert_eq!(scene.state(), (None, false));
+        assert_eq!(scene.record.reconcile(&scene.facts), None, "it is not measured again at once");
+        scene.impact.bytes = grows_old.into();
+        scene.pass(IMPACT_AGE_MS_MAX);
+        assert_eq!(scene.state(), (None, grows_old));
+        scene.impact = Impact::default();
+        (0..2).for_each(|node| scene.start(node, 90));
+        assert_eq!(scene.state(), (Some(90), false));
+    }
 }
 
 #[test]

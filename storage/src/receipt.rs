@@ -4,6 +4,9 @@
 //! A receipt is overwritten and never deleted. Whenever a tool copies it, it is therefore at least as new as when the
 //! copy began. It holds the mark of the store's claim, and is void under another mark, as after a restore.
 //!
+//! A write can arrive after that of a later leader, and not every store can refuse it. The receipt of a partition is
+//! therefore also written as a version with a key of its own, and the highest version counts.
+//!
 //! Invariant: a receipt is written after the objects that it names.
 
 use std::collections::BTreeMap;
@@ -13,12 +16,17 @@ use pharos_model::PartitionId;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::keys::STORE_RECEIPT_KEY;
+use crate::keys::{STORE_RECEIPT_KEY, WriterTerm};
 use crate::object::{Bucket, ObjectError};
 use crate::restore::{StateObjectError, StateObjects};
 
 const FORMAT: u32 = 1;
 const DIRECTORY: &str = "state/shipped";
+const VERSIONS_DIRECTORY: &str = "state/receipts";
+/// Maximum number of versions that are tried. A copy from which nothing is deleted can have many void ones.
+const VERSIONS_READ_MAX: usize = 4;
+/// Stands for a writer that runs while the partition has no leader.
+const NO_LEADER: WriterTerm = WriterTerm { node: 0, term: 0 };
 /// The receipt of the store is in two folders, so that each shows the loss of the other. The first is preferred, because
 /// a tool copies it at about the same moment as the backups of the state.
 const STORE_KEYS: [&str; 2] = ["state/receipt.json", STORE_RECEIPT_KEY];
@@ -39,16 +47,19 @@ impl PartitionReceipt {
 
     /// Returns `None` if the receipt is missing or void.
     pub(crate) async fn read(bucket: &Bucket, partition: PartitionId) -> Result<Option<Self>, ObjectError> {
-        read(bucket, &Self::key(partition)).await
+        Ok(Box::pin(ReceiptVersions::read(bucket, partition)).await?.current)
     }
 
+    /// Replaces the receipt. No leader may be using the store.
     pub async fn write(&self, bucket: &Bucket, partition: PartitionId) -> Result<(), ObjectError> {
-        write(bucket, &Self::key(partition), self).await
+        let versions = Box::pin(ReceiptVersions::read(bucket, partition)).await?;
+        Box::pin(versions.add(self, NO_LEADER, 0)).await
     }
 
     /// Writes a receipt that is void until the store's claim has this mark.
     pub(crate) async fn prepare(&self, bucket: &Bucket, partition: PartitionId, mark: &str) -> Result<(), ObjectError> {
-        bucket.put(&Self::key(partition), encode(mark, self)).await
+        let versions = Box::pin(ReceiptVersions::read(bucket, partition)).await?;
+        Box::pin(versions.put(self, mark, &next_version(&versions.highest, NO_LEADER, 0))).await
     }
 
     /// Returns the partitions that have a receipt, which may be void.
@@ -56,6 +67,72 @@ impl PartitionReceipt {
         let keys = bucket.list(DIRECTORY).await?;
         Ok(keys.iter().filter_map(|key| key.rsplit('/').next()?.parse().ok().map(PartitionId)).collect())
     }
+}
+
+/// The versions of a partition's receipt at one moment.
+pub(crate) struct ReceiptVersions<'a> {
+    bucket: &'a Bucket,
+    partition: PartitionId,
+    keys: Vec<String>,
+    /// The highest version, which may be void. It is empty if there is none.
+    highest: String,
+    /// The highest version that is not void.
+    pub(crate) current: Option<PartitionReceipt>,
+}
+
+impl<'a> ReceiptVersions<'a> {
+    pub(crate) async fn read(bucket: &'a Bucket, partition: PartitionId) -> Result<Self, ObjectError> {
+        let keys = bucket.list(&versions_folder(partition)).await?;
+        let mut newest: Option<Stored<PartitionReceipt>> = None;
+        for key in keys.iter().rev().take(VERSIONS_READ_MAX) {
+            newest = read(bucket, key).await?;
+            if newest.is_some() {
+                break;
+            }
+        }
+        // This comes last, because a version is deleted only after its successor has been written here.
+        let overwritten: Option<Stored<PartitionReceipt>> = read(bucket, &PartitionReceipt::key(partition)).await?;
+        let newest = newest.into_iter().chain(overwritten).max_by(|one, other| one.version.cmp(&other.version));
+        let listed = keys.last().and_then(|key| key.rsplit('/').next());
+        let highest = listed.max(newest.as_ref().map(|stored| stored.version.as_str())).unwrap_or_default().to_owned();
+        Ok(Self { bucket, partition, keys, highest, current: newest.map(|stored| stored.content) })
+    }
+
+    /// Writes the next version. `owner` must have confirmed its leadership after the read, and must count its attempts.
+    pub(crate) async fn add(
+        &self,
+        receipt: &PartitionReceipt,
+        owner: WriterTerm,
+        attempt: u64,
+    ) -> Result<(), ObjectError> {
+        let mark = own_mark(self.bucket).await?;
+        self.put(receipt, &mark, &next_version(&self.highest, owner, attempt)).await
+    }
+
+    async fn put(&self, receipt: &PartitionReceipt, mark: &str, version: &str) -> Result<(), ObjectError> {
+        let bytes = encode(mark, version, receipt);
+        self.bucket.put(&format!("{}/{version}", versions_folder(self.partition)), bytes.clone()).await?;
+        self.bucket.put(&PartitionReceipt::key(self.partition), bytes).await?;
+        for key in &self.keys {
+            // A version that remains does no harm, and the next write deletes it.
+            if self.bucket.delete(key).await.is_err() {
+                break;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn versions_folder(partition: PartitionId) -> String {
+    format!("{VERSIONS_DIRECTORY}/{:05}", partition.0)
+}
+
+/// Returns a version that sorts after `highest`, and after every write that is still in flight. Such a write follows an
+/// earlier read, so it has at most the same number, and an earlier leader or attempt. The number comes first, because
+/// terms start again in a new Raft group.
+fn next_version(highest: &str, WriterTerm { node, term }: WriterTerm, attempt: u64) -> String {
+    let number = highest.split('-').next().and_then(|number| number.parse::<u64>().ok()).unwrap_or_default();
+    format!("{:020}-{term:020}-{node:020}-{attempt:020}", number.saturating_add(1))
 }
 
 /// What the store has besides the objects of its partitions. The leader of the metadata group writes it.
@@ -70,10 +147,11 @@ pub struct StoreReceipt {
 impl StoreReceipt {
     /// Returns `None` if the receipt is missing or void.
     pub(crate) async fn read(bucket: &Bucket) -> Result<Option<Self>, ObjectError> {
-        match read(bucket, STORE_KEYS[0]).await? {
-            None => read(bucket, STORE_KEYS[1]).await,
-            found => Ok(found),
-        }
+        let stored = match read::<Self>(bucket, STORE_KEYS[0]).await? {
+            None => read::<Self>(bucket, STORE_KEYS[1]).await?,
+            found => found,
+        };
+        Ok(stored.map(|stored| stored.content))
     }
 
     /// Records the newest backup of the state. A partition without a receipt gets a void one.
@@ -88,7 +166,8 @@ impl StoreReceipt {
         let Some((state, _)) = states.newest_with_key().await? else { return Ok(()) };
         let receipt = Self { state: state.to_owned(), partitions };
         for key in STORE_KEYS {
-            write(bucket, key, &receipt).await?;
+            let mark = own_mark(bucket).await?;
+            bucket.put(key, encode(&mark, "", &receipt)).await?;
         }
         Ok(())
     }
@@ -98,25 +177,42 @@ impl StoreReceipt {
 struct Stored<T> {
     format: u32,
     mark: String,
+    /// Empty in the receipt of the store.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    version: String,
     #[serde(flatten)]
     content: T,
 }
 
 /// A receipt that cannot be decoded is void, because a power loss can tear an object in a directory.
-async fn read<T: DeserializeOwned + Send>(bucket: &Bucket, key: &str) -> Result<Option<T>, ObjectError> {
+async fn read<T: DeserializeOwned + Send>(bucket: &Bucket, key: &str) -> Result<Option<Stored<T>>, ObjectError> {
     let stored = bucket.get_optional(key).await?.and_then(|bytes| serde_json::from_slice::<Stored<T>>(&bytes).ok());
-    let Some(Stored { format: FORMAT, mark, content }) = stored else { return Ok(None) };
-    Ok(bucket.read_claim_of_any_format().await?.is_none_or(|claim| claim.mark == mark).then_some(content))
+    let Some(stored) = stored.filter(|stored| stored.format == FORMAT) else { return Ok(None) };
+    let claim = bucket.read_claim_of_any_format().await?;
+    Ok(claim.is_none_or(|claim| claim.mark == stored.mark).then_some(stored))
 }
 
-async fn write(bucket: &Bucket, key: &str, content: &(impl Serialize + Sync)) -> Result<(), ObjectError> {
+async fn own_mark(bucket: &Bucket) -> Result<String, ObjectError> {
     let mark = bucket.read_claim_of_any_format().await?.map(|claim| claim.mark).unwrap_or_default();
     // This follows the read, so that a cluster which has been replaced does not write under its successor's mark.
     bucket.ensure_owned().await?;
-    bucket.put(key, encode(&mark, content)).await
+    Ok(mark)
 }
 
-fn encode(mark: &str, content: &impl Serialize) -> Bytes {
-    let stored = Stored { format: FORMAT, mark: mark.to_owned(), content };
+fn encode(mark: &str, version: &str, content: &impl Serialize) -> Bytes {
+    let stored = Stored { format: FORMAT, mark: mark.to_owned(), version: version.to_owned(), content };
     serde_json::to_vec(&stored).expect("a receipt is plain data").into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_version_follows_what_was_read_and_what_may_be_in_flight() {
+        let after = |highest: &str, term, node, attempt| next_version(highest, WriterTerm { node, term }, attempt);
+        let read = after("", 99, 1, 1);
+        let versions = [after(&read, 9, 5, 9), after(&read, 9, 5, 10), after(&read, 9, 10, 1), after(&read, 10, 1, 1)];
+        assert!(read < versions[0] && versions.is_sorted_by(|one, other| one < other));
+    }
 }

@@ -75,7 +75,8 @@ def test_a_copy_whose_manifests_are_older_than_its_wal_is_not_restored_silently(
     """The release restored it without minutes 2 and 3, and `store check` said that all was whole."""
     store, mixed = group.folder / "live", group.folder / "mixed"
     for folder in ("state", "v1"):
-        shutil.copytree(store / folder, mixed / folder, ignore=shutil.ignore_patterns("*#*"))
+        # These files can disappear while they are copied.
+        shutil.copytree(store / folder, mixed / folder, ignore=shutil.ignore_patterns("*#*", "receipts"))
     seal(live, 69, 4)
     live.kill()
     live.start()
@@ -259,15 +260,20 @@ def test_a_copy_that_lacks_objects_together_with_what_names_them_is_not_restored
     assert "partition 0, any time" in refusal(start(copy, restore_from(copy), "--object-store.restore-force"))
 
 
-def test_a_slow_copy_that_has_a_manifest_from_before_a_deletion_is_not_restored_silently(group, pharos, start):
+@pytest.mark.parametrize("receipt", ["current", "overwritten"])
+def test_a_slow_copy_that_has_a_manifest_from_before_a_deletion_is_not_restored_silently(group, pharos, start, receipt):
     """The current manifest was replaced and deleted before the tool came to it. The deleted series came back."""
     store = group.folder / "live"
     server = start(store, ADMIN).ready()
     write(server, series("m", minutes(0, 4)))
     seal(server, 67, 2)
     folder = shutil.copytree(store / "v1/anonymous", group.folder / "older", ignore=shutil.ignore_patterns("*#*"))
+    delayed = (store / "state/shipped/00000").read_bytes()
     assert server.ask("POST", "/api/v1/admin/tsdb/delete_series?match[]=m")[0] == 204
     server.kill()
+    if receipt == "overwritten":
+        # The write of a former leader arrives late.
+        (store / "state/shipped/00000").write_bytes(delayed)
     shutil.rmtree(store / "v1/anonymous")
     folder.rename(store / "v1/anonymous")
 
@@ -287,9 +293,14 @@ def test_a_snapshot_that_lacks_the_folder_of_a_tenant_is_not_restored_silently(g
 def test_a_wal_that_was_deleted_because_shipping_is_off_is_not_missed(group, pharos, live):
     store = group.folder / "live"
     live.kill()
+    delayed = (store / "state/shipped/00000").read_bytes()
     live.command = [word.replace("ship-interval=1s", "ship-interval=0") for word in live.command]
     live.start()
     eventually("the chain is deleted", lambda: not list(store.glob("wal-v1/*/e*")), 30)
+    output(pharos, "backup", "verify", store)
+    live.kill()
+    # The write of a former leader arrives late.
+    (store / "state/shipped/00000").write_bytes(delayed)
     output(pharos, "backup", "verify", store)
 
 

@@ -19,6 +19,7 @@ use tokio::sync::{Mutex, Notify, watch};
 use tracing::{info, warn};
 
 pub(crate) use self::cleanup::delete_chains;
+use self::receipt::ReceiptWrites;
 use super::context::ShippingContext;
 use super::encoding::{ManifestVersions, encode};
 use super::names::{ChainId, Listing, ObjectKind, ObjectName, end_key, folder};
@@ -86,7 +87,7 @@ pub struct Shipper {
     context: Arc<ShippingContext>,
     work: Mutex<Work>,
     /// Held while the receipt is updated.
-    receipt: Mutex<()>,
+    receipt: Mutex<ReceiptWrites>,
     progress: watch::Sender<Progress>,
     /// The position that callers of [`Self::flush`] are waiting for.
     awaited: AtomicU64,

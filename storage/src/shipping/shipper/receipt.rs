@@ -9,10 +9,18 @@ use tracing::debug;
 use super::{REQUEST_TIMEOUT, ShipError, Shipper, TICK};
 use crate::manifest::CommitError;
 use crate::object::within;
-use crate::receipt::PartitionReceipt;
+use crate::receipt::{PartitionReceipt, ReceiptVersions};
 
 /// The longest pause between two checks for changed manifests. One update covers all changes of that time.
 const RECEIPT_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The writes of the receipt under one leader.
+#[derive(Debug, Default)]
+pub(super) struct ReceiptWrites {
+    attempts: u64,
+    /// Whether the last attempt has succeeded. Until then, an earlier write that is still in flight could become current.
+    is_settled: bool,
+}
 
 impl Shipper {
     /// Never returns. It makes requests only at first, and after a manifest or the owner of the store has changed.
@@ -49,13 +57,13 @@ impl Shipper {
         if !self.leadership.all_nodes_read_format_2() {
             return Ok(());
         }
-        let _alone = self.receipt.lock().await;
+        let mut writes = self.receipt.lock().await;
         let (bucket, key) = (self.catalog.bucket(), PartitionReceipt::key(self.id()));
-        let stored = within(REQUEST_TIMEOUT, &key, PartitionReceipt::read(bucket, self.id())).await?;
-        if stored.is_none() {
+        let stored = within(REQUEST_TIMEOUT, &key, ReceiptVersions::read(bucket, self.id())).await?;
+        if stored.current.is_none() {
             self.publish_all().await?;
         }
-        let mut receipt = stored.clone().unwrap_or_default();
+        let mut receipt = stored.current.clone().unwrap_or_default();
         receipt.has_chain = has_chain.unwrap_or(receipt.has_chain);
         for (tenant, version) in self.catalog.published_versions() {
             let known = receipt.manifests.entry(tenant.to_string()).or_default();
@@ -64,10 +72,13 @@ impl Shipper {
         receipt
             .manifests
             .retain(|tenant, version| TenantId::new(tenant).is_ok_and(|id| !self.catalog.is_deleted(&id, *version)));
-        if stored.as_ref() != Some(&receipt) {
-            // A later leader may have written a newer receipt since the read.
+        if !writes.is_settled || stored.current.as_ref() != Some(&receipt) {
+            // This shows that every later leader reads after this one, and so writes a higher version.
             self.leadership.confirm(self.id(), self.owner).await.map_err(ShipError::Leadership)?;
-            within(REQUEST_TIMEOUT, &key, receipt.write(bucket, self.id())).await?;
+            let attempt = writes.attempts + 1;
+            *writes = ReceiptWrites { attempts: attempt, is_settled: false };
+            within(REQUEST_TIMEOUT, &key, stored.add(&receipt, self.owner, attempt)).await?;
+            writes.is_settled = true;
         }
         Ok(())
     }

@@ -120,6 +120,35 @@ async fn a_chain_from_before_an_upgrade_is_replaced_by_one_that_the_receipt_name
 }
 
 #[tokio::test]
+async fn a_delayed_write_of_a_deposed_leader_does_not_replace_the_receipt_of_its_successor() {
+    for key_part in ["state/receipts/", "state/shipped/"] {
+        let old = Leader::new();
+        old.leadership.has_format_2.store(true, Ordering::SeqCst);
+        old.append(1);
+        let pause = old.node.faults.pause_at(key_part);
+        let succession = async {
+            pause.reached().await;
+            // It does not ship, and so deletes the chain that the delayed receipt names.
+            let new = old.successor(2, |context| context.interval = None);
+            new.leadership.has_format_2.store(true, Ordering::SeqCst);
+            new.ship().await;
+            pause.end();
+        };
+        futures::future::join(Box::pin(old.ship()), Box::pin(succession)).await;
+        assert_eq!((old.keys().await.len(), holes(&old.node.bucket).await), (0, vec![]), "{key_part}");
+    }
+}
+
+#[tokio::test]
+async fn only_the_newest_version_of_a_receipt_is_kept() {
+    let leader = leader().await;
+    let first = leader.node.bucket.list("state/receipts").await.unwrap();
+    renew(&leader).await;
+    let second = leader.node.bucket.list("state/receipts").await.unwrap();
+    assert!(second.len() == 1 && first < second, "{first:?} {second:?}");
+}
+
+#[tokio::test]
 async fn after_the_loss_of_any_object_a_hole_is_found_or_nothing_is_missing() {
     let (leader, copied) = (leader().await, empty_bucket());
     advance(&leader, 2).await;
@@ -199,6 +228,6 @@ async fn the_kept_receipts_of_format_1_are_read() {
     let kept = Bucket::open(&url, [], Arc::new(Disk), ObjectMetrics::register(&Registry::new()).unwrap()).unwrap();
     let StoreReceipt { state, partitions } = StoreReceipt::read(&kept).await.unwrap().unwrap();
     assert_eq!((state.as_str(), partitions), ("state/00000000000000000007.jsonl", 1));
-    let expected = PartitionReceipt { has_chain: true, manifests: [("anonymous".to_owned(), 12)].into() };
+    let expected = PartitionReceipt { has_chain: true, manifests: [("anonymous".to_owned(), 13)].into() };
     assert_eq!(PartitionReceipt::read(&kept, PartitionId(0)).await.unwrap(), Some(expected));
 }

@@ -62,6 +62,23 @@ def test_an_old_disk_catches_up_with_shipped_late_samples(group, pharos):
     assert count(start_with(server, restore_flag(group)).ready(), "late") == 8
 
 
+def test_an_old_disk_from_just_before_a_growth_is_refused_until_it_may_catch_up(group, pharos):
+    """The release served, and then added the partitions with a single replica."""
+    server = group.pharos(pharos, ONE_PARTITION, ADMIN, store_flag(group)).ready()
+    server.kill()
+    shutil.copytree(server.folder / "data", server.folder / "copy")
+    output(pharos, "cluster", "grow", "--partitions=3", "--url", url(start_with(server).ready()))
+    eventually("the growth is backed up", lambda: any('"eras"' in path.read_text() for path in store_of(group).glob("state/*.jsonl")), 15)
+    wipe(server)
+    (server.folder / "copy").rename(server.folder / "data")
+    # The counter does not show a copy that was made in the node's last minute.
+    shutil.rmtree(store_of(group) / "state/nodes")
+
+    assert not starts(start_with(server))
+    assert "change 1 of the partitions" in log_of(server)
+    assert len(status(start_with(server, restore_flag(group)).ready())["partitions"]) == 3
+
+
 def restored_snapshot(group, pharos, *encoded, flags=()):
     """Returns a node that was restored from a snapshot of these series, which were all in the head."""
     server = group.pharos(pharos, ONE_PARTITION, ADMIN, store_flag(group), QUICK_SHIPPING, *flags).ready()

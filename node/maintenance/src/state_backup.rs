@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pharos_cluster::lineage::supersedes;
-use pharos_cluster::meta::{Documents, EraChange, NextEra, RegistryStatus, Silences};
+use pharos_cluster::meta::{Documents, EraChange, MetaError, NextEra, RegistryStatus, Silences};
 use pharos_cluster::node::RaftNode;
 use pharos_config::{ByteSize, PromDuration};
 use pharos_model::causes::with_causes;
@@ -160,6 +160,10 @@ impl StateBackup {
             && let Some(saved) = SavedState::newest(&objects).await?
             && (saved.cluster == *own || supersedes(own, &saved.cluster))
         {
+            // This node could not compare the store yet. Its next check stops it, and needs the backup as evidence.
+            if let Some(evidence) = forgotten_eras(&self.cluster, &saved).await? {
+                return Err(RestoreError::StoreIsNewer { evidence, cluster: own.clone() });
+            }
             restore_eras(&self.cluster, Arc::clone(&saved.eras)).await?;
             let changes = saved.apply(self.cluster.meta(), &keys, self.clock.settled_ms()).await?;
             if changes > 0 {
@@ -197,6 +201,18 @@ impl StateBackup {
         let contents = Contents { documents, silences, tenants_revision: tenants.revision, registry, eras, next_era };
         Ok((state.with_tenants(&tenants, keys)?, contents))
     }
+}
+
+/// Returns the evidence of old disks, if the cluster has backed up eras that its metadata lacks. It needs a quorum
+/// only if the local replica lacks them.
+pub(crate) async fn forgotten_eras(cluster: &RaftNode, saved: &SavedState) -> Result<Option<String>, MetaError> {
+    let stored = saved.eras.len();
+    if saved.cluster != cluster.cluster().id || stored <= cluster.meta().schedule().newest_era() {
+        return Ok(None);
+    }
+    let known = cluster.meta().read_topology().await?.eras.len();
+    Ok((known < stored)
+        .then(|| format!("the store has change {stored} of the partitions, which the cluster does not know")))
 }
 
 /// Adds the eras that the metadata lacks, and places their partitions on this node.

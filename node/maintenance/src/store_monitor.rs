@@ -30,6 +30,7 @@ use crate::adoption::{Adopter, Outdated};
 use crate::liveness;
 use crate::open_error::OpenError;
 use crate::restore_error::RestoreError;
+use crate::state_backup::{SavedState, forgotten_eras};
 
 /// The default store, below the storage path.
 const OBJECTS_DIR: &str = "objects";
@@ -241,7 +242,7 @@ impl StoreMonitor {
     /// Lets the node use the store, unless the metadata has been rolled back. If there are suspects, it waits for a
     /// quorum for as long as that takes. A store that cannot be listed is used, and compared again at the next check.
     async fn release_unless_outdated(&self, suspects: Option<Vec<Outdated>>) -> Result<(), RestoreError> {
-        let is_compared = suspects.is_some();
+        let is_compared = suspects.is_some() && Box::pin(self.compare_eras()).await?;
         let mut suspects = suspects.unwrap_or_default();
         while !suspects.is_empty() {
             let Ok(confirmed) = self.adopter.confirm(suspects.clone()).await else {
@@ -258,6 +259,24 @@ impl StoreMonitor {
         self.is_compared.store(is_compared, Ordering::Relaxed);
         self.store.release();
         Ok(())
+    }
+
+    /// Fails if the metadata lacks a change of the partitions. Only a catch-up may add it, because that does not serve
+    /// until the new partitions have their replicas. Returns false if the comparison must be repeated.
+    async fn compare_eras(&self) -> Result<bool, RestoreError> {
+        let saved = match timeout(CHECK_TIMEOUT, SavedState::read(&self.adopter.bucket)).await {
+            Ok(Ok(saved)) => saved,
+            // A backup that cannot be decoded proves nothing.
+            Ok(Err(error)) => return Ok(!error.is_temporary()),
+            Err(_) => return Ok(false),
+        };
+        loop {
+            match forgotten_eras(&self.cluster, &saved).await {
+                Ok(None) => return Ok(true),
+                Ok(Some(evidence)) => return Err(self.refuse(evidence)),
+                Err(_) => sleep(QUORUM_PAUSE).await,
+            }
+        }
     }
 
     /// Makes the node stop, and returns the error.

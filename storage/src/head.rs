@@ -1,6 +1,7 @@
 //! The head: the newest samples of one tenant in one partition.
 //!
 //! - `append` validates and stores samples, `deltas` adds deltas up, and `delta_ids` recognizes their retries.
+//!   `delta_copies` recognizes those that the other server of an HA pair has sent.
 //! - `histograms` and `start_timestamps` handle native histograms and start timestamps.
 //! - `expiry` seals, drops and deletes.
 //! - `ended` finds the series that have ended, and `release` removes them before their blocks are sealed.
@@ -18,6 +19,7 @@
 mod append;
 pub(crate) mod cardinality;
 pub(crate) mod checkpoint;
+mod delta_copies;
 mod delta_ids;
 mod deltas;
 mod ended;

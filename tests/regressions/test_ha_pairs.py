@@ -120,6 +120,33 @@ def test_the_failover_of_a_quiet_pair_counts_each_delta_once(server, offset):
     assert total(server, "n_total") == 3
 
 
+def test_a_delta_that_the_failed_server_skipped_is_counted(server):
+    """The standby's copy was dropped with 200 if the elected server had sent a newer delta of any series."""
+    at = now() - 1000
+    sent = [("n", at - 3000, at - 2000), ("n", at - 1000, at), ("trailing", at - MINUTE - 2000, at - MINUTE - 1000)]
+    skipped = [("n", at - 2000, at - 1000), ("trailing", at - MINUTE - 1000, at - MINUTE), ("new", at - 1000, at)]
+    assert [delta(server, replica, *point) for replica in (1, 2) for point in sent] == [200] * 6
+    for point in skipped + sent:
+        eventually("the delta is accepted", lambda point=point: delta(server, 2, *point) == 200, 10)
+    assert [total(server, f"{name}_total") for name in ("n", "trailing", "new")] == [3, 2, 1]
+
+
+def test_a_delta_that_the_failed_server_counted_in_part_gets_an_error(server):
+    """It got 200, and the part that both servers covered was counted twice."""
+    at = now() - 1000
+    assert [delta(server, 1, "n", end - 1000, end) for end in (at - 2000, at - 1000)] == [200, 200]
+    assert delta(server, 2, "n", at - 2500, at - 1500) == 200
+    eventually("the standby is elected", lambda: delta(server, 2, "n", at - 500, at + 500) == 200, 10)
+    assert delta(server, 2, "n", at - 1500, at - 500) == 400
+    assert total(server, "n_total") == 3
+
+
+def test_a_standby_does_not_keep_a_delta_for_ever_that_only_it_sends(server):
+    at = now() - 16 * MINUTE
+    assert delta(server, 1, "shared", at - 1000, at) == 200
+    assert delta(server, 2, "own", at - 1000, at) == 400
+
+
 def test_an_exporter_that_is_ahead_costs_other_series_no_late_samples(server):
     """A failover dropped the samples that were out of order, until half a timeout after the election."""
     at = now()

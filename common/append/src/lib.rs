@@ -1,5 +1,7 @@
 //! The interface for writing samples. Producers of ingested or computed samples pass them to a [`Sink`].
 
+mod delta_origin;
+
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -8,6 +10,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 use pharos_model::histogram::packed::PackedHistogram;
 use pharos_model::{Exemplar, LabelSet, PartitionId, Sample, TenantId, TimestampMs};
+
+pub use self::delta_origin::{DELTA_SOURCE_SHIFT, DeltaOrigin};
 
 /// An opaque reference to a stored series. The [`Sink`] returns it for a fresh series, and the caller sends it with
 /// later samples instead of the labels. A handle may become stale at any time, which the outcome of the append reports.
@@ -51,10 +55,6 @@ pub struct BatchStartTimestamps {
     pub known: Vec<(usize, TimestampMs)>,
     pub fresh: Vec<(usize, TimestampMs)>,
 }
-
-/// The bits of a delta's ID from this one up are its source: a number for each election of an HA pair, or 0. A delta is a
-/// duplicate if another such source has counted one that is about as new, or newer.
-pub const DELTA_SOURCE_SHIFT: u32 = 48;
 
 /// What distinguishes each delta of a batch from the other deltas of its series. A retry has the same ID. The lists are
 /// empty, or as long as those of the known and the fresh samples.
@@ -127,7 +127,7 @@ pub enum SamplePosition {
     Fresh(usize),
 }
 
-/// The reason why the store permanently rejected a sample. The messages match those of Prometheus.
+/// The reason why the store rejected a sample, permanently unless noted. The messages match those of Prometheus.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum RejectReason {
     /// The sample is older than the newest sample of its series, and out-of-order samples are not accepted.
@@ -150,9 +150,13 @@ pub enum RejectReason {
     /// The series is new, and the memory budget for series does not allow it.
     #[error("not enough memory for new series")]
     MemoryLimit,
-    /// The series no longer has the IDs of the deltas that it counted at this time.
-    #[error("delta is too far behind its series to tell whether it has been counted")]
+    /// The series no longer has the IDs of the deltas that it counted at this time, or the other server of an HA pair may
+    /// have counted a part of the delta.
+    #[error("delta may have been counted: it is too far behind its series, or overlaps one of another HA replica")]
     UndecidableDelta,
+    /// The delta comes from the standby of an HA pair, and its copy has not been counted yet. The sender has to retry.
+    #[error("the elected server of the HA pair has not sent this delta")]
+    AwaitedDelta,
 }
 
 impl RejectReason {
@@ -167,6 +171,7 @@ impl RejectReason {
             Self::SeriesLimit => "series_limit",
             Self::MemoryLimit => "memory_limit",
             Self::UndecidableDelta => "undecidable_delta",
+            Self::AwaitedDelta => "awaited_delta",
         }
     }
 }

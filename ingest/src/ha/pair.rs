@@ -1,5 +1,6 @@
 //! The slices of one pair, and how a claim changes them. There is no clock here: a claim carries the time.
 
+use pharos_append::DeltaOrigin;
 use pharos_model::TimestampMs;
 
 use super::ahead;
@@ -71,9 +72,9 @@ pub struct Pair {
     /// Earlier replicas have stored nothing of the other series from this time on.
     #[prost(int64, optional, tag = "9")]
     others_from_ms: Option<TimestampMs>,
-    /// The number of failovers in format 2.
+    /// The number of the election, which each failover in format 2 raises.
     #[prost(uint64, tag = "10")]
-    failovers: u64,
+    election: u64,
 }
 
 impl Claim {
@@ -101,7 +102,9 @@ impl Pair {
     pub(super) fn new(claim: &Claim) -> Self {
         let (current, now_ms) = (claim.slice_from(TimestampMs::MIN), claim.now_ms);
         let progress = claim.report.as_ref().map(|report| Progress::new(report.reached_ms, claim.failover_timeout_ms));
-        let mut pair = Self { current, progress, elected_ms: now_ms, renewed_ms: now_ms, ..Self::default() };
+        // A pair that has expired and is elected afresh must not reuse the source of its earlier deltas.
+        let election = if progress.is_some() { now_ms.unsigned_abs() } else { 0 };
+        let mut pair = Self { current, progress, election, elected_ms: now_ms, renewed_ms: now_ms, ..Self::default() };
         pair.apply(claim);
         pair
     }
@@ -118,7 +121,6 @@ impl Pair {
     fn apply_report(&mut self, claim: &Claim, report: &Report) -> bool {
         let timeout_ms = claim.failover_timeout_ms;
         let known_ms = self.current.until_ms.saturating_sub_unsigned(claim.lead_max_ms()).min(self.renewed_ms);
-        let lacks_deltas = self.lacks_deltas(claim);
         let progress = self.progress.get_or_insert_with(|| Progress::new(known_ms, timeout_ms));
         if claim.replica == self.current.replica {
             self.current.until_ms = self.current.until_ms.max(claim.until_ms());
@@ -134,7 +136,7 @@ impl Pair {
             return false;
         }
         progress.observe(report);
-        if progress.may_be_waiting() && !lacks_deltas {
+        if progress.may_be_waiting() && report.waiting_delta_ms == 0 {
             return false;
         }
         // Other signs of a failure than a standby that is ahead are less certain, and have to last longer.
@@ -149,7 +151,7 @@ impl Pair {
         let before_ms = self.others_from_ms.unwrap_or(self.current.from_ms);
         self.others_from_ms = (!self.ahead.is_empty()).then(|| before_ms.max(others_until_ms.saturating_add(1)));
         ahead::merge(&mut self.ahead, &report.ahead);
-        self.failovers += 1;
+        self.election += 1;
         // The slice may stay empty, but its end has to remain after all samples of the replicas before.
         let until_ms = self.current.until_ms.max(claim.until_ms());
         self.elect(claim);
@@ -188,20 +190,11 @@ impl Pair {
     }
 
     /// Returns whether the samples of a standby can be dropped, because the elected replica keeps up with them. The
-    /// time of the node counts too, because series whose timestamps trail the others never get ahead. A lost delta
-    /// would be missing from its total for good, so deltas may not be ahead at all.
+    /// time of the node counts too, because series whose timestamps trail the others never get ahead.
     pub(super) fn is_duplicate(&self, claim: &Claim) -> bool {
         let (Some(report), Some(progress)) = (&claim.report, &self.progress) else { return false };
         !is_ahead(claim, report, progress)
-            && !self.lacks_deltas(claim)
             && claim.now_ms <= self.renewed_ms.saturating_add_unsigned(claim.lead_max_ms())
-    }
-
-    /// Returns whether a standby has deltas that the elected replica has not come to yet.
-    pub(super) fn lacks_deltas(&self, claim: &Claim) -> bool {
-        let (Some(report), Some(progress)) = (&claim.report, &self.progress) else { return false };
-        let newest_ms = self.current.until_ms.saturating_sub_unsigned(claim.lead_max_ms());
-        report.deltas_ms > Some(progress.reached_ms) || report.future_deltas_ms > Some(newest_ms)
     }
 
     /// Returns whether the elected replica's samples stay within the bounds that a failover would assume.
@@ -225,7 +218,7 @@ impl Pair {
 
     /// Returns a number other than 0 that tells the deltas of the elected replica from those of the replicas before.
     pub(super) fn delta_source(&self) -> u16 {
-        (self.failovers % u64::from(u16::MAX)) as u16 + 1
+        (self.election % u64::from(DeltaOrigin::STANDBY - 1)) as u16 + 1
     }
 
     /// Returns whether the samples of a standby are dropped once the log has seen them.
@@ -262,9 +255,6 @@ impl Pair {
                     has_passed(progress.reached_ms, report.reached_ms)
                         || report.reached_ms > progress.reached_ms && has_passed(self.renewed_ms, claim.now_ms)
                         || progress.lacks_scrape(report)
-                        // The standby's copies of these deltas wait for this.
-                        || report.deltas_ms.is_some() && report.reached_ms > progress.reached_ms
-                        || report.future_deltas_ms.is_some() && !self.covers(claim.until_ms())
                 }
             }
     }

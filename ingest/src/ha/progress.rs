@@ -22,15 +22,9 @@ pub(super) struct Report {
     /// The filter of the series that are ahead. It is left out if none is more than a renewal interval ahead.
     #[prost(bytes = "vec", tag = "3")]
     pub ahead: Vec<u8>,
-    /// The progress by which the deltas have been counted.
-    #[prost(int64, optional, tag = "4")]
-    pub deltas_ms: Option<TimestampMs>,
-    /// The same for deltas in the future, in terms of the newest timestamp.
-    #[prost(int64, optional, tag = "5")]
-    pub future_deltas_ms: Option<TimestampMs>,
-    /// The longest time that a delta covers.
-    #[prost(uint64, tag = "6")]
-    pub delta_interval_ms: u64,
+    /// If the replica has deltas whose copies have not been counted, the longest time that a delta covers. Otherwise 0.
+    #[prost(uint64, tag = "4")]
+    pub waiting_delta_ms: u64,
 }
 
 /// The progress of the elected replica, in the time of its samples.
@@ -102,7 +96,7 @@ impl Progress {
 
     /// Returns for how long the elected replica may be silent, because it is waiting for its next scrape or delta.
     pub(super) fn pause_max_ms(&self, report: &Report) -> u64 {
-        let pause_ms = if self.may_be_waiting() { report.delta_interval_ms } else { self.missed_interval_ms };
+        let pause_ms = if self.may_be_waiting() { report.waiting_delta_ms } else { self.missed_interval_ms };
         pause_ms.min(PAUSE_MAX_MS as u64)
     }
 

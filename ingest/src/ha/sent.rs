@@ -6,8 +6,6 @@ use super::ahead;
 
 /// Maximum number of sightings that a pair keeps. A standby that sends more is not quiet.
 pub(super) const SIGHTINGS_MAX: usize = 64;
-/// The timestamps of a delta's two copies may differ by this fraction of the failover timeout, or by half its interval.
-const DELTA_TOLERANCE_PARTS: u64 = 60;
 
 /// One series of a scrape, by which the next scrape of its target is recognized.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
@@ -31,11 +29,10 @@ pub(crate) struct Sent {
     pub(super) sightings: Vec<Sighting>,
     /// The filter of the series with timestamps in the future.
     pub(super) ahead: Vec<u8>,
-    /// How far another server must have come to have counted the deltas, for those in the past and those in the future.
-    pub(super) deltas_ms: Option<TimestampMs>,
-    pub(super) future_deltas_ms: Option<TimestampMs>,
     /// The longest time that a delta covers, which is the maximum if it has no start.
     pub(super) delta_interval_ms: u64,
+    /// Whether the store has not counted the copy of some delta, so that the server has to keep it.
+    pub(crate) has_waiting_deltas: bool,
 }
 
 impl Sent {
@@ -60,15 +57,10 @@ impl Sent {
         }
     }
 
-    /// Notes that a sample is a delta, whose `start_ms` is 0 if it is unknown. The other server may have given
-    /// its copy a slightly earlier timestamp.
-    pub(crate) fn add_delta(&mut self, start_ms: TimestampMs, ts: TimestampMs, failover_timeout_ms: u64) {
-        let interval_ms = if (1..ts).contains(&start_ms) { ts.abs_diff(start_ms) } else { u64::MAX };
+    /// Notes that a sample is a delta, whose interval is 0 if it is unknown.
+    pub(crate) fn add_delta(&mut self, interval_ms: i64) {
+        let interval_ms = if interval_ms > 0 { interval_ms.unsigned_abs() } else { u64::MAX };
         self.delta_interval_ms = self.delta_interval_ms.max(interval_ms);
-        let position_ms =
-            ts.saturating_sub_unsigned((failover_timeout_ms / DELTA_TOLERANCE_PARTS).min(interval_ms / 2));
-        let newest_ms = if position_ms <= self.now_ms { &mut self.deltas_ms } else { &mut self.future_deltas_ms };
-        *newest_ms = (*newest_ms).max(Some(position_ms));
     }
 
     /// Returns how far the server has come. A timestamp in the future tells only about the clock of an exporter.

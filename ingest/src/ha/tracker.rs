@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use pharos_append::AppendError;
+use pharos_append::{AppendError, DeltaOrigin};
 use pharos_model::{Clock, TenantId, TimestampMs, metrics};
 use prometheus::{IntCounter, IntCounterVec, Registry};
 use prost::Message as _;
@@ -61,6 +61,7 @@ pub(crate) enum Verdict {
 pub(crate) enum Treatment {
     Store,
     /// It is stored only if it is newer than its series, so that each series changes its replica at its own end.
+    /// For the delta of a standby, the store only reports whether it has counted the copy.
     Continue,
     Drop,
 }
@@ -75,7 +76,7 @@ impl Verdict {
                 let present = with_lead(pair.elected_ms)..=with_lead(claim.now_ms);
                 Self::Elected { pair: Arc::clone(pair), present }
             }
-            Some(_) if pair.may_be_waiting() && !pair.lacks_deltas(claim) || pair.is_duplicate(claim) => Self::Standby,
+            Some(_) if pair.may_be_waiting() || pair.is_duplicate(claim) => Self::Standby,
             _ => Self::Undecided,
         }
     }
@@ -98,7 +99,11 @@ impl Verdict {
 
     /// Returns the source that the IDs of the replica's deltas name, or 0 for none.
     pub(crate) fn delta_source(&self) -> u16 {
-        if let Self::Elected { pair, .. } = self { pair.delta_source() } else { 0 }
+        match self {
+            Self::Elected { pair, .. } => pair.delta_source(),
+            Self::Standby => DeltaOrigin::STANDBY,
+            _ => 0,
+        }
     }
 
     /// An exemplar has the time of the target's clock, which may be beyond all slices.
@@ -240,9 +245,7 @@ fn report(sent: &Sent, settings: &Settings) -> Report {
         reached_ms,
         sightings: sent.sightings.clone(),
         ahead: if is_far { sent.ahead.clone() } else { Vec::new() },
-        deltas_ms: sent.deltas_ms,
-        future_deltas_ms: sent.future_deltas_ms,
-        delta_interval_ms: sent.delta_interval_ms,
+        waiting_delta_ms: if sent.has_waiting_deltas { sent.delta_interval_ms } else { 0 },
     }
 }
 

@@ -5,7 +5,7 @@
 
 mod survey;
 
-use pharos_append::DELTA_SOURCE_SHIFT;
+use pharos_append::DeltaOrigin;
 use pharos_model::TimestampMs;
 
 pub(super) use self::survey::Survey;
@@ -60,15 +60,23 @@ impl HaPart {
 
     pub(super) fn has_continuations(&self) -> bool {
         let mut senders = self.survey.senders.iter().zip(&self.verdicts);
-        !self.is_delta && senders.any(|(sender, verdict)| verdict.may_continue(sender.sent.oldest_ms))
+        senders.any(|(sender, verdict)| {
+            if self.is_delta {
+                matches!(verdict, Verdict::Standby)
+            } else {
+                verdict.may_continue(sender.sent.oldest_ms)
+            }
+        })
     }
 
     fn treatment(&self, series: &HaSeries, ts: TimestampMs) -> Treatment {
         let replica = &self.survey.senders[series.sender].replica;
-        match self.verdicts[series.sender].treatment(replica, series.hash, ts, series.newest_ms) {
+        let verdict = &self.verdicts[series.sender];
+        match verdict.treatment(replica, series.hash, ts, series.newest_ms) {
             _ if ts > self.ts_max => Treatment::Store,
-            // The source in its ID tells the head whether another server has counted a delta.
+            // Only the head can tell whether another server has counted a delta, so none is dropped here.
             Treatment::Continue if self.is_delta => Treatment::Store,
+            Treatment::Drop if self.is_delta && matches!(verdict, Verdict::Standby) => Treatment::Continue,
             treatment => treatment,
         }
     }
@@ -79,8 +87,9 @@ impl HaPart {
         let (mut fields, mut has_data) = (Reader::within(&self.body, series.fields.start, series.fields.end), false);
         while let Some(tag) = fields.tag()? {
             if self.is_delta && tag.field == DELTA_ID {
-                let source = u64::from(self.verdicts[series.sender].delta_source());
-                put_fixed64(out, DELTA_ID, source << DELTA_SOURCE_SHIFT | fields.fixed64()?);
+                let (source, hash) = (self.verdicts[series.sender].delta_source(), fields.fixed64()?);
+                let origin = DeltaOrigin { source, interval_ms: series.interval_ms };
+                put_fixed64(out, DELTA_ID, if source == 0 { hash } else { origin.id(hash) });
                 continue;
             }
             let ts = read_times(&mut fields, tag)?.map(|times| times.ts);

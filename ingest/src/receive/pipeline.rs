@@ -149,7 +149,10 @@ impl Receiver {
 
     /// Counts a request that was rejected as a whole.
     pub fn count_refused(&self, error: &WriteError) {
-        if !matches!(error, WriteError::PartlyRejected { .. } | WriteError::AwaitsElection { .. }) {
+        if !matches!(
+            error,
+            WriteError::PartlyRejected { .. } | WriteError::AwaitsElection { .. } | WriteError::AwaitsDelta
+        ) {
             self.metrics.refused_requests.with_label_values(&[error.status().as_str()]).inc();
         }
     }
@@ -232,6 +235,17 @@ impl Receiver {
         decoded: Decoded,
         scratch: Scratch,
     ) -> Result<WriteSummary, WriteError> {
+        let (summary, rejections) = self.append(tenant, decoded, scratch).await?;
+        self.write_result(summary, rejections)
+    }
+
+    /// Appends a batch. The summary still includes the rejected samples.
+    async fn append(
+        self: &Arc<Self>,
+        tenant: &TenantId,
+        decoded: Decoded,
+        scratch: Scratch,
+    ) -> Result<(WriteSummary, Rejections), WriteError> {
         let Decoded { mut batch, metadata, samples, histograms, fresh_series, rejections, sent } = decoded;
         let (is_delta, in_order_only, request) = (batch.is_delta, batch.in_order_only, batch.request.clone());
         self.metrics.count_dropped_metadata(tenant, self.metadata.put(tenant, metadata));
@@ -265,7 +279,7 @@ impl Receiver {
         if must_wait {
             return Err(WriteError::Ahead { ahead: waiting.rejections.count(ahead), samples });
         }
-        self.write_result(summary, waiting.rejections)
+        Ok((summary, waiting.rejections))
     }
 
     /// Returns whether a batch contains current samples, judging by its last sample.

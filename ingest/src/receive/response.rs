@@ -113,6 +113,9 @@ pub enum WriteError {
     /// The standby of an HA pair has to keep its samples, because they are needed if it gets elected.
     #[error("the elected server of HA cluster {cluster:?} is behind this one and may have failed: retry later")]
     AwaitsElection { cluster: String },
+    /// The same for a delta, which would otherwise be missing from its total for good.
+    #[error("the elected server of the HA pair has not sent a delta of this request: retry later")]
+    AwaitsDelta,
     /// The limit on concurrent requests has been reached.
     #[error("too many write requests at once ({max})")]
     Busy { max: usize },
@@ -155,9 +158,12 @@ impl WriteError {
             | Self::Append(AppendError::TooLarge { .. }) => StatusCode::BAD_REQUEST,
             // A 5xx keeps the samples queued at the sender until an operator fixes the configuration.
             Self::OwnSender => StatusCode::LOOP_DETECTED,
-            Self::Busy { .. } | Self::NoMemory | Self::Ahead { .. } | Self::AwaitsElection { .. } | Self::Append(_) => {
-                StatusCode::SERVICE_UNAVAILABLE
-            }
+            Self::Busy { .. }
+            | Self::NoMemory
+            | Self::Ahead { .. }
+            | Self::AwaitsElection { .. }
+            | Self::AwaitsDelta
+            | Self::Append(_) => StatusCode::SERVICE_UNAVAILABLE,
         }
     }
 
@@ -168,6 +174,7 @@ impl WriteError {
             Self::Busy { .. }
             | Self::NoMemory
             | Self::AwaitsElection { .. }
+            | Self::AwaitsDelta
             | Self::Append(AppendError::Timeout(_) | AppendError::TooManyTenants { .. }) => RETRY_AFTER,
             Self::Ahead { .. } => CLOCK_RETRY_AFTER,
             Self::OwnSender => CONFIG_RETRY_AFTER,

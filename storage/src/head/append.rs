@@ -10,7 +10,7 @@ use pharos_append::{RejectReason, SamplePosition};
 use pharos_model::histogram::packed::PackedHistogram;
 use pharos_model::{LabelSet, TimeRange, TimestampMs};
 
-use self::deltas::Delta;
+use self::deltas::{Delta, is_of_standby};
 use super::exemplars::LateExemplars;
 use super::lookup::{SampleLookup, SampleValue};
 use super::{CELL_MS, Head, Series, Shared};
@@ -236,7 +236,10 @@ impl Head {
             let (created_before, charged_before) = (appender.counts.series_created, self.series_charged_bytes());
             // Samples of one series are adjacent, so look up its labels only once.
             let known = last.filter(|(labels, _)| **labels == fresh.labels).map(|(_, slot)| Ok(slot));
-            let found = known.unwrap_or_else(|| self.find_or_create(fresh.labels.as_bytes(), fresh.ts, &mut appender));
+            let found = known.unwrap_or_else(|| match record.delta_ids.get(position) {
+                Some(&id) if is_of_standby(id) => self.find_for_standby(fresh.labels.as_bytes(), fresh.ts, &appender),
+                _ => self.find_or_create(fresh.labels.as_bytes(), fresh.ts, &mut appender),
+            });
             last = found.ok().map(|slot| (&fresh.labels, slot)).or(last);
             response.fresh.push(found.ok().map(|slot| self.series_at(slot)));
             if let Ok(slot) = found {

@@ -7,9 +7,10 @@
 
 use std::collections::HashMap;
 
-use pharos_append::DELTA_SOURCE_SHIFT;
+use pharos_append::DeltaOrigin;
 use pharos_model::TimestampMs;
 
+use super::delta_copies::{Overlap, overlap, tolerance_ms};
 use crate::index::Slot;
 
 /// The number of IDs that the series of a head share equally, and the bounds on the share of one.
@@ -18,8 +19,6 @@ const SERIES_IDS_MIN: usize = 32;
 const SERIES_IDS_MAX: usize = 1_024;
 /// An ID is forgotten once its series has a delta that is this much newer.
 const AGE_MAX_MS: i64 = 3_600_000;
-/// By how much the timestamp of a delta may be later than that of its copy from the other server of an HA pair.
-const COPY_LATER_MAX_MS: i64 = 100;
 
 /// The timestamp and the ID of a delta.
 pub(super) type DeltaKey = (TimestampMs, u64);
@@ -99,22 +98,20 @@ impl DeltaIds {
 }
 
 impl CountedDeltas {
-    /// Returns whether a delta has been counted, also as the copy of another source, or `None` if that is no longer known.
+    /// Returns whether a delta has been counted, also as the copy of another source, or `None` if that cannot be known.
     pub(super) fn contains(&self, key: DeltaKey) -> Option<bool> {
-        let is_listed = self.has_copy(key) || self.keys.binary_search(&key).is_ok();
-        (is_listed || key.0 > self.forgotten_until_ms).then_some(is_listed)
-    }
-
-    /// Returns whether another source has come as far as a delta, within half of its last interval.
-    fn has_copy(&self, (ts, id): DeltaKey) -> bool {
-        let (source, from_ms) = (id >> DELTA_SOURCE_SHIFT, ts.saturating_sub(COPY_LATER_MAX_MS));
-        let mut near = self.keys.iter().rev().take_while(|(other_ms, _)| source != 0 && *other_ms >= from_ms);
-        near.find(|(_, other)| ![0, source].contains(&(other >> DELTA_SOURCE_SHIFT))).is_some_and(|&(last_ms, _)| {
-            let before = &self.keys[..self.keys.partition_point(|(other_ms, _)| *other_ms < last_ms)];
-            before
-                .last()
-                .is_none_or(|(before_ms, _)| ts.saturating_sub(last_ms) <= last_ms.saturating_sub(*before_ms) / 2)
-        })
+        if self.keys.binary_search(&key).is_ok() {
+            return Some(true);
+        }
+        let (ts, id) = key;
+        let Some(origin) = DeltaOrigin::of(id) else { return (ts > self.forgotten_until_ms).then_some(false) };
+        match overlap(&self.keys, ts, origin) {
+            Overlap::Whole => Some(true),
+            // The next delta of the elected server may cover the rest.
+            Overlap::Part if origin.is_standby() && self.keys.last().is_some_and(|last| last.0 < ts) => Some(false),
+            Overlap::Part => None,
+            Overlap::Nothing => (ts.saturating_sub(tolerance_ms(origin)) > self.forgotten_until_ms).then_some(false),
+        }
     }
 
     pub(super) fn insert(&mut self, key: DeltaKey) {

@@ -185,8 +185,8 @@ impl Metrics {
                 RejectReason::OutOfBounds | RejectReason::TooFarAhead => own.out_of_bounds.inc(),
                 RejectReason::DuplicateTimestamp => own.conflicts.inc(),
                 RejectReason::SeriesLimit => own.over_series_limit.inc(),
-                // The proposer tries these samples again, and counts those that it finally refuses.
-                RejectReason::MemoryLimit => {}
+                // These samples are tried again. The proposer counts those that it finally refuses.
+                RejectReason::MemoryLimit | RejectReason::AwaitedDelta => {}
             }
         }
     }

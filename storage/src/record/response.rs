@@ -86,7 +86,7 @@ impl AppendResponse {
 const NO_SERIES_STEP: i64 = i64::MAX;
 
 /// The rejection reasons of the store, indexed by their code in a response.
-const REJECT_REASONS: [RejectReason; 7] = [
+const REJECT_REASONS: [RejectReason; 8] = [
     RejectReason::OutOfOrder,
     RejectReason::TooOld,
     RejectReason::OutOfBounds,
@@ -94,6 +94,7 @@ const REJECT_REASONS: [RejectReason; 7] = [
     RejectReason::SeriesLimit,
     RejectReason::MemoryLimit,
     RejectReason::UndecidableDelta,
+    RejectReason::AwaitedDelta,
 ];
 
 fn number(reason: RejectReason) -> u8 {
@@ -105,6 +106,7 @@ fn number(reason: RejectReason) -> u8 {
         RejectReason::SeriesLimit => 4,
         RejectReason::MemoryLimit => 5,
         RejectReason::UndecidableDelta => 6,
+        RejectReason::AwaitedDelta => 7,
     }
 }
 

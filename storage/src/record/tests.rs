@@ -178,13 +178,14 @@ fn reject_reasons_keep_their_numbers() {
         RejectReason::SeriesLimit,
         RejectReason::MemoryLimit,
         RejectReason::UndecidableDelta,
+        RejectReason::AwaitedDelta,
     ];
     let rejected = (1..)
         .zip(rejections)
         .map(|(at, reason)| RejectedSample { position: SamplePosition::Fresh(at), reason })
         .collect();
     let response = AppendResponse { rejected, ..AppendResponse::default() };
-    assert_eq!(response.encode(), [1, 0, 0, 0, 7, 3, 0, 5, 1, 7, 2, 9, 3, 11, 4, 13, 5, 15, 6]);
+    assert_eq!(response.encode(), [1, 0, 0, 0, 8, 3, 0, 5, 1, 7, 2, 9, 3, 11, 4, 13, 5, 15, 6, 17, 7]);
 }
 
 /// A fixture of a record that carries the proposer's time. The file must never change.

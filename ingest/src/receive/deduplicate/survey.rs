@@ -43,6 +43,8 @@ pub(super) struct HaSeries {
     pub sender: usize,
     pub hash: u64,
     pub newest_ms: TimestampMs,
+    /// The time that its delta covers, or 0 if that is unknown. Each delta is encoded as a series of its own.
+    pub interval_ms: i64,
 }
 
 struct Found<'b> {
@@ -82,14 +84,15 @@ impl Survey {
                     Sender { cluster: cluster.into(), replica: replica.into(), sent: Sent::new(now_ms) },
                 )?;
             }
-            let (mut fields, mut newest_ms) = (message, TimestampMs::MIN);
+            let (mut fields, mut newest_ms, mut interval_ms) = (message, TimestampMs::MIN, 0);
             fields.skip_run(LABELS)?;
             while let Some(tag) = fields.tag()? {
                 let times = read_times(&mut fields, tag)?;
                 if let Some(Times { ts, start_ms }) = times.filter(|it| tag.field != EXEMPLARS && it.ts <= ts_max) {
                     let sent = &mut survey.senders[sender].sent;
                     if is_delta {
-                        sent.add_delta(start_ms, ts, settings.failover_timeout_ms);
+                        interval_ms = if (1..ts).contains(&start_ms) { ts - start_ms } else { 0 };
+                        sent.add_delta(interval_ms);
                     }
                     newest_ms = newest_ms.max(ts);
                     sent.add(ts, hash);
@@ -97,8 +100,8 @@ impl Survey {
             }
             meter.add(size_of::<HaSeries>())?;
             let fields = message.position()..message.end();
-            series_limit
-                .push(&mut survey.series, HaSeries { at: tag.at, fields, replica_label_at, sender, hash, newest_ms })?;
+            let series = HaSeries { at: tag.at, fields, replica_label_at, sender, hash, newest_ms, interval_ms };
+            series_limit.push(&mut survey.series, series)?;
         }
         Ok(survey)
     }

@@ -3,13 +3,18 @@
 use std::sync::Arc;
 
 use futures::future::join_all;
+use pharos_append::RejectReason;
 use pharos_model::{TenantId, TimestampMs};
 
 use super::{Receiver, RequestPermit};
 use crate::ha::Verdict;
 use crate::receive::deduplicate::HaPart;
 use crate::receive::response::Total;
-use crate::receive::{Decode, Decoded, HaRules, RequestMemory, Scratch, WriteError};
+use crate::receive::{Decode, Decoded, HaRules, RequestMemory, Scratch, WriteError, WriteSummary};
+
+/// A standby keeps no delta that is older, because the elected server may never send its series. It exceeds the longest
+/// pause of a quiet pair.
+const AWAITED_DELTA_AGE_MAX_MS: i64 = 15 * 60_000;
 
 impl Receiver {
     /// Decodes the next part of a request without the duplicates of HA pairs, which are counted in `total`. The
@@ -30,15 +35,44 @@ impl Receiver {
             let (decoded, scratch);
             (part, decoded, scratch) = self.decode(permit, part, memory.clone(), ts_max).await?;
             let mut decoded = decoded?;
-            decoded.batch.in_order_only = true;
-            permit.submitted.add(decoded.samples - decoded.rejections.samples);
-            total.add(self.store(&permit.tenant, decoded, scratch).await)?;
+            if decoded.batch.is_delta {
+                if self.has_waiting_deltas(&permit.tenant, decoded, scratch, total).await? {
+                    total.retry.get_or_insert(WriteError::AwaitsDelta);
+                    report_waiting_deltas(&permit.tenant, rules, &mut part).await;
+                }
+            } else {
+                decoded.batch.in_order_only = true;
+                permit.submitted.add(decoded.samples - decoded.rejections.samples);
+                total.add(self.store(&permit.tenant, decoded, scratch).await)?;
+            }
             part.yields_continuations = false;
         }
         let (part, decoded, scratch) = self.decode(permit, part, memory, ts_max).await?;
         self.metrics.deduplicated.inc_by((part.dropped.floats + part.dropped.histograms) as u64);
         total.add_deduplicated(part.dropped);
         Ok((request, decoded, scratch))
+    }
+
+    /// Asks the store about the deltas of standbys, and returns whether the copy of one has yet to be counted.
+    async fn has_waiting_deltas(
+        self: &Arc<Self>,
+        tenant: &TenantId,
+        decoded: Decoded,
+        scratch: Scratch,
+        total: &mut Total,
+    ) -> Result<bool, WriteError> {
+        let batch = &decoded.batch;
+        let mut times = batch.known.iter().map(|it| it.ts).chain(batch.fresh.iter().map(|it| it.sample.ts));
+        let oldest_ms = self.clock.now_ms() - AWAITED_DELTA_AGE_MAX_MS;
+        let may_wait = times.any(|ts| ts >= oldest_ms);
+        let (summary, rejections) = self.append(tenant, decoded, scratch).await?;
+        if may_wait && rejections.count(RejectReason::AwaitedDelta.reason()) > 0 {
+            return Ok(true);
+        }
+        self.metrics.deduplicated.inc_by(summary.duplicates as u64);
+        let (samples, histograms) = (rejections.samples, rejections.histograms);
+        total.add(self.write_result(WriteSummary { samples, histograms, ..WriteSummary::default() }, rejections))?;
+        Ok(false)
     }
 
     /// Takes the next part of a request, and decides about its senders. If one has to retry, the others are still stored.
@@ -81,4 +115,17 @@ impl Receiver {
         }
         Ok((request, part))
     }
+}
+
+/// Tells the elections that the standbys have to keep deltas. In a quiet pair, nothing else may show a failure.
+async fn report_waiting_deltas(tenant: &TenantId, rules: &HaRules, part: &mut HaPart) {
+    let mut claims = Vec::new();
+    for (sender, verdict) in part.survey.senders.iter_mut().zip(&part.verdicts) {
+        if matches!(verdict, Verdict::Standby) {
+            sender.sent.has_waiting_deltas = true;
+            claims.push(rules.tracker.decide(tenant, &rules.settings, &sender.cluster, &sender.replica, &sender.sent));
+        }
+    }
+    // The sender retries in any case, and gets the new verdict then.
+    join_all(claims).await;
 }

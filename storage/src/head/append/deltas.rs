@@ -3,7 +3,7 @@
 //! A stored total never changes, because it may have been read or forwarded. A delta that is not newer than its series
 //! is therefore counted one millisecond after the newest sample.
 
-use pharos_append::{RejectReason, SamplePosition};
+use pharos_append::{DELTA_SOURCE_SHIFT, DeltaOrigin, RejectReason, SamplePosition};
 use pharos_model::sample::is_stale;
 use pharos_model::{TimeRange, TimestampMs};
 
@@ -32,7 +32,26 @@ struct Counting {
     pending: Option<(TimestampMs, Total)>,
 }
 
+pub(super) fn is_of_standby(id: u64) -> bool {
+    DeltaOrigin::of(id).is_some_and(DeltaOrigin::is_standby)
+}
+
 impl Head {
+    /// Finds the series of a standby's delta. It creates none, because the delta is not stored.
+    pub(super) fn find_for_standby(
+        &self,
+        labels: &[u8],
+        ts: TimestampMs,
+        appender: &RecordAppender<'_, '_>,
+    ) -> Result<Slot, RejectReason> {
+        if let Some(slot) = self.index.find(labels) {
+            return Ok(slot);
+        }
+        appender.bounds.route(ts, None)?;
+        let is_forgotten = self.releases.trace(labels).is_some_and(|trace| trace.ts >= ts);
+        Err(if is_forgotten { RejectReason::UndecidableDelta } else { RejectReason::AwaitedDelta })
+    }
+
     /// Counts the deltas of a record, series by series and oldest first.
     pub(super) fn count_deltas(
         &mut self,
@@ -63,12 +82,19 @@ impl Head {
         appender: &mut RecordAppender<'_, '_>,
     ) -> Result<StoredAs, RejectReason> {
         let Delta { slot, id, sample, .. } = *delta;
+        let is_marker = matches!(sample.value, SampleValue::Float(bits) if is_stale(f64::from_bits(bits)));
+        let is_standby = is_of_standby(id);
+        // A staleness marker counts nothing, so it must not pass for the copy of another server's delta.
+        let id = if is_marker { id % (1 << DELTA_SOURCE_SHIFT) } else { id };
         let is_counted = counting.counted.contains((sample.ts, id));
-        if is_counted == Some(true) {
+        if is_counted == Some(true) || (is_marker && is_standby) {
             return Ok(StoredAs::Duplicate);
         }
         appender.bounds.route(sample.ts, None)?;
         is_counted.ok_or(RejectReason::UndecidableDelta)?;
+        if is_standby {
+            return Err(RejectReason::AwaitedDelta);
+        }
         if let Some((at, total)) = &mut counting.pending
             && sample.ts <= *at
             && let Some(sum) = total.plus(sample.value)
@@ -78,8 +104,7 @@ impl Head {
             self.store_total(slot, counting.pending.take(), appender);
             let at = self.newest_ts(slot).map_or(sample.ts, |newest| sample.ts.max(newest.saturating_add(1)));
             // A late staleness marker would end a series that has continued.
-            if at - 1 > sample.ts && matches!(sample.value, SampleValue::Float(bits) if is_stale(f64::from_bits(bits)))
-            {
+            if at - 1 > sample.ts && is_marker {
                 return Err(RejectReason::OutOfOrder);
             }
             if at > appender.bounds.newest_allowed || Some(at) == self.newest_ts(slot) {

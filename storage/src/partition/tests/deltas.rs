@@ -1,5 +1,6 @@
 //! Tests of delta samples, which are added to the newest value of their series.
 
+use pharos_append::DeltaOrigin;
 use pharos_model::FloatHistogram;
 use pharos_model::histogram::Span;
 
@@ -15,14 +16,15 @@ fn add(partition: &Partition, window_ms: i64, samples: &[(i64, u64)]) -> (u64, V
 
 /// Like [`add`], with an ID that depends on each value.
 fn count(partition: &Partition, samples: &[(i64, u64)]) -> (u64, Vec<RejectReason>) {
-    count_from(0, partition, samples)
+    let mut builder = builder(0, samples);
+    samples.iter().for_each(|(_, bits)| builder.identify_fresh(bits % 1_000_003));
+    outcome(&partition.apply(&builder.finish()))
 }
 
-fn count_from(source: u64, partition: &Partition, samples: &[(i64, u64)]) -> (u64, Vec<RejectReason>) {
-    let mut builder = builder(0, samples);
-    samples
-        .iter()
-        .for_each(|(_, bits)| builder.identify_fresh(source << pharos_append::DELTA_SOURCE_SHIFT | (bits % 1_000_003)));
+/// Like [`count`], for a delta of one second from a server of an HA pair.
+fn count_from(source: u16, partition: &Partition, ts: i64, value: f64) -> (u64, Vec<RejectReason>) {
+    let mut builder = builder(0, &floats(&[(ts, value)]));
+    builder.identify_fresh(DeltaOrigin { source, interval_ms: 1_000 }.id(value.to_bits() % 1_000_003));
     outcome(&partition.apply(&builder.finish()))
 }
 
@@ -145,14 +147,39 @@ fn deltas_with_ids_are_counted_once_in_any_order() {
 }
 
 #[test]
-fn a_source_counts_only_what_is_newer_than_the_deltas_of_the_source_before() {
+fn a_source_counts_only_the_times_that_the_source_before_has_not() {
     let dir = tempfile::tempdir().unwrap();
     let partition = open(dir.path()).partition;
-    count_from(1, &partition, &floats(&[(1_000, 1.0), (2_000, 20.0)]));
-    for (ts, value, duplicates) in [(4_000, 4_000.0, 0), (2_000, 20.0, 1), (2_005, 20.0, 1), (3_000, 300.0, 0)] {
-        assert_eq!(count_from(2, &partition, &floats(&[(ts, value)])), (duplicates, vec![]), "{ts}");
+    count_from(1, &partition, 2_000, 1.0);
+    count_from(1, &partition, 4_000, 300.0);
+    assert_eq!(count_from(2, &partition, 4_500, 7.0), (0, vec![UNDECIDABLE]));
+    for (ts, value, duplicates) in [(5_000, 4_000.0, 0), (2_000, 1.0, 1), (4_005, 300.0, 1), (3_000, 20.0, 0)] {
+        assert_eq!(count_from(2, &partition, ts, value), (duplicates, vec![]), "{ts}");
     }
     assert_eq!(stored(&partition).values.last(), Some(&4_321.0));
+}
+
+#[test]
+fn the_delta_of_a_standby_is_never_counted_and_is_a_duplicate_only_once_its_time_is() {
+    let dir = tempfile::tempdir().unwrap();
+    let partition = open(dir.path()).partition;
+    let check = |ts, value| count_from(DeltaOrigin::STANDBY, &partition, ts, value);
+    let (awaited, duplicate) = ((0, vec![RejectReason::AwaitedDelta]), (1, vec![]));
+    assert_eq!(check(2_000, 7.0), awaited);
+    count_from(1, &partition, 2_000, 1.0);
+    assert_eq!(check(2_000, 7.0), duplicate);
+    assert_eq!(check(2_500, 7.0), awaited);
+    count_from(1, &partition, 3_000, 20.0);
+    count_from(1, &partition, 5_000, 300.0);
+    assert_eq!(check(2_500, 7.0), duplicate);
+    assert_eq!(check(4_000, 7.0), awaited);
+    assert_eq!(check(4_500, 7.0), (0, vec![UNDECIDABLE]));
+    assert_eq!(stored(&partition).values.last(), Some(&321.0));
+
+    let marker = pharos_model::sample::stale_nan();
+    assert_eq!(check(6_000, marker), duplicate);
+    count_from(1, &partition, 6_000, marker);
+    assert_eq!(check(6_000, 7.0), awaited);
 }
 
 #[test]

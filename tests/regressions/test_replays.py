@@ -82,6 +82,21 @@ def test_a_backfill_closes_a_gap_that_begins_with_a_staleness_marker(group, phar
     assert "other values were kept" in backfill(server, rule_file("g", {"record": "copy", "expr": "orders * 2"}), start, end)["ruleError"]
 
 
+def test_a_backfill_says_that_it_kept_samples_that_its_rules_do_not_return(group, pharos):
+    """A live rule writes those while its input is late. The release did not mention them."""
+    server, end = group.pharos(pharos, config=json.dumps(WINDOW)).ready(), now() - 10 * MINUTE
+    start = end - 10 * MINUTE
+    write(server, series("orders", range(start - MINUTE, end, MINUTE)))
+    backfill(server, rule_file("g", {"record": "slots", "expr": "orders"}), start, end)
+    slots = [round(at * 1000) for at, _ in query(server, "slots[1h]")[0]["values"]]
+    write(server, series("missing", slots[3:5]), series("shared", [at - 1 for at in slots], os="of another group"))
+
+    shared = [{"record": "shared", "expr": expression} for expression in ["orders", "sum(orders)"]]
+    for _ in range(2):
+        assert backfill(server, rule_file("g", *shared), start, end)["ruleError"] == ""
+    assert "do not return" in backfill(server, rule_file("g", {"record": "missing", "expr": "absent(orders)"}), start, end)["ruleError"]
+
+
 def test_a_backfill_says_that_it_could_not_compare_its_results_with_the_stored_samples(group, pharos):
     """The release finished without a word, although it had kept other values."""
     server, end = group.pharos(pharos, "--query.max-samples=100", config=json.dumps(WINDOW)).ready(), now() - 10 * MINUTE

@@ -1,16 +1,18 @@
-//! Compares the output of a rule with what is stored after a backfill has written it. A series keeps the first sample
+//! Compares the output of a rule with what is stored. A backfill removes no sample, and a series keeps the first one
 //! that it got for a timestamp, so the two differ where the live rule has run on incomplete data.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
 
 use pharos_model::labels::METRIC_NAME;
 use pharos_model::sample::is_stale;
 use pharos_model::vector::Point;
-use pharos_model::{LabelSet, Matcher, TimestampMs};
+use pharos_model::{LabelSet, Matcher, TimeRange, TimestampMs};
 
-use super::history::{History, Parts, ReplayError, Steps, selector_text};
-use super::output::{Output, OutputSeries, Overlay};
+use super::history::{History, Parts, RangeResult, ReplayError, Steps, selector_text};
+use super::output::{Output, OutputSeries, Overlay, may_write};
 use super::plan::Plan;
+use crate::group::Rule;
 
 /// A sample whose timestamp is taken by a staleness marker is stored this much later.
 pub const MARKER_SHIFT_MS: i64 = 1;
@@ -28,6 +30,7 @@ pub struct Comparison {
 }
 
 impl Comparison {
+    /// Compares the series of an output that has been written.
     pub async fn new(plan: &Plan, output: &Output, history: &dyn History) -> Result<Self, ReplayError> {
         let planned = &plan.rules[output.rule];
         let interval_ms = planned.group.interval_ms;
@@ -60,6 +63,39 @@ impl Comparison {
         Ok(comparison)
     }
 
+    /// Looks for a sample that is stored at a rule's slot in `range`, but is in none of the `outputs` for that range. A
+    /// live rule such as `absent(up)` writes those while its input is late. Before the outputs are written, this usually
+    /// reads nothing.
+    pub async fn of_surplus(
+        plan: &Plan,
+        range: TimeRange,
+        outputs: &[Arc<Output>],
+        history: &dyn History,
+    ) -> Result<Self, ReplayError> {
+        let mut comparison = Self::default();
+        for planned in plan.rules.iter().filter(|planned| planned.first_slot(range.start_ms) <= range.end_ms) {
+            let (first_ms, interval_ms) = (planned.first_slot(range.start_ms), planned.group.interval_ms);
+            let count = ((range.end_ms - first_ms) / interval_ms) as usize + 1;
+            let steps = Steps { start_ms: first_ms - planned.offset_ms(), interval_ms, count };
+            let selector = selector_text(&[Matcher::equal(METRIC_NAME, planned.rule().name())]);
+            // Samples at other times come from other groups or from senders.
+            let at_slots = format!("{selector} and timestamp({selector}) == time()");
+            let mut parts = Parts::new(steps, usize::MAX);
+            while let Some((part, result)) = parts.next(|part| history.query(&at_slots, part, Overlay::default())).await
+            {
+                match result {
+                    Ok(stored) => comparison.conflict = surplus(planned.rule(), steps.part(part), &stored, outputs),
+                    Err(error @ ReplayError::Unavailable(_)) => return Err(error),
+                    Err(error) => _ = comparison.unreadable.get_or_insert((steps.at(part.start), error)),
+                }
+                if comparison.conflict.is_some() {
+                    return Ok(comparison);
+                }
+            }
+        }
+        Ok(comparison)
+    }
+
     fn add(&mut self, series: &OutputSeries, cursor: &mut Cursor, ts: TimestampMs, stored: Option<&Point>) {
         let was_stored = std::mem::replace(&mut cursor.was_stored, stored.is_some());
         cursor.next += series.samples[cursor.next..].iter().take_while(|(at, _)| *at < ts).count();
@@ -81,6 +117,33 @@ impl Comparison {
 struct Cursor {
     next: usize,
     was_stored: bool,
+}
+
+/// Returns a sample of `stored` that `rule` may have written, and that no output has.
+fn surplus(
+    rule: &Rule,
+    steps: Steps,
+    stored: &RangeResult,
+    outputs: &[Arc<Output>],
+) -> Option<(LabelSet, TimestampMs)> {
+    let mut times = vec![BTreeSet::new(); stored.series.len()];
+    for (step, elements) in stored.steps.iter().enumerate() {
+        for (at, _) in elements {
+            times[*at].insert(steps.at(step));
+        }
+    }
+    let mut left: BTreeMap<&LabelSet, BTreeSet<TimestampMs>> = stored.series.iter().zip(times).collect();
+    left.retain(|labels, _| may_write(rule, |name, value| labels.get_or_empty(name) == value));
+    if left.is_empty() {
+        return None;
+    }
+    for series in outputs.iter().flat_map(|output| &output.series) {
+        let Some(times) = left.get_mut(&series.labels) else { continue };
+        for (ts, _) in &series.samples {
+            times.remove(ts);
+        }
+    }
+    left.into_iter().find_map(|(labels, times)| Some((labels.clone(), *times.first()?)))
 }
 
 fn is_same(stored: &Point, computed: &Point) -> bool {

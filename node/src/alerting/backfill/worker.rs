@@ -10,7 +10,7 @@ use pharos_model::causes::with_causes;
 use pharos_model::supervisor::{Need, catch_panic};
 use pharos_model::time::rfc3339;
 use pharos_model::watch::Latest;
-use pharos_model::{LabelSet, ReadScope, TenantId, TimestampMs, metrics};
+use pharos_model::{LabelSet, ReadScope, TenantId, TimeRange, TimestampMs, metrics};
 use pharos_query::QueryOptions;
 use pharos_replica::ownership::OwnedPartitions;
 use pharos_rules::manager::Leadership;
@@ -124,13 +124,14 @@ impl Worker {
         let plan = plan::remaining(app, job, &history).await.map_err(ReplayError::Failed)?;
         let (mut replay, turn_ends) = (Replay::new(&plan, context(app, &tenant, &history)), Instant::now() + TURN);
         while let Some(slice) = replay.next_slice().await? {
+            let range = TimeRange::new(progress.next_ms, slice.end_ms);
+            let mut warning = warning_of(&Comparison::of_surplus(&plan, range, &slice.outputs, &history).await?);
             let series = slice.outputs.iter().flat_map(|output| &output.series);
-            let (mut samples, mut warning) = (write::store(app.node.router(), &tenant, series).await?, None);
+            let mut samples = write::store(app.node.router(), &tenant, series).await?;
             for output in &slice.outputs {
-                let Comparison { displaced, conflict, unreadable } = Comparison::new(&plan, output, &history).await?;
-                samples += write::store(app.node.router(), &tenant, &displaced).await?;
-                warning = warning.or(conflict.map(|(labels, ts)| conflict_warning(&labels, ts)));
-                warning = warning.or(unreadable.map(|(ts, error)| unreadable_warning(ts, &error)));
+                let comparison = Comparison::new(&plan, output, &history).await?;
+                samples += write::store(app.node.router(), &tenant, &comparison.displaced).await?;
+                warning = warning.or_else(|| warning_of(&comparison));
             }
             self.samples.inc_by(samples);
             (progress.next_ms, progress.samples) = (slice.end_ms + 1, progress.samples + samples);
@@ -169,10 +170,15 @@ fn query_options(app: &App, tenant: &TenantId) -> QueryOptions {
     QueryOptions { scope: Some(scope), ..QueryOptions::default() }
 }
 
+fn warning_of(comparison: &Comparison) -> Option<String> {
+    let conflict = comparison.conflict.as_ref().map(|(labels, ts)| conflict_warning(labels, *ts));
+    conflict.or_else(|| comparison.unreadable.as_ref().map(|(ts, error)| unreadable_warning(*ts, error)))
+}
+
 fn conflict_warning(labels: &LabelSet, ts: TimestampMs) -> String {
     format!(
-        "stored samples with other values were kept; to replace them, delete them and repeat the backfill. One is at \
-         {} in {labels}",
+        "stored samples that the rules do not return or that have other values were kept; to replace them, delete them \
+         and repeat the backfill. One is at {} in {labels}",
         rfc3339(ts)
     )
 }

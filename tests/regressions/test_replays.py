@@ -75,7 +75,7 @@ def test_a_backfill_closes_a_gap_that_begins_with_a_staleness_marker(group, phar
 
     copy = {"record": "copy", "expr": "orders"}
     for rules in [[copy], [copy, {"record": "seen", "expr": "count_over_time(copy[150s])"}]]:
-        assert backfill(server, rule_file("g", *rules), start, end)["ruleError"] == ""
+        assert "stored 1 ms later" in backfill(server, rule_file("g", *rules), start, end)["ruleError"]
         assert query(server, "copy", slots[10] + 1000)
         assert len(query(server, "copy[1h]")[0]["values"]) == len(slots)
     assert {value for _, value in query(server, "seen[1h]")[0]["values"][2:]} == {"3"}

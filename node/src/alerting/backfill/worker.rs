@@ -28,6 +28,9 @@ const TURN: Duration = Duration::from_secs(60);
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
 /// Maximum length of an error in the metadata.
 const ERROR_CHARS_MAX: usize = 500;
+/// Any other warning replaces this one.
+const DISPLACED_WARNING: &str = "warning: where a live rule had written a staleness marker, the sample is stored 1 ms \
+                                 later, so a query at exactly the time of the marker does not return it";
 
 #[derive(Clone)]
 struct Worker {
@@ -127,10 +130,11 @@ impl Worker {
             let range = TimeRange::new(progress.next_ms, slice.end_ms);
             let mut warning = warning_of(&Comparison::of_surplus(&plan, range, &slice.outputs, &history).await?);
             let series = slice.outputs.iter().flat_map(|output| &output.series);
-            let mut samples = write::store(app.node.router(), &tenant, series).await?;
+            let (mut samples, mut has_displaced) = (write::store(app.node.router(), &tenant, series).await?, false);
             for output in &slice.outputs {
                 let comparison = Comparison::new(&plan, output, &history).await?;
                 samples += write::store(app.node.router(), &tenant, &comparison.displaced).await?;
+                has_displaced |= !comparison.displaced.is_empty();
                 warning = warning.or_else(|| warning_of(&comparison));
             }
             self.samples.inc_by(samples);
@@ -141,9 +145,12 @@ impl Worker {
                 progress.failed_evaluations += counts.failures;
                 progress.rule_error = shortened(&format!("{}: {error}", planned.rule().name()));
             }
-            if let Some(warning) = warning.or(history.warnings().pop_first()).filter(|_| progress.rule_error.is_empty())
-            {
-                progress.rule_error = shortened(&format!("warning: {warning}"));
+            if progress.rule_error.is_empty() || progress.rule_error == DISPLACED_WARNING {
+                match warning.or(history.warnings().pop_first()) {
+                    Some(warning) => progress.rule_error = shortened(&format!("warning: {warning}")),
+                    None if has_displaced => DISPLACED_WARNING.clone_into(&mut progress.rule_error),
+                    None => {}
+                }
             }
             self.report(job, progress).await?;
             if Instant::now() >= turn_ends && self.own_jobs().len() > 1 {

@@ -8,7 +8,9 @@ use std::sync::Arc;
 
 use arrow::datatypes::DataType;
 use datafusion::common::{DFSchema, Result, plan_err};
-use datafusion::logical_expr::{Between, BinaryExpr, Cast, Expr, ExprSchemable, TryCast, cast};
+use datafusion::logical_expr::{
+    Between, BinaryExpr, Cast, Expr, ExprSchemable, Operator, TryCast, binary_expr, cast, when,
+};
 use datafusion::sql::sqlparser::ast::{self, Statement, visit_expressions};
 
 use super::conversion::{Conversion, nanoseconds};
@@ -26,10 +28,23 @@ pub(super) fn correct(mut term: Expr, schema: &DFSchema) -> Result<Expr> {
             *date = cast(std::mem::take(date), nanoseconds(None));
         }
     };
+    let is_interval = |expr: &Expr| matches!(expr.get_type(schema), Ok(DataType::Interval(_)));
     match &mut term {
-        Expr::BinaryExpr(BinaryExpr { left, right, .. }) => {
+        Expr::BinaryExpr(BinaryExpr { left, op, right }) => {
             as_local_midnight(left, right);
             as_local_midnight(right, left);
+            // DataFusion would add hours to the instant, which gives another local time across a change of the clocks.
+            if matches!(op, Operator::Plus | Operator::Minus) && (is_interval(left) || is_interval(right)) {
+                let instant = binary_expr((**left).clone(), *op, (**right).clone());
+                let time: &mut Expr = if is_interval(left) { right.as_mut() } else { left.as_mut() };
+                if let Some(zone) = zone_of(time) {
+                    *time = Conversion::ToLocal(Arc::clone(&zone)).of(std::mem::take(time));
+                    // In the hour that the clocks repeat, only the instant shows which of the two is meant.
+                    let instant = cast(instant, nanoseconds(Some(&zone)));
+                    let agrees = Conversion::ToLocal(Arc::clone(&zone)).of(instant.clone()).eq(term.clone());
+                    return when(agrees, instant).otherwise(Conversion::FromLocal(zone).of(term));
+                }
+            }
         }
         Expr::Between(Between { expr, low, high, .. }) => {
             as_local_midnight(low, expr);

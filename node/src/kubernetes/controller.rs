@@ -41,10 +41,7 @@ pub(super) struct Controller {
     flags: KubernetesFlags,
     client: KubernetesClient,
     stored: Stored,
-    /// Until a complete list has been replicated, as during an upgrade, each node judges the objects itself.
-    local: Option<Arc<Records>>,
-    /// Whether the cluster had nodes of an older release when this one started.
-    is_upgrading: bool,
+    origin: Origin,
     /// The inputs and the adopted object from which the translator's policy was built.
     basis: Option<(Inputs, Option<Arc<Value>>)>,
     translator: Translator,
@@ -53,12 +50,43 @@ pub(super) struct Controller {
     applied: Arc<Applied>,
 }
 
+/// Where the records that this node applies come from.
+enum Origin {
+    /// Until a complete list has been replicated, each node judges the objects itself.
+    Own {
+        records: Arc<Records>,
+        /// Whether the cluster had nodes of an older release when this one started.
+        is_upgrading: bool,
+    },
+    Replicated,
+}
+
 struct Watching {
     watcher: Watcher,
-    /// What the last pass was based on, and whether this node led. `None` if another pass is needed.
-    judged: Option<(Seen, Arc<Records>, bool)>,
-    translations: Vec<Arc<Translated>>,
-    is_complete: bool,
+    last: Option<Pass>,
+}
+
+/// A pass over all objects. It is not repeated while its basis is the same, even if its changes cannot be committed.
+struct Pass {
+    basis: PassBasis,
+    changes: Vec<Change>,
+    /// The translator forgets the translations that nobody holds.
+    _translations: Vec<Arc<Translated>>,
+}
+
+struct PassBasis {
+    seen: Seen,
+    previous: Arc<Records>,
+    /// The records that the changes apply to. `None` unless this node leads.
+    stored: Option<Arc<Records>>,
+}
+
+impl PassBasis {
+    fn is_same(&self, other: &Self) -> bool {
+        self.seen.is_same(&other.seen)
+            && Arc::ptr_eq(&self.previous, &other.previous)
+            && self.stored.as_ref().map(Arc::as_ptr) == other.stored.as_ref().map(Arc::as_ptr)
+    }
 }
 
 impl Controller {
@@ -68,8 +96,7 @@ impl Controller {
             flags,
             client,
             stored: Stored::default(),
-            local: Some(Arc::default()),
-            is_upgrading,
+            origin: Origin::Own { records: Arc::default(), is_upgrading },
             basis: None,
             sources: SourceWatches::default(),
             watching: None,
@@ -79,20 +106,21 @@ impl Controller {
 
     pub(super) fn step(&mut self, inputs: Inputs, stored: Arc<KubernetesObjects>, is_leader: bool) -> Step {
         self.stored.follow(stored);
-        if self.stored.records.is_complete && self.local.take().is_some() {
+        if self.stored.records.is_complete && matches!(self.origin, Origin::Own { .. }) {
+            self.origin = Origin::Replicated;
             info!("using the replicated Kubernetes objects");
         }
         let has_new_policy = self.follow_policy(inputs);
         let has_new_sources = self.sources.refresh();
         let changes = self.judge(is_leader, has_new_policy);
         let records = self.records();
-        // An object that has just been adopted selects the others only in the next step.
-        let has_adopted = self.basis.as_ref().is_some_and(|(_, adopted)| *adopted == self.adopted());
-        let is_listed = self.local.is_none() || has_adopted && self.watching.as_ref().is_some_and(|it| it.is_complete);
+        let (is_listed, is_upgrading) = match self.origin {
+            Origin::Own { is_upgrading, .. } => (self.has_judged_all(), is_upgrading),
+            Origin::Replicated => (true, false),
+        };
         let has_new_records = is_listed != self.applied.is_listed || !Arc::ptr_eq(&records, &self.applied.records);
         if has_new_policy || has_new_sources || has_new_records {
-            let mut applied =
-                Applied::of(records, &mut self.translator, &self.sources, self.is_upgrading && self.local.is_some());
+            let mut applied = Applied::of(records, &mut self.translator, &self.sources, is_upgrading);
             let references = applied.objects.values().flat_map(|object| &object.translated.translation.references);
             self.sources.watch(&references.collect(), &self.client, &self.translator.policy);
             applied.explain(&self.sources);
@@ -104,7 +132,17 @@ impl Controller {
     }
 
     fn records(&self) -> Arc<Records> {
-        self.local.as_ref().unwrap_or(&self.stored.records).clone()
+        match &self.origin {
+            Origin::Own { records, .. } => records.clone(),
+            Origin::Replicated => self.stored.records.clone(),
+        }
+    }
+
+    fn has_judged_all(&self) -> bool {
+        // An object that has just been adopted selects the others only in the next step.
+        let has_adopted = self.basis.as_ref().is_some_and(|(_, adopted)| *adopted == self.adopted());
+        let last = self.watching.as_ref().and_then(|watching| watching.last.as_ref());
+        has_adopted && last.is_some_and(|pass| pass.basis.seen.is_complete())
     }
 
     fn adopted(&self) -> Option<Arc<Value>> {
@@ -132,23 +170,18 @@ impl Controller {
 
     /// Judges the objects if this node has to, and returns the changes for the metadata.
     fn judge(&mut self, is_leader: bool, has_new_policy: bool) -> Vec<Change> {
-        if !is_leader && self.local.is_none() {
+        if !is_leader && matches!(self.origin, Origin::Replicated) {
             self.watching = None;
             return Vec::new();
         }
         let previous = self.records();
-        let watching = self.watching.get_or_insert_with(|| Watching {
-            watcher: Watcher::start(&self.flags, &self.client),
-            judged: None,
-            translations: Vec::new(),
-            is_complete: false,
-        });
-        let seen = watching.watcher.seen();
-        let is_same = |(old, records, led): &(Seen, Arc<Records>, bool)| {
-            old.is_same(&seen) && Arc::ptr_eq(records, &previous) && *led == is_leader
-        };
-        if !has_new_policy && watching.judged.as_ref().is_some_and(is_same) {
-            return Vec::new();
+        let watching = self
+            .watching
+            .get_or_insert_with(|| Watching { watcher: Watcher::start(&self.flags, &self.client), last: None });
+        let stored = is_leader.then(|| self.stored.records.clone());
+        let basis = PassBasis { seen: watching.watcher.seen(), previous, stored };
+        if let Some(last) = watching.last.as_ref().filter(|last| !has_new_policy && last.basis.is_same(&basis)) {
+            return last.changes.clone();
         }
         let mut judge = Judge {
             translator: &mut self.translator,
@@ -156,15 +189,14 @@ impl Controller {
             prometheus: self.flags.prometheus.as_ref(),
             notifies: self.basis.as_ref().is_some_and(|(inputs, _)| inputs.alertmanager.is_some()),
         };
-        let (wanted, translations) = judge.judge(&seen, &previous);
-        (watching.translations, watching.is_complete) = (translations, seen.is_complete());
-        self.translator.forget_unused();
+        let (wanted, translations) = judge.judge(&basis.seen, &basis.previous);
         let changes = if is_leader { self.stored.changes(&wanted) } else { Vec::new() };
-        if let Some(local) = self.local.as_mut().filter(|local| ***local != wanted) {
-            *local = Arc::new(wanted);
+        watching.last = Some(Pass { basis, changes: changes.clone(), _translations: translations });
+        self.translator.forget_unused();
+        match &mut self.origin {
+            Origin::Own { records, .. } if **records != wanted => *records = Arc::new(wanted),
+            Origin::Own { .. } | Origin::Replicated => {}
         }
-        // A commit may fail, so only a pass without changes is final.
-        watching.judged = changes.is_empty().then_some((seen, previous, is_leader));
         changes
     }
 }

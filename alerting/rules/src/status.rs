@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use chrono::{DateTime, SecondsFormat};
 use pharos_alerting::annotations::Annotations;
 use pharos_model::number::format_e;
+use pharos_model::time::rfc3339_millis;
 use pharos_model::{LabelSet, TimestampMs};
 use serde::{Deserialize, Serialize, Serializer};
 
@@ -203,6 +203,5 @@ fn seconds(ms: i64) -> f64 {
 }
 
 fn time(at: Option<TimestampMs>) -> String {
-    let at = at.and_then(DateTime::from_timestamp_millis);
-    at.map_or_else(|| NEVER.to_owned(), |at| at.to_rfc3339_opts(SecondsFormat::Millis, true))
+    at.map_or_else(|| NEVER.to_owned(), rfc3339_millis)
 }

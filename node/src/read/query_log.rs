@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread;
 
-use chrono::{DateTime, SecondsFormat, Utc};
+use pharos_model::time::rfc3339_millis;
 use pharos_model::{Clock, TimestampMs, metrics};
 use pharos_query::engine::{EndedQuery, QueryLog};
 use pharos_query::{Engine, QueryStats};
@@ -96,12 +96,10 @@ impl QueryLog for QueryLogFile {
 }
 
 fn line(ended: &EndedQuery<'_>, now_ms: TimestampMs) -> Vec<u8> {
-    let time =
-        |ms| DateTime::<Utc>::from_timestamp_millis(ms).map(|time| time.to_rfc3339_opts(SecondsFormat::Millis, true));
+    let [start, end, now] = [ended.start_ms, ended.end_ms, now_ms].map(rfc3339_millis);
     let seconds = ended.step_ms.unwrap_or(0) / 1000;
-    let params =
-        json!({"end": time(ended.end_ms), "query": ended.query, "start": time(ended.start_ms), "step": seconds});
-    let mut fields = json!({"time": time(now_ms), "level": "INFO", "msg": "promql query logged", "params": params});
+    let params = json!({"end": end, "query": ended.query, "start": start, "step": seconds});
+    let mut fields = json!({"time": now, "level": "INFO", "msg": "promql query logged", "params": params});
     if let Err(error) = ended.outcome {
         fields["error"] = error.to_string().into();
     }

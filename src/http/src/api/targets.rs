@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use axum::response::Response;
-use chrono::{DateTime, SecondsFormat};
 use pharos_ingest::scrape::target_report::{Family, PoolSnapshots, TargetFilter, TargetMetadata, TargetSnapshot};
+use pharos_model::time::rfc3339_millis;
 use pharos_model::{Metadata, TenantId, duration};
 use pharos_node::{App, look_up};
 use serde_json::{Map, Value, json};
@@ -59,7 +59,6 @@ fn targets_data(pools: &PoolSnapshots, choice: &TargetFilter) -> Value {
 
 fn shown(pool: &str, target: &TargetSnapshot) -> Value {
     let last = &target.last;
-    let at = last.at.and_then(DateTime::from_timestamp_millis);
     json!({
         "discoveredLabels": label_map(&target.discovered),
         "labels": label_map(&target.labels),
@@ -68,7 +67,7 @@ fn shown(pool: &str, target: &TargetSnapshot) -> Value {
         "scrapeUrl": target.url,
         "globalUrl": target.global_url,
         "lastError": last.error,
-        "lastScrape": at.map_or_else(|| NEVER.to_owned(), |at| at.to_rfc3339_opts(SecondsFormat::Millis, true)),
+        "lastScrape": last.at.map_or_else(|| NEVER.to_owned(), rfc3339_millis),
         "lastScrapeDuration": last.took.as_secs_f64(),
         "health": last.health.to_string(),
         "scrapeInterval": duration::format_ms(target.interval_ms as i64),

@@ -149,6 +149,12 @@ def test_a_graph_has_no_gaps_where_only_hourly_data_is_left(node, first, last, s
     assert [(at - start) // 60 for element in result for at, _ in element["values"]] == list(range(first, last + 1, step))
 
 
+def test_a_sql_export_warns_where_only_hourly_data_is_left(node, pharos):
+    """The release printed the remaining rows as CSV without a warning."""
+    expire_raw_files(node, "1h", hourly_files=2)
+    assert "some raw samples are past retention" in output(pharos, "sql", url(node), "SELECT count(*) FROM up", "-o", "csv")
+
+
 def test_samples_written_after_a_deletion_are_visible(group, pharos):
     """The release acknowledged new samples for deleted times, and never returned them."""
     server, end = group.pharos(pharos, ONE_PARTITION, ADMIN).ready(), now()

@@ -51,6 +51,8 @@ pub struct HistogramSample {
 pub struct QueryOutcome {
     pub value: Value,
     pub warnings: Vec<String>,
+    /// The first of the warnings which say that a limit has hidden samples.
+    pub lookback_warning: Option<String>,
     pub infos: Vec<String>,
     pub stats: QueryStats,
     /// The memory reservation for `value`. Hold it for as long as the value.

@@ -16,12 +16,12 @@ WARNING = "the result leaves out the samples of tenant small that are older than
 @pytest.fixture
 def server(group, pharos):
     """A node on which both tenants have `orders` for five hours, and `ended` only four hours ago."""
-    server = group.pharos(pharos, ADMIN).ready()
+    server = group.pharos(pharos, ADMIN, "--web.enable-mimir-api").ready()
     first = now() - 5 * HOUR + MINUTE // 2
     body = compressed(series("ended", [first + HOUR]), series("orders", range(first, first + 5 * HOUR, MINUTE)))
     for tenant in ("small", "large"):
         assert server.ask("POST", "/api/v1/write", body, WRITE_HEADERS | {"X-Scope-OrgID": tenant})[0] == 204
-    push_document(server, "limits.yml", "tenants: {small: {max_query_lookback: 1h}, large: {max_query_lookback: 1d}}")
+    push_document(server, "limits.yml", "tenants: {small: {max_query_lookback: 1h, ruler_min_rule_evaluation_interval: 1s}, large: {max_query_lookback: 1d}}")
     small = {"X-Scope-OrgID": "small"}
     eventually("the limits apply", lambda: b'"max_query_lookback":"1h"' in server.ask("GET", "/api/v1/user_limits", headers=small)[1], 10)
     return server
@@ -63,3 +63,18 @@ def test_sql_and_remote_read_cut_only_the_tenant_with_the_limit(server):
     _, headers, body = server.exchange("POST", "/api/v1/read", request, BOTH)
     body = bytes(cramjam.snappy.decompress_raw(body))
     assert (b"large" in body, b"small" in body, json.loads(headers["x-pharos-warnings"])) == (True, False, [WARNING])
+
+
+def test_an_uploaded_rule_says_that_its_range_was_cut(server):
+    """The release recorded the sum of one hour in place of five, without a word."""
+    small = {"X-Scope-OrgID": "small"}
+    rules = [{"record": "long", "expr": "sum_over_time(orders[5h])"}, {"record": "short", "expr": "sum_over_time(orders[10m])"}]
+    group = json.dumps({"name": "g", "interval": "1s", "rules": rules}).encode()
+    assert server.ask("POST", "/mimir/prometheus/config/v1/rules/n", group, small)[0] == 202
+
+    def states():
+        groups = json.loads(server.ask("GET", "/mimir/prometheus/api/v1/rules", headers=small)[1])["data"]["groups"]
+        return [(rule["health"], rule.get("lastError", "")) for group in groups for rule in group["rules"]]
+
+    eventually("the rules are evaluated", lambda: [health for health, _ in states()] == ["ok", "ok"], 30)
+    assert states() == [("ok", WARNING), ("ok", "")]

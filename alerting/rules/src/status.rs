@@ -163,9 +163,10 @@ impl Evaluated {
             (Some(_), None) => "ok",
             (Some(_), Some(_)) => "err",
         };
+        let warning = state.template_error.as_ref().or(state.lookback_warning.as_ref());
         Self {
             health: health.to_owned(),
-            last_error: error.or(state.template_error.as_ref()).cloned().unwrap_or_default(),
+            last_error: error.or(warning).cloned().unwrap_or_default(),
             evaluation_time: state.took.as_secs_f64(),
             last_evaluation: time(state.evaluated_at),
         }

@@ -11,11 +11,24 @@ use pharos_model::{LabelSet, Matcher, TimeRange, TimestampMs};
 
 use super::group::Group;
 
+/// The result of a rule's expression.
+#[derive(Debug)]
+pub struct RuleInput {
+    pub elements: Vec<Element>,
+    /// Set if the expression reads further back than a tenant's limit allows.
+    pub lookback_warning: Option<String>,
+}
+
 /// The storage that rules query and write.
 pub trait Store: fmt::Debug + Send + Sync {
     /// Evaluates an expression. The query must see everything that was written before the call, or fail. A scalar is
     /// returned as an element without labels.
     fn query<'a>(&'a self, expression: &'a str, at: TimestampMs) -> BoxFuture<'a, Result<Vec<Element>, String>>;
+
+    /// Evaluates the expression of a rule like [`Store::query`], and also reports whether a limit has hidden samples.
+    fn query_rule<'a>(&'a self, expression: &'a str, at: TimestampMs) -> BoxFuture<'a, Result<RuleInput, String>> {
+        Box::pin(async move { Ok(RuleInput { elements: self.query(expression, at).await?, lookback_warning: None }) })
+    }
 
     /// Returns a view for a batch of independent rules, which may share reads between them. The view sees everything
     /// that was written before the call, but not necessarily later writes. Returns `None` if there is no benefit.

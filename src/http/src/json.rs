@@ -291,6 +291,7 @@ mod tests {
         QueryOutcome {
             value,
             warnings: vec![],
+            lookback_warning: None,
             infos: vec![],
             stats: QueryStats::default(),
             memory: Default::default(),

@@ -77,8 +77,9 @@ impl EvaluationContext<'_> {
         store: &dyn Store,
     ) -> Result<Outcome, RuleError> {
         let EvaluationSlot { group, slot } = now;
-        let result = store.query(rule.source(), now.samples()).await.map_err(RuleError::Store)?;
-        let mut next = state.clone();
+        let input = store.query_rule(rule.source(), now.samples()).await.map_err(RuleError::Store)?;
+        let (result, mut next) =
+            (input.elements, RuleState { lookback_warning: input.lookback_warning, ..state.clone() });
         let elements = match rule {
             Rule::Recording(rule) => recorded(rule, result, group.limit)?,
             Rule::Alerting(rule) => {

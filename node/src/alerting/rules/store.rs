@@ -16,7 +16,7 @@ use pharos_promql::{Expr, parse_expr};
 use pharos_query::engine::QueryOrigin;
 use pharos_query::{Engine, QueryOptions, SharedScans, Value, VectorElement};
 use pharos_rules::group::{Group, Rule};
-use pharos_rules::store::{NewSample, RejectedSample, Store, markers};
+use pharos_rules::store::{NewSample, RejectedSample, RuleInput, Store, markers};
 
 use crate::{IndexRequest, Newest, NewestValue, Node};
 
@@ -46,6 +46,10 @@ pub struct ClusterStore {
 
 impl Store for ClusterStore {
     fn query<'a>(&'a self, expression: &'a str, at: TimestampMs) -> BoxFuture<'a, Result<Vec<Element>, String>> {
+        Box::pin(async move { Ok(self.query_rule(expression, at).await?.elements) })
+    }
+
+    fn query_rule<'a>(&'a self, expression: &'a str, at: TimestampMs) -> BoxFuture<'a, Result<RuleInput, String>> {
         Box::pin(async move {
             let (shared_scans, origin) = (self.shared_scans.clone(), self.origin.clone());
             let options = QueryOptions {
@@ -59,7 +63,8 @@ impl Store for ClusterStore {
                 Some((shown, tree)) => self.engine.instant_parsed(&self.tenant, shown, tree, at, options).await,
                 None => self.engine.instant(&self.tenant, expression, at, options).await,
             };
-            elements(outcome.map_err(|error| self.node.counted(error).to_string())?.value)
+            let outcome = outcome.map_err(|error| self.node.counted(error).to_string())?;
+            Ok(RuleInput { elements: elements(outcome.value)?, lookback_warning: outcome.lookback_warning })
         })
     }
 

@@ -176,6 +176,9 @@ RESULTS = [
     ("SELECT le FROM bucket WHERE le > 1 ORDER BY le", [["+Inf"], ["2"]]),
     ("SELECT count(*) FROM (SELECT ts, ts::date FROM ok) t", [[1]]),
     ("SELECT count(*) FROM ok WHERE ts < '9999-12-31' AND ts BETWEEN DATE '1000-01-01' AND TIMESTAMP '9999-12-31 00:00:00'", [[1]]),
+    ("SELECT 1 / nullif(-value, 0), 1 / nullif(-value, 1), nullif(value::float, -value::float) FROM ok", [[None, "-Inf", None]]),
+    ("SELECT -value IN (0, 7), -value IN (0, 6, 7, 8, 9), CASE -value WHEN 0 THEN 1 END FROM ok", [[True, True, 1]]),
+    ("SELECT count(DISTINCT x), count(*) FROM (SELECT value AS x FROM ok UNION ALL SELECT -value FROM ok) t", [[1, 2]]),
 ]
 
 

@@ -43,7 +43,7 @@ class Ordinary:
             return self.pick(columns)
         a, b = self.number(columns, depth - 1), self.pick([self.number(columns, depth - 1), self.pick(["0", "2", "-4"])])
         forms = [f"({a} + {b})", f"({a} - {b})", f"({a} * {b})", f"({a} / {b})", f"(-{a})", f"abs({a})", f"floor({a})", f"greatest({a}, {b})", f"least({a}, {b})"]
-        return self.pick([*forms, f"nullif({a}, {b})", f"CASE WHEN {a} < {b} THEN {a} ELSE {b} END"])
+        return self.pick([*forms, f"nullif({a}, {b})", f"CASE WHEN {a} < {b} THEN {a} ELSE {b} END", f"CASE {a} WHEN {b} THEN 1 ELSE {a} END"])
 
     def condition(self, depth: int = 1) -> str:
         if depth > 0 and self.noise.random() < 0.4:
@@ -52,6 +52,7 @@ class Ordinary:
         on_labels = ["job = 'api'", "zone IS NULL", "zone <> 'us'", "instance LIKE '%-_'", "instance IN ('host-1', 'host-2')", "upper(job) = 'DB'"]
         on_times = [f"ts {comparison} '2025-10-2{self.noise.randint(4, 7)}T12:00:00Z'", "ts < '9999-12-31'"]
         on_values = [f"{self.number(['value'])} {comparison} {self.pick(['0', '0.5', 'value'])}", f"{self.number(['value'])} BETWEEN -1 AND 3", "NOT isnan(value)"]
+        on_values.append(f"{self.number(['value'])} {self.pick(['IN', 'NOT IN'])} ({self.pick(['0, 1', '0, 0.5, 1, 2, -4', 'value, 0'])})")
         return self.pick(self.pick([on_labels, on_times, on_values]))
 
     def source(self) -> str:
@@ -66,8 +67,9 @@ class Ordinary:
 
     def grouped(self) -> str:
         key = self.pick(["job", "zone", "instance", self.number(["value"], 1)])
+        other = self.pick([self.aggregate(), f"count(DISTINCT {self.number(['value'], 1)})"])
         having = self.pick(["", "HAVING sum(value) > 0", "HAVING avg(value) < 1", "HAVING max(value) / min(value) < 0"])
-        return f"SELECT {key} AS k, {self.aggregate()} AS a, {self.aggregate()} AS b FROM {self.source()} GROUP BY 1 {having}"
+        return f"SELECT {key} AS k, {self.aggregate()} AS a, {other} AS b FROM {self.source()} GROUP BY 1 {having}"
 
     def windowed(self) -> str:
         near, far = sorted(self.noise.randint(0, 6) for _ in range(2))

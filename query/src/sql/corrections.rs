@@ -8,6 +8,7 @@ mod moving;
 mod names;
 mod nan;
 mod using;
+mod zeros;
 mod zones;
 
 use datafusion::common::Result;
@@ -31,11 +32,11 @@ pub(super) fn correct_expressions(plan: LogicalPlan) -> Result<LogicalPlan> {
     let correct_operator = |mut operator: LogicalPlan| {
         let (schema, names) = (merge_schema(&operator.inputs()), NamePreserver::new(&operator));
         if let LogicalPlan::Sort(sort) = &mut operator {
-            sort.expr.iter_mut().for_each(|key| nan::correct_sort_key(&mut key.expr, &schema));
+            sort.expr.iter_mut().for_each(|key| zeros::correct_key(&mut key.expr, &schema));
         }
         let correct_term = |term: Expr| -> Result<Transformed<Expr>> {
             let term = zones::correct(comparisons::correct(term, &schema), &schema)?;
-            Ok(Transformed::yes(nan::correct(term, &schema)))
+            Ok(Transformed::yes(nan::correct(zeros::correct(term, &schema), &schema)))
         };
         operator.map_expressions(|expr| {
             let name = names.save(&expr);

@@ -1,8 +1,7 @@
 //! Gives computed NaNs the bits of stored ones.
 //!
 //! DataFusion sorts, compares and groups floats by their bits, and processors set the sign of a NaN as they like. The
-//! result of `0 / 0` would otherwise be less than all numbers, and unequal to other NaNs. For the same reason, it
-//! sorts -0 before 0.
+//! result of `0 / 0` would otherwise be less than all numbers, and unequal to other NaNs.
 
 use std::sync::Arc;
 
@@ -12,10 +11,6 @@ use datafusion::logical_expr::{Cast, Expr, ExprSchemable, LogicalPlan, Projectio
 use super::conversion::Conversion;
 
 pub(super) fn correct(mut term: Expr, schema: &DFSchema) -> Expr {
-    if let Expr::WindowFunction(call) = &mut term {
-        let keys = call.params.partition_by.iter_mut().chain(call.params.order_by.iter_mut().map(|key| &mut key.expr));
-        keys.for_each(|key| correct_sort_key(key, schema));
-    }
     let may_compute_nan = match &term {
         Expr::BinaryExpr(_) | Expr::Negative(_) => true,
         Expr::ScalarFunction(call) => call.name() != Conversion::OneZero.name(),
@@ -38,12 +33,6 @@ pub(super) fn correct(mut term: Expr, schema: &DFSchema) -> Expr {
         }
     }
     Conversion::OneNan.of(term)
-}
-
-pub(super) fn correct_sort_key(key: &mut Expr, schema: &DFSchema) {
-    if key.get_type(schema).is_ok_and(|it| it.is_floating()) {
-        *key = Conversion::OneZero.of(std::mem::take(key));
-    }
 }
 
 /// Converts the last `count` columns of a plan, which are the results of its aggregate or window functions.

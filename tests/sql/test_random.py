@@ -11,12 +11,13 @@ from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from threading import Event
 from typing import Any
+from urllib.parse import urlencode
 
 import duckdb
 import pyarrow as pa
 import statements
 from cardinality import now_ms
-from dataset import NEW_MS, ask, encode, rows, start, table_of, write
+from dataset import FORM, NEW_MS, ask, encode, rows, start, table_of, write
 from servers import Server, Servers, eventually
 
 COUNT = int(os.environ.get("PHAROS_SQL_STATEMENTS", "150"))
@@ -85,8 +86,10 @@ def test_random_statements(group: Servers) -> None:
                     query, outcome = statements.Ordinary(noise).statement(), "compared"
                     failure = difference(node, database, query)
                 else:
-                    query, began = statements.hostile(noise), time.monotonic()
-                    outcome, _ = ask(node, query, timeout=TIMEOUT_SECONDS, format=noise.choice(["json", "csv", "arrow", "parquet"]))
+                    query, output = statements.hostile(noise), noise.choice(["json", "csv", "arrow", "parquet"])
+                    # Encoding the longest statements takes a second, which is not the node's time.
+                    form, began = urlencode({"query": query, "timeout": TIMEOUT_SECONDS, "format": output}).encode(), time.monotonic()
+                    outcome, _ = node.ask("POST", "/api/v1/sql", form, FORM)
                     late = time.monotonic() - began - TIMEOUT_SECONDS
                     failure, overrun = f"it ended {late:.1f} s after its deadline" if late > 1 else None, max(overrun, late)
                 outcomes[outcome] += 1

@@ -178,6 +178,8 @@ RESULTS = [
     ("SELECT count(*) FROM ok WHERE ts < '9999-12-31' AND ts BETWEEN DATE '1000-01-01' AND TIMESTAMP '9999-12-31 00:00:00'", [[1]]),
     ("SELECT 1 / nullif(-value, 0), 1 / nullif(-value, 1), nullif(value::float, -value::float) FROM ok", [[None, "-Inf", None]]),
     ("SELECT -value IN (0, 7), -value IN (0, 6, 7, 8, 9), CASE -value WHEN 0 THEN 1 END FROM ok", [[True, True, 1]]),
+    ("SELECT -CASE WHEN value < 0 THEN 1 ELSE value END < 0 FROM spike WHERE isnan(value)", [[False]]),
+    ("SELECT -x < 0 FROM (SELECT 1 AS x UNION ALL SELECT value FROM spike) t WHERE isnan(x)", [[False]]),
     ("SELECT count(DISTINCT x), count(*) FROM (SELECT value AS x FROM ok UNION ALL SELECT -value FROM ok) t", [[1, 2]]),
 ]
 

@@ -11,8 +11,8 @@ mod using;
 mod zeros;
 mod zones;
 
-use datafusion::common::Result;
 use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::{DFSchema, Result};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{Expr, LogicalPlan};
@@ -27,21 +27,33 @@ pub(super) fn correct_syntax(statement: &mut Statement) -> Result<()> {
     using::resolve(statement)
 }
 
-/// Must run before types are coerced, which hides the casts that the author wrote, and before constants are folded.
-pub(super) fn correct_expressions(plan: LogicalPlan) -> Result<LogicalPlan> {
+/// Must run before types are coerced, which hides the casts that the author wrote.
+pub(super) fn correct_casts(plan: LogicalPlan) -> Result<LogicalPlan> {
+    let correct = |term, schema: &DFSchema| zones::correct(comparisons::correct(term, schema), schema);
+    Ok(plan.transform_up_with_subqueries(|operator| correct_terms(operator, correct))?.data)
+}
+
+/// Must run after types are coerced, because a `CASE` or a union has the type of its first branch until then. It must
+/// run before constants are folded.
+pub(super) fn correct_floats(plan: LogicalPlan) -> Result<LogicalPlan> {
     let correct_operator = |mut operator: LogicalPlan| {
-        let (schema, names) = (merge_schema(&operator.inputs()), NamePreserver::new(&operator));
         if let LogicalPlan::Sort(sort) = &mut operator {
-            sort.expr.iter_mut().for_each(|key| zeros::correct_key(&mut key.expr, &schema));
+            sort.expr.iter_mut().for_each(|key| zeros::correct_key(&mut key.expr, sort.input.schema()));
         }
-        let correct_term = |term: Expr| -> Result<Transformed<Expr>> {
-            let term = zones::correct(comparisons::correct(term, &schema), &schema)?;
-            Ok(Transformed::yes(nan::correct(zeros::correct(term, &schema), &schema)))
-        };
-        operator.map_expressions(|expr| {
-            let name = names.save(&expr);
-            Ok(expr.transform_up(correct_term)?.update_data(|expr| name.restore(expr)))
-        })
+        correct_terms(operator, |term, schema| Ok(nan::correct(zeros::correct(term, schema), schema)))
     };
     Ok(plan.transform_up_with_subqueries(correct_operator)?.data)
+}
+
+/// Applies `correct` to each part of the operator's expressions, from the inside out.
+fn correct_terms(
+    operator: LogicalPlan,
+    correct: impl Fn(Expr, &DFSchema) -> Result<Expr>,
+) -> Result<Transformed<LogicalPlan>> {
+    let (schema, names) = (merge_schema(&operator.inputs()), NamePreserver::new(&operator));
+    operator.map_expressions(|expr| {
+        let name = names.save(&expr);
+        let corrected = expr.transform_up(|term| correct(term, &schema).map(Transformed::yes))?;
+        Ok(corrected.update_data(|expr| name.restore(expr)))
+    })
 }

@@ -63,8 +63,10 @@ impl Session {
             LogicalPlan::Explain(explain) => (Arc::unwrap_or_clone(explain.plan), true),
             other => (other, false),
         };
-        let logical = corrections::correct_expressions(logical)?;
-        let logical = state.optimize(&logical)?.transform_up_with_subqueries(rewrite)?.data;
+        let logical = corrections::correct_casts(logical)?;
+        let logical = state.analyzer().execute_and_check(logical, state.config_options(), |_, _| {})?;
+        let logical = state.optimizer().optimize(corrections::correct_floats(logical)?, &state, |_, _| {})?;
+        let logical = logical.transform_up_with_subqueries(rewrite)?.data;
         let physical = state.query_planner().create_physical_plan(&logical, &state).await?;
         let plan = if is_explain { explanation(&*physical)? } else { physical };
         Ok(Prepared { schema: result_schema(&plan.schema()), plan, task: state.task_ctx() })

@@ -180,6 +180,7 @@ RESULTS = [
     ("SELECT -value IN (0, 7), -value IN (0, 6, 7, 8, 9), CASE -value WHEN 0 THEN 1 END FROM ok", [[True, True, 1]]),
     ("SELECT -CASE WHEN value < 0 THEN 1 ELSE value END < 0 FROM spike WHERE isnan(value)", [[False]]),
     ("SELECT -x < 0 FROM (SELECT 1 AS x UNION ALL SELECT value FROM spike) t WHERE isnan(x)", [[False]]),
+    ("SELECT sum(CASE value WHEN 0 THEN 1 ELSE 0 END), count(NOT value = 1) FROM ok", [[1, 1]]),
     ("SELECT count(DISTINCT x), count(*) FROM (SELECT value AS x FROM ok UNION ALL SELECT -value FROM ok) t", [[1, 2]]),
 ]
 

@@ -29,6 +29,14 @@ pub(super) fn parse(text: &str) -> Result<Statement, QueryError> {
     let tokens = Tokenizer::new(&dialect, text).tokenize_with_location();
     let mut tokens = tokens.map_err(|error| error_at(error.location, &error.message))?;
     check_tokens(&tokens)?;
+    // The parser would read `sum(CASE value WHEN …)` as the argument `CASE` with a value, as in `JSON_OBJECT`.
+    for TokenWithSpan { token, .. } in &mut tokens {
+        if let Token::Word(word) = token
+            && word.keyword == Keyword::VALUE
+        {
+            word.keyword = Keyword::NoKeyword;
+        }
+    }
     let end = tokens.last().map_or(Location::new(1, 1), |last| last.span.end);
     tokens.push(TokenWithSpan::at(Token::EOF, end, end));
 

@@ -1,34 +1,13 @@
-"""The previews of commands that cannot be undone, and their confirmation on a terminal."""
+"""The previews of commands that cannot be undone, and their confirmation on a terminal.
 
-import os
-import subprocess
+Commands that need a costly scenario are checked by the tests that build it, which also call `check_guards`.
+"""
 
 import pytest
 from nodes import cluster, status
-from samples import ADMIN, ONE_PARTITION, compressed, now, output, query, run, series, url, write
+from samples import ADMIN, ONE_PARTITION, compressed, now, query, run, series, url, write
 from servers import WRITE_HEADERS
-
-PROMPT = 'Type "yes" to continue'
-
-
-def on_terminal(reply, *command):
-    """Runs a command whose standard input is a terminal, on which `reply` is typed."""
-    keyboard, terminal = os.openpty()
-    try:
-        os.write(keyboard, f"{reply}\n".encode())
-        return subprocess.run(command, stdin=terminal, capture_output=True, text=True, timeout=120)
-    finally:
-        os.close(keyboard)
-        os.close(terminal)
-
-
-def check_guards(command, preview, is_done):
-    """Checks that a dry run and a refusal show the preview and change nothing, and that a confirmation acts."""
-    assert preview in output(*command, "--dry-run")
-    refused = on_terminal("no", *command)
-    assert (refused.returncode, preview in refused.stdout, PROMPT in refused.stderr, is_done()) == (1, True, True, False)
-    assert on_terminal("yes", *command).returncode == 0
-    assert is_done()
+from terminal import PROMPT, check_guards, on_terminal
 
 
 @pytest.fixture

@@ -1,6 +1,7 @@
 """Restores from copies of a store that is in use, and restores that were a mistake."""
 
 import json
+import re
 import shutil
 import signal
 import subprocess
@@ -11,6 +12,7 @@ from mocks import CLAIM, STATIC_KEYS, ListedStore, environment, mock_fixture  # 
 from nodes import start_with
 from samples import ADMIN, MINUTE, ONE_PARTITION, QUICK_SEALS, START, metric, minutes, output, run, series, total, write
 from servers import eventually
+from terminal import check_guards
 
 ACCEPT_LOSS = "--object-store.restore-accept-loss"
 QUICK_DELETIONS = ("--object-store.delete-delay=2s", "--query.timeout=1s")
@@ -197,10 +199,38 @@ def test_a_copy_of_a_running_cluster_is_verified_and_restored(group, pharos, sta
     assert "is not a copy" in run(pharos, "backup", "copy", store, copy).stderr
 
 
-def test_a_copy_of_a_copy_does_not_hide_what_that_has_lost(group, pharos, live):
+def check_progress_of_copy(group, pharos, mock, source):
+    """Copies a copy to a bucket that accepts no data file until the command has reported that all of them remain."""
+    target, has_reported = ListedStore(), threading.Event()
+
+    def respond(request):
+        if request.method == "PUT" and request.path.endswith(".parquet"):
+            has_reported.wait(60)
+        return target(request)
+
+    variables = environment(group.folder, mock(respond), **STATIC_KEYS)
+    command = [pharos, "backup", "copy", source, "s3://right/p", "-o", "json"]
+    size = sum(path.stat().st_size for path in source.rglob("*.parquet"))
+    shown = f"{size} B" if size < 10_000 else f"{size / 1024:.1f} KiB"
+    with subprocess.Popen(command, env=variables, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as copying:
+        deadline = threading.Timer(60, copying.kill)
+        deadline.start()
+        try:
+            # On a slow machine, earlier lines are from before the command has listed the data files.
+            progress = next((line for line in copying.stderr if " 0 B of data files" not in line), "")
+            has_reported.set()
+            printed, errors = copying.communicate()
+        finally:
+            deadline.cancel()
+    found = re.fullmatch(rf"copied (\d+) objects with [\d.]+ (B|KiB), {shown} of data files remain\n", progress)
+    assert found and copying.returncode == 0, (progress, errors)
+    assert 0 < int(found[1]) < json.loads(printed)["objects"]
+
+
+def test_a_copy_of_a_copy_shows_its_progress_and_does_not_hide_what_that_has_lost(group, pharos, mock, live):
     first = group.folder / "first"
     output(pharos, "backup", "copy", group.folder / "live", first)
-    output(pharos, "backup", "copy", first, group.folder / "whole")
+    check_progress_of_copy(group, pharos, mock, first)
     max((first / "wal-v1/00000").glob("e*")).unlink()
     copied = run(pharos, "backup", "copy", first, group.folder / "second")
     assert (copied.returncode, "is missing or damaged" in copied.stderr) == (1, True)
@@ -340,12 +370,19 @@ def test_giving_back_deletes_the_wal_of_a_partition_in_which_the_old_cluster_has
     old = start(store).ready()
     eventually("the state is backed up", lambda: list(store.glob("state/*.jsonl")), 30)
     old.kill()
+    previous = owner(store)
     rehearsal = start(store, restore_from(store), "--object-store.restore-force").ready()
     write(rehearsal, series("m", minutes(0, 4)))
     wait_shipped(rehearsal)
     rehearsal.kill()
 
-    output(pharos, "backup", "give-back", store, "--yes")
+    def objects():
+        # The check for a running cluster leaves its knock in the store, even in a dry run.
+        return {key: content for key, content in contents(store).items() if key.suffix != ".knock"}
+
+    before, preview = objects(), f"Cluster {owner(store)} took the store from cluster {previous}"
+    check_guards([pharos, "backup", "give-back", store], preview, lambda: objects() != before, concurrency=2)
+    assert owner(store) == previous
     assert count(start(store, restore_from(store), "--object-store.restore-force").ready()) == 0
 
 

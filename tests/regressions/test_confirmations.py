@@ -4,9 +4,9 @@ Commands that need a costly scenario are checked by the tests that build it, whi
 """
 
 import pytest
-from nodes import cluster, status
-from samples import ADMIN, ONE_PARTITION, compressed, now, query, run, series, url, write
-from servers import WRITE_HEADERS
+from nodes import cluster, status, store_flag, store_of
+from samples import ADMIN, ONE_PARTITION, QUICK_SEALS, compressed, minutes, now, query, run, series, url, write
+from servers import WRITE_HEADERS, eventually
 from terminal import PROMPT, check_guards, on_terminal
 
 
@@ -42,6 +42,22 @@ def test_the_deletion_of_series_lists_them_and_needs_a_confirmation(server, phar
     command = [pharos, "series", "delete", 'm{site="old"}', "--url", url(server)]
     assert run(*command).returncode == 1
     check_guards(command, 'site="old"}', lambda: [it["metric"]["site"] for it in query(server, "m")] == ["new"])
+
+
+def test_the_repair_of_a_store_names_the_loss_and_needs_a_confirmation(group, pharos):
+    server = group.pharos(pharos, ONE_PARTITION, QUICK_SEALS, ADMIN, store_flag(group)).ready()
+
+    def listed_files():
+        return server.data("/api/v1/admin/store/check")["files"]
+
+    write(server, series("m", minutes(0, 1)), series("newest", minutes(67, 68)))
+    eventually("the sample is sealed", listed_files, 30)
+    [file] = store_of(group).rglob("*.parquet")
+    file.unlink()
+    command = [pharos, "store", "repair", "--url", url(server)]
+    assert "pass --yes" in run(*command).stderr
+    # The exit code of this command says whether problems remain, as they do after a dry run.
+    check_guards(command, "1 data files with 1 samples will be taken out", lambda: listed_files() == 0, dry_run_code=1)
 
 
 def test_the_preview_of_a_tenant_deletion_shows_what_the_tenant_has(server, pharos):

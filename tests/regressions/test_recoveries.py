@@ -10,6 +10,7 @@ from mocks import CLAIM, STATIC_KEYS, Response, Store, environment, mock_fixture
 from nodes import cluster, log_of, owner_of, start_with, status, store_flag, store_of, wait_until_shipped, wipe
 from samples import ADMIN, HOUR, ONE_PARTITION, QUICK_SEALS, START, metric, minutes, output, run, series, total, url, write
 from servers import eventually
+from terminal import check_guards
 
 QUICK_SHIPPING = "--object-store.ship-interval=1s"
 WIDE_WINDOW = "storage: {tsdb: {out_of_order_time_window: 1d}}\n"
@@ -131,7 +132,9 @@ def test_a_recovery_keeps_what_was_written_after_a_deletion(group, pharos):
     """The release repeated the deletion."""
     server = with_rewritten_range(group, pharos)
     server.kill()
-    output(pharos, "cluster", "recover", f"--storage.path={server.folder}/data", store_flag(group), "--yes")
+    before = owner_of(store_of(group))
+    command = [pharos, "cluster", "recover", f"--storage.path={server.folder}/data", store_flag(group)]
+    check_guards(command, f"becomes the only member of cluster {before}", lambda: owner_of(store_of(group)) != before)
 
     assert count(start_with(server).ready(), "m") == 30
 
@@ -202,7 +205,7 @@ def test_members_that_a_recovery_has_left_out_say_so_and_do_not_serve(group, pha
         assert node.ask("GET", "/-/ready")[0] != 200
 
 
-def test_a_forced_removal_does_not_wait_for_another_lost_node(group, pharos):
+def test_a_forced_removal_does_not_wait_for_another_lost_node_and_the_restart_asks_on_a_terminal(group, pharos):
     """The release waited for ever for replicas that only the second removal could bring back."""
     nodes = cluster(group, pharos, 5, ONE_PARTITION)
     eventually("all five vote", lambda: len(status(nodes[0])["metadata"]["voters"]) == 5 and not status(nodes[0])["problems"])
@@ -218,3 +221,11 @@ def test_a_forced_removal_does_not_wait_for_another_lost_node(group, pharos):
     removal = run(pharos, "cluster", "remove", "--force", lost[0], "--timeout=30s", "--url", url(left))
     assert removal.returncode == 1
     assert f"while these nodes are down: {lost[1]}" in removal.stderr
+
+    def is_lost():
+        return status(left)["partitions"][0]["state"] == "lost"
+
+    removal = run(pharos, "cluster", "remove", "--force", lost[1], "--url", url(left))
+    assert (removal.returncode, "restart-partitions" in removal.stderr, is_lost()) == (1, True, True), removal
+    preview = f"partition 0 continues from its replica on node {before['partitions'][0]['replicas'][2]['node']}"
+    check_guards([pharos, "cluster", "restart-partitions", "--url", url(left)], preview, lambda: not is_lost())

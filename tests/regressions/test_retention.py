@@ -5,6 +5,7 @@ import json
 import pytest
 from samples import ADMIN, HOUR, LIFECYCLE, QUICK_SEALS, SEAL_DELAY, metric, now, output, push_document, reload, run, series, total, url, write
 from servers import eventually, free_port
+from terminal import check_guards
 
 OLD = now() - 16 * 24 * HOUR
 SERIES = 8
@@ -89,7 +90,12 @@ def test_a_change_that_deletes_data_is_announced_and_can_be_cancelled_or_confirm
 
     verdict(pharos, node, "cancel")
     assert "was cancelled" in problems(node)
-    verdict(pharos, node, "confirm")
+    if setting == "time":
+        command = [pharos, "cluster", "retention", "confirm", f"--url={url(node)}"]
+        check_guards(command, "from 1y to 15d. That would delete", lambda: "was cancelled" not in problems(node))
+    else:
+        # A script is not asked.
+        verdict(pharos, node, "confirm")
     eventually("the old samples are deleted", lambda: total(node, "old", OLD) == 0, 30)
 
 

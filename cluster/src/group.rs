@@ -24,11 +24,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use openraft::Raft;
 use parking_lot::Mutex;
-use pharos_model::watch::Latest;
 use pharos_model::{Clock, NodeId, Opaque};
 use pharos_rpc::peers::Peers;
 use pharos_wal::entry::{GroupId, LogId, META_GROUP};
 use pharos_wal::{GroupLog, Log};
+use pharos_watch::Latest;
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use pharos_gossip::Gossip;
 use pharos_model::NodeId;
-use pharos_model::watch::Latest;
 use pharos_rpc::peers::Peers;
+use pharos_watch::Latest;
 use tokio::sync::watch;
 
 use crate::meta::Topology;

@@ -11,11 +11,11 @@ use pharos_cluster::node::{PartitionRestart, RestartError};
 use pharos_cluster::status::{ClusterStatus, PartitionState};
 use pharos_gossip::Gossip;
 use pharos_maintenance::open_error::OpenError;
-use pharos_model::watch::Latest;
 use pharos_model::{Feature, NodeId, PartitionId};
 use pharos_replica::config::NodeConfig;
 use pharos_replica::peers::client;
 use pharos_replica::{empty_message, peer_request};
+use pharos_watch::Latest;
 
 use crate::Node;
 use crate::config::ConfigReport;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use pharos_model::watch::Latest;
+use pharos_watch::Latest;
 use tokio::time::MissedTickBehavior;
 use tracing::{info, warn};
 

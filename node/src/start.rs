@@ -17,7 +17,6 @@ use pharos_ingest::scrape::ScrapeFeatures;
 use pharos_ingest::scrape::target::ExternalAddress;
 use pharos_maintenance::retention::Retention;
 use pharos_memory::MemoryBudget;
-use pharos_model::watch::Latest;
 use pharos_model::{Clock, Supervisor, TenantId};
 use pharos_query::{Engine, EngineOptions};
 use pharos_remote_read::{Metrics as RemoteReadMetrics, RemoteRead};
@@ -26,6 +25,7 @@ use pharos_remote_write::{Clients, KnownMetadata, Metrics as RemoteWriteMetrics}
 use pharos_replica::applied_version::AppliedVersion;
 use pharos_replica::host::RealHost;
 use pharos_replica::tasks::Tasks;
+use pharos_watch::Latest;
 use pharos_write::ha_log::HomePartitions;
 use pharos_write::remote_write::LedPartitions;
 use pharos_write::tenant_limits;

@@ -7,7 +7,7 @@ use pharos_config::Config;
 use pharos_discovery::{Discovery, DiscoveryOptions, TargetSets};
 use pharos_http_client::{ClientContext, ClientError};
 use pharos_model::Supervisor;
-use pharos_model::watch::Latest;
+use pharos_watch::Latest;
 use prometheus::Registry;
 use tokio::sync::{Mutex, watch};
 use tokio::task::JoinSet;

@@ -4,8 +4,8 @@ mod nodes;
 mod sealed_datagrams;
 
 use pharos_model::clock::SystemClock;
-use pharos_model::watch::Latest;
 use pharos_rpc::identity::PeerMembership;
+use pharos_watch::Latest;
 use prometheus::Registry;
 use tokio::sync::watch;
 

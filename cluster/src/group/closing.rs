@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use openraft::Raft;
-use pharos_model::watch::Latest;
 use pharos_wal::{GroupLog, Log, LogError};
+use pharos_watch::Latest;
 use tokio::sync::oneshot;
 use tracing::{error, info, warn};
 

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pharos_model::NodeId;
-use pharos_model::watch::Latest;
 use pharos_wal::LogError;
+use pharos_watch::Latest;
 use tokio::sync::oneshot;
 use tracing::info;
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use openraft::error::{ChangeMembershipError, ClientWriteError, RaftError};
 use openraft::{BasicNode, ChangeMembers};
 use pharos_model::NodeId;
-use pharos_model::watch::Latest;
+use pharos_watch::Latest;
 use serde::{Deserialize, Serialize};
 
 use super::{Group, GroupStatus};

@@ -8,10 +8,10 @@ use openraft::storage::StorageHelper;
 use openraft::{BasicNode, Raft};
 use parking_lot::Mutex;
 use pharos_model::supervisor::catch_panic;
-use pharos_model::watch::Latest;
 use pharos_model::{NodeId, Opaque};
 use pharos_wal::GroupLog;
 use pharos_wal::entry::{GroupId, LogId};
+use pharos_watch::Latest;
 use tracing::error;
 
 use super::closing::{stop_core, stop_log};

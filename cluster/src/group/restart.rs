@@ -7,10 +7,10 @@
 use std::sync::Arc;
 
 use pharos_model::causes::with_causes;
-use pharos_model::watch::Latest;
 use pharos_model::{Clock, NodeId};
 use pharos_wal::entry::{LogId, Vote};
 use pharos_wal::{GroupLog, LogError, OnDurable};
+use pharos_watch::Latest;
 use tokio::sync::oneshot;
 use tracing::error;
 

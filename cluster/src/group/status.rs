@@ -6,8 +6,8 @@ use std::time::Duration;
 use openraft::metrics::RaftServerMetrics;
 use openraft::{BasicNode, Raft};
 use pharos_model::NodeId;
-use pharos_model::watch::{Latest, TakeLatest};
 use pharos_wal::entry::LogId;
+use pharos_watch::{Latest, TakeLatest};
 use tokio::sync::watch;
 
 use super::{BacklogTracker, Group, GroupReport, LeaderTerm, has_applied_own_entry};

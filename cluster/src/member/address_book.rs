@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use pharos_gossip::ReadAddresses;
 use pharos_model::NodeId;
-use pharos_model::watch::Latest;
 use pharos_rpc::identity::{Members, PeerMembership};
 use pharos_rpc::protocol::{SupportedVersions, Versions};
 use pharos_wal::entry::{GroupId, META_GROUP, partition_of};
+use pharos_watch::Latest;
 use tokio::sync::watch;
 
 use crate::leader_router::Replicas;

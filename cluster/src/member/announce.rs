@@ -7,8 +7,8 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::stream;
 use pharos_model::Clock;
-use pharos_model::watch::TakeLatest;
 use pharos_rpc::Network;
+use pharos_watch::TakeLatest;
 use tracing::{info, warn};
 
 use super::address_book::AddressBook;

@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use futures::{StreamExt, stream};
 use pharos_model::NodeId;
-use pharos_model::watch::Latest;
 use pharos_rpc::peers::Peers;
 use pharos_wal::entry::partition_of;
+use pharos_watch::Latest;
 use tracing::warn;
 
 use super::report_collector::ReportCollector;

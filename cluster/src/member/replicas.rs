@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pharos_model::PartitionId;
-use pharos_model::watch::TakeLatest;
+use pharos_watch::TakeLatest;
 use tracing::warn;
 
 use crate::node::RaftNode;

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream;
-use pharos_model::watch::Latest;
 use pharos_model::{Clock, Feature, NodeId, PartitionId};
 use pharos_rpc::peers::Peers;
 use pharos_wal::entry::{GroupId, META_GROUP, partition_of};
+use pharos_watch::Latest;
 
 use super::messages::{self, Report};
 use crate::agreed_clock::AgreedClock;

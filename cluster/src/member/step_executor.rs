@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use pharos_model::PartitionId;
-use pharos_model::watch::Latest;
 use pharos_wal::entry::{GroupId, META_GROUP, partition_of};
+use pharos_watch::Latest;
 
 use super::messages::{StepGuard, StepRequest};
 use crate::group::{ConfigPosition, Group};

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use pharos_model::causes::with_causes;
-use pharos_model::watch::{Latest, TakeLatest};
 use pharos_model::{Clock, Feature, NodeId};
+use pharos_watch::{Latest, TakeLatest};
 use tokio::time::timeout;
 use tracing::{debug, info};
 

@@ -16,7 +16,6 @@ use bytes::Bytes;
 use futures::future::join_all;
 use parking_lot::Mutex;
 use pharos_fs::sim::Sim;
-use pharos_model::watch::Latest;
 use pharos_model::{NodeId, PartitionId};
 use pharos_rpc::metrics::RpcMetrics;
 use pharos_rpc::options::RpcOptions;
@@ -24,6 +23,7 @@ use pharos_rpc::peers::{ByteStream, CallError, Method, Service};
 use pharos_rpc::protocol::Versions;
 use pharos_rpc::tls::Security;
 use pharos_rpc::transport::memory::Memory;
+use pharos_watch::Latest;
 use prometheus::Registry;
 use tokio::sync::watch;
 

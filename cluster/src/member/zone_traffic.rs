@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use pharos_model::watch::Latest;
 use pharos_rpc::Network;
+use pharos_watch::Latest;
 
 use crate::node::RaftNode;
 

@@ -12,8 +12,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use pharos_model::watch::Latest;
 use pharos_model::{Feature, NodeId, PartitionId, TenantId};
+use pharos_watch::Latest;
 use tokio::sync::watch;
 
 use super::command::{Bootstrap, Command, CommandResult, FirstMember, ManifestPointer, ManifestRow, PartitionMove};

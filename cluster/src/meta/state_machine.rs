@@ -7,7 +7,7 @@ use bytes::Bytes;
 use parking_lot::RwLock;
 use pharos_fs::FileSystem;
 use pharos_model::PartitionId;
-use pharos_model::watch::Latest;
+use pharos_watch::Latest;
 use tokio::sync::watch;
 
 use super::backfills::Backfills;

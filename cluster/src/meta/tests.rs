@@ -7,8 +7,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use pharos_fs::FileSystem;
 use pharos_fs::sim::Sim;
-use pharos_model::watch::{Latest, TakeLatest};
 use pharos_model::{NodeId, PartitionId};
+use pharos_watch::{Latest, TakeLatest};
 use prometheus::Registry;
 use proptest::prelude::*;
 

@@ -10,9 +10,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 
-use pharos_model::watch::Latest;
 use pharos_model::{Era, NodeId};
 use pharos_rpc::protocol::{PROTOCOL, PROTOCOL_OLDEST};
+use pharos_watch::Latest;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use pharos_model::PartitionId;
-use pharos_model::watch::Latest;
 use pharos_wal::entry::{GroupId, META_GROUP, group_of};
+use pharos_watch::Latest;
 use tokio::time::{Instant, sleep};
 
 use super::RaftNode;

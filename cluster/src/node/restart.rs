@@ -12,9 +12,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{StreamExt, stream};
-use pharos_model::watch::Latest;
 use pharos_model::{Feature, NodeId, PartitionId};
 use pharos_wal::entry::{LogId, group_of};
+use pharos_watch::Latest;
 use tracing::{info, warn};
 
 use super::{BoxError, NodeError, RaftNode, blocking};

@@ -12,10 +12,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use pharos_fs::FileSystem;
-use pharos_model::watch::Latest;
 use pharos_model::{Clock, Era, NodeId, PartitionId};
 use pharos_wal::entry::{LogId, META_GROUP, group_of};
 use pharos_wal::{Log, LogOptions};
+use pharos_watch::Latest;
 
 use super::{BoxError, NodeDir, NodeError, OpenPartition, RemovePartition, blocking};
 use crate::generation::Generation;

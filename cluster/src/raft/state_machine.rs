@@ -9,9 +9,9 @@ use bytes::Bytes;
 use openraft::storage::SnapshotMeta;
 use openraft::{BasicNode, EntryPayload, StoredMembership};
 use parking_lot::Mutex;
-use pharos_model::watch::Latest;
 use pharos_model::{Clock, NodeId};
 use pharos_wal::entry;
+use pharos_watch::Latest;
 use tokio::sync::watch;
 
 use super::TypeConfig;

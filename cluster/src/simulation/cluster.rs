@@ -9,7 +9,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use pharos_fs::sim::Sim as Disk;
 use pharos_model::PartitionId;
-use pharos_model::watch::Latest;
+use pharos_watch::Latest;
 use tokio::sync::watch;
 use turmoil::Sim;
 

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
 
 use pharos_model::Era;
-use pharos_model::watch::Latest;
+use pharos_watch::Latest;
 use tokio::time::sleep;
 
 use crate::meta::{EraChange, MetaError, Topology};

@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use pharos_model::watch::Latest;
 use pharos_model::{NodeId, PartitionId};
+use pharos_watch::Latest;
 
 use super::host::SimHost;
 use crate::group::{Group, GroupStatus};

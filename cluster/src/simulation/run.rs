@@ -4,8 +4,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use pharos_model::watch::Latest;
 use pharos_model::{NodeId, PartitionId};
+use pharos_watch::Latest;
 
 use super::checks;
 use super::cluster::SimCluster;

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::join_all;
 use pharos_model::PartitionId;
-use pharos_model::watch::Latest;
+use pharos_watch::Latest;
 
 use super::cluster::SimCluster;
 use super::host::SimHost;

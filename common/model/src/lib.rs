@@ -36,7 +36,6 @@ pub mod summary;
 pub mod supervisor;
 pub mod tenant;
 pub mod text;
-pub mod watch;
 
 pub use clock::Clock;
 pub use feature::Feature;

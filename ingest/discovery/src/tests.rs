@@ -23,8 +23,8 @@ use pharos_config::load::parse;
 use pharos_fs::Disk;
 use pharos_http_client::EnvironmentProxies;
 use pharos_model::clock::SystemClock;
-use pharos_model::watch::Latest;
 use pharos_test_server::{TestServer, respond};
+use pharos_watch::Latest;
 use prometheus::Registry;
 use tokio::net::UdpSocket;
 

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use pharos_config::ScrapeConfig;
 use pharos_discovery::TargetSets;
 use pharos_http_client::ClientError;
-use pharos_model::watch::TakeLatest;
+use pharos_watch::TakeLatest;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::{Duration, Instant, sleep_until, timeout};

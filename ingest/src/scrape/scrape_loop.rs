@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use pharos_config::ScrapeConfig;
 use pharos_http_client::HttpClient;
 use pharos_model::TimestampMs;
-use pharos_model::watch::TakeLatest;
+use pharos_watch::TakeLatest;
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep_until};
 use tracing::{debug, warn};

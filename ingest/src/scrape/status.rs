@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use pharos_config::ScrapeConfig;
-use pharos_model::watch::Latest;
 use pharos_model::{Metadata, TenantId, TimestampMs, tenant};
+use pharos_watch::Latest;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 

@@ -8,7 +8,6 @@ use pharos_cluster::leader_router::{OnUnknownOutcome, SendOptions};
 use pharos_cluster::node::RaftNode;
 use pharos_cluster::tenant_ids;
 use pharos_model::causes::with_causes;
-use pharos_model::watch::Latest;
 use pharos_model::{Feature, Layout, Matcher, NodeId, PartitionId, TenantId, TimeRange};
 use pharos_replica::local_partitions::LocalPartitions;
 use pharos_replica::peer_request;
@@ -19,6 +18,7 @@ use pharos_storage::deletion::{DeleteError, Deletion};
 use pharos_storage::manifest::MatcherText;
 use pharos_storage::seal::HeadLogError;
 use pharos_storage::shipping::{Applied, DeletionMark, LogPosition, record_deletion};
+use pharos_watch::Latest;
 use serde::{Deserialize, Serialize};
 
 use crate::Admin;

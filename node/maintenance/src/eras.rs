@@ -10,10 +10,10 @@ use std::sync::Arc;
 
 use pharos_cluster::liveness::Liveness;
 use pharos_cluster::meta::{EraChange, MetaError, NextEra, Topology};
-use pharos_model::watch::Latest;
 use pharos_model::{BlockSpan, Clock, Era, NodeId, SpreadTarget, TenantId, TimestampMs};
 use pharos_replica::local_partitions::LocalPartitions;
 use pharos_replica::off_thread;
+use pharos_watch::Latest;
 use pharos_write::guard::MemoryGuard;
 use tokio::sync::watch;
 use tracing::info;

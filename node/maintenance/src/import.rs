@@ -6,7 +6,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use pharos_cluster::tenant_ids;
 use pharos_model::causes::with_causes;
-use pharos_model::watch::Latest;
 use pharos_model::{Era, Layout, Layouts, NodeId, PartitionId, Schedule, TenantId, TimeRange, TimestampMs};
 use pharos_replica::local_partitions::LocalPartitions;
 use pharos_replica::peers::{Empty, Handlers, client};
@@ -14,6 +13,7 @@ use pharos_replica::{empty_message, file_sizes, peer_request};
 use pharos_rpc::peers::CallError;
 use pharos_storage::import::Importer;
 use pharos_storage::manifest::{CommitError, Manifest};
+use pharos_watch::Latest;
 use serde::{Deserialize, Serialize};
 
 use crate::Admin;

@@ -15,13 +15,13 @@ use pharos_cluster::meta::{Documents, EraChange, MetaError, NextEra, RegistrySta
 use pharos_cluster::node::RaftNode;
 use pharos_config::{ByteSize, PromDuration};
 use pharos_model::causes::with_causes;
-use pharos_model::watch::Latest;
 use pharos_model::{Clock, Era, Feature, metrics};
 use pharos_replica::config::NodeConfig;
 use pharos_replica::off_thread;
 use pharos_storage::object::Bucket;
 use pharos_storage::receipt::StoreReceipt;
 use pharos_storage::restore::StateObjects;
+use pharos_watch::Latest;
 use prometheus::{IntCounter, IntGauge, Registry};
 use tokio::sync::watch;
 use tokio::time::sleep;

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use futures::{StreamExt, stream};
 use pharos_cluster::liveness::Liveness;
-use pharos_model::watch::Latest;
 use pharos_model::{Feature, PartitionId};
 use pharos_rpc::peers::CallError;
 use pharos_storage::manifest::PointerError;
 use pharos_storage::retention::FileSizes;
+use pharos_watch::Latest;
 use serde::{Deserialize, Serialize};
 use tracing::debug;
 

@@ -2,9 +2,9 @@
 
 use async_trait::async_trait;
 use pharos_cluster::meta::{self, MetaClient, SwapError};
-use pharos_model::watch::Latest;
 use pharos_model::{PartitionId, TenantId};
 use pharos_storage::manifest::{ManifestFormat, ManifestPointer, PointerError, PointerStore, SwapOutcome};
+use pharos_watch::Latest;
 
 /// A pointer store on the metadata group. Each pointer is a version and a string with the checksum and the key.
 #[derive(Debug)]

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use pharos_cluster::node::RaftNode;
-use pharos_model::watch::Latest;
 use pharos_model::{Feature, PartitionId};
 use pharos_storage::manifest::WriterTerm;
 use pharos_storage::shipping::{Leadership, Shipper, ShippingContext, ShippingStatus};
+use pharos_watch::Latest;
 use tokio::sync::watch;
 
 /// Timeout for confirming the leadership, and for applying the entries that were committed until then.

@@ -9,10 +9,10 @@ use pharos_cluster::node::RaftNode;
 use pharos_memory::MemoryBudget;
 use pharos_model::supervisor::Need;
 use pharos_model::tenant::ANONYMOUS;
-use pharos_model::watch::Latest;
 use pharos_model::{Feature, NodeId, metrics};
 use pharos_replica::peers::partition_locator::PartitionLocator;
 use pharos_replica::peers::{Message, Raw, client};
+use pharos_watch::Latest;
 use prometheus::{IntCounter, IntGauge, IntGaugeVec, Registry};
 
 use super::alertmanager::OwnAlertmanager;

@@ -12,8 +12,8 @@ use std::time::Duration;
 use pharos_alertmanager::mute::silence::Silence;
 use pharos_fs::{Disk, replace};
 use pharos_model::causes::with_causes;
-use pharos_model::watch::Latest;
 use pharos_replica::config::NodeConfig;
+use pharos_watch::Latest;
 use serde::{Deserialize, Serialize};
 use tracing::{info, warn};
 

@@ -12,8 +12,8 @@ use pharos_cluster::meta::{
     self, MetaClient, MetaError, SILENCE_BYTES_MAX, SILENCE_WRITES_MAX, SilenceWrite, TenantChange,
 };
 use pharos_maintenance::open_error::{OpenError, random_bytes};
-use pharos_model::watch::Latest;
 use pharos_model::{Clock, TenantId};
+use pharos_watch::Latest;
 use serde::{Deserialize, Serialize};
 use tracing::error;
 

@@ -9,13 +9,13 @@ use parking_lot::Mutex;
 use pharos_alertmanager::alertmanager::Peers;
 use pharos_cluster::meta::MemberState;
 use pharos_cluster::node as cluster;
-use pharos_model::watch::Latest;
 use pharos_model::{Feature, NodeId, TenantId};
 use pharos_replica::peers::client::{self, RESPONSE_TIMEOUT};
 use pharos_replica::peers::partition_locator::PartitionLocator;
 use pharos_replica::peers::{Empty, Raw};
 use pharos_replica::{peer_request, raw_message};
 use pharos_rpc::peers::CallError;
+use pharos_watch::Latest;
 use serde::{Deserialize, Serialize};
 use tracing::warn;
 

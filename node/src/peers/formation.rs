@@ -13,7 +13,7 @@ use pharos_cluster::meta::{MemberState, Topology};
 use pharos_cluster::node::RaftNode;
 use pharos_cluster::placement::replication_factor;
 use pharos_fs::FileSystem;
-use pharos_model::watch::Latest;
+use pharos_watch::Latest;
 use tokio::sync::watch;
 use tracing::{info, warn};
 

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use pharos_model::partition::NoReplica;
-use pharos_model::watch::Latest;
 use pharos_model::{Matcher, NodeId, PartitionId, SeriesFilter, TenantId, TimeRange};
 use pharos_query::QueryError;
 use pharos_query::read_plan::{ReadKind, ReadPlan};
@@ -19,6 +18,7 @@ use pharos_rpc::peers::CallError;
 use pharos_storage::datafile::FileCache;
 use pharos_storage::manifest::{Catalog, MatcherText};
 use pharos_storage::select::{HEAD_COPY_BYTES_MAX, HeadCopy};
+use pharos_watch::Latest;
 use prometheus::{IntCounter, Registry};
 use serde::{Deserialize, Serialize};
 

@@ -9,7 +9,6 @@ use futures::{StreamExt, TryStreamExt};
 use pharos_cluster::meta::NodeSpec;
 use pharos_cluster::node::RaftNode;
 use pharos_model::partition::NoReplica;
-use pharos_model::watch::Latest;
 use pharos_model::{Feature, NodeId, PartitionId, TenantId};
 use pharos_query::distributed::{
     ByteStream, Channels, InProcess, LocalAndRemote, Placement, PlacementSnapshot, Remote, Transport, Worker, WorkerId,
@@ -20,6 +19,7 @@ use pharos_replica::peers::client::{self, RESPONSE_TIMEOUT};
 use pharos_replica::peers::partition_locator::PartitionLocator;
 use pharos_replica::{peer_request, raw_message};
 use pharos_rpc::peers::Peers;
+use pharos_watch::Latest;
 use twox_hash::XxHash64;
 
 use crate::query_threads;

@@ -16,7 +16,7 @@ use pharos_ingest::scrape::{
 };
 use pharos_ingest::series_hash::SeriesHasher;
 use pharos_model::Clock;
-use pharos_model::watch::Latest;
+use pharos_watch::Latest;
 use prometheus::Registry;
 use tokio::sync::watch;
 

@@ -28,10 +28,10 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use pharos_cluster::liveness::Liveness;
-use pharos_model::watch::Latest;
 use pharos_model::{Clock, Feature, NodeId, PartitionId, TenantId, TimestampMs};
 use pharos_replica::local_partitions::LocalPartitions;
 use pharos_storage::partition::{LargestMetric, Partition};
+use pharos_watch::Latest;
 use prometheus::Registry;
 use tokio::sync::{Notify, watch};
 use tracing::{info, warn};

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use http::{Request, StatusCode};
 use pharos_cluster::member::Phase;
-use pharos_model::watch::Latest;
+use pharos_watch::Latest;
 use serde_json::json;
 use tokio::sync::watch;
 use tower::Service;

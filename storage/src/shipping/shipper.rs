@@ -13,8 +13,8 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 use pharos_model::causes::with_causes;
-use pharos_model::watch::Latest;
 use pharos_model::{PartitionId, TenantId, TimestampMs};
+use pharos_watch::Latest;
 use tokio::sync::{Mutex, Notify, watch};
 use tracing::{info, warn};
 

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use pharos_cluster::status::PartitionState;
 use pharos_fs::sim::Sim;
-use pharos_model::watch::Latest;
 use pharos_node::flags::{self, ServerFlags};
+use pharos_watch::Latest;
 use tokio::time::{sleep, timeout};
 
 use crate::host::{SimHost, World};

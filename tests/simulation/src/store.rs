@@ -16,7 +16,7 @@ use object_store::{
     PutMultipartOptions, PutOptions, PutPayload, PutResult, Result,
 };
 use parking_lot::Mutex;
-use pharos_model::watch::Latest;
+use pharos_watch::Latest;
 use tokio::sync::watch;
 use tokio::time::sleep;
 

@@ -1,8 +1,8 @@
 //! Tests of nodes whose disks were damaged while they were down.
 
-use pharos_model::watch::Latest;
 use pharos_wal::entry::GroupId;
 use pharos_wal::segment::{self, Scan, SegmentPosition};
+use pharos_watch::Latest;
 
 use super::*;
 use crate::meta::Cluster;

@@ -2,9 +2,9 @@
 
 mod broken_links;
 
-use pharos_model::watch::Latest;
 use pharos_wal::LogOptions;
 use pharos_wal::entry::{GroupId, group_of};
+use pharos_watch::Latest;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep};
 

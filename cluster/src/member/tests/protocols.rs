@@ -1,7 +1,7 @@
 //! Tests of rolling upgrades.
 
-use pharos_model::watch::Latest;
 use pharos_rpc::protocol::PROTOCOL;
+use pharos_watch::Latest;
 
 use super::*;
 

@@ -1,6 +1,6 @@
 //! Tests of draining, removing and replacing nodes.
 
-use pharos_model::watch::Latest;
+use pharos_watch::Latest;
 
 use super::*;
 

@@ -1,6 +1,6 @@
 //! Tests that silences are committed by a quorum and replicated to every node.
 
-use pharos_model::watch::Latest;
+use pharos_watch::Latest;
 
 use super::*;
 use crate::meta::{MetaError, SilenceError, SilenceWrite};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use pharos_model::Feature;
-use pharos_model::watch::Latest;
+use pharos_watch::Latest;
 use tokio::sync::watch;
 
 use super::{MetaClient, MetaError};

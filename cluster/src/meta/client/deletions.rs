@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use pharos_model::watch::Latest;
 use pharos_model::{Feature, TenantId};
+use pharos_watch::Latest;
 use tokio::sync::watch;
 
 use super::{MetaClient, MetaError};

@@ -1,8 +1,8 @@
 //! Reads and changes the eras and the tenant registry. Lookups use the local replica, and are linearizable only after
 //! [`MetaClient::refresh_layouts`].
 
-use pharos_model::watch::Latest;
 use pharos_model::{Feature, Layouts, Schedule, TenantId};
+use pharos_watch::Latest;
 use tokio::sync::watch;
 
 use super::{MetaClient, MetaError};

@@ -9,8 +9,8 @@ mod snapshots;
 mod transfers;
 
 use pharos_model::NodeId;
-use pharos_model::watch::Latest;
 use pharos_rpc::peers::Service;
+use pharos_watch::Latest;
 
 use super::*;
 use crate::group::RemovedVoters;

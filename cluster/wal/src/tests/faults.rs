@@ -1,7 +1,7 @@
 //! Tests of full disks, failing writes and syncs, and corruption.
 
 use pharos_model::NodeId;
-use pharos_model::watch::Latest;
+use pharos_watch::Latest;
 
 use super::*;
 use crate::record::{self, Frame, Kind};

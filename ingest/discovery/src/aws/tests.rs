@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
 
-use pharos_model::watch::TakeLatest;
 use pharos_test_server::{TestServer, respond};
+use pharos_watch::TakeLatest;
 
 use super::super::Discovery;
 use super::super::tests::mock_service::Service;

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use pharos_model::watch::Latest;
 use pharos_test_server::{Body, TestServer, respond, streamed};
+use pharos_watch::Latest;
 use serde_json::{Value, json};
 use tokio::sync::watch;
 

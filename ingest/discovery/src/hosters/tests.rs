@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
 
 use pharos_http_client::cloud::Clouds;
-use pharos_model::watch::TakeLatest;
 use pharos_test_server::{TestServer, respond};
+use pharos_watch::TakeLatest;
 
 use super::super::tests::mock_service::{Service, recorded_responses};
 use super::super::tests::promtool::{assert_labels, assert_recorded_labels};

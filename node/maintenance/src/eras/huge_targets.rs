@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use pharos_cluster::placement::REPLICATION_FACTOR_MAX;
 use pharos_model::causes::with_causes;
-use pharos_model::watch::Latest;
 use pharos_model::{Era, Feature, SpreadTarget, TenantId};
 use pharos_replica::off_thread;
+use pharos_watch::Latest;
 use tracing::{info, warn};
 
 use super::{EraRequest, Eras, Reshape, newest};

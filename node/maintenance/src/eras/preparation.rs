@@ -18,10 +18,10 @@ use pharos_cluster::node::RestartError;
 use pharos_cluster::placement::are_new_partitions_replicated;
 use pharos_cluster::proposer::ProposeError;
 use pharos_model::causes::with_causes;
-use pharos_model::watch::Latest;
 use pharos_model::{PartitionId, TimestampMs};
 use pharos_replica::fence::{self, EraEnd};
 use pharos_storage::manifest::CommitError;
+use pharos_watch::Latest;
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use pharos_cluster::meta::{DocumentError, Documents, MetaError, RETENTION_RECORD_DOCUMENT};
 use pharos_model::causes::with_causes;
-use pharos_model::watch::Latest;
 use pharos_model::{Clock, Feature, TimestampMs};
 use pharos_replica::config::NodeConfig;
 use pharos_replica::local_partitions::LocalPartitions;
 use pharos_storage::manifest::CommitError;
+use pharos_watch::Latest;
 use tokio::time::sleep;
 use tracing::{debug, info, warn};
 

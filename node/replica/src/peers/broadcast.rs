@@ -3,7 +3,7 @@
 use futures::future::join_all;
 use pharos_memory::Account;
 use pharos_model::NodeId;
-use pharos_model::watch::Latest;
+use pharos_watch::Latest;
 
 use crate::peers::client;
 use crate::peers::partition_locator::PartitionLocator;

@@ -9,9 +9,9 @@ use pharos_cluster::meta::Topology;
 use pharos_cluster::node::RaftNode;
 use pharos_cluster::quorum::QUORUM_SILENCE_MAX;
 use pharos_model::partition::NoReplica;
-use pharos_model::watch::Latest;
 use pharos_model::{NodeId, PartitionId};
 use pharos_rpc::peers::Peers;
+use pharos_watch::Latest;
 use tokio::sync::watch;
 
 /// Assigns partitions to nodes for reading, based on the placement that this node knows.

@@ -9,12 +9,12 @@ use pharos_cluster::meta::{Backfill, BackfillChange, BackfillProgress, BackfillS
 use pharos_model::causes::with_causes;
 use pharos_model::supervisor::{Need, catch_panic};
 use pharos_model::time::rfc3339;
-use pharos_model::watch::Latest;
 use pharos_model::{LabelSet, ReadScope, TenantId, TimeRange, TimestampMs, metrics};
 use pharos_query::QueryOptions;
 use pharos_replica::ownership::OwnedPartitions;
 use pharos_rules::manager::Leadership;
 use pharos_rules::replay::{Comparison, Replay, ReplayError};
+use pharos_watch::Latest;
 use prometheus::{IntCounter, IntGauge};
 use tokio::time::Instant;
 use tracing::{info, warn};

@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use pharos_memory::{Account, MemoryError};
 use pharos_model::histogram::{CounterResetHint, Span};
-use pharos_model::watch::Latest;
 use pharos_model::{Exemplar, Feature, FloatHistogram, LabelSet, Matcher, PartitionId, TenantId, TimeRange};
 use pharos_query::QueryError;
 use pharos_query::distributed::WorkerId;
@@ -14,6 +13,7 @@ use pharos_replica::local_partitions::{LayoutVersion, LocalPartitions};
 use pharos_replica::peer_request;
 use pharos_storage::index::stats::{DistinctValues, IndexStats, LabelValues};
 use pharos_storage::manifest::MatcherText;
+use pharos_watch::Latest;
 use serde::{Deserialize, Serialize};
 
 use super::{IndexQuery, IndexRequest, IndexResult, Newest, NewestValue, OfSeries, run_index_query};

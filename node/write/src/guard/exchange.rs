@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use pharos_model::watch::Latest;
 use pharos_model::{Feature, NodeId};
 use pharos_replica::peers::{Handlers, client, rejected};
 use pharos_replica::{empty_message, peer_request};
+use pharos_watch::Latest;
 use tokio::task::JoinError;
 use tokio::time::{sleep, timeout};
 

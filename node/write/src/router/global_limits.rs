@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use pharos_append::SampleBatch;
-use pharos_model::watch::Latest;
 use pharos_model::{Clock, TenantId};
+use pharos_watch::Latest;
 
 use super::WriteRouter;
 use super::candidates::Candidate;

@@ -7,9 +7,9 @@ use parking_lot::Mutex;
 use pharos_append::AppendError;
 use pharos_cluster::meta::{LayoutChange, MetaError, Registration};
 use pharos_model::causes::with_causes;
-use pharos_model::watch::Latest;
 use pharos_model::{Layouts, TenantId};
 use pharos_replica::fence::{self, Refusal};
+use pharos_watch::Latest;
 use tokio::time::{sleep, timeout};
 
 use super::routing::TenantRouting;

@@ -13,9 +13,9 @@ use pharos_discovery::{Discovery, DiscoveryMetrics};
 use pharos_fs::Disk;
 use pharos_ingest::scrape::check::{Relabelled, relabelled};
 use pharos_model::clock::SystemClock;
-use pharos_model::watch::Latest;
 use pharos_model::{LabelSet, duration};
 use pharos_node::{client_context, discovery_options, log};
+use pharos_watch::Latest;
 use prometheus::Registry;
 use serde_json::{Map, Value, json};
 

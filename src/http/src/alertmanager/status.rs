@@ -8,8 +8,8 @@ use axum::response::Response;
 use pharos_alertmanager::alertmanager::View;
 use pharos_alertmanager::api;
 use pharos_model::NodeId;
-use pharos_model::watch::Latest;
 use pharos_node::{AlertmanagerInstance, App, build_info};
+use pharos_watch::Latest;
 use serde_json::{Value, json};
 
 use super::super::params::UrlParams;

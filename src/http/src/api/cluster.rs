@@ -13,9 +13,9 @@ use pharos_cluster::member::STOP_LEASE_MAX;
 use pharos_cluster::meta::MemberChange;
 use pharos_cluster::status::{ClusterStatus, NodeName};
 use pharos_model::NodeId;
-use pharos_model::watch::Latest;
 use pharos_node::App;
 use pharos_node::config::{ConfigReport, differences};
+use pharos_watch::Latest;
 use serde_json::{Value, json};
 
 use super::super::error::{ApiError, ErrorType};

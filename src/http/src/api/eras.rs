@@ -8,9 +8,9 @@ use axum::response::Response;
 use pharos_maintenance::eras::{EraError, EraRequest, Reshape};
 use pharos_model::schedule::PARTITIONS_MAX;
 use pharos_model::tenant::ANONYMOUS;
-use pharos_model::watch::Latest;
 use pharos_model::{SpreadTarget, TenantId};
 use pharos_node::App;
+use pharos_watch::Latest;
 use serde_json::json;
 
 use super::super::error::{ApiError, ErrorType};

@@ -9,8 +9,8 @@ use axum::response::Response;
 use pharos_cluster::node::{PartitionRestart, PlanError, RestartError};
 use pharos_cluster::status::NodeName;
 use pharos_model::PartitionId;
-use pharos_model::watch::Latest;
 use pharos_node::App;
+use pharos_watch::Latest;
 use serde_json::json;
 
 use super::super::error::{ApiError, ErrorType};

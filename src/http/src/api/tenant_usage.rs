@@ -7,9 +7,9 @@ use axum::extract::State;
 use axum::response::Response;
 use pharos_model::TenantId;
 use pharos_model::tenant::ANONYMOUS;
-use pharos_model::watch::Latest;
 use pharos_node::App;
 use pharos_replica::off_thread;
+use pharos_watch::Latest;
 use serde_json::json;
 
 use super::super::error::ApiError;

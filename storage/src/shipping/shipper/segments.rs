@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use pharos_model::watch::Latest;
+use pharos_watch::Latest;
 
 use super::{Chain, ShipError, Shipper, Work};
 use crate::read::run_blocking;

@@ -1,6 +1,6 @@
 //! Tests of lagging followers, which catch up from the Raft log, or from a snapshot if the log has been purged.
 
-use pharos_model::watch::Latest;
+use pharos_watch::Latest;
 
 use super::*;
 

@@ -4,7 +4,7 @@ use pharos_cluster::generation::Generation;
 use pharos_cluster::meta::{EraChange, LayoutChange, Topology};
 use pharos_model::Era;
 use pharos_model::layout::SpreadTarget;
-use pharos_model::watch::Latest;
+use pharos_watch::Latest;
 
 use super::*;
 

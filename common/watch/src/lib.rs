@@ -1,7 +1,7 @@
 //! Reads a watch channel without handing out its lock.
 //!
 //! The guard that `borrow` returns lives until the end of the statement. If anything in that statement reads the channel
-//! again while a sender waits, both block for ever. `clippy.toml` therefore forbids `borrow` outside of this file.
+//! again while a sender waits, both block for ever. `clippy.toml` therefore forbids `borrow` outside of this crate.
 #![expect(clippy::disallowed_methods, reason = "no guard leaves these functions")]
 
 use tokio::sync::watch::{Receiver, Sender};

@@ -181,6 +181,8 @@ RESULTS = [
     ("SELECT -CASE WHEN value < 0 THEN 1 ELSE value END < 0 FROM spike WHERE isnan(value)", [[False]]),
     ("SELECT -x < 0 FROM (SELECT 1 AS x UNION ALL SELECT value FROM spike) t WHERE isnan(x)", [[False]]),
     ("SELECT sum(CASE value WHEN 0 THEN 1 ELSE 0 END), count(NOT value = 1) FROM ok", [[1, 1]]),
+    ("SELECT count(*) FROM ok WHERE value NOT IN (0, 1) AND value IN (value, 0)", [[0]]),
+    ("SELECT count(*) FROM ok WHERE job IN (lower(job), 'a', 'b', 'c') AND job IN (trim(job), 'd', 'e', 'f')", [[1]]),
     ("SELECT count(DISTINCT x), count(*) FROM (SELECT value AS x FROM ok UNION ALL SELECT -value FROM ok) t", [[1, 2]]),
 ]
 

@@ -4,6 +4,7 @@
 
 mod comparisons;
 mod conversion;
+mod lists;
 mod moving;
 mod names;
 mod nan;
@@ -35,12 +36,12 @@ pub(super) fn correct_casts(plan: LogicalPlan) -> Result<LogicalPlan> {
 
 /// Must run after types are coerced, because a `CASE` or a union has the type of its first branch until then. It must
 /// run before constants are folded.
-pub(super) fn correct_floats(plan: LogicalPlan) -> Result<LogicalPlan> {
+pub(super) fn correct_values(plan: LogicalPlan) -> Result<LogicalPlan> {
     let correct_operator = |mut operator: LogicalPlan| {
         if let LogicalPlan::Sort(sort) = &mut operator {
             sort.expr.iter_mut().for_each(|key| zeros::correct_key(&mut key.expr, sort.input.schema()));
         }
-        correct_terms(operator, |term, schema| Ok(nan::correct(zeros::correct(term, schema), schema)))
+        correct_terms(operator, |term, schema| Ok(nan::correct(zeros::correct(lists::correct(term)?, schema), schema)))
     };
     Ok(plan.transform_up_with_subqueries(correct_operator)?.data)
 }

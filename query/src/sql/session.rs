@@ -65,7 +65,7 @@ impl Session {
         };
         let logical = corrections::correct_casts(logical)?;
         let logical = state.analyzer().execute_and_check(logical, state.config_options(), |_, _| {})?;
-        let logical = state.optimizer().optimize(corrections::correct_floats(logical)?, &state, |_, _| {})?;
+        let logical = state.optimizer().optimize(corrections::correct_values(logical)?, &state, |_, _| {})?;
         let logical = logical.transform_up_with_subqueries(rewrite)?.data;
         let physical = state.query_planner().create_physical_plan(&logical, &state).await?;
         let plan = if is_explain { explanation(&*physical)? } else { physical };

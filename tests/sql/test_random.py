@@ -99,7 +99,8 @@ def test_random_statements(group: Servers) -> None:
         finally:
             stop.set()
     print(f"{dict(outcomes)}, at most {overrun:.2f} s after the deadline and {peak.result():.0f} MiB, {written.result()} writes")
-    assert not failures, "\n".join(failures[:30])
     assert peak.result() < MEMORY_MIB
     assert rows(node, "SELECT count(*) FROM steady") == [[written.result()]]
     eventually("no process computes", lambda: all(child["Threads"] == "2" for child in node.children()), seconds=10)
+    # This comes last, so that one wrong result does not hide the other outcomes of a long run.
+    assert not failures, "\n".join(failures[:30])

@@ -10,8 +10,8 @@ from urllib.parse import urlencode
 import pyarrow as pa
 import pyarrow.parquet
 import pytest
-from dataset import FORM, ask, rows
-from servers import Server, eventually
+from dataset import FORM, ask, load, rows, start
+from servers import Server, Servers, eventually
 
 CROSS = "FROM cpu a, cpu b, cpu c, cpu d"
 
@@ -77,7 +77,10 @@ def active(node: Server) -> Any:
 
 
 @pytest.mark.parametrize("condition", ["true", "a.value + b.value + c.value < -1000"])
-def test_a_huge_join_stops_at_the_timeout(node: Server, condition: str) -> None:
+def test_a_huge_join_stops_at_the_timeout(group: Servers, condition: str) -> None:
+    # On a fast machine, the join would reach the small memory limit of the shared node first.
+    [node] = start(group, 1, "--query.max-concurrency=1")
+    load([node])
     query = f"SELECT sum(a.value * b.value * c.value) FROM (SELECT value FROM cpu LIMIT 400) a, cpu b, cpu c WHERE {condition}"
     status, body = ask(node, query, timeout="300ms")
     assert (status, json.loads(body)["errorType"]) == (503, "timeout"), body

@@ -183,6 +183,8 @@ RESULTS = [
     ("SELECT sum(CASE value WHEN 0 THEN 1 ELSE 0 END), count(NOT value = 1) FROM ok", [[1, 1]]),
     ("SELECT count(*) FROM ok WHERE value NOT IN (0, 1) AND value IN (value, 0)", [[0]]),
     ("SELECT count(*) FROM ok WHERE job IN (lower(job), 'a', 'b', 'c') AND job IN (trim(job), 'd', 'e', 'f')", [[1]]),
+    ("SELECT count(*) FROM ok WHERE (ts AT TIME ZONE 'Asia/Kolkata')" + " + INTERVAL '1 hour'" * 12 + " = ts + INTERVAL '12 hours'", [[1]]),
+    (f"SELECT count(*) FROM ok WHERE -value IN (value + 1, {', '.join(map(str, range(5000)))})", [[1]]),
     ("SELECT count(DISTINCT x), count(*) FROM (SELECT value AS x FROM ok UNION ALL SELECT -value FROM ok) t", [[1, 2]]),
 ]
 

@@ -41,7 +41,7 @@ pub(super) fn correct_values(plan: LogicalPlan) -> Result<LogicalPlan> {
         if let LogicalPlan::Sort(sort) = &mut operator {
             sort.expr.iter_mut().for_each(|key| zeros::correct_key(&mut key.expr, sort.input.schema()));
         }
-        correct_terms(operator, |term, schema| Ok(nan::correct(zeros::correct(lists::correct(term)?, schema), schema)))
+        correct_terms(operator, |term, schema| Ok(nan::correct(lists::correct(zeros::correct(term, schema))?, schema)))
     };
     Ok(plan.transform_up_with_subqueries(correct_operator)?.data)
 }

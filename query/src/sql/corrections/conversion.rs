@@ -1,15 +1,19 @@
-//! The functions that corrections insert. Like a cast, each leaves the name of its argument unchanged.
+//! The functions that corrections insert. Like a cast, a conversion leaves the name of its argument unchanged.
 
 use std::sync::Arc;
 
 use arrow::array::timezone::Tz;
 use arrow::array::{ArrayRef, AsArray};
 use arrow::compute::cast;
-use arrow::datatypes::{DataType, Field, FieldRef, Float32Type, Float64Type, TimeUnit, TimestampNanosecondType};
+use arrow::compute::kernels::{cmp, numeric, zip};
+use arrow::datatypes::{
+    DataType, Field, FieldRef, Float32Type, Float64Type, IntervalUnit, TimeUnit, TimestampNanosecondType,
+};
 use chrono::{DateTime, Offset, TimeDelta, TimeZone};
 use datafusion::common::Result;
 use datafusion::logical_expr::{
-    ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
+    ColumnarValue, Expr, Operator, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
+    Volatility, create_udf,
 };
 
 use crate::table_scan::one_nan;
@@ -106,6 +110,29 @@ impl ScalarUDFImpl for Function {
     fn invoke_with_args(&self, call: ScalarFunctionArgs) -> Result<ColumnarValue> {
         self.0.apply(call.args[0].to_array(call.number_rows)?).map(ColumnarValue::Array)
     }
+}
+
+/// Adds an interval to the local time of `time`, or subtracts it.
+pub(super) fn local_sum(time: Expr, operator: Operator, interval: Expr, zone: Arc<str>) -> Expr {
+    let (zoned, span) = (nanoseconds(Some(&zone)), DataType::Interval(IntervalUnit::MonthDayNano));
+    let (to_local, from_local) = (Conversion::ToLocal(Arc::clone(&zone)), Conversion::FromLocal(zone));
+    let apply = move |args: &[ColumnarValue]| -> Result<ColumnarValue> {
+        let arrays = ColumnarValue::values_to_arrays(args)?;
+        let shift = |times: &ArrayRef| match operator {
+            Operator::Minus => numeric::sub(times, &arrays[1]),
+            _ => numeric::add(times, &arrays[1]),
+        };
+        let (instant, local) = (shift(&arrays[0])?, shift(&to_local.apply(Arc::clone(&arrays[0]))?)?);
+        // In the hour that the clocks repeat, only the instant shows which of the two is meant.
+        let agrees = cmp::eq(&to_local.apply(Arc::clone(&instant))?, &local)?;
+        Ok(ColumnarValue::Array(zip::zip(&agrees, &instant, &from_local.apply(local)?)?))
+    };
+    let args = vec![
+        datafusion::logical_expr::cast(time, zoned.clone()),
+        datafusion::logical_expr::cast(interval, span.clone()),
+    ];
+    let name = if operator == Operator::Minus { "local_difference" } else { "local_sum" };
+    create_udf(name, vec![zoned.clone(), span], zoned, Volatility::Immutable, Arc::new(apply)).call(args)
 }
 
 pub(super) fn nanoseconds(zone: Option<&Arc<str>>) -> DataType {

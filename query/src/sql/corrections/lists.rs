@@ -1,25 +1,30 @@
-//! Turns `IN` into comparisons if its list is not constant.
+//! Turns the items of an `IN` list that are not constant into comparisons.
 //!
 //! DataFusion combines two lists for one operand as if items that are written differently had different values. It
 //! would find no rows for `a IN (b, 1) AND a IN (c, 2)`.
 
 use datafusion::common::Result;
 use datafusion::common::tree_node::TreeNode;
+use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::utils::disjunction;
-use datafusion::logical_expr::{Expr, lit};
 
 pub(super) fn correct(term: Expr) -> Result<Expr> {
     let Expr::InList(membership) = term else { return Ok(term) };
     let varies =
         |part: &Expr| Ok(matches!(part, Expr::Column(_) | Expr::OuterReferenceColumn(..) | Expr::ScalarSubquery(_)));
-    let mut is_constant = true;
-    for item in &membership.list {
-        is_constant &= !item.exists(varies)?;
+    let (mut comparisons, mut constants) = (Vec::new(), Vec::new());
+    for item in membership.list {
+        if item.exists(varies)? {
+            comparisons.push((*membership.expr).clone().eq(item));
+        } else {
+            constants.push(item);
+        }
     }
-    if is_constant {
-        return Ok(Expr::InList(membership));
+    let Some(mut is_member) = disjunction(comparisons) else {
+        return Ok(membership.expr.in_list(constants, membership.negated));
+    };
+    if !constants.is_empty() {
+        is_member = is_member.or(membership.expr.in_list(constants, false));
     }
-    let comparisons = membership.list.into_iter().map(|item| (*membership.expr).clone().eq(item));
-    let is_member = disjunction(comparisons).unwrap_or(lit(false));
     Ok(if membership.negated { !is_member } else { is_member })
 }

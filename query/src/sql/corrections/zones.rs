@@ -8,12 +8,10 @@ use std::sync::Arc;
 
 use arrow::datatypes::DataType;
 use datafusion::common::{DFSchema, Result, plan_err};
-use datafusion::logical_expr::{
-    Between, BinaryExpr, Cast, Expr, ExprSchemable, Operator, TryCast, binary_expr, cast, when,
-};
+use datafusion::logical_expr::{Between, BinaryExpr, Cast, Expr, ExprSchemable, Operator, TryCast, cast};
 use datafusion::sql::sqlparser::ast::{self, Statement, visit_expressions};
 
-use super::conversion::{Conversion, nanoseconds};
+use super::conversion::{Conversion, local_sum, nanoseconds};
 use crate::sql::columns::UTC;
 use crate::sql::filters::text;
 
@@ -35,14 +33,9 @@ pub(super) fn correct(mut term: Expr, schema: &DFSchema) -> Result<Expr> {
             as_local_midnight(right, left);
             // DataFusion would add hours to the instant, which gives another local time across a change of the clocks.
             if matches!(op, Operator::Plus | Operator::Minus) && (is_interval(left) || is_interval(right)) {
-                let instant = binary_expr((**left).clone(), *op, (**right).clone());
-                let time: &mut Expr = if is_interval(left) { right.as_mut() } else { left.as_mut() };
+                let (time, interval) = if is_interval(left) { (right, left) } else { (left, right) };
                 if let Some(zone) = zone_of(time) {
-                    *time = Conversion::ToLocal(Arc::clone(&zone)).of(std::mem::take(time));
-                    // In the hour that the clocks repeat, only the instant shows which of the two is meant.
-                    let instant = cast(instant, nanoseconds(Some(&zone)));
-                    let agrees = Conversion::ToLocal(Arc::clone(&zone)).of(instant.clone()).eq(term.clone());
-                    return when(agrees, instant).otherwise(Conversion::FromLocal(zone).of(term));
+                    return Ok(local_sum(std::mem::take(time), *op, std::mem::take(interval), zone));
                 }
             }
         }

@@ -158,7 +158,8 @@ def main() -> None:
         print(f"{len(before)} samples before the loss; {len(missing)} are missing, the oldest from {loss_seconds:.0f} s before it")
         pushed = [at for labels, at in before if "pushed_seconds" in labels]
         assert all(pushed.count(at) == HISTOGRAMS for at in acknowledged if at < end), "an acknowledged histogram was not returned"
-        assert all(before.get(key) == value for key, value in after.items()), "the restored cluster returned a wrong sample"
+        wrong = [(key, before.get(key), value) for key, value in after.items() if before.get(key) != value]
+        assert not wrong, f"the restored cluster returned {len(wrong)} wrong samples, such as (key, before, after): {wrong[:5]}"
         assert loss_seconds <= LOSS_MAX_SECONDS and notifications
 
 

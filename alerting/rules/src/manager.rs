@@ -130,6 +130,8 @@ pub struct RuleManager {
     ports: Ports,
     running: Arc<Mutex<BTreeMap<Key, Arc<Running>>>>,
     all_rules: AlertingRules,
+    /// When the manager was created, by the monotonic clock.
+    started: Duration,
     /// Cancelled at shutdown. This also stops the tasks that wait to mark the series of removed groups as stale.
     stop: CancellationToken,
 }
@@ -143,7 +145,8 @@ struct Running {
 impl RuleManager {
     /// Creates a manager without groups.
     pub fn new(ports: Ports) -> Self {
-        Self { ports, running: Arc::default(), all_rules: AlertingRules::default(), stop: CancellationToken::new() }
+        let (started, stop) = (ports.clock.monotonic(), CancellationToken::new());
+        Self { ports, running: Arc::default(), all_rules: AlertingRules::default(), started, stop }
     }
 
     /// Replaces the configured groups. Calls must not overlap. Unchanged groups keep running. A changed group finishes
@@ -184,7 +187,8 @@ impl RuleManager {
     }
 
     fn start(&self, configured: ConfiguredGroup, settings: Arc<Settings>, state: Option<GroupState>) -> Running {
-        let runner = GroupRunner::new(self.ports.clone(), configured, settings, self.all_rules.clone(), state);
+        let (ports, all_rules) = (self.ports.clone(), self.all_rules.clone());
+        let runner = GroupRunner::new(ports, configured, settings, all_rules, self.started, state);
         let of_task = runner.clone();
         let run = self.ports.supervisor.run("rule-group", Need::Optional, move || of_task.clone().run());
         Running { runner, task: Mutex::new(Some(AbortOnDropHandle::new(tokio::spawn(run)))) }

@@ -46,6 +46,8 @@ pub(super) struct GroupRunner {
     all_rules: AlertingRules,
     slots: Slots,
     batches: Arc<Batches>,
+    /// When this node began to run rules, by the monotonic clock.
+    started: Duration,
     /// The group's state, or `None` while another node evaluates the group.
     known: Arc<Mutex<Option<KnownState>>>,
     stop: CancellationToken,
@@ -83,6 +85,7 @@ impl GroupRunner {
         configured: ConfiguredGroup,
         settings: Arc<Settings>,
         all_rules: AlertingRules,
+        started: Duration,
         state: Option<GroupState>,
     ) -> Self {
         let known = state.map(|state| KnownState { state, is_complete: true, at: ports.clock.now_ms() });
@@ -99,6 +102,7 @@ impl GroupRunner {
             all_rules,
             slots,
             batches,
+            started,
             known: Arc::default(),
             stop: CancellationToken::new(),
         };
@@ -188,6 +192,10 @@ impl GroupRunner {
         self.take_over_moved_rules(&mut state).await;
         // If the group has never been evaluated, its first evaluation is at the next slot.
         let mut last = state.slot.unwrap_or_else(|| self.slots.newest(self.now()));
+        if state.record_id.is_none() {
+            // After a restore, the series lack their newest samples, so an earlier slot may have had another result.
+            last = last.max(self.slots.newest(self.started_at()));
+        }
         let mut warned_of_clock = false;
         let ahead_max = AHEAD_MAX_MS.max(*interval_ms);
         while !self.stop.is_cancelled() {
@@ -310,12 +318,17 @@ impl GroupRunner {
 
     /// Evaluates the recording rules at missed slots, so that their series have no gap. The last evaluated slot is
     /// repeated too, because its samples may not have been written.
+    ///
+    /// Slots from before this node started stay empty. The cluster may have been down or may have lost samples then,
+    /// and a result from incomplete input would be stored for good.
     async fn catch_up(&self, state: &mut GroupState) {
         let Some(last) = state.slot else { return };
         let newest = self.slots.newest(self.now());
         // If the newest slot has not been evaluated, it is left to the regular evaluation of the whole group.
         let end = if newest == last { newest + self.configured.interval_ms } else { newest };
-        for slot in self.slots.between(last - 1, end, CATCH_UP_MAX) {
+        let (started_at, is_committed) = (self.started_at(), state.record_id.is_some());
+        let missed = self.slots.between(last - 1, end, CATCH_UP_MAX).into_iter();
+        for slot in missed.filter(|slot| *slot >= started_at || (*slot == last && is_committed)) {
             let before = state.rules.clone();
             self.ports
                 .context(&self.settings, &self.configured, &self.batches)
@@ -379,6 +392,10 @@ impl GroupRunner {
 
     fn now(&self) -> TimestampMs {
         self.ports.clock.now_ms()
+    }
+
+    fn started_at(&self) -> TimestampMs {
+        self.now() - self.ports.clock.monotonic().saturating_sub(self.started).as_millis() as i64
     }
 
     /// Waits for `time`, or until leadership may have changed or the runner is stopped.

@@ -256,3 +256,34 @@ async fn a_group_is_evaluated_after_the_clock_was_set_back() {
     let fires = |name: &str| (format!(r#"{{a="1", alertname="{name}"}}"#), true);
     assert_eq!(bench.notified(), [fires("A"), fires("B")]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn no_rule_is_evaluated_at_a_time_before_a_restore() {
+    let bench = Bench::with(Some(Arc::new(InMemoryLog::default())));
+    bench.apply("{record: r, expr: up}, {alert: A, expr: up}").await;
+    pass_slot(&bench).await;
+    bench.manager.stop().await;
+    bench.pass(65).await;
+    // A restore brings back the older samples, but not the state of rules.
+    let ports = Ports { log: Some(Arc::new(InMemoryLog::default())), ..bench.manager.ports.clone() };
+    let bench = Bench { manager: RuleManager::new(ports), ..bench };
+    bench.apply("{record: r, expr: up}, {alert: A, expr: up}").await;
+    bench.pass(1).await;
+    assert_eq!((bench.samples("r"), bench.samples("ALERTS")), (1, 1), "{:?}", bench.store.written("r"));
+    pass_slot(&bench).await;
+    assert_eq!((bench.samples("r"), bench.samples("ALERTS")), (2, 2));
+    assert!(bench.notified()[0].1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_outage_of_all_nodes_leaves_a_gap_in_recorded_series() {
+    let bench = Bench::with(Some(Arc::new(InMemoryLog::default())));
+    bench.apply("{record: r, expr: up}").await;
+    pass_slot(&bench).await;
+    bench.manager.stop().await;
+    bench.pass(65).await;
+    let bench = Bench { manager: RuleManager::new(bench.manager.ports.clone()), ..bench };
+    bench.apply("{record: r, expr: up}").await;
+    bench.pass(1).await;
+    assert_eq!(bench.samples("r"), 2, "only the newest slot is evaluated: {:?}", bench.store.written("r"));
+}

@@ -17,7 +17,7 @@ mod cluster;
 mod model;
 mod process;
 
-mod entropy;
+mod c_library;
 mod host;
 mod network;
 mod store;

@@ -22,6 +22,7 @@ use tracing::info;
 use self::disasters::{DiskCopies, Snapshot};
 use self::retention::Promise;
 use self::writes::Senders;
+use crate::c_library;
 use crate::cluster::{Cluster, Violation};
 use crate::model::Model;
 use crate::network::Link;
@@ -58,6 +59,7 @@ struct Run {
 pub(crate) fn run(plan: &Plan) -> Result<Summary, Violation> {
     let _running = Running::with_seed(plan.seed);
     fastrand::seed(plan.seed);
+    c_library::stop_real_time();
     let mut builder = Builder::new_current_thread();
     builder.enable_time().start_paused(true).rng_seed(RngSeed::from_bytes(&plan.seed.to_le_bytes()));
     let runtime = builder.build().expect("a runtime without I/O can be built");

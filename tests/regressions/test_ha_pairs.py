@@ -5,7 +5,8 @@ import json
 import time
 
 import pytest
-from samples import ADMIN, MINUTE, compressed, label_fields, metric, now, push_document, query, sample_fields, series, total
+from nodes import owner_of, start_with, store_flag, store_of, wait_until_shipped, wipe
+from samples import ADMIN, MINUTE, ONE_PARTITION, compressed, label_fields, metric, now, push_document, query, sample_fields, series, total
 from servers import eventually
 from wire import field
 
@@ -15,10 +16,17 @@ INTERVAL_MS = 250
 
 @pytest.fixture
 def server(group, pharos):
-    server = group.pharos(pharos, ADMIN).ready()
+    return accepting_pairs(group.pharos(pharos, ADMIN).ready())
+
+
+def accepting_pairs(server):
     push_document(server, "limits.yml", f"default: {{accept_ha_samples: true, ha_tracker_failover_timeout: {TIMEOUT_MS}ms}}")
-    eventually("the limits apply", lambda: b'"accept_ha_samples":true' in server.ask("GET", "/api/v1/user_limits")[1], 10)
+    wait_until_pairs_are_accepted(server)
     return server
+
+
+def wait_until_pairs_are_accepted(server):
+    eventually("the limits apply", lambda: b'"accept_ha_samples":true' in server.ask("GET", "/api/v1/user_limits")[1], 10)
 
 
 def sample(replica, name, at):
@@ -139,6 +147,20 @@ def test_a_delta_that_the_failed_server_counted_in_part_gets_an_error(server):
     eventually("the standby is elected", lambda: delta(server, 2, "n", at - 500, at + 500) == 200, 10)
     assert delta(server, 2, "n", at - 1500, at - 500) == 400
     assert total(server, "n_total") == 3
+
+
+def test_a_delta_that_a_restored_total_includes_in_part_gets_an_error(group, pharos):
+    """A restore loses the elections and the IDs, so the former standby was elected and all of its delta was counted."""
+    server = accepting_pairs(group.pharos(pharos, ADMIN, ONE_PARTITION, store_flag(group), "--object-store.ship-interval=1s").ready())
+    at = now() - 2000
+    assert delta(server, 1, "n", at - 1000, at) == 200
+    wait_until_shipped(server)
+    eventually("the limits are backed up", lambda: any("limits.yml" in path.read_text() for path in store_of(group).glob("state/*.jsonl")), 15)
+    wipe(server)
+    start_with(server, f"--object-store.restore-from={owner_of(store_of(group))}").ready()
+    wait_until_pairs_are_accepted(server)
+    assert [delta(server, 2, "n", end - 1000, end) for end in (at + 500, at + 1500)] == [400, 200]
+    assert total(server, "n_total") == 2
 
 
 def test_a_standby_does_not_keep_a_delta_for_ever_that_only_it_sends(server):

@@ -32,6 +32,14 @@ pub(super) fn tolerance_ms(origin: DeltaOrigin) -> i64 {
     TOLERANCE_MAX_MS.min(origin.interval_ms / 4)
 }
 
+/// Returns whether a delta may share some of its time with unknown deltas that end at `until_ms` or earlier.
+pub(super) fn reaches_back_to(until_ms: TimestampMs, ts: TimestampMs, origin: DeltaOrigin) -> bool {
+    match origin.start_ms(ts) {
+        Some(start_ms) => start_ms.saturating_add(tolerance_ms(origin)) < until_ms,
+        None => ts.saturating_sub(TOLERANCE_MAX_MS) <= until_ms,
+    }
+}
+
 /// Returns `None` if a start is missing, or if the counted deltas overlap each other, so that their starts mean nothing.
 fn by_intervals(counted: &[(TimestampMs, u64)], ts: TimestampMs, origin: DeltaOrigin) -> Option<Overlap> {
     let (start_ms, slack_ms) = (origin.start_ms(ts)?, tolerance_ms(origin));

@@ -10,7 +10,7 @@ use std::collections::HashMap;
 use pharos_append::DeltaOrigin;
 use pharos_model::TimestampMs;
 
-use super::delta_copies::{Overlap, overlap, tolerance_ms};
+use super::delta_copies::{Overlap, overlap, reaches_back_to, tolerance_ms};
 use crate::index::Slot;
 
 /// The number of IDs that the series of a head share equally, and the bounds on the share of one.
@@ -110,8 +110,19 @@ impl CountedDeltas {
             // The next delta of the elected server may cover the rest.
             Overlap::Part if origin.is_standby() && self.keys.last().is_some_and(|last| last.0 < ts) => Some(false),
             Overlap::Part => None,
-            Overlap::Nothing => (ts.saturating_sub(tolerance_ms(origin)) > self.forgotten_until_ms).then_some(false),
+            Overlap::Nothing => self.follows_forgotten(ts, origin).then_some(false),
         }
+    }
+
+    /// Returns whether a delta of an HA pair is after the forgotten deltas, which any server may have sent.
+    fn follows_forgotten(&self, ts: TimestampMs, origin: DeltaOrigin) -> bool {
+        let until_ms = self.forgotten_until_ms;
+        let reaches_back = |&(other_ms, id): &DeltaKey| {
+            other_ms > until_ms && DeltaOrigin::of(id).is_some_and(|other| reaches_back_to(until_ms, other_ms, other))
+        };
+        // If a counted delta reaches back too, the deltas of this series overlap anyway, and only their timestamps count.
+        ts.saturating_sub(tolerance_ms(origin)) > until_ms
+            && (!reaches_back_to(until_ms, ts, origin) || self.keys.iter().any(reaches_back))
     }
 
     pub(super) fn insert(&mut self, key: DeltaKey) {

@@ -23,8 +23,12 @@ fn count(partition: &Partition, samples: &[(i64, u64)]) -> (u64, Vec<RejectReaso
 
 /// Like [`count`], for a delta of one second from a server of an HA pair.
 fn count_from(source: u16, partition: &Partition, ts: i64, value: f64) -> (u64, Vec<RejectReason>) {
+    count_with(DeltaOrigin { source, interval_ms: 1_000 }, partition, ts, value)
+}
+
+fn count_with(origin: DeltaOrigin, partition: &Partition, ts: i64, value: f64) -> (u64, Vec<RejectReason>) {
     let mut builder = builder(0, &floats(&[(ts, value)]));
-    builder.identify_fresh(DeltaOrigin { source, interval_ms: 1_000 }.id(value.to_bits() % 1_000_003));
+    builder.identify_fresh(origin.id(value.to_bits() % 1_000_003));
     outcome(&partition.apply(&builder.finish()))
 }
 
@@ -157,6 +161,34 @@ fn a_source_counts_only_the_times_that_the_source_before_has_not() {
         assert_eq!(count_from(2, &partition, ts, value), (duplicates, vec![]), "{ts}");
     }
     assert_eq!(stored(&partition).values.last(), Some(&4_321.0));
+}
+
+#[test]
+fn a_source_counts_no_time_that_a_total_without_ids_may_include() {
+    // Each case is an interval, the timestamps that overlap the total, and the first one that does not.
+    for (interval_ms, overlapping, next) in [(1_000, [2_500, 2_899], 2_900), (0, [2_005, 2_100], 2_101)] {
+        let dir = tempfile::tempdir().unwrap();
+        let partition = open(dir.path()).partition;
+        let send = |source, ts, value| count_with(DeltaOrigin { source, interval_ms }, &partition, ts, value);
+        // A restore leaves such a total.
+        add(&partition, 0, &floats(&[(2_000, 1.0)]));
+        assert_eq!(send(2, overlapping[0], 7.0), (0, vec![UNDECIDABLE]));
+        assert_eq!(send(DeltaOrigin::STANDBY, overlapping[0], 7.0), (0, vec![UNDECIDABLE]));
+        assert_eq!(send(2, next, 20.0), (0, vec![]));
+        assert_eq!(send(2, overlapping[1], 7.0), (0, vec![UNDECIDABLE]));
+        assert_eq!(stored(&partition).values.last(), Some(&21.0));
+    }
+}
+
+#[test]
+fn deltas_that_all_have_one_start_are_still_counted_once_the_first_are_forgotten() {
+    let dir = tempfile::tempdir().unwrap();
+    let partition = open(dir.path()).partition;
+    for ts in [2_000, HOUR_MS / 2, HOUR_MS + 2_000, HOUR_MS + 3_000] {
+        let origin = DeltaOrigin { source: 1, interval_ms: ts - 1_000 };
+        assert_eq!(count_with(origin, &partition, ts, 1.0), (0, vec![]), "{ts}");
+    }
+    assert_eq!(stored(&partition).values.last(), Some(&4.0));
 }
 
 #[test]

@@ -93,6 +93,13 @@ pub struct SampleBatch {
     pub request: Option<Arc<WriteRequest>>,
 }
 
+impl SampleBatch {
+    /// Returns the timestamps of the fresh samples, and then those of the known ones.
+    pub fn timestamps(&self) -> impl Iterator<Item = TimestampMs> {
+        self.fresh.iter().map(|it| it.sample.ts).chain(self.known.iter().map(|it| it.ts))
+    }
+}
+
 /// The state that the batches of one request share, so that the sink judges the age of all their samples alike.
 #[derive(Debug)]
 pub struct WriteRequest {

@@ -237,7 +237,7 @@ impl WriteRouter {
         // A series that moves is stored era by era, or remote write could send its later samples first. A handle is
         // valid in only one era, so such a series has fresh samples.
         let is_divided = !batch.fresh.is_empty() || batch.is_delta;
-        let eras = if is_divided { route.routing.divide(times_of(batch)) } else { Vec::new() };
+        let eras = if is_divided { route.routing.divide(batch.timestamps()) } else { Vec::new() };
         if eras.is_empty() {
             return self.propose_together(batch, route, selection, outcome).await;
         }
@@ -259,7 +259,7 @@ impl WriteRouter {
         let (mut rules, selection) = (self.record_rules(batch, &selection, &route.routing), Arc::new(selection));
         // The total of a late delta is stored at a later timestamp, which must belong to the same partition.
         if rules.has_delta_ids
-            && let Some(ts) = times_of(batch).find(|ts| selection.times.is_none_or(|times| times.contains(*ts)))
+            && let Some(ts) = batch.timestamps().find(|ts| selection.times.is_none_or(|times| times.contains(*ts)))
         {
             rules.limits.max_timestamp_ms = rules.limits.max_timestamp_ms.min(route.routing.span_end_ms(ts));
         }
@@ -358,10 +358,6 @@ fn is_small(batch: &SampleBatch) -> bool {
     let label_bytes = || batch.fresh.iter().map(|fresh| fresh.labels.as_bytes().len()).sum::<usize>();
     batch.known.len() + batch.fresh.len() + batch.exemplars.len() <= SPLIT_INLINE_MAX
         && label_bytes() <= SPLIT_INLINE_LABEL_BYTES_MAX
-}
-
-fn times_of(batch: &SampleBatch) -> impl Iterator<Item = TimestampMs> {
-    batch.fresh.iter().map(|it| it.sample.ts).chain(batch.known.iter().map(|it| it.ts))
 }
 
 /// A partition's response to one part.

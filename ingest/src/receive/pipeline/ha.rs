@@ -61,10 +61,8 @@ impl Receiver {
         scratch: Scratch,
         total: &mut Total,
     ) -> Result<bool, WriteError> {
-        let batch = &decoded.batch;
-        let mut times = batch.known.iter().map(|it| it.ts).chain(batch.fresh.iter().map(|it| it.sample.ts));
         let oldest_ms = self.clock.now_ms() - AWAITED_DELTA_AGE_MAX_MS;
-        let may_wait = times.any(|ts| ts >= oldest_ms);
+        let may_wait = decoded.batch.timestamps().any(|ts| ts >= oldest_ms);
         let (summary, rejections) = self.append(tenant, decoded, scratch).await?;
         if may_wait && rejections.count(RejectReason::AwaitedDelta.reason()) > 0 {
             return Ok(true);

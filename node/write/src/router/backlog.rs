@@ -8,16 +8,16 @@ use std::sync::Arc;
 use pharos_append::{AppendError, AppendOutcome, RejectReason, SampleBatch, SamplePosition};
 use pharos_model::TimestampMs;
 
+use super::WriteRouter;
 use super::route::Route;
 use super::routing::TenantRouting;
 use super::split::Selection;
-use super::{WriteRouter, times_of};
 
 impl WriteRouter {
     /// Returns the oldest timestamp of a batch that is near a change. Its records measure age from no later than that.
     pub(super) fn backlog_from_ms(&self, batch: &SampleBatch, routing: &TenantRouting) -> Option<TimestampMs> {
         let now_ms = routing.has_changed_layout().then(|| self.clock.now_ms())?;
-        times_of(batch).filter(|ts| routing.is_near_change(*ts, now_ms)).min()
+        batch.timestamps().filter(|ts| routing.is_near_change(*ts, now_ms)).min()
     }
 
     /// Stores the samples near a change whose blocks are sealed. Without an out-of-order window, `outcome` has them as

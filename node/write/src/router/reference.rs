@@ -49,9 +49,8 @@ impl WriteRouter {
 
 /// Returns whether the newest sample of a batch can make its oldest sample too old.
 fn spans_more_than_window(batch: &SampleBatch, window_ms: i64) -> bool {
-    let times = batch.known.iter().map(|known| known.ts).chain(batch.fresh.iter().map(|fresh| fresh.sample.ts));
     let (oldest, newest) =
-        times.fold((TimestampMs::MAX, TimestampMs::MIN), |(min, max), ts| (min.min(ts), max.max(ts)));
+        batch.timestamps().fold((TimestampMs::MAX, TimestampMs::MIN), |(min, max), ts| (min.min(ts), max.max(ts)));
     let allowed_ms = if window_ms > 0 { window_ms } else { SealRule::default().in_order_slack_ms };
     newest.saturating_sub(oldest) > allowed_ms
 }

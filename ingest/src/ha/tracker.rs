@@ -61,7 +61,6 @@ pub(crate) enum Verdict {
 pub(crate) enum Treatment {
     Store,
     /// It is stored only if it is newer than its series, so that each series changes its replica at its own end.
-    /// For the delta of a standby, the store only reports whether it has counted the copy.
     Continue,
     Drop,
 }

@@ -26,9 +26,19 @@ pub(super) struct HaPart {
     pub(super) survey: Survey,
     /// One for each sender of the survey. The caller fills it before decoding.
     pub(super) verdicts: Vec<Verdict>,
-    /// Whether decoding yields only the samples that [continue](Treatment::Continue) their series, or all others.
-    pub(super) yields_continuations: bool,
+    pub(super) pass: Pass,
     pub(super) dropped: Deduplicated,
+}
+
+/// The samples that decoding a part yields.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Pass {
+    /// The store counts none of these, and only reports whether it has counted their copies.
+    StandbyDeltas,
+    /// The samples that [continue](Treatment::Continue) their series.
+    Continuations,
+    /// All others that are not dropped. This pass must be the last one.
+    Rest,
 }
 
 impl HaPart {
@@ -53,31 +63,35 @@ impl HaPart {
             ts_max,
             survey,
             verdicts: Vec::new(),
-            yields_continuations: false,
+            pass: Pass::Rest,
             dropped: Deduplicated::default(),
         })
     }
 
-    pub(super) fn has_continuations(&self) -> bool {
-        let mut senders = self.survey.senders.iter().zip(&self.verdicts);
-        senders.any(|(sender, verdict)| {
-            if self.is_delta {
-                matches!(verdict, Verdict::Standby)
-            } else {
-                verdict.may_continue(sender.sent.oldest_ms)
-            }
-        })
+    pub(super) fn has_standby_deltas(&self) -> bool {
+        self.is_delta && self.verdicts.iter().any(|verdict| matches!(verdict, Verdict::Standby))
     }
 
-    fn treatment(&self, series: &HaSeries, ts: TimestampMs) -> Treatment {
+    pub(super) fn has_continuations(&self) -> bool {
+        let mut senders = self.survey.senders.iter().zip(&self.verdicts);
+        !self.is_delta && senders.any(|(sender, verdict)| verdict.may_continue(sender.sent.oldest_ms))
+    }
+
+    /// Returns the pass that yields a sample, or `None` if the sample is dropped.
+    fn pass_of(&self, series: &HaSeries, ts: TimestampMs) -> Option<Pass> {
+        if ts > self.ts_max {
+            return Some(Pass::Rest);
+        }
         let replica = &self.survey.senders[series.sender].replica;
         let verdict = &self.verdicts[series.sender];
+        // Only the head can tell whether another server has counted a delta.
+        if self.is_delta && matches!(verdict, Verdict::Standby) {
+            return Some(Pass::StandbyDeltas);
+        }
         match verdict.treatment(replica, series.hash, ts, series.newest_ms) {
-            _ if ts > self.ts_max => Treatment::Store,
-            // Only the head can tell whether another server has counted a delta, so none is dropped here.
-            Treatment::Continue if self.is_delta => Treatment::Store,
-            Treatment::Drop if self.is_delta && matches!(verdict, Verdict::Standby) => Treatment::Continue,
-            treatment => treatment,
+            Treatment::Continue if !self.is_delta => Some(Pass::Continuations),
+            Treatment::Continue | Treatment::Store => Some(Pass::Rest),
+            Treatment::Drop => None,
         }
     }
 
@@ -95,8 +109,8 @@ impl HaPart {
             let ts = read_times(&mut fields, tag)?.map(|times| times.ts);
             let is_kept = match (ts, &self.verdicts[series.sender]) {
                 (None, _) => tag.at != series.replica_label_at,
-                (Some(ts), _) if self.yields_continuations => {
-                    tag.field != EXEMPLARS && self.treatment(series, ts) == Treatment::Continue
+                (Some(ts), _) if self.pass != Pass::Rest => {
+                    tag.field != EXEMPLARS && self.pass_of(series, ts) == Some(self.pass)
                 }
                 (Some(_), Verdict::Undecided) => false,
                 (Some(_), Verdict::Refused(reason)) => {
@@ -109,11 +123,11 @@ impl HaPart {
                     is_kept
                 }
                 (Some(ts), _) => {
-                    let treatment = self.treatment(series, ts);
+                    let pass = self.pass_of(series, ts);
                     let dropped =
                         if tag.field == HISTOGRAMS { &mut self.dropped.histograms } else { &mut self.dropped.floats };
-                    *dropped += usize::from(treatment == Treatment::Drop);
-                    treatment == Treatment::Store
+                    *dropped += usize::from(pass.is_none());
+                    pass == Some(Pass::Rest)
                 }
             };
             has_data |= is_kept && ts.is_some();
@@ -142,7 +156,7 @@ impl Decode for HaPart {
         let (mut copied, mut filtered) = (0, Vec::new());
         let all_series = std::mem::take(&mut self.survey.series);
         for series in &all_series {
-            if !self.yields_continuations {
+            if self.pass == Pass::Rest {
                 buffer.extend_from_slice(&self.body[copied..series.at]);
             }
             copied = series.fields.end;
@@ -151,11 +165,11 @@ impl Decode for HaPart {
                 put_bytes(buffer, TIMESERIES, &filtered);
             }
         }
-        if self.yields_continuations {
-            self.survey.series = all_series;
-        } else {
+        if self.pass == Pass::Rest {
             buffer.extend_from_slice(&self.body[copied..]);
             *rejections = std::mem::take(&mut self.rejections);
+        } else {
+            self.survey.series = all_series;
         }
         Ok(buffer)
     }

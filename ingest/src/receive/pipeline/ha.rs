@@ -8,7 +8,7 @@ use pharos_model::{TenantId, TimestampMs};
 
 use super::{Receiver, RequestPermit};
 use crate::ha::Verdict;
-use crate::receive::deduplicate::HaPart;
+use crate::receive::deduplicate::{HaPart, Pass};
 use crate::receive::response::Total;
 use crate::receive::{Decode, Decoded, HaRules, RequestMemory, Scratch, WriteError, WriteSummary};
 
@@ -30,23 +30,26 @@ impl Receiver {
     ) -> Result<(D, Result<Decoded, WriteError>, Scratch), WriteError> {
         let (request, mut part) =
             self.next_ha_part(&permit.tenant, rules, request, memory.clone(), ts_max, total).await?;
+        if part.has_standby_deltas() {
+            part.pass = Pass::StandbyDeltas;
+            let (decoded, scratch);
+            (part, decoded, scratch) = self.decode(permit, part, memory.clone(), ts_max).await?;
+            let decoded = decoded?;
+            if self.has_waiting_deltas(&permit.tenant, decoded, scratch, total).await? {
+                total.retry.get_or_insert(WriteError::AwaitsDelta);
+                report_waiting_deltas(&permit.tenant, rules, &mut part).await;
+            }
+        }
         if part.has_continuations() {
-            part.yields_continuations = true;
+            part.pass = Pass::Continuations;
             let (decoded, scratch);
             (part, decoded, scratch) = self.decode(permit, part, memory.clone(), ts_max).await?;
             let mut decoded = decoded?;
-            if decoded.batch.is_delta {
-                if self.has_waiting_deltas(&permit.tenant, decoded, scratch, total).await? {
-                    total.retry.get_or_insert(WriteError::AwaitsDelta);
-                    report_waiting_deltas(&permit.tenant, rules, &mut part).await;
-                }
-            } else {
-                decoded.batch.in_order_only = true;
-                permit.submitted.add(decoded.samples - decoded.rejections.samples);
-                total.add(self.store(&permit.tenant, decoded, scratch).await)?;
-            }
-            part.yields_continuations = false;
+            decoded.batch.in_order_only = true;
+            permit.submitted.add(decoded.samples - decoded.rejections.samples);
+            total.add(self.store(&permit.tenant, decoded, scratch).await)?;
         }
+        part.pass = Pass::Rest;
         let (part, decoded, scratch) = self.decode(permit, part, memory, ts_max).await?;
         self.metrics.deduplicated.inc_by((part.dropped.floats + part.dropped.histograms) as u64);
         total.add_deduplicated(part.dropped);

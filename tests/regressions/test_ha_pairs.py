@@ -167,6 +167,7 @@ def test_a_standby_does_not_keep_a_delta_for_ever_that_only_it_sends(server):
     at = now() - 16 * MINUTE
     assert delta(server, 1, "shared", at - 1000, at) == 200
     assert delta(server, 2, "own", at - 1000, at) == 400
+    assert metric(server, "pharos_ha_expired_deltas_total") == 1
 
 
 def test_an_exporter_that_is_ahead_costs_other_series_no_late_samples(server):

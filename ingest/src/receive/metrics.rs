@@ -15,6 +15,7 @@ pub struct Metrics {
     pub(super) stale: IntCounter,
     pub(super) dropped_metadata: IntCounter,
     pub(super) deduplicated: IntCounter,
+    pub(super) expired_deltas: IntCounter,
     pub(super) in_flight: IntGauge,
     pub(super) cache_bytes: IntGauge,
 }
@@ -64,6 +65,10 @@ impl Metrics {
             deduplicated: counter(
                 "pharos_ha_deduplicated_samples_total",
                 "Samples that were dropped because the other server of their HA pair owns their time.",
+            )?,
+            expired_deltas: counter(
+                "pharos_ha_expired_deltas_total",
+                "Deltas of a standby that were rejected because the elected server had not sent them within 15 minutes.",
             )?,
             in_flight: gauge(
                 "pharos_remote_write_in_flight_requests",

@@ -67,9 +67,11 @@ impl Receiver {
         let oldest_ms = self.clock.now_ms() - AWAITED_DELTA_AGE_MAX_MS;
         let may_wait = decoded.batch.timestamps().any(|ts| ts >= oldest_ms);
         let (summary, rejections) = self.append(tenant, decoded, scratch).await?;
-        if may_wait && rejections.count(RejectReason::AwaitedDelta.reason()) > 0 {
+        let awaited = rejections.count(RejectReason::AwaitedDelta.reason());
+        if may_wait && awaited > 0 {
             return Ok(true);
         }
+        self.metrics.expired_deltas.inc_by(awaited as u64);
         self.metrics.deduplicated.inc_by(summary.duplicates as u64);
         let (samples, histograms) = (rejections.samples, rejections.histograms);
         total.add(self.write_result(WriteSummary { samples, histograms, ..WriteSummary::default() }, rejections))?;

@@ -11,7 +11,7 @@ use pharos_model::{LabelSet, Matcher, TimeRange, TimestampMs};
 
 use super::group::Group;
 
-/// The result of a rule's expression.
+/// The result of a rule's expression, or of a query in one of its templates.
 #[derive(Debug)]
 pub struct RuleInput {
     pub elements: Vec<Element>,
@@ -23,12 +23,7 @@ pub struct RuleInput {
 pub trait Store: fmt::Debug + Send + Sync {
     /// Evaluates an expression. The query must see everything that was written before the call, or fail. A scalar is
     /// returned as an element without labels.
-    fn query<'a>(&'a self, expression: &'a str, at: TimestampMs) -> BoxFuture<'a, Result<Vec<Element>, String>>;
-
-    /// Evaluates the expression of a rule like [`Store::query`], and also reports whether a limit has hidden samples.
-    fn query_rule<'a>(&'a self, expression: &'a str, at: TimestampMs) -> BoxFuture<'a, Result<RuleInput, String>> {
-        Box::pin(async move { Ok(RuleInput { elements: self.query(expression, at).await?, lookback_warning: None }) })
-    }
+    fn query<'a>(&'a self, expression: &'a str, at: TimestampMs) -> BoxFuture<'a, Result<RuleInput, String>>;
 
     /// Returns a view for a batch of independent rules, which may share reads between them. The view sees everything
     /// that was written before the call, but not necessarily later writes. Returns `None` if there is no benefit.

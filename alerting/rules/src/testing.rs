@@ -16,7 +16,7 @@ use pharos_model::{LabelSet, Matcher, TimeRange, TimestampMs};
 use crate::record::{Command, GroupKey, Record, ReplicatedGroup};
 use crate::snapshot::{ApplyResult, ReplicatedGroups};
 use crate::state_log::{StateLog, WriteError};
-use crate::store::{NewSample, RejectedSample, Store};
+use crate::store::{NewSample, RejectedSample, RuleInput, Store};
 
 type Series = BTreeMap<LabelSet, BTreeMap<TimestampMs, Point>>;
 
@@ -63,7 +63,7 @@ impl Metrics {
 
 impl Store for Metrics {
     /// Returns the newest sample of each series that is not stale.
-    fn query<'a>(&'a self, expression: &'a str, at: TimestampMs) -> BoxFuture<'a, Result<Vec<Element>, String>> {
+    fn query<'a>(&'a self, expression: &'a str, at: TimestampMs) -> BoxFuture<'a, Result<RuleInput, String>> {
         Box::pin(async move {
             match expression {
                 "broken" => return Err("no such thing".to_owned()),
@@ -81,7 +81,8 @@ impl Store for Metrics {
             let of_name = all.iter().filter(|(labels, _)| labels.metric_name() == Some(expression));
             let newest = of_name.filter_map(|(labels, samples)| Some((labels, samples.range(..=at).next_back()?.1)));
             let there = newest.filter(|(_, point)| !is_stale(point.float()));
-            Ok(there.map(|(labels, point)| Element { labels: labels.clone(), point: point.clone() }).collect())
+            let elements = there.map(|(labels, point)| Element { labels: labels.clone(), point: point.clone() });
+            Ok(RuleInput { elements: elements.collect(), lookback_warning: None })
         })
     }
 

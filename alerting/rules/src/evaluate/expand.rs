@@ -135,7 +135,7 @@ impl<'a> TemplateExpander<'a> {
                         }
                         _ => store.query(&query, self.at).await,
                     };
-                    self.query_results.put(query, result);
+                    self.query_results.put(query, result.map(|input| input.elements));
                 }
             }
         }

@@ -77,7 +77,7 @@ impl EvaluationContext<'_> {
         store: &dyn Store,
     ) -> Result<Outcome, RuleError> {
         let EvaluationSlot { group, slot } = now;
-        let input = store.query_rule(rule.source(), now.samples()).await.map_err(RuleError::Store)?;
+        let input = store.query(rule.source(), now.samples()).await.map_err(RuleError::Store)?;
         let (result, mut next) =
             (input.elements, RuleState { lookback_warning: input.lookback_warning, ..state.clone() });
         let elements = match rule {

@@ -19,7 +19,7 @@ use crate::RuleError;
 use crate::alert::{self, ActiveAlert, Alert, Alerts};
 use crate::evaluate::{EvaluationContext, TemplateExpander};
 use crate::group::AlertingRule;
-use crate::store::{NewSample, RejectedSample, Store};
+use crate::store::{NewSample, RejectedSample, RuleInput, Store};
 
 /// Maximum size of the labels and annotations that one evaluation expands.
 const EXPANDED_BYTES_MAX: usize = 16 << 20;
@@ -181,14 +181,14 @@ struct TemplateStore<'a> {
 }
 
 impl Store for TemplateStore<'_> {
-    fn query<'a>(&'a self, expression: &'a str, at: TimestampMs) -> BoxFuture<'a, Result<Vec<Element>, String>> {
+    fn query<'a>(&'a self, expression: &'a str, at: TimestampMs) -> BoxFuture<'a, Result<RuleInput, String>> {
         let query =
             self.history.query(expression, Steps { start_ms: at, interval_ms: 1, count: 1 }, self.overlay.clone());
         Box::pin(async move {
             let result = query.await.map_err(|error| error.to_string())?;
             let element =
                 |(at, point): &(usize, Point)| Element { labels: result.series[*at].clone(), point: point.clone() };
-            Ok(result.steps[0].iter().map(element).collect())
+            Ok(RuleInput { elements: result.steps[0].iter().map(element).collect(), lookback_warning: None })
         })
     }
 

@@ -48,7 +48,7 @@ impl Run<'_> {
         if outcome.is_complete {
             for expected in &test.expressions {
                 let at = test.start + expected.at_ms;
-                let result = store.query(&expected.expression, at).await;
+                let result = store.query(&expected.expression, at).await.map(|input| input.elements);
                 outcome.failures.extend(expressions::failure(expected, result, self.is_fuzzy));
             }
         }

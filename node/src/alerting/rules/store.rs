@@ -45,11 +45,7 @@ pub struct ClusterStore {
 }
 
 impl Store for ClusterStore {
-    fn query<'a>(&'a self, expression: &'a str, at: TimestampMs) -> BoxFuture<'a, Result<Vec<Element>, String>> {
-        Box::pin(async move { Ok(self.query_rule(expression, at).await?.elements) })
-    }
-
-    fn query_rule<'a>(&'a self, expression: &'a str, at: TimestampMs) -> BoxFuture<'a, Result<RuleInput, String>> {
+    fn query<'a>(&'a self, expression: &'a str, at: TimestampMs) -> BoxFuture<'a, Result<RuleInput, String>> {
         Box::pin(async move {
             let (shared_scans, origin) = (self.shared_scans.clone(), self.origin.clone());
             let options = QueryOptions {

@@ -7,12 +7,12 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use pharos_model::clock::SystemClock;
 use pharos_model::number::format_g;
-use pharos_model::vector::{Element, Point};
+use pharos_model::vector::Point;
 use pharos_model::{LabelSet, TenantId, TimestampMs};
 use pharos_node::elements;
 use pharos_query::memory_source::{MemorySample, MemorySource};
 use pharos_query::{Engine, EngineOptions, QueryError, QueryOptions, Value};
-use pharos_rules::store::{NewSample, RejectedSample, Store};
+use pharos_rules::store::{NewSample, RejectedSample, RuleInput, Store};
 
 #[derive(Debug)]
 pub(super) struct MemoryStore {
@@ -35,8 +35,11 @@ impl MemoryStore {
 }
 
 impl Store for MemoryStore {
-    fn query<'a>(&'a self, expression: &'a str, at: TimestampMs) -> BoxFuture<'a, Result<Vec<Element>, String>> {
-        Box::pin(async move { elements(self.value(expression, at).await.map_err(|error| error.to_string())?) })
+    fn query<'a>(&'a self, expression: &'a str, at: TimestampMs) -> BoxFuture<'a, Result<RuleInput, String>> {
+        Box::pin(async move {
+            let value = self.value(expression, at).await.map_err(|error| error.to_string())?;
+            Ok(RuleInput { elements: elements(value)?, lookback_warning: None })
+        })
     }
 
     fn write(&self, samples: Vec<NewSample>) -> BoxFuture<'_, Result<Vec<RejectedSample>, String>> {

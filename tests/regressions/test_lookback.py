@@ -69,6 +69,9 @@ def test_an_uploaded_rule_says_that_its_range_was_cut(server):
     """The release recorded the sum of one hour in place of five, without a word."""
     small = {"X-Scope-OrgID": "small"}
     rules = [{"record": "long", "expr": "sum_over_time(orders[5h])"}, {"record": "short", "expr": "sum_over_time(orders[10m])"}]
+    for window in ("5h", "10m"):
+        annotations = {"orders": '{{ query "sum_over_time(orders[' + window + '])" | first | value }}'}
+        rules.append({"alert": f"Orders{window}", "expr": "vector(1)", "annotations": annotations})
     group = json.dumps({"name": "g", "interval": "1s", "rules": rules}).encode()
     assert server.ask("POST", "/mimir/prometheus/config/v1/rules/n", group, small)[0] == 202
 
@@ -76,5 +79,5 @@ def test_an_uploaded_rule_says_that_its_range_was_cut(server):
         groups = json.loads(server.ask("GET", "/mimir/prometheus/api/v1/rules", headers=small)[1])["data"]["groups"]
         return [(rule["health"], rule.get("lastError", "")) for group in groups for rule in group["rules"]]
 
-    eventually("the rules are evaluated", lambda: [health for health, _ in states()] == ["ok", "ok"], 30)
-    assert states() == [("ok", WARNING), ("ok", "")]
+    eventually("the rules are evaluated", lambda: [health for health, _ in states()] == ["ok"] * len(rules), 30)
+    assert states() == [("ok", WARNING), ("ok", ""), ("ok", WARNING), ("ok", "")]

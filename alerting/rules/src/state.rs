@@ -41,7 +41,7 @@ pub struct RuleState {
     pub(crate) failing_since: Option<TimestampMs>,
     /// The error of a template that failed in the last evaluation, and was replaced by an error text.
     pub template_error: Option<String>,
-    /// The warning that the last evaluation could not read all samples that the expression selects.
+    /// The warning that the last evaluation could not read all samples that the expression or a template selects.
     pub lookback_warning: Option<String>,
     /// Which limit kept the last evaluation from adding alerts or from updating their annotations.
     pub limit_error: Option<String>,

@@ -29,11 +29,20 @@ pub(crate) struct TemplateExpander<'a> {
     expanded_bytes: usize,
     /// The first template error.
     pub(crate) template_error: Option<String>,
+    /// The first warning that a lookback limit has hidden samples from a query.
+    pub(super) lookback_warning: Option<String>,
 }
 
 impl<'a> TemplateExpander<'a> {
     pub(crate) fn new(context: &'a EvaluationContext<'a>, at: TimestampMs) -> Self {
-        Self { context, at, query_results: QueryResults::default(), expanded_bytes: 0, template_error: None }
+        Self {
+            context,
+            at,
+            query_results: QueryResults::default(),
+            expanded_bytes: 0,
+            template_error: None,
+            lookback_warning: None,
+        }
     }
 
     /// Builds the alerts for a rule's query result.
@@ -135,7 +144,11 @@ impl<'a> TemplateExpander<'a> {
                         }
                         _ => store.query(&query, self.at).await,
                     };
-                    self.query_results.put(query, result.map(|input| input.elements));
+                    let elements = result.map(|input| {
+                        self.lookback_warning = self.lookback_warning.take().or(input.lookback_warning);
+                        input.elements
+                    });
+                    self.query_results.put(query, elements);
                 }
             }
         }

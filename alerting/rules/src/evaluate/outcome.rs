@@ -100,6 +100,7 @@ impl EvaluationContext<'_> {
                 }
                 next.alerts = Arc::new(alert::step(rule, group.limit, alerts, active_alerts, slot)?);
                 (next.template_error, next.limit_error) = (texts.template_error, admission.keep());
+                next.lookback_warning = next.lookback_warning.or(texts.lookback_warning);
                 let known = |labels: LabelSet| state.written.get(&labels).cloned().unwrap_or(labels);
                 let shared = |element: Element| Element { labels: known(element.labels), ..element };
                 alert::series(&next.alerts).into_iter().map(shared).collect()

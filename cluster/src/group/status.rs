@@ -7,7 +7,7 @@ use openraft::metrics::RaftServerMetrics;
 use openraft::{BasicNode, Raft};
 use pharos_model::NodeId;
 use pharos_wal::entry::LogId;
-use pharos_watch::{Latest, TakeLatest};
+use pharos_watch::Latest;
 use tokio::sync::watch;
 
 use super::{BacklogTracker, Group, GroupReport, LeaderTerm, has_applied_own_entry};
@@ -73,8 +73,8 @@ impl StatusWatch {
         self.0.changed().await.is_ok()
     }
 
-    pub(crate) fn status(&mut self) -> GroupStatus {
-        GroupStatus::of(&self.0.take_latest())
+    pub(crate) fn status(&self) -> GroupStatus {
+        self.0.peek(GroupStatus::of)
     }
 }
 

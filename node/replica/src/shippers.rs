@@ -43,7 +43,7 @@ impl Shippers {
     }
 
     pub fn all(&self) -> Vec<Arc<Shipper>> {
-        self.running.latest().into_values().collect()
+        self.running.peek(|running| running.values().cloned().collect())
     }
 
     pub fn statuses(&self) -> BTreeMap<PartitionId, ShippingStatus> {

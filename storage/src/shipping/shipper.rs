@@ -268,7 +268,7 @@ impl Shipper {
 
     /// Finds out how far the earlier leaders got, so that a change of leader does not reset the age.
     async fn survey(&self, work: &mut Work) -> Result<(), ShipError> {
-        if work.has_surveyed || self.progress.latest().shipped.is_some() {
+        if work.has_surveyed || self.progress.peek(|progress| progress.shipped.is_some()) {
             return Ok(());
         }
         let listing = self.list().await;

@@ -34,7 +34,8 @@ impl Shipper {
             let until = chain.unconfirmed.as_ref().map_or(end, |segment| segment.end);
             let Some(commands) = recorder.read(chain.position, until, SEGMENT_BYTES_MAX) else { break };
             let segment_end = chain.position + commands.len() as u64;
-            let caught_up_ms = if segment_end == end { started_ms } else { self.progress.latest().caught_up_ms };
+            let caught_up_ms =
+                if segment_end == end { started_ms } else { self.progress.peek(|progress| progress.caught_up_ms) };
             let segment = match chain.unconfirmed.clone() {
                 Some(segment) => segment,
                 None => {

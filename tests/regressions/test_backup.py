@@ -377,11 +377,14 @@ def test_giving_back_deletes_the_wal_of_a_partition_in_which_the_old_cluster_has
     rehearsal.kill()
 
     def objects():
-        # The check for a running cluster leaves its knock in the store, even in a dry run.
+        # The check for a running cluster comes before the question, and leaves its knock in the store.
         return {key: content for key, content in contents(store).items() if key.suffix != ".knock"}
 
-    before, preview = objects(), f"Cluster {owner(store)} took the store from cluster {previous}"
-    check_guards([pharos, "backup", "give-back", store], preview, lambda: objects() != before, concurrency=2)
+    command, before = [pharos, "backup", "give-back", store], contents(store)
+    printed = output(*command, "--dry-run")
+    assert contents(store) == before
+    assert f"cannot tell whether cluster {owner(store)} is still running" in printed
+    check_guards(command, f"Cluster {owner(store)} took the store from cluster {previous}", lambda: objects() != before)
     assert owner(store) == previous
     assert count(start(store, restore_from(store), "--object-store.restore-force").ready()) == 0
 

@@ -147,13 +147,25 @@ pub enum GiveBackError {
     Running { cluster: String },
 }
 
-/// Plans to return the store to the cluster that the last restore took it from.
+/// Plans to return the store to the cluster that the last restore took it from. Fails if the owner is running.
 pub async fn plan_give_back(bucket: &Bucket) -> Result<GiveBack, GiveBackError> {
-    let (claim, takeover) = (bucket.read_claim().await.map_err(BackupError::from)?, Takeover::read(bucket).await?);
-    let found = claim.zip(takeover).filter(|(claim, takeover)| takeover.led_to(claim));
-    let (claim, takeover) = found.ok_or(GiveBackError::NoTakeover)?;
-    if liveness::is_running(bucket, &claim.cluster).await.map_err(BackupError::from)? {
-        return Err(GiveBackError::Running { cluster: claim.cluster });
+    let (owner, takeover) = last_takeover(bucket).await?;
+    if liveness::is_running(bucket, &owner).await.map_err(BackupError::from)? {
+        return Err(GiveBackError::Running { cluster: owner });
     }
     Ok(GiveBack::plan(bucket, takeover).await?)
+}
+
+/// Like [`plan_give_back`], but leaves out the check for a running owner, which writes to the store. The plan is only
+/// to be shown.
+pub async fn preview_give_back(bucket: &Bucket) -> Result<GiveBack, GiveBackError> {
+    let (_, takeover) = last_takeover(bucket).await?;
+    Ok(GiveBack::plan(bucket, takeover).await?)
+}
+
+/// Returns the ID of the store's owner, and the record of the restore that gave it the store.
+async fn last_takeover(bucket: &Bucket) -> Result<(String, Takeover), GiveBackError> {
+    let (claim, takeover) = (bucket.read_claim().await.map_err(BackupError::from)?, Takeover::read(bucket).await?);
+    let found = claim.zip(takeover).filter(|(claim, takeover)| takeover.led_to(claim));
+    found.map(|(claim, takeover)| (claim.cluster, takeover)).ok_or(GiveBackError::NoTakeover)
 }

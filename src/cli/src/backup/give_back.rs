@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use anyhow::Context as _;
 use clap::{Arg, ArgMatches, Command};
-use pharos_maintenance::backup::plan_give_back;
+use pharos_maintenance::backup::{plan_give_back, preview_give_back};
 
 use super::super::confirm;
 use super::super::location::Location;
@@ -25,7 +25,12 @@ pub(super) fn command() -> Command {
 pub(super) async fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let store = matches.get_one::<String>("STORE").expect("clap requires the store");
     let bucket = Location::existing(store).and_then(|at| at.open()).with_context(|| format!("open {store}"))?;
-    let (plan, output) = (Box::pin(plan_give_back(&bucket)).await?, Output::of(matches));
+    let (is_dry_run, output) = (matches.get_flag("dry-run"), Output::of(matches));
+    let plan = if is_dry_run {
+        Box::pin(preview_give_back(&bucket)).await?
+    } else {
+        Box::pin(plan_give_back(&bucket)).await?
+    };
     let (previous, by) = (plan.takeover.previous.cluster.clone(), &plan.takeover.by);
     output.note(format_args!(
         "Cluster {by} took the store from cluster {previous} at {}.\n\
@@ -45,6 +50,12 @@ pub(super) async fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
         ))?;
         format!("Start all of its nodes once with --object-store.restore-from={previous}.")
     };
+    if is_dry_run {
+        output.note(format_args!(
+            "A dry run cannot tell whether cluster {by} is still running, because that check writes to the store. \
+             Without --dry-run, the command refuses if it is."
+        ))?;
+    }
     if confirm::proceed(matches)? {
         Box::pin(plan.run(&bucket)).await?;
         output.success(format_args!("The store belongs to cluster {previous} again. {next}"))?;

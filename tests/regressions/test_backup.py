@@ -200,10 +200,12 @@ def test_a_copy_of_a_running_cluster_is_verified_and_restored(group, pharos, sta
 
 
 def check_progress_of_copy(group, pharos, mock, source):
-    """Copies a copy to a bucket that accepts no data file until the command has reported that all of them remain."""
-    target, has_reported = ListedStore(), threading.Event()
+    """Copies a copy to a bucket that holds up the first write and the data files, each until the next line of progress."""
+    target, has_begun, has_reported = ListedStore(), threading.Event(), threading.Event()
 
     def respond(request):
+        if request.method == "PUT":
+            has_begun.wait(60)
         if request.method == "PUT" and request.path.endswith(".parquet"):
             has_reported.wait(60)
         return target(request)
@@ -216,12 +218,15 @@ def check_progress_of_copy(group, pharos, mock, source):
         deadline = threading.Timer(60, copying.kill)
         deadline.start()
         try:
-            # On a slow machine, earlier lines are from before the command has listed the data files.
-            progress = next((line for line in copying.stderr if " 0 B of data files" not in line), "")
+            first = copying.stderr.readline()
+            has_begun.set()
+            # A slow machine repeats the first line.
+            progress = next((line for line in copying.stderr if line != first), "")
             has_reported.set()
             printed, errors = copying.communicate()
         finally:
             deadline.cancel()
+    assert first == "listing the objects to copy\n"
     found = re.fullmatch(rf"copied (\d+) objects with [\d.]+ (B|KiB), {shown} of data files remain\n", progress)
     assert found and copying.returncode == 0, (progress, errors)
     assert 0 < int(found[1]) < json.loads(printed)["objects"]

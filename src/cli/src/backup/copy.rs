@@ -47,11 +47,13 @@ pub(super) async fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
             copied.with_context(|| format!("copy {from} to {to}"))?;
             break;
         }
-        let (done, left) = (bytes(count(&progress.bytes)), bytes(count(&progress.bytes_left)));
-        eprint_line(format_args!(
-            "copied {} objects with {done}, {left} of data files remain",
-            count(&progress.objects)
-        ));
+        if progress.has_listed.load(Ordering::Relaxed) {
+            let (done, left) = (bytes(count(&progress.bytes)), bytes(count(&progress.bytes_left)));
+            let objects = count(&progress.objects);
+            eprint_line(format_args!("copied {objects} objects with {done}, {left} of data files remain"));
+        } else {
+            eprint_line("listing the objects to copy");
+        }
     }
     // An interrupted run may have left parts of objects behind. No node has the ID 0.
     target.remove_abandoned_uploads(0, now_ms);

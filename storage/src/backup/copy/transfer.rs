@@ -1,7 +1,7 @@
 //! Moves single objects from the source to the target of a copy, and skips those that the target has.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
@@ -23,7 +23,9 @@ pub(super) const OBJECTS_AT_ONCE: usize = 8;
 pub struct CopyProgress {
     pub objects: AtomicU64,
     pub bytes: AtomicU64,
-    /// The size of the data files that remain to be copied.
+    /// Whether the data files of the source have been listed.
+    pub has_listed: AtomicBool,
+    /// The size of the data files that remain to be copied, once they have been listed.
     pub bytes_left: AtomicU64,
     /// The number of objects that were deleted from the target.
     pub deleted: AtomicU64,
@@ -62,6 +64,7 @@ impl<'a> Transfer<'a> {
     pub(super) fn expect<'f>(&self, files: impl Iterator<Item = &'f FileEntry>) {
         let missing = files.filter(|file| self.size_in_target(&file.key) != Some(file.bytes));
         self.progress.bytes_left.store(missing.map(|file| file.bytes).sum(), Ordering::Relaxed);
+        self.progress.has_listed.store(true, Ordering::Relaxed);
     }
 
     /// Copies a data file and its index.

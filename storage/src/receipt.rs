@@ -4,8 +4,8 @@
 //! A receipt is overwritten and never deleted. Whenever a tool copies it, it is therefore at least as new as when the
 //! copy began. It holds the mark of the store's claim, and is void under another mark, as after a restore.
 //!
-//! A write can arrive after that of a later leader, and not every store can refuse it. The receipt of a partition is
-//! therefore also written as a version with a key of its own, and the highest version counts.
+//! A write can arrive after that of a later leader, and not every store can refuse it. Each receipt is therefore
+//! also written as a version with a key of its own, and the highest version counts.
 //!
 //! Invariant: a receipt is written after the objects that it names.
 
@@ -16,13 +16,14 @@ use pharos_model::PartitionId;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::keys::{STORE_RECEIPT_KEY, WriterTerm};
+use crate::keys::{STORE_RECEIPT_KEY, WriterTerm, version_of};
 use crate::object::{Bucket, ObjectError};
 use crate::restore::{StateObjectError, StateObjects};
 
 const FORMAT: u32 = 1;
 const DIRECTORY: &str = "state/shipped";
 const VERSIONS_DIRECTORY: &str = "state/receipts";
+const STORE_VERSIONS_DIRECTORY: &str = "state/receipts/store";
 /// Maximum number of versions that are tried. A copy from which nothing is deleted can have many void ones.
 const VERSIONS_READ_MAX: usize = 4;
 /// Stands for a writer that runs while the partition has no leader.
@@ -83,13 +84,7 @@ pub(crate) struct ReceiptVersions<'a> {
 impl<'a> ReceiptVersions<'a> {
     pub(crate) async fn read(bucket: &'a Bucket, partition: PartitionId) -> Result<Self, ObjectError> {
         let keys = bucket.list(&versions_folder(partition)).await?;
-        let mut newest: Option<Stored<PartitionReceipt>> = None;
-        for key in keys.iter().rev().take(VERSIONS_READ_MAX) {
-            newest = read(bucket, key).await?;
-            if newest.is_some() {
-                break;
-            }
-        }
+        let newest = read_newest::<PartitionReceipt>(bucket, &keys).await?;
         // This comes last, because a version is deleted only after its successor has been written here.
         let overwritten: Option<Stored<PartitionReceipt>> = read(bucket, &PartitionReceipt::key(partition)).await?;
         let newest = newest.into_iter().chain(overwritten).max_by(|one, other| one.version.cmp(&other.version));
@@ -113,12 +108,7 @@ impl<'a> ReceiptVersions<'a> {
         let bytes = encode(mark, version, receipt);
         self.bucket.put(&format!("{}/{version}", versions_folder(self.partition)), bytes.clone()).await?;
         self.bucket.put(&PartitionReceipt::key(self.partition), bytes).await?;
-        for key in &self.keys {
-            // A version that remains does no harm, and the next write deletes it.
-            if self.bucket.delete(key).await.is_err() {
-                break;
-            }
-        }
+        delete_versions(self.bucket, &self.keys).await;
         Ok(())
     }
 }
@@ -136,7 +126,9 @@ fn next_version(highest: &str, WriterTerm { node, term }: WriterTerm, attempt: u
 }
 
 /// What the store has besides the objects of its partitions. The leader of the metadata group writes it.
-#[derive(Debug, Serialize, Deserialize)]
+///
+/// Both fields only grow, so they serve as the version, and a later receipt is the greater one.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct StoreReceipt {
     /// The key of a backup of the state. The newest one is not older.
     pub(crate) state: String,
@@ -147,11 +139,13 @@ pub struct StoreReceipt {
 impl StoreReceipt {
     /// Returns `None` if the receipt is missing or void.
     pub(crate) async fn read(bucket: &Bucket) -> Result<Option<Self>, ObjectError> {
-        let stored = match read::<Self>(bucket, STORE_KEYS[0]).await? {
+        let versions = bucket.list(STORE_VERSIONS_DIRECTORY).await?;
+        let newest = Box::pin(read_newest::<Self>(bucket, &versions)).await?;
+        let overwritten = match read::<Self>(bucket, STORE_KEYS[0]).await? {
             None => read::<Self>(bucket, STORE_KEYS[1]).await?,
             found => found,
         };
-        Ok(stored.map(|stored| stored.content))
+        Ok(newest.into_iter().chain(overwritten).map(|stored| stored.content).max())
     }
 
     /// Records the newest backup of the state. A partition without a receipt gets a void one.
@@ -162,13 +156,20 @@ impl StoreReceipt {
                 bucket.create(&PartitionReceipt::key(partition), Bytes::new()).await?;
             }
         }
+        // The versions are listed first, so that none of them names a later backup than this receipt does.
+        let mut outdated = bucket.list(STORE_VERSIONS_DIRECTORY).await?;
         let states = StateObjects::list(bucket).await?;
         let Some((state, _)) = states.newest_with_key().await? else { return Ok(()) };
         let receipt = Self { state: state.to_owned(), partitions };
-        for key in STORE_KEYS {
+        let number = version_of(state).unwrap_or_default();
+        let version = format!("{STORE_VERSIONS_DIRECTORY}/{number:020}-{partitions:05}");
+        for key in [version.as_str(), STORE_KEYS[0], STORE_KEYS[1]] {
             let mark = own_mark(bucket).await?;
             bucket.put(key, encode(&mark, "", &receipt)).await?;
         }
+        // A later leader may have named the same backup together with more partitions.
+        outdated.retain(|key| version_of(key) != Some(number));
+        delete_versions(bucket, &outdated).await;
         Ok(())
     }
 }
@@ -190,6 +191,28 @@ async fn read<T: DeserializeOwned + Send>(bucket: &Bucket, key: &str) -> Result<
     let Some(stored) = stored.filter(|stored| stored.format == FORMAT) else { return Ok(None) };
     let claim = bucket.read_claim_of_any_format().await?;
     Ok(claim.is_none_or(|claim| claim.mark == stored.mark).then_some(stored))
+}
+
+/// Returns the last of these versions that is not void.
+async fn read_newest<T: DeserializeOwned + Send>(
+    bucket: &Bucket,
+    keys: &[String],
+) -> Result<Option<Stored<T>>, ObjectError> {
+    for key in keys.iter().rev().take(VERSIONS_READ_MAX) {
+        if let Some(stored) = read::<T>(bucket, key).await? {
+            return Ok(Some(stored));
+        }
+    }
+    Ok(None)
+}
+
+async fn delete_versions(bucket: &Bucket, keys: &[String]) {
+    for key in keys {
+        // A version that remains does no harm, and the next write deletes it.
+        if bucket.delete(key).await.is_err() {
+            break;
+        }
+    }
 }
 
 async fn own_mark(bucket: &Bucket) -> Result<String, ObjectError> {

@@ -10,7 +10,7 @@ import threading
 import pytest
 from mocks import CLAIM, STATIC_KEYS, ListedStore, environment, mock_fixture  # noqa: F401
 from nodes import start_with
-from samples import ADMIN, MINUTE, ONE_PARTITION, QUICK_SEALS, START, metric, minutes, output, run, series, total, write
+from samples import ADMIN, MINUTE, ONE_PARTITION, QUICK_SEALS, START, metric, minutes, output, push_document, run, series, total, write
 from servers import eventually
 from terminal import check_guards
 
@@ -314,6 +314,25 @@ def test_a_slow_copy_that_has_a_manifest_from_before_a_deletion_is_not_restored_
 
     assert "data files or deletions" in refusal(start(store, restore_from(store), "--object-store.restore-force"))
     assert run(pharos, "backup", "copy", store, group.folder / "copy").returncode == 1
+
+
+def test_a_missing_backup_of_the_state_is_noticed_after_a_late_write_of_the_receipt(group, pharos, start):
+    store = group.folder / "live"
+    server, receipts = start(store, ADMIN).ready(), [store / "state/receipt.json", store / "v1/@receipt.json"]
+    eventually("the store has its receipt", receipts[1].exists, 30)
+    delayed = receipts[1].read_bytes()
+    push_document(server, "limits.yml", "default: {series_limit: 4321}")
+    eventually("the receipt names the document", lambda: b"series_limit: 4321" in (store / json.loads(receipts[1].read_text())["state"]).read_bytes(), 30)
+    server.kill()
+    for path in receipts:
+        path.write_bytes(delayed)
+    output(pharos, "backup", "verify", store)
+
+    for path in store.glob("state/*.jsonl"):
+        if path > store / json.loads(delayed)["state"]:
+            path.unlink()
+    verified = run(pharos, "backup", "verify", store)
+    assert (verified.returncode, ".jsonl is missing" in verified.stdout) == (1, True)
 
 
 def test_a_snapshot_that_lacks_the_folder_of_a_tenant_is_not_restored_silently(group, pharos, start):

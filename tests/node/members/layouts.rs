@@ -112,6 +112,7 @@ fn tenants_keep_their_partitions_through_a_kill_a_restart_and_a_restore() {
     let newest = backups().filter(|path| fs::read_to_string(path).is_ok_and(|text| text.contains("unsaved")));
     let receipts = ["state/receipt.json", "v1/@receipt.json"].map(|key| store.path.join(key));
     newest.chain(receipts).for_each(|path| fs::remove_file(path).unwrap());
+    fs::remove_dir_all(store.path.join("state/receipts/store")).unwrap();
 
     let restoring = [flags(), store.documented_flags("Restore from the object store")].concat();
     let restored = Cluster::launch(own, 3, NO_SCRAPES, |_| restoring.clone());

@@ -227,7 +227,7 @@ async fn the_kept_receipts_of_format_1_are_read() {
     let url = format!("file://{}/testdata/receipts-v1", env!("CARGO_MANIFEST_DIR"));
     let kept = Bucket::open(&url, [], Arc::new(Disk), ObjectMetrics::register(&Registry::new()).unwrap()).unwrap();
     let StoreReceipt { state, partitions } = StoreReceipt::read(&kept).await.unwrap().unwrap();
-    assert_eq!((state.as_str(), partitions), ("state/00000000000000000007.jsonl", 1));
+    assert_eq!((state.as_str(), partitions), ("state/00000000000000000008.jsonl", 1));
     let expected = PartitionReceipt { has_chain: true, manifests: [("anonymous".to_owned(), 13)].into() };
     assert_eq!(PartitionReceipt::read(&kept, PartitionId(0)).await.unwrap(), Some(expected));
 }

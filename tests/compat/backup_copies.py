@@ -47,7 +47,9 @@ def start_s3(group: Servers) -> dict[str, str]:
     weed = group.start(["weed", "mini", "-dir={folder}", *flags, *(f"-{name}={port}" for name, port in ports.items())], "", environment)
     eventually("SeaweedFS is ready", lambda: "running and ready" in (weed.folder / "log").read_text())
     master = f"-master=127.0.0.1:{ports['master.port']}.{ports['master.port.grpc']}"
-    subprocess.run(["weed", "shell", master], input=b"s3.bucket.create -name test\n", check=True, capture_output=True)
+    shell = subprocess.run(["weed", "shell", master], input=b"s3.bucket.create -name test\n", check=True, capture_output=True)
+    # The shell exits with success even if a command fails.
+    assert b"created bucket test" in shell.stdout, shell
     return {**environment, "AWS_ENDPOINT_URL": f"http://127.0.0.1:{ports['s3.port']}"}
 
 
@@ -84,6 +86,11 @@ class Writer(threading.Thread):
                 until = now - max(partition["unshipped_age_seconds"] for partition in partitions)
                 return sum(at < until for at in self.acknowledged)
             time.sleep(0.1)
+
+    def wait_for_shipping(self) -> None:
+        """Waits until a new step is shipped. Before that, a node that has just started may count the age from its start."""
+        known = len(self.acknowledged)
+        eventually("a new step is shipped", lambda: self.shipped() > known)
 
 
 @dataclass
@@ -148,6 +155,7 @@ def copy_under_load(tools: Tools, node: Server, writer: Writer, copies: int) -> 
             node.kill()
             node.start()
             node.ready()
+            writer.wait_for_shipping()
 
         def check(target: object = target) -> None:
             assert tools.holes(target) == []
@@ -169,6 +177,7 @@ def copy_under_load(tools: Tools, node: Server, writer: Writer, copies: int) -> 
         check()
         print(f"copy {number + 1} to {target}: {copied}, {required[target]} steps restored", flush=True)
     print(f"{copies} complete copies and {counts['interrupted']} interrupted ones: {counts['restores']} restores, {counts['samples']} samples")
+    assert counts["interrupted"], "every copy had ended before it was killed"
     return folder, required[folder]
 
 
@@ -203,7 +212,7 @@ def main() -> None:
         node = group.pharos(tools.pharos, *FLAGS, "--object-store=s3://test/live", environment=tools.environment).ready()
         writer = Writer(node)
         writer.start()
-        eventually("samples are shipped", lambda: writer.acknowledged and writer.shipped())
+        writer.wait_for_shipping()
         copy, steps = copy_under_load(tools, node, writer, arguments.copies)
         writer.is_stopped = True
         writer.join()

@@ -3,6 +3,7 @@
 import os
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 
 from samples import run
 
@@ -20,14 +21,28 @@ def on_terminal(reply, *command):
         os.close(terminal)
 
 
-def check_guards(command, preview, is_done, *, dry_run_code=0, concurrency=1):
-    """Checks that a dry run and a refusal show the preview and change nothing, and that a confirmation acts.
+def start_on_terminal(reply, server, *flags):
+    """Starts a stopped server on a terminal, on which `reply` is typed. Returns a future of all that it prints until it ends."""
+    keyboard, terminal = os.openpty()
+    os.write(keyboard, f"{reply}\n".encode())
+    server.process = subprocess.Popen([*server.command, *flags], stdin=terminal, stdout=terminal, stderr=terminal, start_new_session=True)
+    os.close(terminal)
 
-    With a `concurrency` of 2, the dry run and the refusal overlap, which saves time if the command waits before its preview.
-    """
-    with ThreadPoolExecutor(concurrency) as pool:
-        runs = pool.submit(run, *command, "--dry-run"), pool.submit(on_terminal, "no", *command)
-    dry, refused = (it.result() for it in runs)
+    def read_screen():
+        screen = b""
+        # The read fails once the other side is closed.
+        with suppress(OSError):
+            while text := os.read(keyboard, 4096):
+                screen += text
+        os.close(keyboard)
+        return screen.decode()
+
+    return ThreadPoolExecutor(1).submit(read_screen)
+
+
+def check_guards(command, preview, is_done, *, dry_run_code=0):
+    """Checks that a dry run and a refusal show the preview and change nothing, and that a confirmation acts."""
+    dry, refused = run(*command, "--dry-run"), on_terminal("no", *command)
     assert (dry.returncode, preview in dry.stdout, PROMPT in dry.stderr) == (dry_run_code, True, False), dry
     assert (refused.returncode, preview in refused.stdout, PROMPT in refused.stderr) == (1, True, True), refused
     assert not is_done(), "the dry run or the refusal has acted"

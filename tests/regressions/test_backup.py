@@ -12,7 +12,7 @@ from mocks import CLAIM, STATIC_KEYS, ListedStore, environment, mock_fixture  # 
 from nodes import start_with
 from samples import ADMIN, MINUTE, ONE_PARTITION, QUICK_SEALS, START, metric, minutes, output, push_document, run, series, total, write
 from servers import eventually
-from terminal import check_guards
+from terminal import PROMPT, check_guards, start_on_terminal
 
 ACCEPT_LOSS = "--object-store.restore-accept-loss"
 QUICK_DELETIONS = ("--object-store.delete-delay=2s", "--query.timeout=1s")
@@ -101,6 +101,37 @@ def test_a_restore_refuses_the_store_of_a_running_cluster(group, start, live):
     before = owner(store)
     assert "is still running" in refusal(start(store, restore_from(store)))
     assert (owner(store), count(live)) == (before, 5)
+
+
+def test_a_takeover_asks_on_a_terminal_and_a_restart_does_not(group, start):
+    """The release took the store without a question."""
+    store, force = group.folder / "live", "--object-store.restore-force"
+    old = start(store).ready()
+    eventually("the state is backed up", lambda: list(store.glob("state/*.jsonl")), 30)
+    previous = owner(store)
+    # This leaves a new cluster on the disk, so the next start looks like a restart.
+    new = start(store, restore_from(store))
+    refusal(new)
+
+    def is_asked(reply, server, *flags):
+        screen = start_on_terminal(reply, server, *flags)
+        server.ready().kill()
+        return PROMPT in screen.result(30)
+
+    for flags, condition in ([], "unless"), ([force], "even if"):
+        screen = start_on_terminal("no", new, *flags)
+        refusal(new)
+        assert f"from cluster {previous}, {condition} that is still running" in screen.result(30)
+    assert owner(store) == previous
+    old.kill()
+    assert not is_asked("no", old, restore_from(store))
+    assert is_asked("yes", new, force) and owner(store) != previous
+    assert not is_asked("no", new, force)
+
+    previous = owner(store)
+    shutil.rmtree(old.folder / "data")
+    assert not is_asked("no", old, restore_from(store), force, "--object-store.restore-confirmed")
+    assert owner(store) != previous
 
 
 def test_a_store_that_was_taken_by_mistake_is_given_back(group, pharos, start, live):

@@ -152,6 +152,12 @@ impl NodeDir {
         Ok(dir)
     }
 
+    /// Returns the ID of the cluster that the directory belongs to, if it can be read. It takes no lock and writes nothing.
+    pub fn cluster_id_in(fs: &dyn FileSystem, dir: &Path) -> Option<String> {
+        let read = |name: &str| read_identity(fs, &dir.join(name)).ok().flatten();
+        read(NAME_FILE).or_else(|| read(COPY_FILE))?.cluster.map(|cluster| cluster.id)
+    }
+
     pub(super) fn has_log(&self) -> bool {
         let names = self.fs.list_files(&self.log_dir()).unwrap_or_default();
         names.iter().any(|name| pharos_wal::segment::parse_name(name).is_some())

@@ -30,6 +30,8 @@ pub struct NodeConfig {
     pub forces_restore: bool,
     /// Whether a restore goes on although data is missing from the store.
     pub accepts_loss: bool,
+    /// Whether a restore starts without a question on a terminal.
+    pub is_restore_confirmed: bool,
     /// The file with the keys that encrypt the backup of documents.
     pub state_key_file: Option<PathBuf>,
     /// The longest time that a sample waits to be shipped to the object store, or `None` if the WAL is not shipped.

@@ -28,6 +28,7 @@ pub(super) fn read_node(read: &FlagReader<'_>, features: &[String]) -> Result<No
         restore_from: restore_from(read)?,
         forces_restore: read.bool("object-store.restore-force"),
         accepts_loss: read.bool("object-store.restore-accept-loss"),
+        is_restore_confirmed: read.bool("object-store.restore-confirmed"),
         state_key_file: Some(&texts[STATE_KEY_FILE]).filter(|path| !path.is_empty()).map(PathBuf::from),
         ship_interval: ship_interval(read)?,
         cache_bytes: match texts["storage.cache.size"].as_str() {

@@ -287,6 +287,10 @@ pub(super) const FLAGS: &[Flag] = &[
         "object-store.restore-accept-loss",
         "Restore even if data is missing from the object store. `pharos backup verify` lists what is lost.",
     ),
+    switch(
+        "object-store.restore-confirmed",
+        "Do not ask for confirmation on a terminal before a restore takes the object store over.",
+    ),
     text(
         STATE_KEY_FILE,
         "FILE",

@@ -1,5 +1,7 @@
 //! `pharos server`.
 
+mod takeover;
+
 use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitCode};
 use std::time::Duration;
@@ -55,6 +57,10 @@ fn serve(flags: Result<ServerFlags, FlagError>) -> anyhow::Result<ExitCode> {
         .thread_name("pharos")
         .thread_stack_size(pharos_query::THREAD_STACK_BYTES)
         .build()?;
+    if let Err(error) = takeover::ask(&flags.node, &runtime) {
+        runtime.shutdown_timeout(BLOCKING_WAIT_MAX);
+        return Err(error);
+    }
     let outcome = runtime.block_on(process::run(flags));
     runtime.shutdown_timeout(BLOCKING_WAIT_MAX);
     Ok(match outcome {

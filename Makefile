@@ -45,7 +45,7 @@
 #   make jepsen           Does both for about 90 minutes. With PROGRAMS=target/debug RATE=60, all three use the debug build of test-build.
 #   make jepsen-bugs      Plants known bugs in a copy of the tree and checks that the harness finds them. This takes hours.
 #   make bench            Runs the micro-benchmarks.
-#   make versus           Benchmarks Pharos beside the peers that are installed.
+#   make versus           Benchmarks Pharos beside the peers that are installed. docs/performance.md names its inputs.
 
 CARGO ?= cargo
 LISTEN ?= 0.0.0.0:9090
@@ -191,6 +191,8 @@ versus:
 	$(TARGET)/release/versus --dashboard-sealed
 	$(TARGET)/release/versus --parts dashboards --dashboard-rounds 40 --dashboard-request-samples 500
 	$(TARGET)/release/versus --parts dashboards --dashboard-rounds 20 --dashboard-hosts 2000
+	$(TARGET)/release/versus --parts kube-prometheus --dashboard-sealed
+	$(TARGET)/release/versus --parts kube-prometheus --dashboard-sealed --kube-pods 15000 --kube-turns 3
 
 fuzz:
 	tests/fuzz/run.sh $(FUZZ_SECONDS)

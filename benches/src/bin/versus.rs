@@ -41,9 +41,22 @@ struct Arguments {
     /// Number of samples per write request in the dashboards part.
     #[arg(long, default_value_t = 2_000)]
     dashboard_request_samples: usize,
-    /// Makes the dashboards part repeat its queries once the samples are in data files.
+    /// Makes the dashboards and kube-prometheus parts repeat their queries once the samples are in data files.
     #[arg(long)]
     dashboard_sealed: bool,
+    /// Number of running pods in the kube-prometheus part, which does not run by default. It reads the manifests of
+    /// kube-prometheus from the folder that `PHAROS_KUBE_PROMETHEUS` names.
+    #[arg(long, default_value_t = 1_500)]
+    kube_pods: usize,
+    /// Number of samples per series in the kube-prometheus part, 30 s apart.
+    #[arg(long, default_value_t = 90)]
+    kube_rounds: usize,
+    /// Number of turns that each server has with each query in the kube-prometheus part.
+    #[arg(long, default_value_t = 6)]
+    kube_turns: usize,
+    /// Seed for the cluster of the kube-prometheus part.
+    #[arg(long, default_value_t = 1)]
+    kube_seed: u64,
     /// Number of series in the selectors part.
     #[arg(long, default_value_t = 1_000_000)]
     selector_series: usize,
@@ -68,7 +81,7 @@ struct Arguments {
     /// Number of series with a year of samples in the query-node part. Twenty times as many are being written.
     #[arg(long, default_value_t = 1_000)]
     year_series: usize,
-    /// Another Pharos binary that the cluster and dashboards parts compare with this one.
+    /// Another Pharos binary that the cluster, dashboards and kube-prometheus parts compare with this one.
     #[arg(long, alias = "cluster-before")]
     before: Option<PathBuf>,
     /// Duration in seconds of the soak part, which measures only Pharos and does not run by default.
@@ -163,6 +176,18 @@ async fn main() -> Result<()> {
                 };
                 dashboards::run(&kinds, folder, &scrapes, &plan, now_ms).await?;
             }
+            "kube-prometheus" => {
+                let plan = dashboards::kube::Plan {
+                    manifests: std::env::var_os("PHAROS_KUBE_PROMETHEUS").map(PathBuf::from),
+                    pods: arguments.kube_pods,
+                    rounds: arguments.kube_rounds,
+                    turns: arguments.kube_turns,
+                    seed: arguments.kube_seed,
+                    is_sealed: arguments.dashboard_sealed,
+                    before: arguments.before.clone(),
+                };
+                dashboards::kube::run(&kinds, folder, &plan, now_ms).await?;
+            }
             "queries" => {
                 let figures =
                     queries::run(&kinds, folder, arguments.query_series, arguments.query_rounds, now_ms).await?;
@@ -220,7 +245,7 @@ async fn main() -> Result<()> {
             }
             other => {
                 bail!(
-                    "unknown part `{other}`: remote-write, scrape, disk, history, dashboards, queries, selectors, day, cluster, large-head, huge-target, query-node, soak, alerts, rules"
+                    "unknown part `{other}`: remote-write, scrape, disk, history, dashboards, kube-prometheus, queries, selectors, day, cluster, large-head, huge-target, query-node, soak, alerts, rules"
                 )
             }
         }

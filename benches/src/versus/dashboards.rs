@@ -2,6 +2,7 @@
 //! queries that users send most often. Pharos takes part as one node and as a cluster of three.
 
 mod fleet;
+pub mod kube;
 mod summary;
 mod system;
 mod workload;
@@ -10,12 +11,13 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use bytes::Bytes;
 use futures::future::try_join_all;
 use futures::{StreamExt, TryStreamExt, stream};
 use serde_json::Value;
 
 use self::fleet::RecordedFleet;
-use self::summary::Summary;
+use self::summary::{Reference, Summary};
 use self::system::System;
 use self::workload::{Group, Request, Workload};
 use super::process::Kind;
@@ -27,10 +29,7 @@ const WRITERS: usize = 4;
 /// The number of clients with which throughput is measured, and for how long.
 const CLIENTS: usize = 16;
 const THROUGHPUT_TIME: Duration = Duration::from_secs(1);
-/// The systems take turns with each query, so that a change in the machine's speed affects all of them.
-const TURNS: usize = 6;
-const TURN_TIME: Duration = Duration::from_millis(100);
-const TURN_REQUESTS_MIN: usize = 3;
+const PACE: Pace = Pace { turns: 6, turn_time: Duration::from_millis(100), turn_requests_min: 3 };
 /// Samples of this age are moved to data files once newer ones arrive.
 const SEALED_AGE_MS: i64 = 12 * HOUR_MS;
 const HOUR_MS: i64 = 3_600_000;
@@ -48,36 +47,65 @@ pub struct Plan {
     pub before: Option<PathBuf>,
 }
 
+/// How long a query is measured. The systems take turns, so that a change in the machine's speed affects all of them.
+struct Pace {
+    turns: usize,
+    turn_time: Duration,
+    turn_requests_min: usize,
+}
+
+/// The amount of data that is written.
+struct Writes {
+    rounds: usize,
+    series: usize,
+    samples: usize,
+}
+
 /// Runs the benchmark with the scrapes in `archive`, and prints its tables.
 pub async fn run(kinds: &[Kind], root: &Path, archive: &Path, plan: &Plan, now_ms: i64) -> Result<()> {
     let fleet = RecordedFleet::read(archive, plan.hosts, plan.rounds)?;
     let systems = System::start_all(kinds, root, plan.before.as_deref()).await?;
-    let new_summary = || Summary::new(systems.iter().map(|it| (it.name.clone(), it.kind() != Kind::Pharos)).collect());
+    let new_summary = || Summary::new(&systems, Reference::EachPeer);
     let title = format!(
         "{} series, {} rounds, {} samples per request",
         fleet.series(),
         fleet.rounds(),
         plan.samples_per_request
     );
-    let end_ms = if plan.is_sealed { (now_ms - SEALED_AGE_MS) / HOUR_MS * HOUR_MS } else { now_ms };
+    let end_ms = end_of_samples(plan.is_sealed, now_ms);
     let start_ms = end_ms - fleet.rounds() as i64 * INTERVAL_MS;
     // No step falls on a sample, where versions of Prometheus disagree about the edge of a range.
     let workload = Workload { hosts: plan.hosts, start_ms: start_ms + INTERVAL_MS / 2, steps: fleet.rounds() };
     let mut summary = new_summary();
-    write(&systems, &fleet, plan, start_ms, &mut summary).await?;
+    let writes = Writes { rounds: fleet.rounds(), series: fleet.series(), samples: fleet.series() * fleet.rounds() };
+    let bodies = |round: usize| fleet.round(round, start_ms + round as i64 * INTERVAL_MS, plan.samples_per_request);
+    write(&systems, &writes, bodies, &mut summary).await?;
     measure_all(&systems, &workload, summary).await?.print(&format!("dashboards in the head, {title}"));
     if plan.is_sealed {
-        let current = fleet.round(0, now_ms, plan.samples_per_request)?;
-        try_join_all(systems.iter().map(|system| system.write(&current, 0, WRITERS))).await?;
-        try_join_all(systems.iter().map(|system| system.wait_until_sealed(end_ms))).await?;
+        seal(&systems, &fleet.round(0, now_ms, plan.samples_per_request)?, end_ms).await?;
         measure_all(&systems, &workload, new_summary()).await?.print(&format!("dashboards in data files, {title}"));
     }
     Ok(())
 }
 
-async fn measure_all(systems: &[System], workload: &Workload, mut summary: Summary) -> Result<Summary> {
+/// Returns the time at which the written samples end.
+fn end_of_samples(is_sealed: bool, now_ms: i64) -> i64 {
+    if is_sealed { (now_ms - SEALED_AGE_MS) / HOUR_MS * HOUR_MS } else { now_ms }
+}
+
+/// Writes the `current` samples, and waits until that has moved those before `end_ms` to data files.
+async fn seal(systems: &[System], current: &[Bytes], end_ms: i64) -> Result<()> {
+    try_join_all(systems.iter().map(|system| system.write(current, 0, WRITERS))).await?;
+    try_join_all(systems.iter().map(|system| system.wait_until_sealed(end_ms))).await.map(drop)
+}
+
+async fn settle(systems: &[System]) -> Result<()> {
     try_join_all(systems.iter().map(System::flush)).await?;
-    try_join_all(systems.iter().map(System::wait_until_idle)).await?;
+    try_join_all(systems.iter().map(System::wait_until_idle)).await.map(drop)
+}
+
+async fn measure_all(systems: &[System], workload: &Workload, mut summary: Summary) -> Result<Summary> {
+    settle(systems).await?;
     for group in Group::ALL {
         measure(systems, workload, group, &mut summary).await?;
     }
@@ -87,15 +115,14 @@ async fn measure_all(systems: &[System], workload: &Workload, mut summary: Summa
 /// Sends each round to one system after the other. The CPU time includes their background work in between.
 async fn write(
     systems: &[System],
-    fleet: &RecordedFleet,
-    plan: &Plan,
-    start_ms: i64,
+    writes: &Writes,
+    bodies_of_round: impl Fn(usize) -> Result<Vec<Bytes>>,
     summary: &mut Summary,
 ) -> Result<()> {
     let meters = systems.iter().map(System::cpu_meter).collect::<Result<Vec<_>>>()?;
     let mut seconds = vec![0.0; systems.len()];
-    for round in 0..fleet.rounds() {
-        let bodies = fleet.round(round, start_ms + round as i64 * INTERVAL_MS, plan.samples_per_request)?;
+    for round in 0..writes.rounds {
+        let bodies = bodies_of_round(round)?;
         for (system, seconds) in systems.iter().zip(&mut seconds) {
             let begun = Instant::now();
             system.write(&bodies, round, WRITERS).await?;
@@ -103,38 +130,26 @@ async fn write(
         }
     }
     try_join_all(systems.iter().map(System::flush)).await?;
-    let samples = (fleet.series() * fleet.rounds()) as f64;
+    let (samples, series) = (writes.samples as f64, writes.series as f64);
     let cpu = systems.iter().zip(&meters).map(|(system, meter)| Ok(system.cpu_since(meter)? * 1e6 / samples));
     summary.add("writing, CPU-us per sample", cpu.collect::<Result<_>>()?);
     summary.add("writing, s", seconds);
-    let memory = systems.iter().map(|system| Ok(system.anonymous_bytes()? as f64 / fleet.series() as f64));
+    let memory = systems.iter().map(|system| Ok(system.anonymous_bytes()? as f64 / series));
     summary.add("memory, bytes per series", memory.collect::<Result<_>>()?);
     // This buffer grows with the rate of samples, which is about a hundred times that of real scrapes here.
     let buffers =
         try_join_all(systems.iter().map(|system| system.metric("pharos_storage_shipping_buffer_bytes"))).await?;
-    summary.add("of which the shipping buffer", buffers.iter().map(|bytes| bytes / fleet.series() as f64).collect());
+    summary.add("of which the shipping buffer", buffers.iter().map(|bytes| bytes / series).collect());
     Ok(())
 }
 
 async fn measure(systems: &[System], workload: &Workload, group: Group, summary: &mut Summary) -> Result<()> {
     let mut log_cpu = vec![0.0; systems.len()];
-    let mut latencies = vec![Vec::new(); systems.len()];
+    let mut latencies = vec![Vec::<f64>::new(); systems.len()];
     for query in group.queries() {
         check_results(systems, group, query, &workload.request(group, query, 0)).await?;
-        let mut used = vec![(0.0, 0); systems.len()];
-        for _ in 0..TURNS {
-            for ((system, (cpu, count)), latencies) in systems.iter().zip(&mut used).zip(&mut latencies) {
-                let (meter, begun, first) = (system.cpu_meter()?, Instant::now(), *count);
-                while begun.elapsed() < TURN_TIME || *count < first + TURN_REQUESTS_MIN {
-                    let (request, sent) = (workload.request(group, query, *count), Instant::now());
-                    system.run_query(&request, *count).await?;
-                    latencies.push(sent.elapsed().as_secs_f64() * 1e3);
-                    *count += 1;
-                }
-                *cpu += system.cpu_since(&meter)?;
-            }
-        }
-        let cpu_ms: Vec<f64> = used.iter().map(|(cpu, count)| cpu * 1e3 / *count as f64).collect();
+        let (cpu_ms, of_query) = cpu_per_request(systems, &PACE, |turn| workload.request(group, query, turn)).await?;
+        latencies.iter_mut().zip(of_query).for_each(|(all, more)| all.extend(more));
         log_cpu.iter_mut().zip(&cpu_ms).for_each(|(sum, cpu_ms)| *sum += cpu_ms.ln());
         summary.add_detail(query, cpu_ms);
     }
@@ -151,6 +166,29 @@ async fn measure(systems: &[System], workload: &Workload, group: Group, summary:
     }
     summary.add(&format!("{name}, queries/s with {CLIENTS} clients"), rates);
     Ok(())
+}
+
+/// Returns the CPU milliseconds per request of each system, and the latencies of its requests in milliseconds.
+async fn cpu_per_request(
+    systems: &[System],
+    pace: &Pace,
+    request_of_turn: impl Fn(usize) -> Request,
+) -> Result<(Vec<f64>, Vec<Vec<f64>>)> {
+    let mut cpu = vec![0.0_f64; systems.len()];
+    let mut latencies = vec![Vec::<f64>::new(); systems.len()];
+    for _ in 0..pace.turns {
+        for ((system, cpu), latencies) in systems.iter().zip(&mut cpu).zip(&mut latencies) {
+            let (meter, begun, first) = (system.cpu_meter()?, Instant::now(), latencies.len());
+            while begun.elapsed() < pace.turn_time || latencies.len() < first + pace.turn_requests_min {
+                let (request, sent) = (request_of_turn(latencies.len()), Instant::now());
+                system.run_query(&request, latencies.len()).await?;
+                latencies.push(sent.elapsed().as_secs_f64() * 1e3);
+            }
+            *cpu += system.cpu_since(&meter)?;
+        }
+    }
+    let cpu_ms = cpu.iter().zip(&latencies).map(|(cpu, latencies)| cpu * 1e3 / latencies.len() as f64).collect();
+    Ok((cpu_ms, latencies))
 }
 
 /// Returns the queries per second. Each query of the group is sent equally often.

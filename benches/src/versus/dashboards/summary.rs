@@ -2,21 +2,51 @@
 
 use comfy_table::{Table, presets};
 
+use super::system::System;
+use crate::versus::process::Kind;
 use crate::versus::report::number;
 
 /// A name, and a value for each system.
 type Row = (String, Vec<f64>);
 
+/// What the figures of Pharos are divided by.
+#[derive(Clone, Copy)]
+pub(super) enum Reference {
+    EachPeer,
+    /// The peer with the smallest figure in each row.
+    BestPeer,
+}
+
+impl Reference {
+    fn name(self) -> &'static str {
+        match self {
+            Self::EachPeer => "each peer",
+            Self::BestPeer => "the better peer",
+        }
+    }
+
+    /// Returns the ratios of `value` to those of the `peers` that have a figure.
+    fn ratios(self, value: f64, peers: impl Iterator<Item = f64>) -> Vec<f64> {
+        let ratios = peers.filter(|peer| *peer > 0.0).map(|peer| value / peer);
+        match self {
+            Self::EachPeer => ratios.collect(),
+            Self::BestPeer => ratios.reduce(f64::max).into_iter().collect(),
+        }
+    }
+}
+
 pub(super) struct Summary {
     /// The name of each system, and whether it is a peer.
     systems: Vec<(String, bool)>,
+    reference: Reference,
     figures: Vec<Row>,
     details: Vec<Row>,
 }
 
 impl Summary {
-    pub(super) fn new(systems: Vec<(String, bool)>) -> Self {
-        Self { systems, figures: Vec::new(), details: Vec::new() }
+    pub(super) fn new(systems: &[System], reference: Reference) -> Self {
+        let systems = systems.iter().map(|system| (system.name.clone(), system.kind() != Kind::Pharos)).collect();
+        Self { systems, reference, figures: Vec::new(), details: Vec::new() }
     }
 
     pub(super) fn add(&mut self, name: &str, values: Vec<f64>) {
@@ -30,7 +60,7 @@ impl Summary {
 
     pub(super) fn print(&self, title: &str) {
         println!("\n## {title}: CPU-ms of each query\n{}", self.table(&self.details));
-        println!("\n## {title}: in brackets, the ratio to each peer\n{}", self.table(&self.figures));
+        println!("\n## {title}: in brackets, the ratio to {}\n{}", self.reference.name(), self.table(&self.figures));
     }
 
     fn table(&self, rows: &[Row]) -> Table {
@@ -40,13 +70,25 @@ impl Summary {
         for (name, values) in rows {
             let of_systems = || self.systems.iter().zip(values).map(|((_, is_peer), value)| (*is_peer, *value));
             let cell = |(is_peer, value): (bool, f64)| {
-                let peers =
-                    of_systems().filter(|(other_is_peer, of_peer)| *other_is_peer && !is_peer && *of_peer > 0.0);
-                let ratios: Vec<String> = peers.map(|(_, peer)| format!("{:.2}", value / peer)).collect();
+                let peers = of_systems().filter(|(other_is_peer, _)| *other_is_peer && !is_peer).map(|(_, peer)| peer);
+                let ratios: Vec<String> =
+                    self.reference.ratios(value, peers).iter().map(|ratio| format!("{ratio:.2}")).collect();
                 if ratios.is_empty() { number(value) } else { format!("{} ({})", number(value), ratios.join(", ")) }
             };
             table.add_row(std::iter::once(name.clone()).chain(of_systems().map(cell)));
         }
         table
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_best_peer_is_the_one_with_the_smallest_figure() {
+        let ratios = |reference: Reference| reference.ratios(1.0, [4.0, 0.0, 2.0].into_iter());
+        assert_eq!(ratios(Reference::EachPeer), [0.25, 0.5]);
+        assert_eq!(ratios(Reference::BestPeer), [0.5]);
     }
 }

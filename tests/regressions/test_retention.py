@@ -1,9 +1,28 @@
 """The retention is a value of the cluster, and a change that deletes data is announced first."""
 
-import json
-
 import pytest
-from samples import ADMIN, HOUR, LIFECYCLE, QUICK_SEALS, SEAL_DELAY, metric, now, output, push_document, reload, run, series, total, url, write
+from nodes import cluster, owner_of, start_with, store_of
+from samples import (
+    ADMIN,
+    HOUR,
+    LIFECYCLE,
+    MINUTE,
+    ONE_PARTITION,
+    QUICK_SEALS,
+    SEAL_DELAY,
+    START,
+    metric,
+    minutes,
+    now,
+    output,
+    push_document,
+    reload,
+    run,
+    series,
+    total,
+    url,
+    write,
+)
 from servers import eventually, free_port
 from terminal import check_guards
 
@@ -99,15 +118,49 @@ def test_a_change_that_deletes_data_is_announced_and_can_be_cancelled_or_confirm
     eventually("the old samples are deleted", lambda: total(node, "old", OLD) == 0, 30)
 
 
+def test_the_retention_of_downsampled_files_is_a_value_of_the_cluster(group, pharos):
+    """The release deleted them as soon as a node with shorter periods led their partition.
+
+    The tenant has been silent for longer than a year, so the longer periods keep its files only until it sends again.
+    """
+
+    def periods(duration):
+        return [f"--storage.retention.resolution-{resolution}={duration}" for resolution in ("5m", "1h")]
+
+    def files():
+        names = ["pharos_storage_files", *(f'pharos_storage_downsampled_files{{resolution="{it}"}}' for it in ("5m", "1h"))]
+        return [sum(metric(node, name) for node in nodes) for name in names]
+
+    nodes = cluster(group, pharos, 3, ONE_PARTITION, QUICK_SEALS, "--storage.downsampling", *periods("20d"))
+    write(nodes[0], series("m", minutes(0, 2)), series("later", [START + 12 * MINUTE + SEAL_DELAY]))
+    eventually("the samples are downsampled", lambda: files() == [1, 1, 1], 30)
+    leader, _, other = sorted(nodes, key=lambda node: -metric(node, "pharos_storage_files"))
+
+    def restart_other(duration):
+        other.kill()
+        start_with(other, *periods(duration)).ready()
+
+    restart_other("1y")
+    eventually("the status says so", lambda: "Nodes disagree about the retention" in problems(leader), 15)
+    write(leader, series("last", [START + 40 * 24 * HOUR]))
+    eventually("only the raw files expire", lambda: files() == [0, 1, 1], 30)
+
+    restart_other("20d")
+    change = "from 15d (5m resolution: 1y, 1h resolution: 1y) to 15d (5m resolution: 20d, 1h resolution: 20d). That would delete"
+    eventually("the change is announced", lambda: change in problems(leader), 15)
+    assert total(leader, "count_over_time(m[1h])", START + HOUR) == 1
+    verdict(pharos, leader, "confirm")
+    eventually("the files are deleted", lambda: total(leader, "count_over_time(m[1h])", START + HOUR) == 0, 30)
+
+
 def test_a_restore_with_an_incomplete_configuration_deletes_nothing(group, pharos):
     """The release deleted all samples that were older than the default retention."""
     old = start(group, pharos, keeping("1y")).ready()
     fill([old])
     assert kept_after_passes(old) == SERIES
     old.kill()
-    cluster = json.loads((group.folder / "objects/v1/cluster.json").read_text())["cluster"]
 
-    new = start(group, pharos, "", f"--object-store.restore-from={cluster}").ready()
+    new = start(group, pharos, "", f"--object-store.restore-from={owner_of(store_of(group))}").ready()
     write(new, series("current", [now()]))
     assert kept_after_passes(new) == SERIES
     assert "The retention changes from 1y to 15d" in problems(new)

@@ -37,7 +37,7 @@ pub(super) enum Horizon {
     NewestSample,
     /// What they would delete as soon as a current sample arrives.
     Now,
-    /// What they would have deleted by the end of a notice.
+    /// What they would have deleted by the end of a notice, whether or not more samples arrive.
     EndOfNotice,
 }
 
@@ -176,21 +176,35 @@ impl Measurement<'_> {
     }
 
     async fn add_files(&self, tenant: &TenantId, impact: &mut Impact) -> Result<(), CommitError> {
-        let newest_ms = match self.horizon_ms() {
-            Some(horizon_ms) => Some(horizon_ms),
-            None => NewestSamples::default().of(tenant, self.local, &**self.clock).await,
+        // A tenant that has stopped sending never reaches the end of the notice. What would have expired by then anyway
+        // is still kept for it, so a change is measured from its newest sample too.
+        let sample_ms = match self.horizon {
+            Horizon::Now => None,
+            Horizon::NewestSample | Horizon::EndOfNotice => {
+                NewestSamples::default().of(tenant, self.local, &**self.clock).await
+            }
         };
-        let Some(newest_ms) = newest_ms else { return Ok(()) };
+        let times: Vec<TimestampMs> = self.horizon_ms().into_iter().chain(sample_ms).collect();
         let (catalogs, bytes_before, mut stored_bytes) = (self.local.all_catalogs(), impact.bytes, 0);
         for (catalog, manifest) in catalogs.iter().zip(Catalog::current_of(&catalogs, tenant).await?) {
             stored_bytes += manifest.bytes();
-            let wanted = self.expired(&self.wanted, catalog, tenant, &manifest, newest_ms).await?;
-            let anyway = self.expired(&self.kept, catalog, tenant, &manifest, newest_ms).await?;
+            let mut lost = BTreeMap::<String, Usage>::new();
+            for &newest_ms in &times {
+                let wanted = self.expired(&self.wanted, catalog, tenant, &manifest, newest_ms).await?;
+                let anyway = self.expired(&self.kept, catalog, tenant, &manifest, newest_ms).await?;
+                for (key, expired) in wanted {
+                    let in_any_case = anyway.get(&key).copied().unwrap_or_default();
+                    if expired.series > in_any_case.series {
+                        let most = lost.entry(key).or_default();
+                        most.bytes = most.bytes.max(expired.bytes.saturating_sub(in_any_case.bytes));
+                        most.samples = most.samples.max(expired.samples.saturating_sub(in_any_case.samples));
+                    }
+                }
+            }
             for file in manifest.all_files() {
-                let [wanted, anyway] = [&wanted, &anyway].map(|it| it.get(&file.key).copied().unwrap_or_default());
-                if wanted.series > anyway.series {
-                    impact.bytes += wanted.bytes.saturating_sub(anyway.bytes);
-                    impact.samples += wanted.samples.saturating_sub(anyway.samples);
+                if let Some(usage) = lost.get(&file.key) {
+                    impact.bytes += usage.bytes;
+                    impact.samples += usage.samples;
                     impact.cover(file.min_ts, file.max_ts);
                     impact.name(tenant);
                 }

@@ -272,6 +272,29 @@ def test_a_copy_of_a_copy_shows_its_progress_and_does_not_hide_what_that_has_los
     assert (copied.returncode, "is missing or damaged" in copied.stderr) == (1, True)
 
 
+def test_each_side_of_a_copy_uses_its_own_endpoint_and_keys(group, pharos, mock, live):
+    """The shared variables of the source must not take the copy to the source's server."""
+    live.kill()
+    source = mock(ListedStore())
+    shared = environment(group.folder, source, **STATIC_KEYS, AWS_SESSION_TOKEN="token", AWS_ENDPOINT_URL_S3=source.url)
+
+    def backup(*words, **variables):
+        done = subprocess.run([pharos, "backup", *words], env=shared | variables, capture_output=True, text=True, timeout=60)
+        assert done.returncode == 0, done
+
+    backup("copy", group.folder / "live", "s3://right/live")
+    by_variables, by_profile = mock(ListedStore()), mock(ListedStore())
+    (group.folder / ".aws").mkdir()
+    (group.folder / ".aws/config").write_text(f"[profile far]\nendpoint_url={by_profile.url}\naws_access_key_id=own\naws_secret_access_key=s\n")
+    own = {"AWS_ENDPOINT_URL": by_variables.url, "AWS_ACCESS_KEY_ID": "own", "AWS_SECRET_ACCESS_KEY": "s"}
+    for target, variables in (by_variables, own), (by_profile, {"AWS_PROFILE": "far"}):
+        source.requests.clear()
+        backup("copy", "s3://right/live", "s3://right/copy", **{f"PHAROS_TO_{name}": value for name, value in variables.items()})
+        assert {request.signer for request in source.requests} == {"static"}
+        assert {(request.signer, request.headers["x-amz-security-token"]) for request in target.requests} == {("own", None)}
+        backup("verify", "s3://right/copy", AWS_ENDPOINT_URL_S3=target.url)
+
+
 def test_a_copy_keeps_a_tenant_that_the_source_has_lost_unless_it_was_deleted(group, pharos, live):
     store, copy = group.folder / "live", group.folder / "copy"
     live.kill()

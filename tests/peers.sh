@@ -15,7 +15,7 @@ cd "$(dirname "$0")/.." || exit 1
 
 debian_packages=(
 	prometheus prometheus-alertmanager prometheus-node-exporter prometheus-pushgateway victoria-metrics
-	chromium curl mount openssl procps python3-venv shellcheck util-linux xz-utils
+	chromium curl faketime mount openssl procps python3-venv shellcheck util-linux xz-utils
 )
 # The Prometheus client imports pandas for its metric classes, but only its `dataframe` extra depends on pandas.
 python_packages=(adbc-driver-flightsql cramjam duckdb pandas pyarrow 'prometheus-api-client[dataframe]' pytest pytest-xdist ruff==0.17.8)
@@ -25,7 +25,7 @@ case "${1:-}" in
 "") ;;
 --all | --long)
 	debian_packages+=(binutils buildah ca-certificates jq rpm systemd systemd-container) # make check-deploy
-	debian_packages+=(e2fsprogs faketime iproute2 nftables xfsprogs)                     # make jepsen
+	debian_packages+=(e2fsprogs iproute2 nftables xfsprogs)                              # make jepsen
 	python_packages+=(kubernetes-validate)
 	;;
 *) echo "usage: $0 [--all | --long]" >&2 && exit 2 ;;

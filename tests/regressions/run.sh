@@ -17,6 +17,7 @@ ignore_without() {
 	record_skip "$2" "$1 is not installed"
 	ignored+=("--ignore=$2")
 }
+ignore_without faketime tests/regressions/test_clocks.py
 ignore_without helm tests/regressions/test_chart.py
 ignore_without openssl tests/regressions/test_oidc.py
 ignore_without openssl tests/regressions/test_tls.py

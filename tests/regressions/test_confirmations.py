@@ -3,6 +3,8 @@
 Commands that need a costly scenario are checked by the tests that build it, which also call `check_guards`.
 """
 
+import json
+
 import pytest
 from nodes import cluster, status, store_flag, store_of
 from samples import ADMIN, ONE_PARTITION, QUICK_SEALS, compressed, minutes, now, query, run, series, url, write
@@ -60,8 +62,15 @@ def test_the_repair_of_a_store_names_the_loss_and_needs_a_confirmation(group, ph
     check_guards(command, "1 data files with 1 samples will be taken out", lambda: listed_files() == 0, dry_run_code=1)
 
 
-def test_the_preview_of_a_tenant_deletion_shows_what_the_tenant_has(server, pharos):
-    headers = {**WRITE_HEADERS, "X-Scope-OrgID": "shop"}
-    assert server.ask("POST", "/api/v1/write", compressed(series("m", [now()]), series("n", [now()])), headers)[0] == 204
-    refused = on_terminal("no", pharos, "tenant", "delete", "shop", "--url", url(server))
-    assert (refused.returncode, "It has 2 series" in refused.stdout, PROMPT in refused.stderr) == (1, True, True)
+def test_a_tenant_deletion_shows_what_the_tenant_has_and_needs_a_confirmation(group, pharos):
+    # The command waits for the delete delay, or for a minute if that is shorter.
+    server = group.pharos(pharos, ONE_PARTITION, ADMIN, "--object-store.delete-delay=3s", "--query.timeout=2s").ready()
+    headers = {"X-Scope-OrgID": "shop"}
+    assert server.ask("POST", "/api/v1/write", compressed(series("m", [now()]), series("n", [now()])), WRITE_HEADERS | headers)[0] == 204
+    write(server, series("m", [now()]))
+
+    def is_deleted():
+        return not json.loads(server.ask("GET", "/api/v1/query?query=m", headers=headers)[1])["data"]["result"]
+
+    check_guards([pharos, "tenant", "delete", "shop", "--url", url(server)], "It has 2 series", is_deleted)
+    assert len(query(server, "m")) == 1

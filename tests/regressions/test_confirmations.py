@@ -23,6 +23,9 @@ def test_changes_of_the_partitions_ask_on_a_terminal(server, pharos):
     check_guards([*command, "grow", "--partitions=3"], "from 2 to 3 partitions", lambda: len(status(server)["partitions"]) == 3)
     check_guards([*command, "cancel-change"], "use 3 partitions", lambda: len(status(server)["eras"]) == 2)
     check_guards([*command, "spread", "--job=big"], 'job "big"', lambda: len(status(server)["eras"]) == 3)
+    check_guards([*command, "unspread", "--job=big"], "to one partition per instance", lambda: "spread" not in status(server)["eras"][-1])
+    mistyped = on_terminal("yes", *command, "unspread", "--job=bog")
+    assert (mistyped.returncode, "are not spread" in mistyped.stderr, PROMPT in mistyped.stderr) == (1, True, False)
 
 
 def test_scripts_and_yes_are_not_asked(server, pharos):

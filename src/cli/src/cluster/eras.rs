@@ -9,7 +9,7 @@ use pharos_cluster::meta::MemberState;
 use pharos_cluster::placement::replication_factor;
 use pharos_cluster::status::ClusterStatus;
 use pharos_model::tenant::ANONYMOUS;
-use pharos_model::{Era, Schedule};
+use pharos_model::{Era, Schedule, SpreadTarget};
 use serde::Deserialize;
 
 use super::super::client::Client;
@@ -82,8 +82,10 @@ pub(super) async fn run(client: &Client, command: &str, matches: &ArgMatches) ->
 
 /// The preview is made here, because a server of an earlier release would ignore a request for one and act.
 fn preview(status: &ClusterStatus, command: &str, matches: &ArgMatches) -> anyhow::Result<String> {
-    let (schedule, text) = (schedule(status), |name| matches.get_one::<String>(name).map(String::as_str));
-    let now = status.next_era.as_ref().map_or(schedule.era(schedule.newest_era()).partitions, |it| it.era.partitions);
+    let schedule = schedule(status);
+    let text = |name| matches.get_one::<String>(name).map(String::as_str).filter(|value| !value.is_empty());
+    let newest = status.next_era.as_ref().map_or_else(|| schedule.era(schedule.newest_era()), |it| it.era.clone());
+    let now = newest.partitions;
     let change = if command == "grow" {
         let wanted = *matches.get_one::<u16>("partitions").expect("clap requires it");
         if wanted < now {
@@ -91,8 +93,15 @@ fn preview(status: &ClusterStatus, command: &str, matches: &ArgMatches) -> anyho
         }
         format!("The cluster grows from {now} to {wanted} partitions, on {}.", count(status.nodes.len(), "node"))
     } else {
-        let target =
-            describe_target(text("tenant").unwrap_or(ANONYMOUS), text("job").unwrap_or_default(), text("instance"));
+        let (tenant, job) = (text("tenant").unwrap_or(ANONYMOUS), text("job").unwrap_or_default());
+        let instance = text("instance");
+        let target = describe_target(tenant, job, instance);
+        let overlaps = |it: &SpreadTarget| {
+            it.job == job && (instance.is_none() || it.instance.is_none() || it.instance.as_deref() == instance)
+        };
+        if command == "unspread" && !newest.spread.get(tenant).is_some_and(|all| all.iter().any(overlaps)) {
+            bail!("the series of {target} are not spread: `pharos cluster status` lists those that are");
+        }
         let place =
             if command == "spread" { format!("all {now} partitions") } else { "one partition per instance".to_owned() };
         format!("The series of {target} move to {place}.")

@@ -14,7 +14,7 @@ pub(crate) fn current_rules(documents: &Documents) -> &str {
 }
 
 /// Returns the documents for which retention waits.
-pub(crate) fn awaited_documents(documents: &Documents) -> Vec<&str> {
+pub fn awaited_documents(documents: &Documents) -> Vec<&str> {
     text(documents, AWAITED_DOCUMENT).split_whitespace().filter(|name| documents.get(name).is_none()).collect()
 }
 

@@ -3,8 +3,10 @@
 use std::time::Duration;
 
 use pharos_maintenance::retention::{RetentionError, Verdict};
+use pharos_maintenance::retention_rules::{RETENTION_DOCUMENT, awaited_documents};
 use pharos_model::causes::with_causes;
 use pharos_model::{Clock, duration};
+use pharos_watch::Latest;
 
 use super::{Run, tenant_id};
 use crate::cluster::{RETENTION_NOTICE, Violation, retry, until};
@@ -119,6 +121,11 @@ impl Run {
             self.shorten();
         }
         let is_deleted = async || {
+            // A cluster that was lost before its first state backup waits for its operator.
+            if awaited_documents(&server.node.meta().documents().latest()).contains(&RETENTION_DOCUMENT) {
+                let now_ms = self.cluster.world.clock.now_ms();
+                server.node.meta().put_document(RETENTION_DOCUMENT, 0, String::new(), now_ms).await.ok();
+            }
             if must_confirm {
                 resolve(&server, Verdict::Confirm).await.ok();
             }

@@ -102,6 +102,8 @@ pub async fn copy(from: &Bucket, to: &Bucket, progress: &CopyProgress, now_ms: T
     prepare_target(&run.transfer, &claim).await?;
     if found.as_ref() != Some(&claim) {
         to.replace_claim(&claim).await?;
+        // The claim brings the source's count of give-backs along, which is no give-back of the target.
+        to.note_give_back(&claim);
     }
     run.transfer.to = after.guarded();
     (run.next.mark, run.next.began_ms) = (claim.mark, began_ms);

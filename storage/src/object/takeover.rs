@@ -50,7 +50,7 @@ impl Bucket {
     }
 
     /// Returns whether the store was given back since the previous call, which counts as a takeover.
-    pub(super) fn note_give_back(&self, claim: &Claim) -> bool {
+    pub(crate) fn note_give_back(&self, claim: &Claim) -> bool {
         let is_new = self.given_back.swap(claim.given_back, Ordering::Relaxed) < claim.given_back;
         self.takeovers.fetch_add(u64::from(is_new), Ordering::Relaxed);
         is_new

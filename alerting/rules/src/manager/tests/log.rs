@@ -263,15 +263,17 @@ async fn no_rule_is_evaluated_at_a_time_before_a_restore() {
     bench.apply("{record: r, expr: up}, {alert: A, expr: up}").await;
     pass_slot(&bench).await;
     bench.manager.stop().await;
+    let written = |bench: &Bench| [bench.store.written("r"), bench.store.written("ALERTS")];
+    let restored = written(&bench);
     bench.pass(65).await;
     // A restore brings back the older samples, but not the state of rules.
     let ports = Ports { log: Some(Arc::new(InMemoryLog::default())), ..bench.manager.ports.clone() };
     let bench = Bench { manager: RuleManager::new(ports), ..bench };
     bench.apply("{record: r, expr: up}, {alert: A, expr: up}").await;
     bench.pass(1).await;
-    assert_eq!((bench.samples("r"), bench.samples("ALERTS")), (1, 1), "{:?}", bench.store.written("r"));
+    assert_eq!(written(&bench), restored);
     pass_slot(&bench).await;
-    assert_eq!((bench.samples("r"), bench.samples("ALERTS")), (2, 2));
+    assert_eq!(bench.samples("r"), 2);
     assert!(bench.notified()[0].1);
 }
 

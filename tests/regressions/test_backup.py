@@ -10,8 +10,8 @@ import threading
 import pytest
 from mocks import CLAIM, STATIC_KEYS, ListedStore, environment, mock_fixture  # noqa: F401
 from nodes import start_with
-from samples import ADMIN, MINUTE, ONE_PARTITION, QUICK_SEALS, START, metric, minutes, output, push_document, run, series, total, write
-from servers import eventually
+from samples import ADMIN, MINUTE, ONE_PARTITION, QUICK_SEALS, START, compressed, metric, minutes, now, output, push_document, run, series, total, url, write
+from servers import WRITE_HEADERS, eventually
 from terminal import PROMPT, check_guards, start_on_terminal
 
 ACCEPT_LOSS = "--object-store.restore-accept-loss"
@@ -293,6 +293,25 @@ def test_each_side_of_a_copy_uses_its_own_endpoint_and_keys(group, pharos, mock,
         assert {request.signer for request in source.requests} == {"static"}
         assert {(request.signer, request.headers["x-amz-security-token"]) for request in target.requests} == {("own", None)}
         backup("verify", "s3://right/copy", AWS_ENDPOINT_URL_S3=target.url)
+
+
+def test_a_store_without_the_last_marker_of_a_tenant_deletion_keeps_the_successor(group, pharos, start):
+    """The restore resumed the deletion, although the name had been used again."""
+    store, headers = group.folder / "objects", {"X-Scope-OrgID": "shop"}
+    node = start(store, ADMIN, "--object-store.delete-delay=3s", "--query.timeout=2s").ready()
+
+    def is_written():
+        return node.ask("POST", "/api/v1/write", compressed(series("m", [now()])), WRITE_HEADERS | headers)[0] == 204
+
+    assert is_written()
+    output(pharos, "tenant", "delete", "shop", "--yes", "--url", url(node))
+    eventually("the name is free", is_written, 30)
+    wait_shipped(node)
+    node.kill()
+    [marker] = store.rglob("*.finished")
+    marker.unlink()
+    status, body = start(store, restore_from(store)).ready().ask("GET", "/api/v1/query?query=m", headers=headers)
+    assert status == 200 and len(json.loads(body)["data"]["result"]) == 1, body
 
 
 def test_a_copy_keeps_a_tenant_that_the_source_has_lost_unless_it_was_deleted(group, pharos, live):

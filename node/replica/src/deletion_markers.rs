@@ -17,10 +17,17 @@ use super::dropped_tenants;
 
 /// Timeout of one proposal, including a possible change of leader.
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(10);
+/// The content that the first marker of a deletion gets when the deletion has finished.
+const FINISHED: &str = "finished";
 
 pub async fn write(bucket: &Bucket, tenant: &TenantId, deletion: TenantDeletion) -> Result<(), ObjectError> {
     bucket.ensure_owned().await?;
-    bucket.put(&key(tenant, deletion), Bytes::new()).await
+    bucket.put(&key(tenant, deletion), Bytes::new()).await?;
+    if deletion.is_finished {
+        // A copy of the store may have only the first marker, and its restore would delete the tenant's successor.
+        bucket.put(&key(tenant, TenantDeletion { is_finished: false, ..deletion }), Bytes::from(FINISHED)).await?;
+    }
+    Ok(())
 }
 
 /// Returns the newest state that the store has for each tenant.
@@ -29,6 +36,12 @@ pub async fn read(bucket: &Bucket) -> Result<TenantDeletions, ObjectError> {
     for key in bucket.list(DELETED_TENANTS).await? {
         if let Some((tenant, deletion)) = parse(&key) {
             deletions.advance(tenant.as_str(), deletion);
+        }
+    }
+    let begun = newer(&deletions, &TenantDeletions::default()).into_iter().filter(|(_, it)| !it.is_finished);
+    for (tenant, deletion) in begun {
+        if bucket.get(&key(&tenant, deletion)).await? == FINISHED {
+            deletions.advance(tenant.as_str(), deletion.finished());
         }
     }
     Ok(deletions)

@@ -38,13 +38,18 @@ pub async fn read(bucket: &Bucket) -> Result<TenantDeletions, ObjectError> {
             deletions.advance(tenant.as_str(), deletion);
         }
     }
-    let begun = newer(&deletions, &TenantDeletions::default()).into_iter().filter(|(_, it)| !it.is_finished);
-    for (tenant, deletion) in begun {
+    for (tenant, deletion) in in_progress(&deletions) {
         if bucket.get(&key(&tenant, deletion)).await? == FINISHED {
             deletions.advance(tenant.as_str(), deletion.finished());
         }
     }
     Ok(deletions)
+}
+
+/// Returns the deletions that have begun and not finished.
+pub fn in_progress(deletions: &TenantDeletions) -> Vec<(TenantId, TenantDeletion)> {
+    let unfinished = deletions.iter().filter(|(_, deletion)| !deletion.is_finished);
+    unfinished.filter_map(|(tenant, deletion)| Some((TenantId::new(tenant).ok()?, deletion))).collect()
 }
 
 /// Returns the states in `deletions` that are newer than those in `known`.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::try_join_all;
-use pharos_cluster::meta::{MetaError, TenantDeletion, TenantDeletions};
+use pharos_cluster::meta::{MetaError, TenantDeletion};
 use pharos_model::causes::with_causes;
 use pharos_model::{NodeId, PartitionId, TenantId};
 use pharos_replica::deletion_markers;
@@ -80,7 +80,7 @@ impl Worker {
                 has_markers = taken.map_err(|error| debug!(%error, "cannot apply the deletions in the store")).is_ok();
             }
             let mut is_failing = false;
-            for (tenant, deletion) in in_progress(&self.local.cluster.meta().deletions()) {
+            for (tenant, deletion) in deletion_markers::in_progress(&self.local.cluster.meta().deletions()) {
                 if let Err(error) = Box::pin(self.step(&tenant, deletion)).await {
                     is_failing = true;
                     if !was_failing {
@@ -147,11 +147,6 @@ impl Worker {
     fn bucket(&self) -> &Bucket {
         self.local.catalogs.bucket()
     }
-}
-
-fn in_progress(deletions: &TenantDeletions) -> Vec<(TenantId, TenantDeletion)> {
-    let unfinished = deletions.iter().filter(|(_, deletion)| !deletion.is_finished);
-    unfinished.filter_map(|(tenant, deletion)| Some((TenantId::new(tenant).ok()?, deletion))).collect()
 }
 
 async fn drop_in(

@@ -74,7 +74,10 @@ impl DataSnapshot<'_> {
         }
         for file in manifest.all_files() {
             self.catalog.bucket().copy_to(target, &file.key, file.bytes, None).await?;
-            self.catalog.bucket().copy_to(target, &file.index_key(), file.index_bytes, None).await?;
+            // A node rebuilds an index that is missing or damaged.
+            if let Some(index) = self.catalog.bucket().get_optional(&file.index_key()).await? {
+                target.put(&file.index_key(), index).await?;
+            }
         }
         let pointers = Arc::new(MemoryPointers::default());
         // Every release in the cluster must be able to restore the backup.

@@ -26,6 +26,22 @@ async fn a_copy_serves_the_same_samples_without_the_head() {
     assert_eq!(other.dump().await, expected);
 }
 
+#[tokio::test]
+async fn a_missing_or_truncated_index_does_not_prevent_a_backup() {
+    let node = TestNode::new();
+    for ts in (0..3 * BLOCK_MS).step_by(10_000) {
+        node.append(&labels(&[("__name__", "m"), ("job", "x")]), ts, ts as f64);
+    }
+    node.sealer().run(&tenant(), owner(1), 0).await.unwrap();
+    let (expected, manifest) = (node.dump().await, node.catalog.current(&tenant()).await.unwrap());
+    node.catalog.bucket().delete(&manifest.files[0].index_key()).await.unwrap();
+    node.catalog.bucket().put(&manifest.files[1].index_key(), "cut".into()).await.unwrap();
+
+    let target = memory_bucket(Arc::new(InMemory::new()));
+    snapshot(&node).write(&tenant(), &target).await.unwrap();
+    assert_eq!(node_of_copy(target).await.dump().await, expected);
+}
+
 /// Returns a node that has only the directory of a backup.
 async fn node_of_copy(copy: Bucket) -> TestNode {
     let mut node = TestNode::new();

@@ -65,9 +65,14 @@ impl Eras {
         let (cluster, mut fenced, mut last_error) = (&self.local.cluster, None, String::new());
         loop {
             sleep(CHECK_INTERVAL).await;
-            let topology = cluster.meta().topology().latest();
-            let Some(next) = topology.next_era.as_ref().filter(|_| cluster.meta_group().status().is_leader) else {
+            let (topology, is_leader) = (cluster.meta().topology().latest(), cluster.meta_group().status().is_leader);
+            let Some(next) = topology.next_era.as_ref().filter(|_| is_leader) else {
                 cluster.set_era_obstacle(None);
+                // A cancelled growth leaves partitions that may have one replica. After a failure, the status shows
+                // them as lost until the next round.
+                if is_leader {
+                    drop(cluster.restart_unused_partitions(&topology).await);
+                }
                 continue;
             };
             let advanced = self.advance(&topology, next, &mut fenced).await;

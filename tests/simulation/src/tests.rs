@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `PHAROS_SIM_SEEDS`, `PHAROS_SIM_FIRST` | The number of seeds to run, and the first one |
 //! | `PHAROS_SIM_SEED` | Runs and shrinks one seed |
+//! | `PHAROS_SIM_SHRINK` | The number of failures to shrink, which takes minutes each. The default is 3. |
 //! | `PHAROS_SIM_PLAN` | Runs a history as a failure prints it, in this process |
 //! | `PHAROS_SIM_LOG` | Shows the nodes' logs for `PHAROS_SIM_PLAN`, with a filter such as `info,openraft=off` |
 //!
@@ -23,8 +24,7 @@ use crate::plan::Plan;
 use crate::run::run;
 
 const SEEDS: u64 = 10;
-/// Maximum number of failures that are shrunk and reported.
-const REPORTED_MAX: usize = 3;
+const SHRUNK_MAX: u64 = 3;
 const VIOLATION: &str = "violation: ";
 
 fn variable(name: &str) -> Option<u64> {
@@ -111,7 +111,8 @@ fn nodes_keep_their_promises() {
         for seed in std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed)).take_while(|it| *it < first + count)
         {
             if let Err(violation) = run_alone(&Plan::of(seed)) {
-                println!("seed {seed} failed: {}", violation.lines().take(2).collect::<String>());
+                let (reason, plan) = (violation.lines().take(2).collect::<String>(), json(&Plan::of(seed)));
+                println!("seed {seed} failed: {reason}\nPHAROS_SIM_PLAN='{plan}'");
                 failures.lock().push((seed, violation));
             }
         }
@@ -122,7 +123,8 @@ fn nodes_keep_their_promises() {
     failures.sort();
     let failed = failures.len();
     println!("{failed} of {count} seeds failed");
-    let shrunk = failures.into_iter().take(REPORTED_MAX).map(|(seed, violation)| shrink(Plan::of(seed), violation));
+    let shrunk_max = variable("PHAROS_SIM_SHRINK").unwrap_or(SHRUNK_MAX) as usize;
+    let shrunk = failures.into_iter().take(shrunk_max).map(|(seed, violation)| shrink(Plan::of(seed), violation));
     assert!(failed == 0, "\n{}", shrunk.collect::<Vec<_>>().join("\n\n"));
 }
 

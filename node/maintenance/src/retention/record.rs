@@ -127,6 +127,7 @@ impl Record {
     /// Takes the decisions that need no data. Returns what must be measured for [`Self::decide`], if anything.
     pub(super) fn reconcile(&mut self, facts: &Facts) -> Option<Question> {
         self.nodes.retain(|node, _| facts.members.contains(node));
+        self.forget_times_after(facts.now_ms + facts.notice_ms);
         let wanted = self.wanted(&facts.rules)?;
         if facts.is_suspended {
             self.mark_restored();
@@ -201,6 +202,14 @@ impl Record {
     /// Returns the members that have never declared their settings, because they are new or run an older release.
     pub(super) fn undeclared<'a>(&'a self, members: &'a BTreeSet<NodeId>) -> impl Iterator<Item = NodeId> + 'a {
         members.iter().copied().filter(|node| !self.nodes.contains_key(node))
+    }
+
+    /// Ends a notice or an approval that began while the clock was ahead, because it would last until that time comes.
+    fn forget_times_after(&mut self, limit_ms: TimestampMs) {
+        self.announced.take_if(|announced| !announced.is_cancelled && announced.since_ms > limit_ms);
+        if self.approved_until_ms > limit_ms + APPROVAL_MS {
+            self.approved_until_ms = 0;
+        }
     }
 
     fn is_due(&self, announced: &Announcement, facts: &Facts) -> bool {

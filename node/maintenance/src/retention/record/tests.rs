@@ -95,6 +95,24 @@ fn another_change_starts_the_notice_again_and_a_clock_jump_does_not_end_it() {
 }
 
 #[test]
+fn a_notice_or_an_approval_from_a_clock_that_was_ahead_ends_when_it_is_set_back() {
+    let ahead_ms = 30 * NOTICE_MS + APPROVAL_MS;
+    let mut scene = Scene::of(&[90]);
+    scene.pass(ahead_ms);
+    scene.start(0, 50);
+    scene.pass(-ahead_ms);
+    scene.pass(NOTICE_MS - 1);
+    assert_eq!(scene.state(), (Some(90), true));
+    scene.pass(1);
+    assert_eq!(scene.state(), (Some(50), false));
+
+    scene.start(0, 10);
+    scene.record.confirm(scene.facts.now_ms + ahead_ms);
+    scene.pass(0);
+    assert_eq!(scene.record.approved_until_ms, 0);
+}
+
+#[test]
 fn a_cancelled_change_waits_for_a_confirmation_even_after_a_restore() {
     let mut scene = Scene::of(&[90, 10]);
     scene.start(0, 10);

@@ -190,7 +190,8 @@ impl Shipper {
     pub fn status(&self) -> ShippingStatus {
         let Progress { shipped, caught_up_ms, error } = self.progress.latest();
         let is_behind = shipped != Some(self.partition.recorder().end());
-        let age_ms = if is_behind { self.context.monotonic_ms().saturating_sub(caught_up_ms).max(0) } else { 0 };
+        // Zero must mean that all is shipped.
+        let age_ms = if is_behind { self.context.monotonic_ms().saturating_sub(caught_up_ms).max(1) } else { 0 };
         ShippingStatus { unshipped_age: Duration::from_millis(age_ms as u64), error }
     }
 

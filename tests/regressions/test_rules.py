@@ -99,3 +99,20 @@ def test_an_alert_has_one_identity_in_the_history_whatever_labels_it_is_sent_wit
     statement = """SELECT count(*) FROM alert_changes c JOIN alert_notifications n ON c.labels = n.labels
         WHERE c.ts > now() - INTERVAL '1 hour' AND n.ts > now() - INTERVAL '1 hour'"""
     assert server.ask("GET", f"/api/v1/sql?{urlencode({'query': statement, 'format': 'csv'})}")[1].split()[-1] == b"2"
+
+
+def test_no_value_is_recorded_for_a_time_before_the_node_started(group, pharos):
+    """After a recovery, the newest missed evaluation was made up from the samples that were left."""
+    rules = [{"record": "evaluated_at", "expr": "vector(time())"}]
+    (group.folder / "rules.yml").write_text(json.dumps({"groups": [{"name": "g", "interval": "3s", "rules": rules}]}))
+    server = start(group, pharos)
+    eventually("the rule is evaluated", lambda: query(server, "evaluated_at"), PATIENCE)
+    server.kill()
+    down_from = now()
+    eventually("an evaluation is missed", lambda: now() > down_from + 3000, PATIENCE)
+    down_until = now()
+    server.start()
+    server.ready()
+    eventually("the rule is evaluated again", lambda: query(server, f"evaluated_at > {down_until / 1000}"), PATIENCE)
+    [recorded] = query(server, "evaluated_at[1h]")
+    assert [at for at, _ in recorded["values"] if down_from < at * 1000 < down_until] == []

@@ -5,12 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use pharos_cluster::generation::Generation;
 use pharos_cluster::meta::{MetaClient, RegistryStatus};
 use pharos_cluster::node as cluster;
 use pharos_ingest::scrape::Ownership;
 use pharos_model::supervisor::Need;
 use pharos_model::{Clock, Feature, LabelSet, PartitionId, Supervisor, TenantId, partition, tenant};
 use pharos_rules::manager::Leadership;
+use pharos_watch::Latest;
 use tokio::sync::watch;
 
 use crate::tasks::Tasks;
@@ -32,7 +34,7 @@ pub struct OwnedPartitions {
 }
 
 /// The state that ownership depends on.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, Default, PartialEq, Eq)]
 struct Led {
     partitions: BTreeSet<PartitionId>,
     protocol: u32,
@@ -40,16 +42,30 @@ struct Led {
     registry: RegistryStatus,
     /// Targets move when an era starts, so that their samples are written where they are scraped.
     era: usize,
+    generations: Vec<Generation>,
+    /// The monotonic time at which the generation of a partition was last seen to rise.
+    recovered_at: Duration,
 }
 
 impl Led {
-    fn of(cluster: &cluster::RaftNode, clock: &dyn Clock) -> Self {
+    fn of(cluster: &cluster::RaftNode, clock: &dyn Clock, before: &Self) -> Self {
+        // This comes first, so that a restarted partition is never led without its new generation.
+        let partitions = cluster.led_partitions();
+        let topology = cluster.meta().topology().latest();
+        let generations: Vec<Generation> = topology.placement.iter().map(|placed| placed.generation).collect();
         Self {
-            partitions: cluster.led_partitions(),
+            partitions,
             protocol: cluster.protocol(),
             registry: cluster.meta().registry_status(),
             era: cluster.meta().schedule().era_at(clock.now_ms()),
+            recovered_at: if before.misses_restart(&generations) { clock.monotonic() } else { before.recovered_at },
+            generations,
         }
+    }
+
+    /// The partitions that growth has added do not count, because they have lost nothing.
+    fn misses_restart(&self, generations: &[Generation]) -> bool {
+        self.generations.iter().zip(generations).any(|(known, current)| known < current)
     }
 
     fn scrapes(&self, tenant: &TenantId, partition: PartitionId) -> bool {
@@ -65,7 +81,7 @@ impl OwnedPartitions {
         clock: Arc<dyn Clock>,
         supervisor: &Supervisor,
     ) -> Self {
-        let led = Arc::new(ArcSwap::from_pointee(Led::of(cluster, &*clock)));
+        let led = Arc::new(ArcSwap::from_pointee(Led::of(cluster, &*clock, &Led::default())));
         let (sender, changes) = watch::channel(0);
         let watching = Tasks::new(supervisor.clone());
         let state = (Arc::clone(cluster), Arc::clone(&led), clock, sender);
@@ -94,7 +110,7 @@ async fn keep(
         if let Ok(Err(_)) = tokio::time::timeout(CHECK_INTERVAL, statuses.changed()).await {
             return;
         }
-        let now = Led::of(&cluster, &*clock);
+        let now = Led::of(&cluster, &*clock, &led.load());
         if now != **led.load() {
             led.store(Arc::new(now));
             changes.send_modify(|change| *change += 1);
@@ -123,6 +139,10 @@ impl Leadership for OwnedPartitions {
     fn changes(&self) -> watch::Receiver<u64> {
         self.changes.clone()
     }
+
+    fn recovered_at(&self) -> Duration {
+        self.led.load().recovered_at
+    }
 }
 
 #[cfg(test)]
@@ -132,13 +152,19 @@ mod tests {
     #[test]
     fn the_targets_of_tenants_wait_for_the_end_of_an_upgrade() {
         let scraped = |protocol| {
-            let led =
-                Led { partitions: [PartitionId(0)].into(), protocol, registry: RegistryStatus::default(), era: 0 };
+            let led = Led { partitions: [PartitionId(0)].into(), protocol, ..Led::default() };
             ["anonymous", "a"].map(|name| led.scrapes(&TenantId::new(name).unwrap(), PartitionId(0)))
         };
         assert_eq!(
             (scraped(Feature::ScrapeTenants.since() - 1), scraped(Feature::ScrapeTenants.since())),
             ([true, false], [true, true])
         );
+    }
+
+    #[test]
+    fn a_restarted_partition_counts_as_a_recovery_and_an_added_one_does_not() {
+        let led = Led { generations: vec![Generation(0), Generation(1)], ..Led::default() };
+        assert!(led.misses_restart(&[0, 2].map(Generation)));
+        assert!(!led.misses_restart(&[0, 1, 1].map(Generation)));
     }
 }

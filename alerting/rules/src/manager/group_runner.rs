@@ -191,11 +191,8 @@ impl GroupRunner {
         };
         self.take_over_moved_rules(&mut state).await;
         // If the group has never been evaluated, its first evaluation is at the next slot.
-        let mut last = state.slot.unwrap_or_else(|| self.slots.newest(self.now()));
-        if state.record_id.is_none() {
-            // After a restore, the series lack their newest samples, so an earlier slot may have had another result.
-            last = last.max(self.slots.newest(self.started_at()));
-        }
+        let last = state.slot.unwrap_or_else(|| self.slots.newest(self.now()));
+        let mut last = last.max(self.last_slot_before_recovery());
         let mut warned_of_clock = false;
         let ahead_max = AHEAD_MAX_MS.max(*interval_ms);
         while !self.stop.is_cancelled() {
@@ -318,17 +315,12 @@ impl GroupRunner {
 
     /// Evaluates the recording rules at missed slots, so that their series have no gap. The last evaluated slot is
     /// repeated too, because its samples may not have been written.
-    ///
-    /// Slots from before this node started stay empty. The cluster may have been down or may have lost samples then,
-    /// and a result from incomplete input would be stored for good.
     async fn catch_up(&self, state: &mut GroupState) {
         let Some(last) = state.slot else { return };
         let newest = self.slots.newest(self.now());
         // If the newest slot has not been evaluated, it is left to the regular evaluation of the whole group.
         let end = if newest == last { newest + self.configured.interval_ms } else { newest };
-        let (started_at, is_committed) = (self.started_at(), state.record_id.is_some());
-        let missed = self.slots.between(last - 1, end, CATCH_UP_MAX).into_iter();
-        for slot in missed.filter(|slot| *slot >= started_at || (*slot == last && is_committed)) {
+        for slot in self.slots.between((last - 1).max(self.last_slot_before_recovery()), end, CATCH_UP_MAX) {
             let before = state.rules.clone();
             self.ports
                 .context(&self.settings, &self.configured, &self.batches)
@@ -394,8 +386,11 @@ impl GroupRunner {
         self.ports.clock.now_ms()
     }
 
-    fn started_at(&self) -> TimestampMs {
-        self.now() - self.ports.clock.monotonic().saturating_sub(self.started).as_millis() as i64
+    /// Returns the newest slot from before this node started or a lost partition was restarted. No slot up to it is
+    /// evaluated, because its input may be lost or may not have arrived, and a wrong result would be stored for good.
+    fn last_slot_before_recovery(&self) -> TimestampMs {
+        let since = self.started.max(self.ports.leadership.recovered_at());
+        self.slots.newest(self.now() - self.ports.clock.monotonic().saturating_sub(since).as_millis() as i64)
     }
 
     /// Waits for `time`, or until leadership may have changed or the runner is stopped.

@@ -40,6 +40,7 @@ impl Clock for RuntimeClock {
 struct TestLeadership {
     is_leader: AtomicBool,
     changes: watch::Sender<u64>,
+    recovered_at: Mutex<Duration>,
 }
 
 impl Leadership for TestLeadership {
@@ -49,6 +50,10 @@ impl Leadership for TestLeadership {
 
     fn changes(&self) -> watch::Receiver<u64> {
         self.changes.subscribe()
+    }
+
+    fn recovered_at(&self) -> Duration {
+        *self.recovered_at.lock()
     }
 }
 
@@ -85,7 +90,11 @@ impl Bench {
             (Arc::new(Metrics::default()), Arc::new(NotifiedState::default()), Registry::new());
         store.put("up", "1", 0, 1.0);
         let clock = Arc::new(RuntimeClock { started: Instant::now(), ahead_ms: AtomicI64::new(0) });
-        let leadership = Arc::new(TestLeadership { is_leader: AtomicBool::new(true), changes: watch::Sender::new(0) });
+        let leadership = Arc::new(TestLeadership {
+            is_leader: AtomicBool::new(true),
+            changes: watch::Sender::new(0),
+            recovered_at: Mutex::default(),
+        });
         let ports = Ports {
             store: store.clone(),
             log,

@@ -287,5 +287,36 @@ async fn an_outage_of_all_nodes_leaves_a_gap_in_recorded_series() {
     let bench = Bench { manager: RuleManager::new(bench.manager.ports.clone()), ..bench };
     bench.apply("{record: r, expr: up}").await;
     bench.pass(1).await;
-    assert_eq!(bench.samples("r"), 2, "only the newest slot is evaluated: {:?}", bench.store.written("r"));
+    assert_eq!(bench.samples("r"), 1, "{:?}", bench.store.written("r"));
+    pass_slot(&bench).await;
+    assert_eq!(bench.samples("r"), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_slot_from_before_a_recovery_is_evaluated_or_repeated() {
+    for is_new_process in [false, true] {
+        let log = Arc::new(InMemoryLog::default());
+        let mut bench = Bench::with(Some(log.clone()));
+        bench.apply("{record: r, expr: up}").await;
+        pass_slot(&bench).await;
+        bench.set_leader(false);
+        // The next slot was committed, but its samples are lost.
+        let before = log.known("f.yml", "g").unwrap().record_id;
+        let slot = before.slot + 10_000;
+        let record = Record { before: Some(before), slot, part: Part::Whole, changes: Vec::new() };
+        log.write("f.yml", "g", record).await.unwrap();
+        bench.pass(35).await;
+        if is_new_process {
+            bench.manager.stop().await;
+            bench.manager = RuleManager::new(bench.manager.ports.clone());
+            bench.apply("{record: r, expr: up}").await;
+        } else {
+            *bench.leadership.recovered_at.lock() = bench.clock.monotonic();
+        }
+        bench.set_leader(true);
+        bench.pass(1).await;
+        assert_eq!(bench.samples("r"), 1, "{is_new_process}: {:?}", bench.store.written("r"));
+        pass_slot(&bench).await;
+        assert_eq!(bench.samples("r"), 2, "{is_new_process}");
+    }
 }

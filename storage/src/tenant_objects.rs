@@ -10,6 +10,9 @@ use crate::shipping::deletions_of_tenant;
 /// The directory of the objects that record the deletions of tenants. It is outside the root of the tenants, where it
 /// would be a valid name.
 pub const DELETED_TENANTS: &str = "deleted-tenants-v1";
+/// The suffixes of the first and the last marker of a deletion.
+pub const BEGUN: &str = "begun";
+pub const FINISHED: &str = "finished";
 
 /// Maximum number of concurrent deletions.
 const DELETIONS_AT_ONCE: usize = 16;

@@ -500,3 +500,24 @@ def test_a_copy_stops_writing_when_a_restore_takes_its_target(group, pharos, moc
     copied = subprocess.run(command, env=variables, capture_output=True, text=True, timeout=60)
     assert (copied.returncode, "a cluster has used it since" in copied.stderr) == (1, True)
     assert set(target.objects) == taken_at[0]
+
+
+def test_a_tenant_deletion_that_the_other_cluster_has_finished_leaves_nothing_after_a_give_back(group, pharos, start):
+    """The old node took the deletion for finished, and kept what the give-back had put back."""
+    store, headers = group.folder / "live", WRITE_HEADERS | {"X-Scope-OrgID": "shop"}
+    old = start(store, ADMIN).ready()
+    assert old.ask("POST", "/api/v1/write", compressed(series("m", [START, START + 67 * MINUTE])), headers)[0] == 204
+    eventually("the tenant has a data file", lambda: metric(old, "pharos_storage_samples_sealed_total"), 30)
+    wait_shipped(old)
+    assert old.ask("POST", "/compactor/delete_tenant", headers=headers)[0] == 200
+    old.kill()
+    flag = restore_from(store)
+    rehearsal = start(store, flag, "--object-store.restore-force", *QUICK_DELETIONS).ready()
+    [marker] = store.rglob("*.begun")
+    eventually("the other cluster finishes the deletion", marker.read_bytes, 30)
+    rehearsal.kill()
+
+    output(pharos, "backup", "give-back", store, "--yes")
+    start_with(old, *QUICK_DELETIONS).ready()
+    eventually("the name is free", lambda: old.ask("POST", "/api/v1/write", compressed(series("m", [now()])), headers)[0] == 204, 30)
+    assert not contents(store / "v1/shop")

@@ -11,14 +11,12 @@ use pharos_cluster::node::RaftNode;
 use pharos_cluster::proposer::ProposeError;
 use pharos_model::{PartitionId, TenantId};
 use pharos_storage::object::{Bucket, ObjectError};
-use pharos_storage::tenant_objects::DELETED_TENANTS;
+use pharos_storage::tenant_objects::{BEGUN, DELETED_TENANTS, FINISHED};
 
 use super::dropped_tenants;
 
 /// Timeout of one proposal, including a possible change of leader.
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(10);
-/// The content that the first marker of a deletion gets when the deletion has finished.
-const FINISHED: &str = "finished";
 
 pub async fn write(bucket: &Bucket, tenant: &TenantId, deletion: TenantDeletion) -> Result<(), ObjectError> {
     bucket.ensure_owned().await?;
@@ -27,7 +25,8 @@ pub async fn write(bucket: &Bucket, tenant: &TenantId, deletion: TenantDeletion)
         // A copy of the store may have only the first marker, and its restore would delete the tenant's successor.
         bucket.put(&key(tenant, TenantDeletion { is_finished: false, ..deletion }), Bytes::from(FINISHED)).await?;
     }
-    Ok(())
+    // A takeover in the meantime may not have recorded the marker, which a give-back would then remove.
+    bucket.ensure_owned().await
 }
 
 /// Returns the newest state that the store has for each tenant.
@@ -78,13 +77,13 @@ pub async fn propose(
 }
 
 fn key(tenant: &TenantId, deletion: TenantDeletion) -> String {
-    format!("{DELETED_TENANTS}/{tenant}/{}.{}", deletion.id, if deletion.is_finished { "finished" } else { "begun" })
+    format!("{DELETED_TENANTS}/{tenant}/{}.{}", deletion.id, if deletion.is_finished { FINISHED } else { BEGUN })
 }
 
 fn parse(found: &str) -> Option<(TenantId, TenantDeletion)> {
     let mut parts = found.rsplit('/');
     let (id, state) = parts.next()?.split_once('.')?;
-    let deletion = TenantDeletion { id: id.parse().ok()?, is_finished: state == "finished" };
+    let deletion = TenantDeletion { id: id.parse().ok()?, is_finished: state == FINISHED };
     let tenant = TenantId::new(parts.next()?).ok().filter(|tenant| *tenant != TenantId::anonymous())?;
     (key(&tenant, deletion) == found).then_some((tenant, deletion))
 }

@@ -8,6 +8,7 @@ mod rollback;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use pharos_model::{PartitionId, TenantId, TimestampMs};
 use serde::{Deserialize, Serialize};
@@ -25,7 +26,7 @@ use crate::object::{Bucket, Claim};
 use crate::receipt::PartitionReceipt;
 use crate::restore::{StateObjects, stored_partitions};
 use crate::shipping::{delete_chains, delete_records_of, unprotect};
-use crate::tenant_objects::{self, DELETED_TENANTS};
+use crate::tenant_objects::{self, BEGUN, DELETED_TENANTS, FINISHED};
 
 const KEY: &str = "state/takeover.json";
 
@@ -86,6 +87,19 @@ impl Takeover {
         let mut markers = bucket.list(DELETED_TENANTS).await?;
         markers.retain(|key| !self.deleted_tenants.contains(key));
         Ok(markers)
+    }
+
+    async fn undo_later_markers(&self, bucket: &Bucket) -> Result<(), BackupError> {
+        let later = self.later_markers(bucket).await?;
+        // The end of a deletion is in its first marker too, and the previous cluster has yet to do that cleanup.
+        for key in &later {
+            let Some(stem) = key.strip_suffix(FINISHED) else { continue };
+            let first = format!("{stem}{BEGUN}");
+            if self.deleted_tenants.contains(&first) {
+                bucket.put(&first, Bytes::new()).await?;
+            }
+        }
+        Ok(tenant_objects::delete(bucket, later).await?)
     }
 
     /// Returns whether this takeover led to the claim `current`.
@@ -153,7 +167,7 @@ impl GiveBack {
             rollback.run(bucket, recorded).await
         };
         stream::iter(rollbacks).map(roll_back).buffer_unordered(Catalog::TENANTS_AT_ONCE).try_collect::<()>().await?;
-        tenant_objects::delete(bucket, takeover.later_markers(bucket).await?).await?;
+        takeover.undo_later_markers(bucket).await?;
         for partition in partitions_in(bucket, &Inventory::default()).await?.into_keys() {
             // The previous cluster replaces the chains only where it has heads. There they are the backup until then.
             if takeover.with_heads.as_ref().is_some_and(|with_heads| !with_heads.contains(&partition.0)) {

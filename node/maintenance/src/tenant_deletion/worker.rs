@@ -98,6 +98,8 @@ impl Worker {
     /// Applies the deletions that the metadata has missed, as after a recovery from a node that lagged.
     async fn take_over_markers(&self) -> Result<(), StepError> {
         let stored = deletion_markers::read(self.bucket()).await?;
+        // The markers must not be those of a cluster that has taken the store over.
+        self.bucket().ensure_owned().await?;
         for (tenant, deletion) in deletion_markers::newer(&stored, &self.local.cluster.meta().deletions()) {
             deletion_markers::apply(&self.local.cluster, &tenant, deletion).await?;
         }

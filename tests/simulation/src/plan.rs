@@ -179,6 +179,9 @@ pub(crate) enum Step {
         sender: Sender,
         seconds: u64,
         deletes: bool,
+        /// Whether the last tenant is being deleted at the takeover. The sender must belong to another.
+        #[serde(default)]
+        during_tenant_deletion: bool,
     },
     CopyDisks,
     /// All nodes start from the copies of their disks, and take over what is newer in the store.
@@ -328,7 +331,8 @@ impl Planner {
             // Each moves the samples hours ahead, and they must stay behind the clock.
             Kind::Takeover if has_pending(|step| matches!(step, Step::TakeAndGiveBack { .. })) => vec![write],
             Kind::Takeover => {
-                vec![Step::TakeAndGiveBack { sender, seconds: pick(random, &[5, 30, 30]), deletes: random.bool() }]
+                let (seconds, deletes) = (pick(random, &[5, 30, 30]), random.bool());
+                vec![Step::TakeAndGiveBack { sender, seconds, deletes, during_tenant_deletion: false }]
             }
             Kind::StoreCopy => {
                 let copy = Step::CopyStore { sender, interrupt_after_ms: random.bool().then(|| random.u64(..800)) };

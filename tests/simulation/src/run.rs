@@ -164,8 +164,9 @@ impl Run {
             Step::RestoreMixedCopy { sender, key_parts, restarts, omitted } => {
                 self.restore_mixed_copy(sender, key_parts, restarts, omitted).await?;
             }
-            Step::TakeAndGiveBack { sender, seconds, deletes } => {
-                Box::pin(self.take_and_give_back(sender, Duration::from_secs(seconds), deletes)).await?;
+            Step::TakeAndGiveBack { sender, seconds, deletes, during_tenant_deletion } => {
+                let kept_for = Duration::from_secs(seconds);
+                Box::pin(self.take_and_give_back(sender, kept_for, deletes, during_tenant_deletion)).await?;
             }
             Step::CopyDisks => self.copy_disks().await?,
             Step::StartFromCopies => self.start_from_copies().await?,

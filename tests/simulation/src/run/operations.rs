@@ -17,7 +17,7 @@ use crate::plan::{Sender, TENANTS};
 use crate::process::Server;
 
 /// The tenant that can be deleted and sharded.
-const SHOP: usize = 1;
+pub(super) const SHOP: usize = 1;
 const CANCELLATIONS_MAX: usize = 3;
 
 impl Run {
@@ -34,9 +34,19 @@ impl Run {
     }
 
     pub(super) async fn delete_tenant(&mut self) -> Result<(), Violation> {
+        let server = self.begin_tenant_deletion().await?;
+        self.await_tenant_deletion(&server).await
+    }
+
+    pub(super) async fn begin_tenant_deletion(&mut self) -> Result<Arc<Server>, Violation> {
         let (server, tenant) = (self.server_with_store().await?, tenant_id(SHOP));
         let delete = async || server.node.admin().delete_tenant(&tenant).await.map_err(|error| with_causes(&error));
         retry("the deletion of a tenant", delete).await?;
+        Ok(server)
+    }
+
+    pub(super) async fn await_tenant_deletion(&mut self, server: &Server) -> Result<(), Violation> {
+        let tenant = tenant_id(SHOP);
         let is_finished = async || {
             let deletions = server.node.meta().read_deletions().await;
             Ok(deletions.is_ok_and(|deletions| !deletions.is_deleting(tenant.as_str())))

@@ -7,6 +7,7 @@ use pharos_model::causes::with_causes;
 use pharos_model::{Matcher, TimeRange};
 use tokio::time::sleep;
 
+use super::operations::SHOP;
 use super::writes::Write;
 use super::{Run, tenant_id};
 use crate::cluster::{STORE_URL, Violation, retry, until, within};
@@ -25,6 +26,7 @@ impl Run {
         sender: Sender,
         kept_for: Duration,
         deletes: bool,
+        during_tenant_deletion: bool,
     ) -> Result<(), Violation> {
         self.cluster.heal().await?;
         let start_ms = (self.senders.newest_ms() / WINDOW_MS + 1) * WINDOW_MS;
@@ -36,6 +38,9 @@ impl Run {
         sleep(NOTICE_TIME).await;
         self.ship().await?;
 
+        if during_tenant_deletion {
+            self.begin_tenant_deletion().await?;
+        }
         let bucket = self.operators_bucket(STORE_URL);
         let owner = bucket.read_claim().await.ok().flatten().ok_or("the store has no owner")?.cluster;
         let process = self.cluster.start_rehearsal(&owner);
@@ -66,6 +71,14 @@ impl Run {
             self.cluster.heal().await?;
         }
         sleep(NOTICE_TIME).await;
+        if during_tenant_deletion {
+            let server = self.cluster.heal().await?;
+            self.await_tenant_deletion(&server).await?;
+            let left = bucket.list(&format!("v1/{}", TENANTS[SHOP])).await.map_err(|error| with_causes(&error))?;
+            if let Some(key) = left.first() {
+                return Err(format!("the deletion of a tenant has left {key}"));
+            }
+        }
         self.ship().await?;
         self.expect_no_hole(STORE_URL).await
     }

@@ -31,7 +31,8 @@ pub struct Deletion<'a> {
 impl Deletion<'_> {
     /// Runs the deletion, on the partition's leader only. It waits for a seal in progress, because that file has the
     /// head's earlier contents. The manifest gets a new version even if it has no files yet, so that a file written
-    /// earlier by a previous leader cannot be committed.
+    /// earlier by a previous leader cannot be committed. No such file exists if the heads have never had a sample, as
+    /// after the deletion of the tenant, which may then not get a manifest.
     pub async fn run(
         &self,
         reader: &PartitionReader,
@@ -45,8 +46,11 @@ impl Deletion<'_> {
         let catalog = reader.catalog();
         let change = catalog.begin_change(tenant).await;
         log.propose(catalog.partition(), command).await?;
-        let has_head = reader.partition().extent(tenant).is_some();
-        if has_head || catalog.current(tenant).await?.version > 0 {
+        // Every write that precedes the command has been applied by now, and later ones are not to be deleted.
+        let partition = reader.partition();
+        let has_had_samples = partition.extent(tenant).is_some_and(|extent| extent.max_ts.is_some())
+            || !partition.late_generations(tenant).is_empty();
+        if has_had_samples || catalog.current(tenant).await?.version > 0 {
             let edit = Edit::Delete { matchers: matchers.to_vec(), range };
             change.commit(&edit, owner, now_ms).await?;
         }

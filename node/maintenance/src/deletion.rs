@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pharos_cluster::leader_router::{OnUnknownOutcome, SendOptions};
-use pharos_cluster::meta::Registration;
 use pharos_cluster::node::RaftNode;
 use pharos_cluster::tenant_ids;
 use pharos_model::causes::with_causes;
@@ -21,7 +20,6 @@ use pharos_storage::seal::HeadLogError;
 use pharos_storage::shipping::{Applied, DeletionMark, LogPosition, record_deletion};
 use pharos_watch::Latest;
 use serde::{Deserialize, Serialize};
-use tokio::time::timeout;
 
 use crate::Admin;
 use crate::tasks::RaftHeadLog;
@@ -66,15 +64,6 @@ impl Admin {
         tenant_ids::check(tenant, self.local.cluster.protocol()).map_err(HeadLogError)?;
         let meta = self.local.cluster.meta();
         meta.refresh_layouts().await.map_err(|error| HeadLogError(with_causes(&error)))?;
-        if meta.registration(tenant).0 == Registration::AwaitsCensus {
-            // If the census takes longer, the deletion runs in all partitions.
-            let mut changes = meta.registry_changes();
-            let _ = timeout(LEADER_MAX, changes.wait_for(|it| !it.needs_census)).await.map(drop);
-        }
-        // Such a tenant has no data. A deleted one still has empty heads, but may not get a manifest for a tombstone.
-        if meta.registration(tenant).0 == Registration::New {
-            return Ok(());
-        }
         let layout = meta.layouts_of(tenant).map_or(Layout::all(self.local.cluster.partitions()), |it| it.newest());
         for partition in layout.partitions() {
             self.delete_in(partition, Deletion { tenant, matchers, range }).await?;

@@ -52,6 +52,21 @@ async fn head_and_files_lose_the_samples_of_the_range() {
 }
 
 #[tokio::test]
+async fn only_a_head_that_has_had_samples_gets_a_first_manifest() {
+    for is_tenant_deleted in [false, true] {
+        let node = TestNode::new();
+        node.append(&labels(&[("__name__", "m")]), 1, 1.0);
+        if is_tenant_deleted {
+            node.partition.apply(&record::drop_tenant(&tenant()));
+        }
+        let matchers = [Matcher::equal("__name__", "m")];
+        let deletion = Deletion { tenant: &tenant(), matchers: &matchers, range: TimeRange::ALL };
+        deletion.run(&node.reader(), &*node.log(), owner(1), 0).await.unwrap();
+        assert_eq!(node.manifest().await.version, u64::from(!is_tenant_deleted));
+    }
+}
+
+#[tokio::test]
 async fn more_matchers_than_a_command_takes_are_refused() {
     let node = TestNode::new();
     let matchers: Vec<_> = (0..=MATCHERS_MAX).map(|i| Matcher::equal(format!("l{i}"), "x")).collect();

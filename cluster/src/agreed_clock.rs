@@ -177,6 +177,15 @@ impl AgreedClock {
         (self.own.now_ms().saturating_sub(ms(now)), now)
     }
 
+    /// Returns the current time, but at most `lead_ms` more than the time that has held for a day.
+    fn settled_with_lead(&self, lead_ms: i64) -> TimestampMs {
+        let (own_ms, now) = self.own_start();
+        let state = self.state.lock();
+        let Some(settled_ms) = state.settled_start_ms() else { return TimestampMs::MIN };
+        let start_ms = settled_ms.saturating_add(lead_ms).min(state.start_ms(own_ms));
+        start_ms.saturating_add(ms(now))
+    }
+
     /// Waits until the local clock is found to have jumped since the last polling round.
     pub(crate) async fn was_set(&self) {
         self.was_set.notified().await;
@@ -257,11 +266,11 @@ impl Clock for AgreedClock {
     }
 
     fn settled_ms(&self) -> TimestampMs {
-        let (own_ms, now) = self.own_start();
-        let state = self.state.lock();
-        let Some(settled_ms) = state.settled_start_ms() else { return TimestampMs::MIN };
-        let start_ms = settled_ms.saturating_add(SETTLED_AHEAD_MAX_MS).min(state.start_ms(own_ms));
-        start_ms.saturating_add(ms(now))
+        self.settled_with_lead(SETTLED_AHEAD_MAX_MS)
+    }
+
+    fn steady_ms(&self) -> TimestampMs {
+        self.settled_with_lead(0)
     }
 }
 

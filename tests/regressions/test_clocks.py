@@ -33,16 +33,16 @@ def set_ahead(group, server, ahead_ms):
     def node_ms():
         return float(server.data("/api/v1/query", query="time()")["result"][1]) * 1000
 
-    eventually("the clock is set", lambda: abs(node_ms() - now() - ahead_ms) < HOUR, 30)
+    eventually("the clock is set", lambda: abs(node_ms() - now() - ahead_ms) < MINUTE, 30)
 
 
 def test_a_jump_of_the_clock_makes_no_sample_too_old(group, server):
-    """The release shortened the out-of-order window by 10 minutes during the jump, and responded with 400."""
+    """The release shortened the out-of-order window by up to 10 minutes during the jump, and responded with 400."""
     server.ready()
-    for ahead_ms in MONTH, 0:
+    for ahead_ms in 8 * MINUTE, MONTH, 0:
         set_ahead(group, server, ahead_ms)
         write(server, series("scraped", [now() + ahead_ms]))
         write(server, series("current", [now()]), series("lagging", [now() - 55 * MINUTE]))
         write(server, series("current", [now() - MINUTE]))
         assert server.write(compressed(series("current", [now() - 6 * MINUTE])))[0] == 400
-    assert [total(server, f"count_over_time({name}[2h])", now()) for name in ("current", "lagging")] == [4, 2]
+    assert [total(server, f"count_over_time({name}[2h])", now()) for name in ("current", "lagging")] == [6, 3]

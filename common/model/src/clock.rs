@@ -21,6 +21,10 @@ pub trait Clock: fmt::Debug + Send + Sync {
     fn settled_ms(&self) -> TimestampMs {
         self.now_ms()
     }
+    /// Like [`Self::settled_ms`], but it does not follow even the first minutes of a forward jump.
+    fn steady_ms(&self) -> TimestampMs {
+        self.settled_ms()
+    }
 }
 
 /// The result of comparing the wall time with the clocks of other nodes.

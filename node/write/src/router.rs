@@ -26,7 +26,6 @@ use futures::future::join_all;
 use futures::{StreamExt, TryStreamExt, stream};
 use parking_lot::{Mutex, RwLock};
 use pharos_append::{AppendError, AppendOutcome, RejectReason, SampleBatch, SamplePosition, Sink};
-use pharos_cluster::agreed_clock::SETTLED_AHEAD_MAX_MS;
 use pharos_cluster::leader_router::{OnUnknownOutcome, Outbox, SendOptions};
 use pharos_cluster::proposer::ProposeError;
 use pharos_cluster::{node as cluster, tenant_ids};
@@ -189,13 +188,12 @@ impl WriteRouter {
     }
 
     fn time_for(&self, batch: &SampleBatch) -> RecordTime {
-        let (now_ms, settled_ms) = (self.clock.now_ms(), self.clock.settled_ms());
-        if settled_ms == TimestampMs::MIN || !self.cluster.supports(Feature::TimedAppends) {
+        // The settled time follows the first minutes of a jump at once, which must not make samples too old.
+        let steady_ms = self.clock.steady_ms();
+        if steady_ms == TimestampMs::MIN || !self.cluster.supports(Feature::TimedAppends) {
             return RecordTime::UNKNOWN;
         }
-        // The settled time follows the first minutes of a jump at once, which must not make samples too old.
-        let followed_ms = now_ms.saturating_sub(settled_ms).clamp(0, SETTLED_AHEAD_MAX_MS);
-        let time = RecordTime::of(now_ms, settled_ms.saturating_sub(followed_ms));
+        let time = RecordTime::of(self.clock.now_ms(), steady_ms);
         // A staleness marker must follow the newest sample of its series, even if that sample is in the future.
         if batch.in_order_only { RecordTime { future_from_ms: TimestampMs::MAX, ..time } } else { time }
     }

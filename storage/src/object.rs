@@ -23,11 +23,13 @@ mod transport;
 mod upload;
 mod url;
 mod url_error;
+mod variables;
 
 pub use claim::{Claim, ClaimError, UnverifiedBucket};
 pub use metrics::ObjectMetrics;
 pub use upload::{UPLOAD_PART_BYTES, Upload};
 pub use url_error::UrlError;
+pub use variables::override_variables;
 
 use std::collections::BTreeMap;
 use std::fmt;

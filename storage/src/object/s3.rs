@@ -16,6 +16,7 @@ use super::credentials::{AwsCredentials, clouds, context};
 use super::multipart::MultipartConfig;
 use super::transport::Connector;
 use super::url_error::UrlError;
+use super::variables::S3_ENDPOINT;
 
 const DEFAULT_REGION: &str = "us-east-1";
 /// The session name of assumed roles. A role's trust policy may depend on it.
@@ -134,7 +135,7 @@ impl Settings<'_> {
     }
 
     fn configured_endpoint(&self) -> Option<&str> {
-        self.get(&["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"], "endpoint_url")
+        self.get(S3_ENDPOINT, "endpoint_url")
     }
 }
 

@@ -10,6 +10,7 @@ use clap::{Arg, ArgMatches, Command};
 use pharos_model::Clock;
 use pharos_model::clock::SystemClock;
 use pharos_storage::backup::{CopyProgress, copy};
+use pharos_storage::object::override_variables;
 use serde_json::json;
 
 use super::super::eprint_line;
@@ -71,52 +72,12 @@ pub(super) async fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Returns the variables for one side. Those with its prefix replace the ones of the same name, and their rivals.
+/// Returns the variables for one side. Those with its prefix override the shared ones.
 fn environment(prefix: &str, all: impl IntoIterator<Item = (String, String)>) -> BTreeMap<String, String> {
-    let mut variables: BTreeMap<_, _> = all.into_iter().collect();
+    let shared: BTreeMap<_, _> = all.into_iter().collect();
     let own = |(name, value): (&String, &String)| Some((name.strip_prefix(prefix)?.to_owned(), value.clone()));
-    let own: Vec<_> = variables.iter().filter_map(own).collect();
-    for (name, value) in &own {
-        let others = rivals(name);
-        // An empty value only unsets its own setting.
-        if !value.is_empty() || others.contains(&name.as_str()) {
-            variables.retain(|shared, _| !others.contains(&shared.as_str()));
-        }
-    }
-    variables.extend(own);
-    variables
-}
-
-/// Returns the variables that would override this one, or be mixed with it. If one of them applied to both sides, the
-/// copy could end up on the server that it is meant to back up.
-fn rivals(name: &str) -> &'static [&'static str] {
-    match name {
-        "AWS_ENDPOINT_URL_S3" | "AWS_ENDPOINT_URL" | "AWS_ENDPOINT" => {
-            &["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"]
-        }
-        "AWS_ACCESS_KEY_ID" | "AWS_ROLE_ARN" => {
-            &["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN", "AWS_TOKEN"]
-        }
-        "AWS_PROFILE" => &[
-            "AWS_ENDPOINT_URL_S3",
-            "AWS_ENDPOINT_URL",
-            "AWS_ENDPOINT",
-            "AWS_ACCESS_KEY_ID",
-            "AWS_SECRET_ACCESS_KEY",
-            "AWS_ROLE_ARN",
-            "AWS_WEB_IDENTITY_TOKEN_FILE",
-        ],
-        "GOOGLE_APPLICATION_CREDENTIALS" => {
-            &["GOOGLE_SERVICE_ACCOUNT", "GOOGLE_SERVICE_ACCOUNT_KEY", "GOOGLE_SERVICE_ACCOUNT_PATH"]
-        }
-        "AZURE_STORAGE_ACCOUNT" | "AZURE_STORAGE_ACCOUNT_NAME" => {
-            &["AZURE_STORAGE_ACCOUNT", "AZURE_STORAGE_ACCOUNT_NAME", "AZURE_STORAGE_ENDPOINT", "AZURE_ENDPOINT"]
-        }
-        "AZURE_CLIENT_ID" | "AZURE_STORAGE_SAS_TOKEN" => {
-            &["AZURE_STORAGE_KEY", "AZURE_STORAGE_ACCOUNT_KEY", "AZURE_CLIENT_ID", "AZURE_STORAGE_SAS_TOKEN"]
-        }
-        _ => &[],
-    }
+    let own = shared.iter().filter_map(own).collect();
+    override_variables(shared, own)
 }
 
 #[cfg(test)]
@@ -129,25 +90,5 @@ mod tests {
             [("AWS_REGION", "both"), ("PHAROS_TO_AWS_REGION", "to")].map(|(name, value)| (name.into(), value.into()));
         let region = |prefix| environment(prefix, all.clone()).remove("AWS_REGION").unwrap();
         assert_eq!(["PHAROS_FROM_", "PHAROS_TO_"].map(region), ["both", "to"]);
-    }
-
-    #[test]
-    fn a_variable_with_a_prefix_hides_the_shared_ones_that_would_override_it() {
-        for (own, value, shared, is_hidden) in [
-            ("AWS_ENDPOINT_URL", "to", "AWS_ENDPOINT_URL_S3", true),
-            ("AWS_ENDPOINT_URL", "", "AWS_ENDPOINT_URL_S3", true),
-            ("AWS_ENDPOINT_URL", "to", "AWS_ACCESS_KEY_ID", false),
-            ("AWS_ACCESS_KEY_ID", "to", "AWS_SESSION_TOKEN", true),
-            ("AWS_PROFILE", "to", "AWS_ACCESS_KEY_ID", true),
-            ("AWS_PROFILE", "", "AWS_ACCESS_KEY_ID", false),
-            ("GOOGLE_APPLICATION_CREDENTIALS", "to", "GOOGLE_SERVICE_ACCOUNT_KEY", true),
-            ("AZURE_STORAGE_ACCOUNT", "to", "AZURE_STORAGE_ENDPOINT", true),
-            ("AZURE_STORAGE_SAS_TOKEN", "to", "AZURE_STORAGE_KEY", true),
-        ] {
-            let all = [(format!("PHAROS_TO_{own}"), value.to_owned()), (shared.to_owned(), "both".to_owned())];
-            let (from, to) = (environment("PHAROS_FROM_", all.clone()), environment("PHAROS_TO_", all));
-            assert!(from.contains_key(shared) && to.contains_key(own), "{own}={value} and {shared}");
-            assert_eq!(!to.contains_key(shared), is_hidden, "{own}={value} and {shared}");
-        }
     }
 }

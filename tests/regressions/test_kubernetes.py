@@ -8,7 +8,7 @@ import pytest
 from alerts import Receiver, serving, webhook
 from api_server import ApiServer
 from mocks import Response, mock_fixture  # noqa: F401
-from nodes import cluster, log_of, start_with, store_of
+from nodes import cluster, log_of, owner_of, start_with, store_flag, store_of, wipe
 from samples import ADMIN, LIFECYCLE, ONE_PARTITION, metric, output, push_document, query, reload, run, url
 from servers import eventually
 
@@ -145,6 +145,29 @@ def test_a_restart_of_all_nodes_needs_no_api_server_and_resolves_no_alert(group,
     assert api.reasons("web") == ["Accepted", "Rejected"]
     api.delete("PrometheusRule", "shop", "web")
     receiver.wait_until_notified("Always", "resolved")
+
+
+@pytest.mark.parametrize("has_key", [True, False])
+def test_a_restore_has_the_objects_that_the_api_server_cannot_return(group, pharos, api, has_key):
+    """No rule was evaluated after a restore once the adopted object had been deleted, or while the API server was down."""
+    (group.folder / "key").write_text("ab" * 32)
+    key = [f"--object-store.state-key-file={group.folder / 'key'}"] * has_key
+    rule(api, "own", "rule")
+    api.put("Prometheus", "own", "k8s", spec={"ruleSelector": {}, "externalLabels": {"private": "hunter2"}})
+    server = start(group, pharos, api, "--kubernetes.prometheus=own/k8s", store_flag(group), *key)
+    wait_for(server, k8s="accepted", rule="accepted")
+
+    def backup():
+        return max(store_of(group).glob("state/*.jsonl"), default=api.kubeconfig).read_text()
+
+    eventually("the objects are backed up", lambda: "PrometheusRule/own/rule" in backup() and '"is_complete":true' in backup(), 10)
+    wipe(server)
+    assert "hunter2" not in backup()
+    api.delete("Prometheus", "own", "k8s")
+    api.refuse({"*": 503} if has_key else {})
+    start_with(server, f"--object-store.restore-from={owner_of(store_of(group))}", "--object-store.restore-force").ready()
+    evaluates(server, 2)
+    assert set(objects(server)) == ({"k8s", "rule"} if has_key else {"rule"})
 
 
 def test_a_single_node_keeps_the_alerts_of_its_sidecar_although_its_first_list_fails(group, pharos, api, receiver):

@@ -3,6 +3,7 @@
 
 mod content;
 mod keys;
+mod saved_objects;
 mod saved_state;
 mod saved_tenants;
 
@@ -31,6 +32,7 @@ use super::census;
 use crate::open_error::OpenError;
 use crate::restore_error::RestoreError;
 pub(crate) use keys::StateKeys;
+use saved_objects::SavedObjects;
 pub(crate) use saved_state::SavedState;
 
 /// The interval between checks for changes, which also limits the rate of backups.
@@ -44,6 +46,7 @@ struct Contents {
     documents: Arc<Documents>,
     silences: Arc<Silences>,
     tenants_revision: u64,
+    objects_revision: u64,
     registry: RegistryStatus,
     eras: usize,
     next_era: Option<NextEra>,
@@ -136,6 +139,7 @@ impl StateBackup {
             documents: meta.documents().latest(),
             silences: meta.silences().latest(),
             tenants_revision: meta.tenant_configs().latest().revision,
+            objects_revision: meta.kubernetes_objects().revision,
             registry: meta.registry_status(),
             eras: topology.eras.len(),
             next_era: topology.next_era.clone(),
@@ -193,12 +197,26 @@ impl StateBackup {
         state.tenant_layouts = meta.read_layouts().await?;
         let registry = state.tenant_layouts.status();
         let tenants = meta.read_tenant_configs().await?;
+        let objects = meta.kubernetes_objects();
+        let objects_revision = objects.revision;
+        if objects_revision > 0 {
+            let keys = keys.clone();
+            state.kubernetes_objects = off_thread(move || SavedObjects::of(&objects, &keys)).await?;
+        }
         // The eras are read last, so that they have all partitions that the registry names.
         let topology = meta.read_topology().await?;
         let (eras, next_era) = (topology.eras.len(), topology.next_era.clone());
         state.eras = Arc::clone(&topology.eras);
         state.fenced_era = next_era.clone().filter(|next| next.is_fenced).map(|next| next.era);
-        let contents = Contents { documents, silences, tenants_revision: tenants.revision, registry, eras, next_era };
+        let contents = Contents {
+            documents,
+            silences,
+            tenants_revision: tenants.revision,
+            objects_revision,
+            registry,
+            eras,
+            next_era,
+        };
         Ok((state.with_tenants(&tenants, keys)?, contents))
     }
 }

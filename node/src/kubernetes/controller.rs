@@ -110,6 +110,10 @@ impl Controller {
             self.origin = Origin::Replicated;
             info!("using the replicated Kubernetes objects");
         }
+        // A restore may have brought back a part of the objects, which stay in effect until they have been listed.
+        if let (Origin::Own { records, .. }, None) = (&mut self.origin, &self.watching) {
+            *records = Arc::clone(&self.stored.records);
+        }
         let has_new_policy = self.follow_policy(inputs);
         let has_new_sources = self.sources.refresh();
         let changes = self.judge(is_leader, has_new_policy);

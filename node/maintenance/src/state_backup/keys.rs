@@ -9,7 +9,7 @@ use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use crate::restore_error::RestoreError;
 
 /// The keys of a key file. The first encrypts and all decrypt, so that a key can be rotated.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct StateKeys(Vec<LessSafeKey>);
 
 impl StateKeys {

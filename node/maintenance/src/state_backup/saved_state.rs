@@ -17,6 +17,7 @@ use tracing::warn;
 
 use super::content::Content;
 use super::keys::StateKeys;
+use super::saved_objects::SavedObjects;
 use super::saved_tenants::SavedTenants;
 use crate::restore_error::RestoreError;
 use crate::retention::unknown_record;
@@ -38,6 +39,8 @@ pub(crate) struct SavedState {
     silences: Silences,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     tenant_configs: Option<SavedTenants>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) kubernetes_objects: Option<SavedObjects>,
     #[serde(default, skip_serializing_if = "TenantLayouts::is_off")]
     pub tenant_layouts: TenantLayouts,
     #[serde(default, skip_serializing_if = "<[Era]>::is_empty")]
@@ -80,6 +83,7 @@ impl SavedState {
             documents: saved,
             silences: silences.clone(),
             tenant_configs: None,
+            kubernetes_objects: None,
             tenant_layouts: TenantLayouts::default(),
             eras: Arc::default(),
             fenced_era: None,
@@ -132,14 +136,16 @@ impl SavedState {
         serde_json::to_vec(self).expect("the state is plain data")
     }
 
-    /// Returns the names of the documents whose content is not in the backup.
+    /// Returns the names of the documents whose content is not in the backup. Kubernetes objects do not count, because
+    /// the API server has them.
     pub(crate) fn left_out(&self) -> Vec<String> {
         self.contents().filter(|(_, content)| matches!(content, Content::LeftOut)).map(|(name, _)| name).collect()
     }
 
     /// Returns the name of an encrypted document that these keys cannot decrypt, if there is one.
     pub(crate) fn undecryptable(&self, keys: &StateKeys) -> Option<String> {
-        let mut encrypted = self.contents().filter(|(_, content)| matches!(content, Content::Encrypted(_)));
+        let objects = self.kubernetes_objects.as_ref().and_then(SavedObjects::secret);
+        let mut encrypted = self.contents().chain(objects).filter(|(_, it)| matches!(it, Content::Encrypted(_)));
         encrypted.find(|(name, content)| content.text(name, keys).is_none()).map(|(name, _)| name)
     }
 
@@ -207,6 +213,14 @@ impl SavedState {
         }
         if let Some(tenants) = &self.tenant_configs {
             changes += tenants.apply(meta, keys, now_ms).await?;
+        }
+        if let Some(objects) = &self.kubernetes_objects {
+            // The linearizable reads above have brought the local replica up to date.
+            let missing = objects.changes(&meta.kubernetes_objects(), keys);
+            changes += missing.len();
+            for change in missing {
+                meta.change_kubernetes_objects(change).await?;
+            }
         }
         Ok(changes + writes.len())
     }

@@ -1,6 +1,7 @@
 //! Applies the document [`LIMITS_DOCUMENT`], which sets the limits of tenants on all nodes.
 
 mod alerting;
+mod blocked;
 mod document;
 mod otlp;
 mod rates;
@@ -73,7 +74,7 @@ impl TenantLimits {
     pub fn new(series_limit: Option<u32>, clock: Arc<dyn Clock>, registry: &Registry) -> prometheus::Result<Self> {
         let help = "Requests that were refused because they exceed a limit in limits.yml.";
         let refused = IntCounterVec::new(Opts::new("pharos_tenant_limit_refusals_total", help), &["limit"])?;
-        for key in ["ingestion_rate", "request_rate", QUERY_LENGTH, QUERY_SIZE]
+        for key in ["ingestion_rate", "request_rate", QUERY_LENGTH, QUERY_SIZE, blocked::KEY]
             .into_iter()
             .chain(alerting::KEYS)
             .chain(reads::KEYS)
@@ -127,6 +128,10 @@ impl TenantLimits {
         if let Some(max) = keys.max_query_expression_size_bytes.filter(|max| (1..text.len()).contains(max)) {
             let detail = format!("it allows {max} bytes, and the expression has {}", text.len());
             return Err(self.refuse(tenant, QUERY_SIZE, detail, None));
+        }
+        if let Some(detail) = keys.blocked_queries.as_deref().unwrap_or_default().iter().find_map(|it| it.refusal(text))
+        {
+            return Err(self.refuse(tenant, blocked::KEY, detail, None));
         }
         if let Some(max) = keys.max_total_query_length.filter(|max| (1..length_ms).contains(&max.0)) {
             let detail = format!("it allows {max}, and the query covers {}", PromDuration(length_ms));

@@ -12,6 +12,7 @@ use pharos_ingest::ha;
 use pharos_model::TenantId;
 use serde::Deserialize;
 
+use super::blocked::BlockedQuery;
 use super::rates::{Rate, Rates};
 use crate::router::{SeriesLimits, WriteLimits};
 use crate::series_limit::GlobalLimits;
@@ -115,6 +116,7 @@ keys! {{
     pub(super) otel_label_name_underscore_sanitization: Option<bool>,
     pub(super) otel_label_name_preserve_multiple_underscores: Option<bool>,
     pub otel_native_delta_ingestion: Option<bool>,
+    pub(super) blocked_queries: Option<Arc<[BlockedQuery]>>,
 }}
 
 /// A valid `limits.yml`, with the defaults filled in.

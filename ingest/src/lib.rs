@@ -5,6 +5,7 @@
 pub mod scrape;
 
 pub mod compression;
+pub mod drop_rules;
 pub mod exposition;
 pub mod ha;
 pub mod otlp;

@@ -38,6 +38,6 @@ pub use metrics::Metrics;
 pub(crate) use pipeline::RequestPermit;
 pub use pipeline::{Receiver, ReceiverConfig};
 pub use request::{Exemplar, RequestField, RequestMetadata, RequestReader, Series};
-pub use response::{Deduplicated, NeedsTooMuchMemory, WriteError, WriteSummary};
+pub use response::{NeedsTooMuchMemory, Skipped, WriteError, WriteSummary};
 pub use submitted::SubmittedSamples;
 pub use tenant_rules::{HaRules, TenantLabelLimits, TenantRules};

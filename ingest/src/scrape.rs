@@ -51,6 +51,7 @@ pub use ownership::{Ownership, OwnsAll};
 pub use status::{Health, ScrapeStatus, TargetStatus};
 pub use target::Target;
 
+use crate::drop_rules::DropRules;
 use crate::exposition::ParseError;
 use crate::exposition::negotiation::FormatError;
 use crate::series_hash::SeriesHasher;
@@ -87,6 +88,7 @@ pub struct ScrapeOptions {
     /// the request to the append.
     pub runtimes: Arc<[Handle]>,
     pub features: ScrapeFeatures,
+    pub drop_rules: DropRules,
     /// The memory budget for the bodies of all targets, in bytes. It also limits one body, unless its job sets
     /// `body_size_limit`.
     pub bodies_bytes_max: usize,

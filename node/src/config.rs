@@ -24,6 +24,7 @@ use tracing::{error, info};
 
 use crate::alerting::alertmanager::{ALERTMANAGER_DOCUMENT, AlertmanagerConfigError};
 use crate::alerting::rules::{self, RuleFileError, RuleFiles};
+use crate::dropping::DROP_DOCUMENT;
 use crate::flags::ServerFlags;
 use crate::write::otlp;
 use crate::write::scraping::Scraping;
@@ -317,6 +318,9 @@ impl App {
             check_unambiguous(text)?;
         }
         match name {
+            DROP_DOCUMENT => {
+                check_unambiguous(text).and_then(|()| self.node.check_drop_rules(text)).map(|()| Vec::new())
+            }
             CONFIG_DOCUMENT => source::check(text, &self.flags, &self.clock),
             ALERTMANAGER_DOCUMENT => self.alertmanager.check_text(text),
             LIMITS_DOCUMENT => tenant_limits::check(text, self.node.cluster.protocol()).map(|()| Vec::new()),

@@ -25,8 +25,10 @@ mod start_error;
 // The paths through a node.
 mod alerting;
 mod deleted_tenants;
+pub mod dropping;
 mod kubernetes;
 mod read;
+pub mod usage;
 mod write;
 
 // What those paths share.
@@ -120,6 +122,7 @@ pub struct Node {
     router: Arc<WriteRouter>,
     guard: Arc<MemoryGuard>,
     limits: Arc<TenantLimits>,
+    dropping: dropping::Dropping,
     usage: UsageSource,
     source: Arc<dyn SeriesSource>,
     worker: Worker,
@@ -313,6 +316,7 @@ pub struct Services {
     pub memory: MemoryBudget,
     pub memory_shares: MemoryShares,
     lookups: LookupGate,
+    reads: Arc<usage::Reads>,
     _query_threads: QueryThreads,
     pub receiver: Arc<Receiver>,
     pub ha_tracker: Arc<Tracker>,
@@ -370,7 +374,8 @@ impl App {
 
     /// Returns the rules for a remote write or OTLP request.
     pub fn tenant_rules(&self, tenant: &TenantId) -> TenantRules {
-        self.node.limits.receiver_rules(tenant, &self.ha_tracker)
+        let drops = self.node.drop_rules().of(tenant);
+        TenantRules { drops, ..self.node.limits.receiver_rules(tenant, &self.ha_tracker) }
     }
 
     /// Applies the newest version of the limits, unless it has already been tried.

@@ -19,6 +19,7 @@ pub async fn run_until_stopped(app: &App, signals: &mut Signals) -> Result<(), S
     loop {
         app.apply_document_change().await;
         app.follow_limits();
+        app.node.follow_drop_rules();
         app.alertmanager.follow(&documents.latest());
         tokio::select! {
             Ok(()) = documents.changed() => {}

@@ -217,6 +217,7 @@ impl Node {
             usage,
             tasks,
             store_monitor,
+            dropping: crate::dropping::Dropping::default(),
             stall: Mutex::default(),
             alert_budget: crate::alerting::budget::open(&shares, cluster.clone(), local.locator.clone()),
             cluster,

@@ -50,6 +50,7 @@ use crate::read::active_queries;
 use crate::read::lookup::LookupGate;
 use crate::read::query_log::QueryLogs;
 use crate::start_error::StartError;
+use crate::usage::Reads;
 use crate::write::otlp;
 use crate::write::scrape_threads::ScrapeThreads;
 use crate::write::scraping::{self, Scraping, ScrapingContext};
@@ -134,11 +135,14 @@ pub async fn open(
     node.router().set_out_of_order_window(config::out_of_order_window(loaded));
     node.router().set_stale_series_threshold(config::stale_series_threshold(loaded));
     tenant_limits::apply_new_version(&limits, &documents, node.limits(), node.router(), flags.node.series_limit);
+    node.follow_drop_rules();
+    let reads = Arc::new(Reads { node: node.clone() });
 
     let stores = RemoteRead::new(scraping::client_context(clock.clone()), RemoteReadMetrics::register(&registry)?);
     stores.set(stores.open(&loaded.config)?);
     let remote_read_clients = Arc::new(RemoteReadClients { stores, node: node.clone(), clock: clock.clone() });
     let engine = engine(&flags, loaded, &budget, &node, &clock)?
+        .with_observer(reads.clone())
         .with_runtime(query_threads.runtime().clone())
         .with_background_runtime(flags.query_demotes_busy_tenants.then(|| query_threads.background().clone()))
         .with_remote_stores(remote_read_clients.clone());
@@ -166,6 +170,7 @@ pub async fn open(
             type_and_unit_labels: metadata_labels,
             openmetrics2: flags.feature("openmetrics2"),
         },
+        drop_rules: node.drop_rules().clone(),
         bodies_bytes_max: shares.scrape_bodies,
         threads: ScrapeThreads::start().map_err(|error| StartError::Scrape(error.to_string()))?,
     };
@@ -273,6 +278,7 @@ pub async fn open(
         memory: budget,
         memory_shares: shares,
         lookups,
+        reads,
         _query_threads: query_threads,
         receiver,
         ha_tracker,

@@ -9,6 +9,7 @@ mod gate;
 mod inputs;
 mod log;
 mod metrics;
+mod observer;
 mod parse;
 mod partitions;
 mod remote_read;
@@ -41,6 +42,7 @@ pub use self::gate::{GatedRequest, Permit, RequestGate};
 pub use self::inputs::ExpressionInputs;
 pub use self::log::{EndedQuery, QueryLog, QueryOrigin};
 pub use self::metrics::Metrics;
+pub use self::observer::{ReadObserver, Reader};
 use self::run::QueryRun;
 pub use self::sql::SqlRequest;
 use self::tenant_load::TenantLoads;
@@ -145,6 +147,10 @@ pub struct QueryOptions {
     pub read_path: String,
     /// Whether the query fails, instead of warning, if a remote store with recent samples does not respond.
     pub requires_recent_remote: bool,
+    /// The kind of request, for the [`ReadObserver`].
+    pub reader: Reader,
+    /// Whether the [`ReadObserver`] does not see the query.
+    pub is_unobserved: bool,
     /// Series that the query sees in place of stored ones.
     pub overlay: Option<Arc<dyn SeriesOverlay>>,
     /// The series that the query reads, instead of all series of the tenant in whose queue it waits.
@@ -181,6 +187,7 @@ pub struct Engine {
     gate: Gate,
     active: ActiveQueries,
     usage: MetricUsage,
+    observer: Option<Arc<dyn ReadObserver>>,
     log: RwLock<Option<Arc<dyn QueryLog>>>,
     metrics: Metrics,
     results_cache: Option<Arc<ResultsCache>>,
@@ -250,6 +257,7 @@ impl Engine {
             gate: Gate::new(options.max_concurrency, options.max_queued_per_tenant, Some(&metrics)),
             active: ActiveQueries::default(),
             usage: MetricUsage::default(),
+            observer: None,
             log: RwLock::default(),
             metrics,
             results_cache: cache,
@@ -269,6 +277,10 @@ impl Engine {
     /// Makes queries include the series of remote stores. A store that fails to respond adds a warning to the query.
     pub fn with_remote_stores(self, stores: Arc<dyn RemoteStores>) -> Self {
         Self { remote_stores: Some(stores), ..self }
+    }
+
+    pub fn with_observer(self, observer: Arc<dyn ReadObserver>) -> Self {
+        Self { observer: Some(observer), ..self }
     }
 
     /// Makes queries run on a dedicated runtime, so that the caller's threads stay free to notice client disconnects.

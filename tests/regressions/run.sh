@@ -21,6 +21,7 @@ ignore_without faketime tests/regressions/test_clocks.py
 ignore_without helm tests/regressions/test_chart.py
 ignore_without openssl tests/regressions/test_oidc.py
 ignore_without openssl tests/regressions/test_tls.py
+ignore_without prometheus tests/regressions/test_usage.py
 
 # The tests spend most of their time waiting for nodes, so more of them run at once than there are cores.
 exec "$python" -B -m pytest -p no:cacheprovider --quiet --durations=10 --numprocesses=$(($(nproc) + 2)) --dist=loadgroup \

@@ -124,6 +124,8 @@ features! {
     EraCancellation = 8,
     /// Deltas carry IDs, by which partitions recognize retries.
     DeltaIds = 8,
+    /// Every node applies `drop.yml`.
+    DropRules = 8,
     /// The failover of an HA pair follows the progress of its servers.
     HaProgress = 8,
     /// The metadata stores the key that encrypts the tokens of Flight SQL logins.

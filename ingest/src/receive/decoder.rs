@@ -15,8 +15,9 @@ use super::histogram::Histograms;
 use super::labels::{self, LabelsError, SeriesError};
 use super::rejections::{HISTOGRAM, Rejections};
 use super::request::{RequestField, RequestMetadata, RequestReader, Series};
-use super::{Decode, DecodeOptions, RequestLimits, RequestMemory, TenantLabelLimits, WriteError};
+use super::{Decode, DecodeOptions, RequestLimits, RequestMemory, Skipped, TenantLabelLimits, WriteError};
 use crate::compression::BodyLimits;
+use crate::drop_rules::TenantDrops;
 use crate::series_cache::SeriesCache;
 use crate::series_hash::SeriesHasher;
 use crate::wire::WireError;
@@ -57,6 +58,9 @@ pub struct Scratch {
     /// The limits of that request's tenant.
     pub(super) label_limits: TenantLabelLimits,
     pub(super) out_of_order_window_ms: Option<i64>,
+    pub(super) drops: Option<Arc<TenantDrops>>,
+    /// What the first pass has left out because of `drops`.
+    dropped: Skipped,
 }
 
 /// The position of a series, as recorded by the first pass.
@@ -97,6 +101,7 @@ pub struct Decoded {
     pub histograms: usize,
     /// The number of series whose labels had to be parsed because they were not in the cache.
     pub fresh_series: usize,
+    pub(super) dropped: Skipped,
     pub(super) rejections: Rejections,
     pub(super) sent: SampleOrigins,
 }
@@ -212,13 +217,13 @@ impl Decoder {
         let samples = kept + rejections.samples;
         let batch = SampleBatch { tenant: tenant.clone(), known: Vec::with_capacity(kept), ..SampleBatch::default() };
         let sent = SampleOrigins { tenant: tenant.clone(), known: Vec::with_capacity(kept), fresh: Vec::new() };
-        let histograms = scratch.histograms.len();
-        let decoded = Decoded { batch, metadata, samples, histograms, sent, rejections, ..Decoded::default() };
+        let (histograms, dropped) = (scratch.histograms.len(), scratch.dropped);
+        let decoded = Decoded { batch, metadata, samples, histograms, dropped, sent, rejections, ..Decoded::default() };
         BatchBuilder { body, limits: &self.limits.labels, ts_max, scratch, decoded }.build()
     }
 
     /// Runs the first pass: locates the series and samples and hashes the label bytes. Invalid histograms are rejected
-    /// here.
+    /// here. Dropped series are recognized by their raw labels, so the cache does not depend on the drop rules.
     fn scan_request(
         &self,
         tenant: &TenantId,
@@ -236,6 +241,10 @@ impl Decoder {
         scratch.start_timestamps.clear();
         scratch.delta_ids.clear();
         scratch.keys.clear();
+        scratch.dropped = Skipped::default();
+        let drops = scratch.drops.take();
+        let is_dropped =
+            |fields: &[u8]| drops.as_deref().is_some_and(|drops| drops.drops(|name| labels::value_of(fields, name)));
         let mut walker = RequestReader::new(body).with_samples_max(samples_max);
         let mut meter = scratch.memory.meter();
         loop {
@@ -244,6 +253,10 @@ impl Decoder {
                 && scratch.samples.len() < samples_max
                 && let Some(series) = walker.next_plain()
             {
+                if is_dropped(series.labels) {
+                    scratch.dropped.floats += 1;
+                    continue;
+                }
                 meter.add(2 * ENTRY_BYTES)?;
                 if series.start_ts != 0 {
                     scratch.start_timestamps.push((scratch.samples.len() as u32, series.start_ts));
@@ -253,6 +266,10 @@ impl Decoder {
             }
             let Some(item) = walker.next()? else { return Ok(metadata) };
             match item {
+                RequestField::Series(series) if is_dropped(series.labels) => {
+                    let (floats, histograms) = (series.samples.len(), series.histograms);
+                    scratch.dropped = scratch.dropped.plus(Skipped { floats, histograms, exemplars: series.exemplars });
+                }
                 RequestField::Series(_) if scratch.series.len() == series_max => return too_many("series", series_max),
                 RequestField::Series(series) if series.sample_count() > samples_max - scratch.samples.len() => {
                     return too_many("samples", samples_max);

@@ -12,7 +12,7 @@ pub(super) use self::survey::Survey;
 use self::survey::{EXEMPLARS, HISTOGRAMS, HaSeries, TIMESERIES, read_times};
 use super::rejections::{HA_CLUSTER, Rejections};
 use super::request::DELTA_ID;
-use super::{Decode, DecodeOptions, Deduplicated, WriteError};
+use super::{Decode, DecodeOptions, Skipped, WriteError};
 use crate::ha::{Settings, Treatment, Verdict};
 use crate::wire::{Reader, WireError, put_bytes, put_fixed64};
 
@@ -27,7 +27,7 @@ pub(super) struct HaPart {
     /// One for each sender of the survey. The caller fills it before decoding.
     pub(super) verdicts: Vec<Verdict>,
     pub(super) pass: Pass,
-    pub(super) dropped: Deduplicated,
+    pub(super) dropped: Skipped,
 }
 
 /// The samples that decoding a part yields.
@@ -64,7 +64,7 @@ impl HaPart {
             survey,
             verdicts: Vec::new(),
             pass: Pass::Rest,
-            dropped: Deduplicated::default(),
+            dropped: Skipped::default(),
         })
     }
 

@@ -55,6 +55,19 @@ pub(crate) fn of_exemplar(fields: &[u8]) -> Result<LabelSet, LabelsError> {
     build(fields, &LabelLimits::EXEMPLAR)
 }
 
+/// Returns the value of a label without building the set. It is empty if the label is absent or malformed.
+pub(crate) fn value_of<'a>(fields: &'a [u8], name: &str) -> &'a str {
+    let mut reader = Reader::new(fields);
+    while let Ok(Some(label)) = reader.next_message(1) {
+        if let Ok((found, value)) = label_pair(label)
+            && found == name.as_bytes()
+        {
+            return std::str::from_utf8(value).unwrap_or_default();
+        }
+    }
+    ""
+}
+
 /// Formats a series' label fields for an error message. A long label set is truncated.
 pub(crate) fn series_name(fields: &[u8]) -> String {
     let mut labels = Vec::new();

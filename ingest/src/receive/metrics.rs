@@ -13,6 +13,7 @@ pub struct Metrics {
     pub(super) invalid_labels: IntCounter,
     pub(super) fresh: IntCounter,
     pub(super) stale: IntCounter,
+    pub(super) dropped: IntCounter,
     pub(super) dropped_metadata: IntCounter,
     pub(super) deduplicated: IntCounter,
     pub(super) expired_deltas: IntCounter,
@@ -57,6 +58,10 @@ impl Metrics {
             stale: counter(
                 "pharos_remote_write_stale_handles_total",
                 "Samples resent to the store with labels because their series handle was stale.",
+            )?,
+            dropped: counter(
+                "pharos_remote_write_dropped_samples_total",
+                "Samples received by remote write or OTLP that are not stored because of drop.yml.",
             )?,
             dropped_metadata: counter(
                 "pharos_remote_write_dropped_metadata_total",

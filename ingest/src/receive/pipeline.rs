@@ -208,6 +208,7 @@ impl Receiver {
         let mut scratch = self.scratches.lock().pop().unwrap_or_default();
         (scratch.memory, scratch.label_limits) = (memory, permit.rules.labels);
         scratch.out_of_order_window_ms = permit.rules.out_of_order_window_ms;
+        scratch.drops.clone_from(&permit.rules.drops);
         let (receiver, tenant, is_long) = (self.clone(), permit.tenant.clone(), request.is_long());
         let decode = move || {
             let decoded = receiver.decoder.decode(&tenant, &mut request, ts_max, &mut scratch);
@@ -246,12 +247,12 @@ impl Receiver {
         decoded: Decoded,
         scratch: Scratch,
     ) -> Result<(WriteSummary, Rejections), WriteError> {
-        let Decoded { mut batch, metadata, samples, histograms, fresh_series, rejections, sent } = decoded;
+        let Decoded { mut batch, metadata, samples, histograms, fresh_series, dropped, rejections, sent } = decoded;
         let (is_delta, in_order_only, request) = (batch.is_delta, batch.in_order_only, batch.request.clone());
         self.metrics.count_dropped_metadata(tenant, self.metadata.put(tenant, metadata));
         self.metrics.fresh.inc_by(fresh_series as u64);
         let mut summary =
-            WriteSummary { samples, histograms, exemplars: batch.exemplars.len(), ..WriteSummary::default() };
+            WriteSummary { samples, histograms, exemplars: batch.exemplars.len(), dropped, ..WriteSummary::default() };
         let ahead = RejectReason::TooFarAhead.reason();
         let brought = SampleTimes { current: self.is_current(&batch), ahead: rejections.count(ahead) > 0 };
         let must_wait = self.senders.must_wait(brought, &*self.clock);
@@ -312,6 +313,7 @@ impl Receiver {
         summary.histograms -= rejections.histograms;
         self.metrics.samples.inc_by(summary.samples as u64);
         self.metrics.duplicates.inc_by(summary.duplicates as u64);
+        self.metrics.dropped.inc_by((summary.dropped.floats + summary.dropped.histograms) as u64);
         let invalid_labels = rejections.count(INVALID_LABELS);
         self.metrics.invalid_labels.inc_by(invalid_labels as u64);
         for (reason, refused) in &rejections.by_reason {

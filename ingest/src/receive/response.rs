@@ -18,20 +18,33 @@ pub struct WriteSummary {
     /// How many of `samples` were already stored with the same value.
     pub duplicates: usize,
     pub exemplars: usize,
-    pub deduplicated: Deduplicated,
+    /// What was skipped because the other server of an HA pair owns its time.
+    pub deduplicated: Skipped,
+    /// What the tenant's drop rules matched.
+    pub dropped: Skipped,
 }
 
-/// What was dropped because the other server of an HA pair owns its time. The other counts do not include it.
+/// What was accepted but is deliberately not stored. The other counts do not include it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Deduplicated {
+pub struct Skipped {
     pub floats: usize,
     pub histograms: usize,
     pub exemplars: usize,
 }
 
+impl Skipped {
+    pub fn plus(self, other: Self) -> Self {
+        Self {
+            floats: self.floats + other.floats,
+            histograms: self.histograms + other.histograms,
+            exemplars: self.exemplars + other.exemplars,
+        }
+    }
+}
+
 impl WriteSummary {
     pub fn is_wholly_deduplicated(&self) -> bool {
-        self.samples + self.exemplars == 0 && self.deduplicated != Deduplicated::default()
+        self.samples + self.exemplars == 0 && self.deduplicated != Skipped::default()
     }
 }
 
@@ -66,13 +79,12 @@ impl Total {
         self.summary.histograms += stored.histograms;
         self.summary.duplicates += stored.duplicates;
         self.summary.exemplars += stored.exemplars;
+        self.summary.dropped = self.summary.dropped.plus(stored.dropped);
         Ok(())
     }
 
-    pub(super) fn add_deduplicated(&mut self, dropped: Deduplicated) {
-        self.summary.deduplicated.floats += dropped.floats;
-        self.summary.deduplicated.histograms += dropped.histograms;
-        self.summary.deduplicated.exemplars += dropped.exemplars;
+    pub(super) fn add_deduplicated(&mut self, dropped: Skipped) {
+        self.summary.deduplicated = self.summary.deduplicated.plus(dropped);
     }
 
     pub(crate) fn write_result(self) -> Result<WriteSummary, WriteError> {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use pharos_model::LabelSet;
 
+use crate::drop_rules::TenantDrops;
 use crate::ha::{Settings, Tracker};
 use crate::series_hash::SeriesHasher;
 
@@ -15,6 +16,7 @@ pub struct TenantRules {
     pub ha: Option<Arc<HaRules>>,
     /// The tenant's own out-of-order window, which errors name. The store enforces it.
     pub out_of_order_window_ms: Option<i64>,
+    pub drops: Option<Arc<TenantDrops>>,
 }
 
 #[derive(Debug)]

@@ -18,6 +18,7 @@ use super::histogram_limits::HistogramLimits;
 use super::metadata::MetadataCache;
 use super::target::Target;
 use super::{AHEAD_MAX, ScrapeError, ScrapeFeatures};
+use crate::drop_rules::TenantDrops;
 use crate::exposition::cache::{CachedSeries, LineCache, Lookup, Slot};
 use crate::exposition::negotiation::Format;
 use crate::exposition::{Event, Histogram, Parser, Sample};
@@ -29,6 +30,7 @@ pub(super) struct SampleRules<'a> {
     pub(super) target: &'a Target,
     pub(super) config: &'a ScrapeConfig,
     pub(super) features: ScrapeFeatures,
+    pub(super) drops: Option<&'a TenantDrops>,
 }
 
 /// The contents of a body. `known` is parallel to `slots`, and `fresh` to `fresh_slots`.
@@ -372,7 +374,7 @@ mod tests {
         let Ok(RelabelOutcome::Target(target)) = targets_of(&group, &config).remove(0) else { panic!("one target") };
         let body = Body { bytes: text.as_bytes(), format: Format::Text, scraped_at: 0, now: 0, samples_max };
         let mut cache = LineCache::new(SeriesHasher::new(1));
-        let rules = SampleRules { target: &target, config: &config, features: ScrapeFeatures::default() };
+        let rules = SampleRules { target: &target, config: &config, features: ScrapeFeatures::default(), drops: None };
         let (reading, outcome) = rules.read(body, &mut cache, metadata);
         (reading, outcome, cache)
     }

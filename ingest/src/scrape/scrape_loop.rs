@@ -30,6 +30,7 @@ use super::report::TargetSeries;
 use super::status::TargetState;
 use super::target::Target;
 use super::{SAMPLES_MAX_DEFAULT, ScrapeError, ScrapeFeatures, ScrapeOptions, TIMESTAMP_TOLERANCE};
+use crate::drop_rules::TenantDrops;
 use crate::exposition::cache::LineCache;
 use crate::exposition::negotiation::Format;
 
@@ -60,8 +61,8 @@ pub(super) struct Spec {
 }
 
 impl Spec {
-    pub(super) fn rules(&self) -> SampleRules<'_> {
-        SampleRules { target: &self.target, config: &self.config, features: self.features }
+    pub(super) fn rules<'a>(&'a self, drops: Option<&'a TenantDrops>) -> SampleRules<'a> {
+        SampleRules { target: &self.target, config: &self.config, features: self.features, drops }
     }
 
     /// Returns whether both specs produce the same series from the same lines.
@@ -96,6 +97,8 @@ pub(super) struct ScrapeLoop {
     left: Arc<AtomicBool>,
     live: Arc<TargetState>,
     appender: Appender,
+    /// The drop rules under which the line cache was filled.
+    drops: Option<Arc<TenantDrops>>,
     /// The size of the last non-empty body.
     body_bytes: usize,
     /// The start of the last scrape on the monotonic clock. `None` before the first scrape.
@@ -124,7 +127,20 @@ impl ScrapeLoop {
         };
         let next_tick = Instant::now();
         let (last_started, last_slot) = (None, None);
-        Self { options, spec, instructions, left, live, appender, body_bytes: 0, last_started, last_slot, next_tick }
+        let drops = options.drop_rules.of(&spec.target.tenant);
+        Self {
+            options,
+            spec,
+            instructions,
+            left,
+            live,
+            appender,
+            drops,
+            body_bytes: 0,
+            last_started,
+            last_slot,
+            next_tick,
+        }
     }
 
     /// Runs until the target's series have been marked stale, the target moves to another node, or the manager is
@@ -211,6 +227,15 @@ impl ScrapeLoop {
         (self.spec.target.interval != old.target.interval).then_some(LoopEvent::Reschedule)
     }
 
+    /// Switches to the tenant's current drop rules. Of the series so far, only those that they drop become stale.
+    fn follow_drop_rules(&mut self) {
+        let drops = self.options.drop_rules.of(&self.spec.target.tenant);
+        if drops.as_ref().map(Arc::as_ptr) != self.drops.as_ref().map(Arc::as_ptr) {
+            self.appender.inherit(TargetSeries::new(&self.spec.target.labels));
+            self.drops = drops;
+        }
+    }
+
     /// Marks the target's series stale once it is certain that the target will not come back. Returns `false` if it
     /// came back.
     async fn end(&mut self) -> bool {
@@ -282,7 +307,8 @@ impl ScrapeLoop {
         let started = clock.monotonic();
         let deadline = self.next_tick;
         self.observe_interval(started);
-        let spec = self.spec.clone();
+        self.follow_drop_rules();
+        let (spec, drops) = (self.spec.clone(), self.drops.clone());
         let fetched = match &spec.forced {
             Some(error) => Err(error.clone()),
             None => spec.request.send(&spec.client, &spec.target.url, self.body_bytes).await,
@@ -317,7 +343,8 @@ impl ScrapeLoop {
             bytes,
         ];
         let now = clock.now_ms();
-        let body = body.as_ref().map(|(bytes, format)| (spec.rules(), body_at(bytes, *format, at, now)));
+        let body =
+            body.as_ref().map(|(bytes, format)| (spec.rules(drops.as_deref()), body_at(bytes, *format, at, now)));
         let scrape = Scrape {
             target: &spec.target,
             pool: &spec.config.job_name,
@@ -364,7 +391,8 @@ impl ScrapeLoop {
         let now = self.options.context.clock.now_ms();
         let (reading, read) = if fetched.body.len() <= READ_INLINE_BYTES_MAX {
             let body = body_at(&fetched.body, format, at, now);
-            let (reading, read) = self.spec.rules().read(body, &mut self.appender.cache, &self.live.metadata);
+            let rules = self.spec.rules(self.drops.as_deref());
+            let (reading, read) = rules.read(body, &mut self.appender.cache, &self.live.metadata);
             end_metadata(&self.live.metadata, read.is_ok());
             (reading, read.map(|()| fetched.body))
         } else {
@@ -384,10 +412,10 @@ impl ScrapeLoop {
     ) -> (ParsedBody, Result<BudgetedBody, ScrapeError>) {
         let empty = LineCache::new(self.options.hasher.clone());
         let mut cache = std::mem::replace(&mut self.appender.cache, empty);
-        let (spec, live) = (self.spec.clone(), self.live.clone());
+        let (spec, live, drops) = (self.spec.clone(), self.live.clone(), self.drops.clone());
         let work = tokio::task::spawn_blocking(move || {
             let body = body_at(&bytes, format, scraped_at, now);
-            let (reading, read) = spec.rules().read(body, &mut cache, &live.metadata);
+            let (reading, read) = spec.rules(drops.as_deref()).read(body, &mut cache, &live.metadata);
             end_metadata(&live.metadata, read.is_ok());
             (cache, reading, read.map(|()| bytes))
         });

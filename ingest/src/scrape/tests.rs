@@ -271,6 +271,7 @@ impl World {
             timeout_min,
             runtimes: [Handle::current()].into(),
             features: ScrapeFeatures::default(),
+            drop_rules: DropRules::default(),
         };
         let (targets, found) = watch::channel(Arc::default());
         let manager = ScrapeManager::start(options, found);

@@ -124,6 +124,11 @@ impl Tenants {
         Ok(self.rulers.current(tenant).await?.map(|ruler| ruler.manager.configured()).unwrap_or_default())
     }
 
+    /// Returns the groups that this node has loaded for each tenant.
+    pub(crate) fn all_groups(&self) -> Vec<(TenantId, Vec<Arc<ConfiguredGroup>>)> {
+        self.rulers.all().iter().map(|ruler| (ruler.tenant.clone(), ruler.manager.configured())).collect()
+    }
+
     /// Returns a tenant's Alertmanager, or `None` if it has no configuration.
     pub async fn alertmanager(&self, tenant: &TenantId) -> Result<Option<AlertmanagerInstance>, String> {
         Ok(self.alertmanagers.current(tenant).await?.and_then(|service| service.instance()))

@@ -7,7 +7,7 @@ use futures::future::BoxFuture;
 use pharos_memory::Account;
 use pharos_model::labels::METRIC_NAME;
 use pharos_model::{Matcher, ReadScope, StringList, TimeRange};
-use pharos_query::engine::SqlRequest;
+use pharos_query::engine::{Reader, SqlRequest};
 use pharos_query::sql::{Catalog, Format, Output, SqlRows};
 use pharos_query::{QueryError, QueryOptions};
 
@@ -54,7 +54,7 @@ impl SqlCaller {
             return Err(QueryError::Execution("upgrade all nodes before you use SQL".to_owned()));
         }
         self.check(&text, 0)?;
-        let options = QueryOptions { scope: Some(self.scope.clone()), ..self.options.clone() };
+        let options = QueryOptions { scope: Some(self.scope.clone()), reader: Reader::Sql, ..self.options.clone() };
         let (tenant, range) = (self.scope.first().clone(), self.range);
         Ok(app.engine.sql(SqlRequest { tenant, text, range, rows_max, format, options, catalog: Box::new(self) }))
     }

@@ -11,6 +11,7 @@ use pharos_discovery::{Discovery, DiscoveryMetrics, DiscoveryOptions, ServiceAcc
 use pharos_fs::Disk;
 use pharos_http_client::cloud::Clouds;
 use pharos_http_client::{ClientContext, EnvironmentProxies, check_clients};
+use pharos_ingest::drop_rules::DropRules;
 use pharos_ingest::scrape::{
     Ownership, PoolError, SYNC_PAUSE_DEFAULT, ScrapeFeatures, ScrapeManager, ScrapeMetrics, ScrapeOptions, ScrapeStatus,
 };
@@ -84,6 +85,7 @@ pub(crate) struct ScrapingContext {
     /// A random key for hashing series.
     pub secret: u128,
     pub features: ScrapeFeatures,
+    pub drop_rules: DropRules,
     /// The memory for the bodies of all targets.
     pub bodies_bytes_max: usize,
     pub threads: ScrapeThreads,
@@ -112,6 +114,7 @@ impl Scraping {
             timeout_min: Duration::ZERO,
             runtimes: context.threads.runtimes(),
             features: context.features,
+            drop_rules: context.drop_rules,
             bodies_bytes_max: context.bodies_bytes_max,
         };
         let manager = ScrapeManager::start(options, discovery.targets());

@@ -82,7 +82,7 @@ impl QueryRun<'_> {
     }
 
     /// Returns what each selector of a query reads for its first step.
-    fn first_requests(&self, query: &Query) -> Vec<SelectRequest> {
+    pub(super) fn first_requests(&self, query: &Query) -> Vec<SelectRequest> {
         let at = self.times.start_ms;
         match query {
             Query::Rows(plan) => self.first_requests_of_plan(plan, at),

@@ -67,6 +67,7 @@ impl QueryRun<'_> {
         let prepared = self.now();
         metrics.took(QueryPhase::PrepareTime, prepared - begun);
         let (tree, lowered) = lowered?;
+        let observed = self.observe(&lowered.query);
         self.begun.usage.call_once(|| self.record_usage(&tree));
         let remote = self.evaluate_with_remote(&tree, &lowered).await?;
         let (query, evaluated) = match remote.evaluated {
@@ -84,6 +85,7 @@ impl QueryRun<'_> {
         let lookback_warnings = self.lookback_warnings(&lowered.query);
         let lookback_warning = lookback_warnings.first().cloned();
         warnings.extend(lookback_warnings);
+        warnings.extend(observed);
         let stats = QueryStats {
             total_queryable_samples: query.samples_read(),
             peak_samples: query.samples_peak(),

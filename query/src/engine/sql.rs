@@ -216,6 +216,11 @@ impl Host for EngineHost {
         self.statement.request.catalog.check_length(length_ms)
     }
 
+    fn observe(&self, matchers: &[Matcher]) -> Vec<String> {
+        let Statement { engine, request, .. } = &*self.statement;
+        engine.observe(&request.tenant, &request.options, || vec![matchers.to_vec()])
+    }
+
     fn samples(&self, metric: &'static str, range: TimeRange) -> BoxFuture<'_, Result<QueryOutcome, QueryError>> {
         on_task(Some(&self.threads), self.clone().read_samples(metric, range)).boxed()
     }

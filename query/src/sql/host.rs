@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use pharos_memory::Account;
-use pharos_model::{StringList, TimeRange, TimestampMs};
+use pharos_model::{Matcher, StringList, TimeRange, TimestampMs};
 use prometheus::IntCounter;
 use tokio::runtime::Handle;
 
@@ -32,6 +32,8 @@ pub(crate) trait Host: Send + Sync {
     fn labels(&self, metric: String) -> BoxFuture<'_, Result<StringList, QueryError>>;
     fn promql(&self, call: PromqlCall) -> BoxFuture<'_, Result<QueryOutcome, QueryError>>;
     fn check_length(&self, length_ms: i64) -> Result<(), QueryError>;
+    /// Reports the scan of a table, and returns warnings for the result.
+    fn observe(&self, matchers: &[Matcher]) -> Vec<String>;
     /// Returns the samples of a metric, including staleness markers.
     fn samples(&self, metric: &'static str, range: TimeRange) -> BoxFuture<'_, Result<QueryOutcome, QueryError>>;
     /// Returns an account for temporary memory.

@@ -38,6 +38,9 @@ impl Scans {
                 context.query.annotations.warn(warning, pharos_promql::Span::default());
             }
         }
+        for warning in context.host.observe(&scan.matchers) {
+            context.query.annotations.warn(warning, pharos_promql::Span::default());
+        }
         let may_match = partitions_of(&*context.query.source, &request);
         let units: Vec<ReadUnit> = may_match.filter(|_| !scan.range.is_empty()).collect();
         let mut shares = Vec::new();

@@ -77,6 +77,7 @@ pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
         Some(("web-config", matches)) => web_config::run(matches),
         Some(("alertmanager", matches)) => amtool::check::run(matches),
         Some(("retention", matches)) => documents::run_retention(matches),
+        Some(("drop", matches)) => documents::run_drop(matches),
         Some(("auth", matches)) => documents::run_auth(matches),
         Some(("limits", matches)) => documents::run_limits(matches),
         Some((name @ ("healthy" | "ready"), matches)) => server::run(name, matches),

@@ -32,6 +32,7 @@ mod store;
 mod table;
 mod tenant;
 mod test;
+mod usage;
 
 use std::ffi::OsString;
 use std::fmt::Display;
@@ -119,6 +120,7 @@ fn dispatch(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
         Some(("store", matches)) => store::run(matches),
         Some(("tenant", matches)) => tenant::run(matches),
         Some(("test", matches)) => test::run(matches),
+        Some(("usage", matches)) => usage::run(matches),
         Some(("completion", matches)) => pages::complete(matches, command()),
         Some(("man", matches)) => pages::write_man(matches, command()),
         other => unreachable!("clap requires one of the subcommands, got {other:?}"),
@@ -226,6 +228,7 @@ fn command() -> Command {
         .subcommand(store::command())
         .subcommand(backup::command())
         .subcommand(tenant::command())
+        .subcommand(usage::command())
         .subcommands(amtool::COMMANDS_OF_PHAROS.map(|command| command()))
         .subcommand(test::command())
         .subcommands(pages::commands())

@@ -33,6 +33,7 @@ pub(crate) mod targets;
 pub(crate) mod tenant_deletion;
 mod tenant_usage;
 pub(crate) mod tenants;
+mod usage;
 mod user_limits;
 
 use axum::body::Body;
@@ -95,6 +96,7 @@ pub(crate) fn routes(state: &HttpState, mount: Mount) -> RouteTable {
         .route("/status/tsdb", Tenant(Read), get(status::tsdb))
         .route("/status/tsdb/blocks", Tenant(Read), get(blocks::blocks))
         .route("/status/shipping", Operator, get(shipping::status))
+        .route("/status/drop", Operator, post(usage::preview))
         .route("/status/retention", Operator, get(retention::preview).post(retention::preview))
         .route("/status/active_queries", TenantOrOperator(Read), get(active_queries::list))
         .route(

@@ -14,6 +14,7 @@ use http::{HeaderMap, HeaderValue, header};
 use pharos_model::labels::{METRIC_NAME, is_legacy_label_name, is_legacy_metric_name};
 use pharos_model::{FloatHistogram, LabelSet, TimeRange, number};
 use pharos_node::{App, IndexRequest, Newest, NewestValue, look_up};
+use pharos_query::engine::Reader;
 
 use super::error::ApiError;
 use super::guarded_body::until_sent;
@@ -62,7 +63,9 @@ async fn exposed(
         (exposition(found, &app.external_labels(), names).into_response(), names.content_type())
     };
     response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
-    response.headers_mut().extend(warning_headers(&lookback_warnings(&scope, &matcher_sets, range.start_ms)));
+    let mut warnings = lookback_warnings(&scope, &matcher_sets, range.start_ms);
+    warnings.extend(app.observe_read(&scope, Reader::Federation, &matcher_sets));
+    response.headers_mut().extend(warning_headers(&warnings));
     Ok(until_sent(response, memory))
 }
 

@@ -17,6 +17,7 @@ use http::{HeaderMap, HeaderValue, StatusCode, header};
 use pharos_ingest::compression::snappy_block_bytes;
 use pharos_model::{LabelSet, ReadScope};
 use pharos_node::{App, IndexRequest, look_up};
+use pharos_query::engine::Reader;
 use pharos_query::value::Series;
 use pharos_query::{QueryOptions, QueryOutcome, Value};
 use pharos_remote_read::{PATH_HEADER, message};
@@ -92,7 +93,9 @@ async fn respond(
         patterns::parse(app, move || Request::read(&bytes, &labels).map_err(Rejection::Request)).await?;
     let read_path = headers.get(PATH_HEADER).and_then(|path| path.to_str().ok()).unwrap_or_default();
     let selectors = request.queries.iter().map(|query| (&query.matchers[..], query.range.start_ms));
-    let warnings = warning_headers(&scope.lookback_warnings(selectors));
+    let mut warnings = scope.lookback_warnings(selectors);
+    warnings.extend(app.observe_read(&scope, Reader::RemoteRead, request.queries.iter().map(|query| &query.matchers)));
+    let warnings = warning_headers(&warnings);
     let mut outcomes = Vec::with_capacity(request.queries.len());
     for selection in request.queries {
         outcomes.push(select(app, &scope, read_path, selection).await?);
@@ -128,8 +131,12 @@ async fn select(app: &App, scope: &ReadScope, read_path: &str, selection: Select
         let series = found.into_iter().map(|labels| Series { labels, ..Series::default() }).collect();
         return Ok(Selected { series, memory: Box::new(memory) });
     }
-    let options =
-        QueryOptions { read_path: read_path.to_owned(), scope: Some(scope.clone()), ..QueryOptions::default() };
+    let options = QueryOptions {
+        read_path: read_path.to_owned(),
+        scope: Some(scope.clone()),
+        is_unobserved: true,
+        ..QueryOptions::default()
+    };
     let QueryOutcome { value, memory, .. } =
         app.engine.samples(scope.first(), matchers, range, options).await.map_err(|it| app.node.counted(it))?;
     let Value::Matrix(series) = value else { unreachable!("samples are a matrix") };

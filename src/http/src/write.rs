@@ -53,12 +53,13 @@ fn stored(written: &Result<WriteSummary, WriteRejection>) -> Option<WriteSummary
 }
 
 /// Adds the counts of written data, which remote write 2.0 requires in every response. They include the duplicates of
-/// an HA pair, which the standby would otherwise report as failures.
+/// an HA pair and the dropped series, which the sender would otherwise report as failures.
 fn put_counts(headers: &mut HeaderMap, stored: WriteSummary) {
+    let skipped = stored.deduplicated.plus(stored.dropped);
     for (name, count) in [
-        ("x-prometheus-remote-write-samples-written", stored.samples - stored.histograms + stored.deduplicated.floats),
-        ("x-prometheus-remote-write-histograms-written", stored.histograms + stored.deduplicated.histograms),
-        ("x-prometheus-remote-write-exemplars-written", stored.exemplars + stored.deduplicated.exemplars),
+        ("x-prometheus-remote-write-samples-written", stored.samples - stored.histograms + skipped.floats),
+        ("x-prometheus-remote-write-histograms-written", stored.histograms + skipped.histograms),
+        ("x-prometheus-remote-write-exemplars-written", stored.exemplars + skipped.exemplars),
     ] {
         headers.insert(name, HeaderValue::from(count));
     }

@@ -1,9 +1,10 @@
 //! Tests the deduplication of HA pairs and the label limits of tenants.
 
 use super::*;
+use crate::drop_rules::TenantDrops;
 use crate::ha::tests::MemoryLog;
 use crate::ha::{Settings, Tracker};
-use crate::receive::{Deduplicated, HaRules, TenantLabelLimits, TenantRules};
+use crate::receive::{HaRules, Skipped, TenantLabelLimits, TenantRules};
 
 impl Bench {
     fn ha_rules(&self) -> TenantRules {
@@ -92,7 +93,7 @@ async fn histograms_and_exemplars_follow_the_elected_server() {
     let kept = WriteSummary { samples: 2, histograms: 1, exemplars: 1, ..WriteSummary::default() };
     assert_eq!(bench.send_under(&rules, vec![full("a")]).await.unwrap(), kept);
     let dropped = bench.send_under(&rules, vec![full("b")]).await.unwrap();
-    assert_eq!(dropped.deduplicated, Deduplicated { floats: 1, histograms: 1, exemplars: 1 });
+    assert_eq!(dropped.deduplicated, Skipped { floats: 1, histograms: 1, exemplars: 1 });
     assert!(dropped.is_wholly_deduplicated() && !kept.is_wholly_deduplicated());
 }
 
@@ -154,4 +155,25 @@ async fn the_error_for_a_late_sample_names_the_window_of_the_tenant() {
     let rules = TenantRules { out_of_order_window_ms: Some(3_600_000), ..TenantRules::default() };
     let error = bench.send_under(&rules, late).await.unwrap_err().to_string();
     assert!(error.contains("outside out_of_order_time_window of limits.yml, which is 1h"), "{error}");
+}
+
+#[tokio::test]
+async fn drop_rules_apply_to_cached_series_and_resend_no_labels() {
+    let bench = Bench::new();
+    let round = |ts| {
+        vec![
+            series(&[("__name__", "m"), ("job", "canary")], &[(ts, 1.0)]),
+            series(&[("job", "canary"), ("__name__", "unsorted")], &[(ts, 1.0), (ts + 1, 1.0)]),
+            series(&[("__name__", "m"), ("job", "api")], &[(ts, 1.0)]),
+            series(&[("__name__", "up"), ("job", "canary")], &[(ts, 1.0)]),
+        ]
+    };
+    let mut drops = TenantDrops::default();
+    drops.add(vec![pharos_model::Matcher::equal("job", "canary")]);
+    let dropping = TenantRules { drops: Some(Arc::new(drops)), ..TenantRules::default() };
+    bench.send_under(&TenantRules::default(), round(10)).await.unwrap();
+    let summary = bench.send_under(&dropping, round(20)).await.unwrap();
+    assert_eq!((summary.samples, summary.dropped.floats), (2, 3));
+    bench.send_under(&TenantRules::default(), round(30)).await.unwrap();
+    assert_eq!(bench.appends(), [(0, 5), (2, 0), (5, 0)]);
 }

@@ -43,6 +43,9 @@ impl SampleRules<'_> {
             return Ok(Relabelled::Dropped);
         }
         let name = labels.get(METRIC_NAME).ok_or(ScrapeError::NoName)?;
+        if self.drops.is_some_and(|drops| drops.drops(|label| labels.get(label).unwrap_or_default())) {
+            return Ok(Relabelled::Dropped);
+        }
         // Check before building the label set, because a far too large one cannot be built.
         let (all, configured) = (labels.iter().map(|label| (label.name, label.value)), self.label_limits());
         if let Err(error) = configured.within_ceiling().check(all.clone()) {

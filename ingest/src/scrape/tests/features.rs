@@ -33,7 +33,7 @@ impl Bench {
         let Ok(RelabelOutcome::Target(target)) = targets_of(&group, &config).remove(0) else { panic!("one target") };
         let format = if text.ends_with("# EOF\n") { Format::OpenMetrics } else { Format::Text };
         let body = Body { bytes: text.as_bytes(), format, scraped_at: 9, now: 9, samples_max: 1_000 };
-        let rules = SampleRules { target: &target, config: &config, features: self.features };
+        let rules = SampleRules { target: &target, config: &config, features: self.features, drops: None };
         let (reading, outcome) = rules.read(body, &mut self.cache, &self.metadata);
         outcome.unwrap();
         for (slot, fresh) in reading.fresh_slots.iter().zip(&reading.fresh) {
@@ -84,7 +84,7 @@ fn starts_are_found_again_when_the_store_has_forgotten_a_series() {
     let config = job("j", "");
     let group = TargetGroup { targets: vec!["h:1".into()], ..TargetGroup::default() };
     let Ok(RelabelOutcome::Target(target)) = targets_of(&group, &config).remove(0) else { panic!("one target") };
-    let rules = SampleRules { target: &target, config: &config, features: STARTS };
+    let rules = SampleRules { target: &target, config: &config, features: STARTS, drops: None };
     let body = Body { bytes: BODY.as_bytes(), format: Format::OpenMetrics, scraped_at: 9, now: 9, samples_max: 1_000 };
     let again = rules.read_forgotten(body, &mut bench.cache);
     assert_eq!((again.fresh.len(), again.start_timestamps.fresh), (1, vec![(0, 4_000)]));

@@ -24,8 +24,8 @@ use crate::retention::unknown_record;
 use crate::retention_rules::{AWAITED_DOCUMENT, RETENTION_DOCUMENT};
 
 /// The documents whose syntax has no place for a secret. Any other document may hold one.
-const WITHOUT_SECRETS: [&str; 5] =
-    [RETENTION_DOCUMENT, RETENTION_RECORD_DOCUMENT, "limits.yml", AUTH_DOCUMENT, AWAITED_DOCUMENT];
+const WITHOUT_SECRETS: [&str; 6] =
+    [RETENTION_DOCUMENT, RETENTION_RECORD_DOCUMENT, "limits.yml", "drop.yml", AUTH_DOCUMENT, AWAITED_DOCUMENT];
 /// The documents that can lengthen the retention.
 const WITH_RETENTION: [&str; 2] = [RETENTION_DOCUMENT, "prometheus.yml"];
 

@@ -41,7 +41,7 @@ impl ClusterHistory {
             engine: Arc::clone(&app.engine),
             tenant,
             // A replay reads each range once, and would only evict the results of dashboards.
-            options: QueryOptions { bypass_cache: true, ..options },
+            options: QueryOptions { bypass_cache: true, reader: pharos_query::engine::Reader::Replay, ..options },
             memory: app.memory.account(MemoryKind::Query),
             reserved_bytes: Mutex::default(),
             warnings: Mutex::default(),

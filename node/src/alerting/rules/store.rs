@@ -13,15 +13,18 @@ use pharos_model::tenant::ANONYMOUS;
 use pharos_model::vector::{Element, Point};
 use pharos_model::{LabelSet, Matcher, ReadScope, Sample, TenantId, TimeRange, TimestampMs};
 use pharos_promql::{Expr, parse_expr};
-use pharos_query::engine::QueryOrigin;
+use pharos_query::engine::{QueryOrigin, Reader};
 use pharos_query::{Engine, QueryOptions, SharedScans, Value, VectorElement};
 use pharos_rules::group::{Group, Rule};
 use pharos_rules::store::{NewSample, RejectedSample, RuleInput, Store, markers};
 
-use crate::{IndexRequest, Newest, NewestValue, Node};
+use crate::{IndexRequest, Newest, NewestValue, Node, dropping};
 
 /// Maximum size of the texts that a rule of a tenant expands for one alert, and for all alerts that it omits.
 const UPLOADED_EXPANDED_BYTES_MAX: usize = 16 << 20;
+
+/// A dropped series counts as ended at the latest this long after its newest sample.
+const RECENT_MS: i64 = 3_600_000;
 
 /// The rules' view of one tenant's series.
 #[derive(Clone, Debug)]
@@ -51,6 +54,7 @@ impl Store for ClusterStore {
             let options = QueryOptions {
                 shared_scans,
                 origin,
+                reader: Reader::Rule,
                 scope: self.scope(),
                 requires_recent_remote: true,
                 ..QueryOptions::default()
@@ -60,6 +64,9 @@ impl Store for ClusterStore {
                 None => self.engine.instant(&self.tenant, expression, at, options).await,
             };
             let outcome = outcome.map_err(|error| self.node.counted(error).to_string())?;
+            if outcome.warnings.iter().any(|warning| dropping::is_about_dropped_selector(warning)) {
+                Box::pin(self.check_dropped(expression, at)).await?;
+            }
             Ok(RuleInput { elements: elements(outcome.value)?, lookback_warning: outcome.lookback_warning })
         })
     }
@@ -144,6 +151,27 @@ impl ClusterStore {
 
     fn has_uploaded_rules(&self) -> bool {
         self.tenant.as_str() != ANONYMOUS
+    }
+
+    /// Fails if `drop.yml` has left a selector without series, because the rule would otherwise silently never fire.
+    /// The series are looked up, because those that rules record are not dropped.
+    async fn check_dropped(&self, expression: &str, at: TimestampMs) -> Result<(), String> {
+        let scope = self.scope().unwrap_or_else(|| ReadScope::of(self.tenant.clone()));
+        let selectors = self.engine.inputs(expression).map(|inputs| inputs.selectors).unwrap_or_default();
+        for (selector, reach_ms) in selectors {
+            let Some(error) = dropping::rule_error(self.node.drop_rules(), &scope, &selector) else { continue };
+            let request = IndexRequest {
+                tenant: self.tenant.clone(),
+                matcher_sets: vec![selector],
+                range: TimeRange::new(at.saturating_sub(reach_ms.min(RECENT_MS)), at),
+                limit: usize::MAX,
+                memory: Arc::new(self.memory.account(MemoryKind::Metadata)),
+            };
+            if self.node.scoped(&scope).newest(request).await.map_err(|error| error.to_string())?.is_empty() {
+                return Err(error);
+            }
+        }
+        Ok(())
     }
 
     async fn append(&self, samples: Vec<NewSample>, in_order_only: bool) -> Result<Vec<RejectedSample>, String> {

@@ -35,7 +35,7 @@ pub(super) struct Context {
 
 pub(super) struct TenantRuler {
     pub manager: RuleManager,
-    tenant: TenantId,
+    pub tenant: TenantId,
     context: Arc<Context>,
     /// The configuration and the limits in effect, whose groups need not be parsed again. It is empty after a failure.
     applied: Mutex<(Arc<TenantConfig>, Keys)>,

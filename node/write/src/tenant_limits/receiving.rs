@@ -19,6 +19,6 @@ impl TenantLimits {
         };
         let ha = || Arc::new(HaRules { settings: keys.ha_settings(), tracker: Arc::clone(tracker) });
         let out_of_order_window_ms = keys.out_of_order_time_window.map(|window| window.0);
-        TenantRules { labels, ha: keys.accepts_ha_samples().then(ha), out_of_order_window_ms }
+        TenantRules { labels, ha: keys.accepts_ha_samples().then(ha), out_of_order_window_ms, drops: None }
     }
 }

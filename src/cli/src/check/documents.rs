@@ -1,4 +1,4 @@
-//! `pharos check retention`, `pharos check limits` and `pharos check auth`. They validate these documents as a node does
+//! `pharos check retention`, `limits`, `drop` and `auth`. They validate these documents as a node does
 //! when they are pushed, but need no cluster.
 
 use std::process::ExitCode;
@@ -8,18 +8,19 @@ use pharos_auth::Policy;
 use pharos_fs::{Disk, read_text};
 use pharos_maintenance::retention::RetentionRules;
 use pharos_node::config::check_unambiguous;
+use pharos_node::dropping::DropDocument;
 use pharos_write::tenant_limits::Limits;
 
 use super::super::{features, files, files_arg, print_line};
 
-pub(super) fn commands() -> [Command; 3] {
+pub(super) fn commands() -> [Command; 4] {
     let command = |name: &'static str| {
         Command::new(name)
             .about(format!("Check files for the cluster's document {name}.yml"))
             .arg(files_arg())
             .after_help(format!("Example: pharos check {name} {name}.yml"))
     };
-    [command("retention").arg(features::argument()), command("limits"), command("auth")]
+    [command("retention").arg(features::argument()), command("limits"), command("drop"), command("auth")]
 }
 
 pub(super) fn run_retention(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
@@ -29,6 +30,10 @@ pub(super) fn run_retention(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
 
 pub(super) fn run_limits(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     check_files(matches, |text| Limits::read(text, None).map(drop))
+}
+
+pub(super) fn run_drop(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
+    check_files(matches, |text| DropDocument::read(text).map(drop))
 }
 
 pub(super) fn run_auth(matches: &ArgMatches) -> anyhow::Result<ExitCode> {

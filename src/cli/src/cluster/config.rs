@@ -11,12 +11,14 @@ use pharos_fs::{Disk, read_text};
 use pharos_maintenance::retention_rules::RETENTION_DOCUMENT;
 use pharos_model::text::decode;
 use pharos_node::config::CONFIG_DOCUMENT;
+use pharos_node::dropping::DROP_DOCUMENT;
 use serde_json::Value;
 
 use super::super::client::{Client, ClientError};
 use super::super::output::Output;
 use super::super::store::retention::report_deletions;
 use super::super::table::{self, plain, shown};
+use super::super::usage::preview::report_saving;
 use super::super::{duration, print_line, print_verbatim};
 use super::progress::Wait;
 use super::uptake::{ExpectedConfig, uptake};
@@ -54,7 +56,7 @@ pub(super) fn command() -> Command {
                     Arg::new("force")
                         .long("force")
                         .action(ArgAction::SetTrue)
-                        .help("Push auth.yml, limits.yml or retention.yml even if it looks empty or truncated."),
+                        .help("Push auth.yml, limits.yml or retention.yml even if it looks empty or truncated, and drop.yml even if it drops what a rule reads or remote_write forwards."),
                 )
                 .arg(expected())
                 .arg(timeout())
@@ -155,6 +157,9 @@ async fn push(client: &Client, matches: &ArgMatches) -> anyhow::Result<ExitCode>
     };
     if name(matches) == RETENTION_DOCUMENT {
         report_deletions(client, &content).await;
+    }
+    if name(matches) == DROP_DOCUMENT {
+        report_saving(client, &content).await;
     }
     let force = if matches.get_flag("force") { "&force=true" } else { "" };
     let response = client.put(&format!("{}?expected={expected}{force}", path(matches, "", &[])), content).await?;

@@ -14,6 +14,7 @@ use axum::response::Response;
 use pharos_cluster::meta::{DOCUMENT_BYTES_MAX, Document, DocumentVersion, Documents};
 use pharos_model::text;
 use pharos_node::config::{Removal, find_removal};
+use pharos_node::dropping::{DROP_DOCUMENT, DropDocument};
 use pharos_node::{App, parse_patterns};
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -132,7 +133,7 @@ pub(crate) async fn difference(
 }
 
 /// Validates the text that is to replace version `expected`, and returns its warnings. With `force`, it may look empty
-/// or truncated.
+/// or truncated, or drop series that are read.
 async fn checked(
     app: &Arc<App>,
     name: &str,
@@ -156,12 +157,23 @@ async fn checked(
             Some(Removal::Accident(warning) | Removal::Edit(warning)) => warnings.push(warning),
             None => {}
         }
-        Ok(warnings)
+        let drops = (owned_name == DROP_DOCUMENT).then(|| DropDocument::read(&content)).transpose()?;
+        Ok((warnings, drops))
     };
     let checked = parse_patterns(app, PATTERN_BYTES_MAX, check).await.map_err(|error| error.to_string());
-    checked
-        .and_then(|(checked, _)| checked)
-        .map_err(|error| ApiError::bad_data(format!("document {name} was not written: {error}")))
+    let refusal = |error: String| ApiError::bad_data(format!("document {name} was not written: {error}"));
+    let (mut warnings, drops) = checked.and_then(|(checked, _)| checked).map_err(refusal)?;
+    if let Some(drops) = drops {
+        let conflicts = app.drop_conflicts(&drops).await;
+        if !force && !conflicts.is_empty() {
+            return Err(refusal(format!(
+                "it drops series that are in use: {}. If that is intended, push it with --force, or add the parameter force=true",
+                conflicts.join("; ")
+            )));
+        }
+        warnings.extend(conflicts);
+    }
+    Ok(warnings)
 }
 
 fn with_name(name: &str, version: &DocumentVersion, content: Option<&str>) -> Value {

@@ -10,7 +10,7 @@ use pharos_model::LabelSet;
 use pharos_node::json::StatsDetail;
 use pharos_node::{App, IndexRequest, look_up};
 use pharos_promql::ast::Expr;
-use pharos_query::engine::QueryRange;
+use pharos_query::engine::{QueryRange, Reader};
 use pharos_query::resolution::{Resolution, UnknownResolution};
 use pharos_query::{QueryOptions, QueryOutcome, Value};
 
@@ -184,7 +184,8 @@ pub(crate) async fn exemplars(
         look_up(&app, scope.first(), |memory| app.node.scoped(&scope).exemplars(requested(memory))).await?;
     let annotation = if found.is_empty() { empty_tenant_annotation(&app, &scope) } else { None };
     let infos: Vec<String> = annotation.into_iter().collect();
-    let warnings = lookback_warnings(&scope, &selectors, range.start_ms);
+    let mut warnings = lookback_warnings(&scope, &selectors, range.start_ms);
+    warnings.extend(app.observe_read(&scope, Reader::Exemplars, &selectors));
     Ok(until_sent(json_response(json::exemplars_body(&found, &warnings, &infos)), memory))
 }
 

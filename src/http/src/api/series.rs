@@ -9,6 +9,7 @@ use pharos_model::labels::quote;
 use pharos_model::{LabelSet, Matcher, ReadScope, TimeRange};
 use pharos_node::{App, IndexRequest, look_up};
 use pharos_query::QueryError;
+use pharos_query::engine::Reader;
 use pharos_query::source::RemoteSelector;
 
 use super::super::error::ApiError;
@@ -116,6 +117,7 @@ impl SeriesRequest {
     /// Builds the response, which stays charged to `memory` until it is sent.
     fn respond(&self, app: &App, list: impl List, mut warnings: Vec<String>, memory: Arc<Account>) -> Response {
         warnings.extend(lookback_warnings(&self.scope, &self.matcher_sets, self.range.start_ms));
+        warnings.extend(app.observe_read(&self.scope, Reader::Lookup, &self.matcher_sets));
         let annotation = if list.len() == 0 { empty_tenant_annotation(app, &self.scope) } else { None };
         until_sent(json_response(json::list_response(list, warnings, annotation.into_iter().collect())), memory)
     }

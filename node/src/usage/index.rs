@@ -1,0 +1,66 @@
+//! The lookups that the report and the preview make. They do not count as reads.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use pharos_memory::Account;
+use pharos_model::labels::METRIC_NAME;
+use pharos_model::{Matcher, ReadScope, StringList, TenantId, TimeRange, TimestampMs};
+use pharos_query::QueryError;
+
+use crate::{App, IndexRequest, look_up};
+
+/// A series is active for this long after its newest sample.
+const ACTIVE_MS: i64 = 20 * 60_000;
+
+/// The series of one tenant that have samples in a range.
+#[derive(Clone, Copy)]
+pub(super) struct Index<'a> {
+    pub app: &'a App,
+    pub tenant: &'a TenantId,
+    pub range: TimeRange,
+}
+
+impl<'a> Index<'a> {
+    pub(super) fn of_active_series(app: &'a App, tenant: &'a TenantId) -> Self {
+        Self { app, tenant, range: TimeRange::new(app.clock.now_ms() - ACTIVE_MS, TimestampMs::MAX) }
+    }
+
+    /// Returns the metric names of the matching series.
+    pub(super) fn names(self, selector: Vec<Matcher>) -> BoxFuture<'a, Result<StringList, QueryError>> {
+        async move {
+            let find = |memory| self.app.node.label_values(METRIC_NAME, self.request(&selector, memory));
+            Ok(look_up(self.app, self.tenant, find).await?.0)
+        }
+        .boxed()
+    }
+
+    /// Counts the matching series in the heads by their value of a label. Those without it have the empty value.
+    pub(super) fn counts(
+        self,
+        label: &'a str,
+        selector: Vec<Matcher>,
+    ) -> BoxFuture<'a, Result<HashMap<String, u64>, QueryError>> {
+        async move {
+            if !self.app.node.has_scoped_reads() {
+                return Err(QueryError::Execution("upgrade all nodes before you count series by label".to_owned()));
+            }
+            let (scope, names) = (ReadScope::of(self.tenant.clone()), [label.to_owned()]);
+            let index = self.app.node.scoped(&scope);
+            let count = |memory| index.label_counts(Some(&names[..]), self.request(&selector, memory));
+            let (mut counts, _memory) = look_up(self.app, self.tenant, count).await?;
+            let mut values = counts.labels.remove(label).unwrap_or_default();
+            let without = counts.series.saturating_sub(values.values().sum::<u64>());
+            values.extend((without > 0).then(|| (String::new(), without)));
+            Ok(values)
+        }
+        .boxed()
+    }
+
+    fn request(self, selector: &[Matcher], memory: Arc<Account>) -> IndexRequest {
+        let (tenant, matcher_sets) = (self.tenant.clone(), vec![selector.to_vec()]);
+        IndexRequest { tenant, matcher_sets, range: self.range, limit: usize::MAX, memory }
+    }
+}

@@ -1,0 +1,122 @@
+//! What the loaded configuration reads, whether or not it has run yet: rules, and outgoing remote write.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use pharos_config::NameValidation;
+use pharos_config::relabel::{self, Action, RelabelConfig};
+use pharos_model::labels::METRIC_NAME;
+use pharos_model::tenant::ANONYMOUS;
+use pharos_model::{LabelSet, Matcher, TenantId};
+use pharos_query::Engine;
+use pharos_replica::off_thread;
+use pharos_rules::group::Rule;
+
+use crate::App;
+
+/// A selector of a rule.
+#[derive(Debug)]
+pub(super) struct RuleRead {
+    pub rule: String,
+    pub selector: Vec<Matcher>,
+}
+
+/// Returns the selectors with which the rules of any tenant read this one.
+pub(super) async fn rule_reads(app: &App, tenant: &TenantId) -> Vec<RuleRead> {
+    let mut all = app.tenants.all_groups();
+    all.push((TenantId::anonymous(), app.rules.manager().configured()));
+    let (engine, tenant) = (Arc::clone(&app.engine), tenant.clone());
+    off_thread(move || {
+        let mut reads = Vec::new();
+        for (owner, groups) in &all {
+            for group in groups.iter().map(|configured| &configured.group) {
+                let sources = &group.source_tenants;
+                if sources.contains(&tenant) || (sources.is_empty() && *owner == tenant) {
+                    for rule in &group.rules {
+                        let name = format!("{} in group {} of tenant {owner}", rule.name(), group.name);
+                        let read = |selector| RuleRead { rule: name.clone(), selector };
+                        reads.extend(selectors_of(&engine, rule).into_iter().map(read));
+                    }
+                }
+            }
+        }
+        reads
+    })
+    .await
+}
+
+/// A template can compute the text of its query, so each of its words counts as a metric name.
+fn selectors_of(engine: &Engine, rule: &Rule) -> Vec<Vec<Matcher>> {
+    let inputs = engine.inputs(rule.source()).map(|inputs| inputs.selectors).unwrap_or_default();
+    let mut selectors: Vec<Vec<Matcher>> = inputs.into_iter().map(|(selector, _)| selector).collect();
+    // A selector of a cross-tenant rule may name the tenant, which no stored series does.
+    selectors.iter_mut().for_each(|selector| selector.retain(|it| it.name != pharos_model::scope::TENANT_LABEL));
+    if let Rule::Alerting(rule) = rule {
+        for template in rule.labels.values().chain(rule.annotations.values()) {
+            if !template.is_plain() && template.text().contains("query") {
+                selectors.extend(words(template.text()).into_iter().map(|it| vec![Matcher::equal(METRIC_NAME, it)]));
+            }
+        }
+    }
+    selectors
+}
+
+/// Returns the words of a text that could be metric names. A word after a backslash is also returned without the escape
+/// sequence that it may begin with, such as `\n` or `\u003e` in JSON.
+pub fn words(text: &str) -> BTreeSet<&str> {
+    let mut words = BTreeSet::<&str>::new();
+    for (at, part) in text.split('\\').enumerate() {
+        let mut of_part = part.split(|it: char| !it.is_ascii_alphanumeric() && it != '_' && it != ':').peekable();
+        if let Some(first) = of_part.peek().copied().filter(|_| at > 0) {
+            words.extend(first.get(if first.starts_with('u') { 5.. } else { 1.. }));
+        }
+        words.extend(of_part);
+    }
+    words.remove("");
+    words
+}
+
+/// Returns whether `remote_write` may forward series of a metric, or of any metric if `name` is `None`.
+pub(super) fn is_forwarded(app: &App, tenant: &TenantId, name: Option<&str>) -> bool {
+    let config = app.config();
+    let passes = |rules: &[RelabelConfig]| name.is_none_or(|name| may_keep(rules, name));
+    tenant.as_str() == ANONYMOUS && config.loaded.config.remote_write.iter().any(|it| passes(&it.write_relabel_configs))
+}
+
+/// Only the rules that test nothing but the original name can tell that no series of a metric is kept.
+fn may_keep(rules: &[RelabelConfig], name: &str) -> bool {
+    let may_rename = |it: &RelabelConfig| {
+        it.action == Action::LabelMap || it.target_label == METRIC_NAME || it.target_label.contains('$')
+    };
+    let mut labels = LabelSet::from_pairs([(METRIC_NAME, name)]).to_builder();
+    rules
+        .iter()
+        .take_while(|it| !may_rename(it))
+        .filter(|it| matches!(it.action, Action::Keep | Action::Drop) && it.source_labels.0 == [METRIC_NAME])
+        .all(|it| relabel::process(&mut labels, std::slice::from_ref(it), NameValidation::Utf8))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_after_an_escape_sequence_is_found() {
+        let found = words(r#"{"expr": "sum(\nfirst_total{job=\"$job\"})\u003esecond:rate5m"}"#);
+        assert!(found.contains("first_total") && found.contains("second:rate5m"), "{found:?}");
+        assert!(!found.contains("first"));
+    }
+
+    #[test]
+    fn only_a_rule_on_the_name_proves_that_a_metric_is_not_forwarded() {
+        for (rules, expected) in [
+            ("[]", true),
+            ("[{source_labels: [__name__], regex: 'job:.*', action: keep}]", false),
+            ("[{source_labels: [job], regex: api, action: keep}]", true),
+            ("[{target_label: __name__, replacement: b}, {source_labels: [__name__], regex: b, action: keep}]", true),
+        ] {
+            let parsed: Vec<RelabelConfig> = pharos_config::load::parse(rules).unwrap().unwrap_or_default();
+            assert_eq!(may_keep(&parsed, "a"), expected, "{rules}");
+        }
+    }
+}

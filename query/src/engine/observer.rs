@@ -1,0 +1,72 @@
+//! Tells the node which selectors are read, and lets it warn about them.
+
+use std::fmt;
+
+use pharos_model::{Matcher, ReadScope, TenantId};
+
+use super::run::QueryRun;
+use super::{Engine, QueryOptions};
+use crate::plan::Query;
+
+/// The kind of request that reads series.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Reader {
+    #[default]
+    Query,
+    Sql,
+    Rule,
+    /// A backtest or a backfill.
+    Replay,
+    RemoteRead,
+    Federation,
+    Exemplars,
+    /// A lookup of labels or series.
+    Lookup,
+}
+
+impl Reader {
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Query => "query",
+            Self::Sql => "sql",
+            Self::Rule => "rule",
+            Self::Replay => "backtest",
+            Self::RemoteRead => "remote_read",
+            Self::Federation => "federation",
+            Self::Exemplars => "exemplars",
+            Self::Lookup => "lookup",
+        }
+    }
+}
+
+/// Sees the selectors of each query before it runs, even if the results cache then serves it. It must not block.
+pub trait ReadObserver: fmt::Debug + Send + Sync {
+    /// Returns `false` while [`Self::observe`] would do nothing.
+    fn is_active(&self) -> bool;
+
+    /// Returns warnings for the result.
+    fn observe(&self, scope: &ReadScope, reader: Reader, selectors: &[&[Matcher]]) -> Vec<String>;
+}
+
+impl Engine {
+    /// Passes the selectors to the observer, and returns its warnings.
+    pub(super) fn observe(
+        &self,
+        tenant: &TenantId,
+        options: &QueryOptions,
+        selectors: impl FnOnce() -> Vec<Vec<Matcher>>,
+    ) -> Vec<String> {
+        let observer = self.observer.as_ref().filter(|it| !options.is_unobserved && it.is_active());
+        let Some(observer) = observer else { return Vec::new() };
+        let (scope, selectors) = (options.scope.clone().unwrap_or_else(|| ReadScope::of(tenant.clone())), selectors());
+        observer.observe(&scope, options.reader, &selectors.iter().map(Vec::as_slice).collect::<Vec<_>>())
+    }
+}
+
+impl QueryRun<'_> {
+    /// The selectors come from the plan, because the syntax tree lacks the one that `info()` implies.
+    pub(super) fn observe(&self, query: &Query) -> Vec<String> {
+        let selectors = || self.first_requests(query).into_iter().map(|request| request.matchers).collect();
+        self.engine.observe(self.tenant, self.options, selectors)
+    }
+}

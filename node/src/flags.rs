@@ -93,6 +93,8 @@ pub struct ServerFlags {
     pub query_concurrency_max: usize,
     pub query_queued_per_tenant_max: Option<usize>,
     pub query_demotes_busy_tenants: bool,
+    pub query_records_usage: bool,
+    pub query_usage_interval: Duration,
     pub query_samples_max: u64,
     pub query_memory_bytes_max: usize,
     /// `None` if the limit is derived from the machine's memory.
@@ -243,6 +245,8 @@ impl ServerFlags {
             query_resolution: read.resolution("query.resolution")?,
             query_timeout: read.duration("query.timeout")?,
             query_concurrency_max: read.number("query.max-concurrency", 1)?,
+            query_records_usage: read.bool("query.record-usage"),
+            query_usage_interval: read.duration("query.usage-interval")?,
             query_demotes_busy_tenants: read.bool("query.demote-busy-tenants"),
             query_queued_per_tenant_max: Some(read.number("query.max-queued-per-tenant", 0)?).filter(|max| *max > 0),
             query_samples_max: read.number("query.max-samples", 1)? as u64,

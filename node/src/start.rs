@@ -50,7 +50,7 @@ use crate::read::active_queries;
 use crate::read::lookup::LookupGate;
 use crate::read::query_log::QueryLogs;
 use crate::start_error::StartError;
-use crate::usage::Reads;
+use crate::usage::{Reads, Recorder};
 use crate::write::otlp;
 use crate::write::scrape_threads::ScrapeThreads;
 use crate::write::scraping::{self, Scraping, ScrapingContext};
@@ -136,7 +136,8 @@ pub async fn open(
     node.router().set_stale_series_threshold(config::stale_series_threshold(loaded));
     tenant_limits::apply_new_version(&limits, &documents, node.limits(), node.router(), flags.node.series_limit);
     node.follow_drop_rules();
-    let reads = Arc::new(Reads { node: node.clone() });
+    let recorder = flags.query_records_usage.then(|| Recorder::new(&registry)).transpose()?;
+    let reads = Arc::new(Reads { node: node.clone(), recorder });
 
     let stores = RemoteRead::new(scraping::client_context(clock.clone()), RemoteReadMetrics::register(&registry)?);
     stores.set(stores.open(&loaded.config)?);
@@ -302,6 +303,7 @@ pub async fn open(
     kubernetes::start(&app);
     backfill::start(&app, led)?;
     MemoryWatch::start(&app)?;
+    app.start_recording_usage();
     Box::pin(readiness::start(&app)).await;
     Ok(app)
 }

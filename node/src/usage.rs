@@ -1,31 +1,44 @@
 //! Finds out which metrics are read, and what dropping others would save and break.
 
+mod heartbeats;
 mod index;
+mod pending;
 mod preview;
+mod recorder;
+mod report;
 mod standing_readers;
+mod stored;
 
 use std::sync::Arc;
 
+use pharos_ingest::drop_rules::USAGE_METRIC;
 use pharos_model::labels::METRIC_NAME;
-use pharos_model::{Matcher, ReadScope};
+use pharos_model::{MatchOp, Matcher, ReadScope, TenantScope};
 use pharos_query::engine::{ReadObserver, Reader};
 
 use crate::{App, Node, dropping};
 pub use preview::{DropPreview, TenantPreview};
+pub(crate) use recorder::Recorder;
+pub use report::{UsageReport, UsageRequest};
 pub use standing_readers::words;
 
 /// Sees every read of this node.
 #[derive(Debug)]
 pub(crate) struct Reads {
     pub node: Arc<Node>,
+    /// `None` without `--query.record-usage`.
+    pub recorder: Option<Recorder>,
 }
 
 impl ReadObserver for Reads {
     fn is_active(&self) -> bool {
-        !self.node.drop_rules().is_empty()
+        self.recorder.is_some() || !self.node.drop_rules().is_empty()
     }
 
-    fn observe(&self, scope: &ReadScope, _reader: Reader, selectors: &[&[Matcher]]) -> Vec<String> {
+    fn observe(&self, scope: &ReadScope, reader: Reader, selectors: &[&[Matcher]]) -> Vec<String> {
+        if let Some(recorder) = &self.recorder {
+            recorder.record(scope, reader, selectors, self.node.clock().now_ms());
+        }
         dropping::warnings(self.node.drop_rules(), scope, selectors)
     }
 }
@@ -43,6 +56,27 @@ impl App {
         }
         self.reads.observe(scope, reader, &selectors.into_iter().map(Vec::as_slice).collect::<Vec<_>>())
     }
+}
+
+/// Excludes the usage series from the grants with matchers that would let them through. Their labels name the metrics
+/// of the whole tenant. The scope must not have limits yet.
+pub fn without_usage_series(scope: ReadScope) -> ReadScope {
+    let lets_through = |it: &Matcher| match it.name.as_str() {
+        METRIC_NAME => it.matches(USAGE_METRIC),
+        "reader" | "metric" | "selector" => true,
+        _ => it.matches_empty(),
+    };
+    let is_exposed = |part: &TenantScope| !part.matchers.is_empty() && part.matchers.iter().all(lets_through);
+    if !scope.tenants().iter().any(is_exposed) {
+        return scope;
+    }
+    let mut parts = scope.tenants().to_vec();
+    for part in &mut parts {
+        if is_exposed(part) {
+            part.matchers.push(Matcher::new(MatchOp::NotEqual, METRIC_NAME, USAGE_METRIC).expect("it is no pattern"));
+        }
+    }
+    ReadScope::new(parts).expect("the tenants are those of a scope")
 }
 
 /// Returns whether a matcher says which metrics are meant, unlike `__name__=~".+"` and `__name__!="x"`.

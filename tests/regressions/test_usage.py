@@ -1,13 +1,20 @@
 """Blocked queries, dropped series, and the report of unused metrics."""
 
+import hashlib
 import json
+import signal
 from urllib.parse import urlencode
 
+import cramjam
 import pytest
 from mocks import Response, mock_fixture  # noqa: F401
-from nodes import log_of
-from samples import ADMIN, metric, output, push_document, query, run, total, url
+from nodes import cluster, log_of, owner_of, start_with, store_flag, store_of, wait_until_shipped
+from samples import ADMIN, ONE_PARTITION, metric, now, output, push_document, query, run, series, total, url, write
 from servers import eventually
+from wire import field
+
+RECORDING = (ONE_PARTITION, "--query.record-usage", "--query.usage-interval=1s", "--object-store.ship-interval=1s")
+FORM = {"Content-Type": "application/x-www-form-urlencoded"}
 
 
 def push(pharos, server, text, *flags):
@@ -21,7 +28,7 @@ def scraping(address):
 
 
 def times(server, selector):
-    return [at for series in query(server, f"{selector}[5m]") for at, _ in series["values"]]
+    return [at for found in query(server, f"{selector}[5m]") for at, _ in found["values"]]
 
 
 def test_a_blocked_query_is_refused_with_the_reason(group, pharos):
@@ -57,7 +64,7 @@ def test_dropping_and_a_rollback_leave_kept_series_whole(group, pharos, mock, tm
     rolled_back = times(server, "up")[-1]
     eventually("the series are back", lambda: total(server, "unwanted") == 1, 10)
     back = min(at for at in times(server, "unwanted") if at >= rolled_back)
-    succeeded = [at for series in query(server, "up[5m]") for at, value in series["values"] if value == "1"]
+    succeeded = [at for found in query(server, "up[5m]") for at, value in found["values"] if value == "1"]
     assert len([at for at in succeeded if rolled_back < at < back]) <= 2
     assert set(succeeded) <= set(times(server, "kept")) & set(times(server, 'http{code="200"}'))
     # A staleness marker would hide the series until the next scrape.
@@ -77,3 +84,77 @@ def test_prometheus_sees_no_failure_if_everything_is_dropped(group, pharos, mess
     assert metric(sender, "prometheus_remote_storage_samples_failed_total") == 0
     assert "level=ERROR" not in log_of(sender)
     assert query(server, '{__name__=~".+"}') == []
+
+
+def readers(server):
+    """The readers of each metric that has any, or nothing while the node cannot tell."""
+    status, body = server.ask("GET", "/api/v1/status/usage")
+    return {it["name"]: it["readers"] for it in json.loads(body)["data"]["metrics"] if it["readers"]} if status == 200 else {}
+
+
+def suggested(pharos, server, *flags):
+    done = run(pharos, "usage", "suggest", f"--url={url(server)}", "-o", "json", *flags)
+    assert done.returncode == 0, done
+    return [it["name"] for it in json.loads(done.stdout)["metrics"]]
+
+
+def test_a_metric_that_any_reader_has_read_is_never_suggested(group, pharos, tmp_path):
+    nodes = cluster(group, pharos, 3, *RECORDING)
+    remote_read = bytes(cramjam.snappy.compress_raw(field(1, field(1, 0) + field(2, now()) + field(3, field(2, "__name__") + field(3, "by_remote_read")))))
+    backtest = urlencode({"rules": "groups: [{name: g, rules: [{alert: A, expr: by_backtest > 0}]}]", "since": "5m"}).encode()
+    reads = {
+        "by_query": ("query", "/api/v1/query", b"query=by_query", FORM),
+        "by_regex": ("query", "/api/v1/query", urlencode({"query": '{__name__=~"by_reg.*"}'}).encode(), FORM),
+        "by_label": ("query", "/api/v1/query", urlencode({"query": '{only="by_label"}'}).encode(), FORM),
+        "by_sql": ("sql", "/api/v1/sql", urlencode({"query": "SELECT count(*) FROM by_sql"}).encode(), FORM),
+        "by_exemplars": ("exemplars", "/api/v1/query_exemplars", b"query=by_exemplars", FORM),
+        "by_lookup": ("lookup", "/api/v1/labels", b"match[]=by_lookup", FORM),
+        "by_federation": ("federation", "/federate?match[]=by_federation", b"", {}),
+        "by_remote_read": ("remote_read", "/api/v1/read", remote_read, {}),
+        "by_backtest": ("backtest", "/api/v1/rules/backtest", backtest, FORM),
+    }
+    write(nodes[0], *(series(name, [now()], only=name) for name in [*reads, "at_the_end", "in_dashboard", "unread"]))
+    for at, (_, path, body, headers) in enumerate(reads.values()):
+        status, response = nodes[at % 3].ask("POST" if body else "GET", path, body, headers)
+        assert status == 200, (path, response)
+    expected = {name: [reader] for name, (reader, *_) in reads.items()}
+    eventually("the reads are stored", lambda: readers(nodes[0]) == expected, 15)
+    (tmp_path / "dashboard.json").write_text(r'''{"expr": "sum(\nin_dashboard{job=\"$job\"})"}''')
+    dashboards = f"--dashboards={tmp_path}"
+    assert suggested(pharos, nodes[1], dashboards) == ["at_the_end", "unread"]
+
+    query(nodes[2], "at_the_end")
+    nodes[2].process.send_signal(signal.SIGTERM)
+    nodes[2].process.wait(30)
+    nodes[2].start()
+    expected["at_the_end"] = ["query"]
+    eventually("a restart has lost no read", lambda: readers(nodes[2]) == expected, 30)
+
+    # With a long interval, the recorder pauses, so that everything gets shipped.
+    for node in nodes:
+        node.kill()
+    for node in nodes:
+        start_with(node, "--query.usage-interval=1h")
+    eventually("a crash has lost no stored read", lambda: readers(nodes[0]) == expected, 30)
+    wait_until_shipped(nodes[0])
+    for node in nodes:
+        node.kill()
+    restored = group.pharos(pharos, *RECORDING, store_flag(group), f"--object-store.restore-from={owner_of(store_of(group))}", "--object-store.restore-force").ready()
+    eventually("a restore has lost no read", lambda: readers(restored) == expected, 30)
+    assert suggested(pharos, restored, dashboards) == ["unread"]
+
+
+def test_a_grant_with_matchers_sees_neither_the_report_nor_its_series(group, pharos):
+    server = group.pharos(pharos, ADMIN, *RECORDING).ready()
+    write(server, series("salaries", [now()], tier="secret"), series("public", [now()]))
+    query(server, "salaries")
+    eventually("the read is stored", lambda: readers(server) == {"salaries": ["query"]}, 15)
+    grants = {"limited": {"roles": ["read"], "tenants": ["anonymous"], "matchers": '{tier!="secret"}'}, "operator": {"roles": ["operator"]}}
+    tokens = {name: f"pharos_{name:A<43}" for name in grants}
+    identities = [{"name": name, "token_sha256": hashlib.sha256(tokens[name].encode()).hexdigest(), "grants": [grant]} for name, grant in grants.items()]
+    push_document(server, "auth.yml", json.dumps({"identities": identities}))
+    eventually("the policy applies", lambda: server.ask("GET", "/api/v1/labels")[0] == 401, 10)
+    headers = {"Authorization": f"Bearer {tokens['limited']}", "X-Scope-OrgID": "anonymous"}
+    assert server.ask("GET", "/api/v1/status/usage", headers=headers)[0] == 403
+    status, body = server.ask("GET", "/api/v1/series?" + urlencode({"match[]": '{__name__=~".+"}'}), headers=headers)
+    assert (status, [it["__name__"] for it in json.loads(body)["data"]]) == (200, ["public"])

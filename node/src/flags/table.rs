@@ -485,6 +485,16 @@ pub(super) const FLAGS: &[Flag] = &[
             "Run the queries of a tenant that keeps the node busy at a low priority, if other tenants send queries too. On unless the --no- form is given.",
         )
     },
+    switch(
+        "query.record-usage",
+        "Record which metrics are read, as series of their tenants, for `pharos usage`. Set it on all nodes.",
+    ),
+    text(
+        "query.usage-interval",
+        "DURATION",
+        "10m",
+        "How often a node stores the reads that it has recorded. A crash loses those since the last time.",
+    ),
     text(
         "query.max-queued-per-tenant",
         "N",

@@ -10,6 +10,7 @@ use pharos_model::tenant::ANONYMOUS;
 use pharos_model::{LabelSet, Matcher, TenantId};
 use pharos_query::Engine;
 use pharos_replica::off_thread;
+use pharos_rules::configured_group::ConfiguredGroup;
 use pharos_rules::group::Rule;
 
 use crate::App;
@@ -23,9 +24,7 @@ pub(super) struct RuleRead {
 
 /// Returns the selectors with which the rules of any tenant read this one.
 pub(super) async fn rule_reads(app: &App, tenant: &TenantId) -> Vec<RuleRead> {
-    let mut all = app.tenants.all_groups();
-    all.push((TenantId::anonymous(), app.rules.manager().configured()));
-    let (engine, tenant) = (Arc::clone(&app.engine), tenant.clone());
+    let (all, engine, tenant) = (all_groups(app), Arc::clone(&app.engine), tenant.clone());
     off_thread(move || {
         let mut reads = Vec::new();
         for (owner, groups) in &all {
@@ -43,6 +42,23 @@ pub(super) async fn rule_reads(app: &App, tenant: &TenantId) -> Vec<RuleRead> {
         reads
     })
     .await
+}
+
+/// Returns the names of the metrics that the tenant's rules record.
+pub(super) fn recorded_names(app: &App, tenant: &TenantId) -> BTreeSet<String> {
+    let groups = all_groups(app).into_iter().filter(|(owner, _)| owner == tenant).flat_map(|(_, groups)| groups);
+    let mut names = BTreeSet::new();
+    for configured in groups {
+        let recording = configured.group.rules.iter().filter(|rule| matches!(rule, Rule::Recording(_)));
+        names.extend(recording.map(|rule| rule.name().to_owned()));
+    }
+    names
+}
+
+fn all_groups(app: &App) -> Vec<(TenantId, Vec<Arc<ConfiguredGroup>>)> {
+    let mut all = app.tenants.all_groups();
+    all.push((TenantId::anonymous(), app.rules.manager().configured()));
+    all
 }
 
 /// A template can compute the text of its query, so each of its words counts as a metric name.

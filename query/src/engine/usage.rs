@@ -1,5 +1,5 @@
-//! Tracking of which clients query which metrics, to find metrics that are never read and need not be stored. The data
-//! is held in memory only and covers the time since startup.
+//! Tracking of which clients query which metrics by name. The data is held in memory only and covers the time since
+//! startup. It cannot tell that a metric is unused: the node's [`super::ReadObserver`] records the reads for that.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -107,6 +107,7 @@ pub(crate) fn routes(state: &HttpState, mount: Mount) -> RouteTable {
         .route("/status/slow_queries", TenantOrOperator(Read), get(active_queries::slow))
         .route("/status/kubernetes", TenantOrOperator(Read), get(kubernetes::status))
         .route("/status/metric_usage", Tenant(Read), get(metric_usage::list))
+        .route("/status/usage", Tenant(Read), get(usage::report).post(usage::report))
         .route("/status/self_metrics", Operator, get(self_metrics::self_metrics))
         .route("/status/walreplay", Identity, get(status::wal_replay))
         .route("/alert_history", Scoped, get(alert_history::alert_history))

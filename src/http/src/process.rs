@@ -99,6 +99,8 @@ pub async fn run(flags: ServerFlags) -> Result<(), ServerError> {
         if let (Ok(()), Some(delay)) = (&ended, app.flags.web_shutdown_delay) {
             serve_until(signalled + delay, &mut signals).await;
         }
+        stop_serving.cancel();
+        app.finish_recording_usage().await;
         Ok(ended?)
     }
     .await;

@@ -3,6 +3,7 @@
 use axum::extract::FromRequestParts;
 use http::request::Parts;
 use pharos_model::{Matcher, ReadScope, TimestampMs};
+use pharos_node::usage::without_usage_series;
 
 use super::HttpState;
 use super::authorization::Authorized;
@@ -20,7 +21,7 @@ impl FromRequestParts<HttpState> for Scope {
         if scope.is_cross_tenant() && !state.app.node.has_scoped_reads() {
             return Err(ApiError::bad_data("X-Scope-OrgID: upgrade all nodes before you read several tenants"));
         }
-        Ok(Self(state.app.node.limit_reads(scope)))
+        Ok(Self(state.app.node.limit_reads(without_usage_series(scope))))
     }
 }
 

@@ -26,7 +26,7 @@ const READ: &str = "POST /arrow[.]flight.*|POST /api/v1/rules/backtest|GET /api/
     GET /distributor/ha_tracker|GET /mimir/(prometheus/|alertmanager/api/v2/|api/(v1|prom)/rules).*|\
     GET /federate|.* /api/v1/(query|query_range|query_exemplars|explain|sql|read|labels|label/.*|series|\
     alert_history|cardinality/.*|targets|targets/metadata|scrape_pools|\
-    metadata|user_limits|user_stats|notifications|status/(tsdb|tsdb/blocks|metric_usage|active_queries|slow_queries|kubernetes))";
+    metadata|user_limits|user_stats|notifications|status/(tsdb|tsdb/blocks|metric_usage|usage|active_queries|slow_queries|kubernetes))";
 /// The routes that apply the matchers of a grant, and the others that read several tenants at once.
 const SCOPED: &str = "GET /federate|POST /arrow[.]flight.*|\
     .* /api/v1/(query|query_range|query_exemplars|explain|sql|read|labels|label/.*|series|alert_history|cardinality/.*)";

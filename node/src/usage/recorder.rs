@@ -1,0 +1,164 @@
+//! Stores the reads of this node as series of their tenants (`docs/format/usage.md`).
+//!
+//! Invariant: only a tenant with other active series is written to. A read therefore never creates a tenant, and never
+//! advances the newest sample of an idle one, from which its retention counts.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use parking_lot::Mutex;
+use pharos_append::{FreshSample, RejectReason, SampleBatch, Sink};
+use pharos_ingest::drop_rules::USAGE_METRIC;
+use pharos_model::labels::METRIC_NAME;
+use pharos_model::supervisor::Need;
+use pharos_model::{LabelSet, Matcher, ReadScope, Sample, TenantId, TimestampMs, metrics};
+use pharos_query::engine::Reader;
+use prometheus::{IntCounter, IntGauge, Registry};
+use tokio::time::{sleep, timeout};
+use tracing::warn;
+
+use super::heartbeats::{FIRST, LAST, LOST, NODE_LABEL};
+use super::index::Index;
+use super::pending::{Pending, Target, TenantReads};
+use crate::App;
+
+/// The number of tenants whose reads are stored at once.
+const CONCURRENT_TENANTS: usize = 4;
+/// The first heartbeat comes early, so that a crash soon after the start is noticed.
+const FIRST_PAUSE_MAX: Duration = Duration::from_secs(60);
+/// How long a shutdown waits for the last reads to be stored.
+const FINISH_MAX: Duration = Duration::from_secs(3);
+
+#[derive(Debug)]
+pub(crate) struct Recorder {
+    pending: Mutex<Pending>,
+    /// The time of this process's newest heartbeat in each tenant.
+    heartbeats_ms: Mutex<BTreeMap<TenantId, TimestampMs>>,
+    waiting_bytes: IntGauge,
+    lost: IntCounter,
+}
+
+impl Recorder {
+    pub(crate) fn new(registry: &Registry) -> prometheus::Result<Self> {
+        let waiting_bytes = metrics::gauge(
+            registry,
+            "pharos_usage_waiting_bytes",
+            "Size of the reads that wait to be stored for the usage report.",
+        )?;
+        let lost = metrics::counter(
+            registry,
+            "pharos_usage_lost_reads_total",
+            "Reads that the usage report lacks, because they were too long or too many different ones were waiting.",
+        )?;
+        Ok(Self { pending: Mutex::default(), heartbeats_ms: Mutex::default(), waiting_bytes, lost })
+    }
+
+    pub(super) fn record(&self, scope: &ReadScope, reader: Reader, selectors: &[&[Matcher]], now_ms: TimestampMs) {
+        for (tenant, stored) in selectors.iter().flat_map(|requested| scope.requests(requested)) {
+            let targets = Target::of(&stored);
+            let mut pending = self.pending.lock();
+            for target in targets {
+                if !pending.add(tenant, target, reader, now_ms) {
+                    self.lost.inc();
+                }
+            }
+            self.waiting_bytes.set(pending.bytes as i64);
+        }
+    }
+
+    /// Stores the reads and a heartbeat with these bits in each tenant. What fails waits for the next time.
+    async fn store(&self, app: &App, bits: u8) {
+        let usage = Box::pin(app.node.usage().collect(None)).await;
+        if usage.has_all_series {
+            let exists = |tenant: &TenantId| usage.tenants.contains_key(tenant.as_str());
+            self.pending.lock().retain_tenants(exists);
+            self.heartbeats_ms.lock().retain(|tenant, _| exists(tenant));
+        }
+        let tenants: Vec<TenantId> = usage.tenants.keys().filter_map(|name| TenantId::new(name).ok()).collect();
+        let mut errors = Vec::<String>::new();
+        for some in tenants.chunks(CONCURRENT_TENANTS) {
+            let mut stores = Vec::new();
+            for tenant in some {
+                stores.push(self.store_tenant(app, tenant, bits));
+            }
+            let results = join_all(stores).await;
+            errors.extend(results.into_iter().filter_map(Result::err));
+        }
+        if let Some(err) = errors.first() {
+            warn!(tenants = errors.len(), %err, "cannot store the reads for the usage report yet");
+        }
+        self.waiting_bytes.set(self.pending.lock().bytes as i64);
+    }
+
+    async fn store_tenant(&self, app: &App, tenant: &TenantId, mut bits: u8) -> Result<(), String> {
+        let names = Index::of_active_series(app, tenant).names(Vec::new()).await.map_err(|error| error.to_string())?;
+        if names.iter().all(|name| name == USAGE_METRIC) || app.node.meta().deletions().is_deleting(tenant.as_str()) {
+            return Ok(());
+        }
+        let (now_ms, previous_ms) = (app.clock.now_ms(), self.heartbeats_ms.lock().get(tenant).copied());
+        let (reads, node_lost_ms) = {
+            let pending = self.pending.lock();
+            (pending.of(tenant), pending.lost_ms)
+        };
+        if previous_ms.is_none() {
+            bits |= FIRST;
+        }
+        if reads.lost_ms.is_some() || (node_lost_ms.is_some() && node_lost_ms >= previous_ms) {
+            bits |= LOST;
+        }
+        let fresh = samples(&reads, &app.node.id().to_string(), bits, now_ms);
+        // The nodes write the same series, each by its own clock.
+        let batch = SampleBatch { tenant: tenant.clone(), fresh, may_be_any_age: true, ..SampleBatch::default() };
+        let outcome = app.node.router().append(Arc::new(batch)).await.map_err(|error| error.to_string())?;
+        self.heartbeats_ms.lock().insert(tenant.clone(), now_ms);
+        // A duplicate means that another node has stored the same read.
+        match outcome.rejected.iter().find(|(_, reason)| *reason != RejectReason::DuplicateTimestamp) {
+            Some((_, reason)) => {
+                self.pending.lock().note_loss(tenant, now_ms);
+                Err(format!("tenant {tenant}: {reason}"))
+            }
+            None => {
+                self.pending.lock().remove(tenant, &reads);
+                Ok(())
+            }
+        }
+    }
+}
+
+/// The heartbeat comes first, so that it is the last series that a limit refuses.
+fn samples(reads: &TenantReads, node: &str, bits: u8, ts: TimestampMs) -> Vec<FreshSample> {
+    let labels = LabelSet::from_pairs([(METRIC_NAME, USAGE_METRIC), (NODE_LABEL, node)]);
+    let mut samples = vec![FreshSample { labels, sample: Sample { ts, value: f64::from(bits) } }];
+    for ((target, reader), last_ms) in &reads.last_ms {
+        let labels = LabelSet::from_pairs([(METRIC_NAME, USAGE_METRIC), ("reader", reader.as_str()), target.label()]);
+        samples.push(FreshSample { labels, sample: Sample { ts, value: *last_ms as f64 / 1000.0 } });
+    }
+    samples
+}
+
+impl App {
+    pub(crate) fn start_recording_usage(self: &Arc<Self>) {
+        if self.reads.recorder.is_none() {
+            return;
+        }
+        self.tasks.spawn("usage recorder", Need::Optional, Arc::clone(self), |app: Arc<Self>| async move {
+            let mut pause = app.flags.query_usage_interval.min(FIRST_PAUSE_MAX);
+            while let Some(recorder) = &app.reads.recorder {
+                sleep(pause).await;
+                Box::pin(recorder.store(&app, 0)).await;
+                pause = app.flags.query_usage_interval;
+            }
+        });
+    }
+
+    /// Stores the reads since the last time. Call it once the node takes no further requests.
+    pub async fn finish_recording_usage(&self) {
+        if let Some(recorder) = &self.reads.recorder
+            && timeout(FINISH_MAX, Box::pin(recorder.store(self, LAST))).await.is_err()
+        {
+            warn!("shutting down before the newest reads were stored for the usage report");
+        }
+    }
+}

@@ -1,0 +1,77 @@
+//! Reads the usage series of a tenant back.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use pharos_ingest::drop_rules::USAGE_METRIC;
+use pharos_model::labels::METRIC_NAME;
+use pharos_model::{Matcher, TenantId, TimeRange, TimestampMs};
+use pharos_query::{Point, QueryError, QueryOptions, Value};
+use pharos_watch::Latest;
+use serde::Serialize;
+
+use super::heartbeats::{Heartbeats, Member, NODE_LABEL};
+use super::pending::Target;
+use crate::App;
+
+/// A node has left a gap if it is silent for this many intervals, and for the time that a restart takes.
+const SILENT_INTERVALS_MAX: u32 = 3;
+const RESTART_MS: i64 = 60_000;
+
+/// What the nodes have recorded of a tenant.
+pub(super) struct Stored {
+    pub period: Option<(TimestampMs, TimestampMs)>,
+    /// Why reads may be missing.
+    pub problems: Vec<String>,
+    pub uses: BTreeMap<Target, Use>,
+}
+
+#[derive(Debug, Default, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Use {
+    pub last_read_ms: Option<TimestampMs>,
+    pub readers: BTreeSet<String>,
+}
+
+impl Use {
+    pub(super) fn add(&mut self, other: &Self) {
+        self.last_read_ms = self.last_read_ms.max(other.last_read_ms);
+        self.readers.extend(other.readers.iter().cloned());
+    }
+}
+
+impl Stored {
+    pub(super) async fn read(app: &App, tenant: &TenantId, since_ms: i64) -> Result<Self, QueryError> {
+        let (now_ms, options) = (app.clock.now_ms(), QueryOptions { is_unobserved: true, ..QueryOptions::default() });
+        // The heartbeats are read first, so that the reads cover at least their period.
+        let matchers = vec![Matcher::equal(METRIC_NAME, USAGE_METRIC), Matcher::equal("reader", "")];
+        let range = TimeRange::new(now_ms - since_ms + 1, now_ms);
+        let of_nodes = Box::pin(app.engine.samples(tenant, matchers, range, options.clone())).await?;
+        let text = format!("max_over_time({USAGE_METRIC}{{reader!=\"\"}}[{since_ms}ms])");
+        let reads = Box::pin(app.engine.instant(tenant, &text, now_ms, options)).await?;
+        let (Value::Matrix(series), Value::Vector(elements)) = (of_nodes.value, reads.value) else {
+            unreachable!("samples are a matrix, and a function of a range is a vector")
+        };
+        let heartbeats = series.into_iter().map(|it| (it.labels.get_or_empty(NODE_LABEL).to_owned(), it.samples));
+        let heartbeats = Heartbeats(heartbeats.collect());
+        let silence_max = app.flags.query_usage_interval.saturating_mul(SILENT_INTERVALS_MAX);
+        let mut problems = heartbeats.problems(&members(app), now_ms, silence_max.as_millis() as i64 + RESTART_MS);
+        problems.extend(of_nodes.warnings.into_iter().chain(reads.warnings));
+        let mut uses = BTreeMap::<Target, Use>::new();
+        for element in elements {
+            let Point::Float(seconds) = element.point else { continue };
+            let label = |name: &str| element.labels.get_or_empty(name).to_owned();
+            let target = match element.labels.get("selector") {
+                Some(selector) => Target::Selector(selector.to_owned()),
+                None => Target::Metric(label("metric")),
+            };
+            let last_read_ms = Some((seconds * 1000.0).round() as TimestampMs);
+            uses.entry(target).or_default().add(&Use { last_read_ms, readers: BTreeSet::from([label("reader")]) });
+        }
+        Ok(Self { period: heartbeats.period(), problems, uses })
+    }
+}
+
+fn members(app: &App) -> Vec<Member> {
+    let topology = app.node.meta().topology().latest();
+    topology.current_members().map(|it| Member { id: it.spec.id.to_string(), since_ms: it.since_ms }).collect()
+}

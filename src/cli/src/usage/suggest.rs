@@ -1,0 +1,105 @@
+//! `pharos usage suggest`: writes a `drop.yml` with the largest unused metrics.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, ensure};
+use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
+use pharos_model::labels::is_legacy_metric_name;
+use pharos_node::usage::words;
+use serde_json::{Value, json};
+
+use super::super::output::Output;
+use super::{items, text};
+
+/// Maximum depth of the folders with dashboards. It also ends a cycle of links.
+const DEPTH_MAX: usize = 16;
+
+pub(super) fn command() -> Command {
+    let dashboards = Arg::new("dashboards").long("dashboards").value_name("PATH").action(ArgAction::Append);
+    Command::new("suggest")
+        .about("Print a drop.yml with the tenant's current rules and its largest unused metrics")
+        .arg(
+            dashboards.value_parser(value_parser!(PathBuf)).help("A file or folder. No metric that it names is added."),
+        )
+        .after_help(
+            "The output covers one tenant. If drop.yml has rules of others, merge it with them before you push it.",
+        )
+}
+
+/// `notes` become comments at the top of the document.
+pub(super) fn run(matches: &ArgMatches, report: &Value, limit: usize, notes: &[String]) -> anyhow::Result<()> {
+    let mut dashboards = String::new();
+    for path in matches.get_many::<PathBuf>("dashboards").into_iter().flatten() {
+        let before = dashboards.len();
+        read_all(path, 0, &mut dashboards).with_context(|| format!("read {}", path.display()))?;
+        ensure!(dashboards.len() > before, "{} has no files", path.display());
+    }
+    let tenant = text(&report["tenant"]);
+    let suggested = suggested(report, &dashboards, limit);
+    let document = document(report, tenant, &suggested, notes);
+    Ok(Output::of(matches).result(&json!({"metrics": suggested, "document": document}), &document)?)
+}
+
+/// Appends the text of all files below a path, except for hidden ones.
+fn read_all(path: &Path, depth: usize, all: &mut String) -> anyhow::Result<()> {
+    if !path.is_dir() {
+        all.push_str(&String::from_utf8_lossy(&fs::read(path)?));
+        all.push('\n');
+        return Ok(());
+    }
+    ensure!(depth < DEPTH_MAX, "{} is more than {DEPTH_MAX} folders deep", path.display());
+    for entry in fs::read_dir(path)? {
+        let entry = entry?;
+        if !entry.file_name().to_string_lossy().starts_with('.') {
+            read_all(&entry.path(), depth + 1, all)?;
+        }
+    }
+    Ok(())
+}
+
+/// Dashboards are searched for words, because their expressions have variables and cannot be parsed.
+fn suggested<'a>(report: &'a Value, dashboards: &str, limit: usize) -> Vec<&'a Value> {
+    let words = words(dashboards);
+    let is_named =
+        |name: &str| if is_legacy_metric_name(name) { words.contains(name) } else { dashboards.contains(name) };
+    let unused = items(&report["metrics"]).iter().filter(|it| it["state"] == "unused" && !is_named(text(&it["name"])));
+    unused.take(limit).collect()
+}
+
+/// The current rules are repeated, because a dropped metric has no series and would otherwise come back with the next
+/// suggestion. A JSON string is also one in YAML.
+fn document(report: &Value, tenant: &str, suggested: &[&Value], notes: &[String]) -> String {
+    let tenant = json!(tenant);
+    let mut names: Vec<String> =
+        suggested.iter().map(|it| format!("{}  # {} series", it["name"], it["series"])).collect();
+    names.extend(items(&report["droppedMetrics"]).iter().map(|name| format!("{name}  # already dropped")));
+    let mut rules = Vec::new();
+    if !names.is_empty() {
+        rules.push(format!("\n  - tenant: {tenant}\n    metrics:\n      - {}", names.join("\n      - ")));
+    }
+    rules
+        .extend(items(&report["droppedSelectors"]).iter().map(|it| format!("\n  - {{tenant: {tenant}, match: {it}}}")));
+    let comments: Vec<String> = notes.iter().map(|note| format!("# {}\n", note.replace(['\n', '\r'], " "))).collect();
+    format!("{}drop:{}", comments.concat(), if rules.is_empty() { " []".to_owned() } else { rules.concat() })
+}
+
+#[cfg(test)]
+mod tests {
+    use pharos_node::dropping::DropDocument;
+
+    use super::*;
+
+    #[test]
+    fn the_document_has_the_current_rules_and_the_unused_metrics_that_no_dashboard_names() {
+        let metric = |name: &str, state: &str| json!({"name": name, "series": 1, "state": state});
+        let metrics = ["read", "shown", "my.shown", "show", "over_limit"]
+            .map(|name| metric(name, if name == "read" { "used" } else { "unused" }));
+        let report = json!({"metrics": metrics, "droppedMetrics": ["old"], "droppedSelectors": ["{job=\"a\"}"]});
+        let suggested = suggested(&report, r#"{"expr": "rate(shown[$__rate_interval]) + {\"my.shown\"}"}"#, 1);
+        assert_eq!(suggested, [&metric("show", "unused")]);
+        let document = document(&report, "a", &suggested, &["two\nlines".to_owned()]);
+        let read = DropDocument::read(&document).unwrap();
+        assert_eq!(read.0.values().map(|drops| drops.rules().count()).collect::<Vec<_>>(), [3], "{document}");
+    }
+}

@@ -87,6 +87,7 @@ fn every_page_shows_the_data_of_the_node() {
             ("explore", &["drawn", "average"]),
             ("explore?metric=drawn", &["1 series", "Not used by any rule", "Queried by 1 client"]),
             ("tsdb-status", &["Metrics with the most series", "drawn"]),
+            ("usage", &["--query.record-usage", "drawn"]),
             ("service-discovery", &["nobody", "1 target, 0 dropped"]),
             // These are the URLs that Alertmanager emails link to.
             ("#/silences/new?filter=%7Bjob%3D%22api%22%7D", &["Matches 1 firing alert:", "alertname=\"Down\""]),

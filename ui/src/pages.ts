@@ -15,6 +15,7 @@ import { HistoryPage } from "./history/history_page";
 import { ManualPage, RunbooksPage } from "./manual/manual_page";
 import { CardinalityPage } from "./metrics/cardinality_page";
 import { ExplorePage } from "./metrics/explore_page";
+import { UsagePage } from "./metrics/usage_page";
 import { QueryPage } from "./query/query_page";
 import { SqlPage } from "./sql/sql_page";
 import { ConfigPage } from "./state/config_page";
@@ -40,6 +41,7 @@ export const PAGES: [Page, ...Page[]] = [
   { path: "sql", title: "SQL", section: "Query", needs: "series", component: SqlPage },
   { path: "explore", title: "Metrics", section: "Metrics", needs: "series", component: ExplorePage },
   { path: "tsdb-status", title: "Cardinality", section: "Metrics", needs: "tenant", component: CardinalityPage },
+  { path: "usage", title: "Usage", section: "Metrics", needs: "tenant", component: UsagePage },
   { path: "tenants", title: "Tenants", section: "Metrics", needs: "tenant or cluster", component: TenantsPage },
   { path: "alerts", title: "Alerts", section: "Alerts", needs: "alerting", component: AlertsPage },
   { path: "rules", title: "Rules", section: "Alerts", needs: "alerting", component: RulesPage },

@@ -21,6 +21,7 @@ const PAGES = {
   "sql?query=SELECT DISTINCT job FROM up": ["1 row", NO_QUORUM],
   "explore?metric=up": ["3 series", NO_QUORUM],
   "tsdb-status": ["Metrics with the most series", NO_QUORUM],
+  usage: ["--query.record-usage", NO_QUORUM],
   tenants: ["1 tenant", "no usage from node 127.0.0.1:"],
   alerts: [/Lagging[^]*failed: pager/, /firing ≥ \d+\s+pending \?[^]*Lagging/],
   rules: ["2 rules", UNEVALUATED],

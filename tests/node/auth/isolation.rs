@@ -17,7 +17,7 @@ const OF_ANONYMOUS: &str = "marker_of_anonymous";
 
 /// The routes of each role, as patterns of `METHOD PATH`. All others are the operator's.
 const PUBLIC: &str = "GET (/pushgateway)?/-/(healthy|ready)|GET /assets/.*|GET /favicon[.].*|\
-    GET /(|graph|alertmanager-discovery|query|sql|explore|tsdb-status|tenants|alerts|alert-history|rules|backtest|\
+    GET /(|graph|alertmanager-discovery|query|sql|explore|tsdb-status|usage|tenants|alerts|alert-history|rules|backtest|\
     notifications|silences|runbooks|docs|targets|service-discovery|kubernetes|cluster|active-queries|store|status|config|flags)";
 const ANY_IDENTITY: &str = "GET /version|\
     GET /mimir(/alertmanager)?/api/v1/status/buildinfo|\

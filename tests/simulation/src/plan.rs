@@ -101,6 +101,11 @@ pub(crate) enum Step {
         back: usize,
         wait_ms: u64,
     },
+    /// Makes `drop.yml` drop only this instance, and sends a new sample of each instance.
+    WriteWhileDropping {
+        sender: Sender,
+        instance: u8,
+    },
     DeleteTenant,
     /// Sets the number of partitions that the second tenant gets when it is next registered.
     SetShardSize(u16),
@@ -239,9 +244,15 @@ impl Plan {
             let kind = pick(&mut planner.random, &kinds);
             planner.add(kind);
         }
-        let Planner { mut random, steps, .. } = planner;
+        let Planner { mut random, mut steps, .. } = planner;
         let (partitions, has_window) = (random.u16(1..=3), random.u8(..8) > 0);
-        Self { seed, machines, partitions, has_window, settings: Settings::random(&mut random), steps }
+        let settings = Settings::random(&mut random);
+        // These steps come last, so that they change nothing that a seed does before. The second undoes the first drop.
+        if random.u8(..4) == 0 {
+            let sender = Sender { tenant: TENANTS.len() - 1, job: random.u8(..JOBS) };
+            steps.extend([0, 1].map(|instance| Step::WriteWhileDropping { sender, instance }));
+        }
+        Self { seed, machines, partitions, has_window, settings, steps }
     }
 }
 

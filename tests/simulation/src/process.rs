@@ -135,12 +135,13 @@ impl Server {
         self.node.close().await;
     }
 
-    /// Follows the limits of tenants until the node has to exit, and returns the reason.
+    /// Follows the limits of tenants and the drop rules until the node has to exit, and returns the reason.
     async fn run(self: Arc<Self>, state: &Mutex<State>) -> String {
         state.lock().server = Some(self.clone());
         let (node, limits, mut documents) = (&self.node, AppliedVersion::default(), self.node.meta().documents());
         loop {
             tenant_limits::apply_new_version(&limits, &documents.latest(), node.limits(), node.router(), None);
+            node.follow_drop_rules();
             tokio::select! {
                 Ok(()) = documents.changed() => {}
                 reason = node.log_failed() => return reason,

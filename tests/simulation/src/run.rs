@@ -3,6 +3,7 @@
 mod backups;
 mod deltas;
 mod disasters;
+mod drops;
 mod operations;
 mod reads;
 mod retention;
@@ -125,6 +126,9 @@ impl Run {
             Step::EndSeries { back, wait_ms } => {
                 self.end_series(back).await?;
                 sleep(Duration::from_millis(wait_ms)).await;
+            }
+            Step::WriteWhileDropping { sender, instance } => {
+                Box::pin(self.write_while_dropping(sender, instance)).await?
             }
             Step::DeleteTenant => self.delete_tenant().await?,
             Step::SetShardSize(size) => self.set_shard_size(size).await?,

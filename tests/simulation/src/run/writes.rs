@@ -17,7 +17,7 @@ use crate::process::Server;
 
 pub(super) const METRIC: &str = "m";
 /// Each instance of a job has one series. Instances are hashed to partitions separately.
-const INSTANCES: u8 = 3;
+pub(super) const INSTANCES: u8 = 3;
 /// Samples are days behind the clock, so that hours of them can be written and sealed within seconds.
 const FIRST_MS: TimestampMs = BEGAN_MS - 4 * 24 * 3_600_000;
 const INTERVAL_MS: i64 = 20_000;
@@ -45,6 +45,13 @@ impl Senders {
     /// Returns the newest timestamp that was sent.
     pub(super) fn newest_ms(&self) -> TimestampMs {
         self.newest_ms.unwrap_or(FIRST_MS)
+    }
+
+    /// Returns a timestamp after all others, and a value that no sample has yet.
+    pub(super) fn advance(&mut self) -> (TimestampMs, u64) {
+        self.newest_ms = Some(self.newest_ms() + INTERVAL_MS);
+        self.last_value += 1;
+        (self.newest_ms(), self.last_value)
     }
 
     pub(super) fn earlier(&self, back: usize) -> Option<Write> {
@@ -175,7 +182,7 @@ fn series_of(key: &Key) -> (Sender, u8) {
     (key.sender, key.instance)
 }
 
-fn labels(key: &Key) -> LabelSet {
+pub(super) fn labels(key: &Key) -> LabelSet {
     let (job, instance) = (key.sender.job.to_string(), key.instance.to_string());
     LabelSet::from_pairs([("__name__", METRIC), ("instance", &instance), ("job", &job)])
 }

@@ -1,4 +1,5 @@
 //! Finds out which metrics are read, and what dropping others would save and break.
+//! `docs/adr/0048-unused-metrics.md` has the reasons.
 
 mod heartbeats;
 mod index;

@@ -5,11 +5,9 @@ import json
 import signal
 from urllib.parse import urlencode
 
-import cramjam
-import pytest
 from mocks import Response, mock_fixture  # noqa: F401
 from nodes import cluster, log_of, owner_of, start_with, store_flag, store_of, wait_until_shipped
-from samples import ADMIN, ONE_PARTITION, metric, now, output, push_document, query, run, series, total, url, write
+from samples import ADMIN, ONE_PARTITION, compressed, metric, now, output, push_document, query, run, sample_fields, series, total, url, write
 from servers import eventually
 from wire import field
 
@@ -71,18 +69,22 @@ def test_dropping_and_a_rollback_leave_kept_series_whole(group, pharos, mock, tm
     assert all(total(server, "kept", round(at * 1000) + 1) == 1 for at in succeeded)
 
 
-@pytest.mark.parametrize("message", ["prometheus.WriteRequest", "io.prometheus.write.v2.Request"])
-def test_prometheus_sees_no_failure_if_everything_is_dropped(group, pharos, message):
+def test_senders_see_no_failure_if_everything_is_dropped(group, pharos):
     server = group.pharos(pharos, ADMIN).ready()
     push_document(server, "drop.yml", """drop: [{tenant: anonymous, match: '{__name__=~".+"}'}]""")
     eventually("the rules apply", lambda: b"drop.yml" in server.ask("GET", "/api/v1/query?query=go_threads")[1], 10)
     # Without the protected metrics, no request has a sample that is stored.
     keep = "[{source_labels: [__name__], regex: 'go_.*', action: keep}]"
-    destination = f"{{url: '{url(server)}/api/v1/write', protobuf_message: {message}, write_relabel_configs: {keep}, queue_config: {{batch_send_deadline: 200ms}}}}"
+    destination = f"{{url: '{url(server)}/api/v1/write', write_relabel_configs: {keep}, queue_config: {{batch_send_deadline: 200ms}}}}"
     sender = group.prometheus("prometheus", config=scraping("127.0.0.1:{port}") + f"remote_write: [{destination}]").ready()
     eventually("samples are dropped", lambda: metric(server, "pharos_remote_write_dropped_samples_total") > 500, 30)
     assert metric(sender, "prometheus_remote_storage_samples_failed_total") == 0
-    assert "level=ERROR" not in log_of(sender)
+    assert "level=error" not in log_of(sender).lower()
+    # With remote write 2.0, Prometheus takes a success for a failure if it says that nothing was written.
+    request = b"".join(field(4, symbol) for symbol in ["", "__name__", "m"]) + field(5, field(1, bytes([1, 2])) + sample_fields([now() - 1, now()]))
+    version_2 = {"Content-Type": "application/x-protobuf;proto=io.prometheus.write.v2.Request", "Content-Encoding": "snappy"}
+    status, headers, _ = server.exchange("POST", "/api/v1/write", compressed(request), version_2)
+    assert (status, headers["x-prometheus-remote-write-samples-written"]) == (204, "2")
     assert query(server, '{__name__=~".+"}') == []
 
 
@@ -100,7 +102,7 @@ def suggested(pharos, server, *flags):
 
 def test_a_metric_that_any_reader_has_read_is_never_suggested(group, pharos, tmp_path):
     nodes = cluster(group, pharos, 3, *RECORDING)
-    remote_read = bytes(cramjam.snappy.compress_raw(field(1, field(1, 0) + field(2, now()) + field(3, field(2, "__name__") + field(3, "by_remote_read")))))
+    remote_read = compressed(field(1, field(1, 0) + field(2, now()) + field(3, field(2, "__name__") + field(3, "by_remote_read"))))
     backtest = urlencode({"rules": "groups: [{name: g, rules: [{alert: A, expr: by_backtest > 0}]}]", "since": "5m"}).encode()
     reads = {
         "by_query": ("query", "/api/v1/query", b"query=by_query", FORM),

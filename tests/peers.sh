@@ -100,6 +100,8 @@ consequence="The tests will run with cargo test, unless cargo-nextest is on the 
 	install_step cargo-nextest install_conda_program cargo-nextest cargo-nextest=0.9.132
 install_step SeaweedFS install_conda_program weed seaweedfs=4.18
 install_step Helm install_conda_program helm kubernetes-helm=4.2.0
+install_step etcd install_conda_program etcd etcd=3.4.16
+install_step "the Kubernetes API server" install_conda_program kube-apiserver kubernetes-server=1.34.3
 if [ -n "${1:-}" ]; then
 	install_step nfpm install_nfpm
 fi

@@ -48,6 +48,8 @@ pub(crate) enum Rule {
     Include(&'static Fields),
     /// A field that uses the files, the environment or the identity of the node.
     Privileged(&'static Rule),
+    /// A field that counts as absent unless its object meets the condition.
+    When(fn(&Value) -> bool, &'static Rule),
     /// A field that the caller reads itself.
     Handled,
 }
@@ -114,6 +116,7 @@ impl<'a> Translator<'a> {
                 let value = match (rule, &from[name]) {
                     (Rule::Or(default), value) if is_empty(value) => Some(default()),
                     (Rule::Verbatim, value) if !value.is_null() => Some(value.clone()),
+                    (Rule::When(holds, _), _) if !holds(from) => None,
                     (_, value) if is_empty(value) => None,
                     (_, value) => self.value(&format!("{path}.{name}"), &key(), value, rule)?,
                 };
@@ -167,6 +170,7 @@ impl<'a> Translator<'a> {
                 }
                 return self.value(path, key, value, *rule);
             }
+            Rule::When(_, rule) => return self.value(path, key, value, *rule),
         };
         Ok(Some(value))
     }
@@ -284,6 +288,11 @@ pub(crate) fn items(list: &Value) -> impl Iterator<Item = &Value> {
 /// Returns a string unless it is empty.
 pub(crate) fn text(value: &Value) -> Option<&str> {
     value.as_str().filter(|text| !text.is_empty())
+}
+
+/// Returns whether a `{name, key}` refers to a Secret.
+pub(crate) fn is_reference(value: &Value) -> bool {
+    text(&value["name"]).is_some()
 }
 
 /// Removes the list at `key` and returns its items.

@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use crate::client::{CLIENT, TLS};
 use crate::fields::Rule::*;
-use crate::fields::{Fields, Rule, items};
+use crate::fields::{Fields, Rule, is_reference, items};
 
 pub(super) const RECEIVER: &Fields = &[
     ("name", Scoped),
@@ -60,7 +60,8 @@ const PUSHOVER: &Fields = &[
     HTTP,
     ("title message url urlTitle device sound priority retry expire ttl html monospace", Plain),
     ("userKey token", Secret),
-    ("userKeyFile tokenFile", Privileged(&Plain)),
+    ("userKeyFile", When(|receiver| !is_reference(&receiver["userKey"]), &Privileged(&Plain))),
+    ("tokenFile", When(|receiver| !is_reference(&receiver["token"]), &Privileged(&Plain))),
 ];
 const ROCKETCHAT: &Fields = &[
     HTTP,

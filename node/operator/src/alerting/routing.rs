@@ -1,5 +1,6 @@
 //! The fields of routes, inhibit rules and time intervals.
 
+use pharos_model::duration;
 use serde_json::Value;
 
 use crate::fields::Rule::*;
@@ -12,10 +13,11 @@ pub(super) static SPEC: &Fields = &[
     ("receivers", Handled),
 ];
 
-static ROUTE: [(&str, Rule); 5] = [
+static ROUTE: [(&str, Rule); 6] = [
     ("receiver muteTimeIntervals activeTimeIntervals", Scoped),
     ("groupBy groupWait continue", Plain),
-    ("groupInterval repeatInterval", Interval),
+    ("groupInterval", When(|route| !is_zero(&route["groupInterval"]), &Interval)),
+    ("repeatInterval", When(|route| !is_zero(&route["repeatInterval"]), &Interval)),
     ("matchers", Mapped(matchers)),
     ("routes", Nested(&ROUTE)),
 ];
@@ -28,6 +30,11 @@ const TIME_INTERVAL: &Fields = &[
     ("weekdays months years", Plain),
     ("daysOfMonth", Mapped(|days| items(days).map(day_range).collect())),
 ];
+
+/// The operator lets a route inherit an interval that is zero, which Alertmanager would reject.
+fn is_zero(interval: &Value) -> bool {
+    text(interval).and_then(|written| duration::parse_ms(written).ok()) == Some(0)
+}
 
 fn matchers(list: &Value) -> Value {
     // Child routes have no schema. The parser rejects another shape, whereas no matchers would match every alert.
@@ -49,6 +56,6 @@ pub(super) fn matcher(name: &str, operator: &str, value: &str) -> Value {
 }
 
 fn day_range(days: &Value) -> String {
-    let start = days["start"].as_i64().unwrap_or(0);
-    format!("{start}:{}", days["end"].as_i64().unwrap_or(start))
+    let [start, end] = ["start", "end"].map(|bound| days[bound].as_i64().unwrap_or(0));
+    format!("{start}:{end}")
 }

@@ -29,6 +29,7 @@ pub(crate) fn load(translator: &Translator<'_>, draft: &Draft) -> Result<ScrapeC
     if policy.reserved_jobs.contains(&config.job_name) {
         return Err(Rejection::at(path, format!("prometheus.yml already has a job named {:?}", config.job_name)));
     }
+    name_own_namespace(policy, &mut config.discovery);
     if !translator.is_trusted {
         confine(translator, path, &mut config.discovery)?;
         if !(1..DROPPED_TARGETS_MAX).contains(&config.keep_dropped_targets) {
@@ -42,6 +43,17 @@ pub(crate) fn load(translator: &Translator<'_>, draft: &Draft) -> Result<ScrapeC
 /// Returns the interval for a job that has only a timeout: the operator's default, or else that of Prometheus.
 pub(crate) fn interval_for(timeout: PromDuration) -> PromDuration {
     if timeout <= INTERVAL_DEFAULT { INTERVAL_DEFAULT } else { PromDuration::from_secs(60) }
+}
+
+/// `ownNamespace` means that of the server. An adopted `Prometheus` object may be in another one than the nodes, and
+/// discovery with a kubeconfig has none.
+fn name_own_namespace(policy: &Policy, discovery: &mut DiscoveryConfigs) {
+    let adopted = policy.adopted.as_ref().and_then(|prometheus| text(&prometheus["metadata"]["namespace"]));
+    let own = adopted.unwrap_or(policy.own_namespace.as_str());
+    for sd in discovery.kubernetes_sd_configs.iter_mut().filter(|sd| sd.namespaces.own_namespace && !own.is_empty()) {
+        sd.namespaces.own_namespace = false;
+        sd.namespaces.names.push(own.to_owned());
+    }
 }
 
 /// Checks the values that the tables cannot judge by the name of their field.

@@ -7,7 +7,7 @@ use super::steps;
 use super::tables::{NAMES, RELABELINGS, SPEC};
 use crate::client::{CLIENT, TLS};
 use crate::fields::Rule::*;
-use crate::fields::{Fields, Rule, Translator, items, take_list, text};
+use crate::fields::{Fields, Rule, Translator, is_reference, items, take_list, text};
 use crate::rejection::Rejection;
 
 const SCRAPE_CONFIG: &Fields = &[
@@ -54,7 +54,7 @@ const KUBERNETES: &Fields = &[
     ("apiServer", Plain),
     ("namespaces", Nested(&[("names ownNamespace", Plain)])),
     ("selectors", Nested(&[ROLE, ("label field", Plain)])),
-    ("attachMetadata", Nested(&[("node", Plain)])),
+    ("attachMetadata", When(has_pods, &Nested(&[("node", Plain)]))),
 ];
 const CONSUL: &Fields = &[
     REFRESH,
@@ -83,8 +83,13 @@ const AZURE: &Fields = &[
     ("environment authenticationMethod subscriptionID tenantID clientID resourceGroup port", Plain),
     ("clientSecret", Secret),
 ];
-const AWS: &Fields =
-    &[REFRESH, HTTP, FILTERS, ("region endpoint roleARN port", Plain), ("accessKey secretKey", Secret)];
+const AWS: &Fields = &[
+    REFRESH,
+    HTTP,
+    FILTERS,
+    ("region endpoint roleARN port", Plain),
+    ("accessKey secretKey", When(|sd| is_reference(&sd["accessKey"]) && is_reference(&sd["secretKey"]), &Secret)),
+];
 const OPENSTACK: &Fields = &[
     REFRESH,
     ("role availability", Lowercase),
@@ -93,6 +98,11 @@ const OPENSTACK: &Fields = &[
     ("password applicationCredentialSecret", Secret),
     ("tlsConfig", Nested(TLS)),
 ];
+
+fn has_pods(discovery: &Value) -> bool {
+    let role = text(&discovery["role"]).unwrap_or_default();
+    ["pod", "endpoints", "endpointslice"].iter().any(|known| role.eq_ignore_ascii_case(known))
+}
 
 pub(super) fn draft(translator: &mut Translator<'_>, spec: &Value) -> Result<Draft, Rejection> {
     let class = class(translator.policy, spec)?;

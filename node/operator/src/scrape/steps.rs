@@ -4,6 +4,7 @@ use pharos_model::tenant::ANONYMOUS;
 use serde_json::{Value, json};
 
 use crate::fields::{Translator, items};
+use crate::kind::Kind;
 use crate::rejection::Rejection;
 use crate::selector::{Operator, Requirement, Selector};
 
@@ -28,10 +29,11 @@ pub(super) fn discovery(translator: &mut Translator<'_>, path: &str, role: &str,
     }
 }
 
-/// Reads the `selector` of `owner`.
+/// Reads the `selector` of `owner`. The operator does not check that of a `Probe`, whose values can thus be patterns.
 pub(super) fn selector(translator: &Translator<'_>, path: &str, owner: &Value) -> Result<Selector, Rejection> {
     let read = Selector::read(&owner["selector"]);
-    let checked = if translator.is_strict { read.and_then(Selector::checked) } else { read };
+    let is_checked = translator.is_strict && translator.id.kind != Kind::Probe;
+    let checked = if is_checked { read.and_then(Selector::checked) } else { read };
     checked.map_err(|error| Rejection::at(&format!("{path}.selector"), error))
 }
 

@@ -39,6 +39,16 @@ fn an_adopted_object_selects_as_in_the_operator() {
 }
 
 #[test]
+fn the_own_namespace_of_discovery_is_that_of_the_adopted_object_or_else_of_the_nodes() {
+    let spec = "kubernetesSDConfigs: [{role: Pod, namespaces: {ownNamespace: true, names: [a]}}]";
+    for (policy, own) in [(adopting("{}"), "monitoring"), (Policy::default(), "nodes")] {
+        let found = job(&Policy { own_namespace: "nodes".to_owned(), ..policy }, Kind::ScrapeConfig, spec);
+        let namespaces = &found.config.discovery.kubernetes_sd_configs[0].namespaces;
+        assert_eq!((namespaces.own_namespace, namespaces.names.join(" ")), (false, format!("a {own}")));
+    }
+}
+
+#[test]
 fn an_invalid_prometheus_object_is_not_adopted() {
     for spec in ["scrapeTimeout: 1h", "scrapeClasses: [{name: c, relabelings: [{action: hashmod}]}]"] {
         let mut policy = Policy::default();

@@ -26,7 +26,7 @@ pub enum ClientError {
     ServerName(String),
     #[error("invalid proxy: {0}")]
     Proxy(&'static str),
-    #[error("header {0:?} has a value that cannot be sent")]
+    #[error("header {0:?} has a name or value that cannot be sent")]
     Header(String),
     #[error("credentials contain characters that cannot be sent")]
     Credentials,

@@ -94,6 +94,13 @@ items:
       - {action: LabelMap, regex: __meta_kubernetes_pod_label_(.+)}
 - apiVersion: monitoring.coreos.com/v1
   kind: PodMonitor
+  metadata: {name: by-api, namespace: batch}
+  spec:
+    selectorMechanism: RoleSelector
+    selector: {matchLabels: {b: '2'}, matchExpressions: [{key: a, operator: NotIn, values: [z, x]}, {key: c, operator: DoesNotExist}]}
+    podMetricsEndpoints: [{port: metrics}]
+- apiVersion: monitoring.coreos.com/v1
+  kind: PodMonitor
   metadata: {name: jobs, namespace: batch}
   spec:
     jobLabel: app
@@ -104,13 +111,6 @@ items:
     - {portNumber: 8080, scheme: HTTPS, bearerTokenSecret: {name: token, key: token}}
     - {targetPort: old}
     - {port: web, filterRunning: false, tlsConfig: {insecureSkipVerify: true}, authorization: {credentials: {name: token, key: token}}}
-- apiVersion: monitoring.coreos.com/v1
-  kind: PodMonitor
-  metadata: {name: by-api, namespace: batch}
-  spec:
-    selectorMechanism: RoleSelector
-    selector: {matchLabels: {b: '2'}, matchExpressions: [{key: a, operator: NotIn, values: [z, x]}, {key: c, operator: DoesNotExist}]}
-    podMetricsEndpoints: [{port: metrics}]
 - apiVersion: v1
   kind: Secret
   metadata: {name: login, namespace: shop}

@@ -3,8 +3,8 @@
 use super::*;
 
 const OBJECTS: &str = include_str!("../../testdata/objects.yaml");
-/// The `scrape_configs` that the operator generates for a `Prometheus` object that sets only a version.
-const OPERATORS: &str = include_str!("../../testdata/scrape_configs.json");
+/// What `testdata/renew.go` prints for them.
+const OPERATORS: &str = include_str!("../../testdata/objects.jsonl");
 
 fn converted(text: &str) -> Converted {
     let mut objects = Objects::default();
@@ -17,12 +17,9 @@ fn jobs(converted: &Converted) -> Vec<Value> {
     read["scrape_configs"].as_array().unwrap().clone()
 }
 
-/// Removes the operator's sharding steps, and normalizes numbers in places where Prometheus reads strings.
-fn without_sharding(mut job: Value) -> Value {
-    let steps = job["relabel_configs"].as_array_mut().unwrap();
-    let is_sharding = |step: &Value| step["target_label"] == "__tmp_hash" || step["source_labels"][0] == "__tmp_hash";
-    steps.retain(|step| !is_sharding(step));
-    for step in steps {
+/// Normalizes numbers in places where Prometheus reads strings.
+fn normalized(mut job: Value) -> Value {
+    for step in job["relabel_configs"].as_array_mut().unwrap() {
         if let Some(number) = step["regex"].as_i64() {
             step["regex"] = number.to_string().into();
         }
@@ -34,12 +31,13 @@ fn without_sharding(mut job: Value) -> Value {
 fn monitors_become_the_jobs_that_the_operator_makes() {
     let converted = converted(OBJECTS);
     assert_eq!(converted.problems, [""; 0]);
-    let expected: Vec<Value> = serde_json::from_str(OPERATORS).unwrap();
+    let results = OPERATORS.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
+    let expected: Vec<Value> = results.flat_map(|result| result["jobs"].as_array().unwrap().clone()).collect();
     let found = jobs(&converted);
     let names = |jobs: &[Value]| jobs.iter().map(|job| job["job_name"].to_string()).collect::<Vec<_>>();
     assert_eq!(names(&found), names(&expected));
     for (found, expected) in found.into_iter().zip(expected) {
-        let expected = without_sharding(expected);
+        let expected = normalized(expected);
         assert_eq!(found, expected, "{found:#}\nbut the operator makes\n{expected:#}");
     }
 }

@@ -18,7 +18,7 @@
 #   make test-node        Runs the tests of real nodes in tests/node. ONLY selects among them.
 #   make fix              Formats the code and applies clippy's fixes.
 #   make reference        Regenerates the manual's pages of flags, routes and metrics from the code.
-#   make peers            Installs the tools for make test. make peers-all adds those for check-deploy and jepsen, and peers-long adds Spark.
+#   make peers            Installs the tools for make test. make peers-all adds those for check-deploy and jepsen, and peers-long the rest.
 #
 # Tests that read the data of other projects are skipped unless these variables name its folders:
 #   PHAROS_PROMETHEUS     The source tree of Prometheus 3.14, for its configuration files, rule files and rule tests.
@@ -27,9 +27,11 @@
 #   PHAROS_SCRAPES        Recorded scrapes of real exporters.
 #
 # Longer checks
-#   make test-long RELEASED=FILE      Runs make test with 300 seeds and with Spark, then test-upgrade, jepsen-short and jepsen-disasters.
-#                         Jepsen uses a release build and the promised time bounds, so the machine must be idle.
+#   make test-long RELEASED=FILE      Runs make test with 300 seeds and with Spark, then test-upgrade, test-kubernetes, jepsen-short
+#                         and jepsen-disasters. Jepsen uses a release build and the promised time bounds, so the machine must be idle.
 #   make test-upgrade RELEASED=FILE   Upgrades a cluster under load, node by node, from the released binary FILE to this version.
+#   make test-kubernetes RELEASED=FILE   Installs, upgrades, drains and scales the Helm chart on three kubelets in throwaway namespaces,
+#                         which needs root. FILE is the binary of 1bc0052a. PHAROS=FILE uses a binary that is already built.
 #   make check-deploy     Installs the packages and the image in throwaway namespaces, which needs root, and validates the Helm chart.
 #                         PHAROS=FILE uses a binary that is already built.
 #   make simulate         Runs SEEDS (300) clusters on simulated time and the model of the controller, in up to five minutes.
@@ -77,7 +79,7 @@ export PATH := $(PATH):$(PEERS)/bin:$(PEERS)/venv/bin
 # All debug builds share their compiled crates. That needs the same features, which depend on the selected packages and on whether
 # dev-dependencies are active. Commands therefore select `--workspace`, or `-p pharos`, whose dev-dependencies enable the same features.
 
-.PHONY: run demo debug release packages image check-deploy test test-long test-build test-workspace test-node test-upgrade test-regressions verify t quick fix reference peers peers-all peers-long bench versus fuzz differential simulate simulate-nodes simulate-scale simulate-alerts jepsen jepsen-short jepsen-disasters jepsen-bugs
+.PHONY: run demo debug release packages image check-deploy test test-long test-build test-workspace test-node test-upgrade test-kubernetes test-regressions verify t quick fix reference peers peers-all peers-long bench versus fuzz differential simulate simulate-nodes simulate-scale simulate-alerts jepsen jepsen-short jepsen-disasters jepsen-bugs
 
 DEBUG_NOTICE = This is the debug build, which is several times slower. Deploy the binary that `make release` builds.
 run: debug
@@ -115,7 +117,7 @@ test: peers
 
 test-long: peers-long
 	@SEEDS=$(or $(SEEDS),300) LONG_TESTS= AT_ONCE=1 PHAROS_RELEASED=$(abspath $(RELEASED)) \
-		tests/run.sh verify test-workspace test-regressions test-upgrade jepsen-short jepsen-disasters
+		tests/run.sh verify test-workspace test-regressions test-upgrade test-kubernetes jepsen-short jepsen-disasters
 
 test-build:
 	$(CARGO) build --workspace --bins --tests --examples
@@ -138,6 +140,9 @@ else
 	PHAROS_RELEASED=$(abspath $(RELEASED)) PHAROS=$(abspath $(DEBUG_PHAROS)) PYTHONPATH=tests/regressions:tests/compat \
 		$(PYTHON) -B -m pytest -p no:cacheprovider --quiet tests/upgrade
 endif
+
+test-kubernetes: $(if $(PHAROS),,release)
+	PHAROS=$(or $(PHAROS),$(DIST)/pharos) RELEASED=$(RELEASED) OUT=$(TARGET)/kubernetes tests/kubernetes/run.sh
 
 test-regressions: $(if $(PHAROS),,debug)
 	PHAROS=$(or $(PHAROS),$(DEBUG_PHAROS)) tests/regressions/run.sh

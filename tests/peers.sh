@@ -2,7 +2,7 @@
 # Installs the programs and packages that the tests need. `make peers` runs it, and the Makefile puts them on the PATH of the tests.
 #   tests/peers.sh         installs what `make test` needs
 #   tests/peers.sh --all   also installs what `make check-deploy` and `make jepsen` need
-#   tests/peers.sh --long  also installs Spark, for `make test-long`
+#   tests/peers.sh --long  also installs Spark and the rest of Kubernetes, for `make test-long`
 # A failed step only prints a warning, and the tests that depend on it are skipped. With PHAROS_REQUIRE_PEERS=1 the script fails.
 # Debian packages are installed system-wide, which needs root. The web UI's packages go into ui/node_modules, and the rest into PEERS.
 set -uo pipefail
@@ -32,6 +32,9 @@ case "${1:-}" in
 esac
 if [ "${1:-}" = --long ]; then
 	command -v java >/dev/null || debian_packages+=(default-jre-headless)
+	# Debian's containerd would replace the one that comes with Docker.
+	command -v containerd >/dev/null || debian_packages+=(containerd)
+	debian_packages+=(iptables)
 	python_packages+=(pyspark)
 fi
 
@@ -71,11 +74,12 @@ install_python_packages() {
 	"$peers/venv/bin/python" -m pip install --quiet --disable-pip-version-check --no-compile "$@"
 }
 
-# install_conda_program PROGRAM PACKAGE=VERSION
+# install_conda_program PROGRAM PACKAGE=VERSION [FOLDER]: FOLDER is where the package has the program, by default bin.
 install_conda_program() {
 	local prefix="$peers/conda/${2/=/-}"
-	[ -x "$prefix/bin/$1" ] || micromamba create --yes --quiet --prefix "$prefix" --override-channels --channel conda-forge "$2" || return
-	ln --symbolic --force "$prefix/bin/$1" "$peers/bin/$1"
+	local program="$prefix/${3:-bin}/$1"
+	[ -x "$program" ] || micromamba create --yes --quiet --prefix "$prefix" --override-channels --channel conda-forge "$2" || return
+	ln --symbolic --force "$program" "$peers/bin/$1"
 }
 
 # Neither Debian 12 nor conda-forge has nfpm, so Go builds the version that deploy/package/build.sh names.
@@ -104,4 +108,12 @@ install_step etcd install_conda_program etcd etcd=3.4.16
 install_step "the Kubernetes API server" install_conda_program kube-apiserver kubernetes-server=1.34.3
 if [ -n "${1:-}" ]; then
 	install_step nfpm install_nfpm
+fi
+if [ "${1:-}" = --long ]; then
+	for program in kube-controller-manager kube-scheduler kube-proxy kubelet; do
+		install_step "$program" install_conda_program "$program" kubernetes-server=1.34.3
+	done
+	install_step kubectl install_conda_program kubectl kubernetes-client=1.34.3
+	install_step CoreDNS install_conda_program coredns coredns=1.8.4
+	install_step "the CNI plugins" install_conda_program ptp cni-plugins=1.3.0 lib/cni
 fi

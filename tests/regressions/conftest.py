@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-sys.path.insert(0, str(Path(__file__).parent.parent / "compat"))
+sys.path[:0] = [str(Path(__file__).parent.parent / folder) for folder in ["compat", "kubernetes"]]
 
 
 @pytest.fixture(scope="session")

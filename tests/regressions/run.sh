@@ -22,6 +22,9 @@ ignore_without helm tests/regressions/test_chart.py
 ignore_without openssl tests/regressions/test_oidc.py
 ignore_without openssl tests/regressions/test_tls.py
 ignore_without prometheus tests/regressions/test_usage.py
+for program in etcd helm kube-apiserver openssl; do
+	ignore_without "$program" tests/regressions/test_real_api_server.py
+done
 
 # The tests spend most of their time waiting for nodes, so more of them run at once than there are cores.
 exec "$python" -B -m pytest -p no:cacheprovider --quiet --durations=10 --numprocesses=$(($(nproc) + 2)) --dist=loadgroup \

@@ -19,8 +19,8 @@ ALERTMANAGER = {"route": {"receiver": "r"}, "receivers": [{"name": "r", "pagerdu
 TO_JSON = '{{ range splitList "\\n---\\n" .Values.text }}\n---\n{{ fromYaml . | toJson }}\n{{ end }}'
 
 
-@pytest.fixture
-def render(tmp_path):
+@pytest.fixture(name="render")
+def render_fixture(tmp_path):
     """Returns the objects that the chart makes of some values. No cluster is contacted."""
     helm = shutil.which("helm")
     assert helm, "helm must be on PATH"

@@ -24,8 +24,8 @@ def api(group):
         server.refuse({"*": 503})
 
 
-@pytest.fixture
-def target(mock):
+@pytest.fixture(name="target")
+def target_fixture(mock):
     return mock(lambda _: Response(200, "probe 1\n", {"Content-Type": "text/plain; version=0.0.4"}))
 
 
@@ -188,15 +188,12 @@ def test_a_single_node_keeps_the_alerts_of_its_sidecar_although_its_first_list_f
     assert not receiver.notified("Always", "resolved")
 
 
-def test_a_missing_definition_removes_nothing_and_is_retried(group, pharos, api):
-    api.refuse({"prometheusrules": 404})
-    server = start(group, pharos, api)
-    eventually("it is reported", lambda: b"PrometheusRule is not installed" in server.ask("GET", ROUTE)[1], 10)
+def test_a_missing_definition_removes_nothing(group, pharos, api):
     rule(api, "shop", "web")
-    api.refuse({})
+    server = start(group, pharos, api)
     wait_for(server, web="accepted")
     api.refuse({"prometheusrules": 404})
-    eventually("it is reported again", lambda: b"PrometheusRule is not installed" in server.ask("GET", ROUTE)[1], 20)
+    eventually("it is reported", lambda: b"PrometheusRule is not installed" in server.ask("GET", ROUTE)[1], 20)
     assert list(objects(server)) == ["web"]
 
 

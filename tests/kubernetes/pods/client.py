@@ -1,8 +1,11 @@
 """Sends requests to the Service. Each has its own connection, so that kube-proxy picks a pod for it."""
 
+import hashlib
 import http.client
 import json
+import os
 import ssl
+import subprocess
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
@@ -26,6 +29,10 @@ class Protocol:
 
 class OtherProtocol(Exception):
     """The pod speaks HTTPS where the client speaks HTTP, or the reverse."""
+
+
+def new_token() -> str:
+    return subprocess.check_output([os.environ["PHAROS"], "auth", "token"], stderr=subprocess.DEVNULL, text=True).strip()
 
 
 class Client:
@@ -73,3 +80,13 @@ class Client:
 
     def query(self, expression: str, **parameters: object) -> list[Any]:
         return list(self.data("/api/v1/query", query=expression, **parameters)["result"])
+
+    def enforce_auth(self, operator_token: str) -> None:
+        """Pushes the first auth.yml, which admits only this client's token."""
+        grants = [{"roles": ["operator"]}, {"roles": ["read", "write"], "tenants": ["anonymous"]}]
+        identity = {"name": "tests", "token_sha256": hashlib.sha256(self.token.encode()).hexdigest(), "grants": grants}
+        document = json.dumps({"mode": "enforce", "public_metrics": True, "identities": [identity]}).encode()
+        status, body = self.ask(
+            "PUT", "/api/v1/config/documents/auth.yml?expected=0", document, {"Authorization": f"Bearer {operator_token}"}
+        )
+        assert status == 200, body

@@ -4,7 +4,6 @@ import os
 from pathlib import Path
 
 import pytest
-from client import Client
 from cluster import cluster
 from images import pharos_image, sandbox_image
 from isolation import assert_isolated
@@ -31,11 +30,6 @@ def shop(api):
     with Shop(api) as started:
         yield started
         started.shutdown()
-
-
-@pytest.fixture(scope="module")
-def client(release):
-    return Client(release.service_address())
 
 
 @pytest.fixture(scope="module")

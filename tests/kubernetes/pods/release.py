@@ -51,6 +51,13 @@ class Release:
     def create_secret(self, name: str, files: dict[str, str]) -> None:
         self.api.apply({"apiVersion": "v1", "kind": "Secret", "metadata": {"namespace": self.namespace, "name": name}, "stringData": files})
 
+    def create_certificate(self, host: str) -> str:
+        """Creates a Secret as cert-manager would, and returns its name."""
+        certificate, key = self.api.authority.issue(host, f"DNS:{host}")
+        files = {"tls.crt": certificate, "tls.key": key, "ca.crt": self.api.authority.certificate}
+        self.create_secret("web", {name: file.read_text() for name, file in files.items()})
+        return "web"
+
     def service_address(self) -> str:
         return str(self.api.get(f"/api/v1/namespaces/{self.namespace}/services/pharos")["spec"]["clusterIP"])
 
@@ -77,7 +84,7 @@ class Release:
         wait_until("all pods are up to date and available", is_done)
 
     def remove(self) -> None:
-        """Ends the pods without waiting for their permission to stop."""
-        self.attempt("helm", "uninstall", "pharos")
+        """Kills the pods first, because without a successor all but one would wait for their permission to stop."""
+        self.kubectl("delete", "statefulset", "pharos", "--cascade=orphan")
         self.kubectl("delete", "pods", "--all", "--grace-period=1")
-        self.kubectl("delete", "namespace", self.namespace, "--wait=false")
+        self.run("helm", "uninstall", "pharos")

@@ -1,18 +1,43 @@
-"""A new installation of this tree's chart, and the objects that teams then create."""
+"""A new installation of this tree's chart that requires TLS and tokens from the start, and the objects that teams then create."""
 
 import pytest
+from client import Client, Protocol, new_token
 from cluster import wait_until
 from control_plane import operator_object
 from release import CHART, TIMEOUT, Release
 from shop import monitor, rule
 
 
+HOST = "pharos.fresh.svc"
+
+
 @pytest.fixture(scope="module")
-def release(api, shop):
+def operator_token():
+    return new_token()
+
+
+@pytest.fixture(scope="module")
+def release(api, shop, operator_token):
     release = Release(api, "fresh")
-    release.install(CHART, "new", serviceMonitor={"enabled": True}, **shop.values())
+    release.create_secret("pharos-operator", {"token": operator_token})
+    values = shop.values() | {
+        "web": {"routePrefix": "/pharos", "tls": {"existingSecret": release.create_certificate(HOST)}},
+        "auth": {"existingSecret": "pharos-operator", "required": True},
+        "serviceMonitor": {"enabled": True},
+        "monitors": {"enabled": True, "secretNamespaces": ["fresh"]},
+    }
+    release.install(CHART, "new", **values)
     yield release
     release.remove()
+
+
+@pytest.fixture(scope="module")
+def client(release, operator_token):
+    client = Client(release.service_address())
+    client.protocols, client.token = [Protocol("/pharos", release.api.authority.certificate, HOST)], new_token()
+    assert client.ask("GET", "/api/v1/labels")[0] == 503
+    client.enforce_auth(operator_token)
+    return client
 
 
 def states(client):
@@ -42,7 +67,7 @@ def test_kubelets_are_scraped_without_the_operator_s_service(api, client):
         return {(one["metric"]["node"], one["metric"]["metrics_path"]) for one in client.query('up{job="kubelet"} == 1')}
 
     wait_until("all kubelets are scraped", lambda: scraped() == {(f"machine-{number}", path) for number in (1, 2, 3) for path in paths})
-    assert len(client.query('container_memory_working_set_bytes{container="pharos", exported_namespace="fresh"}')) == 3
+    assert len(client.query('container_memory_working_set_bytes{metrics_path="/metrics/cadvisor", container="pharos"}')) == 3
     api.delete(kubelets)
 
 

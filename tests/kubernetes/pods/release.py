@@ -84,7 +84,7 @@ class Release:
         wait_until("all pods are up to date and available", is_done)
 
     def remove(self) -> None:
-        """Kills the pods first, because without a successor all but one would wait for their permission to stop."""
+        """Kills the pods first, because without a successor most would wait for their permission to stop."""
         self.kubectl("delete", "statefulset", "pharos", "--cascade=orphan")
         self.kubectl("delete", "pods", "--all", "--grace-period=1")
         self.run("helm", "uninstall", "pharos")

@@ -34,7 +34,9 @@ use tracing::warn;
 use crate::peers::formation::Formation;
 
 /// Maximum time to wait for the Raft groups to have leaders. A standalone node elects itself immediately.
-const LEADER_WAIT_MAX: Duration = Duration::from_secs(30);
+/// A new member also waits this long for the others to reach it. That must outlast the time for which DNS servers
+/// remember that its name did not exist, which is 30 seconds in most Kubernetes clusters.
+const LEADER_WAIT_MAX: Duration = Duration::from_secs(100);
 /// Maximum time to wait on shutdown for commands that were already accepted.
 const DRAIN_MAX: Duration = Duration::from_secs(10);
 /// The part of a WAL record that is kept free for the framing of an entry.

@@ -36,6 +36,8 @@ end() {
 	rm -rf "$work"
 }
 trap end EXIT
+# Without a handler, a second signal would end the shell before it has cleaned up. `timeout` sends two.
+trap 'trap "" INT TERM HUP; exit 130' INT TERM HUP
 
 ignored=()
 if [ -n "$RELEASED" ] && git cat-file -e "$release" 2>/dev/null; then

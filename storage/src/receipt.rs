@@ -163,7 +163,8 @@ impl StoreReceipt {
         let receipt = Self { state: state.to_owned(), partitions };
         let number = version_of(state).unwrap_or_default();
         let version = format!("{STORE_VERSIONS_DIRECTORY}/{number:020}-{partitions:05}");
-        for key in [version.as_str(), STORE_KEYS[0], STORE_KEYS[1]] {
+        // The copy outside the state's folder comes first, because only that one can show the loss of the folder.
+        for key in [STORE_KEYS[1], version.as_str(), STORE_KEYS[0]] {
             let mark = own_mark(bucket).await?;
             bucket.put(key, encode(&mark, "", &receipt)).await?;
         }

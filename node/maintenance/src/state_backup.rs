@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pharos_cluster::lineage::supersedes;
-use pharos_cluster::meta::{Documents, EraChange, MetaError, NextEra, RegistryStatus, Silences};
+use pharos_cluster::meta::{Documents, EraChange, MetaError, NextEra, RegistryStatus, Silences, Topology};
 use pharos_cluster::node::RaftNode;
 use pharos_config::{ByteSize, PromDuration};
 use pharos_model::causes::with_causes;
@@ -225,12 +225,17 @@ impl StateBackup {
 /// only if the local replica lacks them.
 pub(crate) async fn forgotten_eras(cluster: &RaftNode, saved: &SavedState) -> Result<Option<String>, MetaError> {
     let stored = saved.eras.len();
-    if saved.cluster != cluster.cluster().id || stored <= cluster.meta().schedule().newest_era() {
+    // A fenced era may have become active, and got samples, before the next backup.
+    let lacks_any = |topology: &Topology| {
+        let known = topology.eras.len();
+        known < stored || (known == stored && saved.fenced_era.is_some() && topology.next_era.is_none())
+    };
+    if saved.cluster != cluster.cluster().id || !lacks_any(&cluster.meta().topology().latest()) {
         return Ok(None);
     }
-    let known = cluster.meta().read_topology().await?.eras.len();
-    Ok((known < stored)
-        .then(|| format!("the store has change {stored} of the partitions, which the cluster does not know")))
+    let (topology, newest) = (cluster.meta().read_topology().await?, saved.eras_of_lost_cluster(None).len());
+    Ok(lacks_any(&topology)
+        .then(|| format!("the store has change {newest} of the partitions, which the cluster does not know")))
 }
 
 /// Adds the eras that the metadata lacks, and places their partitions on this node.

@@ -42,13 +42,18 @@ impl StoreMonitor {
     async fn take_over_newer_data(&self) -> Result<(), RestoreError> {
         let Self { adopter, cluster, counter, .. } = self;
         cluster.meta().refresh_layouts().await?;
-        restore_eras(cluster, SavedState::read(&adopter.bucket).await?.eras).await?;
-        adopter.create_partitions().await?;
         // The shipped WAL may be newer even if no manifest is.
         let old_disk = match counter {
             Some(counter) if counter.is_behind().await? => Some(counter),
             _ => None,
         };
+        let saved = SavedState::read(&adopter.bucket).await?;
+        let topology = cluster.meta().read_topology().await?;
+        // A fenced era may have become active after the backup, unless this disk is current and still prepares it.
+        let is_preparing = topology.next_era.is_some() && topology.eras.len() == saved.eras.len() && old_disk.is_none();
+        let eras = if is_preparing { saved.eras } else { saved.eras_of_lost_cluster(topology.next_era.as_ref()) };
+        restore_eras(cluster, eras).await?;
+        adopter.create_partitions().await?;
         let mut outdated = adopter.confirm(adopter.find_outdated(usize::MAX).await?).await?;
         let mut needs_replay = old_disk.is_some();
         while std::mem::take(&mut needs_replay) || !outdated.is_empty() {

@@ -198,14 +198,16 @@ impl RetentionCoordinator {
 
     fn facts(&self, documents: &Documents) -> Facts {
         let topology = self.local.cluster.meta().topology().latest();
+        let (now_ms, settled_ms) = (self.clock.now_ms(), self.clock.settled_ms());
         Facts {
             members: topology.storage_members().map(|member| member.spec.id).collect(),
             rules: RulesDigest::of(current_rules(documents)),
             is_standalone: !self.local.is_clustered && topology.storage_members().count() == 1,
             do_all_declare: self.local.cluster.supports(Feature::RetentionRecord),
             is_suspended: !awaited_documents(documents).is_empty(),
-            now_ms: self.clock.now_ms(),
-            settled_ms: self.clock.settled_ms(),
+            now_ms,
+            // The settled time follows the first minutes of a large jump, which must not shorten a notice.
+            settled_ms: if settled_ms < now_ms { self.clock.steady_ms() } else { settled_ms },
             notice_ms: self.notice_ms,
         }
     }

@@ -107,7 +107,10 @@ impl Run {
     }
 
     async fn request_growth(&mut self, added: u16) -> Result<(Arc<Server>, usize), Violation> {
-        let partitions = self.cluster.heal().await?.node.meta().schedule().partitions() + added;
+        let server = self.cluster.heal().await?;
+        // The local metadata of a node that has just started may be behind.
+        let read = async || server.node.meta().read_topology().await.map_err(|error| with_causes(&error));
+        let partitions = retry("a read of the topology", read).await?.schedule().partitions() + added;
         self.request_era(Reshape::Grow { partitions }).await
     }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use pharos_cluster::meta::{DocumentError, Documents, MetaError, RETENTION_RECORD_DOCUMENT};
 use pharos_model::causes::with_causes;
+use pharos_model::clock::Certainty;
 use pharos_model::{Clock, Feature, TimestampMs};
 use pharos_replica::config::NodeConfig;
 use pharos_replica::local_partitions::LocalPartitions;
@@ -208,6 +209,7 @@ impl RetentionCoordinator {
             now_ms,
             // The settled time follows the first minutes of a large jump, which must not shorten a notice.
             settled_ms: if settled_ms < now_ms { self.clock.steady_ms() } else { settled_ms },
+            is_clock_disputed: self.clock.certainty() == Certainty::Disputed,
             notice_ms: self.notice_ms,
         }
     }

@@ -70,6 +70,8 @@ pub(super) struct Facts {
     pub now_ms: TimestampMs,
     /// The time that ends a notice, because it does not follow a clock jump.
     pub settled_ms: TimestampMs,
+    /// Whether the clocks disagree, or were set back.
+    pub is_clock_disputed: bool,
     pub notice_ms: i64,
 }
 
@@ -127,7 +129,9 @@ impl Record {
     /// Takes the decisions that need no data. Returns what must be measured for [`Self::decide`], if anything.
     pub(super) fn reconcile(&mut self, facts: &Facts) -> Option<Question> {
         self.nodes.retain(|node, _| facts.members.contains(node));
-        self.forget_times_after(facts.now_ms + facts.notice_ms);
+        if !facts.is_clock_disputed {
+            self.forget_times_after(facts.now_ms + facts.notice_ms);
+        }
         let wanted = self.wanted(&facts.rules)?;
         if facts.is_suspended {
             self.mark_restored();
@@ -147,6 +151,8 @@ impl Record {
         self.announced.take_if(|announced| announced.policy != wanted);
         let is_deferred = self.deferred_ms.is_some_and(|deferred_ms| facts.now_ms < deferred_ms + IMPACT_AGE_MS_MAX);
         match &self.announced {
+            // A notice that began while the clock is behind would be over as soon as the clock is corrected.
+            _ if facts.is_clock_disputed => None,
             Some(announced) if self.is_due(announced, facts) => {
                 self.confirm(facts.now_ms);
                 None

@@ -22,6 +22,7 @@ impl Scene {
             is_suspended: false,
             now_ms: 1,
             settled_ms: 1,
+            is_clock_disputed: false,
             notice_ms: NOTICE_MS,
         };
         let mut scene = Self { record: Record::new("old"), facts, impact: Impact::default() };
@@ -110,6 +111,21 @@ fn a_notice_or_an_approval_from_a_clock_that_was_ahead_ends_when_it_is_set_back(
     scene.record.confirm(scene.facts.now_ms + ahead_ms);
     scene.pass(0);
     assert_eq!(scene.record.approved_until_ms, 0);
+}
+
+#[test]
+fn a_clock_that_is_behind_for_a_while_does_not_shorten_a_notice() {
+    for is_announced_before in [false, true] {
+        let mut scene = Scene::of(&[90]);
+        scene.start(0, if is_announced_before { 10 } else { 90 });
+        scene.facts.is_clock_disputed = true;
+        scene.pass(-2 * NOTICE_MS);
+        scene.start(0, 10);
+        scene.facts.is_clock_disputed = false;
+        scene.pass(2 * NOTICE_MS);
+        scene.pass(NOTICE_MS - 1);
+        assert_eq!(scene.state(), (Some(90), true));
+    }
 }
 
 #[test]

@@ -6,7 +6,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use pharos_ingest::drop_rules::{TenantDrops, is_protected, names_of, selector_text};
 use pharos_model::labels::METRIC_NAME;
-use pharos_model::{Matcher, TenantId};
+use pharos_model::{Matcher, TenantId, TimeRange};
 use pharos_query::QueryError;
 use serde::Serialize;
 
@@ -17,6 +17,8 @@ use crate::dropping::DropDocument;
 
 /// Maximum number of conflicts that are listed for a tenant.
 const CONFLICTS_MAX: usize = 10;
+/// Long enough to include the series of a weekly job.
+const LATELY_MS: i64 = 8 * 24 * 3_600_000;
 
 #[derive(Debug, Default, Serialize)]
 pub struct DropPreview {
@@ -107,7 +109,7 @@ async fn conflicts(app: &App, tenant: &TenantId, added: &TenantDrops) -> Vec<Str
         found.extend(is_sent.then(|| format!("remote_write forwards {}", selector_text(rule))));
     }
     for RuleRead { rule, selector } in rule_reads(app, tenant).await {
-        if added.may_affect(&selector) && affects_now(Index::of_active_series(app, tenant), added, &selector).await {
+        if added.may_affect(&selector) && has_affected(Index::of_active_series(app, tenant), added, &selector).await {
             found.insert(format!("the rule {rule} reads {}", selector_text(&selector)));
         }
     }
@@ -115,13 +117,14 @@ async fn conflicts(app: &App, tenant: &TenantId, added: &TenantDrops) -> Vec<Str
     found.into_iter().take(CONFLICTS_MAX).chain((more > 0).then(|| format!("and {more} more"))).collect()
 }
 
-/// A selector without a metric name could match any metric, so it is judged by those that it matches now. It counts as
-/// affected if they cannot be found.
-async fn affects_now(index: Index<'_>, added: &TenantDrops, selector: &[Matcher]) -> bool {
+/// A selector without a metric name could match any metric, so it is judged by those that it has matched lately. It
+/// counts as affected if they cannot be found.
+async fn has_affected(index: Index<'_>, added: &TenantDrops, selector: &[Matcher]) -> bool {
     if selector.iter().any(super::limits_name) {
         return true;
     }
-    let Ok(names) = index.names(selector.to_vec()).await else { return true };
+    let range = TimeRange::new(index.range.start_ms - LATELY_MS, index.range.end_ms);
+    let Ok(names) = (Index { range, ..index }).names(selector.to_vec()).await else { return true };
     let mut names = names.iter();
     names.any(|name| added.may_affect(&[selector, &[Matcher::equal(METRIC_NAME, name)]].concat()))
 }

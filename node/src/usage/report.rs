@@ -79,7 +79,7 @@ enum State {
 #[derive(Debug, Serialize)]
 struct SelectorUsage {
     selector: String,
-    /// The number of active metrics that it matches.
+    /// The number of metrics that it has matched in the period.
     metrics: usize,
     #[serde(flatten)]
     used: Use,
@@ -105,7 +105,9 @@ impl App {
             let (from_ms, to_ms) = period.unzip();
             let tenant = request.tenant.to_string();
             let mut report = UsageReport { tenant, from_ms, to_ms, problems, ..UsageReport::default() };
-            let by_name = report.resolve(index, uses, &request.ignored).await?;
+            // A selector may match only the series of a job that is not running now.
+            let range = TimeRange::new(from_ms.unwrap_or(TimestampMs::MAX).min(index.range.start_ms), TimestampMs::MAX);
+            let by_name = report.resolve(Index { range, ..index }, uses, &request.ignored).await?;
             let mut old = BTreeSet::<String>::new();
             if let Some((from_ms, to_ms)) = period {
                 let range =

@@ -42,7 +42,9 @@ impl Heartbeats {
             if let Some(sample) = samples.iter().rfind(|sample| has(sample, LOST)) {
                 problems.push(format!("node {node} could not record all reads before {}", rfc3339(sample.ts)));
             }
-            if let Some((last, _)) = pairs().rfind(|(last, next)| has(next, FIRST) && !has(last, LAST)) {
+            let restarted = pairs().rfind(|(last, next)| has(next, FIRST) && !has(last, LAST)).map(|(last, _)| last);
+            let removed = samples.last().filter(|last| !has(last, LAST) && members.iter().all(|it| it.id != *node));
+            if let Some(last) = removed.or(restarted) {
                 problems.push(format!("node {node} ended without storing its reads after {}", rfc3339(last.ts)));
             }
             if let Some((last, next)) = pairs().rfind(|(last, next)| next.ts - last.ts > silence_max_ms) {
@@ -100,6 +102,11 @@ mod tests {
             let found = problems(beats, 0);
             assert!(found.starts_with(expected) && !found.contains(';'), "{found}");
         }
+        let of_removed = |bits: u8| {
+            let beats = vec![Sample { ts: 0, value: f64::from(bits) }];
+            Heartbeats(BTreeMap::from([("c".to_owned(), beats)])).problems(&[], 100, 50).len()
+        };
+        assert_eq!([FIRST, LAST].map(of_removed), [1, 0]);
         assert!(Heartbeats::default().problems(&[], 0, 50)[0].contains("--query.record-usage"));
     }
 }

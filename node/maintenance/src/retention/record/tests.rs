@@ -98,7 +98,7 @@ fn another_change_starts_the_notice_again_and_a_clock_jump_does_not_end_it() {
 #[test]
 fn a_notice_or_an_approval_from_a_clock_that_was_ahead_ends_when_it_is_set_back() {
     let ahead_ms = 30 * NOTICE_MS + APPROVAL_MS;
-    let mut scene = Scene::of(&[90]);
+    let mut scene = Scene::of(&[90, 10]);
     scene.pass(ahead_ms);
     scene.start(0, 50);
     scene.pass(-ahead_ms);
@@ -116,7 +116,7 @@ fn a_notice_or_an_approval_from_a_clock_that_was_ahead_ends_when_it_is_set_back(
 #[test]
 fn a_clock_that_is_behind_for_a_while_does_not_shorten_a_notice() {
     for is_announced_before in [false, true] {
-        let mut scene = Scene::of(&[90]);
+        let mut scene = Scene::of(&[90, 10]);
         scene.start(0, if is_announced_before { 10 } else { 90 });
         scene.facts.is_clock_disputed = true;
         scene.pass(-2 * NOTICE_MS);

@@ -9,6 +9,7 @@ use clap::{Arg, ArgMatches, Command};
 use serde_json::{Value, json};
 
 use super::client::{Client, connection_args, credential_args};
+use super::fields::{items, text};
 use super::output::{self, Output};
 use super::{eprint_line, table};
 
@@ -56,7 +57,7 @@ async fn status(client: &Client, matches: &ArgMatches) -> anyhow::Result<ExitCod
     let mut rows = table::plain(&["KIND", "NAMESPACE", "NAME", "STATE", "TARGETS", "DETAILS"]);
     for object in items(&data["objects"]) {
         let texts = ["kind", "namespace", "name", "state"].map(|field| text(&object[field]).to_owned());
-        let targets: Vec<String> = items(&object["jobs"]).map(|job| targets(&job["targets"])).collect();
+        let targets: Vec<String> = items(&object["jobs"]).iter().map(|job| targets(&job["targets"])).collect();
         rows.add_row([&texts[..], &[targets.join("\n"), details(object).join("\n")]].concat());
     }
     let legend = format!("TARGETS counts those that are left after each step: {}.", STEPS.join(" > "));
@@ -69,12 +70,12 @@ fn targets(counts: &Value) -> String {
 }
 
 fn details(object: &Value) -> Vec<String> {
-    let explanations = items(&object["jobs"]).map(|job| &job["explanation"]);
+    let explanations = items(&object["jobs"]).iter().map(|job| &job["explanation"]);
     let all = [&object["reason"]].into_iter().chain(items(&object["problems"])).chain(explanations);
     let mut lines: Vec<String> = all.map(text).filter(|line| !line.is_empty()).map(str::to_owned).collect();
     let kept = object["appliedGeneration"].as_u64().filter(|_| object["state"] == "rejected");
     lines.extend(kept.map(|generation| format!("generation {generation} stays in effect")));
-    lines.extend(items(&object["ignoredFields"]).map(|field| format!("{} is ignored", text(field))));
+    lines.extend(items(&object["ignoredFields"]).iter().map(|field| format!("{} is ignored", text(field))));
     lines
 }
 
@@ -100,9 +101,9 @@ async fn inventory(client: &Client) -> anyhow::Result<BTreeSet<String>> {
     };
     let (targets, rules) = (fetch(client, "targets?state=active").await?, fetch(client, "rules").await?);
     let target = |target: &Value| format!("target {} {{{}}}", text(&target["scrapeUrl"]), labels(target));
-    let mut lines: BTreeSet<String> = items(&targets["activeTargets"]).map(target).collect();
+    let mut lines: BTreeSet<String> = items(&targets["activeTargets"]).iter().map(target).collect();
     for group in items(&rules["groups"]) {
-        lines.extend(items(&group["rules"]).map(|rule| {
+        lines.extend(items(&group["rules"]).iter().map(|rule| {
             format!(
                 "rule {}/{} {{{}}}: {}",
                 text(&group["name"]),
@@ -118,14 +119,6 @@ async fn inventory(client: &Client) -> anyhow::Result<BTreeSet<String>> {
 /// Returns the data of a response, and prints its warnings.
 async fn fetch(client: &Client, path: &str) -> anyhow::Result<Value> {
     let response = client.get(path).await?;
-    items(&response["warnings"]).for_each(|warning| eprint_line(format_args!("warning: {}", text(warning))));
+    items(&response["warnings"]).iter().for_each(|warning| eprint_line(format_args!("warning: {}", text(warning))));
     Ok(response["data"].clone())
-}
-
-fn items(list: &Value) -> impl Iterator<Item = &Value> {
-    list.as_array().into_iter().flatten()
-}
-
-fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
 }

@@ -19,6 +19,7 @@ mod backup;
 mod check;
 mod cluster;
 mod convert;
+mod fields;
 mod import;
 mod kubernetes;
 mod pages;

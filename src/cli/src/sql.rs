@@ -10,6 +10,7 @@ use pharos_http::WARNINGS_HEADER;
 use serde_json::Value;
 
 use super::client::{Client, connection_args, operand_args, url_and_operand};
+use super::fields::items;
 use super::output::{self, OUTPUT};
 use super::{eprint_line, print_line, print_text, table};
 
@@ -81,10 +82,6 @@ fn print_table(response: &Value) -> io::Result<()> {
 
 fn print_warnings(list: &Value) {
     items(list).iter().for_each(|warning| eprint_line(format_args!("warning: {}", cell(warning))));
-}
-
-fn items(list: &Value) -> &[Value] {
-    list.as_array().map(Vec::as_slice).unwrap_or_default()
 }
 
 fn cell(value: &Value) -> String {

@@ -11,6 +11,7 @@ use pharos_model::duration::format_ms;
 use serde_json::Value;
 
 use super::client::{Client, connection_args};
+use super::fields::{items, text};
 use super::output::{self, Output};
 use super::table::{plain, right, shown, time};
 use super::{duration, eprint_line};
@@ -127,12 +128,4 @@ fn values_table(report: &Value, label: &str, limit: usize) -> String {
     }
     right(&mut table, &[1, 2]);
     shown(&table)
-}
-
-fn items(list: &Value) -> &[Value] {
-    list.as_array().map(Vec::as_slice).unwrap_or_default()
-}
-
-fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
 }

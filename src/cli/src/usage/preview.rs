@@ -11,6 +11,7 @@ use serde_json::Value;
 
 use super::super::client::{Client, ClientError};
 use super::super::eprint_line;
+use super::super::fields::{items, text};
 use super::super::output::Output;
 use super::super::table::{plain, right, shown};
 
@@ -30,16 +31,16 @@ pub(super) async fn run(client: &Client, matches: &ArgMatches) -> anyhow::Result
     let rules = read_text(&Disk, file).with_context(|| format!("read {}", file.display()))?;
     let response = client.post("status/drop", &[("rules", rules)]).await?;
     let data = &response["data"];
-    let conflicts = tenants(data).iter().flat_map(|tenant| tenant["conflicts"].as_array().into_iter().flatten());
-    let conflicts = conflicts.map(|it| format!("conflict: {}", it.as_str().unwrap_or_default()));
+    let conflicts = items(&data["tenants"]).iter().flat_map(|tenant| items(&tenant["conflicts"]));
+    let conflicts = conflicts.map(|it| format!("conflict: {}", text(it)));
     let lines: Vec<String> = [table(data)].into_iter().chain(conflicts).collect();
     Ok(Output::of(matches).result(data, lines.join("\n"))?)
 }
 
-/// Prints to standard error what the rules in `text` would save. A push must also work while lookups fail, for example
+/// Prints to standard error what the rules in `document` would save. A push must also work while lookups fail, for example
 /// because of the series that it drops, so a failure is only a warning.
-pub(crate) async fn report_saving(client: &Client, text: &str) {
-    let form = [("rules", text.to_owned())];
+pub(crate) async fn report_saving(client: &Client, document: &str) {
+    let form = [("rules", document.to_owned())];
     let problem = match tokio::time::timeout(REPORT_MAX, client.post("status/drop", &form)).await {
         Ok(Ok(response)) => return eprint_line(table(&response["data"])),
         // The write that follows is rejected too, and reports the reason.
@@ -50,18 +51,15 @@ pub(crate) async fn report_saving(client: &Client, text: &str) {
     eprint_line(format_args!("warning: cannot show what these rules drop: {problem}"));
 }
 
-fn tenants(data: &Value) -> &[Value] {
-    data["tenants"].as_array().map(Vec::as_slice).unwrap_or_default()
-}
-
 fn table(data: &Value) -> String {
-    if tenants(data).is_empty() {
+    let tenants = items(&data["tenants"]);
+    if tenants.is_empty() {
         return "these rules are in effect already".to_owned();
     }
     let mut table = plain(&["tenant", "rules added", "rules removed", "active series", "to drop"]);
-    for tenant in tenants(data) {
+    for tenant in tenants {
         let counts = ["addedRules", "removedRules", "series", "droppedSeries"].map(|key| tenant[key].to_string());
-        let name = tenant["tenant"].as_str().unwrap_or_default().to_owned();
+        let name = text(&tenant["tenant"]).to_owned();
         table.add_row([name].into_iter().chain(counts).collect::<Vec<String>>());
     }
     right(&mut table, &[1, 2, 3, 4]);

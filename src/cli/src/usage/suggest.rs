@@ -9,8 +9,8 @@ use pharos_model::labels::is_legacy_metric_name;
 use pharos_node::usage::words;
 use serde_json::{Value, json};
 
+use super::super::fields::{items, text};
 use super::super::output::Output;
-use super::{items, text};
 
 /// Maximum depth of the folders with dashboards. It also ends a cycle of links.
 const DEPTH_MAX: usize = 16;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use pharos_ingest::receive::{MetadataStore, Metrics, Receiver, ReceiverConfig, TenantRules, WriteError};
 use pharos_ingest::remote_write::{Admission, RequestHeaders};
+use pharos_model::binary::put_varint;
 use pharos_model::causes::with_causes;
 use pharos_model::matcher::all_match;
 use pharos_model::{Clock, LabelSet, Matcher};
@@ -97,12 +98,4 @@ fn put_field(out: &mut Vec<u8>, number: u8, bytes: &[u8]) {
     out.push((number << 3) | 2);
     put_varint(out, bytes.len() as u64);
     out.extend_from_slice(bytes);
-}
-
-fn put_varint(out: &mut Vec<u8>, mut number: u64) {
-    while number >= 0x80 {
-        out.push((number as u8) | 0x80);
-        number >>= 7;
-    }
-    out.push(number as u8);
 }

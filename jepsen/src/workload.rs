@@ -133,8 +133,13 @@ pub struct SampleClock {
 impl SampleClock {
     /// Creates a clock that starts `hours` in the past and catches up after `run`. With 0 hours, it is the wall clock.
     pub fn new(hours: f64, run: Duration) -> Self {
+        Self::behind(wall_ms(), hours, run)
+    }
+
+    /// Creates a clock that starts `hours` before `wall_ms`.
+    fn behind(wall_ms: i64, hours: f64, run: Duration) -> Self {
         let behind = Duration::from_secs_f64(hours * 3600.0);
-        let since_ms = wall_ms() - behind.as_millis() as i64;
+        let since_ms = wall_ms - behind.as_millis() as i64;
         Self { since_ms, started: Instant::now(), speed: 1.0 + behind.as_secs_f64() / run.as_secs_f64() }
     }
 
@@ -145,7 +150,12 @@ impl SampleClock {
 
     /// Returns the current sample time. It never exceeds the wall clock, because nodes would reject such samples.
     pub fn now_ms(&self) -> i64 {
-        (self.since_ms + self.of(self.started.elapsed())).min(wall_ms())
+        self.time_after(self.started.elapsed(), wall_ms())
+    }
+
+    /// Returns the sample time when the clock has run for `elapsed` and the wall clock shows `wall_ms`.
+    fn time_after(&self, elapsed: Duration, wall_ms: i64) -> i64 {
+        (self.since_ms + self.of(elapsed)).min(wall_ms)
     }
 
     /// Converts a real duration to milliseconds of sample time, rounded down.
@@ -166,11 +176,13 @@ mod tests {
 
     #[test]
     fn a_fast_clock_begins_early_and_stops_at_the_wall() {
-        let clock = SampleClock::new(2.0, Duration::from_secs(100));
+        const START_MS: i64 = 1_700_000_000_000;
+        let clock = SampleClock::behind(START_MS, 2.0, Duration::from_secs(100));
         assert_eq!(clock.of(Duration::from_secs(1)), 73_000);
-        let behind = wall_ms() - clock.now_ms();
-        assert!((7_000_000..=7_200_000).contains(&behind), "{behind}");
-        let done = SampleClock::new(2.0, Duration::from_nanos(1));
-        assert!(done.now_ms() <= wall_ms());
+        let behind_ms = |seconds: u32| {
+            let wall_ms = START_MS + i64::from(seconds) * 1000;
+            wall_ms - clock.time_after(Duration::from_secs(seconds.into()), wall_ms)
+        };
+        assert_eq!([0, 50, 99, 100, 101].map(behind_ms), [7_200_000, 3_600_000, 72_000, 0, 0]);
     }
 }

@@ -21,7 +21,7 @@ _reservations: list[socket.socket] = []
 
 
 def free_port() -> int:
-    """Reserves a port until this process exits, in the same way as `free_port` in `tests/node/harness.rs`."""
+    """Reserves a port until this process exits, in the same way as `free_port` in `common/test-server/src/ports.rs`."""
     # The default range is below the ephemeral ports, so that a killed server can bind its port again.
     first, last = map(int, os.environ.get("PORTS", "20000-29999").split("-"))
     while True:

@@ -2,6 +2,7 @@
 
 pub mod faulty_proxy;
 pub mod kubernetes;
+mod ports;
 pub mod seaweed;
 
 use std::convert::Infallible;
@@ -24,6 +25,8 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, UnixListener};
 use tokio::task::JoinSet;
 use tokio_rustls::TlsAcceptor;
+
+pub use self::ports::free_port;
 
 pub type Body = UnsyncBoxBody<Bytes, io::Error>;
 type Handler = dyn Fn(&Parts, &Bytes) -> Response<Body> + Send + Sync;

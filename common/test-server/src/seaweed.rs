@@ -2,8 +2,10 @@
 
 use std::fs::File;
 use std::io::{BufRead, BufReader, Read, Write as _};
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::process::{Child, ChildStdout, Command, Stdio};
+
+use crate::free_port;
 
 /// A running service on loopback with a bucket `test`. It stops when this value is dropped.
 #[derive(Debug)]
@@ -28,9 +30,8 @@ impl Seaweed {
         if !pharos_test_skip::installed("weed") {
             return None;
         }
-        // Hold all listeners at once, so that the ports differ.
-        let ports: Vec<_> = (0..10).map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
-        let address = |i: usize| ports[i].local_addr().unwrap();
+        let ports = [(); 10].map(|()| free_port());
+        let address = |i: usize| SocketAddr::from(([127, 0, 0, 1], ports[i]));
         let flags = ["admin", "master", "volume", "filer", "s3"];
         let ports_of = |(i, flag): (usize, &&str)| {
             let [http, grpc] = [address(2 * i).port(), address(2 * i + 1).port()];
@@ -40,7 +41,6 @@ impl Seaweed {
         let master = format!("{}.{}", address(2), address(3).port());
         let address = address(8);
         let log = folder.join("weed.log");
-        drop(ports);
         let mut process = Command::new("weed")
             .args(["mini", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-admin.ui=false", "-webdav=false"])
             .args(["-s3.port.iceberg=0", "-master.telemetry=false"])

@@ -4,7 +4,7 @@
 //! Each data set gets its own process, which receives the samples by remote write.
 
 use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::process::{Child, ChildStderr, Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
@@ -35,20 +35,24 @@ impl Prometheus {
         let dir = tempfile::tempdir()?;
         let config = dir.path().join("prometheus.yml");
         std::fs::write(&config, "global: {}\n")?;
-        let address = TcpListener::bind("127.0.0.1:0")?.local_addr()?.to_string();
         let mut child = Command::new(BINARY)
             .arg(format!("--config.file={}", config.display()))
             .arg(format!("--storage.tsdb.path={}", dir.path().join("data").display()))
-            .arg(format!("--web.listen-address={address}"))
+            .arg("--web.listen-address=127.0.0.1:0")
             .arg("--web.enable-remote-write-receiver")
             .stderr(Stdio::piped())
             .stdout(Stdio::null())
             .spawn()?;
         let mut log = BufReader::new(child.stderr.take().context("no log")?);
-        let mut line = String::new();
-        while !line.contains("Server is ready to receive web requests") {
-            line.clear();
+        // The two messages come in either order.
+        let (mut address, mut is_ready) = (String::new(), false);
+        while address.is_empty() || !is_ready {
+            let mut line = String::new();
             ensure!(log.read_line(&mut line)? > 0, "prometheus ended before it was ready");
+            if let Some((_, bound)) = line.trim_end().split_once("msg=\"Listening on\" address=") {
+                address = bound.to_owned();
+            }
+            is_ready |= line.contains("Server is ready to receive web requests");
         }
         Ok(Self { child, address, _log: log, _dir: dir })
     }

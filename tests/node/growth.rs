@@ -218,8 +218,8 @@ fn scrapes_rules_and_remote_write_continue_without_a_gap() {
     let rules =
         "groups: [{name: g, interval: 1s, rules: [{alert: Waiting, expr: 'count(scraped_total) == 12', for: 1h}]}]";
     std::fs::write(own.path().join("my.rules"), rules).unwrap();
-    let job =
-        format!("{{job_name: j, scrape_interval: 200ms, static_configs: [{{targets: ['{}']}}]}}", exporter.address);
+    // The interval is also the timeout, and a scrape that times out would mark the series stale.
+    let job = format!("{{job_name: j, scrape_interval: 2s, static_configs: [{{targets: ['{}']}}]}}", exporter.address);
     let config = format!("{}rule_files: [my.rules]\nscrape_configs: [{job}]\n", remote_write::config(&destination, ""));
     let node = Node::start_in(
         own.path(),
@@ -237,7 +237,7 @@ fn scrapes_rules_and_remote_write_continue_without_a_gap() {
         let (succeeded, printed) = cluster_command(&node, change);
         assert!(succeeded, "{printed}");
     }
-    let end_ms = newest_era(&node)["from_ms"].as_i64().unwrap() + 2000;
+    let end_ms = newest_era(&node)["from_ms"].as_i64().unwrap() + 4000;
     let has_passed = |node: &Node| node.number("min(timestamp(scraped_total))", None) > Some(end_ms as f64 / 1000.0);
     eventually("both changes have taken effect", || has_passed(&node));
     destination.restart();

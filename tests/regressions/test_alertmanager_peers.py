@@ -2,7 +2,6 @@
 
 import re
 import subprocess
-import time
 
 import pytest
 from alerts import PATIENCE, Receiver, addresses, alert, cluster_status, from_now, get, log, post, serving, start, start_pair
@@ -128,8 +127,13 @@ def test_nodes_that_ran_alone_form_a_cluster_when_they_get_peers(pharos, group, 
 def test_nodes_find_each_other_after_all_of_their_addresses_have_changed(pharos, group, receiver):
     """The release kept calling the old addresses, as after a restart of all pods with persistent volumes."""
     nodes = start_pair(group, pharos, webhook(receiver))
-    # The node that joined becomes a voter during this time. Until then, the other has a quorum by itself.
-    time.sleep(5)
+
+    def is_replicated(node):
+        status = node.data("/api/v1/status/cluster")
+        return len(status["metadata"]["voters"]) == 2 and all(len(it["replicas"]) == 2 and not it["move"] for it in status["partitions"])
+
+    # Until the node that joined is a voter, the other has a quorum by itself.
+    eventually("both nodes are voters", lambda: all(map(is_replicated, nodes)), 2 * PATIENCE)
     for node in nodes:
         node.kill()
     listen = addresses(2)

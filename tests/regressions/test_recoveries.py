@@ -80,6 +80,26 @@ def test_an_old_disk_from_just_before_a_growth_is_refused_until_it_may_catch_up(
     assert len(status(start_with(server, restore_flag(group)).ready())["partitions"]) == 3
 
 
+def test_an_old_disk_is_refused_if_the_backup_has_a_growth_only_as_fenced(group, pharos):
+    """Such a growth may have become active, and got samples, before the next backup. The node forgot it and served."""
+    server = group.pharos(pharos, ONE_PARTITION, ADMIN, store_flag(group)).ready()
+    server.kill()
+    shutil.copytree(server.folder / "data", server.folder / "copy")
+    output(pharos, "cluster", "grow", "--partitions=3", "--url", url(start_with(server).ready()))
+    wipe(server)
+    (server.folder / "copy").rename(server.folder / "data")
+    backups = sorted(store_of(group).glob("state/*.jsonl"))
+    fenced = max(path for path in backups if '"fenced_era"' in path.read_text())
+    for path in backups[backups.index(fenced) + 1 :]:
+        path.unlink()
+    # The counter does not show a copy that was made in the node's last minute.
+    shutil.rmtree(store_of(group) / "state/nodes")
+
+    assert not starts(start_with(server))
+    assert "change 1 of the partitions" in log_of(server)
+    assert len(status(start_with(server, restore_flag(group)).ready())["partitions"]) == 3
+
+
 def restored_snapshot(group, pharos, *encoded, flags=()):
     """Returns a node that was restored from a snapshot of these series, which were all in the head."""
     server = group.pharos(pharos, ONE_PARTITION, ADMIN, store_flag(group), QUICK_SHIPPING, *flags).ready()

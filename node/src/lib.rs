@@ -135,6 +135,8 @@ pub struct Node {
     clock: Arc<dyn Clock>,
     admin: Admin,
     store_monitor: StoreMonitor,
+    /// Whether this process began with a restore, or with the catch-up of an old disk.
+    is_restored: bool,
 }
 
 impl Node {
@@ -212,7 +214,7 @@ impl Node {
     /// Returns a view of the partitions that this node leads. They determine which of the tenant's rule groups it
     /// evaluates and which targets it scrapes.
     pub fn led(&self, tenant: TenantId) -> Arc<OwnedPartitions> {
-        Arc::new(OwnedPartitions::watch(&self.cluster, tenant, self.clock.clone(), &self.supervisor))
+        Arc::new(OwnedPartitions::watch(&self.cluster, tenant, self.is_restored, self.clock.clone(), &self.supervisor))
     }
 
     /// Returns the filter for the targets that this node scrapes. A standalone node scrapes all of them.

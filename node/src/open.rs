@@ -113,6 +113,9 @@ impl Node {
             storage_path: config.storage_path.clone(),
             accepts_loss: config.accepts_loss,
         };
+        // The flag has no effect once a restored cluster has marked its store.
+        let is_restored = config.catches_up(&opened.cluster.cluster().id)
+            || (config.restore_from.is_some() && opened.cluster.meta().store().is_none());
         Box::pin(Restore { config, adopter: &adopter, phase: &context.phase }.run()).await?;
         let store_monitor = Box::pin(StoreMonitor::open(config, adopter, &context.phase)).await?;
         let bucket = store_monitor.bucket().clone();
@@ -217,6 +220,7 @@ impl Node {
             usage,
             tasks,
             store_monitor,
+            is_restored,
             dropping: crate::dropping::Dropping::default(),
             stall: Mutex::default(),
             alert_budget: crate::alerting::budget::open(&shares, cluster.clone(), local.locator.clone()),

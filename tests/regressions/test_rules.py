@@ -5,8 +5,9 @@ from urllib.parse import urlencode
 
 import pytest
 from alerts import PATIENCE, Receiver, serving, webhook
-from samples import LIFECYCLE, ONE_PARTITION, now, query, series, url, write
-from servers import eventually
+from nodes import owner_of, start_with, store_flag, store_of, wait_until_shipped, wipe
+from samples import LIFECYCLE, ONE_PARTITION, now, output, query, series, url, write
+from servers import eventually, free_port
 
 
 def set_rules(group, *rules):
@@ -116,3 +117,32 @@ def test_no_value_is_recorded_for_a_time_before_the_node_started(group, pharos):
     eventually("the rule is evaluated again", lambda: query(server, f"evaluated_at > {down_until / 1000}"), PATIENCE)
     [recorded] = query(server, "evaluated_at[1h]")
     assert [at for at, _ in recorded["values"] if down_from < at * 1000 < down_until] == []
+
+
+@pytest.mark.parametrize("event", ["restore", "recovery", "restart"])
+def test_a_query_offset_records_nothing_for_a_time_whose_samples_may_be_lost(group, pharos, event):
+    """The offset took the first evaluations after a restore back to the samples that it had lost."""
+    rules = [{"record": "evaluated_at", "expr": "vector(time())"}]
+    (group.folder / "rules.yml").write_text(json.dumps({"groups": [{"name": "g", "interval": "1s", "query_offset": "6s", "rules": rules}]}))
+    address = f"127.0.0.1:{free_port()}"
+    member = ["--cluster.name=test", f"--cluster.initial-nodes={address}", f"--cluster.listen-address={address}"]
+    server = start(group, pharos, store_flag(group), "--object-store.ship-interval=1s", *member)
+    eventually("the rule is evaluated", lambda: query(server, "evaluated_at"), PATIENCE)
+    wait_until_shipped(server)
+    server.kill()
+    stopped, flags = now(), []
+    if event == "restore":
+        wipe(server)
+        flags = [f"--object-store.restore-from={owner_of(store_of(group))}", "--object-store.restore-force"]
+    elif event == "recovery":
+        output(pharos, "cluster", "recover", "--yes", f"--storage.path={server.folder}/data", store_flag(group))
+    started = now()
+    start_with(server, *flags).ready()
+    ready = now()
+    eventually("the rule is evaluated again", lambda: query(server, f"evaluated_at > {ready / 1000}"), PATIENCE)
+    [recorded] = query(server, "evaluated_at[1h]")
+    times = [at * 1000 for at, _ in recorded["values"] if at * 1000 > stopped - 6000]
+    if event == "restart":
+        assert times[0] < ready - 1000
+    else:
+        assert times[0] > started

@@ -46,8 +46,8 @@ pub trait Leadership: fmt::Debug + Send + Sync {
     /// Returns a counter that increases whenever leadership may have changed.
     fn changes(&self) -> watch::Receiver<u64>;
 
-    /// Returns the monotonic time at which this node last saw a lost partition restart, or zero if it has seen none.
-    fn recovered_at(&self) -> Duration;
+    /// Returns the monotonic time at which this node last saw a restore or a recovery, which may have lost samples.
+    fn recovered_at(&self) -> Option<Duration>;
 }
 
 /// The dependencies of rule groups that stay the same for the lifetime of the node.

@@ -36,6 +36,13 @@ pub(crate) fn sequential(group: &Group) -> Batches {
     batches
 }
 
+/// Returns the batches without their recording rules.
+pub(crate) fn only_alerting(group: &Group, batches: &[Vec<usize>]) -> Batches {
+    let is_alerting = |at: &usize| matches!(group.rules[*at], Rule::Alerting(_));
+    let kept = batches.iter().map(|batch| batch.iter().copied().filter(is_alerting).collect::<Vec<_>>());
+    kept.filter(|batch| !batch.is_empty()).collect()
+}
+
 /// Returns whether `rule` may read a series that `other` writes.
 fn reads(rule: &Rule, other: &Rule) -> bool {
     let has_query = |template: &Template| template.text().contains("query");

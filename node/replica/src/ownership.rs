@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use pharos_cluster::generation::Generation;
-use pharos_cluster::meta::{MetaClient, RegistryStatus};
+use pharos_cluster::meta::{MetaClient, PartitionPlacement, RegistryStatus};
 use pharos_cluster::node as cluster;
 use pharos_ingest::scrape::Ownership;
 use pharos_model::supervisor::Need;
@@ -43,8 +43,9 @@ struct Led {
     /// Targets move when an era starts, so that their samples are written where they are scraped.
     era: usize,
     generations: Vec<Generation>,
-    /// The monotonic time at which the generation of a partition was last seen to rise.
-    recovered_at: Duration,
+    /// The monotonic time at which the generation of a partition was last seen to rise, or at which this node started
+    /// from a restore or a recovery.
+    recovered_at: Option<Duration>,
 }
 
 impl Led {
@@ -58,7 +59,7 @@ impl Led {
             protocol: cluster.protocol(),
             registry: cluster.meta().registry_status(),
             era: cluster.meta().schedule().era_at(clock.now_ms()),
-            recovered_at: if before.misses_restart(&generations) { clock.monotonic() } else { before.recovered_at },
+            recovered_at: before.misses_restart(&generations).then(|| clock.monotonic()).or(before.recovered_at),
             generations,
         }
     }
@@ -75,20 +76,24 @@ impl Led {
 }
 
 impl OwnedPartitions {
+    /// `is_restored` says whether this process has taken its data over from the object store.
     pub fn watch(
         cluster: &Arc<cluster::RaftNode>,
         tenant: TenantId,
+        is_restored: bool,
         clock: Arc<dyn Clock>,
         supervisor: &Supervisor,
     ) -> Self {
-        let led = Arc::new(ArcSwap::from_pointee(Led::of(cluster, &*clock, &Led::default())));
+        let partitions = cluster.cluster().partitions;
+        let is_recovered = shows_recovery(&cluster.meta().topology().latest().placement, partitions);
+        let initial = Led { recovered_at: (is_restored || is_recovered).then(|| clock.monotonic()), ..Led::default() };
+        let led = Arc::new(ArcSwap::from_pointee(Led::of(cluster, &*clock, &initial)));
         let (sender, changes) = watch::channel(0);
         let watching = Tasks::new(supervisor.clone());
         let state = (Arc::clone(cluster), Arc::clone(&led), clock, sender);
         watching.spawn("scrape-ownership", Need::Vital, state, |(cluster, led, clock, sender)| {
             keep(cluster, led, clock, sender)
         });
-        let partitions = cluster.cluster().partitions;
         Self { tenant, partitions, meta: cluster.meta().clone(), led, changes, _watching: Arc::new(watching) }
     }
 
@@ -96,6 +101,12 @@ impl OwnedPartitions {
     pub fn of_tenant(&self, tenant: TenantId) -> Self {
         Self { tenant, ..self.clone() }
     }
+}
+
+/// Returns whether a partition has been restarted and has not got further replicas yet. Only the first `partitions`
+/// count, because those that growth adds start in a later generation.
+fn shows_recovery(placement: &[PartitionPlacement], partitions: u16) -> bool {
+    placement.iter().take(partitions.into()).any(|placed| !placed.generation.is_first() && placed.replicas.len() == 1)
 }
 
 async fn keep(
@@ -140,13 +151,15 @@ impl Leadership for OwnedPartitions {
         self.changes.clone()
     }
 
-    fn recovered_at(&self) -> Duration {
+    fn recovered_at(&self) -> Option<Duration> {
         self.led.load().recovered_at
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use pharos_model::NodeId;
+
     use super::*;
 
     #[test]
@@ -166,5 +179,18 @@ mod tests {
         let led = Led { generations: vec![Generation(0), Generation(1)], ..Led::default() };
         assert!(led.misses_restart(&[0, 2].map(Generation)));
         assert!(!led.misses_restart(&[0, 1, 1].map(Generation)));
+    }
+
+    #[test]
+    fn a_recovery_shows_until_the_partition_has_further_replicas() {
+        let placed = |generation, replicas| PartitionPlacement {
+            epoch: 1,
+            revision: 1,
+            replicas: (1..=replicas).map(NodeId).collect(),
+            replica_move: None,
+            generation: Generation(generation),
+        };
+        let placement = [placed(0, 1), placed(1, 3), placed(1, 1)];
+        assert!(shows_recovery(&placement, 3) && !shows_recovery(&placement, 2));
     }
 }

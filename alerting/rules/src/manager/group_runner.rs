@@ -16,7 +16,7 @@ use super::super::group::Rule;
 use super::super::metrics::GroupMetrics;
 use super::super::moved::AlertingRules;
 use super::super::notify::BatchTime;
-use super::super::order::{Batches, concurrent, sequential};
+use super::super::order::{Batches, concurrent, only_alerting, sequential};
 use super::super::record::ReplicatedGroup;
 use super::super::restore::{restore, restore_added_rules};
 use super::super::resume::{AHEAD_MAX_MS, resume};
@@ -320,7 +320,8 @@ impl GroupRunner {
         let newest = self.slots.newest(self.now());
         // If the newest slot has not been evaluated, it is left to the regular evaluation of the whole group.
         let end = if newest == last { newest + self.configured.interval_ms } else { newest };
-        for slot in self.slots.between((last - 1).max(self.last_slot_before_recovery()), end, CATCH_UP_MAX) {
+        let missed = self.slots.between((last - 1).max(self.last_slot_before_recovery()), end, CATCH_UP_MAX);
+        for slot in missed.into_iter().filter(|slot| !self.may_read_lost_samples(*slot)) {
             let before = state.rules.clone();
             self.ports
                 .context(&self.settings, &self.configured, &self.batches)
@@ -347,7 +348,9 @@ impl GroupRunner {
             self.notify(&notified, is_newest);
             *newest.lock() = notified;
         };
-        let context = self.ports.context(&self.settings, &self.configured, &self.batches);
+        // Alerting rules go on, because a long offset must not silence them.
+        let alerting = self.may_read_lost_samples(slot).then(|| only_alerting(&self.configured.group, &self.batches));
+        let context = self.ports.context(&self.settings, &self.configured, alerting.as_ref().unwrap_or(&self.batches));
         let evaluation = context.evaluate(&self.configured.group, state, slot, &notify);
         let iteration: Option<Iteration> = self.while_notifying(&newest, evaluation).await;
         if let Some(iteration) = iteration {
@@ -389,8 +392,20 @@ impl GroupRunner {
     /// Returns the newest slot from before this node started or a lost partition was restarted. No slot up to it is
     /// evaluated, because its input may be lost or may not have arrived, and a wrong result would be stored for good.
     fn last_slot_before_recovery(&self) -> TimestampMs {
-        let since = self.started.max(self.ports.leadership.recovered_at());
-        self.slots.newest(self.now() - self.ports.clock.monotonic().saturating_sub(since).as_millis() as i64)
+        let since = self.started.max(self.ports.leadership.recovered_at().unwrap_or_default());
+        self.slots.newest(self.time_of(since))
+    }
+
+    /// Returns whether the group's `query_offset` takes `slot` back to before a restore or a recovery. An ordinary
+    /// restart does not count, because it loses no samples.
+    fn may_read_lost_samples(&self, slot: TimestampMs) -> bool {
+        let reads_at = self.configured.group.samples_at(slot);
+        reads_at < slot && self.ports.leadership.recovered_at().is_some_and(|at| reads_at < self.time_of(at))
+    }
+
+    /// Converts a past monotonic time to the time of the clock.
+    fn time_of(&self, monotonic: Duration) -> TimestampMs {
+        self.now() - self.ports.clock.monotonic().saturating_sub(monotonic).as_millis() as i64
     }
 
     /// Waits for `time`, or until leadership may have changed or the runner is stopped.

@@ -40,7 +40,7 @@ impl Clock for RuntimeClock {
 struct TestLeadership {
     is_leader: AtomicBool,
     changes: watch::Sender<u64>,
-    recovered_at: Mutex<Duration>,
+    recovered_at: Mutex<Option<Duration>>,
 }
 
 impl Leadership for TestLeadership {
@@ -52,7 +52,7 @@ impl Leadership for TestLeadership {
         self.changes.subscribe()
     }
 
-    fn recovered_at(&self) -> Duration {
+    fn recovered_at(&self) -> Option<Duration> {
         *self.recovered_at.lock()
     }
 }
@@ -117,7 +117,12 @@ impl Bench {
 
     /// Configures one group with `rules`, or no group if they are empty.
     async fn apply(&self, rules: &str) {
-        let text = format!("groups: [{{name: g, rules: [{rules}]}}]");
+        self.apply_group(&format!("rules: [{rules}]")).await;
+    }
+
+    /// Like `apply`, with all fields of the group except its name.
+    async fn apply_group(&self, fields: &str) {
+        let text = format!("groups: [{{name: g, {fields}}}]");
         let groups = read_groups(&text, UnknownKeys::Rejected, &ParserOptions::default()).unwrap().groups;
         let groups = groups.into_iter().filter(|group| !group.rules.is_empty());
         let configured =

@@ -311,12 +311,30 @@ async fn no_slot_from_before_a_recovery_is_evaluated_or_repeated() {
             bench.manager = RuleManager::new(bench.manager.ports.clone());
             bench.apply("{record: r, expr: up}").await;
         } else {
-            *bench.leadership.recovered_at.lock() = bench.clock.monotonic();
+            *bench.leadership.recovered_at.lock() = Some(bench.clock.monotonic());
         }
         bench.set_leader(true);
         bench.pass(1).await;
         assert_eq!(bench.samples("r"), 1, "{is_new_process}: {:?}", bench.store.written("r"));
         pass_slot(&bench).await;
         assert_eq!(bench.samples("r"), 2, "{is_new_process}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_offset_that_reaches_back_before_a_recovery_holds_up_only_recording_rules() {
+    for has_recovered in [false, true] {
+        let bench = Bench::with(Some(Arc::new(InMemoryLog::default())));
+        pass_slot(&bench).await;
+        *bench.leadership.recovered_at.lock() = has_recovered.then(|| bench.clock.monotonic());
+        bench.apply_group("query_offset: 35s, rules: [{record: r, expr: up}, {alert: A, expr: up}]").await;
+        pass_slot(&bench).await;
+        assert_eq!(bench.notified(), [(r#"{a="1", alertname="A"}"#.to_owned(), true)]);
+        // The new leader would repeat the first slot.
+        change_leader(&bench).await;
+        pass_slot(&bench).await;
+        assert_eq!(bench.samples("r"), if has_recovered { 0 } else { 3 });
+        pass_slot(&bench).await;
+        assert_eq!(bench.samples("r"), if has_recovered { 1 } else { 4 });
     }
 }

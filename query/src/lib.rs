@@ -29,6 +29,7 @@ pub mod results_cache;
 mod session;
 pub mod sql;
 mod table_scan;
+pub mod view;
 mod wire;
 
 pub mod memory_source;

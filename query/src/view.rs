@@ -1,0 +1,3 @@
+//! Views: read-only tenants whose series come from several sources, each of which adds its name as a label.
+
+mod split;

@@ -20,6 +20,7 @@ mod sql;
 mod task;
 mod tenant_load;
 mod usage;
+mod view_query;
 mod workers;
 
 use std::sync::Arc;
@@ -59,6 +60,7 @@ use crate::session::Session;
 use crate::source::{RemoteStores, SeriesOverlay, SeriesSource};
 use crate::sql::Pool;
 use crate::value::QueryOutcome;
+use crate::view::Views;
 
 /// The scans shared by a group of queries may use one query's memory limit divided by this number.
 const SHARED_SCANS_DIVISOR: usize = 8;
@@ -143,7 +145,7 @@ pub struct QueryOptions {
     pub resolution: Resolution,
     /// The origin of the query, shown in the list of active queries and in the query log.
     pub origin: Option<Arc<QueryOrigin>>,
-    /// The chain of stores that the query has passed through by remote read. Only [`RemoteStores`] interprets it.
+    /// The chain of clusters and views that the query has passed through, by which they detect loops.
     pub read_path: String,
     /// Whether the query fails, instead of warning, if a remote store with recent samples does not respond.
     pub requires_recent_remote: bool,
@@ -151,6 +153,8 @@ pub struct QueryOptions {
     pub reader: Reader,
     /// Whether the [`ReadObserver`] does not see the query.
     pub is_unobserved: bool,
+    /// Whether the query of a view warns, instead of failing, if a source fails.
+    pub partial_response: bool,
     /// Series that the query sees in place of stored ones.
     pub overlay: Option<Arc<dyn SeriesOverlay>>,
     /// The series that the query reads, instead of all series of the tenant in whose queue it waits.
@@ -177,6 +181,7 @@ pub struct Engine {
     sql_processes: Pool,
     workers: Option<Workers>,
     remote_stores: Option<Arc<dyn RemoteStores>>,
+    views: Option<Arc<dyn Views>>,
     /// Held while a plan runs on its caller's thread, so that queries occupy at most one of those threads.
     inline_turn: Mutex<()>,
     /// A dedicated runtime for queries. If `None`, queries run on the caller's threads.
@@ -250,6 +255,7 @@ impl Engine {
             ),
             workers: None,
             remote_stores: None,
+            views: None,
             inline_turn: Mutex::default(),
             threads: None,
             background_threads: None,
@@ -281,6 +287,11 @@ impl Engine {
 
     pub fn with_observer(self, observer: Arc<dyn ReadObserver>) -> Self {
         Self { observer: Some(observer), ..self }
+    }
+
+    /// Makes the queries of tenants that are views read the sources of those views.
+    pub fn with_views(self, views: Arc<dyn Views>) -> Self {
+        Self { views: Some(views), ..self }
     }
 
     /// Makes queries run on a dedicated runtime, so that the caller's threads stay free to notice client disconnects.
@@ -427,6 +438,9 @@ impl Engine {
 
     /// Waits for a concurrency slot and evaluates the query.
     async fn attempt(&self, run: QueryRun<'_>) -> Result<QueryOutcome, QueryError> {
+        if let Some(view) = run.global_view()? {
+            return run.evaluate_view(view).await;
+        }
         let begun = run.begun;
         let turn = self.turn(begun, run.tenant, run.options).await?;
         let evaluated = tokio::time::timeout_at(begun.ends, run.evaluate()).await;

@@ -49,6 +49,9 @@ pub enum QueryError {
     /// is this node. The read is retried with current layouts.
     #[error("{}{OUTDATED_LAYOUT}", .worker.as_ref().map(|worker| format!("worker {worker}: ")).unwrap_or_default())]
     OutdatedLayout { worker: Option<WorkerId> },
+    /// A source of a view gave no complete response. API error type `unavailable`.
+    #[error("{0}")]
+    SourceUnavailable(String),
     /// A bug in the engine, not a problem with the query or the data. API error type `internal`.
     #[error("unexpected error: {0}")]
     Internal(String),

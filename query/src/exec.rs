@@ -41,6 +41,7 @@ mod scan;
 mod select;
 mod set;
 mod sort;
+mod sources;
 mod topk;
 
 pub use context::{Limits, QueryContext};

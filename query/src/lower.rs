@@ -8,6 +8,7 @@ mod binary;
 mod call;
 mod duration;
 mod info;
+mod resolve;
 mod selector;
 mod unique;
 
@@ -15,6 +16,7 @@ use pharos_model::TimestampMs;
 use pharos_promql::ast::{ExprKind, UnaryOp};
 use pharos_promql::{Expr, ValueType};
 
+pub(crate) use self::resolve::resolve_times;
 use crate::annotation::Annotation;
 use crate::error::QueryError;
 use crate::plan::{MapFunction, NameRule, Op, Plan, Query, Shape};

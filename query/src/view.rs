@@ -1,3 +1,188 @@
 //! Views: read-only tenants whose series come from several sources, each of which adds its name as a label.
+//! `docs/adr/0049-views.md` has the reasons.
+//!
+//! `split` divides an expression into the parts that the sources evaluate and the rest, `scope` prints those parts for
+//! one source, `plan` lists the requests, and `combine` joins the responses. The engine sends the requests.
+//!
+//! Invariant: the series of two sources differ in the view's label, so no series spans sources.
 
 mod split;
+
+mod scope;
+
+mod plan;
+
+mod combine;
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use pharos_model::{ReadScope, Sample, TenantId};
+use tokio::time::Instant;
+
+pub(crate) use self::combine::{Part, combine, series_bytes};
+pub(crate) use self::plan::{Request, ViewPlan};
+pub use self::scope::{SourceScope, selector_text};
+pub(crate) use self::split::Sums;
+use crate::error::QueryError;
+use crate::functions::Grid;
+use crate::source::RemoteMemory;
+use crate::value::{HistogramSample, Point, QueryOutcome, Series, Value, VectorElement};
+
+/// The views that an engine serves: those of a cluster's document, or those of a test.
+pub trait Views: fmt::Debug + Send + Sync {
+    /// Returns the view with this name. It is called for every query, so it must be cheap.
+    fn get(&self, name: &str) -> Option<Arc<View>>;
+
+    /// Adds the limits of a tenant that is a source.
+    fn limit_reads(&self, scope: ReadScope) -> ReadScope;
+
+    /// Returns the view that a scope names. Fails if the scope also has other tenants.
+    fn of_scope(&self, scope: &ReadScope) -> Result<Option<Arc<View>>, QueryError> {
+        match scope.tenants().iter().find_map(|part| self.get(part.tenant.as_str())) {
+            Some(view) if scope.is_cross_tenant() => {
+                Err(QueryError::Execution(format!("view {} cannot be read together with other tenants", view.name)))
+            }
+            view => Ok(view),
+        }
+    }
+}
+
+#[derive(Debug)]
+pub struct View {
+    pub name: TenantId,
+    /// The ID of the cluster. With the name, it identifies the view in a read path.
+    pub cluster: String,
+    /// The label whose value is the name of a series' source.
+    pub label: String,
+    pub sources: Vec<ViewSource>,
+}
+
+#[derive(Debug)]
+pub struct ViewSource {
+    pub name: String,
+    pub backend: Backend,
+}
+
+#[derive(Debug)]
+pub enum Backend {
+    /// A tenant of the engine that serves the view.
+    Tenant(TenantId),
+    Remote(Arc<dyn RemoteSource>),
+}
+
+/// Evaluates PromQL elsewhere: behind the Prometheus query API, or in another engine of a test.
+pub trait RemoteSource: fmt::Debug + Send + Sync {
+    /// Returns a complete result by the request's deadline, and charges it to `memory`.
+    fn query<'a>(
+        &'a self,
+        request: SourceRequest<'a>,
+        memory: &'a RemoteMemory,
+    ) -> BoxFuture<'a, Result<SourceResponse, SourceError>>;
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct SourceRequest<'a> {
+    pub text: &'a str,
+    /// The evaluation times. A single one means an instant query.
+    pub grid: Grid,
+    pub lookback: Duration,
+    pub ends: Instant,
+    /// The views and clusters that the query has passed through.
+    pub read_path: &'a str,
+}
+
+/// The result of a request. An element of a vector is a series with one sample.
+#[derive(Debug, Default)]
+pub struct SourceResponse {
+    pub series: Vec<Series>,
+    pub warnings: Vec<String>,
+    pub infos: Vec<String>,
+}
+
+#[derive(Debug)]
+pub enum SourceError {
+    /// The source gave no complete response. A retry may succeed.
+    Unavailable(String),
+    /// The source rejected the query, or its result cannot be used.
+    Refused(String),
+    /// This node has no memory for the response.
+    Memory(QueryError),
+}
+
+impl View {
+    /// Returns the read path for the requests to the sources. Fails if the query has been here before.
+    pub fn path_after(&self, read_path: &str) -> Result<String, QueryError> {
+        let own = format!("{}:{}", self.cluster, self.name);
+        if read_path.split(',').any(|passed| passed == own) {
+            return Err(QueryError::Execution(format!("view {} is among its own sources", self.name)));
+        }
+        Ok(if read_path.is_empty() { own } else { format!("{read_path},{own}") })
+    }
+
+    /// Returns the warning for a result without a source that has failed, or an error if the caller needs all sources.
+    pub fn leave_out(&self, source: &str, error: SourceError, allows_partial: bool) -> Result<String, QueryError> {
+        let is_tolerated = allows_partial && !matches!(error, SourceError::Memory(_));
+        let failure = self.failure(source, error);
+        if is_tolerated { Ok(format!("partial response, without {failure}")) } else { Err(failure) }
+    }
+
+    /// Returns the error of a query whose source has failed.
+    pub fn failure(&self, source: &str, error: SourceError) -> QueryError {
+        let described = |problem: String| format!("source {source} of view {}: {problem}", self.name);
+        match error {
+            SourceError::Unavailable(problem) => QueryError::SourceUnavailable(described(problem)),
+            SourceError::Refused(problem) => QueryError::Execution(described(problem)),
+            SourceError::Memory(error) => error,
+        }
+    }
+}
+
+impl SourceResponse {
+    /// Converts the outcome of an engine, and charges it to `memory`.
+    pub fn of_outcome(outcome: QueryOutcome, memory: &RemoteMemory) -> Result<Self, SourceError> {
+        let series = match outcome.value {
+            Value::Vector(elements) => elements.into_iter().map(series_of).collect(),
+            Value::Matrix(series) => series,
+            Value::Scalar(_) | Value::String { .. } => Vec::new(),
+        };
+        memory.try_grow(series_bytes(&series)).map_err(SourceError::Memory)?;
+        Self { series, warnings: outcome.warnings, infos: outcome.infos }.if_complete()
+    }
+
+    /// Fails on any warning that is not known to be harmless, because that is how stores report missing data.
+    pub fn if_complete(self) -> Result<Self, SourceError> {
+        // Series that an operator drops on purpose are not missing.
+        let is_harmless = |warning: &str| warning.starts_with("PromQL ") || warning.contains("drop.yml");
+        match self.warnings.iter().find(|warning| !is_harmless(warning)) {
+            Some(warning) => Err(SourceError::Unavailable(format!("its result may lack data: {warning}"))),
+            None => Ok(self),
+        }
+    }
+}
+
+fn series_of(VectorElement { labels, ts, point }: VectorElement) -> Series {
+    let mut series = Series { labels, ..Series::default() };
+    match point {
+        Point::Float(value) => series.samples = vec![Sample { ts, value }],
+        Point::Histogram(histogram) => series.histograms = vec![HistogramSample { ts, histogram }],
+    }
+    series
+}
+
+/// Classifies the error of an engine that is a source.
+impl From<QueryError> for SourceError {
+    fn from(error: QueryError) -> Self {
+        match &error {
+            QueryError::Memory(_) => Self::Memory(error),
+            QueryError::Parse(_)
+            | QueryError::Execution(_)
+            | QueryError::TooManySamples { .. }
+            | QueryError::MemoryLimit { .. }
+            | QueryError::FetchLimit(_) => Self::Refused(error.to_string()),
+            _ => Self::Unavailable(error.to_string()),
+        }
+    }
+}

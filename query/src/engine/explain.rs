@@ -1,6 +1,7 @@
 //! Query explanation: the operator tree with estimated output sizes and, if the query is run, measured ones.
 
 mod tree;
+mod view;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -80,11 +81,15 @@ impl Engine {
             ExplainTimes::Range(range) => Times::range(range),
         };
         let (begun, options) = self.begin(tenant, request.text, times, options);
-        let _turn = begun.listed.unless_canceled(self.turn(&begun, tenant, &options)).await?;
         let memory = Arc::new(self.options.memory.account(MemoryKind::Query));
         let expression = Expression::text(request.text);
         let run = QueryRun { engine: self, tenant, expression, times, options: &options, begun: &begun, memory };
         let explained = async {
+            if let Some(view) = run.global_view()? {
+                let explained = tokio::time::timeout_at(begun.ends, run.explain_view(view, request.analyze)).await;
+                return explained.map_err(over_time(PHASE_EVALUATION))?;
+            }
+            let _turn = self.turn(&begun, tenant, &options).await?;
             let explained = tokio::time::timeout_at(begun.ends, run.explain(request.analyze)).await;
             explained.map_err(over_time(PHASE_EVALUATION))?
         };
@@ -129,7 +134,9 @@ impl QueryRun<'_> {
         let took = self.now() - begun;
         self.engine.metrics.read(query.samples_read());
         let plan = match &prepared {
-            PlannedQuery::Rows(rows) => Tree { estimates: estimates.into(), analyze }.of(&rows.physical),
+            PlannedQuery::Rows(rows) => {
+                Tree { estimates: estimates.into(), sources: Vec::new(), analyze }.of(&rows.physical)
+            }
             other => {
                 let estimated = estimates.into_iter().fold(PlanEstimate::default(), PlanEstimate::plus);
                 leaf(other, estimated, value.as_ref().map(|value| (value, took)))

@@ -24,6 +24,7 @@ use crate::memory::{QueryPool, ResultMemory};
 use crate::placement::PlacementSnapshot;
 use crate::resolution::Resolution;
 use crate::source::{ScopedSource, Selection, SeriesSource};
+use crate::value::Series;
 
 /// The phase that Prometheus reports when a query exceeds its sample limit.
 const PHASE_EXECUTION: &str = "query execution";
@@ -70,6 +71,8 @@ pub struct QueryContext {
     pub measures: bool,
     /// Local scans shared with other queries.
     pub shared_scans: Option<Arc<SharedScans>>,
+    /// The evaluation times and the series of each fetch from the sources of a view.
+    pub(crate) responses: Vec<(Grid, Arc<[Series]>)>,
     /// The account that all of the query's memory is charged to.
     memory: Arc<Account>,
     /// The memory reservations for the query's result.
@@ -110,6 +113,7 @@ impl QueryContext {
             keeps_matchers: false,
             measures: false,
             shared_scans: None,
+            responses: Vec::new(),
             memory,
             result: Mutex::default(),
             clock,

@@ -8,7 +8,7 @@ use futures::StreamExt;
 use super::operator_context::OperatorContext;
 use super::{
     RowStream, absent, aggregate, count_values, histogram, info, join, map, matrix_selector, merge, quantile, range,
-    relabel, scalar, scan, set, share, sort, topk,
+    relabel, scalar, scan, set, share, sort, sources, topk,
 };
 use crate::plan::Op;
 
@@ -40,5 +40,6 @@ pub(super) fn run(call: OperatorContext, shared: Option<Arc<share::SharedRows>>)
         Op::Sort(_) => sort::run(call),
         Op::Repeat => scalar::repeat(call),
         Op::Share(_) => share::run(call, shared),
+        Op::Sources { index, filter } => sources::run(call, *index, filter.clone()),
     }
 }

@@ -51,7 +51,7 @@ pub(crate) fn allows_operator(op: &Op, steps: usize) -> bool {
         Op::Aggregate { .. } | Op::AggregateK { .. } | Op::Quantile { .. } | Op::Absent { .. } => true,
         Op::Match { .. } | Op::Set { .. } | Op::Histogram { .. } | Op::Share(_) => true,
         Op::Raw { .. } | Op::RangeOverSubquery { .. } | Op::Relabel(_) | Op::CountValues { .. } => false,
-        Op::Info(_) | Op::Sort(_) | Op::Repeat => false,
+        Op::Info(_) | Op::Sort(_) | Op::Repeat | Op::Sources { .. } => false,
     };
     is_linear && steps <= STEPS_MAX
 }

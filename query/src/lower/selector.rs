@@ -52,17 +52,21 @@ impl Lowering<'_> {
         Ok(Query::Raw { selector: self.selector(&matrix.selector)?, range: self.range(matrix)?, span })
     }
 
-    pub(super) fn subquery(&mut self, subquery: &Subquery) -> Result<(SubqueryWindow, Plan), QueryError> {
+    pub(super) fn window(&self, subquery: &Subquery) -> Result<SubqueryWindow, QueryError> {
         let step_ms = match &subquery.step {
             None | Some(DurationValue::Ms(0)) => self.settings.subquery_step_ms,
             // A duration expression may evaluate to less than a millisecond.
             Some(step) => positive_ms(step, self.settings)?.max(1),
         };
-        let window = SubqueryWindow {
+        Ok(SubqueryWindow {
             range_ms: positive_ms(&subquery.range, self.settings)?,
             step_ms,
             shift: self.shift(&subquery.offset, subquery.at)?,
-        };
+        })
+    }
+
+    pub(super) fn subquery(&mut self, subquery: &Subquery) -> Result<(SubqueryWindow, Plan), QueryError> {
+        let window = self.window(subquery)?;
         // Detecting counter resets between the steps of a subquery needs the buckets.
         Ok((window, self.with_buckets(Buckets::Needed, |lowering| lowering.plan(&subquery.expr))?))
     }

@@ -38,6 +38,7 @@ impl Op {
             Self::Sort(_) => "Sort",
             Self::Repeat => "Repeat",
             Self::Share(_) => "Share",
+            Self::Sources { .. } => "Sources",
         }
     }
 
@@ -74,6 +75,7 @@ impl Op {
             Self::Histogram { call, .. } => snake(call),
             Self::Absent { labels } => labels.to_string(),
             Self::Share(share) => format!("#{} consumer {} of {}", share.id, share.consumer + 1, share.consumers),
+            Self::Sources { index, .. } => format!("#{index}"),
             Self::Sort(SortBy::Value { descending }) => format!("by value{}", down(*descending)),
             Self::Sort(SortBy::Labels { names, descending }) => format!("by {}{}", names.join(", "), down(*descending)),
         }

@@ -74,6 +74,9 @@ pub enum Op {
     Repeat,
     /// Marks its input as a subplan that also occurs elsewhere in the plan and is evaluated once for all occurrences.
     Share(SharedPlan),
+    /// The series that the sources of a view have returned for the fetch `index`, as far as they satisfy `filter`. It has
+    /// no input, and is never sent to a worker.
+    Sources { index: usize, filter: Vec<Matcher> },
 }
 
 /// One consumer of a shared subplan.

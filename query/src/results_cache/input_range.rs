@@ -125,6 +125,8 @@ pub fn reach_of(plan: &Plan) -> Option<InputRange> {
         // `Raw` has no steps. `Values` holds precomputed values, and it is no longer known which samples they came
         // from.
         Op::Raw { .. } | Op::Values(_) => None,
+        // The changes in the sources of a view are not tracked.
+        Op::Sources { .. } => None,
         // Whether any row is selected, and whether `k` is an error, depends on its values at all steps.
         Op::AggregateK { k: Param::Input(_), .. } => None,
         Op::Constant(_)

@@ -192,6 +192,7 @@ impl From<QueryError> for Status {
             QueryError::Read(_)
             | QueryError::Unplaced(_)
             | QueryError::Worker { .. }
+            | QueryError::SourceUnavailable(_)
             | QueryError::OutdatedLayout { .. }
             | QueryError::Memory(MemoryError::Busy { .. }) => Code::Unavailable,
             QueryError::QueueFull { .. }

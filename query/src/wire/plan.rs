@@ -39,6 +39,7 @@ wire_enum!(Op {
     22 = Sort(by),
     23 = Repeat,
     24 = Share(share),
+    25 = Sources { index, filter },
 });
 
 wire_struct!(Grid { start_ms, step_ms, n });

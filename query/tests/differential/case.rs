@@ -130,6 +130,33 @@ impl Case {
         Verdict::Differs { expected: shown, got: shown_got }
     }
 
+    /// Compares a view that adds `label` with an engine that holds the union of its sources. The annotations of a view
+    /// name the sources, so they are not compared. Partial sums are rounded, so values may cancel out differently.
+    pub(crate) async fn verdict_of_view(&self, data: &Data, union: &Engine, view: &Engine, label: &str) -> Verdict {
+        let expr = self.expr();
+        let expected = Reply::of_engine(self.evaluate(union).await, &expr).without_remarks();
+        let got = Reply::of_engine(self.evaluate(view).await, &expr).without_remarks();
+        let Some((shown, shown_got)) = difference(&expected, &got, NATIVE) else { return Verdict::Same };
+        let (plain, is_open) = self.run_plain(&expr, data);
+        let is_excused = match (&expected.outcome, &got.outcome) {
+            (Outcome::Error(_), Outcome::Error(_)) => return Verdict::Same,
+            (_, Outcome::Error(texts)) => {
+                texts[0].contains("takes only scalars that read no series")
+                    || matches!(plain.outcome, Outcome::Error(_))
+            }
+            // A source finds no error if it is not asked, or if the other side of a match is empty there.
+            (Outcome::Error(texts), _) => {
+                texts[0].contains(&format!("match group {{{label}="))
+                    || ["=", "!="].iter().any(|op| self.text.contains(&format!("{label}{op}")))
+            }
+            _ => false,
+        };
+        if is_excused || is_open || self.hangs_on_order(&expr, data, &plain) || self.hangs_on_digits(&expr, data) {
+            return Verdict::Open;
+        }
+        Verdict::Differs { expected: shown, got: shown_got }
+    }
+
     fn tolerance(&self) -> Tolerance {
         if self.native { NATIVE } else { TIGHT }
     }

@@ -27,6 +27,7 @@ mod prometheus;
 mod shrink;
 #[path = "../../src/testing/stores.rs"]
 mod stores;
+mod views;
 
 use std::future::Future;
 use std::time::{Duration, Instant};
@@ -50,6 +51,8 @@ const KEPT_NATIVE: &str = include_str!("native_seeds.txt");
 const PROMETHEUS_SEEDS: usize = 5;
 /// The number of fixed seeds for clusters that have grown.
 const ERA_SEEDS: u64 = 24;
+/// The number of seeds for views.
+const VIEW_SEEDS: u64 = 12;
 /// The stack size of the test threads. Deep expressions produce deep plans, and unoptimised stack frames are large.
 const STACK_BYTES: usize = 16 << 20;
 /// The number of failures after which the run stops.
@@ -235,6 +238,27 @@ fn a_cluster_that_has_grown_agrees_with_one_that_has_not() {
                 break;
             }
         }
+        tally
+    });
+}
+
+#[test]
+fn a_view_agrees_with_the_union_of_its_sources() {
+    check(async {
+        let mut tally = Tally::default();
+        for seed in seeds(0..VIEW_SEEDS) {
+            let (data, outcomes) = views::run(seed).await;
+            for (case, verdict) in outcomes {
+                tally.count(&verdict);
+                if matches!(verdict, Verdict::Differs { .. }) {
+                    tally.failures.push(report(seed, &case, &case, &data, &verdict));
+                }
+            }
+            if tally.failures.len() >= FAILURES_MAX {
+                break;
+            }
+        }
+        assert!(tally.open * 10 <= tally.same, "{} cases are left open, and {} agree", tally.open, tally.same);
         tally
     });
 }

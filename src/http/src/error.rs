@@ -154,6 +154,7 @@ impl From<QueryError> for ApiError {
             QueryError::Read(error) => return error.clone().into(),
             QueryError::Unplaced(_)
             | QueryError::Worker { .. }
+            | QueryError::SourceUnavailable(_)
             | QueryError::OutdatedLayout { .. }
             | QueryError::Memory(MemoryError::Busy { .. }) => {
                 return Self::temporary(error.to_string());

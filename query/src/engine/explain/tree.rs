@@ -85,6 +85,8 @@ fn collect_reads(plan: &Arc<dyn ExecutionPlan>, location: Location, tenant: &Ten
 pub(super) struct Tree {
     /// The estimates for the result of [`reads`], in the same order.
     pub estimates: VecDeque<PlanEstimate>,
+    /// The children of each [`Op::Sources`], by its index.
+    pub sources: Vec<Vec<Explained>>,
     /// Whether the plan was run.
     pub analyze: bool,
 }
@@ -131,6 +133,9 @@ impl Tree {
         if matches!(node.op(), Op::Scan(_)) {
             let estimated = self.estimates.pop_front().expect("there is an estimate for each scan");
             children.push(reading(estimated, self.analyze.then_some(figures.read)));
+        }
+        if let Op::Sources { index, .. } = node.op() {
+            children.extend_from_slice(&self.sources[*index]);
         }
         children.extend(node.children().into_iter().map(|child| explained(self, child)));
         let partitions = node.operator().partitions;

@@ -41,7 +41,7 @@ fn descend_into_subqueries(mut plan: Plan) -> Plan {
 /// Returns whether a subtree gives the same result at every step of its grid.
 fn is_invariant(plan: &Plan) -> bool {
     match &plan.op {
-        Op::Time => false,
+        Op::Time | Op::Sources { .. } => false,
         Op::Map { function: MapFunction::EvaluationTime, .. } => false,
         Op::Scan(scan) => {
             let at_time =

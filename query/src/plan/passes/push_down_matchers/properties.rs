@@ -68,6 +68,7 @@ pub(super) fn holds(plan: &Plan) -> Vec<Matcher> {
         | Op::Values(_)
         | Op::Empty
         | Op::Raw { .. }
+        | Op::Sources { .. }
         | Op::ScalarBinary(_)
         | Op::ScalarOf
         | Op::VectorOf

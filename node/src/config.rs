@@ -26,6 +26,7 @@ use crate::alerting::alertmanager::{ALERTMANAGER_DOCUMENT, AlertmanagerConfigErr
 use crate::alerting::rules::{self, RuleFileError, RuleFiles};
 use crate::dropping::DROP_DOCUMENT;
 use crate::flags::ServerFlags;
+use crate::views::VIEWS_DOCUMENT;
 use crate::write::otlp;
 use crate::write::scraping::Scraping;
 use crate::{App, Node, log};
@@ -330,6 +331,7 @@ impl App {
                 Ok(Vec::new())
             }
             AUTH_DOCUMENT => self.auth.check(text, self.node.cluster.protocol(), self.clock.now_ms()),
+            VIEWS_DOCUMENT => check_unambiguous(text).and_then(|()| self.views.check(text)).map(|()| Vec::new()),
             RETENTION_RECORD_DOCUMENT => Err("only nodes write it: use `pharos cluster retention`".to_owned()),
             _ => Ok(Vec::new()),
         }

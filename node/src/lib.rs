@@ -31,6 +31,9 @@ mod read;
 pub mod usage;
 mod write;
 
+// The tenants that read other tenants and other clusters.
+pub mod views;
+
 // What those paths share.
 mod memory_budget;
 mod owned_runtime;
@@ -334,6 +337,7 @@ pub struct Services {
     tasks: Tasks,
     /// The remote read endpoints that queries also read from.
     pub remote_read_clients: Arc<RemoteReadClients>,
+    pub views: Arc<views::ClusterViews>,
     /// The senders that forward ingested samples to remote write endpoints.
     pub remote_write: RemoteWrite,
     pub started_ms: TimestampMs,

@@ -51,6 +51,7 @@ use crate::read::lookup::LookupGate;
 use crate::read::query_log::QueryLogs;
 use crate::start_error::StartError;
 use crate::usage::{Reads, Recorder};
+use crate::views::ClusterViews;
 use crate::write::otlp;
 use crate::write::scrape_threads::ScrapeThreads;
 use crate::write::scraping::{self, Scraping, ScrapingContext};
@@ -139,6 +140,9 @@ pub async fn open(
     let recorder = flags.query_records_usage.then(|| Recorder::new(&registry)).transpose()?;
     let reads = Arc::new(Reads { node: node.clone(), recorder });
 
+    let config_dir = flags.config_file.parent().map(PathBuf::from).unwrap_or_default();
+    let views = ClusterViews::new(node.clone(), config_dir, scraping::client_context(clock.clone()), &registry)?;
+    let views = Arc::new(views);
     let stores = RemoteRead::new(scraping::client_context(clock.clone()), RemoteReadMetrics::register(&registry)?);
     stores.set(stores.open(&loaded.config)?);
     let remote_read_clients = Arc::new(RemoteReadClients { stores, node: node.clone(), clock: clock.clone() });
@@ -146,6 +150,7 @@ pub async fn open(
         .with_observer(reads.clone())
         .with_runtime(query_threads.runtime().clone())
         .with_background_runtime(flags.query_demotes_busy_tenants.then(|| query_threads.background().clone()))
+        .with_views(views.clone())
         .with_remote_stores(remote_read_clients.clone());
     registry.register(Box::new(engine.metrics().clone()))?;
     let metadata_labels = flags.feature("type-and-unit-labels");
@@ -242,6 +247,7 @@ pub async fn open(
         rules: rules.manager().clone(),
         alertmanager: alertmanager.clone(),
         tenants: tenants.clone(),
+        views: views.clone(),
         external_alertmanagers: alertmanagers.notifier(),
         external_url,
         has_rules: !flags.node.is_only_alertmanager && !flags.node.is_query_node(),
@@ -290,6 +296,7 @@ pub async fn open(
         kubernetes,
         tasks,
         remote_read_clients,
+        views,
         remote_write,
         scraping: tokio::sync::Mutex::new(Some(scraping)),
         started_ms: begun.started_ms,

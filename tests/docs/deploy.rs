@@ -43,6 +43,7 @@ fn every_alert_has_a_test_and_something_to_do() {
         "PharosIngestionStalled",
         "PharosMemoryShort",
         "PharosRetentionWillDeleteData",
+        "PharosViewSourceDown",
         "RuleGroupNotEvaluated",
     ]
     .map(str::to_owned);

@@ -136,4 +136,6 @@ features! {
     EndedSeries = 8,
     /// The metadata stores the leases that permit nodes to stop, and nodes report that they are stopping.
     StopLeases = 8,
+    /// Every node serves the views of `views.yml`.
+    Views = 8,
 }

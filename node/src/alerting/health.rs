@@ -28,6 +28,7 @@ use crate::alerting::alertmanager::OwnAlertmanager;
 use crate::alerting::peer_handlers::serve_alerting;
 use crate::alerting::tenants::Tenants;
 use crate::alerting::transport::AlertingRequest;
+use crate::views::ClusterViews;
 use built_in::BuiltInAlerts;
 pub(crate) use stall::Stall;
 
@@ -58,6 +59,7 @@ pub(crate) struct HealthMonitor {
     pub rules: Arc<RuleManager>,
     pub alertmanager: Arc<OwnAlertmanager>,
     pub tenants: Tenants,
+    pub views: Arc<ClusterViews>,
     pub external_alertmanagers: Arc<dyn Notifier>,
     pub external_url: Arc<str>,
     /// False for a node that is only an Alertmanager, which has no rules and raises no alerts.
@@ -142,6 +144,7 @@ impl HealthMonitor {
         }
         alerts.extend(built_in::memory_short(node.guard.plan().suspects()));
         alerts.extend(built_in::deletion_announced(node.admin().retention_coordinator.report().change));
+        alerts.extend(built_in::sources_failing(self.views.failing_sources()));
         self.raise(alerts, previous);
     }
 

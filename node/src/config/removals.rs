@@ -1,5 +1,5 @@
-//! Finds the protection that a new version of `auth.yml`, `limits.yml` or `retention.yml` takes away. A failed pipeline
-//! leaves an empty or truncated file, which is often valid.
+//! Finds the protection that a new version of `auth.yml`, `limits.yml`, `retention.yml` or `views.yml` takes away. A
+//! failed pipeline leaves an empty or truncated file, which is often valid.
 
 use std::collections::BTreeSet;
 
@@ -8,6 +8,8 @@ use pharos_config::load::parse;
 use pharos_maintenance::retention_rules::RETENTION_DOCUMENT;
 use pharos_write::tenant_limits::LIMITS_DOCUMENT;
 use serde_json::Value;
+
+use crate::views::VIEWS_DOCUMENT;
 
 /// Maximum number of removals that a message lists.
 const LISTED_MAX: usize = 10;
@@ -36,6 +38,7 @@ pub fn find_removal(name: &str, old: &str, new: &str) -> Option<Removal> {
         }
         LIMITS_DOCUMENT => missing(limits)?,
         RETENTION_DOCUMENT => missing(retention_rules)?,
+        VIEWS_DOCUMENT => missing(view_sources)?,
         _ => return None,
     };
     let effect = (!removed.is_empty()).then(|| format!("removes {}", listed(&removed)));
@@ -99,6 +102,16 @@ fn limits(document: &Value) -> BTreeSet<String> {
     for (section, keys) in sections.chain([("from the defaults".to_owned(), &document["default"])]) {
         let set = keys.as_object().into_iter().flatten().filter(|(_, value)| !value.is_null());
         all.extend(set.map(|(key, _)| format!("{key} {section}")));
+    }
+    all
+}
+
+/// Without a source, the alerts about its series would be resolved.
+fn view_sources(document: &Value) -> BTreeSet<String> {
+    let mut all = BTreeSet::new();
+    for (name, view) in document["views"].as_object().into_iter().flatten() {
+        let sources = view["sources"].as_object().into_iter().flatten();
+        all.extend(sources.map(|(source, _)| format!("source {source} of view {name}")));
     }
     all
 }

@@ -14,7 +14,7 @@ use axum::extract::{FromRequestParts, MatchedPath, Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use http::request::Parts;
-use pharos_auth::{AuthState, Identity, Refusal, Requirement};
+use pharos_auth::{AuthState, Identity, Refusal, Requirement, Role};
 use pharos_model::TenantId;
 
 pub(crate) use self::authorized::Authorized;
@@ -51,6 +51,11 @@ pub(crate) async fn authorize(
         && let Err(error) = Box::pin(deleted_tenants::confirm(&state.app, tenant)).await
     {
         return error.into_response();
+    }
+    if matches!(requirement, Requirement::Tenant(Role::Write | Role::Admin))
+        && let Some(view) = authorized.find_tenant(|name| state.app.views.contains(name))
+    {
+        return ApiError::bad_data(format!("tenant {view} is a view, which is read-only")).into_response();
     }
     parts.extensions.insert(authorized);
     next.run(Request::from_parts(parts, body)).await

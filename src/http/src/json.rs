@@ -14,7 +14,7 @@ use pharos_model::{Exemplar, LabelSet, Sample, duration, number};
 use pharos_node::json::{StatsDetail, write_comma, write_list, write_stats, write_timestamp};
 use pharos_query::{Point, QueryOutcome, Series, Value, VectorElement};
 
-use self::histogram::write_histogram;
+pub(crate) use self::histogram::{HistogramWriter, write_exact_histogram, write_histogram};
 pub(crate) use self::list::{List, list_response};
 use self::samples::{SampleWriter, write_sample};
 
@@ -29,8 +29,8 @@ const SPARE_BYTES: usize = 1 << 10;
 
 /// Returns the response body of a successful query. A long body is serialized piece by piece while it is sent, so that
 /// it neither needs a second copy in memory nor occupies a thread for long.
-pub(crate) fn query_response(outcome: QueryOutcome, stats: StatsDetail) -> Body {
-    let mut pieces = Pieces::new(outcome, stats);
+pub(crate) fn query_response(outcome: QueryOutcome, stats: StatsDetail, histograms: HistogramWriter) -> Body {
+    let mut pieces = Pieces { histograms, ..Pieces::new(outcome, stats) };
     let first = pieces.next().expect("an answer has a beginning");
     if pieces.next == JsonCursor::Nothing {
         return Body::from(first);
@@ -45,6 +45,7 @@ struct Pieces {
     stats: StatsDetail,
     next: JsonCursor,
     samples: SampleWriter,
+    histograms: HistogramWriter,
 }
 
 /// The part of the response that is written next.
@@ -61,7 +62,13 @@ enum JsonCursor {
 
 impl Pieces {
     fn new(outcome: QueryOutcome, stats: StatsDetail) -> Self {
-        Self { outcome, stats, next: JsonCursor::Beginning, samples: SampleWriter::default() }
+        Self {
+            outcome,
+            stats,
+            next: JsonCursor::Beginning,
+            samples: SampleWriter::default(),
+            histograms: write_histogram,
+        }
     }
 
     /// Estimates the size of a piece, so that its buffer rarely has to grow.
@@ -81,13 +88,13 @@ impl Pieces {
             (JsonCursor::Element(at), Value::Vector(elements)) => match elements.get(at) {
                 Some(element) => {
                     write_comma(out, at);
-                    write_element(out, element);
+                    write_element(out, element, self.histograms);
                     JsonCursor::Element(at + 1)
                 }
                 None => JsonCursor::End,
             },
             (JsonCursor::Sample(at, sample), Value::Matrix(series)) => match series.get(at) {
-                Some(_) => write_samples(out, &mut self.samples, series, at, sample),
+                Some(_) => write_samples(out, &mut self.samples, self.histograms, series, at, sample),
                 None => JsonCursor::End,
             },
             _ => {
@@ -151,7 +158,7 @@ fn write_beginning(out: &mut Vec<u8>, value: &Value) -> JsonCursor {
     next
 }
 
-fn write_element(out: &mut Vec<u8>, element: &VectorElement) {
+fn write_element(out: &mut Vec<u8>, element: &VectorElement, write_histogram: HistogramWriter) {
     out.extend_from_slice(br#"{"metric":"#);
     write_labels(out, &element.labels);
     match &element.point {
@@ -169,7 +176,14 @@ fn write_element(out: &mut Vec<u8>, element: &VectorElement) {
 
 /// Writes the samples of series `at` from index `from` until the piece is full. Floats come first and native histograms
 /// second, each in their own list.
-fn write_samples(out: &mut Vec<u8>, writer: &mut SampleWriter, all: &[Series], at: usize, from: usize) -> JsonCursor {
+fn write_samples(
+    out: &mut Vec<u8>,
+    writer: &mut SampleWriter,
+    write_histogram: HistogramWriter,
+    all: &[Series],
+    at: usize,
+    from: usize,
+) -> JsonCursor {
     let (series, has_more) = (&all[at], at + 1 < all.len());
     let (floats, histograms) = (series.samples.len(), series.histograms.len());
     if from == 0 {

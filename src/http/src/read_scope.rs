@@ -9,11 +9,31 @@ use super::HttpState;
 use super::authorization::Authorized;
 use super::error::ApiError;
 
-/// An extractor for the tenants of a request, with their enforced matchers and their limits.
+/// An extractor for the tenants of a request, with their enforced matchers and their limits. It refuses a view, which
+/// would look like a tenant without series.
 #[derive(Debug)]
 pub(crate) struct Scope(pub ReadScope);
 
+/// Like [`Scope`], for a route that also serves views.
+#[derive(Debug)]
+pub(crate) struct ScopeOrView(pub ReadScope);
+
 impl FromRequestParts<HttpState> for Scope {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, state: &HttpState) -> Result<Self, ApiError> {
+        let ScopeOrView(scope) = ScopeOrView::from_request_parts(parts, state).await?;
+        if let Some(part) = scope.tenants().iter().find(|part| state.app.views.contains(part.tenant.as_str())) {
+            return Err(ApiError::bad_data(format!(
+                "tenant {} is a view, which serves only PromQL queries and lookups of labels and series",
+                part.tenant
+            )));
+        }
+        Ok(Self(scope))
+    }
+}
+
+impl FromRequestParts<HttpState> for ScopeOrView {
     type Rejection = ApiError;
 
     async fn from_request_parts(parts: &mut Parts, state: &HttpState) -> Result<Self, ApiError> {

@@ -8,6 +8,8 @@ use pharos_maintenance::retention::AnnouncedChange;
 use pharos_model::{LabelSet, NodeId};
 use pharos_write::guard::Offender;
 
+use crate::views::FailingSource;
+
 /// The labels of alerts, each with its summary.
 pub(super) type BuiltInAlerts = BTreeMap<LabelSet, String>;
 
@@ -65,6 +67,20 @@ pub(super) fn memory_short<'a>(causes: impl Iterator<Item = &'a Offender>) -> Bu
 pub(super) fn deletion_announced(change: Option<AnnouncedChange>) -> BuiltInAlerts {
     let labels = || LabelSet::from_pairs([("alertname", "PharosRetentionWillDeleteData"), ("severity", "critical")]);
     change.into_iter().filter(|change| !change.is_cancelled).map(|change| (labels(), change.summary)).collect()
+}
+
+/// Returns an alert for each source. It names no node, so all nodes raise the same alert.
+pub(super) fn sources_failing(sources: Vec<FailingSource>) -> BuiltInAlerts {
+    let alert = |FailingSource { view, source, problem }: FailingSource| {
+        let labels = LabelSet::from_pairs([
+            ("alertname", "PharosViewSourceDown"),
+            ("severity", "critical"),
+            ("source", &*source),
+            ("view", &*view),
+        ]);
+        (labels, format!("Queries and rules that need the source {source} of view {view} fail: {problem}"))
+    };
+    sources.into_iter().map(alert).collect()
 }
 
 fn labels(name: &str, node: &NodeSpec) -> LabelSet {

@@ -15,6 +15,7 @@ use pharos_cluster::meta::{DOCUMENT_BYTES_MAX, Document, DocumentVersion, Docume
 use pharos_model::text;
 use pharos_node::config::{Removal, find_removal};
 use pharos_node::dropping::{DROP_DOCUMENT, DropDocument};
+use pharos_node::views::VIEWS_DOCUMENT;
 use pharos_node::{App, parse_patterns};
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -143,6 +144,10 @@ async fn checked(
 ) -> Result<Vec<String>, ApiError> {
     // The budget is larger than that of a query, because a document holds many rules and some are parsed repeatedly.
     const PATTERN_BYTES_MAX: usize = 256 << 20;
+    if name == VIEWS_DOCUMENT {
+        let checked = Box::pin(app.views.check_names(content, &app.memory)).await;
+        checked.map_err(|error| ApiError::bad_data(format!("document {name} was not written: {error}")))?;
+    }
     let (shared, owned_name, content) = (app.clone(), name.to_owned(), content.to_owned());
     let documents = app.node.meta().read_documents().await?;
     let check = move || {

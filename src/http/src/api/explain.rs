@@ -20,11 +20,11 @@ use super::super::json::data_body;
 use super::super::params::Params;
 use super::json_response;
 use super::query::{options, resolution, steps};
-use crate::read_scope::Scope;
+use crate::read_scope::ScopeOrView;
 
 pub(crate) async fn explain(
     State(app): State<Arc<App>>,
-    Scope(scope): Scope,
+    ScopeOrView(scope): ScopeOrView,
     headers: HeaderMap,
     params: Params,
 ) -> Result<Response, ApiError> {

@@ -13,6 +13,7 @@ use pharos_promql::ast::Expr;
 use pharos_query::engine::{QueryRange, Reader};
 use pharos_query::resolution::{Resolution, UnknownResolution};
 use pharos_query::{QueryOptions, QueryOutcome, Value};
+use pharos_remote_read::PATH_HEADER;
 
 use super::super::error::ApiError;
 use super::super::guarded_body::until_sent;
@@ -22,14 +23,14 @@ use super::super::patterns::parse_params;
 use super::super::request_origin::RequestOrigin;
 use super::tenants::{annotated, empty_tenant_annotation};
 use super::{json_response, success};
-use crate::read_scope::{Scope, lookback_warnings};
+use crate::read_scope::{Scope, ScopeOrView, lookback_warnings};
 
 /// Maximum number of points per series in a range query.
 const POINTS_MAX: i64 = 11_000;
 
 pub(crate) async fn instant(
     State(app): State<Arc<App>>,
-    Scope(scope): Scope,
+    ScopeOrView(scope): ScopeOrView,
     headers: HeaderMap,
     RequestOrigin(origin): RequestOrigin,
     params: Params,
@@ -46,12 +47,12 @@ pub(crate) async fn instant(
     };
     app.node.limits().check_scoped_query(&scope, query, 0)?;
     let outcome = app.engine.instant(scope.first(), query, ts, options).await.map_err(|it| app.node.counted(it))?;
-    Ok(json_response(json::query_response(annotated(&app, &scope, limited(outcome, limit)), stats)))
+    Ok(respond(annotated(&app, &scope, limited(outcome, limit)), stats, &params))
 }
 
 pub(crate) async fn range(
     State(app): State<Arc<App>>,
-    Scope(scope): Scope,
+    ScopeOrView(scope): ScopeOrView,
     headers: HeaderMap,
     RequestOrigin(origin): RequestOrigin,
     params: Params,
@@ -68,7 +69,23 @@ pub(crate) async fn range(
     };
     app.node.limits().check_scoped_query(&scope, query, range.end_ms.saturating_sub(range.start_ms))?;
     let outcome = app.engine.range(scope.first(), query, range, options).await.map_err(|it| app.node.counted(it))?;
-    Ok(json_response(json::query_response(annotated(&app, &scope, limited(outcome, limit)), stats)))
+    Ok(respond(annotated(&app, &scope, limited(outcome, limit)), stats, &params))
+}
+
+fn respond(outcome: QueryOutcome, stats: StatsDetail, params: &Params) -> Response {
+    let is_exact = params.get("exact_histograms") == Some("true");
+    let writer: json::HistogramWriter = if is_exact { json::write_exact_histogram } else { json::write_histogram };
+    json_response(json::query_response(outcome, stats, writer))
+}
+
+/// Returns whether a view may leave out a source. Other tenants ignore the parameter, so an invalid value is no error.
+pub(super) fn allows_partial(params: &Params) -> bool {
+    params.flag("partial_response").unwrap_or(false)
+}
+
+/// Returns the views that have passed the request on.
+pub(super) fn read_path(headers: &HeaderMap) -> &str {
+    headers.get(PATH_HEADER).and_then(|path| path.to_str().ok()).unwrap_or_default()
 }
 
 /// Parses and validates the start, end and step of a range query.
@@ -115,6 +132,8 @@ pub(super) fn options(params: &Params, headers: &HeaderMap) -> Result<(QueryOpti
         lookback: duration("lookback_delta")?.filter(|delta| !delta.is_zero()),
         per_step_stats: stats == StatsDetail::All,
         bypass_cache: params.flag("nocache")? || is_no_store(headers) || stats != StatsDetail::None,
+        partial_response: allows_partial(params),
+        read_path: read_path(headers).to_owned(),
         ..QueryOptions::default()
     };
     Ok((options, stats))

@@ -4,9 +4,11 @@ use std::sync::Arc;
 
 use axum::extract::{Path, State};
 use axum::response::Response;
+use http::HeaderMap;
 use pharos_memory::Account;
 use pharos_model::labels::quote;
-use pharos_model::{LabelSet, Matcher, ReadScope, TimeRange};
+use pharos_model::{LabelSet, Matcher, ReadScope, StringList, TimeRange};
+use pharos_node::views::{Found, LookupKind, ViewLookup};
 use pharos_node::{App, IndexRequest, look_up};
 use pharos_query::QueryError;
 use pharos_query::engine::Reader;
@@ -17,19 +19,24 @@ use super::super::guarded_body::until_sent;
 use super::super::json::{self, List};
 use super::super::params::Params;
 use super::super::patterns::{PatternMemory, parse_params};
+use super::query::{allows_partial, read_path};
 use super::tenants::empty_tenant_annotation;
 use super::{json_response, truncate};
-use crate::read_scope::{Scope, lookback_warnings};
+use crate::read_scope::{ScopeOrView, lookback_warnings};
 
 /// Prefix of a label name that was escaped to fit into a URL path (Prometheus' "values" escaping).
 const ESCAPED_PREFIX: &str = "U__";
 
 pub(crate) async fn labels(
     State(app): State<Arc<App>>,
-    Scope(scope): Scope,
+    ScopeOrView(scope): ScopeOrView,
+    headers: HeaderMap,
     params: Params,
 ) -> Result<Response, ApiError> {
     let request = SeriesRequest::of(&app, scope, &params).await?;
+    if let Some(response) = request.in_view(&app, LookupKind::Names, &params, &headers).await? {
+        return Ok(response);
+    }
     let (mut names, memory) = look_up(&app, request.scope.first(), |memory| {
         app.node.scoped(&request.scope).label_names(request.paid_by(memory))
     })
@@ -42,7 +49,8 @@ pub(crate) async fn labels(
 pub(crate) async fn label_values(
     State(app): State<Arc<App>>,
     Path(name): Path<String>,
-    Scope(scope): Scope,
+    ScopeOrView(scope): ScopeOrView,
+    headers: HeaderMap,
     params: Params,
 ) -> Result<Response, ApiError> {
     let name = unescape_name(&name);
@@ -50,6 +58,9 @@ pub(crate) async fn label_values(
         return Err(ApiError::bad_data(format!("invalid label name: {}", quote(&name))));
     }
     let request = SeriesRequest::of(&app, scope, &params).await?;
+    if let Some(response) = request.in_view(&app, LookupKind::Values(&name), &params, &headers).await? {
+        return Ok(response);
+    }
     let (mut values, memory) = look_up(&app, request.scope.first(), |memory| {
         app.node.scoped(&request.scope).label_values(&name, request.paid_by(memory))
     })
@@ -61,13 +72,17 @@ pub(crate) async fn label_values(
 
 pub(crate) async fn series(
     State(app): State<Arc<App>>,
-    Scope(scope): Scope,
+    ScopeOrView(scope): ScopeOrView,
+    headers: HeaderMap,
     params: Params,
 ) -> Result<Response, ApiError> {
     if params.all("match[]").next().is_none() {
         return Err(ApiError::bad_data("no match[] parameter provided"));
     }
     let request = SeriesRequest::of(&app, scope, &params).await?;
+    if let Some(response) = request.in_view(&app, LookupKind::Series, &params, &headers).await? {
+        return Ok(response);
+    }
     let ((mut found, elsewhere), memory) =
         look_up(&app, request.scope.first(), |memory| request.series(&app, memory)).await?;
     let mut warnings = truncate(found.len(), request.limit, |limit| found.truncate(limit));
@@ -90,6 +105,35 @@ impl SeriesRequest {
         let (matcher_sets, _patterns) =
             parse_params(app, params, |app, params| params.selective_matcher_sets(&app.parser_options)).await?;
         Ok(Self { scope, matcher_sets, range, limit, _patterns })
+    }
+
+    /// Returns the response if the tenant is a view.
+    async fn in_view(
+        &self,
+        app: &App,
+        kind: LookupKind<'_>,
+        params: &Params,
+        headers: &HeaderMap,
+    ) -> Result<Option<Response>, ApiError> {
+        let lookup = ViewLookup {
+            kind,
+            scope: &self.scope,
+            matcher_sets: &self.matcher_sets,
+            range: self.range,
+            // Fetch one more than the limit, to detect truncation.
+            limit: self.limit.map(|limit| limit.saturating_add(1)),
+            allows_partial: allows_partial(params),
+            read_path: read_path(headers),
+        };
+        let Some((found, memory)) = lookup.run(app).await? else { return Ok(None) };
+        let Found { mut strings, mut series, mut warnings } = found;
+        if matches!(kind, LookupKind::Series) {
+            warnings.extend(truncate(series.len(), self.limit, |limit| series.truncate(limit)));
+            return Ok(Some(self.respond(app, series, warnings, memory)));
+        }
+        warnings.extend(truncate(strings.len(), self.limit, |limit| strings.truncate(limit)));
+        let strings: StringList = strings.iter().map(String::as_str).collect();
+        Ok(Some(self.respond(app, strings, warnings, memory)))
     }
 
     /// Returns the matching series of this cluster and of the remote read endpoints, with the warnings of those

@@ -17,7 +17,7 @@ use super::super::patterns::parse_params;
 use super::query::label_map;
 use super::{success, warned};
 use crate::authorization::TargetTenant;
-use crate::read_scope::Scope;
+use crate::read_scope::ScopeOrView;
 
 /// Go's zero time, reported for an event that has not happened.
 const NEVER: &str = "0001-01-01T00:00:00Z";
@@ -120,7 +120,7 @@ fn target_metadata_data(gathered: &[TargetMetadata], with_names: bool) -> Vec<Va
 
 pub(crate) async fn metadata(
     State(app): State<Arc<App>>,
-    Scope(scope): Scope,
+    ScopeOrView(scope): ScopeOrView,
     params: Params,
 ) -> Result<Response, ApiError> {
     let limit = params.count("limit")?.unwrap_or(usize::MAX);

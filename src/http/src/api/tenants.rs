@@ -22,7 +22,8 @@ pub(crate) fn annotated(app: &App, scope: &ReadScope, mut outcome: QueryOutcome)
 pub(crate) fn empty_tenant_annotation(app: &App, scope: &ReadScope) -> Option<String> {
     let tenant = scope.first();
     // The annotation reveals that other tenants exist.
-    if scope.is_cross_tenant() || app.node.has_series(tenant) || app.auth.state().is_enforced() {
+    let is_stored = !scope.is_cross_tenant() && !app.views.contains(tenant.as_str());
+    if !is_stored || app.node.has_series(tenant) || app.auth.state().is_enforced() {
         None
     } else {
         annotation(tenant, app.node.has_any_series())

@@ -5,10 +5,22 @@
 use std::io::Write as _;
 
 use pharos_model::{FloatHistogram, TimestampMs, number};
+use pharos_node::views::ExactHistogram;
 
 use super::write_timestamp;
 
-pub(super) fn write_histogram(out: &mut Vec<u8>, ts: TimestampMs, histogram: &FloatHistogram) {
+pub(crate) type HistogramWriter = fn(&mut Vec<u8>, TimestampMs, &FloatHistogram);
+
+/// Writes `[time, {"exact":{…}}]`, which the views of other clusters ask for.
+pub(crate) fn write_exact_histogram(out: &mut Vec<u8>, ts: TimestampMs, histogram: &FloatHistogram) {
+    out.push(b'[');
+    write_timestamp(out, ts);
+    out.extend_from_slice(br#",{"exact":"#);
+    serde_json::to_writer(&mut *out, &ExactHistogram::of(histogram)).expect("a Vec takes every write");
+    out.extend_from_slice(b"}]");
+}
+
+pub(crate) fn write_histogram(out: &mut Vec<u8>, ts: TimestampMs, histogram: &FloatHistogram) {
     out.push(b'[');
     write_timestamp(out, ts);
     out.extend_from_slice(br#",{"count":"#);

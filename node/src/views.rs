@@ -1,0 +1,183 @@
+//! The views of the document `views.yml`. The engine evaluates their queries; this module reads the document, calls the
+//! sources over HTTP, and serves lookups.
+
+mod document;
+
+mod histogram;
+
+mod response;
+
+mod remote;
+
+mod lookup;
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use parking_lot::RwLock;
+use pharos_cluster::meta::{Document, Documents};
+use pharos_http_client::{ClientContext, HttpClient};
+use pharos_memory::{MemoryBudget, MemoryKind};
+use pharos_model::{Feature, ReadScope, TenantId, TimeRange};
+use pharos_query::view::{Backend, RemoteSource, View, ViewSource, Views};
+use pharos_watch::Latest;
+use prometheus::Registry;
+use tokio::sync::watch;
+use tracing::error;
+
+use self::document::ViewConfig;
+pub use self::histogram::ExactHistogram;
+pub use self::lookup::{Found, LookupKind, ViewLookup};
+use self::remote::{HttpSource, Metrics};
+use crate::{IndexRequest, Node};
+
+pub const VIEWS_DOCUMENT: &str = "views.yml";
+
+/// The views of the newest version of the document, which is read when a request first needs it.
+#[derive(Debug)]
+pub struct ClusterViews {
+    node: Arc<Node>,
+    documents: watch::Receiver<Arc<Documents>>,
+    /// The directory against which relative paths are resolved.
+    dir: PathBuf,
+    context: ClientContext,
+    metrics: Metrics,
+    /// The version of the document, and its views by name.
+    current: RwLock<(u64, Arc<OpenViews>)>,
+}
+
+type OpenViews = BTreeMap<String, OpenView>;
+
+#[derive(Debug)]
+struct OpenView {
+    view: Arc<View>,
+    /// The sources that are not tenants of this cluster, by name.
+    remotes: BTreeMap<String, Arc<HttpSource>>,
+}
+
+/// A source whose requests keep failing.
+#[derive(Debug)]
+pub(crate) struct FailingSource {
+    pub view: String,
+    pub source: String,
+    pub problem: String,
+}
+
+impl Views for ClusterViews {
+    fn get(&self, name: &str) -> Option<Arc<View>> {
+        self.current()?.get(name).map(|open| Arc::clone(&open.view))
+    }
+
+    fn limit_reads(&self, scope: ReadScope) -> ReadScope {
+        self.node.limit_reads(scope)
+    }
+}
+
+impl ClusterViews {
+    pub(crate) fn new(
+        node: Arc<Node>,
+        dir: PathBuf,
+        context: ClientContext,
+        registry: &Registry,
+    ) -> prometheus::Result<Self> {
+        let documents = node.meta().documents();
+        Ok(Self { node, documents, dir, context, metrics: Metrics::register(registry)?, current: RwLock::default() })
+    }
+
+    pub fn contains(&self, name: &str) -> bool {
+        self.current().is_some_and(|views| views.contains_key(name))
+    }
+
+    /// Validates a new version of the document, except for what [`Self::check_names`] does.
+    pub(crate) fn check(&self, text: &str) -> Result<(), String> {
+        let views = document::read(text, &self.dir)?;
+        // An older node would accept writes for a view, and evaluate its rules on no data.
+        if !views.is_empty() && !self.node.cluster.supports(Feature::Views) {
+            return Err("upgrade all nodes before you define a view".to_owned());
+        }
+        for (name, view) in &views {
+            for (source, config) in view.sources.iter().filter(|(_, config)| !config.urls.is_empty()) {
+                let client = HttpClient::new(config.http.clone(), self.context.clone());
+                client.map_err(|error| format!("source {source} of view {name}: {error}"))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Fails if a new view of the document would hide a tenant that has series, rules or an Alertmanager.
+    pub async fn check_names(&self, text: &str, memory: &MemoryBudget) -> Result<(), String> {
+        let configs = self.node.meta().read_tenant_configs().await.map_err(|error| error.to_string())?;
+        let names: Vec<TenantId> = document::read(text, &self.dir)?.into_keys().collect();
+        for name in names {
+            if self.contains(name.as_str()) {
+                continue;
+            }
+            let (tenant, memory) = (name.clone(), Arc::new(memory.account(MemoryKind::Metadata)));
+            let request = IndexRequest { tenant, matcher_sets: Vec::new(), range: TimeRange::ALL, limit: 1, memory };
+            let labels = Box::pin(self.node.label_names(request)).await.map_err(|error| error.to_string())?;
+            if !labels.is_empty() || configs.tenants.contains_key(name.as_str()) {
+                return Err(format!("view {name} would hide the tenant of that name: choose another name"));
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) fn failing_sources(&self) -> Vec<FailingSource> {
+        let (views, mut failing) = (self.current().unwrap_or_default(), Vec::new());
+        for (view, open) in &*views {
+            for (source, remote) in &open.remotes {
+                let of = |problem| FailingSource { view: view.clone(), source: source.clone(), problem };
+                failing.extend(remote.outage().map(of));
+            }
+        }
+        failing
+    }
+
+    /// Returns `None` if the cluster has no such document.
+    fn current(&self) -> Option<Arc<OpenViews>> {
+        let newest = self.documents.peek(|documents| documents.get(VIEWS_DOCUMENT).map(|it| it.current().version))?;
+        let (version, views) = self.current.read().clone();
+        if version == newest {
+            return Some(views);
+        }
+        let mut current = self.current.write();
+        let documents = self.documents.latest();
+        let document = documents.get(VIEWS_DOCUMENT)?;
+        if current.0 != document.current().version {
+            *current = (document.current().version, Arc::new(self.open(document)));
+        }
+        Some(Arc::clone(&current.1))
+    }
+
+    /// Opens the newest version that this node can read. A node of another release may have accepted one that it cannot.
+    fn open(&self, stored: &Document) -> OpenViews {
+        for version in stored.versions().rev() {
+            match document::read(&version.content, &self.dir) {
+                Ok(views) => {
+                    return views.into_iter().map(|(name, view)| (name.to_string(), self.view(name, view))).collect();
+                }
+                Err(err) => error!(version = version.version, err, "a version of the document views.yml is invalid"),
+            }
+        }
+        OpenViews::new()
+    }
+
+    fn view(&self, name: TenantId, config: ViewConfig) -> OpenView {
+        let (mut sources, mut remotes) = (Vec::new(), BTreeMap::new());
+        for (source, config) in config.sources {
+            let backend = match config.local_tenant().cloned() {
+                Some(tenant) => Backend::Tenant(tenant),
+                None => {
+                    let metrics = self.metrics.of(name.as_str(), &source);
+                    let remote = Arc::new(HttpSource::new(config, self.context.clone(), metrics));
+                    remotes.insert(source.clone(), Arc::clone(&remote));
+                    Backend::Remote(remote as Arc<dyn RemoteSource>)
+                }
+            };
+            sources.push(ViewSource { name: source, backend });
+        }
+        let view = View { name, cluster: self.node.cluster_id().to_owned(), label: config.label, sources };
+        OpenView { view: Arc::new(view), remotes }
+    }
+}

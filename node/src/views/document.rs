@@ -1,0 +1,170 @@
+//! Reads and validates the text of `views.yml`.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::path::Path;
+use std::time::Duration;
+
+use pharos_cluster::tenant_ids;
+use pharos_config::block::{ConfigSection, Validate};
+use pharos_config::load::parse;
+use pharos_config::{HttpClientConfig, PromDuration, RedactedUrl};
+use pharos_model::TenantId;
+use pharos_model::labels::is_legacy_label_name;
+use serde::de::{Error as _, MapAccess, Visitor};
+use serde::{Deserialize, Deserializer};
+
+const SOURCES_MAX: usize = 100;
+const TIMEOUT_DEFAULT: Duration = Duration::from_secs(60);
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct File {
+    views: BTreeMap<String, ViewConfig>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct ViewConfig {
+    pub label: String,
+    pub sources: BTreeMap<String, SourceConfig>,
+}
+
+#[derive(Debug)]
+pub(super) struct SourceConfig {
+    /// A tenant of this cluster, or with `urls`, of the server there.
+    pub tenant: Option<TenantId>,
+    /// Alternative addresses of one store.
+    pub urls: Vec<RedactedUrl>,
+    /// The time that one URL has for a response.
+    pub timeout: Duration,
+    pub http: HttpClientConfig,
+}
+
+/// Relative paths are resolved against `dir`.
+pub(super) fn read(text: &str, dir: &Path) -> Result<BTreeMap<TenantId, ViewConfig>, String> {
+    let File { views } = parse::<File>(text).map_err(|error| error.to_string())?.unwrap_or_default();
+    let names: Vec<String> = views.keys().cloned().collect();
+    let mut valid = BTreeMap::new();
+    for (name, mut view) in views {
+        let tenant = tenant_ids::in_document(&name)?;
+        if tenant == TenantId::anonymous() {
+            return Err(format!("the default tenant {name} cannot be a view"));
+        }
+        view.validate(&names).map_err(|problem| format!("view {name}: {problem}"))?;
+        view.sources.values_mut().for_each(|source| source.http.set_directory(dir));
+        valid.insert(tenant, view);
+    }
+    Ok(valid)
+}
+
+impl ViewConfig {
+    fn validate(&self, views: &[String]) -> Result<(), String> {
+        // PromQL gives these labels a meaning.
+        if !is_legacy_label_name(&self.label) || self.label.starts_with("__") || self.label == "le" {
+            return Err(format!("`{}` cannot be its label: use a plain name, such as `region`", self.label));
+        }
+        if !(1..=SOURCES_MAX).contains(&self.sources.len()) || self.sources.contains_key("") {
+            return Err(format!("it needs 1 to {SOURCES_MAX} sources, each with a name"));
+        }
+        for (name, source) in &self.sources {
+            source.validate(views).map_err(|problem| format!("source {name}: {problem}"))?;
+        }
+        Ok(())
+    }
+}
+
+impl SourceConfig {
+    pub(super) fn local_tenant(&self) -> Option<&TenantId> {
+        self.tenant.as_ref().filter(|_| self.urls.is_empty())
+    }
+
+    fn validate(&self, views: &[String]) -> Result<(), &'static str> {
+        let Some(tenant) = self.local_tenant() else {
+            let is_http = |url: &RedactedUrl| matches!(url.expose().scheme(), "http" | "https");
+            if self.urls.is_empty() || !self.urls.iter().all(is_http) {
+                return Err("it needs a `tenant`, or `urls` that begin with http:// or https://");
+            }
+            return if self.timeout.is_zero() { Err("`timeout` must be positive") } else { Ok(()) };
+        };
+        if views.iter().any(|view| view == tenant.as_str()) {
+            return Err("its tenant is a view: list the sources of that view instead");
+        }
+        if self.http != HttpClientConfig::default() || self.timeout != TIMEOUT_DEFAULT {
+            return Err("`timeout` and the settings of the HTTP client need `urls`");
+        }
+        Ok(())
+    }
+}
+
+/// The keys of the HTTP client are inline, as in `remote_read`.
+impl<'de> Deserialize<'de> for SourceConfig {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_struct("source", &[], SourceVisitor)
+    }
+}
+
+struct SourceVisitor;
+
+impl<'de> Visitor<'de> for SourceVisitor {
+    type Value = SourceConfig;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a mapping")
+    }
+
+    fn visit_map<M: MapAccess<'de>>(self, mut map: M) -> Result<SourceConfig, M::Error> {
+        let http = HttpClientConfig::default();
+        let mut source = SourceConfig { tenant: None, urls: Vec::new(), timeout: TIMEOUT_DEFAULT, http };
+        while let Some(key) = map.next_key::<String>()? {
+            match key.as_str() {
+                "tenant" => {
+                    let name = map.next_value::<String>()?;
+                    source.tenant = Some(tenant_ids::in_document(&name).map_err(M::Error::custom)?);
+                }
+                "urls" => source.urls = map.next_value()?,
+                "timeout" => source.timeout = map.next_value::<PromDuration>()?.as_std(),
+                other => {
+                    if !source.http.set(other, &mut map)? {
+                        return Err(M::Error::unknown_field(other, &[]));
+                    }
+                }
+            }
+        }
+        source.http.check().map_err(M::Error::custom)?;
+        Ok(source)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn with_source(source: &str) -> Result<BTreeMap<TenantId, ViewConfig>, String> {
+        read(&format!("views: {{global: {{label: region, sources: {{eu: {source}}}}}}}"), Path::new("/etc"))
+    }
+
+    #[test]
+    fn a_source_has_the_keys_of_an_http_client() {
+        let views = with_source("{urls: ['https://a:1'], timeout: 5s, authorization: {credentials_file: t}}").unwrap();
+        let source = &views.values().next().unwrap().sources["eu"];
+        assert_eq!((source.local_tenant(), source.timeout), (None, Duration::from_secs(5)));
+        assert_eq!(source.http.authorization.as_ref().unwrap().credentials_file, "/etc/t");
+        assert!(with_source("{tenant: anonymous}").is_ok() && read("", Path::new("")).unwrap().is_empty());
+    }
+
+    #[test]
+    fn mistakes_are_refused() {
+        for source in ["{}", "{tenant: global}", "{urls: ['eu:9090']}", "{url: 'http://a'}", "{tenant: a, timeout: 1s}"]
+        {
+            assert!(with_source(source).is_err(), "{source}");
+        }
+        for view in [
+            "anonymous: {label: region, sources: {eu: {tenant: a}}}",
+            "global: {label: __name__, sources: {eu: {tenant: a}}}",
+            "global: {label: region, sources: {}}",
+        ] {
+            assert!(read(&format!("views: {{{view}}}"), Path::new("")).is_err(), "{view}");
+        }
+    }
+}

@@ -1,0 +1,132 @@
+//! Decodes the responses of the Prometheus query API. One that is cut off is not valid JSON, and so is never used.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use pharos_model::{LabelSet, Sample, TimestampMs};
+use pharos_query::view::{SourceError, SourceResponse};
+use pharos_query::{HistogramSample, Series};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+
+use super::histogram::{ExactHistogram, Float};
+
+/// Maximum number of characters of a source's error that are passed on.
+const ERROR_CHARS_MAX: usize = 1_000;
+
+#[derive(Deserialize)]
+struct Envelope<T> {
+    status: String,
+    data: Option<T>,
+    error: Option<String>,
+    warnings: Option<Vec<String>>,
+    infos: Option<Vec<String>>,
+    /// VictoriaMetrics sets it if some of its nodes did not respond.
+    #[serde(rename = "isPartial")]
+    is_partial: Option<bool>,
+}
+
+#[derive(Deserialize)]
+struct QueryData {
+    #[serde(rename = "resultType")]
+    result_type: String,
+    result: Option<Vec<Element>>,
+}
+
+/// An element of a vector, or a series of a matrix. Times are in seconds.
+#[derive(Deserialize)]
+struct Element {
+    metric: BTreeMap<String, String>,
+    value: Option<(f64, Float)>,
+    values: Option<Vec<(f64, Float)>>,
+    histogram: Option<(f64, Histogram)>,
+    histograms: Option<Vec<(f64, Histogram)>>,
+}
+
+#[derive(Deserialize)]
+struct Histogram {
+    exact: Option<Box<ExactHistogram>>,
+}
+
+pub(super) fn query(body: &[u8]) -> Result<SourceResponse, SourceError> {
+    let Envelope { data, warnings, infos, .. } = envelope::<QueryData>(body)?;
+    let Some(data) = data.filter(|data| matches!(data.result_type.as_str(), "vector" | "matrix")) else {
+        return Err(SourceError::Unavailable("its response has no vector or matrix".to_owned()));
+    };
+    let series = data.result.into_iter().flatten().map(series_of).collect::<Result<Vec<_>, _>>()?;
+    SourceResponse { series, warnings: warnings.unwrap_or_default(), infos: infos.unwrap_or_default() }.if_complete()
+}
+
+/// Returns the list of a lookup, and its warnings.
+pub(super) fn list<T: DeserializeOwned>(body: &[u8]) -> Result<(Vec<T>, Vec<String>), SourceError> {
+    let Envelope { data, warnings, .. } = envelope::<Vec<T>>(body)?;
+    Ok((data.unwrap_or_default(), warnings.unwrap_or_default()))
+}
+
+/// Returns the error for a response whose status is not 200.
+pub(super) fn failure(status: u16, body: &[u8]) -> SourceError {
+    let error = serde_json::from_slice::<Envelope<serde::de::IgnoredAny>>(body).ok().and_then(|it| it.error);
+    let text = error.unwrap_or_else(|| String::from_utf8_lossy(body).into_owned());
+    let text: String = text.trim().chars().take(ERROR_CHARS_MAX).collect();
+    match status {
+        400 | 422 => SourceError::Refused(text),
+        _ => SourceError::Unavailable(format!("status {status}: {text}")),
+    }
+}
+
+fn envelope<T: DeserializeOwned>(body: &[u8]) -> Result<Envelope<T>, SourceError> {
+    let envelope: Envelope<T> = serde_json::from_slice(body)
+        .map_err(|error| SourceError::Unavailable(format!("its response is invalid: {error}")))?;
+    if envelope.status != "success" {
+        return Err(failure(200, body));
+    }
+    if envelope.is_partial == Some(true) {
+        return Err(SourceError::Unavailable("its response is partial".to_owned()));
+    }
+    Ok(envelope)
+}
+
+fn series_of(element: Element) -> Result<Series, SourceError> {
+    let ms = |seconds: f64| (seconds * 1000.0).round() as TimestampMs;
+    let labels = LabelSet::from_pairs(element.metric);
+    let floats = element.value.into_iter().chain(element.values.unwrap_or_default());
+    let samples = floats.map(|(at, value)| Sample { ts: ms(at), value: value.0 }).collect();
+    let mut histograms = Vec::new();
+    for (at, histogram) in element.histogram.into_iter().chain(element.histograms.unwrap_or_default()) {
+        let Some(exact) = histogram.exact else {
+            return Err(SourceError::Refused(format!(
+                "it returns {labels} as a native histogram without its bucket layout, which only Pharos sends: \
+                 keep the view's label until a function has turned the histogram into a float"
+            )));
+        };
+        let histogram = exact.decode().map_err(SourceError::Refused)?;
+        histograms.push(HistogramSample { ts: ms(at), histogram: Arc::new(histogram) });
+    }
+    Ok(Series { labels, samples, histograms })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const RESULT: &str = r#""status":"success","data":{"resultType":"matrix","result":[{"metric":{"a":"b"},"values":[[-1.001,"+Inf"]]}]}"#;
+
+    #[test]
+    fn only_a_whole_and_complete_response_is_used() {
+        let whole = format!(r#"{{{RESULT},"warnings":["PromQL warning: x"]}}"#);
+        let series = query(whole.as_bytes()).unwrap().series;
+        assert_eq!(series[0].samples, [Sample { ts: -1_001, value: f64::INFINITY }]);
+        assert!((0..whole.len()).all(|end| query(&whole.as_bytes()[..end]).is_err()));
+        for more in [r#""isPartial":true"#, r#""warnings":["store 10.0.0.1 is down"]"#] {
+            let outcome = query(format!("{{{RESULT},{more}}}").as_bytes());
+            assert!(matches!(outcome, Err(SourceError::Unavailable(_))), "{more}");
+        }
+    }
+
+    #[test]
+    fn a_histogram_without_its_layout_is_refused() {
+        let element = r#"{"metric":{},"histogram":[1,{"count":"1","sum":"1","buckets":[[0,"1","2","1"]]}]}"#;
+        let body = format!(r#"{{"status":"success","data":{{"resultType":"vector","result":[{element}]}}}}"#);
+        assert!(matches!(query(body.as_bytes()), Err(SourceError::Refused(_))));
+    }
+}

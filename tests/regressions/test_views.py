@@ -1,0 +1,198 @@
+"""A view returns what one node with all series would, or says which source is missing. Releases had no views."""
+
+import json
+import math
+import shutil
+import struct
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from urllib.parse import urlencode
+
+import pytest
+from mocks import Response, as_json, mock_fixture  # noqa: F401
+from samples import ADMIN, MINUTE, ONE_PARTITION, compressed, label_fields, now, push_document, series, url, write
+from servers import WRITE_HEADERS, eventually
+from wire import field, varint
+
+VIEW = {"X-Scope-OrgID": "global"}
+
+
+def define(server, **sources):
+    push_document(server, "views.yml", json.dumps({"views": {"global": {"label": "region", "sources": sources}}}))
+    eventually("the view exists", lambda: b"read-only" in server.ask("POST", "/api/v1/write", b"", WRITE_HEADERS | VIEW)[1], 5)
+
+
+def get(server, path, headers=VIEW, **parameters):
+    status, body = server.ask("GET", f"/api/v1/{path}?{urlencode(parameters)}", headers=headers)
+    return status, json.loads(body)
+
+
+def data(server, path, headers=VIEW, **parameters):
+    status, response = get(server, path, headers, **parameters)
+    assert status == 200, (parameters, response)
+    return response["data"]
+
+
+def points(result):
+    """The values of a matrix, by labels and time."""
+    return {(json.dumps(one["metric"], sort_keys=True), at): float(value) for one in result["result"] for at, value in one["values"]}
+
+
+def requests(times, scale, **more):
+    """Counters of two jobs, each with two instances."""
+    encoded = []
+    for at, (job, instance) in enumerate((job, instance) for job in ("api", "db") for instance in "12"):
+        samples = b"".join(field(2, field(1, 1000.0 + scale * (at + 1) * i) + field(2, time)) for i, time in enumerate(times))
+        encoded.append(field(1, label_fields({"__name__": "requests", "job": job, "instance": instance, **more}) + samples))
+    return encoded
+
+
+def latency(time, counts, **more):
+    """A native histogram with the custom bounds 1, 2 and 4. The usual JSON omits the bounds of its empty buckets."""
+
+    def doubles(values):
+        return struct.pack(f"<{len(values)}d", *values)
+
+    layout = varint(4 << 3) + varint(105) + field(11, field(2, len(counts))) + field(16, doubles([1, 2, 4]))
+    histogram = field(2, float(sum(counts))) + field(3, 9.0) + layout + field(13, doubles(counts)) + field(15, time)
+    return field(1, label_fields({"__name__": "latency", "job": "api", **more}) + field(4, histogram))
+
+
+def test_two_clusters_and_a_prometheus_agree_with_their_union(group, pharos):
+    eu, us, union = (group.pharos(pharos, ADMIN, ONE_PARTITION) for _ in range(3))
+    ap = group.prometheus(shutil.which("prometheus"), "--web.enable-remote-write-receiver")
+    # No sample is at the edge of a window, where Prometheus 2 differs.
+    end = now() // MINUTE * MINUTE - MINUTE
+    times = range(end - 20 * MINUTE + 250, end, 15_000)
+    for region, server, scale in [("eu", eu, 1.0), ("us", us, 2.3), ("ap", ap, 0.7)]:
+        write(server.ready(), *requests(times, scale))
+        write(union.ready(), *requests(times, scale, region=region))
+    for region, server, counts in [("eu", eu, [3, 0, 0, 1]), ("us", us, [0, 5, 2])]:
+        write(server, latency(times[-10], counts))
+        write(union, latency(times[-10], counts, region=region))
+    define(eu, eu={"tenant": "anonymous"}, us={"urls": [url(us)]}, ap={"urls": [url(ap)]})
+
+    steps = {"start": (end - 10 * MINUTE) / 1000, "end": end / 1000, "step": 31}
+    for expression in [
+        'requests{region!="us"}',
+        "sum by (job) (rate(requests[5m]))",
+        "avg without (region, instance) (requests)",
+        "count(requests > 1100) or vector(0)",
+        "topk(2, requests)",
+        "quantile by (job) (0.9, requests @ end())",
+        "requests / on (job) group_left () sum by (job) (requests)",
+        "requests / on (region, job) group_left () max by (region, job) (requests offset 1m)",
+        "max_over_time(stddev(requests)[3m:20s])",
+        "count_over_time(count(requests)[4m:50ms])",
+        'absent(nothing{region="ap", job="a"})',
+        "histogram_quantile(0.6, sum(latency))",
+    ]:
+        expected = points(data(union, "query_range", {}, query=expression, **steps))
+        got = points(data(eu, "query_range", query=expression, **steps))
+        assert expected and got.keys() == expected.keys(), expression
+        assert all(math.isclose(got[key], expected[key], rel_tol=1e-12) for key in expected), expression
+    for path, parameters in [
+        ("query", {"query": "requests[1m]", "time": end / 1000}),
+        ("query", {"query": "sum(latency)", "time": end / 1000}),
+        ("labels", {}),
+        ("label/region/values", {"match[]": "latency"}),
+        ("label/job/values", {"match[]": '{region="ap"}'}),
+        ("series", {"match[]": 'requests{instance="1"}'}),
+    ]:
+        assert data(eu, path, **parameters) == data(union, path, {}, **parameters), (path, parameters)
+    assert "us: sum by (job) (requests)" in json.dumps(data(eu, "explain", query="sum by (job) (requests)"))
+
+    write(us, series("requests", [times[-1]], region="elsewhere"))
+    status, response = get(eu, "query", query="sum(requests)", time=end / 1000)
+    assert (status, 'source us of view global: it stores series with region="elsewhere"' in response["error"]) == (422, True)
+
+
+def test_a_view_hides_no_tenant_and_refuses_what_it_cannot_serve(group, pharos):
+    server = group.pharos(pharos, ADMIN, ONE_PARTITION).ready()
+    body = compressed(series("temperature", [now()]))
+    assert server.ask("POST", "/api/v1/write", body, WRITE_HEADERS | {"X-Scope-OrgID": "shop"})[0] == 204
+    hiding = b"views: {shop: {label: region, sources: {eu: {tenant: anonymous}}}}"
+    status, error = server.ask("PUT", "/api/v1/config/documents/views.yml?expected=0", hiding)
+    assert (status, b"would hide the tenant" in error) == (400, True)
+
+    define(server, eu={"tenant": "shop"}, again={"urls": [url(server)], "tenant": "global"})
+    assert server.ask("POST", "/api/v1/write", body, WRITE_HEADERS | VIEW)[0] == 400
+    assert "is a view" in get(server, "sql", query="SELECT 1")[1]["error"]
+    assert "together with other tenants" in get(server, "query", {"X-Scope-OrgID": "global|shop"}, query="temperature")[1]["error"]
+    assert "among its own sources" in get(server, "query", query="temperature")[1]["error"]
+    assert len(data(server, "query", query='temperature{region="eu"}')["result"]) == 1
+
+
+class Region:
+    """A source whose temperature is 90, until it has a fault."""
+
+    def __init__(self):
+        self.fault, self.released = None, threading.Event()
+
+    def __call__(self, request):
+        if self.fault == "hung":
+            self.released.wait(20)
+        form = request.form
+        result = [] if "last_over_time" in form["query"] else [{"metric": {}, "value": [float(form["time"]), "90"]}]
+        whole = {"status": "success", "data": {"resultType": "vector", "result": result}}
+        return {
+            "down": Response(503, "no leader"),
+            "cut off": Response(200, json.dumps(whole), cut_at=50),
+            "flagged": as_json(whole | {"warnings": ["a store did not respond"]}),
+        }.get(self.fault, as_json(whole))
+
+
+def start_with_region(group, pharos, mock, timeout, *flags):
+    region = Region()
+    server = group.pharos(pharos, ADMIN, ONE_PARTITION, *flags).ready()
+    write(server, series("temperature", [now() - 1000], 10.0))
+    source = mock(region)
+    define(server, eu={"tenant": "anonymous"}, us={"urls": [source.url], "timeout": timeout})
+    return server, region, source
+
+
+def values(response):
+    return [element["value"][1] for element in response["data"]["result"]]
+
+
+@pytest.mark.parametrize("fault", ["down", "hung", "cut off", "flagged"])
+def test_a_failed_source_gives_an_error_or_a_flagged_result(group, pharos, mock, fault):
+    server, region, _ = start_with_region(group, pharos, mock, "2s")
+    assert values(get(server, "query", query="sum(temperature)")[1]) == ["100"]
+    region.fault = fault
+    status, response = get(server, "query", query="sum(temperature)")
+    assert (status, response["error"].startswith("source us of view global: ")) == (503, True)
+    _, response = get(server, "query", query="sum(temperature)", partial_response="true")
+    assert (values(response), response["warnings"][0].startswith("partial response, without source us")) == (["10"], True)
+    region.released.set()
+
+
+def test_a_hung_source_delays_no_query_of_another(group, pharos, mock):
+    server, region, source = start_with_region(group, pharos, mock, "1m", "--query.max-concurrency=1")
+    region.fault = "hung"
+    with ThreadPoolExecutor() as threads:
+        waiting = [threads.submit(get, server, "query", query="sum(temperature)") for _ in range(3)]
+        eventually("all queries wait for the source", lambda: len(source.requests) >= 2 * len(waiting), 10)
+        assert values(get(server, "query", query='sum(temperature{region="eu"})')[1]) == ["10"]
+        assert not any(query.done() for query in waiting)
+        region.released.set()
+        assert [values(query.result()[1]) for query in waiting] == [["100"]] * len(waiting)
+
+
+def test_a_rule_keeps_its_alert_while_a_source_is_down(group, pharos, mock):
+    routes = group.folder / "alertmanager.yml"
+    routes.write_text("route: {receiver: none}\nreceivers: [{name: none}]\n")
+    server, region, _ = start_with_region(group, pharos, mock, "1m", "--web.enable-mimir-api", f"--alertmanager.config.file={routes}")
+    push_document(server, "limits.yml", "tenants: {ops: {ruler_tenant_federation_enabled: true, ruler_min_rule_evaluation_interval: 1s}}")
+    ops, rules = {"X-Scope-OrgID": "ops"}, [{"alert": "Hot", "expr": "sum(temperature) > 50"}]
+    uploaded = json.dumps({"name": "g", "interval": "1s", "source_tenants": ["global"], "rules": rules}).encode()
+    eventually("the group is accepted", lambda: server.ask("POST", "/mimir/prometheus/config/v1/rules/n", uploaded, ops)[0] == 202, 10)
+
+    def states():
+        groups = json.loads(server.ask("GET", "/mimir/prometheus/api/v1/rules", headers=ops)[1])["data"]["groups"]
+        return [(rule["state"], rule["health"]) for group in groups for rule in group["rules"]]
+
+    eventually("the alert fires", lambda: states() == [("firing", "ok")], 20)
+    region.fault = "down"
+    eventually("the source is reported", lambda: b"PharosViewSourceDown" in server.ask("GET", "/api/v2/alerts")[1], 30)
+    assert states() == [("firing", "err")]

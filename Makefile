@@ -2,6 +2,7 @@
 #   make run              Starts one node that scrapes itself, at http://localhost:9090.
 #   make demo             Starts three nodes on this machine that scrape each other. Both print their notifications, which needs Python 3.
 #                         They use the debug build that the tests use, which is not for production.
+#   make demo REGIONS=2   Starts two clusters of one node each, and a view of both.
 #   make release          Builds the binary to deploy, and a separate file of debug symbols, in target/dist.
 #   make packages         Builds a release archive, a .deb and an .rpm in target/dist/packages. ARCH=arm64 cross-compiles.
 #   make image            Builds the container image. ARCH=arm64 cross-compiles.
@@ -89,7 +90,7 @@ run: debug
 
 demo: debug
 	@echo '$(DEBUG_NOTICE)'
-	PHAROS=$(abspath $(DEBUG_PHAROS)) deploy/demo.sh
+	PHAROS=$(abspath $(DEBUG_PHAROS)) deploy/$(if $(filter 2,$(REGIONS)),demo-regions,demo).sh
 
 # The small example activates the dev-dependencies, which makes this the binary that the tests run.
 debug:

@@ -18,7 +18,7 @@ pub(crate) static JSON: LazyLock<String> = LazyLock::new(|| {
         "manual/migration" "manual/monitoring" "manual/multi-tenancy" "manual/push" "manual/query"
         "manual/remote-write" "manual/rules" "manual/security" "manual/service-discovery" "manual/sizing"
         "manual/sql" "manual/storage" "manual/troubleshooting" "manual/tutorial" "manual/upgrade" "manual/usage"
-        "glossary" "performance" "promises"
+        "manual/views" "glossary" "performance" "promises"
     };
     serde_json::to_string(&BTreeMap::from(pages)).expect("strings can be serialized")
 });

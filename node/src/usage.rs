@@ -60,12 +60,12 @@ impl App {
 }
 
 /// Excludes the usage series from the grants with matchers that would let them through. Their labels name the metrics
-/// of the whole tenant. The scope must not have limits yet.
-pub fn without_usage_series(scope: ReadScope) -> ReadScope {
+/// of the whole tenant. The scope must not have limits yet. A view adds `view_label` to those series too.
+pub fn without_usage_series(scope: ReadScope, view_label: Option<&str>) -> ReadScope {
     let lets_through = |it: &Matcher| match it.name.as_str() {
         METRIC_NAME => it.matches(USAGE_METRIC),
         "reader" | "metric" | "selector" => true,
-        _ => it.matches_empty(),
+        name => it.matches_empty() || view_label == Some(name),
     };
     let is_exposed = |part: &TenantScope| !part.matchers.is_empty() && part.matchers.iter().all(lets_through);
     if !scope.tenants().iter().any(is_exposed) {

@@ -72,6 +72,10 @@ impl Views for ClusterViews {
     fn limit_reads(&self, scope: ReadScope) -> ReadScope {
         self.node.limit_reads(scope)
     }
+
+    fn check_query(&self, tenant: &TenantId, text: &str) -> Result<(), String> {
+        self.node.limits().check_query(tenant, text, 0).map_err(|error| error.to_string())
+    }
 }
 
 impl ClusterViews {

@@ -39,6 +39,9 @@ pub trait Views: fmt::Debug + Send + Sync {
     /// Adds the limits of a tenant that is a source.
     fn limit_reads(&self, scope: ReadScope) -> ReadScope;
 
+    /// Fails if the limits of a tenant that is a source forbid the text of a query.
+    fn check_query(&self, tenant: &TenantId, text: &str) -> Result<(), String>;
+
     /// Returns the view that a scope names. Fails if the scope also has other tenants.
     fn of_scope(&self, scope: &ReadScope) -> Result<Option<Arc<View>>, QueryError> {
         match scope.tenants().iter().find_map(|part| self.get(part.tenant.as_str())) {
@@ -113,6 +116,12 @@ pub enum SourceError {
 }
 
 impl View {
+    /// Returns the sources that are this tenant of the view's own cluster.
+    pub fn sources_of(&self, tenant: &TenantId) -> Vec<SourceScope<'_>> {
+        let own = self.sources.iter().filter(|source| matches!(&source.backend, Backend::Tenant(it) if it == tenant));
+        own.map(|source| SourceScope { label: &self.label, source: &source.name, enforced: &[] }).collect()
+    }
+
     /// Returns the read path for the requests to the sources. Fails if the query has been here before.
     pub fn path_after(&self, read_path: &str) -> Result<String, QueryError> {
         let own = format!("{}:{}", self.cluster, self.name);

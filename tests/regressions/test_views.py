@@ -196,3 +196,21 @@ def test_a_rule_keeps_its_alert_while_a_source_is_down(group, pharos, mock):
     region.fault = "down"
     eventually("the source is reported", lambda: b"PharosViewSourceDown" in server.ask("GET", "/api/v2/alerts")[1], 30)
     assert states() == [("firing", "err")]
+
+
+def test_blocked_queries_and_drop_rules_apply_through_a_view(group, pharos):
+    server = group.pharos(pharos, ADMIN, ONE_PARTITION, "--web.enable-mimir-api").ready()
+    write(server, series("temperature", [now()]))
+    define(server, eu={"tenant": "anonymous"})
+    blocked = {tenant: {"blocked_queries": [{"pattern": f".*{name}.*", "regex": True}]} for tenant, name in [("global", "huge"), ("anonymous", "vast")]}
+    push_document(server, "limits.yml", json.dumps({"tenants": blocked | {"ops": {"ruler_tenant_federation_enabled": True}}}))
+    eventually("the limits apply", lambda: get(server, "query", query="huge")[0] == 400, 10)
+    error = get(server, "query", query="sum(vast)")[1]["error"]
+    assert error.startswith("source eu of view global: ") and "has blocked this query" in error
+
+    ops, rules = {"X-Scope-OrgID": "ops"}, [{"record": "hottest", "expr": 'max(temperature{region="eu"})'}]
+    uploaded = json.dumps({"name": "g", "source_tenants": ["global"], "rules": rules}).encode()
+    assert server.ask("POST", "/mimir/prometheus/config/v1/rules/n", uploaded, ops)[0] == 202
+    eventually("the rule is loaded", lambda: b"hottest" in server.ask("GET", "/mimir/prometheus/api/v1/rules", headers=ops)[1], 10)
+    status, refusal = server.ask("PUT", "/api/v1/config/documents/drop.yml?expected=0", b"drop: [{tenant: anonymous, metrics: [temperature]}]")
+    assert (status, b"the rule hottest in group g of tenant ops" in refusal) == (400, True)

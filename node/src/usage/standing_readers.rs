@@ -9,6 +9,7 @@ use pharos_model::labels::METRIC_NAME;
 use pharos_model::tenant::ANONYMOUS;
 use pharos_model::{LabelSet, Matcher, TenantId};
 use pharos_query::Engine;
+use pharos_query::view::Views;
 use pharos_replica::off_thread;
 use pharos_rules::configured_group::ConfiguredGroup;
 use pharos_rules::group::Rule;
@@ -22,19 +23,26 @@ pub(super) struct RuleRead {
     pub selector: Vec<Matcher>,
 }
 
-/// Returns the selectors with which the rules of any tenant read this one.
+/// Returns the selectors with which the rules of any tenant read this one, directly or through a view.
 pub(super) async fn rule_reads(app: &App, tenant: &TenantId) -> Vec<RuleRead> {
     let (all, engine, tenant) = (all_groups(app), Arc::clone(&app.engine), tenant.clone());
+    let views = Arc::clone(&app.views);
     off_thread(move || {
         let mut reads = Vec::new();
         for (owner, groups) in &all {
             for group in groups.iter().map(|configured| &configured.group) {
                 let sources = &group.source_tenants;
-                if sources.contains(&tenant) || (sources.is_empty() && *owner == tenant) {
+                let is_direct = sources.contains(&tenant) || (sources.is_empty() && *owner == tenant);
+                let view = sources.iter().find_map(|name| views.get(name.as_str()));
+                let in_view = view.as_deref().map(|view| view.sources_of(&tenant)).unwrap_or_default();
+                if is_direct || !in_view.is_empty() {
                     for rule in &group.rules {
                         let name = format!("{} in group {} of tenant {owner}", rule.name(), group.name);
-                        let read = |selector| RuleRead { rule: name.clone(), selector };
-                        reads.extend(selectors_of(&engine, rule).into_iter().map(read));
+                        let read = |selector: Vec<Matcher>| RuleRead { rule: name.clone(), selector };
+                        for selector in selectors_of(&engine, rule) {
+                            reads.extend(in_view.iter().filter_map(|source| source.matchers(&selector)).map(read));
+                            reads.extend(is_direct.then_some(selector).map(read));
+                        }
                     }
                 }
             }

@@ -10,6 +10,7 @@ use pharos_memory::{Account, MemoryKind};
 use pharos_model::labels::is_legacy_label_name;
 use pharos_model::{LabelSet, Matcher, ReadScope, StringList, TenantId, TimeRange, TimestampMs};
 use pharos_query::QueryError;
+use pharos_query::engine::Reader;
 use pharos_query::view::{Backend, SourceError, SourceScope, View, Views, selector_text};
 use pharos_replica::off_thread;
 use tokio::time::Instant;
@@ -160,7 +161,8 @@ impl Asked<'_> {
         let label_bytes: usize = series.iter().map(|labels| labels.as_bytes().len()).sum();
         self.memory.try_grow(2 * (strings.memory_bytes() + label_bytes))?;
         let all: &[Matcher] = &[];
-        let warnings = scope.lookback_warnings([(all, range.start_ms)]);
+        let mut warnings = scope.lookback_warnings([(all, range.start_ms)]);
+        warnings.extend(app.observe_read(&scope, Reader::Lookup, &self.matcher_sets));
         Ok(Found { strings: strings.iter().map(str::to_owned).collect(), series, warnings })
     }
 

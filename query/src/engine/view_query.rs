@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use super::admission::over_time;
 use super::run::{PlannedQuery, QueryRun};
 use super::task::on_task;
-use super::{Expression, QueryOptions, Times};
+use super::{Expression, QueryOptions, QueryOrigin, Times};
 use crate::error::QueryError;
 use crate::exec::QueryContext;
 use crate::exec::context::PHASE_EVALUATION;
@@ -185,7 +185,14 @@ impl QueryRun<'_> {
         };
         let response = match &view.sources[source].backend {
             Backend::Remote(remote) => remote.query(sent, memory).await?,
-            Backend::Tenant(tenant) => SourceResponse::of_outcome(self.ask_tenant(tenant, sent).await?, memory)?,
+            Backend::Tenant(tenant) => {
+                // As in any tenant, the text of a rule is not checked. That of a probe is not the caller's.
+                let is_http = matches!(self.options.origin.as_deref(), Some(QueryOrigin::HttpRequest { .. }));
+                if let Some(views) = self.engine.views.as_ref().filter(|_| is_http && request.fetch.is_some()) {
+                    views.check_query(tenant, &request.text).map_err(SourceError::Refused)?;
+                }
+                SourceResponse::of_outcome(self.ask_tenant(tenant, sent).await?, memory)?
+            }
         };
         if let (None, Some(found)) = (request.fetch, response.series.first()) {
             let scope = SourceScope { label: &view.label, source: &view.sources[source].name, enforced: &[] };
@@ -207,6 +214,8 @@ impl QueryRun<'_> {
             resolution: self.options.resolution,
             origin: self.options.origin.clone(),
             read_path: request.read_path.to_owned(),
+            reader: self.options.reader,
+            is_unobserved: self.options.is_unobserved,
             scope: self.engine.views.as_ref().map(|views| views.limit_reads(ReadScope::of(tenant.clone()))),
             ..QueryOptions::default()
         };

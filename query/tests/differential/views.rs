@@ -93,6 +93,10 @@ impl Views for OneView {
     fn limit_reads(&self, scope: ReadScope) -> ReadScope {
         scope
     }
+
+    fn check_query(&self, _: &TenantId, _: &str) -> Result<(), String> {
+        Ok(())
+    }
 }
 
 #[derive(Debug)]

@@ -4,6 +4,7 @@ use axum::extract::FromRequestParts;
 use http::request::Parts;
 use pharos_model::{Matcher, ReadScope, TimestampMs};
 use pharos_node::usage::without_usage_series;
+use pharos_query::view::Views;
 
 use super::HttpState;
 use super::authorization::Authorized;
@@ -41,7 +42,9 @@ impl FromRequestParts<HttpState> for ScopeOrView {
         if scope.is_cross_tenant() && !state.app.node.has_scoped_reads() {
             return Err(ApiError::bad_data("X-Scope-OrgID: upgrade all nodes before you read several tenants"));
         }
-        Ok(Self(state.app.node.limit_reads(without_usage_series(scope))))
+        let view = state.app.views.get(scope.first().as_str());
+        let scope = without_usage_series(scope, view.as_deref().map(|view| view.label.as_str()));
+        Ok(Self(state.app.node.limit_reads(scope)))
     }
 }
 

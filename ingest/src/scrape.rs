@@ -136,4 +136,7 @@ pub enum ScrapeError {
     NoName,
     #[error("invalid metric name or label names: {0}")]
     Names(String),
+    /// No sample can be stored for the target's tenant.
+    #[error("{0}")]
+    Tenant(String),
 }

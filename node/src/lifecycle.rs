@@ -20,6 +20,7 @@ pub async fn run_until_stopped(app: &App, signals: &mut Signals) -> Result<(), S
         app.apply_document_change().await;
         app.follow_limits();
         app.node.follow_drop_rules();
+        app.views.follow();
         app.alertmanager.follow(&documents.latest());
         tokio::select! {
             Ok(()) = documents.changed() => {}

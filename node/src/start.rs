@@ -142,6 +142,7 @@ pub async fn open(
 
     let config_dir = flags.config_file.parent().map(PathBuf::from).unwrap_or_default();
     let views = ClusterViews::new(node.clone(), config_dir, scraping::client_context(clock.clone()), &registry)?;
+    views.follow();
     let views = Arc::new(views);
     let stores = RemoteRead::new(scraping::client_context(clock.clone()), RemoteReadMetrics::register(&registry)?);
     stores.set(stores.open(&loaded.config)?);

@@ -34,7 +34,7 @@ use crate::{IndexRequest, Node};
 
 pub const VIEWS_DOCUMENT: &str = "views.yml";
 
-/// The views of the newest version of the document, which is read when a request first needs it.
+/// The views of the newest version of the document. A request that needs them does not wait for `follow`.
 #[derive(Debug)]
 pub struct ClusterViews {
     node: Arc<Node>,
@@ -87,6 +87,11 @@ impl ClusterViews {
     ) -> prometheus::Result<Self> {
         let documents = node.meta().documents();
         Ok(Self { node, documents, dir, context, metrics: Metrics::register(registry)?, current: RwLock::default() })
+    }
+
+    /// Reads the newest version of the document, so that the router refuses samples for its views.
+    pub(crate) fn follow(&self) {
+        drop(self.current());
     }
 
     pub fn contains(&self, name: &str) -> bool {
@@ -149,7 +154,9 @@ impl ClusterViews {
         let documents = self.documents.latest();
         let document = documents.get(VIEWS_DOCUMENT)?;
         if current.0 != document.current().version {
-            *current = (document.current().version, Arc::new(self.open(document)));
+            let views = self.open(document);
+            self.node.router().set_views(views.values().map(|open| open.view.name.clone()).collect());
+            *current = (document.current().version, Arc::new(views));
         }
         Some(Arc::clone(&current.1))
     }

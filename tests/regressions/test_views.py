@@ -214,3 +214,13 @@ def test_blocked_queries_and_drop_rules_apply_through_a_view(group, pharos):
     eventually("the rule is loaded", lambda: b"hottest" in server.ask("GET", "/mimir/prometheus/api/v1/rules", headers=ops)[1], 10)
     status, refusal = server.ask("PUT", "/api/v1/config/documents/drop.yml?expected=0", b"drop: [{tenant: anonymous, metrics: [temperature]}]")
     assert (status, b"the rule hottest in group g of tenant ops" in refusal) == (400, True)
+
+
+def test_a_target_whose_tenant_is_a_view_is_down(group, pharos, mock):
+    target = mock(lambda _: Response(200, "x 1\n", {"Content-Type": "text/plain"}))
+    job = {"job_name": "j", "scrape_interval": "500ms", "static_configs": [{"targets": [target.address], "labels": {"__tenant_id__": "global"}}]}
+    server = group.pharos(pharos, ADMIN, ONE_PARTITION).ready()
+    define(server, eu={"tenant": "anonymous"})
+    push_document(server, "prometheus.yml", json.dumps({"scrape_configs": [job]}))
+    eventually("the target fails", lambda: b"tenant global is a view" in server.ask("GET", "/api/v1/targets", headers=VIEW)[1], 15)
+    assert not target.requests

@@ -216,6 +216,8 @@ pub enum AppendError {
     /// A sample is too large to be stored, so a retry will also fail.
     #[error("a sample with its labels is too large: {reason}")]
     TooLarge { reason: String },
+    #[error("tenant {0} is a view, which is read-only")]
+    View(TenantId),
 }
 
 /// The destination of samples: the node's write router (`node/write/src/router`), or a recorder in tests.
@@ -223,4 +225,9 @@ pub enum AppendError {
 pub trait Sink: fmt::Debug + Send + Sync {
     /// Stores a batch. Returns once every accepted sample is on disk on a quorum of its partition's replicas.
     async fn append(&self, batch: Arc<SampleBatch>) -> Result<AppendOutcome, AppendError>;
+
+    /// Fails if no sample can be stored for the tenant, whatever the batch.
+    fn check_tenant(&self, _tenant: &TenantId) -> Result<(), AppendError> {
+        Ok(())
+    }
 }

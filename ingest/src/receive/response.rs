@@ -167,7 +167,7 @@ impl WriteError {
             Self::Body(_)
             | Self::Protobuf(_)
             | Self::PartlyRejected { .. }
-            | Self::Append(AppendError::TooLarge { .. }) => StatusCode::BAD_REQUEST,
+            | Self::Append(AppendError::TooLarge { .. } | AppendError::View(_)) => StatusCode::BAD_REQUEST,
             // A 5xx keeps the samples queued at the sender until an operator fixes the configuration.
             Self::OwnSender => StatusCode::LOOP_DETECTED,
             Self::Busy { .. }

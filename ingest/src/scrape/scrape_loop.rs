@@ -309,8 +309,9 @@ impl ScrapeLoop {
         self.observe_interval(started);
         self.follow_drop_rules();
         let (spec, drops) = (self.spec.clone(), self.drops.clone());
-        let fetched = match &spec.forced {
-            Some(error) => Err(error.clone()),
+        let refusal = self.options.sink.check_tenant(&spec.target.tenant).err();
+        let fetched = match refusal.map(|error| ScrapeError::Tenant(error.to_string())).or_else(|| spec.forced.clone()) {
+            Some(error) => Err(error),
             None => spec.request.send(&spec.client, &spec.target.url, self.body_bytes).await,
         };
         let bytes = match &fetched {

@@ -14,7 +14,7 @@ mod routing;
 mod split;
 mod tenant_limit;
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
@@ -72,6 +72,7 @@ pub struct WriteRouter {
     stale_series_threshold: Mutex<f64>,
     start_timestamps: StartTimestampMode,
     limits: ArcSwap<SeriesLimits>,
+    views: ArcSwap<BTreeSet<TenantId>>,
     /// All entries are of the same metadata, which may be outdated. The limit on tenants bounds their number.
     routings: RwLock<HashMap<TenantId, Arc<TenantRouting>>>,
     ledger: Mutex<Ledger>,
@@ -113,6 +114,7 @@ impl WriteRouter {
             stale_series_threshold: Mutex::new(0.0),
             start_timestamps: write_rules.start_timestamps,
             limits: ArcSwap::from_pointee(write_rules.limits),
+            views: ArcSwap::from_pointee(BTreeSet::new()),
             guard: write_rules.guard,
             routings: RwLock::default(),
             ledger: Mutex::default(),
@@ -128,6 +130,11 @@ impl WriteRouter {
     /// Sets the series limits for subsequent appends.
     pub fn set_series_limits(&self, limits: SeriesLimits) {
         self.limits.store(Arc::new(limits));
+    }
+
+    /// Sets the names of the views. They take no samples, because no query could read those.
+    pub fn set_views(&self, views: BTreeSet<TenantId>) {
+        self.views.store(Arc::new(views));
     }
 
     /// Frees the place of a deleted tenant among the node's tenants, unless it has written again, and forgets its rates.
@@ -376,6 +383,7 @@ impl Sink for WriteRouter {
         fields(tenant = %batch.tenant, known = batch.known.len(), fresh = batch.fresh.len())
     )]
     async fn append(&self, batch: Arc<SampleBatch>) -> Result<AppendOutcome, AppendError> {
+        self.check_tenant(&batch.tenant)?;
         tenant_ids::check(&batch.tenant, self.cluster.protocol()).map_err(unavailable)?;
         if self.cluster.meta().deletions().is_deleting(batch.tenant.as_str()) {
             return Err(tenant_deleted());
@@ -396,6 +404,10 @@ impl Sink for WriteRouter {
             // The parts that passed before a fence was raised are then reported as duplicates.
             route = Box::pin(self.reroute(&batch.tenant, &route)).await?;
         }
+    }
+
+    fn check_tenant(&self, tenant: &TenantId) -> Result<(), AppendError> {
+        if self.views.load().contains(tenant) { Err(AppendError::View(tenant.clone())) } else { Ok(()) }
     }
 }
 

@@ -12,7 +12,7 @@ mod remote;
 mod lookup;
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use parking_lot::RwLock;
@@ -33,6 +33,11 @@ use self::remote::{HttpSource, Metrics};
 use crate::{IndexRequest, Node};
 
 pub const VIEWS_DOCUMENT: &str = "views.yml";
+
+/// Validates the text of the document, without a cluster and without the files that it references.
+pub fn check_text(text: &str) -> Result<(), String> {
+    document::read(text, Path::new("")).map(drop)
+}
 
 /// The views of the newest version of the document. A request that needs them does not wait for `follow`.
 #[derive(Debug)]

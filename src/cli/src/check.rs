@@ -78,6 +78,7 @@ pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
         Some(("alertmanager", matches)) => amtool::check::run(matches),
         Some(("retention", matches)) => documents::run_retention(matches),
         Some(("drop", matches)) => documents::run_drop(matches),
+        Some(("views", matches)) => documents::run_views(matches),
         Some(("auth", matches)) => documents::run_auth(matches),
         Some(("limits", matches)) => documents::run_limits(matches),
         Some((name @ ("healthy" | "ready"), matches)) => server::run(name, matches),

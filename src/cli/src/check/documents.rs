@@ -1,4 +1,4 @@
-//! `pharos check retention`, `limits`, `drop` and `auth`. They validate these documents as a node does
+//! `pharos check retention`, `limits`, `drop`, `views` and `auth`. They validate these documents as a node does
 //! when they are pushed, but need no cluster.
 
 use std::process::ExitCode;
@@ -13,14 +13,14 @@ use pharos_write::tenant_limits::Limits;
 
 use super::super::{features, files, files_arg, print_line};
 
-pub(super) fn commands() -> [Command; 4] {
+pub(super) fn commands() -> [Command; 5] {
     let command = |name: &'static str| {
         Command::new(name)
             .about(format!("Check files for the cluster's document {name}.yml"))
             .arg(files_arg())
             .after_help(format!("Example: pharos check {name} {name}.yml"))
     };
-    [command("retention").arg(features::argument()), command("limits"), command("drop"), command("auth")]
+    [command("retention").arg(features::argument()), command("limits"), command("drop"), command("views"), command("auth")]
 }
 
 pub(super) fn run_retention(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
@@ -34,6 +34,10 @@ pub(super) fn run_limits(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
 
 pub(super) fn run_drop(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     check_files(matches, |text| DropDocument::read(text).map(drop))
+}
+
+pub(super) fn run_views(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
+    check_files(matches, pharos_node::views::check_text)
 }
 
 pub(super) fn run_auth(matches: &ArgMatches) -> anyhow::Result<ExitCode> {

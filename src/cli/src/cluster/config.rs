@@ -56,7 +56,7 @@ pub(super) fn command() -> Command {
                     Arg::new("force")
                         .long("force")
                         .action(ArgAction::SetTrue)
-                        .help("Push auth.yml, limits.yml or retention.yml even if it looks empty or truncated, and drop.yml even if it drops what a rule reads or remote_write forwards."),
+                        .help("Push auth.yml, limits.yml, retention.yml or views.yml even if it looks empty or truncated, and drop.yml even if it drops what a rule reads or remote_write forwards."),
                 )
                 .arg(expected())
                 .arg(timeout())

@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use http::header::CONTENT_TYPE;
+use http::header::{ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue, Method};
 use parking_lot::Mutex;
 use pharos_config::RedactedUrl;
 use pharos_http_client::{ClientContext, HttpClient, body_problem};
+use pharos_ingest::compression::{BodyCollector, BodyError, BodyLimits, Encoding};
 use pharos_model::duration::format_ms;
 use pharos_model::{TimestampMs, metrics};
 use pharos_query::QueryError;
@@ -29,6 +30,10 @@ const IN_FLIGHT_MAX: usize = 64;
 /// A source is reported once its requests have failed for this long, and until none has been sent for that long.
 const OUTAGE_AFTER: Duration = Duration::from_secs(10);
 const OUTAGE_FORGOTTEN_AFTER: Duration = Duration::from_secs(300);
+/// Number of bytes of a response that are decompressed at a time. They expand to at most 4 MiB.
+const STEP_BYTES: usize = 4 << 10;
+/// The caller's memory limit bounds a response.
+const BODY_LIMITS: BodyLimits = BodyLimits { compressed_bytes_max: usize::MAX, decompressed_bytes_max: usize::MAX };
 
 #[derive(Debug)]
 pub(super) struct HttpSource {
@@ -157,13 +162,21 @@ impl HttpSource {
         let (client, headers, (url, form)) = (self.client()?, self.headers(call), encode(base, call, limit));
         let sent = client.send(call.method.clone(), url.expose(), &headers, form).await;
         let mut received = sent.map_err(|error| SourceError::Unavailable(error.problem))?;
-        let mut body = Vec::new();
+        let encoding = Encoding::from_header(received.headers().get(CONTENT_ENCODING).and_then(|it| it.to_str().ok()));
+        let mut collector = BodyCollector::new(encoding, BODY_LIMITS, Vec::new());
         while let Some(piece) = received.chunk().await.map_err(|it| SourceError::Unavailable(body_problem(&it)))? {
-            // The decoded result takes about as much again.
-            (call.charge)(2 * piece.len()).map_err(SourceError::Memory)?;
             self.metrics.bytes.inc_by(piece.len() as u64);
-            body.extend_from_slice(&piece);
+            for step in piece.chunks(STEP_BYTES) {
+                let before = collector.decompressed_bytes();
+                collector.push(step).map_err(corrupt)?;
+                // The decoded result takes about as much again.
+                (call.charge)(2 * (collector.decompressed_bytes() - before)).map_err(SourceError::Memory)?;
+                if encoding == Encoding::Gzip && piece.len() > STEP_BYTES {
+                    tokio::task::yield_now().await;
+                }
+            }
         }
+        let body = collector.finish().map_err(corrupt)?;
         let status = received.status().as_u16();
         off_thread(move || if status == 200 { decode(&body) } else { Err(response::failure(status, &body)) }).await
     }
@@ -182,6 +195,7 @@ impl HttpSource {
     fn headers(&self, call: &Call<'_>) -> HeaderMap {
         let mut headers = HeaderMap::new();
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/x-www-form-urlencoded"));
+        headers.insert(ACCEPT_ENCODING, HeaderValue::from_static("gzip"));
         if let Ok(path) = HeaderValue::from_str(call.read_path) {
             headers.insert(PATH_HEADER, path);
         }
@@ -190,6 +204,10 @@ impl HttpSource {
         }
         headers
     }
+}
+
+fn corrupt(error: BodyError) -> SourceError {
+    SourceError::Unavailable(format!("its response is invalid: {error}"))
 }
 
 /// Returns the URL and the body of a request. Parameters in the configured URL are kept.

@@ -5,6 +5,8 @@ mod document;
 
 mod histogram;
 
+mod listed_buckets;
+
 mod response;
 
 mod remote;

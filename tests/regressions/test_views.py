@@ -58,9 +58,16 @@ def latency(time, counts, **more):
     return field(1, label_fields({"__name__": "latency", "job": "api", **more}) + field(4, histogram))
 
 
+def sizes(time, offset, **more):
+    """A native histogram of schema 3 with two buckets."""
+    layout = field(4, 2 * 3) + field(11, field(1, 2 * offset) + field(2, 2)) + field(12, varint(2 * 4) + varint(2 * 1))
+    histogram = field(1, 9) + field(3, 20.0) + layout + field(15, time)
+    return field(1, label_fields({"__name__": "sizes", "job": "api", **more}) + field(4, histogram))
+
+
 def test_two_clusters_and_a_prometheus_agree_with_their_union(group, pharos):
     eu, us, union = (group.pharos(pharos, ADMIN, ONE_PARTITION) for _ in range(3))
-    ap = group.prometheus(shutil.which("prometheus"), "--web.enable-remote-write-receiver")
+    ap = group.prometheus(shutil.which("prometheus"), "--web.enable-remote-write-receiver", "--enable-feature=native-histograms")
     # No sample is at the edge of a window, where Prometheus 2 differs.
     end = now() // MINUTE * MINUTE - MINUTE
     times = range(end - 20 * MINUTE + 250, end, 15_000)
@@ -70,6 +77,9 @@ def test_two_clusters_and_a_prometheus_agree_with_their_union(group, pharos):
     for region, server, counts in [("eu", eu, [3, 0, 0, 1]), ("us", us, [0, 5, 2])]:
         write(server, latency(times[-10], counts))
         write(union, latency(times[-10], counts, region=region))
+    for region, server, offset in [("eu", eu, 4), ("ap", ap, 5)]:
+        write(server, sizes(times[-10], offset))
+        write(union, sizes(times[-10], offset, region=region))
     define(eu, eu={"tenant": "anonymous"}, us={"urls": [url(us)]}, ap={"urls": [url(ap)]})
 
     steps = {"start": (end - 10 * MINUTE) / 1000, "end": end / 1000, "step": 31}
@@ -86,6 +96,7 @@ def test_two_clusters_and_a_prometheus_agree_with_their_union(group, pharos):
         "count_over_time(count(requests)[4m:50ms])",
         'absent(nothing{region="ap", job="a"})',
         "histogram_quantile(0.6, sum(latency))",
+        "histogram_quantile(0.6, sum(sizes))",
     ]:
         expected = points(data(union, "query_range", {}, query=expression, **steps))
         got = points(data(eu, "query_range", query=expression, **steps))

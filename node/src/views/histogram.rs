@@ -1,7 +1,7 @@
 //! A JSON form of native histograms that loses nothing.
 //!
 //! The usual form lists the buckets that are not empty. It lacks the schema, the other custom bounds, and often the zero
-//! threshold, so two such histograms cannot be added correctly.
+//! threshold, so it does not always determine the histogram.
 
 use std::fmt;
 

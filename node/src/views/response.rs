@@ -10,6 +10,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
 use super::histogram::{ExactHistogram, Float};
+use super::listed_buckets::{ListedBucket, reconstruct};
 
 /// Maximum number of characters of a source's error that are passed on.
 const ERROR_CHARS_MAX: usize = 1_000;
@@ -43,9 +44,13 @@ struct Element {
     histograms: Option<Vec<(f64, Histogram)>>,
 }
 
+/// It has either the exact form, or the usual fields.
 #[derive(Deserialize)]
 struct Histogram {
     exact: Option<Box<ExactHistogram>>,
+    count: Option<Float>,
+    sum: Option<Float>,
+    buckets: Option<Vec<ListedBucket>>,
 }
 
 pub(super) fn query(body: &[u8]) -> Result<SourceResponse, SourceError> {
@@ -93,13 +98,19 @@ fn series_of(element: Element) -> Result<Series, SourceError> {
     let samples = floats.map(|(at, value)| Sample { ts: ms(at), value: value.0 }).collect();
     let mut histograms = Vec::new();
     for (at, histogram) in element.histogram.into_iter().chain(element.histograms.unwrap_or_default()) {
-        let Some(exact) = histogram.exact else {
+        let decoded = match histogram {
+            Histogram { exact: Some(exact), .. } => Some(exact.decode().map_err(SourceError::Refused)?),
+            Histogram { count: Some(count), sum: Some(sum), buckets, .. } => {
+                reconstruct(count.0, sum.0, &buckets.unwrap_or_default())
+            }
+            _ => None,
+        };
+        let Some(histogram) = decoded else {
             return Err(SourceError::Refused(format!(
-                "it returns {labels} as a native histogram without its bucket layout, which only Pharos sends: \
+                "it returns {labels} as a native histogram whose buckets do not show an exponential schema: \
                  keep the view's label until a function has turned the histogram into a float"
             )));
         };
-        let histogram = exact.decode().map_err(SourceError::Refused)?;
         histograms.push(HistogramSample { ts: ms(at), histogram: Arc::new(histogram) });
     }
     Ok(Series { labels, samples, histograms })
@@ -124,9 +135,11 @@ mod tests {
     }
 
     #[test]
-    fn a_histogram_without_its_layout_is_refused() {
+    fn a_histogram_whose_layout_is_ambiguous_is_refused() {
         let element = r#"{"metric":{},"histogram":[1,{"count":"1","sum":"1","buckets":[[0,"1","2","1"]]}]}"#;
         let body = format!(r#"{{"status":"success","data":{{"resultType":"vector","result":[{element}]}}}}"#);
         assert!(matches!(query(body.as_bytes()), Err(SourceError::Refused(_))));
+        let finer = body.replace(r#""2""#, r#""1.0905077326652577""#);
+        assert_eq!(query(finer.as_bytes()).unwrap().series[0].histograms[0].histogram.schema, 3);
     }
 }

@@ -2,16 +2,20 @@
 
 import json
 import math
+import os
+import shlex
 import shutil
 import struct
+import subprocess
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 from urllib.parse import urlencode
 
 import pytest
 from mocks import Response, as_json, mock_fixture  # noqa: F401
-from samples import ADMIN, MINUTE, ONE_PARTITION, compressed, label_fields, now, push_document, series, url, write
-from servers import WRITE_HEADERS, eventually
+from samples import ADMIN, MINUTE, ONE_PARTITION, compressed, label_fields, now, push_document, run, series, url, write
+from servers import WRITE_HEADERS, eventually, free_port
 from wire import field, varint
 
 VIEW = {"X-Scope-OrgID": "global"}
@@ -235,3 +239,16 @@ def test_a_target_whose_tenant_is_a_view_is_down(group, pharos, mock):
     push_document(server, "prometheus.yml", json.dumps({"scrape_configs": [job]}))
     eventually("the target fails", lambda: b"tenant global is a view" in server.ask("GET", "/api/v1/targets", headers=VIEW)[1], 15)
     assert not target.requests
+
+
+def test_the_example_of_the_manual_runs_against_the_demo(pharos, tmp_path):
+    root, ports = Path(__file__).parents[2], [free_port(), free_port()]
+    lines = (root / "docs/manual/views.md").read_text().splitlines()
+    query, explain = (shlex.split(line.replace(":9190", f":{ports[0]}")) for line in lines if "curl " in line and ":9190" in line)
+    environment = os.environ | {"PHAROS": pharos, "DEMO_DIR": str(tmp_path), "DEMO_PORTS": " ".join(map(str, ports))}
+    with subprocess.Popen([root / "deploy/demo-regions.sh"], env=environment) as demo:
+        try:
+            eventually("both regions respond", lambda: '"region":"eu"' in (body := run(*query).stdout) and '"region":"us"' in body, 30)
+            assert "us: sum(up)" in run(*explain).stdout
+        finally:
+            demo.terminate()

@@ -214,7 +214,9 @@ impl Appender {
                 | AppendError::DiskFull { retry_after, .. }
                 | AppendError::Unavailable { retry_after, .. } => (*retry_after).max(RETRY_AFTER_MIN),
                 AppendError::Timeout(_) => RETRY_AFTER_MIN,
-                AppendError::TooManyTenants { .. } | AppendError::TooLarge { .. } | AppendError::View(_) => return Err(error),
+                AppendError::TooManyTenants { .. } | AppendError::TooLarge { .. } | AppendError::View(_) => {
+                    return Err(error);
+                }
             };
             if Instant::now() + wait >= deadline {
                 self.metrics.append_failed.inc();

@@ -310,7 +310,8 @@ impl ScrapeLoop {
         self.follow_drop_rules();
         let (spec, drops) = (self.spec.clone(), self.drops.clone());
         let refusal = self.options.sink.check_tenant(&spec.target.tenant).err();
-        let fetched = match refusal.map(|error| ScrapeError::Tenant(error.to_string())).or_else(|| spec.forced.clone()) {
+        let fetched = match refusal.map(|error| ScrapeError::Tenant(error.to_string())).or_else(|| spec.forced.clone())
+        {
             Some(error) => Err(error),
             None => spec.request.send(&spec.client, &spec.target.url, self.body_bytes).await,
         };

@@ -51,7 +51,9 @@ async fn append(router: &WriteRouter, batch: SampleBatch) -> Result<u64, ReplayE
         result = router.append(Arc::clone(&batch)).await;
     }
     let outcome = result.map_err(|error| match error {
-        AppendError::TooLarge { .. } | AppendError::TooManyTenants { .. } | AppendError::View(_) => ReplayError::Failed(error.to_string()),
+        AppendError::TooLarge { .. } | AppendError::TooManyTenants { .. } | AppendError::View(_) => {
+            ReplayError::Failed(error.to_string())
+        }
         _ => ReplayError::Unavailable(error.to_string()),
     })?;
     // A value that a series already has at a timestamp is kept.

@@ -20,7 +20,13 @@ pub(super) fn commands() -> [Command; 5] {
             .arg(files_arg())
             .after_help(format!("Example: pharos check {name} {name}.yml"))
     };
-    [command("retention").arg(features::argument()), command("limits"), command("drop"), command("views"), command("auth")]
+    [
+        command("retention").arg(features::argument()),
+        command("limits"),
+        command("drop"),
+        command("views"),
+        command("auth"),
+    ]
 }
 
 pub(super) fn run_retention(matches: &ArgMatches) -> anyhow::Result<ExitCode> {

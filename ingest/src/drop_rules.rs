@@ -7,11 +7,9 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use parking_lot::RwLock;
-use pharos_model::labels::METRIC_NAME;
+use pharos_model::labels::{METRIC_NAME, USAGE_METRIC};
+use pharos_model::selector::{allows, implies, may_overlap, names_of};
 use pharos_model::{MatchOp, Matcher, TenantId};
-
-/// The metric in which nodes record what is read.
-pub const USAGE_METRIC: &str = "pharos_usage";
 
 /// Returns whether a metric reports on targets, alerts or usage, and is therefore never dropped.
 pub fn is_protected(name: &str) -> bool {
@@ -102,7 +100,7 @@ impl TenantDrops {
 
     /// Returns `false` if it is certain that the selector matches no dropped series.
     pub fn may_affect(&self, selector: &[Matcher]) -> bool {
-        let overlaps = |rule: &[Matcher]| leaves_values(rule, selector) && leaves_values(selector, rule);
+        let overlaps = |rule: &[Matcher]| may_overlap(rule, selector);
         let Some(names) = names_of(selector) else { return self.rules().any(overlaps) };
         let mut names = names.iter().filter(|name| !is_protected(name) && allows(selector, METRIC_NAME, name));
         names.any(|name| self.rules_for(name).any(|rule| allows(rule, METRIC_NAME, name) && overlaps(rule)))
@@ -123,40 +121,4 @@ impl TenantDrops {
     fn rules_for<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a [Matcher]> + use<'a> {
         self.named.get(name).into_iter().flatten().chain(&self.others).map(Vec::as_slice)
     }
-}
-
-/// Returns the metric names that a selector is limited to, if it lists them.
-pub fn names_of(selector: &[Matcher]) -> Option<&[String]> {
-    selector.iter().filter(|it| it.name == METRIC_NAME).filter_map(values_of).min_by_key(|names| names.len())
-}
-
-/// Formats a selector in PromQL syntax.
-pub fn selector_text(selector: &[Matcher]) -> String {
-    format!("{{{}}}", selector.iter().map(ToString::to_string).collect::<Vec<_>>().join(","))
-}
-
-/// Returns the values that satisfy a matcher, if it lists them.
-fn values_of(matcher: &Matcher) -> Option<&[String]> {
-    match matcher.op {
-        MatchOp::Equal => Some(std::slice::from_ref(&matcher.value)),
-        MatchOp::Regex => matcher.regex()?.literal_set(),
-        MatchOp::NotEqual | MatchOp::NotRegex => None,
-    }
-}
-
-fn allows(selector: &[Matcher], label: &str, value: &str) -> bool {
-    selector.iter().filter(|it| it.name == label).all(|it| it.matches(value))
-}
-
-/// Returns whether `other` allows one of the values of each matcher that lists them.
-fn leaves_values(selector: &[Matcher], other: &[Matcher]) -> bool {
-    selector
-        .iter()
-        .all(|it| values_of(it).is_none_or(|values| values.iter().any(|value| allows(other, &it.name, value))))
-}
-
-/// Returns whether it is certain that each series of the selector satisfies `wanted`.
-fn implies(selector: &[Matcher], wanted: &Matcher) -> bool {
-    let all_satisfy = |values: &[String]| values.iter().all(|value| wanted.matches(value));
-    selector.iter().any(|it| it == wanted || (it.name == wanted.name && values_of(it).is_some_and(all_satisfy)))
 }

@@ -4,7 +4,8 @@
 mod document;
 
 use pharos_cluster::tenant_ids;
-use pharos_ingest::drop_rules::{DropRules, selector_text};
+use pharos_ingest::drop_rules::DropRules;
+use pharos_model::selector::selector_text;
 use pharos_model::{Feature, Matcher, ReadScope};
 use pharos_replica::applied_version::AppliedVersion;
 use pharos_watch::Latest;

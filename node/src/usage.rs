@@ -12,8 +12,7 @@ mod stored;
 
 use std::sync::Arc;
 
-use pharos_ingest::drop_rules::USAGE_METRIC;
-use pharos_model::labels::METRIC_NAME;
+use pharos_model::labels::{METRIC_NAME, USAGE_METRIC};
 use pharos_model::{MatchOp, Matcher, ReadScope, TenantScope};
 use pharos_query::engine::{ReadObserver, Reader};
 

@@ -23,6 +23,8 @@ pub const TYPE_LABEL: &str = "__type__";
 pub const UNIT_LABEL: &str = "__unit__";
 /// The label of a classic histogram's bucket bound.
 pub const BUCKET_LABEL: &str = "le";
+/// The metric in which nodes record what is read.
+pub const USAGE_METRIC: &str = "pharos_usage";
 /// The maximum length of a name or value in the canonical encoding, in bytes.
 pub const LABEL_BYTES_MAX: usize = (1 << 24) - 1;
 

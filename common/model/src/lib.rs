@@ -5,6 +5,7 @@
 pub mod labels;
 pub mod matcher;
 pub mod regex;
+pub mod selector;
 
 pub mod histogram;
 pub mod metadata;

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use pharos_cluster::tenant_ids;
 use pharos_config::load::parse;
-use pharos_ingest::drop_rules::{TenantDrops, is_protected, names_of};
+use pharos_ingest::drop_rules::{TenantDrops, is_protected};
 use pharos_model::labels::METRIC_NAME;
+use pharos_model::selector::names_of;
 use pharos_model::{Matcher, TenantId};
 use pharos_promql::{ParserOptions, parse_metric_selector};
 use serde::Deserialize;

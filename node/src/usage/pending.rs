@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use pharos_ingest::drop_rules::{names_of, selector_text};
 use pharos_model::labels::METRIC_NAME;
+use pharos_model::selector::{names_of, selector_text};
 use pharos_model::{Matcher, TenantId, TimestampMs};
 use pharos_query::engine::Reader;
 

@@ -4,8 +4,9 @@ use std::collections::{BTreeSet, HashMap};
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use pharos_ingest::drop_rules::{TenantDrops, is_protected, names_of, selector_text};
+use pharos_ingest::drop_rules::{TenantDrops, is_protected};
 use pharos_model::labels::METRIC_NAME;
+use pharos_model::selector::{names_of, selector_text};
 use pharos_model::{Matcher, TenantId, TimeRange};
 use pharos_query::QueryError;
 use serde::Serialize;

@@ -5,9 +5,10 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use pharos_ingest::drop_rules::{is_protected, selector_text};
+use pharos_ingest::drop_rules::is_protected;
 use pharos_model::labels::METRIC_NAME;
 use pharos_model::regex::REQUEST_BYTES_MAX;
+use pharos_model::selector::selector_text;
 use pharos_model::{MatchOp, Matcher, TenantId, TimeRange, TimestampMs};
 use pharos_promql::{ParserOptions, parse_metric_selector};
 use pharos_query::QueryError;

@@ -2,8 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pharos_ingest::drop_rules::USAGE_METRIC;
-use pharos_model::labels::METRIC_NAME;
+use pharos_model::labels::{METRIC_NAME, USAGE_METRIC};
 use pharos_model::{Matcher, TenantId, TimeRange, TimestampMs};
 use pharos_query::{Point, QueryError, QueryOptions, Value};
 use pharos_watch::Latest;

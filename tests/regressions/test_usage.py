@@ -7,7 +7,7 @@ from urllib.parse import urlencode
 
 from mocks import Response, mock_fixture  # noqa: F401
 from nodes import cluster, log_of, owner_of, start_with, store_flag, store_of, wait_until_shipped
-from samples import ADMIN, ONE_PARTITION, compressed, metric, now, output, push_document, query, run, sample_fields, series, total, url, write
+from samples import ADMIN, HOUR, ONE_PARTITION, compressed, metric, now, output, push_document, query, run, sample_fields, series, total, url, write
 from servers import eventually
 from wire import field
 
@@ -160,3 +160,20 @@ def test_a_grant_with_matchers_sees_neither_the_report_nor_its_series(group, pha
     assert server.ask("GET", "/api/v1/status/usage", headers=headers)[0] == 403
     status, body = server.ask("GET", "/api/v1/series?" + urlencode({"match[]": '{__name__=~".+"}'}), headers=headers)
     assert (status, [it["__name__"] for it in json.loads(body)["data"]]) == (200, ["public"])
+
+
+def test_a_selector_of_a_nightly_job_protects_its_metrics_during_the_day(group, pharos, tmp_path):
+    rules = tmp_path / "rules.yml"
+    rules.write_text("""groups: [{name: g, rules: [{alert: Nightly, expr: 'count({job="backup"}) > 9'}]}]""")
+    server = group.pharos(pharos, ADMIN, *RECORDING, config=f"rule_files: [{rules}]").ready()
+    names = ["of_backup", "of_export", "unread"]
+    # The heartbeat starts the observed period before the night.
+    write(server, series("pharos_usage", [now() - 13 * HOUR], 0.0, pharos_node="earlier"), *(series(name, [now() - 13 * HOUR]) for name in names))
+    write(server, series("of_backup", [now() - 12 * HOUR], job="backup"), series("of_export", [now() - 12 * HOUR], job="export"))
+    write(server, *(series(name, [now()]) for name in names))
+    assert query(server, '{job="export"}') == []
+    eventually("the read is stored", lambda: readers(server) == {"of_backup": ["rule"], "of_export": ["query"]}, 15)
+    assert suggested(pharos, server) == ["unread"]
+    refused = push(pharos, server, "drop: [{tenant: anonymous, metrics: [of_backup]}]")
+    assert refused.returncode == 1 and "the rule Nightly" in refused.stderr, refused
+    assert push(pharos, server, "drop: [{tenant: anonymous, metrics: [unread]}]").returncode == 0

@@ -177,3 +177,13 @@ def test_a_selector_of_a_nightly_job_protects_its_metrics_during_the_day(group, 
     refused = push(pharos, server, "drop: [{tenant: anonymous, metrics: [of_backup]}]")
     assert refused.returncode == 1 and "the rule Nightly" in refused.stderr, refused
     assert push(pharos, server, "drop: [{tenant: anonymous, metrics: [unread]}]").returncode == 0
+
+
+def test_the_report_says_why_it_has_observed_little_or_nothing(group, pharos):
+    server = group.pharos(pharos, *RECORDING).ready()
+    [problem] = server.data("/api/v1/status/usage")["problems"]
+    assert "--query.usage-interval" in problem and "--query.record-usage" not in problem
+    write(server, series("monthly", [now()]))
+    eventually("the metric is suggested", lambda: suggested(pharos, server) == ["monthly"], 15)
+    done = run(pharos, "usage", "suggest", "--since=30d", f"--url={url(server)}")
+    assert "of the last 30d were observed" in done.stderr and "of the last 30d were observed" in done.stdout, done

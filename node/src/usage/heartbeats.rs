@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use pharos_model::duration::format_ms;
 use pharos_model::time::rfc3339;
 use pharos_model::{Sample, TimestampMs};
 
@@ -30,11 +31,28 @@ impl Heartbeats {
         times().min().zip(times().max())
     }
 
-    /// Returns the reasons why reads may be missing. A silence of more than `silence_max_ms` is a gap.
-    pub(super) fn problems(&self, members: &[Member], now_ms: TimestampMs, silence_max_ms: i64) -> Vec<String> {
-        let Some((from_ms, _)) = self.period() else {
-            return vec!["no reads have been recorded in this period: all nodes need --query.record-usage".to_owned()];
+    /// Explains it if less than three quarters of the last `since_ms` were observed. `is_recording` is about this node.
+    pub(super) fn shortfall(&self, since_ms: i64, is_recording: bool) -> Option<String> {
+        let Some((from_ms, to_ms)) = self.period() else {
+            let reason = if is_recording {
+                "nodes store them a minute after their start and then every --query.usage-interval, in tenants with \
+                 active series"
+            } else {
+                "all nodes need --query.record-usage"
+            };
+            return Some(format!("no reads have been stored in this period: {reason}"));
         };
+        (to_ms - from_ms < since_ms / 4 * 3).then(|| {
+            let (observed, wanted) = (format_ms((to_ms - from_ms) / 1000 * 1000), format_ms(since_ms));
+            format!(
+                "only {observed} of the last {wanted} were observed, so a metric that is read less often looks unused"
+            )
+        })
+    }
+
+    /// Returns the reasons why reads in the period may be missing. A silence of more than `silence_max_ms` is a gap.
+    pub(super) fn problems(&self, members: &[Member], now_ms: TimestampMs, silence_max_ms: i64) -> Vec<String> {
+        let Some((from_ms, _)) = self.period() else { return Vec::new() };
         let has = |sample: &Sample, bit: u8| (sample.value as u8) & bit != 0;
         let mut problems = Vec::new();
         for (node, samples) in &self.0 {
@@ -107,6 +125,20 @@ mod tests {
             Heartbeats(BTreeMap::from([("c".to_owned(), beats)])).problems(&[], 100, 50).len()
         };
         assert_eq!([FIRST, LAST].map(of_removed), [1, 0]);
-        assert!(Heartbeats::default().problems(&[], 0, 50)[0].contains("--query.record-usage"));
+    }
+
+    #[test]
+    fn a_period_that_is_far_too_short_is_reported() {
+        let beats = [0, 45_000].map(|ts| Sample { ts, value: 0.0 });
+        let heartbeats = Heartbeats(BTreeMap::from([("a".to_owned(), beats.to_vec())]));
+        assert_eq!(heartbeats.shortfall(60_000, true), None);
+        assert!(heartbeats.shortfall(120_000, true).unwrap().starts_with("only 45s of the last 2m were observed"));
+    }
+
+    #[test]
+    fn only_a_node_without_the_flag_asks_for_it() {
+        let asks =
+            |is_recording: bool| Heartbeats::default().shortfall(1000, is_recording).unwrap().contains("record-usage");
+        assert_eq!([false, true].map(asks), [true, false]);
     }
 }

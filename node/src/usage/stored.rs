@@ -53,7 +53,9 @@ impl Stored {
         let heartbeats = series.into_iter().map(|it| (it.labels.get_or_empty(NODE_LABEL).to_owned(), it.samples));
         let heartbeats = Heartbeats(heartbeats.collect());
         let silence_max = app.flags.query_usage_interval.saturating_mul(SILENT_INTERVALS_MAX);
-        let mut problems = heartbeats.problems(&members(app), now_ms, silence_max.as_millis() as i64 + RESTART_MS);
+        let mut problems: Vec<String> =
+            heartbeats.shortfall(since_ms, app.reads.recorder.is_some()).into_iter().collect();
+        problems.extend(heartbeats.problems(&members(app), now_ms, silence_max.as_millis() as i64 + RESTART_MS));
         problems.extend(of_nodes.warnings.into_iter().chain(reads.warnings));
         let mut uses = BTreeMap::<Target, Use>::new();
         for element in elements {

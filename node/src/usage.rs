@@ -7,6 +7,7 @@ mod pending;
 mod preview;
 mod recorder;
 mod report;
+mod series_bound;
 mod standing_readers;
 mod stored;
 

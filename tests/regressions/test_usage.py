@@ -5,6 +5,7 @@ import json
 import signal
 from urllib.parse import urlencode
 
+import pytest
 from mocks import Response, mock_fixture  # noqa: F401
 from nodes import cluster, log_of, owner_of, start_with, store_flag, store_of, wait_until_shipped
 from samples import ADMIN, HOUR, ONE_PARTITION, compressed, metric, now, output, push_document, query, run, sample_fields, series, total, url, write
@@ -187,3 +188,21 @@ def test_the_report_says_why_it_has_observed_little_or_nothing(group, pharos):
     eventually("the metric is suggested", lambda: suggested(pharos, server) == ["monthly"], 15)
     done = run(pharos, "usage", "suggest", "--since=30d", f"--url={url(server)}")
     assert "of the last 30d were observed" in done.stderr and "of the last 30d were observed" in done.stdout, done
+
+
+def states(server, since):
+    return {it["name"]: it["state"] for it in server.data("/api/v1/status/usage", since=since)["metrics"]}
+
+
+@pytest.mark.parametrize("limit", ["max_global_series_per_user", "series_limit"])
+def test_a_reader_of_many_names_neither_stops_writes_nor_hides_a_read(group, pharos, limit):
+    server = group.pharos(pharos, ADMIN, *RECORDING).ready()
+    push_document(server, "limits.yml", f"default: {{{limit}: 100}}")
+    write(server, series("wanted", [now()]), series("unread", [now()]))
+    eventually("reads are recorded", lambda: states(server, "1h")["unread"] == "unused", 15)
+    query(server, '{__name__=~"' + "|".join(f"absent_{number}" for number in range(200)) + '|wanted"}')
+    eventually("reads are left out", lambda: "could not record all reads" in str(server.data("/api/v1/status/usage")["problems"]), 15)
+    write(server, *(series("more", [now()], number=str(number)) for number in range(85)))
+    assert states(server, "1h")["wanted"] in ("used", "unknown") and suggested(pharos, server) == []
+    assert metric(server, "pharos_usage_lost_reads_total") >= 100
+    eventually("a later period is complete", lambda: states(server, "3s")["unread"] == "unused", 15)

@@ -31,6 +31,11 @@ impl Heartbeats {
         times().min().zip(times().max())
     }
 
+    /// Returns whether a node has left out reads.
+    pub(super) fn have_loss(&self) -> bool {
+        self.0.values().flatten().any(|sample| has(sample, LOST))
+    }
+
     /// Explains it if less than three quarters of the last `since_ms` were observed. `is_recording` is about this node.
     pub(super) fn shortfall(&self, since_ms: i64, is_recording: bool) -> Option<String> {
         let Some((from_ms, to_ms)) = self.period() else {
@@ -53,12 +58,14 @@ impl Heartbeats {
     /// Returns the reasons why reads in the period may be missing. A silence of more than `silence_max_ms` is a gap.
     pub(super) fn problems(&self, members: &[Member], now_ms: TimestampMs, silence_max_ms: i64) -> Vec<String> {
         let Some((from_ms, _)) = self.period() else { return Vec::new() };
-        let has = |sample: &Sample, bit: u8| (sample.value as u8) & bit != 0;
         let mut problems = Vec::new();
         for (node, samples) in &self.0 {
             let pairs = || samples.iter().zip(samples.iter().skip(1));
             if let Some(sample) = samples.iter().rfind(|sample| has(sample, LOST)) {
-                problems.push(format!("node {node} could not record all reads before {}", rfc3339(sample.ts)));
+                let time = rfc3339(sample.ts);
+                problems.push(format!(
+                    "node {node} could not record all reads before {time}, so only a later period shows unused metrics"
+                ));
             }
             let restarted = pairs().rfind(|(last, next)| has(next, FIRST) && !has(last, LAST)).map(|(last, _)| last);
             let removed = samples.last().filter(|last| !has(last, LAST) && members.iter().all(|it| it.id != *node));
@@ -86,6 +93,10 @@ impl Heartbeats {
         }
         problems
     }
+}
+
+fn has(heartbeat: &Sample, bit: u8) -> bool {
+    (heartbeat.value as u8) & bit != 0
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use pharos_memory::Account;
 use pharos_model::labels::METRIC_NAME;
-use pharos_model::{Matcher, ReadScope, StringList, TenantId, TimeRange, TimestampMs};
+use pharos_model::{LabelSet, Matcher, ReadScope, StringList, TenantId, TimeRange, TimestampMs};
 use pharos_query::QueryError;
 
 use crate::{App, IndexRequest, look_up};
@@ -32,6 +32,15 @@ impl<'a> Index<'a> {
     pub(super) fn names(self, selector: Vec<Matcher>) -> BoxFuture<'a, Result<StringList, QueryError>> {
         async move {
             let find = |memory| self.app.node.label_values(METRIC_NAME, self.request(&selector, memory));
+            Ok(look_up(self.app, self.tenant, find).await?.0)
+        }
+        .boxed()
+    }
+
+    /// Returns the matching series, sorted.
+    pub(super) fn series(self, selector: Vec<Matcher>) -> BoxFuture<'a, Result<Vec<LabelSet>, QueryError>> {
+        async move {
+            let find = |memory| self.app.node.series(self.request(&selector, memory));
             Ok(look_up(self.app, self.tenant, find).await?.0)
         }
         .boxed()

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use pharos_append::{FreshSample, RejectReason, SampleBatch, Sink};
 use pharos_model::labels::{METRIC_NAME, USAGE_METRIC};
 use pharos_model::supervisor::Need;
-use pharos_model::{LabelSet, Matcher, ReadScope, Sample, TenantId, TimestampMs, metrics};
+use pharos_model::{LabelSet, Matcher, ReadScope, Sample, TenantId, TimeRange, TimestampMs, metrics};
 use pharos_query::engine::Reader;
 use prometheus::{IntCounter, IntGauge, Registry};
 use tokio::time::{sleep, timeout};
@@ -21,6 +21,7 @@ use tracing::warn;
 use super::heartbeats::{FIRST, LAST, LOST, NODE_LABEL};
 use super::index::Index;
 use super::pending::{Pending, Target, TenantReads};
+use super::series_bound::{WINDOW_MS, remove_excess, series_max};
 use crate::App;
 
 /// The number of tenants whose reads are stored at once.
@@ -49,7 +50,7 @@ impl Recorder {
         let lost = metrics::counter(
             registry,
             "pharos_usage_lost_reads_total",
-            "Reads that the usage report lacks, because they were too long or too many different ones were waiting.",
+            "Reads that the usage report lacks, because they were too long, or too many different ones were waiting or stored.",
         )?;
         Ok(Self { pending: Mutex::default(), heartbeats_ms: Mutex::default(), waiting_bytes, lost })
     }
@@ -67,7 +68,7 @@ impl Recorder {
         }
     }
 
-    /// Stores the reads and a heartbeat with these bits in each tenant. What fails waits for the next time.
+    /// Stores the reads and a heartbeat with these bits in each tenant. After an error, they wait for the next time.
     async fn store(&self, app: &App, bits: u8) {
         let usage = Box::pin(app.node.usage().collect(None)).await;
         if usage.has_all_series {
@@ -86,7 +87,7 @@ impl Recorder {
             errors.extend(results.into_iter().filter_map(Result::err));
         }
         if let Some(err) = errors.first() {
-            warn!(tenants = errors.len(), %err, "cannot store the reads for the usage report yet");
+            warn!(tenants = errors.len(), %err, "cannot store all reads for the usage report");
         }
         self.waiting_bytes.set(self.pending.lock().bytes as i64);
     }
@@ -96,40 +97,48 @@ impl Recorder {
         if names.iter().all(|name| name == USAGE_METRIC) || app.node.meta().deletions().is_deleting(tenant.as_str()) {
             return Ok(());
         }
+        let range = TimeRange::new(app.clock.now_ms() - WINDOW_MS, TimestampMs::MAX);
+        let existing = Index { app, tenant, range }.series(vec![Matcher::equal(METRIC_NAME, USAGE_METRIC)]);
+        let existing = existing.await.map_err(|error| error.to_string())?;
         let (now_ms, previous_ms) = (app.clock.now_ms(), self.heartbeats_ms.lock().get(tenant).copied());
         let (reads, node_lost_ms) = {
             let pending = self.pending.lock();
             (pending.of(tenant), pending.lost_ms)
         };
+        let mut fresh = samples(&reads, now_ms);
+        let excess = remove_excess(&mut fresh, &existing, series_max(app.node.router().partition_series_limit(tenant)));
         if previous_ms.is_none() {
             bits |= FIRST;
         }
-        if reads.lost_ms.is_some() || (node_lost_ms.is_some() && node_lost_ms >= previous_ms) {
+        if excess > 0 || reads.lost_ms.is_some() || (node_lost_ms.is_some() && node_lost_ms >= previous_ms) {
             bits |= LOST;
         }
-        let fresh = samples(&reads, &app.node.id().to_string(), bits, now_ms);
+        // The heartbeat comes first, so that it is the last series that a limit refuses.
+        fresh.insert(0, heartbeat(&app.node.id().to_string(), bits, now_ms));
         // The nodes write the same series, each by its own clock.
         let batch = SampleBatch { tenant: tenant.clone(), fresh, may_be_any_age: true, ..SampleBatch::default() };
         let outcome = app.node.router().append(Arc::new(batch)).await.map_err(|error| error.to_string())?;
         self.heartbeats_ms.lock().insert(tenant.clone(), now_ms);
         // A duplicate means that another node has stored the same read.
-        match outcome.rejected.iter().find(|(_, reason)| *reason != RejectReason::DuplicateTimestamp) {
-            Some((_, reason)) => {
-                self.pending.lock().note_loss(tenant, now_ms);
-                Err(format!("tenant {tenant}: {reason}"))
-            }
-            None => {
-                self.pending.lock().remove(tenant, &reads);
-                Ok(())
-            }
-        }
+        let refused: Vec<_> =
+            outcome.rejected.iter().filter(|(_, reason)| *reason != RejectReason::DuplicateTimestamp).collect();
+        self.lost.inc_by((excess + refused.len()) as u64);
+        // Refused reads are given up, because their retries would make every later period incomplete.
+        let mut pending = self.pending.lock();
+        pending.remove(tenant, &reads);
+        let Some((_, reason)) = refused.first() else { return Ok(()) };
+        pending.note_loss(tenant, now_ms);
+        Err(format!("tenant {tenant}: {reason}"))
     }
 }
 
-/// The heartbeat comes first, so that it is the last series that a limit refuses.
-fn samples(reads: &TenantReads, node: &str, bits: u8, ts: TimestampMs) -> Vec<FreshSample> {
+fn heartbeat(node: &str, bits: u8, ts: TimestampMs) -> FreshSample {
     let labels = LabelSet::from_pairs([(METRIC_NAME, USAGE_METRIC), (NODE_LABEL, node)]);
-    let mut samples = vec![FreshSample { labels, sample: Sample { ts, value: f64::from(bits) } }];
+    FreshSample { labels, sample: Sample { ts, value: f64::from(bits) } }
+}
+
+fn samples(reads: &TenantReads, ts: TimestampMs) -> Vec<FreshSample> {
+    let mut samples = Vec::new();
     for ((target, reader), last_ms) in &reads.last_ms {
         let labels = LabelSet::from_pairs([(METRIC_NAME, USAGE_METRIC), ("reader", reader.as_str()), target.label()]);
         samples.push(FreshSample { labels, sample: Sample { ts, value: *last_ms as f64 / 1000.0 } });

@@ -44,6 +44,9 @@ pub struct UsageReport {
     to_ms: Option<TimestampMs>,
     /// Why reads may be missing. Without any, the report is complete.
     problems: Vec<String>,
+    /// Whether reads are known to be missing. No metric is then called unused.
+    #[serde(skip)]
+    lacks_reads: bool,
     series: u64,
     unused_series: u64,
     /// The largest first.
@@ -74,6 +77,8 @@ enum State {
     Exempt,
     /// It is not read, but younger than the observed period.
     New,
+    /// It may be what one of the missing reads asked for.
+    Unknown,
     Unused,
 }
 
@@ -98,14 +103,15 @@ impl App {
     pub fn usage_report<'a>(&'a self, request: &'a UsageRequest) -> BoxFuture<'a, Result<UsageReport, QueryError>> {
         async move {
             let index = Index::of_active_series(self, &request.tenant);
-            let Stored { period, problems, mut uses } = Stored::read(self, &request.tenant, request.since_ms).await?;
+            let Stored { period, problems, lacks_reads, mut uses } =
+                Stored::read(self, &request.tenant, request.since_ms).await?;
             let rules = rule_reads(self, &request.tenant).await;
             for target in rules.iter().flat_map(|read| Target::of(&read.selector)) {
                 uses.entry(target).or_default().readers.insert("rule".to_owned());
             }
             let (from_ms, to_ms) = period.unzip();
             let tenant = request.tenant.to_string();
-            let mut report = UsageReport { tenant, from_ms, to_ms, problems, ..UsageReport::default() };
+            let mut report = UsageReport { tenant, from_ms, to_ms, problems, lacks_reads, ..UsageReport::default() };
             // A selector may match only the series of a job that is not running now.
             let range = TimeRange::new(from_ms.unwrap_or(TimestampMs::MAX).min(index.range.start_ms), TimestampMs::MAX);
             let by_name = report.resolve(Index { range, ..index }, uses, &request.ignored).await?;
@@ -155,6 +161,7 @@ impl UsageReport {
             }
         }
         if unresolved > 0 {
+            self.lacks_reads = true;
             self.problems.push(format!("{unresolved} selectors without a metric name were not looked up"));
         }
         self.selectors.sort_by_key(|it| Reverse(it.metrics));
@@ -193,10 +200,12 @@ impl UsageReport {
                 State::Used
             } else if is_exempt {
                 State::Exempt
-            } else if old.contains(&name) {
-                State::Unused
-            } else {
+            } else if !old.contains(&name) {
                 State::New
+            } else if self.lacks_reads {
+                State::Unknown
+            } else {
+                State::Unused
             };
             self.series += series;
             self.unused_series += if state == State::Unused { series } else { 0 };

@@ -21,6 +21,8 @@ pub(super) struct Stored {
     pub period: Option<(TimestampMs, TimestampMs)>,
     /// Why reads may be missing.
     pub problems: Vec<String>,
+    /// Whether reads are known to be missing.
+    pub lacks_reads: bool,
     pub uses: BTreeMap<Target, Use>,
 }
 
@@ -68,7 +70,7 @@ impl Stored {
             let last_read_ms = Some((seconds * 1000.0).round() as TimestampMs);
             uses.entry(target).or_default().add(&Use { last_read_ms, readers: BTreeSet::from([label("reader")]) });
         }
-        Ok(Self { period: heartbeats.period(), problems, uses })
+        Ok(Self { period: heartbeats.period(), problems, lacks_reads: heartbeats.have_loss(), uses })
     }
 }
 

@@ -137,6 +137,11 @@ impl WriteRouter {
         self.views.store(Arc::new(views));
     }
 
+    /// Returns the number of series that a tenant may have in each partition, which is `u32::MAX` without a limit.
+    pub fn partition_series_limit(&self, tenant: &TenantId) -> u32 {
+        self.limits.load().of(tenant)
+    }
+
     /// Frees the place of a deleted tenant among the node's tenants, unless it has written again, and forgets its rates.
     pub fn forget_tenant(&self, tenant: &TenantId) {
         let has_samples =

@@ -9,6 +9,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use pharos_model::TenantId;
+use pharos_model::labels::USAGE_METRIC;
 use serde::{Deserialize, Serialize};
 
 /// An older count admits nothing, so grants need to be remembered only for this long after their end.
@@ -154,6 +155,15 @@ impl Counts {
     pub fn add(&mut self, other: &Self) {
         self.series += other.series;
         other.metrics.iter().for_each(|(metric, series)| self.add_to_metric(metric, *series));
+    }
+
+    /// Returns the number of series that new ones of these metrics share the tenant's limit with. The usage series are
+    /// counted apart from the others, because whoever may read creates them. They are not exempt, because whoever may
+    /// write can use their name.
+    pub(crate) fn competing_with<'a>(&self, metrics: impl Iterator<Item = &'a str>) -> u64 {
+        let of_usage = self.of(USAGE_METRIC);
+        let of_others = self.series.saturating_sub(of_usage);
+        metrics.map(|metric| if metric == USAGE_METRIC { of_usage } else { of_others }).max().unwrap_or(of_others)
     }
 
     fn add_to_metric(&mut self, metric: &str, series: u64) {

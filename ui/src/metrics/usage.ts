@@ -1,7 +1,7 @@
 /** The usage report of a tenant, as `status/usage` returns it. */
 import { fits } from "../lib/filter";
 
-export type State = "unused" | "new" | "used" | "exempt" | "dropped";
+export type State = "unused" | "new" | "unknown" | "used" | "exempt" | "dropped";
 
 export interface MetricUsage {
   name: string;

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use pharos_append::SampleBatch;
+use pharos_model::labels::USAGE_METRIC;
 use pharos_model::{Clock, TenantId};
 use pharos_watch::Latest;
 
@@ -41,11 +42,14 @@ impl WriteRouter {
         series: &[Candidate],
         limits: GlobalLimits,
     ) -> Usage {
-        let metrics = if limits.series_per_metric.is_some() { metric_names(batch, series) } else { Vec::new() };
+        let mut metrics = if limits.series_per_metric.is_some() { metric_names(batch, series) } else { Vec::new() };
+        metrics.push(USAGE_METRIC.to_owned());
         let nodes = self.cluster.meta().topology().latest().current_members().count() as u64;
         let partitions = routing.newest_layout().partitions().collect();
         let counted_at = self.clock.monotonic();
-        Usage { limits, counts: guard.count_series(&batch.tenant, partitions, &metrics).await, counted_at, nodes }
+        let mut counts = guard.count_series(&batch.tenant, partitions, &metrics).await;
+        counts.series = counts.competing_with(series.iter().map(|series| series.metric(batch)));
+        Usage { limits, counts, counted_at, nodes }
     }
 
     /// Returns whether all `series` would be admitted now, even if all of them were new.

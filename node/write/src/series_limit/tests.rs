@@ -46,3 +46,11 @@ fn each_metric_is_judged_by_its_own_count() {
     let (verdicts, _) = Ledger::default().decide(&TenantId::anonymous(), &usage, series, SECOND);
     assert_eq!(verdicts, [Refuse, Admit, Wait, Wait]);
 }
+
+#[test]
+fn usage_series_and_the_others_take_no_room_from_each_other() {
+    let counts = Counts { series: 100, metrics: BTreeMap::from([(USAGE_METRIC.to_owned(), 70)]) };
+    assert_eq!(counts.competing_with(["a", "b"].into_iter()), 30);
+    assert_eq!(counts.competing_with([USAGE_METRIC].into_iter()), 70);
+    assert_eq!(counts.competing_with(["a", USAGE_METRIC].into_iter()), 70);
+}

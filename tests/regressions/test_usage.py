@@ -206,3 +206,11 @@ def test_a_reader_of_many_names_neither_stops_writes_nor_hides_a_read(group, pha
     assert states(server, "1h")["wanted"] in ("used", "unknown") and suggested(pharos, server) == []
     assert metric(server, "pharos_usage_lost_reads_total") >= 100
     eventually("a later period is complete", lambda: states(server, "3s")["unread"] == "unused", 15)
+
+
+def test_the_report_estimates_the_memory_of_each_metric(group, pharos):
+    server = group.pharos(pharos, ONE_PARTITION).ready()
+    write(server, series("small", [now()]), *(series("large", [now()], number=str(number)) for number in range(1000)))
+    large, small = (it["memoryBytes"] for it in server.data("/api/v1/status/usage")["metrics"])
+    assert large == 1000 * small
+    eventually("the estimate is near the charge", lambda: large <= metric(server, "pharos_memory_head_bytes") < 2 * large, 10)

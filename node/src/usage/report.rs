@@ -60,9 +60,12 @@ pub struct UsageReport {
 }
 
 #[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
 struct MetricUsage {
     name: String,
     series: u64,
+    /// An estimate for one replica, from the mean of the tenant's series on this node.
+    memory_bytes: Option<u64>,
     state: State,
     #[serde(flatten)]
     used: Use,
@@ -123,7 +126,8 @@ impl App {
                 old.extend(names.iter().map(str::to_owned));
             }
             let counts = index.counts(METRIC_NAME, Vec::new()).await?;
-            report.list_metrics(index, counts, by_name, &old);
+            let bytes_per_series = self.node.usage().bytes_per_series(&request.tenant).await;
+            report.list_metrics(index, counts, by_name, &old, bytes_per_series);
             if let Some(label) = &request.by {
                 report.count_by(index, label).await?;
             }
@@ -175,6 +179,7 @@ impl UsageReport {
         mut counts: HashMap<String, u64>,
         mut by_name: BTreeMap<String, Use>,
         old: &BTreeSet<String>,
+        bytes_per_series: Option<u64>,
     ) {
         let (drops, recorded) = (app.node.drop_rules().of(tenant).unwrap_or_default(), recorded_names(app, tenant));
         for rule in drops.rules() {
@@ -209,7 +214,8 @@ impl UsageReport {
             };
             self.series += series;
             self.unused_series += if state == State::Unused { series } else { 0 };
-            self.metrics.push(MetricUsage { name, series, state, used });
+            let memory_bytes = bytes_per_series.map(|bytes| bytes * series);
+            self.metrics.push(MetricUsage { name, series, memory_bytes, state, used });
         }
         self.metrics.sort_by(|a, b| b.series.cmp(&a.series).then_with(|| a.name.cmp(&b.name)));
     }

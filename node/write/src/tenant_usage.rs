@@ -103,6 +103,17 @@ impl UsageSource {
         ClusterUsage { tenants: merged, has_all_series: missing == 0, warnings }
     }
 
+    /// Returns the mean charge for a series of the tenant in this node's heads, if they have any.
+    pub async fn bytes_per_series(&self, tenant: &TenantId) -> Option<u64> {
+        let (stores, tenant) = (self.local.stores.all(), tenant.clone());
+        off_thread(move || {
+            let charges = stores.iter().filter_map(|(_, store)| store.series_charge(&tenant));
+            let (bytes, series) = charges.fold((0_u64, 0_u64), |sum, charge| (sum.0 + charge.0, sum.1 + charge.1));
+            bytes.checked_div(series)
+        })
+        .await
+    }
+
     pub(crate) fn serve_peers(&self, handlers: &Handlers) {
         handlers.serve_download(self, |usage, UsageRequest(only)| async move { Ok(usage.report(only).await) });
     }

@@ -13,7 +13,7 @@ use serde_json::Value;
 use super::client::{Client, connection_args};
 use super::fields::{items, text};
 use super::output::{self, Output};
-use super::table::{plain, right, shown, time};
+use super::table::{bytes, plain, right, shown, time};
 use super::{duration, eprint_line};
 
 /// Timeout of a request. It is long because the node makes many lookups.
@@ -106,17 +106,18 @@ fn problems(report: &Value) -> Vec<String> {
 }
 
 fn metrics_table(report: &Value, limit: usize) -> String {
-    let mut table = plain(&["metric", "series", "state", "last read", "readers"]);
+    let mut table = plain(&["metric", "series", "memory", "state", "last read", "readers"]);
     for metric in items(&report["metrics"]).iter().take(limit) {
         table.add_row([
             text(&metric["name"]).to_owned(),
             metric["series"].to_string(),
+            metric["memoryBytes"].as_u64().map_or_else(|| "-".to_owned(), bytes),
             text(&metric["state"]).to_owned(),
             metric["lastReadMs"].as_i64().map_or_else(|| "-".to_owned(), time),
             items(&metric["readers"]).iter().map(text).collect::<Vec<_>>().join(", "),
         ]);
     }
-    right(&mut table, &[1]);
+    right(&mut table, &[1, 2]);
     shown(&table)
 }
 

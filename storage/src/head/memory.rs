@@ -28,7 +28,7 @@ impl Head {
     }
 
     /// Returns the part of the charge that individual series account for.
-    pub(super) fn series_charged_bytes(&self) -> u64 {
+    pub(crate) fn series_charged_bytes(&self) -> u64 {
         (self.index.len() * SERIES_BYTES + self.histograms.len() * HISTOGRAM_BYTES + self.index.charged_bytes()) as u64
     }
 

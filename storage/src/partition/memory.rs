@@ -81,6 +81,14 @@ impl Partition {
         Some(allocated.saturating_sub(self.charged_bytes()))
     }
 
+    /// Returns the charge for the series of a tenant's head and their number, or `None` if it has no head here or the
+    /// partition is busy.
+    pub fn series_charge(&self, tenant: &TenantId) -> Option<(u64, u64)> {
+        let state = self.state.try_read_for(LOCK_WAIT_MAX)?;
+        let head = state.head(tenant)?;
+        Some((head.series_charged_bytes(), head.index().len() as u64))
+    }
+
     /// Returns the growth since the previous call.
     pub fn take_growth(&self) -> Growth {
         std::mem::take(&mut *self.growth.lock())

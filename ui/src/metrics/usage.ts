@@ -6,6 +6,8 @@ export type State = "unused" | "new" | "unknown" | "used" | "exempt" | "dropped"
 export interface MetricUsage {
   name: string;
   series: number;
+  /** An estimate for one replica. It is `null` if the node has no series of the tenant. */
+  memoryBytes: number | null;
   state: State;
   /** It is `null` also for a metric that only the configuration reads. */
   lastReadMs: number | null;

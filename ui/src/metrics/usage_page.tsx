@@ -3,7 +3,7 @@ import { useMemo } from "preact/hooks";
 import { get } from "../api/client";
 import { useRequested } from "../api/requested";
 import { formatElapsed } from "../lib/duration";
-import { count, many } from "../lib/numbers";
+import { bytes, count, many } from "../lib/numbers";
 import { useSetting } from "../lib/setting";
 import { ago } from "../lib/time";
 import { useFirst } from "../parts/more";
@@ -89,7 +89,7 @@ function Metrics({ report }: { report: Report }) {
       </select></label>
     </div>
     {found.length ? <table class="stacked">
-      <thead><tr><th>Metric</th><th class="value">Series</th><th>State</th><th>Last read</th><th>Readers</th></tr></thead>
+      <thead><tr><th>Metric</th><th class="value">Series</th><th class="value" title="An estimate for one replica">Memory</th><th>State</th><th>Last read</th><th>Readers</th></tr></thead>
       <tbody>{shown.map((metric) => <Row key={metric.name} metric={metric} />)}</tbody>
     </table> : <Empty title={report.metrics.length ? "No matching metrics" : "No active series"} />}
     {more}
@@ -97,10 +97,11 @@ function Metrics({ report }: { report: Report }) {
 }
 
 /** The name is no link, because the graph on the page of a metric would count as a read of it. */
-function Row({ metric: { name, series, state, lastReadMs, readers } }: { metric: MetricUsage }) {
+function Row({ metric: { name, series, memoryBytes, state, lastReadMs, readers } }: { metric: MetricUsage }) {
   return <tr>
     <td class="mono expression">{name}</td>
     <td class="value" data-head="Series">{count(series)}</td>
+    <td class="value" data-head="Memory">{memoryBytes === null ? "–" : bytes(memoryBytes, 2)}</td>
     <td data-head="State" title={MEANINGS[state]}><Pill tone={state === "unused" ? "warn" : state === "used" ? "good" : "quiet"}>{state}</Pill></td>
     <td data-head="Last read">{lastReadMs === null ? "–" : ago(new Date(lastReadMs).toISOString())}</td>
     <td data-head="Readers">{readers.join(", ") || "–"}</td>

@@ -176,3 +176,8 @@ def mount(template, secrets, root):
                 for item in source["secret"].get("items", [{"key": key, "path": key} for key in secret]):
                     (folder / item["path"]).write_text(secret[item["key"]])
     return f"{root}/"
+
+
+def test_reads_are_recorded_only_on_request(render):
+    for values, expected in [({}, False), ({"recordUsage": True}, True)]:
+        assert ("--query.record-usage" in pod(render(**values))["spec"]["containers"][0]["args"]) == expected

@@ -91,6 +91,9 @@ web:
     # Set this if a public authority has signed the certificate. The Secret then needs no ca.crt.
     publicCa: false
 
+# Record which metrics are read, for `pharos usage`. This adds the metric pharos_usage to each tenant.
+recordUsage: false
+
 # Additional flags for `pharos server`.
 extraArgs: []
 # Additional environment variables, such as AWS_ENDPOINT_URL_S3 or HTTPS_PROXY.

@@ -143,6 +143,9 @@ spec:
             - --kubernetes.kubelet-service=
             {{- end }}
             {{- end }}
+            {{- if .Values.recordUsage }}
+            - --query.record-usage
+            {{- end }}
             {{- range .Values.extraArgs }}
             - {{ . | quote }}
             {{- end }}

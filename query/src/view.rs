@@ -60,6 +60,7 @@ pub struct View {
     pub cluster: String,
     /// The label whose value is the name of a series' source.
     pub label: String,
+    /// It is empty only if a restore has lost the view's definition.
     pub sources: Vec<ViewSource>,
 }
 
@@ -116,6 +117,15 @@ pub enum SourceError {
 }
 
 impl View {
+    /// Fails if the view has no definition, because an empty result would resolve alerts.
+    pub fn check_defined(&self) -> Result<(), QueryError> {
+        if !self.sources.is_empty() {
+            return Ok(());
+        }
+        let text = format!("the sources of view {} were not in the backup: push views.yml again", self.name);
+        Err(QueryError::SourceUnavailable(text))
+    }
+
     /// Returns the sources that are this tenant of the view's own cluster.
     pub fn sources_of(&self, tenant: &TenantId) -> Vec<SourceScope<'_>> {
         let own = self.sources.iter().filter(|source| matches!(&source.backend, Backend::Tenant(it) if it == tenant));

@@ -14,6 +14,7 @@ from urllib.parse import urlencode
 
 import pytest
 from mocks import Response, as_json, mock_fixture  # noqa: F401
+from nodes import owner_of, start_with, store_flag, store_of, wipe
 from samples import ADMIN, MINUTE, ONE_PARTITION, compressed, label_fields, now, push_document, run, series, url, write
 from servers import WRITE_HEADERS, eventually, free_port
 from wire import field, varint
@@ -211,6 +212,28 @@ def test_a_rule_keeps_its_alert_while_a_source_is_down(group, pharos, mock):
     region.fault = "down"
     eventually("the source is reported", lambda: b"PharosViewSourceDown" in server.ask("GET", "/api/v2/alerts")[1], 30)
     assert states() == [("firing", "err")]
+
+
+def test_after_a_restore_without_its_document_a_view_fails_until_that_is_pushed(group, pharos):
+    """It passed for a tenant without series, so its rules succeeded and resolved their alerts."""
+    server = group.pharos(pharos, ADMIN, ONE_PARTITION, store_flag(group), "--web.enable-mimir-api").ready()
+    define(server, eu={"tenant": "anonymous"})
+    push_document(server, "limits.yml", "tenants: {ops: {ruler_tenant_federation_enabled: true, ruler_min_rule_evaluation_interval: 1s}}")
+    ops, rules = {"X-Scope-OrgID": "ops"}, [{"alert": "Overheated", "expr": "sum(temperature) > 50"}]
+    uploaded = json.dumps({"name": "g", "interval": "1s", "source_tenants": ["global"], "rules": rules}).encode()
+    eventually("the group is accepted", lambda: server.ask("POST", "/mimir/prometheus/config/v1/rules/n", uploaded, ops)[0] == 202, 10)
+    eventually("the group is backed up", lambda: any("Overheated" in path.read_text() for path in store_of(group).glob("state/*.jsonl")), 10)
+    wipe(server)
+    start_with(server, f"--object-store.restore-from={owner_of(store_of(group))}", "--object-store.restore-force").ready()
+
+    for path, parameters in [("query", {"query": "temperature"}), ("labels", {})]:
+        status, response = get(server, path, partial_response="true", **parameters)
+        assert (status, "push views.yml again" in response.get("error", "")) == (503, True)
+    eventually("the rule fails", lambda: b"push views.yml again" in server.ask("GET", "/mimir/prometheus/api/v1/rules", headers=ops)[1], 15)
+    document = "/api/v1/config/documents/views.yml?expected=1"
+    assert server.ask("PUT", document, b"")[0] == 400
+    assert server.ask("PUT", document, b"views: {global: {label: region, sources: {eu: {tenant: anonymous}}}}")[0] == 200
+    eventually("the view responds", lambda: get(server, "query", query="temperature")[0] == 200, 5)
 
 
 def test_blocked_queries_and_drop_rules_apply_through_a_view(group, pharos):

@@ -6,6 +6,7 @@ mod keys;
 mod saved_objects;
 mod saved_state;
 mod saved_tenants;
+mod saved_views;
 
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -108,8 +108,10 @@ fn limits(document: &Value) -> BTreeSet<String> {
 
 /// Without a source, the alerts about its series would be resolved.
 fn view_sources(document: &Value) -> BTreeSet<String> {
-    let mut all = BTreeSet::new();
+    let awaited = items(&document["awaited"]).iter().filter_map(Value::as_str);
+    let mut all: BTreeSet<String> = awaited.map(|name| format!("view {name}")).collect();
     for (name, view) in document["views"].as_object().into_iter().flatten() {
+        all.insert(format!("view {name}"));
         let sources = view["sources"].as_object().into_iter().flatten();
         all.extend(sources.map(|(source, _)| format!("source {source} of view {name}")));
     }

@@ -21,6 +21,8 @@ const TIMEOUT_DEFAULT: Duration = Duration::from_secs(60);
 #[serde(default, deny_unknown_fields)]
 struct File {
     views: BTreeMap<String, ViewConfig>,
+    /// The views whose definitions a restore could not bring back. They have no sources.
+    awaited: Vec<String>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -43,19 +45,27 @@ pub(super) struct SourceConfig {
 
 /// Relative paths are resolved against `dir`.
 pub(super) fn read(text: &str, dir: &Path) -> Result<BTreeMap<TenantId, ViewConfig>, String> {
-    let File { views } = parse::<File>(text).map_err(|error| error.to_string())?.unwrap_or_default();
-    let names: Vec<String> = views.keys().cloned().collect();
+    let File { views, awaited } = parse::<File>(text).map_err(|error| error.to_string())?.unwrap_or_default();
+    let names: Vec<String> = views.keys().chain(&awaited).cloned().collect();
     let mut valid = BTreeMap::new();
+    for name in &awaited {
+        valid.insert(view_name(name)?, ViewConfig { label: String::new(), sources: BTreeMap::new() });
+    }
     for (name, mut view) in views {
-        let tenant = tenant_ids::in_document(&name)?;
-        if tenant == TenantId::anonymous() {
-            return Err(format!("the default tenant {name} cannot be a view"));
-        }
+        let tenant = view_name(&name)?;
         view.validate(&names).map_err(|problem| format!("view {name}: {problem}"))?;
         view.sources.values_mut().for_each(|source| source.http.set_directory(dir));
         valid.insert(tenant, view);
     }
     Ok(valid)
+}
+
+fn view_name(name: &str) -> Result<TenantId, String> {
+    let tenant = tenant_ids::in_document(name)?;
+    if tenant == TenantId::anonymous() {
+        return Err(format!("the default tenant {name} cannot be a view"));
+    }
+    Ok(tenant)
 }
 
 impl ViewConfig {

@@ -75,6 +75,7 @@ impl<'a> ViewLookup<'a> {
             }
             let views = app.views.current().unwrap_or_default();
             let Some(open) = views.get(self.scope.first().as_str()) else { return Ok(None) };
+            open.view.check_defined()?;
             let read_path = open.view.path_after(self.read_path)?;
             let memory = Arc::new(app.memory.account(MemoryKind::Metadata));
             let mut asked = Vec::new();

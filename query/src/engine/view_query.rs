@@ -105,6 +105,7 @@ impl QueryRun<'_> {
 
     /// Returns the plan, without any response yet.
     pub(super) async fn plan_view(&self, view: &Arc<View>, sums: Sums) -> Result<Gathered, QueryError> {
+        view.check_defined()?;
         if self.options.staleness_markers || self.options.overlay.is_some() {
             return Err(QueryError::Execution(format!("view {} has no stored samples to read", view.name)));
         }

@@ -19,6 +19,7 @@ use super::content::Content;
 use super::keys::StateKeys;
 use super::saved_objects::SavedObjects;
 use super::saved_tenants::SavedTenants;
+use super::saved_views::{awaiting_views, view_names};
 use crate::restore_error::RestoreError;
 use crate::retention::unknown_record;
 use crate::retention_rules::{AWAITED_DOCUMENT, RETENTION_DOCUMENT};
@@ -56,6 +57,15 @@ struct SavedDocument {
     version: u64,
     at_ms: TimestampMs,
     content: Content,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    view_names: Vec<String>,
+}
+
+impl SavedDocument {
+    /// Returns a document that a restore adds, which is older than any other version.
+    fn added(text: String) -> Self {
+        Self { version: 1, at_ms: 0, content: Content::Plain(text), view_names: Vec::new() }
+    }
 }
 
 impl SavedState {
@@ -69,12 +79,13 @@ impl SavedState {
         let mut saved = BTreeMap::new();
         for (name, document) in documents.iter() {
             let DocumentVersion { version, at_ms, content, .. } = document.current();
+            let view_names = view_names(name, content);
             let content = if WITHOUT_SECRETS.contains(&name) || content.trim().is_empty() {
                 Content::Plain(content.clone())
             } else {
                 Content::secret(name, content, keys)?
             };
-            saved.insert(name.to_owned(), SavedDocument { version: *version, at_ms: *at_ms, content });
+            saved.insert(name.to_owned(), SavedDocument { version: *version, at_ms: *at_ms, content, view_names });
         }
         Ok(Self {
             cluster: cluster.id.clone(),
@@ -169,15 +180,14 @@ impl SavedState {
     /// Adds the record that an older release has not backed up. Without one, a restored cluster would pass for a new one.
     fn with_retention_record(mut self, keys: &StateKeys) -> Self {
         if self.text(RETENTION_RECORD_DOCUMENT, keys).is_none() {
-            let record = SavedDocument { version: 1, at_ms: 0, content: Content::Plain(unknown_record()) };
-            self.documents.insert(RETENTION_RECORD_DOCUMENT.to_owned(), record);
+            self.documents.insert(RETENTION_RECORD_DOCUMENT.to_owned(), SavedDocument::added(unknown_record()));
         }
         self
     }
 
     fn awaiting(mut self, names: BTreeSet<String>) -> Self {
-        let content = Content::Plain(names.into_iter().map(|name| name + "\n").collect());
-        self.documents.insert(AWAITED_DOCUMENT.to_owned(), SavedDocument { version: 1, at_ms: 0, content });
+        let text = names.into_iter().map(|name| name + "\n").collect();
+        self.documents.insert(AWAITED_DOCUMENT.to_owned(), SavedDocument::added(text));
         self
     }
 
@@ -200,10 +210,11 @@ impl SavedState {
             if current.is_some_and(|current| current.version >= saved.version || current.at_ms >= saved.at_ms) {
                 continue;
             }
-            let Some(text) = self.text(name, keys) else {
+            let text = self.text(name, keys).or_else(|| {
                 warn!(document = name, "a document cannot be restored from the object store: push it again");
-                continue;
-            };
+                awaiting_views(&saved.view_names)
+            });
+            let Some(text) = text else { continue };
             meta.put_document(name, current.map_or(0, |current| current.version), text, saved.at_ms).await?;
             changes += 1;
         }

@@ -183,6 +183,15 @@ def test_a_failed_source_gives_an_error_or_a_flagged_result(group, pharos, mock,
     region.released.set()
 
 
+def test_a_lookup_says_that_a_source_has_applied_its_own_limit(group, pharos, mock):
+    truncated = "results truncated due to limit"
+    source = mock(lambda _: as_json({"status": "success", "data": ["api", "db"], "warnings": [truncated]}))
+    server = group.pharos(pharos, ADMIN, ONE_PARTITION).ready()
+    define(server, us={"urls": [source.url]})
+    for limit, warning in [(0, f"{truncated} (source us)"), (5, f"{truncated} (source us)"), (1, truncated)]:
+        assert get(server, "label/job/values", limit=limit)[1].get("warnings") == [warning], limit
+
+
 def test_a_hung_source_delays_no_query_of_another(group, pharos, mock):
     server, region, source = start_with_region(group, pharos, mock, "1m", "--query.max-concurrency=1")
     region.fault = "hung"

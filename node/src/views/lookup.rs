@@ -22,7 +22,7 @@ use crate::{App, IndexRequest, look_up};
 
 /// A bound of the range that is further from the epoch than the year 9999 is not sent, because it stands for none.
 const SENT_TIME_MAX_MS: u64 = 253_402_300_799_000;
-/// The warning of a source that has applied the limit. The caller notices that itself.
+/// The warning of a source that has applied a limit.
 const TRUNCATED: &str = "results truncated due to limit";
 
 #[derive(Clone, Copy, Debug)]
@@ -117,7 +117,10 @@ impl<'a> ViewLookup<'a> {
                 return Ok(Found { warnings: vec![warning], ..Found::default() });
             }
         };
-        found.warnings.retain(|warning| warning != TRUNCATED);
+        // The caller notices that its own limit was reached, but not that the source has a lower one.
+        if limit.is_some_and(|limit| found.strings.len() + found.series.len() >= limit) {
+            found.warnings.retain(|warning| warning != TRUNCATED);
+        }
         found.warnings.iter_mut().for_each(|warning| *warning = format!("{warning} (source {})", source.name));
         if is_own_label && !found.strings.is_empty() {
             found.strings = vec![source.name.clone()];

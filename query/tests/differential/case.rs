@@ -13,6 +13,7 @@ use pharos_query::{Engine, EngineOptions, QueryError, QueryOptions, QueryOutcome
 
 use crate::compare::{LOOSE, NATIVE, Outcome, Reply, TIGHT, Tolerance, difference, outcomes};
 use crate::data::{Data, SPAN_MS, ValuePattern};
+use crate::generate::Dialect;
 use crate::plain::{self, SAME_LABELSET, Settings};
 
 /// The possible numbers of partitions over which the series are spread.
@@ -132,22 +133,34 @@ impl Case {
 
     /// Compares a view that adds `label` with an engine that holds the union of its sources. The annotations of a view
     /// name the sources, so they are not compared. Partial sums are rounded, so values may cancel out differently.
-    pub(crate) async fn verdict_of_view(&self, data: &Data, union: &Engine, view: &Engine, label: &str) -> Verdict {
+    /// With [`Dialect::Old`], a source is Prometheus 2.42, which differs as [`Case::verdict_of`] describes.
+    pub(crate) async fn verdict_of_view(
+        &self,
+        data: &Data,
+        union: &Engine,
+        view: &Engine,
+        label: &str,
+        dialect: Dialect,
+    ) -> Verdict {
+        let is_old = dialect == Dialect::Old;
+        let tolerance = if is_old { LOOSE } else { NATIVE };
         let expr = self.expr();
         let expected = Reply::of_engine(self.evaluate(union).await, &expr).without_remarks();
         let got = Reply::of_engine(self.evaluate(view).await, &expr).without_remarks();
-        let Some((shown, shown_got)) = difference(&expected, &got, NATIVE) else { return Verdict::Same };
+        let Some((shown, shown_got)) = difference(&expected, &got, tolerance) else { return Verdict::Same };
         let (plain, is_open) = self.run_plain(&expr, data);
         let is_excused = match (&expected.outcome, &got.outcome) {
             (Outcome::Error(_), Outcome::Error(_)) => return Verdict::Same,
             (_, Outcome::Error(texts)) => {
                 texts[0].contains("takes only scalars that read no series")
                     || matches!(plain.outcome, Outcome::Error(_))
+                    || is_old && texts[0].contains(SAME_LABELSET)
             }
             // A source finds no error if it is not asked, or if the other side of a match is empty there.
             (Outcome::Error(texts), _) => {
                 texts[0].contains(&format!("match group {{{label}="))
                     || ["=", "!="].iter().any(|op| self.text.contains(&format!("{label}{op}")))
+                    || is_old && texts[0].starts_with("multiple matches for labels")
             }
             _ => false,
         };

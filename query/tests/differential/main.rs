@@ -242,25 +242,35 @@ fn a_cluster_that_has_grown_agrees_with_one_that_has_not() {
     });
 }
 
-#[test]
-fn a_view_agrees_with_the_union_of_its_sources() {
-    check(async {
-        let mut tally = Tally::default();
-        for seed in seeds(0..VIEW_SEEDS) {
-            let (data, outcomes) = views::run(seed).await;
-            for (case, verdict) in outcomes {
-                tally.count(&verdict);
-                if matches!(verdict, Verdict::Differs { .. }) {
-                    tally.failures.push(report(seed, &case, &case, &data, &verdict));
-                }
-            }
-            if tally.failures.len() >= FAILURES_MAX {
-                break;
+async fn compare_views(given: Vec<u64>, dialect: Dialect) -> Tally {
+    let mut tally = Tally::default();
+    for seed in seeds(given) {
+        let (data, outcomes) = views::run(seed, dialect).await;
+        for (case, verdict) in outcomes {
+            tally.count(&verdict);
+            if matches!(verdict, Verdict::Differs { .. }) {
+                tally.failures.push(report(seed, &case, &case, &data, &verdict));
             }
         }
-        assert!(tally.open * 10 <= tally.same, "{} cases are left open, and {} agree", tally.open, tally.same);
-        tally
-    });
+        if tally.failures.len() >= FAILURES_MAX {
+            break;
+        }
+    }
+    assert!(tally.open * 10 <= tally.same, "{} cases are left open, and {} agree", tally.open, tally.same);
+    tally
+}
+
+#[test]
+fn a_view_agrees_with_the_union_of_its_sources() {
+    check(compare_views((0..VIEW_SEEDS).collect(), Dialect::Today));
+}
+
+#[test]
+fn a_view_with_a_prometheus_agrees_with_the_union_of_its_sources() {
+    if !pharos_test_skip::installed(prometheus::BINARY) {
+        return;
+    }
+    check(compare_views(parse_seeds(KEPT).into_iter().take(PROMETHEUS_SEEDS).collect(), Dialect::Old));
 }
 
 #[test]

@@ -21,6 +21,7 @@ use crate::data::Data;
 pub(crate) const BINARY: &str = "/usr/bin/prometheus";
 
 /// A running Prometheus process, which is killed when this value is dropped.
+#[derive(Debug)]
 pub(crate) struct Prometheus {
     child: Child,
     address: String,
@@ -66,12 +67,17 @@ impl Prometheus {
     }
 
     pub(crate) fn evaluate(&self, case: &Case) -> Result<Outcome> {
+        self.ask(&case.text, case.start_ms, case.end_ms, case.step_ms)
+    }
+
+    /// Runs a range query, or without a step, an instant query.
+    pub(crate) fn ask(&self, text: &str, start_ms: i64, end_ms: i64, step_ms: Option<i64>) -> Result<Outcome> {
         let secs = |ms: i64| format!("{:.3}", ms as f64 / 1000.0);
-        let query = percent_encoded(&case.text);
-        let (path, body) = match case.step_ms {
-            None => ("/api/v1/query", format!("query={query}&time={}", secs(case.start_ms))),
+        let query = percent_encoded(text);
+        let (path, body) = match step_ms {
+            None => ("/api/v1/query", format!("query={query}&time={}", secs(start_ms))),
             Some(step_ms) => {
-                let (start, end, step) = (secs(case.start_ms), secs(case.end_ms), secs(step_ms));
+                let (start, end, step) = (secs(start_ms), secs(end_ms), secs(step_ms));
                 ("/api/v1/query_range", format!("query={query}&start={start}&end={end}&step={step}"))
             }
         };

@@ -1,7 +1,6 @@
 //! Lookups of labels and series in a view, which return the union of its sources. Like a query, a lookup holds no
 //! concurrency slot while it waits for a remote source.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures::future::{BoxFuture, try_join_all};
@@ -202,8 +201,8 @@ fn strings_in(body: &[u8]) -> Result<Found, SourceError> {
 }
 
 fn series_in(body: &[u8]) -> Result<Found, SourceError> {
-    let (series, warnings) = response::list::<BTreeMap<String, String>>(body)?;
-    Ok(Found { strings: Vec::new(), series: series.into_iter().map(LabelSet::from_pairs).collect(), warnings })
+    let (series, warnings) = response::list::<response::Labels>(body)?;
+    Ok(Found { strings: Vec::new(), series: series.into_iter().map(|labels| labels.0).collect(), warnings })
 }
 
 /// Returns a label name as a path segment, in Prometheus' "values" escaping.

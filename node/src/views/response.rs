@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use pharos_model::labels::LABEL_BYTES_MAX;
 use pharos_model::{LabelSet, Sample, TimestampMs};
 use pharos_query::view::{SourceError, SourceResponse};
 use pharos_query::{HistogramSample, Series};
@@ -37,11 +38,27 @@ struct QueryData {
 /// An element of a vector, or a series of a matrix. Times are in seconds.
 #[derive(Deserialize)]
 struct Element {
-    metric: BTreeMap<String, String>,
+    metric: Labels,
     value: Option<(f64, Float)>,
     values: Option<Vec<(f64, Float)>>,
     histogram: Option<(f64, Histogram)>,
     histograms: Option<Vec<(f64, Histogram)>>,
+}
+
+/// The labels of a series. They are converted at once, because a map takes many times the memory of its JSON.
+#[derive(Deserialize)]
+#[serde(try_from = "BTreeMap<String, String>")]
+pub(super) struct Labels(pub LabelSet);
+
+impl TryFrom<BTreeMap<String, String>> for Labels {
+    type Error = &'static str;
+
+    fn try_from(pairs: BTreeMap<String, String>) -> Result<Self, Self::Error> {
+        if pairs.iter().any(|(name, value)| name.is_empty() || name.len().max(value.len()) > LABEL_BYTES_MAX) {
+            return Err("a label has no name, or is too long");
+        }
+        Ok(Self(LabelSet::from_pairs(pairs)))
+    }
 }
 
 /// It has either the exact form, or the usual fields.
@@ -93,7 +110,7 @@ fn envelope<T: DeserializeOwned>(body: &[u8]) -> Result<Envelope<T>, SourceError
 
 fn series_of(element: Element) -> Result<Series, SourceError> {
     let ms = |seconds: f64| (seconds * 1000.0).round() as TimestampMs;
-    let labels = LabelSet::from_pairs(element.metric);
+    let labels = element.metric.0;
     let floats = element.value.into_iter().chain(element.values.unwrap_or_default());
     let samples = floats.map(|(at, value)| Sample { ts: ms(at), value: value.0 }).collect();
     let mut histograms = Vec::new();
@@ -131,6 +148,14 @@ mod tests {
         for more in [r#""isPartial":true"#, r#""warnings":["store 10.0.0.1 is down"]"#] {
             let outcome = query(format!("{{{RESULT},{more}}}").as_bytes());
             assert!(matches!(outcome, Err(SourceError::Unavailable(_))), "{more}");
+        }
+    }
+
+    #[test]
+    fn a_label_that_no_series_can_have_is_an_error() {
+        for (name, value) in [("", "b".to_owned()), ("a", "b".repeat(LABEL_BYTES_MAX + 1))] {
+            let body = format!("{{{RESULT}}}").replace(r#""a":"b""#, &format!(r#""{name}":"{value}""#));
+            assert!(matches!(query(body.as_bytes()), Err(SourceError::Unavailable(_))), "{name}");
         }
     }
 

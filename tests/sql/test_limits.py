@@ -87,10 +87,10 @@ def test_a_huge_join_stops_at_the_timeout(group: Servers, condition: str) -> Non
     eventually("the query has ended", lambda: not active(node))
 
 
-def begin_export(node: Server, kind: str) -> tuple[http.client.HTTPConnection, http.client.HTTPResponse]:
+def begin_export(node: Server, kind: str, encoding: str = "identity") -> tuple[http.client.HTTPConnection, http.client.HTTPResponse]:
     eventually("earlier queries have ended", lambda: not active(node))
     connection = http.client.HTTPConnection("127.0.0.1", node.port, timeout=60)
-    connection.request("POST", "/api/v1/sql", urlencode({"query": "SELECT uuid() FROM cpu a, cpu b", "format": kind}), FORM)
+    connection.request("POST", "/api/v1/sql", urlencode({"query": "SELECT uuid() FROM cpu a, cpu b", "format": kind}), FORM | {"Accept-Encoding": encoding})
     response = connection.getresponse()
     assert response.status == 200
     return connection, response
@@ -114,6 +114,15 @@ def test_an_export_that_is_canceled_midway_does_not_look_complete(node: Server, 
     assert b"error: query was canceled" in aborted.value.partial[-100:]
     with pytest.raises((ValueError, OSError, csv.Error)):
         READERS[kind](aborted.value.partial)
+
+
+def test_a_compressed_export_is_aborted_too(node: Server) -> None:
+    _connection, response = begin_export(node, "csv", "gzip")
+    assert response.headers["Content-Encoding"] == "gzip"
+    [query] = active(node)
+    assert node.ask("POST", f"/api/v1/status/active_queries/cancel?id={query['id']}")[0] == 200
+    with pytest.raises(http.client.IncompleteRead):
+        response.read()
 
 
 def test_an_export_holds_its_slot_until_the_client_disconnects(node: Server) -> None:

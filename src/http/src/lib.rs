@@ -1,5 +1,6 @@
 //! The user-facing HTTP server: the API, the web UI, telemetry and the write endpoints.
 
+mod abort;
 mod alerting_tenant;
 mod alertmanager;
 mod api;

@@ -15,6 +15,7 @@ use pharos_query::sql::{Format, Output, StartSql, serve_flight};
 use pharos_query::{QueryError, QueryOptions};
 
 use super::query::{options, resolution};
+use crate::abort::abort_after;
 use crate::error::ApiError;
 use crate::params::Params;
 use crate::read_scope::{Scope, lookback_warnings};
@@ -69,23 +70,19 @@ async fn respond(mut start: Vec<u8>, mut output: Output, format: Format) -> Resu
 
 /// Streams the output. A failure is written into it, and then aborts the response.
 fn rest(output: Output, format: Format) -> impl Stream<Item = Result<Frame<Bytes>, QueryError>> {
-    stream::try_unfold(Some(Ok(output)), move |state: Option<Result<Output, QueryError>>| async move {
-        let Some(state) = state else { return Ok(None) };
-        if state.is_err() {
-            // This lets the server flush the error text.
-            tokio::task::yield_now().await;
+    let frames = stream::try_unfold(Some(output), |output| async move {
+        let Some(mut output) = output else { return Ok(None) };
+        while let Some(bytes) = output.next().await? {
+            if !bytes.is_empty() {
+                return Ok(Some((Frame::data(bytes), Some(output))));
+            }
         }
-        let mut output = state?;
-        loop {
-            return Ok(match output.next().await {
-                Ok(Some(bytes)) if bytes.is_empty() => continue,
-                Ok(Some(bytes)) => Some((Frame::data(bytes), Some(Ok(output)))),
-                Ok(None) => Some(warning_headers(output.warnings()))
-                    .filter(|it| !it.is_empty())
-                    .map(|it| (Frame::trailers(it), None)),
-                Err(error) => Some((Frame::data(format.broken_end(&error).into()), Some(Err(error)))),
-            });
-        }
+        let warnings = warning_headers(output.warnings());
+        Ok::<_, QueryError>((!warnings.is_empty()).then(|| (Frame::trailers(warnings), None)))
+    });
+    frames.flat_map(move |frame| match frame {
+        Ok(frame) => stream::iter([Ok(frame)]).left_stream(),
+        Err(error) => abort_after(format.broken_end(&error), error).right_stream(),
     })
 }
 

@@ -24,7 +24,7 @@ use tokio::time::Instant;
 
 pub(crate) use self::combine::{Part, combine, series_bytes};
 pub(crate) use self::plan::{Request, ViewPlan};
-pub use self::scope::{SourceScope, selector_text};
+pub use self::scope::SourceScope;
 pub(crate) use self::split::Sums;
 use crate::error::QueryError;
 use crate::functions::Grid;

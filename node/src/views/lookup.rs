@@ -7,10 +7,11 @@ use futures::future::{BoxFuture, try_join_all};
 use http::Method;
 use pharos_memory::{Account, MemoryKind};
 use pharos_model::labels::is_legacy_label_name;
+use pharos_model::selector::selector_text;
 use pharos_model::{LabelSet, Matcher, ReadScope, StringList, TenantId, TimeRange, TimestampMs};
 use pharos_query::QueryError;
 use pharos_query::engine::Reader;
-use pharos_query::view::{Backend, SourceError, SourceScope, View, Views, selector_text};
+use pharos_query::view::{Backend, SourceError, SourceScope, View, Views};
 use pharos_replica::off_thread;
 use tokio::time::Instant;
 

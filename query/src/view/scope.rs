@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use pharos_model::duration::format_ms;
 use pharos_model::labels::{METRIC_NAME, quote};
+use pharos_model::selector::selector_text;
 use pharos_model::{LabelSet, Matcher, TimeRange, TimestampMs};
 use pharos_promql::Expr;
 use pharos_promql::ast::{BinaryOp, ExprKind, VectorSelector};
@@ -26,12 +27,6 @@ pub struct SourceScope<'a> {
     pub source: &'a str,
     /// The matchers of the caller's grant.
     pub enforced: &'a [Matcher],
-}
-
-/// Returns a selector in the syntax of PromQL.
-pub fn selector_text(matchers: &[Matcher]) -> String {
-    let texts: Vec<String> = matchers.iter().map(ToString::to_string).collect();
-    format!("{{{}}}", texts.join(","))
 }
 
 impl SourceScope<'_> {

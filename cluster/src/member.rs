@@ -40,6 +40,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use pharos_fs::FileSystem;
 use pharos_gossip::{Gossip, LocalNode};
 use pharos_model::Clock;
@@ -323,13 +324,15 @@ impl Member {
     }
 
     /// Returns the cluster status, built from this node's metadata, the reports of all nodes and gossip.
-    pub async fn status(&self) -> ClusterStatus {
-        let topology = self.node.meta().topology().latest();
-        let status = self.stop_leases.status(&topology).await;
-        match &self.gossip {
-            Some(gossip) => status.with_gossip(gossip, self.clock.monotonic()),
-            None => status,
-        }
+    pub fn status(&self) -> BoxFuture<'_, ClusterStatus> {
+        Box::pin(async move {
+            let topology = self.node.meta().topology().latest();
+            let status = self.stop_leases.status(&topology).await;
+            match &self.gossip {
+                Some(gossip) => status.with_gossip(gossip, self.clock.monotonic()),
+                None => status,
+            }
+        })
     }
 
     /// Asks for permission to stop this node within `duration` from now, at most [`STOP_LEASE_MAX`]. Returns whether a

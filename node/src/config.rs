@@ -9,6 +9,7 @@ mod strict;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use pharos_auth::AUTH_DOCUMENT;
 use pharos_cluster::meta::{Documents, RETENTION_RECORD_DOCUMENT};
 use pharos_cluster::status::NodeName;
@@ -231,29 +232,32 @@ impl App {
         }
     }
 
-    async fn load(&self, scraping: Option<&Scraping>) -> Result<(), ReloadError> {
-        let started = self.clock.monotonic();
-        let documents = self.node.meta().documents().latest();
-        let source = Source::of(&documents);
-        let name = source.name(&self.flags);
-        info!(filename = %name.display(), "Loading configuration file");
-        let outcome = match source.load(&self.flags) {
-            Ok(loaded) => self.activate(loaded, source.origin, scraping).await,
-            Err(error) => Err(error.into()),
-        };
-        match &outcome {
-            Ok(()) => {
-                let took = self.clock.monotonic().saturating_sub(started);
-                info!(filename = %name.display(), totalDuration = ?took, "Completed loading of configuration file");
+    fn load<'a>(&'a self, scraping: Option<&'a Scraping>) -> BoxFuture<'a, Result<(), ReloadError>> {
+        Box::pin(async move {
+            let started = self.clock.monotonic();
+            let documents = self.node.meta().documents().latest();
+            let source = Source::of(&documents);
+            let name = source.name(&self.flags);
+            info!(filename = %name.display(), "Loading configuration file");
+            let outcome = match source.load(&self.flags) {
+                Ok(loaded) => self.activate(loaded, source.origin, scraping).await,
+                Err(error) => Err(error.into()),
+            };
+            match &outcome {
+                Ok(()) => {
+                    let took = self.clock.monotonic().saturating_sub(started);
+                    info!(filename = %name.display(), totalDuration = ?took, "Completed loading of configuration file");
+                }
+                Err(error) => {
+                    error!(filename = %name.display(), err = %error, "Error reloading config");
+                    let old = self.config();
+                    let (loaded, last_attempt, last_attempt_ms) =
+                        (old.loaded.clone(), source.origin, self.clock.now_ms());
+                    self.show(Config { loaded, last_attempt, last_attempt_ms, last_reload_successful: false, ..*old });
+                }
             }
-            Err(error) => {
-                error!(filename = %name.display(), err = %error, "Error reloading config");
-                let old = self.config();
-                let (loaded, last_attempt, last_attempt_ms) = (old.loaded.clone(), source.origin, self.clock.now_ms());
-                self.show(Config { loaded, last_attempt, last_attempt_ms, last_reload_successful: false, ..*old });
-            }
-        }
-        outcome
+            outcome
+        })
     }
 
     async fn activate(

@@ -214,7 +214,7 @@ impl App {
         drop(guard);
         if has_other_labels {
             // A failure has been logged, and the next successful reload adds the labels.
-            let _ = Box::pin(self.reload()).await;
+            let _ = self.reload().await;
         }
     }
 }

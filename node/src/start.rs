@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use futures::future::LocalBoxFuture;
 use parking_lot::RwLock;
 use pharos_alerting::notifier::Notifier;
 use pharos_alerting::remote_alertmanagers::Alertmanagers;
@@ -95,7 +96,16 @@ impl ConfigFiles {
     }
 }
 
-pub async fn open(
+pub fn open(
+    flags: ServerFlags,
+    clock: Arc<dyn Clock>,
+    files: ConfigFiles,
+    begun: ProcessContext,
+) -> LocalBoxFuture<'static, Result<Arc<App>, StartError>> {
+    Box::pin(start_parts(flags, clock, files, begun))
+}
+
+async fn start_parts(
     mut flags: ServerFlags,
     clock: Arc<dyn Clock>,
     files: ConfigFiles,

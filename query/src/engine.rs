@@ -27,6 +27,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use parking_lot::{Mutex, RwLock};
 use pharos_memory::{MemoryBudget, MemoryKind};
 use pharos_model::{Clock, ReadScope, TenantId, TimestampMs};
@@ -402,8 +403,18 @@ impl Engine {
         self.query(tenant, Expression::text(text), Times::range(range), options).await
     }
 
+    pub(crate) fn query<'a>(
+        &'a self,
+        tenant: &'a TenantId,
+        expression: Expression<'a>,
+        times: Times,
+        options: QueryOptions,
+    ) -> BoxFuture<'a, Result<QueryOutcome, QueryError>> {
+        Box::pin(self.run_query(tenant, expression, times, options))
+    }
+
     #[tracing::instrument(level = "debug", name = "query", skip_all, fields(%tenant, query = expression.text))]
-    pub(crate) async fn query(
+    async fn run_query(
         &self,
         tenant: &TenantId,
         expression: Expression<'_>,

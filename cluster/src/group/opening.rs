@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 
+use futures::future::BoxFuture;
 use openraft::storage::StorageHelper;
 use openraft::{BasicNode, Raft};
 use parking_lot::Mutex;
@@ -28,7 +29,16 @@ use crate::raft::{
 impl Group {
     /// Replays the entries that the state machine lacks and starts the Raft core. If this node is the only voter, waits
     /// until it is the leader and has applied everything.
-    pub(crate) async fn open(
+    pub(crate) fn open(
+        context: &GroupContext,
+        id: GroupId,
+        start: StartMode,
+        restored: RestoredStateMachine,
+    ) -> BoxFuture<'_, Result<Self, GroupError>> {
+        Box::pin(Self::replay_and_start(context, id, start, restored))
+    }
+
+    async fn replay_and_start(
         context: &GroupContext,
         id: GroupId,
         start: StartMode,

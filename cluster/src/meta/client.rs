@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use pharos_model::{Feature, NodeId, PartitionId, TenantId};
 use pharos_watch::Latest;
 use tokio::sync::watch;
@@ -418,14 +419,16 @@ impl MetaClient {
         self.propose(command, OnUnknownOutcome::Retry).await
     }
 
-    async fn propose(&self, command: Command, repeat: OnUnknownOutcome) -> Result<CommandResult, MetaError> {
-        let command = serde_json::to_vec(&command).map_err(|_| MetaError::UnexpectedResponse)?;
-        let sending = SendOptions { linger: Duration::ZERO, timeout: self.timeout, repeat };
-        let result = self.router.propose(self.group.id(), Bytes::from(command), sending).await?;
-        match serde_json::from_slice(&result) {
-            Ok(CommandResult::Refused(reason)) => Err(MetaError::Refused { reason }),
-            Ok(result) => Ok(result),
-            Err(_) => Err(MetaError::UnexpectedResponse),
-        }
+    fn propose(&self, command: Command, repeat: OnUnknownOutcome) -> BoxFuture<'_, Result<CommandResult, MetaError>> {
+        Box::pin(async move {
+            let command = serde_json::to_vec(&command).map_err(|_| MetaError::UnexpectedResponse)?;
+            let sending = SendOptions { linger: Duration::ZERO, timeout: self.timeout, repeat };
+            let result = self.router.propose(self.group.id(), Bytes::from(command), sending).await?;
+            match serde_json::from_slice(&result) {
+                Ok(CommandResult::Refused(reason)) => Err(MetaError::Refused { reason }),
+                Ok(result) => Ok(result),
+                Err(_) => Err(MetaError::UnexpectedResponse),
+            }
+        })
     }
 }

@@ -1,6 +1,7 @@
 //! Sends a request with any method and follows its redirects.
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use http::header::{CONTENT_TYPE, LOCATION};
 use http::{HeaderMap, Method, StatusCode};
 use reqwest::{Response, Url};
@@ -45,31 +46,33 @@ impl HttpClient {
         })
     }
 
-    async fn exchange(
-        &self,
+    fn exchange<'a>(
+        &'a self,
         mut method: Method,
-        url: &Url,
-        headers: &HeaderMap,
+        url: &'a Url,
+        headers: &'a HeaderMap,
         mut body: Bytes,
         continues_with_get: fn(&Response) -> bool,
-    ) -> Result<Response, RequestError> {
-        let connections = self.0.transport.connections().map_err(|error| RequestError::client(url, error))?;
-        let (mut course, mut headers) = (RedirectChain::new(url), headers.clone());
-        for _ in 0..=REDIRECTS_MAX {
-            let sent = self.headers(&course, &headers).await.map_err(|error| RequestError::client(url, error))?;
-            let request =
-                connections.client.request(method.clone(), course.at.clone()).headers(sent).body(body.clone());
-            let response = connections.send(request).await.map_err(|error| RequestError::transport(url, &error))?;
-            if continues_with_get(&response) {
-                (method, body) = (Method::GET, Bytes::new());
-                headers.remove(CONTENT_TYPE);
+    ) -> BoxFuture<'a, Result<Response, RequestError>> {
+        Box::pin(async move {
+            let connections = self.0.transport.connections().map_err(|error| RequestError::client(url, error))?;
+            let (mut course, mut headers) = (RedirectChain::new(url), headers.clone());
+            for _ in 0..=REDIRECTS_MAX {
+                let sent = self.headers(&course, &headers).await.map_err(|error| RequestError::client(url, error))?;
+                let request =
+                    connections.client.request(method.clone(), course.at.clone()).headers(sent).body(body.clone());
+                let response = connections.send(request).await.map_err(|error| RequestError::transport(url, &error))?;
+                if continues_with_get(&response) {
+                    (method, body) = (Method::GET, Bytes::new());
+                    headers.remove(CONTENT_TYPE);
+                }
+                let is_kept = method == Method::GET
+                    || matches!(response.status(), StatusCode::TEMPORARY_REDIRECT | StatusCode::PERMANENT_REDIRECT);
+                if !is_kept || !self.follow(&mut course, &response) {
+                    return Ok(response);
+                }
             }
-            let is_kept = method == Method::GET
-                || matches!(response.status(), StatusCode::TEMPORARY_REDIRECT | StatusCode::PERMANENT_REDIRECT);
-            if !is_kept || !self.follow(&mut course, &response) {
-                return Ok(response);
-            }
-        }
-        Err(RequestError::redirects(url))
+            Err(RequestError::redirects(url))
+        })
     }
 }

@@ -46,9 +46,9 @@ impl Stored {
         // The heartbeats are read first, so that the reads cover at least their period.
         let matchers = vec![Matcher::equal(METRIC_NAME, USAGE_METRIC), Matcher::equal("reader", "")];
         let range = TimeRange::new(now_ms - since_ms + 1, now_ms);
-        let of_nodes = Box::pin(app.engine.samples(tenant, matchers, range, options.clone())).await?;
+        let of_nodes = app.engine.samples(tenant, matchers, range, options.clone()).await?;
         let text = format!("max_over_time({USAGE_METRIC}{{reader!=\"\"}}[{since_ms}ms])");
-        let reads = Box::pin(app.engine.instant(tenant, &text, now_ms, options)).await?;
+        let reads = app.engine.instant(tenant, &text, now_ms, options).await?;
         let (Value::Matrix(series), Value::Vector(elements)) = (of_nodes.value, reads.value) else {
             unreachable!("samples are a matrix, and a function of a range is a vector")
         };

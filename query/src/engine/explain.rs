@@ -6,7 +6,7 @@ mod view;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::try_join_all;
+use futures::future::{BoxFuture, try_join_all};
 use pharos_memory::MemoryKind;
 use pharos_model::duration::format_ms;
 use pharos_model::{TenantId, TimestampMs};
@@ -70,32 +70,34 @@ pub struct OnWorker {
 
 impl Engine {
     /// Plans an expression and, if requested, runs it within the usual query limits. Dropping the future cancels it.
-    pub async fn explain(
-        &self,
-        tenant: &TenantId,
-        request: ExplainRequest<'_>,
+    pub fn explain<'a>(
+        &'a self,
+        tenant: &'a TenantId,
+        request: ExplainRequest<'a>,
         options: QueryOptions,
-    ) -> Result<Explanation, QueryError> {
-        let times = match request.times {
-            ExplainTimes::Instant(at) => Times::instant(at),
-            ExplainTimes::Range(range) => Times::range(range),
-        };
-        let (begun, options) = self.begin(tenant, request.text, times, options);
-        let memory = Arc::new(self.options.memory.account(MemoryKind::Query));
-        let expression = Expression::text(request.text);
-        let run = QueryRun { engine: self, tenant, expression, times, options: &options, begun: &begun, memory };
-        let explained = async {
-            if let Some(view) = run.global_view()? {
-                let explained = tokio::time::timeout_at(begun.ends, run.explain_view(view, request.analyze)).await;
-                return explained.map_err(over_time(PHASE_EVALUATION))?;
-            }
-            let _turn = self.turn(&begun, tenant, &options).await?;
-            let explained = tokio::time::timeout_at(begun.ends, run.explain(request.analyze)).await;
-            explained.map_err(over_time(PHASE_EVALUATION))?
-        };
-        let explained = begun.listed.unless_canceled(explained).await;
-        begun.listed.set_outcome(explained.as_ref().map(|_| 0));
-        explained
+    ) -> BoxFuture<'a, Result<Explanation, QueryError>> {
+        Box::pin(async move {
+            let times = match request.times {
+                ExplainTimes::Instant(at) => Times::instant(at),
+                ExplainTimes::Range(range) => Times::range(range),
+            };
+            let (begun, options) = self.begin(tenant, request.text, times, options);
+            let memory = Arc::new(self.options.memory.account(MemoryKind::Query));
+            let expression = Expression::text(request.text);
+            let run = QueryRun { engine: self, tenant, expression, times, options: &options, begun: &begun, memory };
+            let explained = async {
+                if let Some(view) = run.global_view()? {
+                    let explained = tokio::time::timeout_at(begun.ends, run.explain_view(view, request.analyze)).await;
+                    return explained.map_err(over_time(PHASE_EVALUATION))?;
+                }
+                let _turn = self.turn(&begun, tenant, &options).await?;
+                let explained = tokio::time::timeout_at(begun.ends, run.explain(request.analyze)).await;
+                explained.map_err(over_time(PHASE_EVALUATION))?
+            };
+            let explained = begun.listed.unless_canceled(explained).await;
+            begun.listed.set_outcome(explained.as_ref().map(|_| 0));
+            explained
+        })
     }
 }
 

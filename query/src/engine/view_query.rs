@@ -223,7 +223,7 @@ impl QueryRun<'_> {
         let grid = request.grid;
         let step_ms = (grid.n > 1).then_some(grid.step_ms);
         let times = Times { start_ms: grid.start_ms, end_ms: grid.range().end_ms, step_ms };
-        Box::pin(self.engine.query(tenant, Expression::text(request.text), times, options))
+        self.engine.query(tenant, Expression::text(request.text), times, options)
     }
 
     /// Makes the responses the input of the plan, and prepares that. The caller holds a concurrency slot.

@@ -127,11 +127,11 @@ impl RemoteSource for OtherEngine {
             assert!(grid.n <= 11_000, "the API refuses {} steps", grid.n);
             let options = QueryOptions { lookback: Some(request.lookback), ..QueryOptions::default() };
             let outcome = if grid.n == 1 {
-                Box::pin(self.0.instant(&tenant, request.text, grid.start_ms, options)).await
+                self.0.instant(&tenant, request.text, grid.start_ms, options).await
             } else {
                 let step = Duration::from_millis(grid.step_ms.unsigned_abs());
                 let range = QueryRange { start_ms: grid.start_ms, end_ms: grid.range().end_ms, step };
-                Box::pin(self.0.range(&tenant, request.text, range, options)).await
+                self.0.range(&tenant, request.text, range, options).await
             };
             SourceResponse::of_outcome(outcome?, memory)
         })

@@ -4,6 +4,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use futures::future::LocalBoxFuture;
 use pharos_fs::Disk;
 use pharos_model::Clock;
 use pharos_model::clock::SystemClock;
@@ -37,7 +38,11 @@ pub enum ServerError {
 }
 
 /// Runs a node until it is shut down.
-pub async fn run(flags: ServerFlags) -> Result<(), ServerError> {
+pub fn run(flags: ServerFlags) -> LocalBoxFuture<'static, Result<(), ServerError>> {
+    Box::pin(serve(flags))
+}
+
+async fn serve(flags: ServerFlags) -> Result<(), ServerError> {
     let clock: Arc<dyn Clock> = Arc::new(SystemClock::default());
     let started_ms = clock.now_ms();
     info!(
@@ -74,8 +79,7 @@ pub async fn run(flags: ServerFlags) -> Result<(), ServerError> {
         let uses_tls = access.as_ref().is_some_and(|access| access.uses_tls());
         let process = ProcessContext { started_ms, registry, web, uses_tls, phase, stop };
         let app = tokio::select! {
-            // The future is boxed because it is large and is needed only until the node is open.
-            opened = Box::pin(pharos_node::open(flags, clock, files, process)) => opened?,
+            opened = pharos_node::open(flags, clock, files, process) => opened?,
             // A half-open node is left in the same state as after a crash, and the next start recovers from there.
             () = signals.end() => return Ok(()),
         };

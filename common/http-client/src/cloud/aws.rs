@@ -10,6 +10,7 @@ mod tests;
 
 use std::fmt;
 
+use futures::future::BoxFuture;
 use http::{HeaderMap, Method};
 use pharos_config::http::ProxyUrl;
 use pharos_config::remote_auth::SigV4Config;
@@ -107,31 +108,35 @@ impl CredentialChain {
 
     /// Returns the region from the first source that has one: the configuration, the environment, the profile, or the
     /// instance metadata.
-    pub async fn region(&self) -> Result<String, CloudError> {
-        let mut known = self.region.lock().await;
-        if known.is_none() {
-            *known = Some(self.find_region().await?);
-        }
-        Ok(known.clone().unwrap_or_default())
+    pub fn region(&self) -> BoxFuture<'_, Result<String, CloudError>> {
+        Box::pin(async move {
+            let mut known = self.region.lock().await;
+            if known.is_none() {
+                *known = Some(self.find_region().await?);
+            }
+            Ok(known.clone().unwrap_or_default())
+        })
     }
 
     /// Returns the credentials. If they cannot be refreshed, the old ones are used until they expire.
-    pub async fn keys(&self) -> Result<Keys, CloudError> {
-        let mut cached = self.keys.lock().await;
-        if let Some(keys) = cached.as_ref().and_then(|cached| cached.fresh(self.context.clock.now_ms())) {
-            return Ok(keys.clone());
-        }
-        let found = Box::pin(self.find_keys()).await;
-        let now = self.context.clock.now_ms();
-        let keys = match (found, cached.as_ref().and_then(|cached| cached.unexpired(now))) {
-            (Err(error), Some(old)) => {
-                tracing::warn!(%error, "cannot refresh the AWS credentials, using the old ones until they expire");
-                old.clone()
+    pub fn keys(&self) -> BoxFuture<'_, Result<Keys, CloudError>> {
+        Box::pin(async move {
+            let mut cached = self.keys.lock().await;
+            if let Some(keys) = cached.as_ref().and_then(|cached| cached.fresh(self.context.clock.now_ms())) {
+                return Ok(keys.clone());
             }
-            (found, _) => found?,
-        };
-        *cached = Some(CachedKeys::new(keys.clone(), now));
-        Ok(keys)
+            let found = Box::pin(self.find_keys()).await;
+            let now = self.context.clock.now_ms();
+            let keys = match (found, cached.as_ref().and_then(|cached| cached.unexpired(now))) {
+                (Err(error), Some(old)) => {
+                    tracing::warn!(%error, "cannot refresh the AWS credentials, using the old ones until they expire");
+                    old.clone()
+                }
+                (found, _) => found?,
+            };
+            *cached = Some(CachedKeys::new(keys.clone(), now));
+            Ok(keys)
+        })
     }
 
     /// Discards the cached credentials after they were rejected, so that the next request looks them up again.

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine as _};
+use futures::future::BoxFuture;
 use http::header::AUTHORIZATION;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use pharos_config::Secret;
@@ -97,15 +98,17 @@ impl AzureTokens {
     }
 
     /// Adds the `Authorization` header with a valid token.
-    pub async fn authorize(&self, headers: &mut HeaderMap) -> Result<(), CloudError> {
-        let mut known = self.token.lock().await;
-        let now = self.context.clock.monotonic();
-        let token = match known.as_ref().filter(|token| token.is_good(now)) {
-            Some(token) => token,
-            None => known.insert(self.fetch(&self.identity).await?.into_token(now)),
-        };
-        headers.insert(AUTHORIZATION, typed("Bearer", &token.text)?);
-        Ok(())
+    pub fn authorize<'a>(&'a self, headers: &'a mut HeaderMap) -> BoxFuture<'a, Result<(), CloudError>> {
+        Box::pin(async move {
+            let mut known = self.token.lock().await;
+            let now = self.context.clock.monotonic();
+            let token = match known.as_ref().filter(|token| token.is_good(now)) {
+                Some(token) => token,
+                None => known.insert(self.fetch(&self.identity).await?.into_token(now)),
+            };
+            headers.insert(AUTHORIZATION, typed("Bearer", &token.text)?);
+            Ok(())
+        })
     }
 
     /// Discards the cached token after it was rejected.

@@ -5,6 +5,7 @@ mod federation;
 use std::fmt;
 use std::path::Path;
 
+use futures::future::BoxFuture;
 use http::header::AUTHORIZATION;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use pharos_config::Secret;
@@ -83,14 +84,16 @@ impl GoogleTokens {
     }
 
     /// Returns a valid access token.
-    pub async fn token(&self) -> Result<Secret, CloudError> {
-        let mut known = self.token.lock().await;
-        let now = self.context.clock.monotonic();
-        let token = match known.as_ref().filter(|token| token.is_good(now)) {
-            Some(token) => token,
-            None => known.insert(self.fetch().await?.into_token(now)),
-        };
-        Ok(token.text.clone())
+    pub fn token(&self) -> BoxFuture<'_, Result<Secret, CloudError>> {
+        Box::pin(async move {
+            let mut known = self.token.lock().await;
+            let now = self.context.clock.monotonic();
+            let token = match known.as_ref().filter(|token| token.is_good(now)) {
+                Some(token) => token,
+                None => known.insert(self.fetch().await?.into_token(now)),
+            };
+            Ok(token.text.clone())
+        })
     }
 
     /// Discards the cached token after it was rejected.

@@ -45,7 +45,7 @@ impl Run {
         }
         let (text, at) = (format!("{name}[1m]"), newest_ms + 10);
         let query = async || {
-            let outcome = Box::pin(server.engine.instant(&tenant, &text, at, QueryOptions::default())).await;
+            let outcome = server.engine.instant(&tenant, &text, at, QueryOptions::default()).await;
             outcome.map_err(|error| with_causes(&error))
         };
         match retry("a query", query).await?.value {

@@ -33,7 +33,7 @@ impl Run {
 
     async fn query(&self, server: &Server, tenant: usize) -> Result<Vec<(Key, f64)>, String> {
         let (id, text, now_ms) = (tenant_id(tenant), format!("{METRIC}[5d]"), self.cluster.world.clock.true_ms());
-        let outcome = Box::pin(server.engine.instant(&id, &text, now_ms, QueryOptions::default())).await;
+        let outcome = server.engine.instant(&id, &text, now_ms, QueryOptions::default()).await;
         let outcome = outcome.map_err(|error| with_causes(&error))?;
         let Value::Matrix(matrix) = outcome.value else { panic!("a range selector returns {:?}", outcome.value) };
         let mut found = Vec::new();

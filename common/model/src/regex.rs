@@ -4,7 +4,8 @@
 //! - `parser` parses the pattern into a small syntax tree as Go's `regexp/syntax` does, with the same syntax, the
 //!   same rejected patterns and the same error messages.
 //! - `emit` prints the tree in the syntax of the `regex` crate, without relying on any of that crate's defaults.
-//! - `fast_matcher` detects patterns that are simple enough to match without the engine.
+//! - `fast_matcher` detects patterns that are simple enough to match without the engine, and `glob` matches
+//!   those with wildcards.
 //! - `template` expands captures in a replacement, for `label_replace` and relabelling.
 //! - `size` estimates the memory of a pattern, and `budget` limits the total of one request.
 //! - `deferred` postpones compilation until a pattern is used.
@@ -17,6 +18,7 @@ mod class;
 mod deferred;
 mod emit;
 mod fast_matcher;
+mod glob;
 mod parser;
 mod search;
 mod size;
@@ -132,7 +134,7 @@ impl LabelRegex {
         match &self.0.shape {
             FastMatcher::Literals(set) => set.binary_search_by(|literal| literal.as_str().cmp(value)).is_ok(),
             FastMatcher::AnyOf(globs) => globs.iter().any(|glob| glob.is_match(value)),
-            FastMatcher::Engine => fast_matcher::has_prefix(value, self.prefix()) && self.engine().is_match(value),
+            FastMatcher::Engine => glob::strip_prefix(value, self.prefix()).is_some() && self.engine().is_match(value),
         }
     }
 

@@ -1,8 +1,8 @@
-//! Detects patterns that can be matched without the regex engine: sets of literals, and literals separated by `.*` or
-//! `.+`.
+//! Detects patterns that can be matched without the regex engine: sets of literals, and [`Glob`]s.
 
 use regex_syntax::hir::ClassUnicode;
 
+use super::glob::Glob;
 use super::parser::{Assertion, Node};
 
 /// The maximum number of literals in a plain alternation such as `a|b|c`.
@@ -13,7 +13,7 @@ const PRODUCT_MAX: usize = 256;
 /// followed by a long literal would otherwise expand to gigabytes.
 const EXPANDED_BYTES_MAX: usize = 8 << 20;
 /// The maximum number of glob alternatives that are tried in sequence.
-const GLOBS_MAX: usize = 16;
+const GLOBS_MAX: usize = 32;
 
 /// The strategy for matching values.
 #[derive(Debug)]
@@ -24,23 +24,9 @@ pub(super) enum FastMatcher {
     Engine,
 }
 
-/// A pattern that consists of the literal `first` followed by gaps, up to the end of the value. Each gap matches
-/// `at_least` or more arbitrary characters and then a literal.
-#[derive(Debug)]
-pub(super) struct Glob {
-    first: String,
-    gaps: Vec<Gap>,
-}
-
-#[derive(Debug)]
-struct Gap {
-    at_least: usize,
-    literal: String,
-}
-
 impl FastMatcher {
     /// Chooses the strategy for a node that is matched against whole values. Also returns the bytes that were
-    /// allocated for literals on the way.
+    /// allocated on the way.
     pub(super) fn of(node: &Node) -> (Self, usize) {
         let mut bytes = 0;
         if let Some(mut literals) = literals(node, &mut bytes) {
@@ -48,10 +34,7 @@ impl FastMatcher {
             literals.dedup();
             return (Self::Literals(literals), bytes);
         }
-        let globs: Option<Vec<Glob>> = match uncaptured(node) {
-            Node::Alternate(subs) if subs.len() <= GLOBS_MAX => subs.iter().map(Glob::of).collect(),
-            other => Glob::of(other).map(|glob| vec![glob]),
-        };
+        let globs = extend_globs(vec![Glob::default()], node, &mut bytes);
         (globs.map_or(Self::Engine, Self::AnyOf), bytes)
     }
 
@@ -60,80 +43,54 @@ impl FastMatcher {
     pub(super) fn is_small(&self, is_short: bool) -> bool {
         match self {
             Self::Literals(_) => true,
-            Self::AnyOf(globs) => is_short && globs.iter().all(|glob| glob.gaps.iter().all(|gap| gap.at_least <= 1)),
+            Self::AnyOf(globs) => is_short && globs.iter().all(Glob::has_short_gaps),
             Self::Engine => false,
         }
     }
 }
 
-impl Glob {
-    fn of(node: &Node) -> Option<Self> {
-        let mut glob = Self { first: String::new(), gaps: Vec::new() };
-        let node = uncaptured(node);
-        let parts = match node {
-            Node::Concat(subs) => subs.as_slice(),
-            other => std::slice::from_ref(other),
-        };
-        for part in parts {
-            match uncaptured(part) {
-                Node::Empty => {}
-                Node::Literal(text) => {
-                    glob.gaps.last_mut().map_or(&mut glob.first, |gap| &mut gap.literal).push_str(text)
-                }
-                Node::Repeat(repeat) if repeat.max.is_none() && matches!(repeat.sub, Node::Any { newline: true }) => {
-                    match glob.gaps.last_mut().filter(|gap| gap.literal.is_empty()) {
-                        Some(gap) => gap.at_least += repeat.min as usize,
-                        None => glob.gaps.push(Gap { at_least: repeat.min as usize, literal: String::new() }),
-                    }
-                }
-                _ => return None,
-            }
+/// Returns globs that match one of `globs` followed by `node`, if a few suffice. Adds their growth to `bytes`.
+fn extend_globs(mut globs: Vec<Glob>, node: &Node, bytes: &mut usize) -> Option<Vec<Glob>> {
+    match node {
+        Node::Empty => {}
+        Node::Literal(text) => {
+            spend(bytes, 0, globs.len() * text.len())?;
+            globs.iter_mut().for_each(|glob| glob.push_literal(text));
         }
-        Some(glob)
-    }
-
-    pub(super) fn longest_literal(&self) -> &str {
-        let literals = self.gaps.iter().map(|gap| gap.literal.as_str());
-        literals.fold(&self.first, |longest, literal| if literal.len() > longest.len() { literal } else { longest })
-    }
-
-    pub(super) fn is_match(&self, value: &str) -> bool {
-        if !has_prefix(value, &self.first) {
-            return false;
+        Node::Any { newline: true } => {
+            spend(bytes, globs.len(), 0)?;
+            globs.iter_mut().try_for_each(Glob::push_any_char)?;
         }
-        let mut rest = &value[self.first.len()..];
-        let Some((last, inner)) = self.gaps.split_last() else { return rest.is_empty() };
-        // The leftmost occurrence is always as good as any later one, because gaps match anything.
-        for gap in inner {
-            let Some(tail) = skip_chars(rest, gap.at_least) else { return false };
-            let Some(found) = tail.find(gap.literal.as_str()) else { return false };
-            rest = &tail[found + gap.literal.len()..];
+        Node::Repeat(repeat) if repeat.max.is_none() && matches!(repeat.sub, Node::Any { newline: true }) => {
+            spend(bytes, globs.len(), globs.len() * size_of::<usize>())?;
+            globs.iter_mut().for_each(|glob| glob.push_gap(repeat.min as usize));
         }
-        let tail = skip_chars(rest, last.at_least);
-        tail.is_some_and(|tail| last.literal.is_empty() || tail.ends_with(last.literal.as_str()))
+        Node::Repeat(repeat) if (repeat.min, repeat.max) == (0, Some(1)) => {
+            return branch_globs(&globs, [&repeat.sub, &Node::Empty], bytes);
+        }
+        Node::Alternate(subs) => return branch_globs(&globs, subs, bytes),
+        Node::Capture(_, sub) => return extend_globs(globs, sub, bytes),
+        Node::Concat(subs) => return subs.iter().try_fold(globs, |globs, sub| extend_globs(globs, sub, bytes)),
+        Node::Any { .. } | Node::Class(_) | Node::Look(_) | Node::Repeat(_) => return None,
     }
+    Some(globs)
 }
 
-/// Like [`str::starts_with`], but skips the comparison for an empty prefix. An empty string has a dangling pointer, and
-/// a masked vector load from such an address takes the processor 200 ns.
-pub(super) fn has_prefix(value: &str, prefix: &str) -> bool {
-    prefix.is_empty() || value.starts_with(prefix)
-}
-
-/// Returns the text after its first `n` characters, or `None` if it has fewer.
-fn skip_chars(text: &str, n: usize) -> Option<&str> {
-    let mut chars = text.chars();
-    for _ in 0..n {
-        chars.next()?;
+/// Extends a copy of `globs` by each alternative.
+fn branch_globs<'a>(
+    globs: &[Glob],
+    alternatives: impl IntoIterator<Item = &'a Node>,
+    bytes: &mut usize,
+) -> Option<Vec<Glob>> {
+    let mut all = Vec::new();
+    for alternative in alternatives {
+        spend(bytes, 0, globs.iter().map(Glob::bytes).sum())?;
+        all.append(&mut extend_globs(globs.to_vec(), alternative, bytes)?);
+        if all.len() > GLOBS_MAX {
+            return None;
+        }
     }
-    Some(chars.as_str())
-}
-
-fn uncaptured(mut node: &Node) -> &Node {
-    while let Node::Capture(_, sub) = node {
-        node = sub;
-    }
-    node
+    Some(all)
 }
 
 /// Returns all strings that a node matches, if that set is finite and small. Adds the size of the strings that it

@@ -2,6 +2,9 @@ use proptest::prelude::*;
 
 use super::*;
 
+/// The dashboards of kube-prometheus select disks with this pattern.
+const DEVICES: &str = "(/dev/)?(mmcblk.p.+|nvme.+|rbd.+|sd.+|vd.+|xvd.+|dm-.+|md.+|dasd.+)";
+
 /// Asserts which values a pattern matches and which it does not.
 fn check(pattern: &str, takes: &[&str], refuses: &[&str]) {
     let regex = LabelRegex::new(pattern).unwrap_or_else(|e| panic!("{pattern}: {e}"));
@@ -309,18 +312,35 @@ fn simple_patterns_need_no_engine() {
         "^foo.*$",
         ".+.+",
         r"x[\s\S]*",
+        "5..",
+        "10.0.0.1:9100",
+        "(a|b)-.*(-x)?",
+        DEVICES,
     ] {
         assert!(matches!(LabelRegex::new(pattern).unwrap().0.shape, FastMatcher::AnyOf(_)), "{pattern}");
     }
-    for pattern in ["(?-s)foo.*", "fo+.*", "foo.", "foo.*?[ab]", "a.{2,3}", r"foo.*\d"] {
+    for pattern in
+        ["(?-s)foo.*", "fo+.*", "(?-s)foo.", ".*a.b", &"(a|b.*)".repeat(6), "foo.*?[ab]", "a.{2,3}", r"foo.*\d"]
+    {
         assert!(matches!(LabelRegex::new(pattern).unwrap().0.shape, FastMatcher::Engine), "{pattern}");
     }
+    check(
+        DEVICES,
+        &["sda", "/dev/dm-0", "/dev/mmcblkäp1"],
+        &["sd", "/dev/", "/dev//dev/sda", "mmcblk10p1", "mmcblk0p"],
+    );
+    check("5..", &["500", "5ä\n"], &["50", "5ä", "5000", "400"]);
     check("a.*b.*b", &["abb", "a-b-b", "abbb"], &["ab", "abba"]);
     check("a.+a", &["aaa", "aäa"], &["aa", "a"]);
     check(".+a.+", &["bab", "aaa"], &["ab", "ba", "a"]);
     check(".+.+", &["ab", "äö"], &["a", "ä", ""]);
     check(".*aab.*", &["aaab", "aab"], &["aba"]);
     check(".*aa", &["aa", "aaa"], &["a", "aab"]);
+}
+
+#[test]
+fn a_panel_with_two_patterns_for_disks_is_parsed_on_the_thread_of_its_request() {
+    assert!(if_quick([DEVICES; 2], || [DEVICES; 2].map(LabelRegex::new)).is_some());
 }
 
 #[test]
@@ -392,6 +412,7 @@ proptest! {
             prop_assert_eq!(ours.is_match(value), plain.is_match(value), "{} on {:?}", pattern, value);
             if plain.is_match(value) {
                 prop_assert!(value.starts_with(ours.prefix()));
+                prop_assert!(ours.inner_literal().is_none_or(|literal| value.contains(literal)));
                 prop_assert!(ours.literal_set().is_none_or(|set| set.contains(value)));
             }
         }

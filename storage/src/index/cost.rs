@@ -16,12 +16,29 @@ pub(crate) const BYTES_PER_UNIT: usize = 512;
 const POSTINGS_PER_UNIT: usize = 64;
 /// The number of label values that are listed for one unit.
 const VALUES_PER_UNIT: usize = 4;
+/// Longer postings are not intersected only to find a bound.
+const INTERSECTED_SERIES_MAX: usize = 4096;
 
 impl Index {
-    /// Returns an upper bound of the number of matching series, from the lengths of the postings.
+    /// Returns an upper bound of the number of matching series, from the two matchers with the shortest postings.
     pub(crate) fn series_bound(&self, matchers: &[Matcher]) -> Option<usize> {
-        let listed = |matcher: &Matcher| self.listed_series(matcher).filter(|_| !matcher.matches_empty());
-        (matchers.len() <= MATCHERS_MAX).then(|| matchers.iter().filter_map(listed).fold(self.len(), usize::min))
+        if matchers.len() > MATCHERS_MAX {
+            return None;
+        }
+        let (mut first, mut second) = ((self.len(), None), (self.len(), None));
+        for matcher in matchers {
+            match self.listed_series(matcher).filter(|_| !matcher.matches_empty()) {
+                Some(0) => return Some(0),
+                Some(series) if series < first.0 => (first, second) = ((series, Some(matcher)), first),
+                Some(series) if series < second.0 => second = (series, Some(matcher)),
+                _ => {}
+            }
+        }
+        // A metric and a namespace each have many series, but few in common.
+        Some(match [first.1, second.1].map(|matcher| self.postings_of_value(matcher?)) {
+            [Some(shorter), Some(longer)] if first.0 <= INTERSECTED_SERIES_MAX => shorter.common_len(longer) as usize,
+            _ => first.0,
+        })
     }
 
     /// Returns the cost of copying the matching series. It is 0 only if there are none.

@@ -5,6 +5,8 @@ use roaring::RoaringBitmap;
 const FEW: usize = 3;
 /// Up to this length, a sorted list is smaller than a bitmap with its containers.
 const SORTED_MAX: usize = 48;
+/// A set that is this many times smaller than another is intersected with it by lookups, instead of by a merge.
+const LOOKUP_RATIO: u64 = 32;
 
 /// A set of slots. Most pairs have either a few series or very many, and a few are stored inline without an allocation.
 #[derive(Clone, Debug)]
@@ -110,6 +112,9 @@ impl Postings {
 
     pub(super) fn intersect_into(&self, bitmap: &mut RoaringBitmap) {
         match self {
+            Self::Bitmap(own) if bitmap.len() * LOOKUP_RATIO < own.len() => {
+                *bitmap = bitmap.iter().filter(|&slot| own.contains(slot)).collect();
+            }
             Self::Bitmap(own) => *bitmap &= &**own,
             _ => *bitmap = self.list().iter().copied().filter(|&slot| bitmap.contains(slot)).collect(),
         }
@@ -119,6 +124,14 @@ impl Postings {
         match self {
             Self::Bitmap(own) => own.intersection_len(bitmap),
             _ => self.list().iter().filter(|&&slot| bitmap.contains(slot)).count() as u64,
+        }
+    }
+
+    /// Returns the number of slots that both sets have.
+    pub(super) fn common_len(&self, other: &Self) -> u64 {
+        match (self, other) {
+            (postings, Self::Bitmap(bitmap)) | (Self::Bitmap(bitmap), postings) => postings.intersection_len(bitmap),
+            _ => self.list().iter().filter(|slot| other.list().contains(slot)).count() as u64,
         }
     }
 

@@ -2,19 +2,21 @@
 //!
 //! A matcher that requires the label to be present intersects the result with the series of its matching pairs. A
 //! matcher that also accepts an absent label subtracts the series of its non-matching pairs. Intersections run first,
-//! starting with the one that leaves the fewest series.
+//! starting with the one that leaves the fewest series. Once few are left, a matcher is checked on each of them instead.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 
+use hashbrown::HashMap;
 use pharos_model::{MatchOp, Matcher, StringList};
 use roaring::RoaringBitmap;
 
-use super::PairId;
-use super::{Index, RegexMatches, Slot, Undecided};
+use super::{Index, PairId, Postings, RegexMatches, Slot, Undecided};
 
 /// The postings of a matcher that lists more values than this are not counted beforehand.
 const COUNTED_VALUES_MAX: usize = 64;
+/// Checking the labels of one series takes about as long as adding this many series to a union.
+const POSTINGS_PER_CHECK: usize = 16;
 
 impl Index {
     /// Returns the series that satisfy all matchers. All patterns are matched within this call.
@@ -35,7 +37,7 @@ impl Index {
         let mut selected: Option<RoaringBitmap> = None;
         for matcher in keeping {
             let kept = match selected {
-                None => self.union_of(matcher, true, regex_matches)?,
+                None => self.union_of(matcher, regex_matches)?,
                 Some(selected) => self.keep(selected, matcher, regex_matches)?,
             };
             if kept.is_empty() {
@@ -57,17 +59,22 @@ impl Index {
         Some(pairs.map(|pair| self.postings[pair.0 as usize].len() as usize).sum())
     }
 
+    /// Returns the postings of the only value that a matcher accepts, if the index has that value.
+    pub(super) fn postings_of_value(&self, matcher: &Matcher) -> Option<&Postings> {
+        self.pairs.find(&matcher.name, matcher.single_value()?).map(|pair| &self.postings[pair.0 as usize])
+    }
+
     fn keep(
         &self,
         mut selected: RoaringBitmap,
         matcher: &Matcher,
         regex_matches: &RegexMatches,
     ) -> Result<RoaringBitmap, Undecided> {
-        if let Some(value) = matcher.single_value() {
-            match self.pairs.find(&matcher.name, value) {
+        if matcher.single_value().is_some() {
+            match self.postings_of_value(matcher) {
                 // A label that all series have, such as the only job, removes none.
-                Some(pair) if self.postings[pair.0 as usize].len() == self.len() as u64 => {}
-                Some(pair) => self.postings[pair.0 as usize].intersect_into(&mut selected),
+                Some(postings) if postings.len() == self.len() as u64 => {}
+                Some(postings) => postings.intersect_into(&mut selected),
                 None => selected.clear(),
             }
             return Ok(selected);
@@ -75,7 +82,7 @@ impl Index {
         if self.should_scan_series(&selected, matcher) {
             return self.filter_by_series(&selected, matcher, regex_matches);
         }
-        selected &= self.union_of(matcher, true, regex_matches)?;
+        selected &= self.union_of(matcher, regex_matches)?;
         Ok(selected)
     }
 
@@ -88,19 +95,20 @@ impl Index {
         if self.should_scan_series(selected, matcher) {
             *selected = self.filter_by_series(selected, matcher, regex_matches)?;
         } else {
-            *selected -= self.union_of(matcher, false, regex_matches)?;
+            *selected -= self.union_of(matcher, regex_matches)?;
         }
         Ok(())
     }
 
-    /// Returns whether checking each selected series is cheaper than checking each value of the label. Both cost about
-    /// the same per item.
-    fn should_scan_series(&self, selected: &RoaringBitmap, matcher: &Matcher) -> bool {
-        let values = match literals(matcher) {
-            Some(literals) => literals.len(),
-            None => self.pairs.of_name(&matcher.name).len(),
+    /// Returns whether checking each selected series is cheaper than building the union for the matcher. Checking a
+    /// value costs about as much as checking a series.
+    pub(super) fn should_scan_series(&self, selected: &RoaringBitmap, matcher: &Matcher) -> bool {
+        let union_cost = match (union_values(matcher), self.pairs.of_name(&matcher.name).len()) {
+            (_, 0) => 0,
+            (Some(listed), _) => listed.len(),
+            (None, values) => values + self.len() / POSTINGS_PER_CHECK,
         };
-        selected.len() < values as u64
+        selected.len() < union_cost as u64
     }
 
     fn filter_by_series(
@@ -120,6 +128,11 @@ impl Index {
             };
             return Ok(selected.iter().filter(is_kept).collect());
         }
+        if matcher.value.is_empty() {
+            // No stored value is empty, so only the presence of the label matters.
+            let is_kept = |slot: &u32| self.pair_of(Slot(*slot), &matcher.name).is_none() == absent;
+            return Ok(selected.iter().filter(is_kept).collect());
+        }
         let mut known: HashMap<PairId, bool> = HashMap::new();
         let is_kept = |slot: &u32| match self.pair_of(Slot(*slot), &matcher.name) {
             None => absent,
@@ -128,20 +141,15 @@ impl Index {
         Ok(selected.iter().filter(is_kept).collect())
     }
 
-    /// Returns the series that have the label with a value for which the matcher's result equals `satisfied`.
-    fn union_of(
-        &self,
-        matcher: &Matcher,
-        satisfied: bool,
-        regex_matches: &RegexMatches,
-    ) -> Result<RoaringBitmap, Undecided> {
+    /// Returns the series that have the label with a value on which the matcher has another result than on an
+    /// absent label.
+    fn union_of(&self, matcher: &Matcher, regex_matches: &RegexMatches) -> Result<RoaringBitmap, Undecided> {
         let mut union = RoaringBitmap::new();
         let mut add = |pair: PairId| self.postings[pair.0 as usize].union_into(&mut union);
-        let listed = literals(matcher);
-        // The literals of `!=` and `!~` are the values that do not satisfy the matcher.
-        let names_satisfied = matches!(matcher.op, MatchOp::Equal | MatchOp::Regex);
-        match listed {
-            Some(values) if names_satisfied == satisfied => {
+        let satisfied = !matcher.matches_empty();
+        let names_satisfied = is_positive(matcher);
+        match union_values(matcher) {
+            Some(values) => {
                 values.iter().filter_map(|value| self.pairs.find(&matcher.name, value)).for_each(&mut add);
             }
             _ if needs_engine(matcher) => {
@@ -222,5 +230,15 @@ fn literals(matcher: &Matcher) -> Option<&[String]> {
 
 /// Returns the values that satisfy the matcher, if it lists them.
 fn accepted(matcher: &Matcher) -> Option<&[String]> {
-    literals(matcher).filter(|_| matches!(matcher.op, MatchOp::Equal | MatchOp::Regex))
+    literals(matcher).filter(|_| is_positive(matcher))
+}
+
+/// Returns the values of [`Index::union_of`], if the matcher lists them. `a!=""` lists the one value that is left out.
+fn union_values(matcher: &Matcher) -> Option<&[String]> {
+    literals(matcher).filter(|_| is_positive(matcher) != matcher.matches_empty())
+}
+
+/// Returns whether the matcher names the values that satisfy it, unlike `!=` and `!~`.
+fn is_positive(matcher: &Matcher) -> bool {
+    matches!(matcher.op, MatchOp::Equal | MatchOp::Regex)
 }

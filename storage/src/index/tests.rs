@@ -110,6 +110,46 @@ fn a_value_that_no_series_has_any_more_is_seen_at_a_glance() {
 }
 
 #[test]
+fn the_few_series_of_a_pod_are_checked_without_a_union_of_all_containers() {
+    let mut index = Index::new(1);
+    for pod in 0..200 {
+        for (container, job) in [("", "kubelet"), ("app", "kubelet"), ("proxy", "mesh")] {
+            index.insert(
+                LabelSet::from_pairs([("pod", &*pod.to_string()), ("container", container), ("job", job)]).as_bytes(),
+            );
+        }
+    }
+    let (pod, job) = (Matcher::equal("pod", "7"), Matcher::equal("job", "kubelet"));
+    let of_pod = index.select(std::slice::from_ref(&pod));
+    for (op, value, slot) in [
+        (MatchOp::NotEqual, "", 22),
+        (MatchOp::Equal, "", 21),
+        (MatchOp::Regex, ".+", 22),
+        (MatchOp::NotRegex, "|POD", 22),
+    ] {
+        let container = Matcher::new(op, "container", value).unwrap();
+        assert!(index.should_scan_series(&of_pod, &container), "{container}");
+        assert!(!index.should_scan_series(index.live_slots(), &container), "{container}");
+        assert_eq!(index.select(&[job.clone(), container, pod.clone()]), RoaringBitmap::from([slot]));
+    }
+}
+
+#[test]
+fn the_bound_counts_the_series_that_a_metric_has_in_a_namespace() {
+    for pods in [1, 4, 30] {
+        let mut index = Index::new(1);
+        for series in 0..15 * pods {
+            let values = [("__name__", series % 3), ("namespace", series % 5), ("pod", series)];
+            index.insert(LabelSet::from_pairs(values.map(|(name, value)| (name, value.to_string()))).as_bytes());
+        }
+        let mut matchers = [Matcher::equal("__name__", "1"), Matcher::equal("namespace", "2")];
+        assert_eq!(index.series_bound(&matchers), Some(pods));
+        matchers.reverse();
+        assert_eq!(index.series_bound(&matchers), Some(pods));
+    }
+}
+
+#[test]
 fn stats_name_the_largest_first() {
     let mut index = Index::new(1);
     for i in 0..5 {

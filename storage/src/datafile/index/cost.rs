@@ -19,7 +19,7 @@ impl Index {
         let first = matchers.iter().min_by_key(|matcher| self.rank(matcher));
         let rows = first.and_then(|matcher| self.rows_with_value(matcher)).unwrap_or(self.len());
         let patterns = matchers.iter().filter(|matcher| matcher.single_value().is_none());
-        let values: usize = patterns.map(|matcher| self.value_count(&matcher.name)).sum();
+        let values: usize = patterns.map(|matcher| self.value_count(&matcher.name).min(rows)).sum();
         Some(self.len() / ROWS_PER_UNIT + self.copy_cost(rows + values))
     }
 

@@ -31,10 +31,14 @@ impl Index {
             return Ok(Vec::new());
         }
         let mut order: Vec<&Matcher> = matchers.iter().collect();
-        order.sort_by_key(|matcher| self.rank(matcher));
+        order.sort_by_cached_key(|matcher| self.rank(matcher));
         let mut rows = RowSet::All(self.len() as u32);
         for matcher in order {
-            rows = RowSet::Listed(self.filter(&rows, matcher, caller)?);
+            let kept = self.filter(&rows, matcher, caller)?;
+            if kept.is_empty() {
+                return Ok(kept);
+            }
+            rows = RowSet::Listed(kept);
         }
         let touches = |row: &u32| self.row_range(*row).overlaps(range);
         Ok(match rows {
@@ -66,7 +70,7 @@ impl Index {
         let Some(column) = self.column(&matcher.name) else {
             return Ok(if absent_matches { rows.list() } else { Vec::new() });
         };
-        let wanted = column.wanted(matcher, caller)?;
+        let wanted = column.wanted(matcher, rows, caller)?;
         if !absent_matches && wanted.is_empty() {
             return Ok(Vec::new());
         }
@@ -137,7 +141,8 @@ impl MatchingValues {
 }
 
 impl LabelColumn {
-    fn wanted(&self, matcher: &Matcher, caller: &CancelCheck) -> Result<MatchingValues, ReadError> {
+    /// Returns the matching values. Those that none of `rows` has may be left out.
+    fn wanted(&self, matcher: &Matcher, rows: &RowSet, caller: &CancelCheck) -> Result<MatchingValues, ReadError> {
         if let Some(value) = matcher.single_value() {
             return Ok(self.values.find(value).map_or(MatchingValues::None, |id| MatchingValues::One(id as u32)));
         }
@@ -151,14 +156,29 @@ impl LabelColumn {
                 }
             }
             None => {
-                for (hit, value) in table.iter_mut().zip(self.values.iter()) {
+                for id in self.candidates(rows) {
                     caller.check()?;
-                    *hit = matcher.matches(value);
-                    any |= *hit;
+                    let id = id as usize;
+                    table[id] = matcher.matches(self.values.get(id));
+                    any |= table[id];
                 }
             }
         }
         Ok(if any { MatchingValues::Table(table) } else { MatchingValues::None })
+    }
+
+    /// Returns distinct value ids that include those of `rows`. They are no more than the rows.
+    fn candidates(&self, rows: &RowSet) -> Vec<u32> {
+        match rows {
+            RowSet::Listed(rows) if rows.len() < self.values.len() => {
+                let mut ids = Vec::with_capacity(rows.len());
+                self.visit(rows, |_, id| ids.extend(id));
+                ids.sort_unstable();
+                ids.dedup();
+                ids
+            }
+            _ => (0..self.values.len() as u32).collect(),
+        }
     }
 
     /// Appends all matching rows to `out`. Rows without the label match if `absent_matches` is set.

@@ -139,6 +139,13 @@ impl LabelSet {
         if bytes.len() == self.0.len() { self.clone() } else { Self(Arc::from(bytes)) }
     }
 
+    /// Returns the set with one label added or replaced. An empty value removes the label.
+    pub fn with(&self, name: &str, value: &str) -> Self {
+        let mut bytes = self.0.to_vec();
+        set_label(&mut bytes, name, value);
+        Self(Arc::from(bytes))
+    }
+
     /// Returns the set without the given label.
     pub fn without(&self, name: &str) -> Self {
         self.filter(|other| other != name)
@@ -199,6 +206,21 @@ pub fn iter_encoded(bytes: &[u8]) -> impl Iterator<Item = EncodedLabel<'_>> {
 pub fn push_label(out: &mut Vec<u8>, name: &str, value: &str) {
     push_str(out, name);
     push_str(out, value);
+}
+
+/// Sets one label in a buffer of canonical bytes, which is much cheaper than a [`LabelSetBuilder`]. An empty value
+/// removes the label. Panics like [`push_label`].
+pub fn set_label(labels: &mut Vec<u8>, name: &str, value: &str) {
+    let earlier = iter_encoded(labels).take_while(|label| label.name < name.as_bytes());
+    let start: usize = earlier.map(|label| label.encoded.len()).sum();
+    let old = iter_encoded(&labels[start..]).next().filter(|label| label.name == name.as_bytes());
+    let end = start + old.map_or(0, |label| label.encoded.len());
+    labels.drain(start..end);
+    if !value.is_empty() {
+        let later_bytes = labels.len() - start;
+        push_label(labels, name, value);
+        labels[start..].rotate_left(later_bytes);
+    }
 }
 
 fn push_str(out: &mut Vec<u8>, s: &str) {
@@ -467,6 +489,18 @@ mod tests {
         let labels: Vec<_> = iter_encoded(set.as_bytes()).collect();
         assert_eq!(labels.iter().map(|label| label.name).collect::<Vec<_>>(), [&b"__name__"[..], b"a", b"b"]);
         assert_eq!(labels.iter().flat_map(|label| label.encoded).copied().collect::<Vec<u8>>(), set.as_bytes());
+    }
+
+    #[test]
+    fn setting_a_label_in_place_agrees_with_the_builder() {
+        let long = "x".repeat(300);
+        for set in [LabelSet::empty(), LabelSet::from_pairs([("b", "1"), ("bb", &long), ("d", "3")])] {
+            for name in ["a", "b", "ba", "bb", "c", "d", "e"] {
+                for value in ["", "v", &long] {
+                    assert_eq!(set.with(name, value), set.to_builder().set(name, value).build(), "{name}={value}");
+                }
+            }
+        }
     }
 
     #[test]

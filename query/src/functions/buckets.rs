@@ -7,7 +7,7 @@
 
 use std::cmp::Ordering;
 
-use pharos_model::labels::{BUCKET_LABEL, iter_canonical, push_label};
+use pharos_model::labels::{BUCKET_LABEL, iter_encoded, value_in};
 use pharos_model::number::parse_float_checked;
 
 /// Relative difference below which two counts are treated as equal.
@@ -32,14 +32,14 @@ pub struct MonotonicityFix {
 /// Sets `key` to the canonical labels of the histogram that a bucket belongs to, which are all labels except `le`.
 pub fn group_key(labels: &[u8], key: &mut Vec<u8>) {
     key.clear();
-    for label in iter_canonical(labels).filter(|label| label.name != BUCKET_LABEL) {
-        push_label(key, label.name, label.value);
+    for label in iter_encoded(labels).filter(|label| label.name != BUCKET_LABEL.as_bytes()) {
+        key.extend_from_slice(label.encoded);
     }
 }
 
 /// Parses the bound in a bucket's `le` label. Returns the label value as the error if it is not a number or is NaN.
 pub fn upper_bound(labels: &[u8]) -> Result<f64, &str> {
-    let text = iter_canonical(labels).find(|label| label.name == BUCKET_LABEL).map_or("", |label| label.value);
+    let text = value_in(labels, BUCKET_LABEL).unwrap_or_default();
     parse_float_checked(text).ok().filter(|bound| !bound.is_nan()).ok_or(text)
 }
 

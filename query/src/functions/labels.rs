@@ -27,7 +27,11 @@ impl LabelKernel {
         // The order of these checks decides which error is reported if both arguments are invalid.
         let pattern = LabelRegex::for_captures(pattern).map_err(|_| FunctionError::Regex(pattern.to_owned()))?;
         check_destination("label_replace", destination)?;
-        let source = Source::Replace { template: template.to_owned(), label: label.to_owned(), pattern };
+        let source = match (pattern.pattern(), template) {
+            // Most calls only copy a label, which needs no regex engine.
+            ("(.*)", "$1") => Source::Join { separator: String::new(), labels: vec![label.to_owned()] },
+            _ => Source::Replace { template: template.to_owned(), label: label.to_owned(), pattern },
+        };
         Ok(Self { destination: destination.to_owned(), source })
     }
 
@@ -64,7 +68,7 @@ impl LabelKernel {
                 values.join(separator)
             }
         };
-        Ok(Some(labels.to_builder().set(&self.destination, &value).build()))
+        Ok(Some(labels.with(&self.destination, &value)))
     }
 
     fn check_length(&self, bytes: usize) -> Result<(), FunctionError> {

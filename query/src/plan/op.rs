@@ -340,9 +340,18 @@ impl Grouping {
         self.keeps_bytes(name.as_bytes())
     }
 
-    fn keeps_bytes(&self, name: &[u8]) -> bool {
-        let listed = self.labels.binary_search_by(|label| label.as_bytes().cmp(name)).is_ok();
+    pub(crate) fn keeps_bytes(&self, name: &[u8]) -> bool {
+        let listed = self.lists(name);
         if self.without { !listed && !is_metadata_label_bytes(name) } else { listed }
+    }
+
+    pub(crate) fn lists(&self, name: &[u8]) -> bool {
+        // Most names differ in length, so a test for equality is far cheaper than a step of a binary search.
+        const LINEAR_SEARCH_MAX: usize = 16;
+        if self.labels.len() <= LINEAR_SEARCH_MAX {
+            return self.labels.iter().any(|label| label.as_bytes() == name);
+        }
+        self.labels.binary_search_by(|label| label.as_bytes().cmp(name)).is_ok()
     }
 
     /// Sets `key` to the canonical bytes of the labels in the group key.

@@ -45,7 +45,7 @@ impl SourceScope<'_> {
         if stored.get(self.label).is_some_and(|value| value != self.source) {
             return Err(self.conflict(stored));
         }
-        Ok(stored.to_builder().set(self.label, self.source).build())
+        Ok(stored.with(self.label, self.source))
     }
 
     pub(crate) fn conflict(&self, stored: &LabelSet) -> SourceError {

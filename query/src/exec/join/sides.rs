@@ -31,15 +31,19 @@ impl<'a> Sides<'a> {
         let (many, one) = if matching.card == Cardinality::OneToMany { (right, left) } else { (left, right) };
         let mut groups: HashMap<Vec<u8>, Group> = HashMap::new();
         let mut key = Vec::new();
-        for id in many.ids() {
-            matching.on.key_of(many.get(id).labels, &mut key);
-            groups.entry_ref(key.as_slice()).or_default().many.push(id);
-        }
         for id in one.ids() {
             matching.on.key_of(one.get(id).labels, &mut key);
             groups.entry_ref(key.as_slice()).or_default().one.push(id);
         }
         let filled = matching.fill_left.is_some() || matching.fill_right.is_some();
+        for id in many.ids() {
+            matching.on.key_of(many.get(id).labels, &mut key);
+            // Without a fill value, a row that has no partner yields nothing.
+            let group = if filled { Some(groups.entry_ref(key.as_slice()).or_default()) } else { groups.get_mut(&key) };
+            if let Some(group) = group {
+                group.many.push(id);
+            }
+        }
         let (many_any, one_any) = (any(many, words), any(one, words));
         let join = |a: u64, b: u64| if filled { a | b } else { a & b };
         let active = many_any.iter().zip(&one_any).map(|(a, b)| join(*a, *b)).collect();

@@ -86,12 +86,7 @@ impl Views for ClusterViews {
 }
 
 impl ClusterViews {
-    pub(crate) fn new(
-        node: Arc<Node>,
-        dir: PathBuf,
-        context: ClientContext,
-        registry: &Registry,
-    ) -> prometheus::Result<Self> {
+    pub fn new(node: Arc<Node>, dir: PathBuf, context: ClientContext, registry: &Registry) -> prometheus::Result<Self> {
         let documents = node.meta().documents();
         Ok(Self { node, documents, dir, context, metrics: Metrics::register(registry)?, current: RwLock::default() })
     }

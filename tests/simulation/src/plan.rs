@@ -106,6 +106,8 @@ pub(crate) enum Step {
         sender: Sender,
         instance: u8,
     },
+    /// Defines a view of all tenants. Later checks read through it, on each node that knows it.
+    DefineView,
     DeleteTenant,
     /// Sets the number of partitions that the second tenant gets when it is next registered.
     SetShardSize(u16),
@@ -251,6 +253,9 @@ impl Plan {
         if random.u8(..4) == 0 {
             let sender = Sender { tenant: TENANTS.len() - 1, job: random.u8(..JOBS) };
             steps.extend([0, 1].map(|instance| Step::WriteWhileDropping { sender, instance }));
+        }
+        if random.u8(..4) == 0 {
+            steps.insert(0, Step::DefineView);
         }
         Self { seed, machines, partitions, has_window, settings, steps }
     }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,7 +16,8 @@ use pharos_memory::MemoryBudget;
 use pharos_model::Supervisor;
 use pharos_model::causes::with_causes;
 use pharos_node::flags::ServerFlags;
-use pharos_node::{DeletionTasks, MemoryShares, Node, NodeContext};
+use pharos_node::views::ClusterViews;
+use pharos_node::{DeletionTasks, MemoryShares, Node, NodeContext, client_context};
 use pharos_query::{Engine, EngineOptions};
 use pharos_replica::applied_version::AppliedVersion;
 use pharos_replica::tasks::Tasks;
@@ -48,6 +50,7 @@ struct State {
 pub(crate) struct Server {
     pub node: Arc<Node>,
     pub engine: Arc<Engine>,
+    pub views: Arc<ClusterViews>,
     /// The handles of series by sender and instance, as the receiver of remote write would cache them.
     pub handles: Mutex<BTreeMap<(Sender, u8), SeriesHandle>>,
     tasks: Tasks,
@@ -119,15 +122,17 @@ impl Server {
         let node = Box::pin(Node::open(&flags.node, Retention::new(&flags.node), context)).await?;
         node.retention().apply(&Config::default());
         node.router().set_out_of_order_window(window);
+        let views =
+            Arc::new(ClusterViews::new(node.clone(), PathBuf::new(), client_context(clock.clone()), &registry)?);
         let mut engine = Engine::new(node.source().clone(), EngineOptions { memory, ..Default::default() }, clock)?;
         if let Some((placement, channels)) = node.workers() {
             engine = engine.with_workers(placement, channels)?;
         }
-        let (engine, tasks) = (Arc::new(engine), Tasks::new(node.supervisor().clone()));
+        let (engine, tasks) = (Arc::new(engine.with_views(views.clone())), Tasks::new(node.supervisor().clone()));
         let (metadata, delete_delay) = (Arc::new(MetadataStore::new(0)), flags.node.object_delete_delay);
         DeletionTasks { node: node.clone(), engine: engine.clone(), metadata, delete_delay }
             .start(&tasks, &registry)?;
-        Ok(Arc::new(Self { node, engine, handles: Mutex::default(), tasks }))
+        Ok(Arc::new(Self { node, engine, views, handles: Mutex::default(), tasks }))
     }
 
     async fn close(&self) {

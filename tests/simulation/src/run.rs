@@ -130,6 +130,7 @@ impl Run {
             Step::WriteWhileDropping { sender, instance } => {
                 Box::pin(self.write_while_dropping(sender, instance)).await?
             }
+            Step::DefineView => Box::pin(self.define_view()).await?,
             Step::DeleteTenant => self.delete_tenant().await?,
             Step::SetShardSize(size) => self.set_shard_size(size).await?,
             Step::Grow { added } => self.grow(added).await?,

@@ -5,9 +5,8 @@ use std::sync::Arc;
 use pharos_ingest::receive::{MetadataStore, Metrics, Receiver, ReceiverConfig, TenantRules, WriteError};
 use pharos_ingest::remote_write::{Admission, RequestHeaders};
 use pharos_model::binary::put_varint;
-use pharos_model::causes::with_causes;
 use pharos_model::matcher::all_match;
-use pharos_model::{Clock, LabelSet, Matcher};
+use pharos_model::{LabelSet, Matcher};
 use pharos_node::dropping::DROP_DOCUMENT;
 use prometheus::Registry;
 
@@ -21,14 +20,8 @@ impl Run {
     /// The model never learns of the dropped sample, so a query that returns it is wrong.
     pub(super) async fn write_while_dropping(&mut self, sender: Sender, instance: u8) -> Result<(), Violation> {
         let (server, tenant) = (self.cluster.heal().await?, tenant_id(sender.tenant));
-        let (meta, now_ms) = (server.node.meta(), self.cluster.world.clock.now_ms());
         let text = format!("drop: [{{tenant: {}, match: '{{instance=\"{instance}\"}}'}}]", TENANTS[sender.tenant]);
-        let push = async || {
-            let documents = meta.read_documents().await.map_err(|error| with_causes(&error))?;
-            let version = documents.get(DROP_DOCUMENT).map_or(0, |document| document.current().version);
-            meta.put_document(DROP_DOCUMENT, version, text.clone(), now_ms).await.map_err(|error| with_causes(&error))
-        };
-        retry("a push of drop rules", push).await?;
+        self.push_document(&server, DROP_DOCUMENT, &text).await?;
         let rule = [Matcher::equal("instance", instance.to_string())];
         let drops = || server.node.drop_rules().of(&tenant);
         until("the drop rules apply", async || Ok(drops().is_some_and(|it| it.rules().eq([&rule[..]])))).await?;

@@ -58,16 +58,18 @@ impl Run {
 
     pub(super) async fn set_shard_size(&mut self, size: u16) -> Result<(), Violation> {
         let server = self.server_with_store().await?;
-        let (meta, now_ms) = (server.node.meta(), self.cluster.world.clock.now_ms());
         let limits = format!("tenants: {{{}: {{ingestion_tenant_shard_size: {size}}}}}", TENANTS[SHOP]);
+        self.push_document(&server, LIMITS_DOCUMENT, &limits).await
+    }
+
+    pub(super) async fn push_document(&self, server: &Server, name: &str, text: &str) -> Result<(), Violation> {
+        let (meta, now_ms) = (server.node.meta(), self.cluster.world.clock.now_ms());
         let push = async || {
             let documents = meta.read_documents().await.map_err(|error| with_causes(&error))?;
-            let version = documents.get(LIMITS_DOCUMENT).map_or(0, |document| document.current().version);
-            meta.put_document(LIMITS_DOCUMENT, version, limits.clone(), now_ms)
-                .await
-                .map_err(|error| with_causes(&error))
+            let version = documents.get(name).map_or(0, |document| document.current().version);
+            meta.put_document(name, version, text.to_owned(), now_ms).await.map_err(|error| with_causes(&error))
         };
-        retry("a push of limits", push).await.map(drop)
+        retry(&format!("a push of {name}"), push).await.map(drop)
     }
 
     pub(super) async fn grow(&mut self, added: u16) -> Result<(), Violation> {

@@ -1,16 +1,28 @@
 //! Queries all samples through a node's engine, and compares them with the model.
 
 use pharos_model::causes::with_causes;
+use pharos_node::views::VIEWS_DOCUMENT;
+use pharos_query::view::Views;
 use pharos_query::{QueryOptions, Value};
 
 use super::writes::METRIC;
 use super::{Run, tenant_id};
-use crate::cluster::{Violation, retry, within};
+use crate::cluster::{Violation, retry, until, within};
 use crate::model::Key;
 use crate::plan::{Sender, TENANTS};
 use crate::process::Server;
 
+const VIEW: &str = "global";
+
 impl Run {
+    pub(super) async fn define_view(&mut self) -> Result<(), Violation> {
+        let server = self.cluster.heal().await?;
+        let sources = TENANTS.map(|name| format!("{name}: {{tenant: {name}}}")).join(", ");
+        let text = format!("views: {{{VIEW}: {{label: source, sources: {{{sources}}}}}}}");
+        self.push_document(&server, VIEWS_DOCUMENT, &text).await?;
+        until("the view is served", async || Ok(server.views.contains(VIEW))).await
+    }
+
     pub(super) async fn check_any(&mut self) -> Result<(), Violation> {
         let Some(server) = self.cluster.any_server()? else { return Ok(()) };
         self.check(&server).await
@@ -32,7 +44,12 @@ impl Run {
     }
 
     async fn query(&self, server: &Server, tenant: usize) -> Result<Vec<(Key, f64)>, String> {
-        let (id, text, now_ms) = (tenant_id(tenant), format!("{METRIC}[5d]"), self.cluster.world.clock.true_ms());
+        // A restore without the state key leaves a view that has no sources, and whose queries fail.
+        let (id, text) = match server.views.get(VIEW).filter(|view| !view.sources.is_empty()) {
+            Some(view) => (view.name.clone(), format!("{METRIC}{{source=\"{}\"}}[5d]", TENANTS[tenant])),
+            None => (tenant_id(tenant), format!("{METRIC}[5d]")),
+        };
+        let now_ms = self.cluster.world.clock.true_ms();
         let outcome = server.engine.instant(&id, &text, now_ms, QueryOptions::default()).await;
         let outcome = outcome.map_err(|error| with_causes(&error))?;
         let Value::Matrix(matrix) = outcome.value else { panic!("a range selector returns {:?}", outcome.value) };

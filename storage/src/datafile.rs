@@ -19,7 +19,7 @@ pub(crate) use schema::SampleColumn;
 pub use schema::{FileColumns, LabelFrequency, PROMOTED_LABELS_MAX};
 
 mod index;
-pub use index::{INDEX_BYTES_MAX, Index, IndexError};
+pub use index::{INDEX_BYTES_MAX, Index, IndexError, Usage};
 
 mod identity;
 pub(crate) use identity::FileIdentity;

@@ -14,7 +14,9 @@ pub use check::{CheckDepth, Finding, FindingKind, check_file};
 pub use contents::{InspectError, StoreContents, UnreadableManifest};
 pub use repair::{RepairError, Repaired, repair_file};
 pub use series::{SeriesRequest, StoredSeries};
-pub use usage::{Usage, usage_by_label};
+pub use usage::usage_by_label;
+
+pub use crate::datafile::Usage;
 
 #[cfg(test)]
 mod tests;

@@ -8,7 +8,7 @@ from urllib.parse import urlencode
 import pytest
 from mocks import Response, mock_fixture  # noqa: F401
 from nodes import cluster, log_of, owner_of, start_with, store_flag, store_of, wait_until_shipped
-from samples import ADMIN, HOUR, ONE_PARTITION, compressed, metric, now, output, push_document, query, run, sample_fields, series, total, url, write
+from samples import ADMIN, HOUR, ONE_PARTITION, QUICK_SEALS, compressed, metric, now, output, push_document, query, run, sample_fields, series, total, url, write
 from servers import eventually
 from wire import field
 
@@ -214,3 +214,19 @@ def test_the_report_estimates_the_memory_of_each_metric(group, pharos):
     large, small = (it["memoryBytes"] for it in server.data("/api/v1/status/usage")["metrics"])
     assert large == 1000 * small
     eventually("the estimate is near the charge", lambda: large <= metric(server, "pharos_memory_head_bytes") < 2 * large, 10)
+
+
+def test_the_report_measures_the_storage_of_the_last_day_on_all_nodes(group, pharos):
+    nodes = cluster(group, pharos, 4, "--cluster.partitions=4", QUICK_SEALS)
+    targets = [{"job": "j", "instance": str(number)} for number in range(40)]
+    for name, at in ("earlier", now() - 60 * HOUR), ("recent", now() - 2 * HOUR):
+        write(nodes[0], *(series(name, [at], **target) for target in targets))
+    write(nodes[0], *(series(name, [now()], **target) for name in ("earlier", "recent", "unsealed") for target in targets))
+
+    def agrees_with_the_store():
+        found = json.loads(run(pharos, "store", "usage", store_of(group), "-o", "json").stdout or "{}")
+        sizes = {it["value"]: it["bytes"] for it in found.get("values", []) if it["samples"] == len(targets)}
+        reports = [{it["name"]: it["storedBytes"] for it in node.data("/api/v1/status/usage")["metrics"]} for node in nodes]
+        return len(sizes) == 2 and reports == 4 * [{"earlier": None, "recent": sizes["recent"], "unsealed": None}]
+
+    eventually("each node reports the sealed samples of the last day", agrees_with_the_store)

@@ -138,4 +138,6 @@ features! {
     StopLeases = 8,
     /// Every node serves the views of `views.yml`.
     Views = 8,
+    /// Nodes report the bytes of each metric in their data files.
+    StoredBytes = 8,
 }

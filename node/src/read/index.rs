@@ -119,6 +119,16 @@ impl Node {
         counts.collect()
     }
 
+    /// Returns the bytes that each metric's samples in the range take in data files.
+    pub(crate) async fn stored_bytes(&self, request: IndexRequest) -> Result<BTreeMap<String, u64>, QueryError> {
+        let mut all = BTreeMap::<String, u64>::new();
+        for found in self.find(&IndexQuery::StoredBytes, &request).await? {
+            let IndexResult::StoredBytes(by_metric) = found else { return Err(unexpected_response(&found)) };
+            by_metric.into_iter().for_each(|(name, bytes)| *all.entry(name).or_default() += bytes);
+        }
+        Ok(all)
+    }
+
     /// Returns the newest sample of each matching series that is not stale.
     pub async fn newest(&self, request: IndexRequest) -> Result<BTreeMap<LabelSet, Newest>, QueryError> {
         let mut all = BTreeMap::new();

@@ -4,7 +4,7 @@
 mod newest;
 mod wire;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures::{StreamExt, TryStreamExt, stream};
@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 pub use self::newest::{Newest, NewestValue};
 pub(crate) use self::wire::{WireRequest, respond};
 use crate::read::head_stats::HeadStats;
-use crate::read::label_counts::LabelCounts;
+use crate::read::label_counts::{LabelCounts, VALUE_BYTES};
 
 /// Number of partitions in a group. The partitions of a group are read sequentially.
 const GROUP_PARTITIONS: usize = 8;
@@ -51,6 +51,8 @@ pub(crate) enum IndexQuery {
     Newest,
     /// The number of series in the heads by label, for the given names or for all. Added in protocol version 7.
     LabelCounts(Option<Vec<String>>),
+    /// The bytes of each metric in data files, whatever the matchers. Added in protocol version 8.
+    StoredBytes,
 }
 
 /// The parameters of an index query.
@@ -79,6 +81,7 @@ pub(crate) enum IndexResult {
     HeadStats(HeadStats),
     Newest(Vec<(LabelSet, Newest)>),
     LabelCounts(LabelCounts),
+    StoredBytes(BTreeMap<String, u64>),
 }
 
 impl IndexRequest {
@@ -147,6 +150,13 @@ pub(crate) async fn run_index_query(
             texts(of_groups(&readers, request, read).await?.into_iter().flatten().collect())
         }
         IndexQuery::LabelCounts(names) => return label_counts(&readers, request, names.as_ref()).await,
+        IndexQuery::StoredBytes => {
+            let mut by_metric = BTreeMap::new();
+            for reader in &readers {
+                Box::pin(reader.add_stored_bytes(&request.tenant, request.range, &mut by_metric)).await?;
+            }
+            vec![IndexResult::StoredBytes(by_metric)]
+        }
         IndexQuery::Series => return series(&readers, request).await,
         IndexQuery::Exemplars => {
             readers.iter().map(|reader| IndexResult::Exemplars(exemplars(reader, request))).collect()
@@ -230,6 +240,7 @@ impl IndexResult {
             // The size is bounded by the limit, which is small.
             Self::HeadStats(_) => 0,
             Self::LabelCounts(counts) => counts.memory_bytes(),
+            Self::StoredBytes(by_metric) => by_metric.keys().map(|name| VALUE_BYTES + name.len()).sum(),
             Self::Newest(found) => newest::memory_bytes(found),
         }
     }

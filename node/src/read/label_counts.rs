@@ -9,7 +9,7 @@ use pharos_storage::select::SeriesCounts;
 use serde::{Deserialize, Serialize};
 
 /// The memory of a counted value besides its text: its share of the hash table, and the overhead of an allocation.
-const VALUE_BYTES: usize = 80;
+pub(super) const VALUE_BYTES: usize = 80;
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct LabelCounts {

@@ -1,13 +1,13 @@
 //! The lookups that the report and the preview make. They do not count as reads.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use pharos_memory::Account;
 use pharos_model::labels::METRIC_NAME;
-use pharos_model::{LabelSet, Matcher, ReadScope, StringList, TenantId, TimeRange, TimestampMs};
+use pharos_model::{Feature, LabelSet, Matcher, ReadScope, StringList, TenantId, TimeRange, TimestampMs};
 use pharos_query::QueryError;
 
 use crate::{App, IndexRequest, look_up};
@@ -64,6 +64,18 @@ impl<'a> Index<'a> {
             let without = counts.series.saturating_sub(values.values().sum::<u64>());
             values.extend((without > 0).then(|| (String::new(), without)));
             Ok(values)
+        }
+        .boxed()
+    }
+
+    /// Returns the bytes of each metric in data files. It lists none while an older node could not tell them.
+    pub(super) fn stored_bytes(self) -> BoxFuture<'a, Result<BTreeMap<String, u64>, QueryError>> {
+        async move {
+            if !self.app.node.cluster.supports(Feature::StoredBytes) {
+                return Ok(BTreeMap::new());
+            }
+            let find = |memory| self.app.node.stored_bytes(self.request(&[], memory));
+            Ok(look_up(self.app, self.tenant, find).await?.0)
         }
         .boxed()
     }

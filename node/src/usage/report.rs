@@ -24,6 +24,8 @@ use crate::{App, parse_patterns};
 const SELECTORS_MAX: usize = 500;
 /// A metric is as old as the period if it has a sample at most this far from its start.
 const START_MARGIN_MS: i64 = 20 * 60_000;
+/// Storage is measured for the samples of this period. A longer one would need the indexes of many more data files.
+const STORED_PERIOD_MS: i64 = 24 * 60 * 60_000;
 
 #[derive(Debug)]
 pub struct UsageRequest {
@@ -66,6 +68,8 @@ struct MetricUsage {
     series: u64,
     /// An estimate for one replica, from the mean of the tenant's series on this node.
     memory_bytes: Option<u64>,
+    /// What the last day's samples take in data files, if any of them has been sealed.
+    stored_bytes: Option<u64>,
     state: State,
     #[serde(flatten)]
     used: Use,
@@ -128,6 +132,9 @@ impl App {
             let counts = index.counts(METRIC_NAME, Vec::new()).await?;
             let bytes_per_series = self.node.usage().bytes_per_series(&request.tenant).await;
             report.list_metrics(index, counts, by_name, &old, bytes_per_series);
+            let range = TimeRange::new(self.clock.now_ms() - STORED_PERIOD_MS, TimestampMs::MAX);
+            let stored = Index { range, ..index }.stored_bytes().await?;
+            report.metrics.iter_mut().for_each(|metric| metric.stored_bytes = stored.get(&metric.name).copied());
             if let Some(label) = &request.by {
                 report.count_by(index, label).await?;
             }
@@ -215,7 +222,7 @@ impl UsageReport {
             self.series += series;
             self.unused_series += if state == State::Unused { series } else { 0 };
             let memory_bytes = bytes_per_series.map(|bytes| bytes * series);
-            self.metrics.push(MetricUsage { name, series, memory_bytes, state, used });
+            self.metrics.push(MetricUsage { name, series, memory_bytes, stored_bytes: None, state, used });
         }
         self.metrics.sort_by(|a, b| b.series.cmp(&a.series).then_with(|| a.name.cmp(&b.name)));
     }

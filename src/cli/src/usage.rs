@@ -106,18 +106,19 @@ fn problems(report: &Value) -> Vec<String> {
 }
 
 fn metrics_table(report: &Value, limit: usize) -> String {
-    let mut table = plain(&["metric", "series", "memory", "state", "last read", "readers"]);
+    let mut table = plain(&["metric", "series", "memory", "stored in 24h", "state", "last read", "readers"]);
     for metric in items(&report["metrics"]).iter().take(limit) {
         table.add_row([
             text(&metric["name"]).to_owned(),
             metric["series"].to_string(),
             metric["memoryBytes"].as_u64().map_or_else(|| "-".to_owned(), bytes),
+            metric["storedBytes"].as_u64().map_or_else(|| "-".to_owned(), bytes),
             text(&metric["state"]).to_owned(),
             metric["lastReadMs"].as_i64().map_or_else(|| "-".to_owned(), time),
             items(&metric["readers"]).iter().map(text).collect::<Vec<_>>().join(", "),
         ]);
     }
-    right(&mut table, &[1, 2]);
+    right(&mut table, &[1, 2, 3]);
     shown(&table)
 }
 

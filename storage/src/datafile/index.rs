@@ -26,6 +26,7 @@ mod whole;
 pub(crate) use builder::{IndexBuilder, RowMetadata};
 pub use codec::{INDEX_BYTES_MAX, IndexError};
 pub(crate) use shared_tables::SharedTables;
+pub use usage::Usage;
 
 use std::sync::Arc;
 

@@ -8,6 +8,8 @@ export interface MetricUsage {
   series: number;
   /** An estimate for one replica. It is `null` if the node has no series of the tenant. */
   memoryBytes: number | null;
+  /** What the last day's samples take in data files. It is `null` if none of them is there yet. */
+  storedBytes: number | null;
   state: State;
   /** It is `null` also for a metric that only the configuration reads. */
   lastReadMs: number | null;

@@ -89,7 +89,7 @@ function Metrics({ report }: { report: Report }) {
       </select></label>
     </div>
     {found.length ? <table class="stacked">
-      <thead><tr><th>Metric</th><th class="value">Series</th><th class="value" title="An estimate for one replica">Memory</th><th>State</th><th>Last read</th><th>Readers</th></tr></thead>
+      <thead><tr><th>Metric</th><th class="value">Series</th><th class="value" title="An estimate for one replica">Memory</th><th class="value" title="What the last day's samples take in data files">Stored in 24h</th><th>State</th><th>Last read</th><th>Readers</th></tr></thead>
       <tbody>{shown.map((metric) => <Row key={metric.name} metric={metric} />)}</tbody>
     </table> : <Empty title={report.metrics.length ? "No matching metrics" : "No active series"} />}
     {more}
@@ -97,11 +97,12 @@ function Metrics({ report }: { report: Report }) {
 }
 
 /** The name is no link, because the graph on the page of a metric would count as a read of it. */
-function Row({ metric: { name, series, memoryBytes, state, lastReadMs, readers } }: { metric: MetricUsage }) {
+function Row({ metric: { name, series, memoryBytes, storedBytes, state, lastReadMs, readers } }: { metric: MetricUsage }) {
   return <tr>
     <td class="mono expression">{name}</td>
     <td class="value" data-head="Series">{count(series)}</td>
     <td class="value" data-head="Memory">{memoryBytes === null ? "–" : bytes(memoryBytes, 2)}</td>
+    <td class="value" data-head="Stored in 24h">{storedBytes === null ? "–" : bytes(storedBytes, 2)}</td>
     <td data-head="State" title={MEANINGS[state]}><Pill tone={state === "unused" ? "warn" : state === "used" ? "good" : "quiet"}>{state}</Pill></td>
     <td data-head="Last read">{lastReadMs === null ? "–" : ago(new Date(lastReadMs).toISOString())}</td>
     <td data-head="Readers">{readers.join(", ") || "–"}</td>

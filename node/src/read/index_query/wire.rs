@@ -1,6 +1,7 @@
 //! The wire format of index queries and their results between nodes. Floats are sent as their bits, because JSON has no
 //! NaN.
 
+use std::collections::BTreeMap;
 use std::num::{NonZeroU64, NonZeroUsize};
 use std::sync::Arc;
 
@@ -66,6 +67,7 @@ pub(crate) enum WireIndexResult {
     Exemplars(Vec<(WireLabels, Vec<WireExemplar>)>),
     HeadStats(WireStats),
     LabelCounts(LabelCounts),
+    StoredBytes(BTreeMap<String, u64>),
     Newest(Vec<(WireLabels, i64, WireValue)>),
 }
 
@@ -207,6 +209,7 @@ impl From<IndexResult> for WireIndexResult {
     fn from(found: IndexResult) -> Self {
         match found {
             IndexResult::LabelCounts(counts) => Self::LabelCounts(counts),
+            IndexResult::StoredBytes(by_metric) => Self::StoredBytes(by_metric),
             IndexResult::Texts(texts) => Self::Texts(texts.iter().map(str::to_owned).collect()),
             IndexResult::Series(series) => Self::Series(series.iter().map(sent_labels).collect()),
             IndexResult::Exemplars(found) => {
@@ -244,6 +247,7 @@ impl From<WireIndexResult> for IndexResult {
     fn from(sent: WireIndexResult) -> Self {
         match sent {
             WireIndexResult::LabelCounts(counts) => Self::LabelCounts(counts),
+            WireIndexResult::StoredBytes(by_metric) => Self::StoredBytes(by_metric),
             WireIndexResult::Texts(texts) => Self::Texts(texts.iter().map(String::as_str).collect()),
             WireIndexResult::Series(series) => Self::Series(series.iter().map(labels).collect()),
             WireIndexResult::Exemplars(found) => {

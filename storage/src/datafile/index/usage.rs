@@ -1,9 +1,48 @@
 //! Attributes the size of a data file to its rows.
 
+use std::collections::BTreeMap;
+use std::ops::AddAssign;
+
+use pharos_model::labels::value_in;
+use serde::Serialize;
+
 use super::Index;
 use crate::datafile::schema::SampleColumn;
 
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct Usage {
+    /// Number of series. A series in two data files counts twice.
+    pub series: u64,
+    pub samples: u64,
+    /// Size in data files and indexes. Shared overhead is divided evenly among the series.
+    pub bytes: u64,
+}
+
+impl AddAssign for Usage {
+    fn add_assign(&mut self, other: Self) {
+        self.series += other.series;
+        self.samples += other.samples;
+        self.bytes += other.bytes;
+    }
+}
+
 impl Index {
+    /// Divides a file of this size among the values of a label. Series without the label are under the empty value.
+    pub(crate) fn usage_by_label(&self, label: &str, file_bytes: u64) -> BTreeMap<String, Usage> {
+        let mut found: BTreeMap<String, Usage> = BTreeMap::new();
+        let mut labels = Vec::new();
+        for (row, bytes) in (0..).zip(self.row_bytes(file_bytes)) {
+            self.label_bytes(row, &mut labels);
+            let value = value_in(&labels, label).unwrap_or_default();
+            let usage = Usage { series: 1, samples: u64::from(self.row_samples(row)), bytes };
+            match found.get_mut(value) {
+                Some(known) => *known += usage,
+                None => _ = found.insert(value.to_owned(), usage),
+            }
+        }
+        found
+    }
+
     /// Returns the size of each row in bytes, adding up to `file_bytes`. A page is divided among its rows by sample
     /// count. Bytes outside the sample pages, such as labels, are divided evenly.
     pub(crate) fn row_bytes(&self, file_bytes: u64) -> Vec<u64> {

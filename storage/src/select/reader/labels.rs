@@ -1,15 +1,17 @@
-//! Reads that need only indexes: label names, label values and series.
+//! Reads that need only indexes: label names, label values, series and sizes.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use pharos_model::{LabelSet, StringList, TimestampMs};
+use pharos_model::labels::METRIC_NAME;
+use pharos_model::{LabelSet, StringList, TenantId, TimeRange, TimestampMs};
 
 use super::PartitionReader;
 use super::file_labels::{Names, Series, Values};
+use crate::datafile::FileIdentity;
 use crate::head::cardinality::SeriesCounts;
 use crate::partition::{Partition, QuickBudget};
-use crate::read::{CancelCheck, ReadError, SelectRequest, run_blocking_cancellable};
+use crate::read::{CancelCheck, ReadError, SelectRequest, run_blocking, run_blocking_cancellable, share_within};
 
 impl PartitionReader {
     /// Returns the label names of the matching series in several partitions, as sorted lists.
@@ -67,6 +69,26 @@ impl PartitionReader {
     ) -> Result<SeriesCounts, ReadError> {
         let partition = Arc::clone(&self.partition);
         run_blocking_cancellable(move |caller| partition.count_by_label(&request, names.as_deref(), caller)).await
+    }
+
+    /// Adds the bytes that each metric's samples in the range take in raw data files. A file that reaches beyond the
+    /// range counts in proportion. One index is held at a time.
+    pub async fn add_stored_bytes(
+        &self,
+        tenant: &TenantId,
+        range: TimeRange,
+        by_metric: &mut BTreeMap<String, u64>,
+    ) -> Result<(), ReadError> {
+        let manifest = Self::manifests(std::slice::from_ref(self), tenant).await?.remove(0);
+        let entries: Vec<_> = manifest.files_in(range).collect();
+        for entry in entries {
+            let file = self.cache.open(self.catalog.bucket(), &FileIdentity::from(entry)).await?;
+            let (span, bytes) = (TimeRange::new(entry.min_ts, entry.max_ts), entry.bytes + entry.index_bytes);
+            for (name, usage) in run_blocking(move || Ok(file.index().usage_by_label(METRIC_NAME, bytes))).await? {
+                *by_metric.entry(name).or_default() += share_within(range, span, usage.bytes);
+            }
+        }
+        Ok(())
     }
 
     /// Reads every head, in no particular order. One blocking task reads those that `quickly` leaves. Call this before

@@ -37,15 +37,32 @@ unsafe extern "C" fn clock_gettime(clock: clockid_t, time: *mut timespec) -> c_i
     }
 }
 
-/// The standard library seeds hash maps with this function, which determines their order.
+/// The standard library seeds hash maps with this function, which determines their order. Each call of a thread gets
+/// other bytes, because workers tell concurrent queries apart by a random ID.
 ///
 /// # Safety
 /// `buffer` must be valid for writes of `len` bytes.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn getrandom(buffer: *mut u8, len: usize, _flags: u32) -> isize {
-    // SAFETY: the caller guarantees it.
-    unsafe { buffer.write_bytes(0x5a, len) };
+    thread_local! {
+        static CALLS: Cell<u64> = const { Cell::new(0) };
+    }
+    let call = CALLS.replace(CALLS.get() + 1);
+    for (at, byte) in (0..len).zip(call.to_le_bytes().into_iter().cycle()) {
+        // SAFETY: the caller guarantees it.
+        unsafe { buffer.add(at).write(0x5a ^ byte) };
+    }
     len as isize
+}
+
+#[test]
+fn random_bytes_differ_between_calls_but_not_between_runs() {
+    let run = || std::thread::spawn(|| [(); 2].map(|()| getrandom::u64().unwrap())).join().unwrap();
+    // The library tries the function once before its first use.
+    run();
+    let [first, second] = run();
+    assert_ne!(first, second);
+    assert_eq!(run(), [first, second]);
 }
 
 #[test]

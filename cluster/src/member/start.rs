@@ -1,5 +1,6 @@
 //! Member startup: probes other nodes, decides how to take part and opens the node. A node whose metadata replica is
-//! damaged or missing gives up its id and joins as a new node.
+//! damaged or missing gives up its id and joins as a new node. So does a node whose clusters [merge](merging), if the one
+//! that admitted it never sends the metadata.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -15,7 +16,7 @@ use pharos_model::{NodeId, PartitionId};
 use pharos_rpc::introduction::JoinHandler;
 use pharos_rpc::peers::{Peers, Service};
 use pharos_rpc::{Network, NetworkOptions, ProbeError};
-use tracing::{error, info};
+use tracing::{error, info, warn};
 
 use super::address_book::{AddressBook, KnownMembers};
 use super::messages::{self, Application, JoinRequest, JoinResponse};
@@ -61,6 +62,10 @@ pub(super) async fn start(
     let book = Arc::new(AddressBook::default());
     let error = match start_once(&fs, path, &open, options, Arc::clone(&book)).await {
         Err(MemberError::Node(error)) if error.needs_new_identity() => error,
+        Err(MemberError::Node(error @ NodeError::JoinTimeout { .. })) => {
+            abandon_admission(NodeDir::lock(Arc::clone(&fs), path)?, options, error)?;
+            return start_once(&fs, path, &open, options, Arc::default()).await;
+        }
         started => return started,
     };
     let through = other_addresses(&book, &options.flags);
@@ -73,6 +78,23 @@ pub(super) async fn start(
     );
     NodeDir::lock(Arc::clone(&fs), path)?.reset_identity(options.node.fresh.node, through)?;
     start_once(&fs, path, &open, options, Arc::default()).await
+}
+
+/// Returns whether the node may give up a cluster that has admitted it. Where clusters merge, all members of that
+/// cluster may have moved to another one before they sent this node anything.
+fn may_abandon_admission(dir: &NodeDir, options: &MemberOptions) -> bool {
+    options.times.alone_after.is_some() && !dir.is_initialized()
+}
+
+/// Makes a fresh node of one that has waited for the metadata in vain, or returns that error.
+fn abandon_admission(mut dir: NodeDir, options: &MemberOptions, error: NodeError) -> Result<(), MemberError> {
+    if !may_abandon_admission(&dir, options) {
+        return Err(error.into());
+    }
+    warn!("the cluster that admitted this node has not contacted it: looking for peers again with a new node id");
+    // The admission may have used up `options.node.fresh`.
+    let fresh = NodeId(fastrand::Rng::with_seed(options.seed).u64(..));
+    Ok(dir.reset_identity(fresh, Vec::new())?)
 }
 
 /// Returns the addresses of the other known members, and of the nodes named in the flags.
@@ -145,10 +167,15 @@ async fn start_once(
     };
     let opened = async {
         let entry = starting.join_or_resume(&state, &mut random).await?;
+        let mut node_options = starting.node_options(&entry, &groups);
+        if dir.has_old_files() && matches!(state, OwnState::Fresh) {
+            remove_stores(options).await?;
+            dir.remove_old_files()?;
+        } else if node_options.cluster.start == StartMode::Join && may_abandon_admission(&dir, options) {
+            // The node notifies nobody while it waits, so only its second attempt gets the whole time.
+            node_options.leader_wait_max = options.times.admission;
+        }
         if let StartOutcome::Joined(admission) = &entry {
-            if dir.has_old_files() {
-                remove_stores(options).await?;
-            }
             dir.join(&admission.cluster)?;
         }
         starting.set_phase(Phase::Opening);
@@ -162,7 +189,7 @@ async fn start_once(
             network.set_cluster_id(cluster);
             front.cluster.get_or_init(|| cluster.clone());
         }
-        let node = RaftNode::open(dir, starting.node_options(&entry, &groups), Arc::clone(open)).await?;
+        let node = RaftNode::open(dir, node_options, Arc::clone(open)).await?;
         let found = node.cluster().id.clone();
         if let Some(expected) = expected.filter(|expected| *expected != found) {
             node.shutdown().await;

@@ -232,11 +232,7 @@ impl NodeDir {
 
     /// Records that a cluster has admitted the node. This must be written before the node takes part in anything: it
     /// may then become a voter, and a cluster that needs its vote to commit could not admit it a second time.
-    ///
-    /// Files from a previous id are removed first. The cluster that admitted the node has checked that no data is lost
-    /// with them.
     pub(crate) fn join(&mut self, cluster: &Cluster) -> Result<(), DirError> {
-        self.remove_old_files()?;
         let cluster = Some(ClusterIdentity::of(cluster));
         match &self.identity {
             Some(identity) if identity.cluster != cluster => self.write(NodeIdentity { cluster, ..identity.clone() }),
@@ -284,8 +280,8 @@ impl NodeDir {
     }
 
     /// Gives up the node's id, because its disk no longer holds the data that other nodes rely on. The node becomes a
-    /// fresh node that rejoins its cluster through the addresses in `through`. The old files are kept until it has been
-    /// admitted.
+    /// fresh node that rejoins its cluster through the addresses in `through`, or follows its flags if there are none.
+    /// The old files are kept until it has found a cluster.
     pub(crate) fn reset_identity(&mut self, fresh: NodeId, through: Vec<String>) -> Result<(), DirError> {
         self.write(NodeIdentity { rejoin_addresses: through, has_old_files: true, ..NodeIdentity::fresh(fresh) })
     }
@@ -301,8 +297,8 @@ impl NodeDir {
     }
 
     /// Removes the files of a previous id, except for the saved copies of damaged segments. Safe to repeat after a
-    /// crash.
-    fn remove_old_files(&mut self) -> Result<(), DirError> {
+    /// crash. If they had data, a cluster must first have admitted the node, which checks that none of it is lost.
+    pub(crate) fn remove_old_files(&mut self) -> Result<(), DirError> {
         let Some(identity) = self.identity.clone().filter(|identity| identity.has_old_files) else { return Ok(()) };
         for (dir, is_old) in
             [(self.log_dir(), pharos_wal::is_file_name as fn(&str) -> bool), (self.meta_dir(), |_| true)]

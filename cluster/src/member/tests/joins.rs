@@ -157,3 +157,24 @@ async fn a_node_remembers_who_took_it_in_before_it_takes_part() {
     assert_eq!(left.cluster().map(|cluster| &cluster.id), Some(&test_cluster.members[&1].node().cluster().id));
     test_cluster.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_merging_node_gives_up_a_cluster_that_dissolved_after_admitting_it() {
+    let adjust = |options: &mut MemberOptions| {
+        (options.times.alone_after, options.times.admission) = (Some(Duration::ZERO), Duration::from_secs(2));
+    };
+    let mut cluster = TestCluster { adjust: Some(Box::new(adjust)), ..TestCluster::default() };
+    let dissolved = crate::meta::Cluster { id: "f".repeat(32), name: "main".to_owned(), partitions: PARTITIONS };
+    // The first node then finds no peer, and the second finds the first.
+    for port in [1, 2] {
+        let sim = cluster.sims.entry(port).or_default().clone();
+        let mut dir = crate::node::NodeDir::lock(Arc::new(sim), Path::new("/node")).unwrap();
+        let admitted = dir.node_id(NodeId(port.into())).unwrap();
+        dir.join(&dissolved).unwrap();
+        drop(dir);
+        cluster.start(vec![listed(port, &[1, 2])]).await;
+        assert_ne!(cluster.id(port), admitted);
+    }
+    cluster.rests(&[1, 2]).await;
+    cluster.stop().await;
+}

@@ -521,3 +521,11 @@ def test_a_tenant_deletion_that_the_other_cluster_has_finished_leaves_nothing_af
     start_with(old, *QUICK_DELETIONS).ready()
     eventually("the name is free", lambda: old.ask("POST", "/api/v1/write", compressed(series("m", [now()])), headers)[0] == 204, 30)
     assert not contents(store / "v1/shop")
+
+
+def test_a_copy_of_a_default_store_without_samples_does_not_pass_as_a_backup(group, pharos, tmp_path):
+    server = group.pharos(pharos, ONE_PARTITION).ready()
+    write(server, series("m", [now()]))
+    output(pharos, "backup", "copy", server.folder / "data", tmp_path / "copy")
+    verified = run(pharos, "backup", "verify", tmp_path / "copy")
+    assert verified.returncode == 1 and "would bring back no samples" in verified.stderr, verified

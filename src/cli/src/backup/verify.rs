@@ -34,7 +34,7 @@ pub(super) fn command() -> Command {
         )
         .after_help(
             "The store may be in use. The command needs memory, and space in the temporary directory, for the heads of one partition.\n\n\
-             Exit codes: 0 a restore would be complete; 1 data is missing, or the store cannot be read; 2 invalid usage.",
+             Exit codes: 0 a restore would be complete; 1 data is missing, or the store has no samples or cannot be read; 2 invalid usage.",
         )
 }
 
@@ -45,8 +45,14 @@ pub(super) async fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let report =
         rehearse(&bucket, matches.get_flag("deep"), key_file).await.with_context(|| format!("read {store}"))?;
     let is_complete = report.findings.holes.is_empty();
-    let is_empty = report.cluster.is_none() && report.findings.tenants.is_empty() && is_complete;
-    ensure!(!is_empty, "{store} is empty: no cluster has written there");
+    if is_complete && report.findings.tenants.is_empty() {
+        ensure!(report.cluster.is_some(), "{store} is empty: no cluster has written there");
+        ensure!(
+            report.findings.shipped_until_ms.is_some(),
+            "a restore would bring back no samples, because {store} has no data files and no shipped WAL: see \
+             docs/manual/backup.md#wal-shipping"
+        );
+    }
     Output::of(matches).result(&as_json(&report), as_text(&report))?;
     Ok(ExitCode::from(u8::from(!is_complete)))
 }

@@ -70,6 +70,16 @@ def test_dropping_and_a_rollback_leave_kept_series_whole(group, pharos, mock, tm
     assert all(total(server, "kept", round(at * 1000) + 1) == 1 for at in succeeded)
 
 
+def test_the_first_drop_can_be_rolled_back_and_a_rollback_shows_what_it_drops(group, pharos):
+    server = group.pharos(pharos, ADMIN, ONE_PARTITION).ready()
+    assert push(pharos, server, "drop: [{tenant: anonymous, metrics: [m]}]").returncode == 0
+    rollback = [pharos, "cluster", "config", "rollback", "drop.yml", f"--url={url(server)}"]
+    output(*rollback, "--to=0")
+    eventually("nothing is dropped", lambda: b"drop.yml" not in server.ask("GET", "/api/v1/query?query=m")[1], 10)
+    write(server, series("m", [now()]))
+    assert run(*rollback, "--to=1").stderr.splitlines()[1].split() == ["anonymous", "1", "0", "1", "1"]
+
+
 def test_senders_see_no_failure_if_everything_is_dropped(group, pharos):
     server = group.pharos(pharos, ADMIN).ready()
     push_document(server, "drop.yml", """drop: [{tenant: anonymous, match: '{__name__=~".+"}'}]""")

@@ -75,7 +75,7 @@ pub(super) fn command() -> Command {
             Command::new("rollback")
                 .about("Make an old version the newest again, and wait until all nodes use it")
                 .arg(name())
-                .arg(number("to", "Version to roll back to.").required(true))
+                .arg(number("to", "Version to roll back to. Version 0 of drop.yml drops nothing.").required(true))
                 .arg(expected())
                 .arg(timeout()),
         )
@@ -155,12 +155,7 @@ async fn push(client: &Client, matches: &ArgMatches) -> anyhow::Result<ExitCode>
             current.map_or(0, |(version, _)| version)
         }
     };
-    if name(matches) == RETENTION_DOCUMENT {
-        report_deletions(client, &content).await;
-    }
-    if name(matches) == DROP_DOCUMENT {
-        report_saving(client, &content).await;
-    }
+    report_effect(client, name(matches), &content).await;
     let force = if matches.get_flag("force") { "&force=true" } else { "" };
     let response = client.put(&format!("{}?expected={expected}{force}", path(matches, "", &[])), content).await?;
     written(client, &response, matches).await
@@ -172,14 +167,29 @@ async fn roll_back(client: &Client, matches: &ArgMatches) -> anyhow::Result<Exit
         None => current(client, matches).await?.map_or(0, |(version, _)| version),
     };
     let to = matches.get_one::<u64>("to").copied().unwrap_or_default();
-    if name(matches) == RETENTION_DOCUMENT
+    // The first push must be reversible too, although no version precedes it.
+    if name(matches) == DROP_DOCUMENT && to == 0 {
+        let response =
+            client.put(&format!("{}?expected={expected}", path(matches, "", &[])), "drop: []\n".to_owned()).await?;
+        return written(client, &response, matches).await;
+    }
+    if [RETENTION_DOCUMENT, DROP_DOCUMENT].contains(&name(matches))
         && let Ok(old) = client.get(&format!("{}?version={to}", path(matches, "", &[]))).await
     {
-        report_deletions(client, old["data"]["content"].as_str().unwrap_or_default()).await;
+        report_effect(client, name(matches), old["data"]["content"].as_str().unwrap_or_default()).await;
     }
     let form = [("to", to.to_string()), ("expected", expected.to_string())];
     let response = client.post(&path(matches, "/rollback", &[]), &form).await?;
     written(client, &response, matches).await
+}
+
+/// Prints what a document would delete or drop.
+async fn report_effect(client: &Client, name: &str, content: &str) {
+    match name {
+        RETENTION_DOCUMENT => report_deletions(client, content).await,
+        DROP_DOCUMENT => report_saving(client, content).await,
+        _ => {}
+    }
 }
 
 /// Prints the version that was written and waits until the nodes apply it.

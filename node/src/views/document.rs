@@ -95,6 +95,9 @@ impl SourceConfig {
             if self.urls.is_empty() || !self.urls.iter().all(is_http) {
                 return Err("it needs a `tenant`, or `urls` that begin with http:// or https://");
             }
+            if self.urls.iter().any(|url| url.expose().path().trim_end_matches('/').ends_with("/api/v1")) {
+                return Err("leave out /api/v1 at the end of its `urls`");
+            }
             return if self.timeout.is_zero() { Err("`timeout` must be positive") } else { Ok(()) };
         };
         if views.iter().any(|view| view == tenant.as_str()) {
@@ -165,8 +168,14 @@ mod tests {
 
     #[test]
     fn mistakes_are_refused() {
-        for source in ["{}", "{tenant: global}", "{urls: ['eu:9090']}", "{url: 'http://a'}", "{tenant: a, timeout: 1s}"]
-        {
+        for source in [
+            "{}",
+            "{tenant: global}",
+            "{urls: ['eu:9090']}",
+            "{urls: ['http://a/api/v1/']}",
+            "{url: 'http://a'}",
+            "{tenant: a, timeout: 1s}",
+        ] {
             assert!(with_source(source).is_err(), "{source}");
         }
         for view in [

@@ -392,10 +392,13 @@ def test_a_slow_copy_that_has_a_manifest_from_before_a_deletion_is_not_restored_
 def test_a_missing_backup_of_the_state_is_noticed_after_a_late_write_of_the_receipt(group, pharos, start):
     store = group.folder / "live"
     server, receipts = start(store, ADMIN).ready(), [store / "state/receipt.json", store / "v1/@receipt.json"]
-    eventually("the store has its receipt", receipts[1].exists, 30)
+    write(server, series("m", minutes(0, 1)))
+    wait_shipped(server)
+    # This key is written last, after the version that the late write must not hide.
+    eventually("the store has its receipt", receipts[0].exists, 30)
     delayed = receipts[1].read_bytes()
     push_document(server, "limits.yml", "default: {series_limit: 4321}")
-    eventually("the receipt names the document", lambda: b"series_limit: 4321" in (store / json.loads(receipts[1].read_text())["state"]).read_bytes(), 30)
+    eventually("the receipt names the document", lambda: b"series_limit: 4321" in (store / json.loads(receipts[0].read_text())["state"]).read_bytes(), 30)
     server.kill()
     for path in receipts:
         path.write_bytes(delayed)

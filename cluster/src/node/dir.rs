@@ -232,7 +232,10 @@ impl NodeDir {
 
     /// Records that a cluster has admitted the node. This must be written before the node takes part in anything: it
     /// may then become a voter, and a cluster that needs its vote to commit could not admit it a second time.
+    ///
+    /// Files from a previous id are removed first.
     pub(crate) fn join(&mut self, cluster: &Cluster) -> Result<(), DirError> {
+        self.remove_old_files()?;
         let cluster = Some(ClusterIdentity::of(cluster));
         match &self.identity {
             Some(identity) if identity.cluster != cluster => self.write(NodeIdentity { cluster, ..identity.clone() }),

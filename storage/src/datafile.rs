@@ -39,7 +39,6 @@ pub(crate) use rebuild::{index_of, rebuild_index};
 mod aggregates;
 pub use aggregates::Aggregates;
 
-mod decimal;
 mod page;
 mod row_group;
 mod split;

@@ -40,6 +40,7 @@ mod read;
 mod retries;
 pub mod select;
 
+mod decimal;
 mod start_timestamps;
 mod tenant_labels;
 

@@ -112,6 +112,7 @@ impl Command {
             | RecordKind::AppendDelta
             | RecordKind::AppendIdentifiedDelta
             | RecordKind::AppendCeiling
+            | RecordKind::AppendDecimals
             | RecordKind::AppendActiveLimit
             | RecordKind::AppendVersion7 => AppendRecord::decode(kind, tenant, &mut reader).map(Self::Append),
             RecordKind::SealFloor => Ok(Self::SealFloor { tenant, until_ms: reader.signed("seal floor")? }),

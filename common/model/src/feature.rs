@@ -140,4 +140,6 @@ features! {
     Views = 8,
     /// Nodes report the bytes of each metric in their data files.
     StoredBytes = 8,
+    /// Append records store their values as decimals.
+    DecimalValues = 8,
 }

@@ -61,6 +61,8 @@ kinds! {
         ReleaseEnded = 31,
         /// A prefix like `AppendVersion7`, whose series limit does not count series that a staleness marker has ended.
         AppendActiveLimit = 32,
+        /// A prefix of an append whose values are decimals.
+        AppendDecimals = 33,
         /// The state of a rule group (`docs/format/alert-state.md`).
         RuleState = 128,
         /// The position of a remote write destination (`docs/format/remote-write.md`).

@@ -185,9 +185,18 @@ impl WriteRouter {
         let has_ids = !batch.delta_ids.known.is_empty() || !batch.delta_ids.fresh.is_empty();
         let has_delta_ids = has_ids && self.cluster.supports(Feature::DeltaIds);
         let limits_active_series = self.cluster.supports(Feature::EndedSeries);
+        let allows_decimals = self.cluster.supports(Feature::DecimalValues);
         let (mut time, start_timestamps) = (self.time_for(batch), self.start_timestamps);
         time.settled_ms = time.settled_ms.min(self.backlog_from_ms(batch, routing).unwrap_or(TimestampMs::MAX));
-        RecordRules { limits, time, has_version_7_rules, has_delta_ids, limits_active_series, start_timestamps }
+        RecordRules {
+            limits,
+            time,
+            has_version_7_rules,
+            has_delta_ids,
+            limits_active_series,
+            allows_decimals,
+            start_timestamps,
+        }
     }
 
     /// See [`TenantRouting::copies_at`].

@@ -5,8 +5,8 @@
 //! slowly. Nothing is stored if the kept sample implies the aggregate, as for a constant series or the maximum of a
 //! counter. Layout: `docs/format/data-file.md`.
 
-use super::decimal::{join, split, split_near};
 use super::schema::{DEF_NULL_ELEMENT, DEF_VALUE, SampleColumn};
+use crate::decimal::{join, split, split_near};
 use crate::read::SampleColumns;
 
 /// The columns of sum, minimum and maximum. Each has a column of mantissas and a column for values without a mantissa.

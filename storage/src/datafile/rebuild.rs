@@ -14,12 +14,12 @@ use parquet::file::metadata::{
 use pharos_model::LabelSet;
 use pharos_model::labels::METRIC_NAME;
 
-use super::decimal::SCALE_MAX;
 use super::identity::FileIdentity;
 use super::index::{FileChecksum, Index, IndexBuilder, RowLayout, RowMetadata};
 use super::page::{Levels, PageMetadata, decode_chunk};
 use super::schema::{DEF_VALUE, SampleColumn, label_of_column};
 use super::writer::FILE_SPAN_MS_MAX;
+use crate::decimal::SCALE_MAX;
 use crate::object::Bucket;
 use crate::read::{ReadError, run_blocking};
 

@@ -6,9 +6,9 @@ use pharos_model::histogram::packed::{PackError, PackedHistogram};
 use pharos_model::histogram::wire;
 
 use super::aggregates::{AggregateLists, Aggregates};
-use super::decimal::{best_scale, split};
 use super::index::RowLayout;
 use super::schema::{DEF_NULL_ELEMENT, DEF_VALUE};
+use crate::decimal::{best_scale, split};
 use crate::read::SampleColumns;
 
 /// Times, mantissas, exceptions, histograms and start timestamps of one series, with the definition levels of all but

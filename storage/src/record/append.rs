@@ -3,12 +3,14 @@
 //! A *known* sample identifies its series by reference, and a *fresh* sample carries the labels.
 
 mod decode;
+mod values;
 
 use bytes::Bytes;
 use pharos_model::binary::{put_prefixed, put_signed, put_varint, zigzag};
 use pharos_model::histogram::packed::PackedHistogram;
 use pharos_model::{Exemplar, LabelSet, RecordKind, TenantId, TimestampMs};
 
+use self::values::VALUE_BYTES;
 use super::SeriesRef;
 use super::histograms::HistogramColumn;
 use super::start_timestamps::{SampleStartTimestamps, StartColumns};
@@ -18,7 +20,6 @@ use crate::start_timestamps::StartTimestampMode;
 pub const RECORD_BODY_BYTES_MAX: u64 = 256 << 20;
 /// The body size in bytes at which a builder is full and the caller starts another record.
 const RECORD_BODY_BYTES_FULL: usize = 768 << 10;
-const VALUE_BYTES: usize = 8;
 
 /// The limits for accepting samples. They are part of the record because applying it must not depend on a clock or
 /// configuration that differs between replicas.
@@ -116,6 +117,7 @@ pub struct AppendRecordBuilder {
     ceiling_bytes: Option<u64>,
     has_version_7_rules: bool,
     limits_active_series: bool,
+    allows_decimals: bool,
     known: usize,
     last_ref: u32,
     refs: Vec<u8>,
@@ -145,6 +147,7 @@ impl AppendRecordBuilder {
             ceiling_bytes: None,
             has_version_7_rules: false,
             limits_active_series: false,
+            allows_decimals: false,
             known: 0,
             last_ref: 0,
             refs: Vec::new(),
@@ -245,6 +248,12 @@ impl AppendRecordBuilder {
         self.limits_active_series = is_used && self.limits.series_max != u32::MAX;
     }
 
+    /// Lets the record store its values as decimals. Nodes that do not support version 8 of the cluster protocol cannot
+    /// decode such a record.
+    pub fn allow_decimals(&mut self, is_allowed: bool) {
+        self.allows_decimals = is_allowed;
+    }
+
     /// Sets how start timestamps are handled. They are ignored unless this is called.
     pub fn use_start_timestamps(&mut self, rule: StartTimestampMode) {
         self.start_timestamps.rule = rule;
@@ -309,7 +318,10 @@ impl AppendRecordBuilder {
         let mut body = Vec::with_capacity(self.body_bytes() + self.fresh_ts.len() * VALUE_BYTES);
         body.extend_from_slice(&self.refs);
         body.extend_from_slice(&self.known_ts.bytes);
-        push_planes(&mut body, &self.known_values);
+        let has_decimals = self.allows_decimals && values::put_decimals(&mut body, &self.known_values);
+        if !has_decimals {
+            values::put_planes(&mut body, &self.known_values);
+        }
         body.extend_from_slice(&self.fresh_labels);
         body.extend_from_slice(&self.exemplar_bytes);
         let histograms = self.put_histograms(&mut body);
@@ -345,6 +357,7 @@ impl AppendRecordBuilder {
             put_signed(&mut kinds, self.time.settled_ms);
             put_signed(&mut kinds, self.time.future_from_ms.wrapping_sub(self.time.settled_ms));
         }
+        kinds.extend(has_decimals.then_some(RecordKind::AppendDecimals as u8));
         kinds.push(kind as u8);
         let mut out = vec![kinds[0]];
         put_prefixed(&mut out, self.tenant.as_str().as_bytes());
@@ -390,14 +403,6 @@ impl TimestampColumn {
     fn push(&mut self, ts: TimestampMs) {
         put_varint(&mut self.bytes, zigzag(ts.wrapping_sub(self.last)));
         self.last = ts;
-    }
-}
-
-/// Appends the values as byte planes, most significant first. This groups similar signs and exponents, and zero
-/// mantissa bytes.
-fn push_planes(out: &mut Vec<u8>, values: &[u64]) {
-    for plane in (0..VALUE_BYTES).rev() {
-        out.extend(values.iter().map(|bits| (bits >> (8 * plane)) as u8));
     }
 }
 

@@ -367,3 +367,21 @@ fn the_kept_commands_of_protocol_7_are_decoded() {
     assert_eq!(delete_and_remove_series(&tenant, &matchers, TimeRange::new(0, 5)).unwrap()[..], kept[..]);
     assert!(matches!(Command::decode(kept), Ok(Command::DeleteSeries(DeleteCommand { removes_series: true, .. }))));
 }
+
+#[test]
+fn the_kept_record_with_decimals_is_read_and_written_alike() {
+    let kept = include_bytes!("../../testdata/append-decimals.bin");
+    let values = [0.0, 1.8e9, 86_400.37, -1.0, -0.0];
+    assert_eq!(decode_append(kept).known_value_bits, values.map(f64::to_bits));
+    let mut builder = AppendRecordBuilder::new(TenantId::anonymous(), LIMITS);
+    builder.allow_decimals(true);
+    (5..).zip(values).for_each(|(series, value)| builder.push_known(SeriesRef(series), 1_700_000_000_000, value));
+    let written = builder.finish();
+    assert_eq!((written[0], decode_append(&written)), (kept[0], decode_append(kept)));
+    for at in 0..kept.len() {
+        assert!(Command::decode(&kept[..at]).is_err());
+        for byte in 0..=u8::MAX {
+            let _ = Command::decode(&[&kept[..at], &[byte], &kept[at + 1..]].concat());
+        }
+    }
+}

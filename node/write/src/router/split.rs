@@ -41,6 +41,7 @@ pub(super) struct RecordRules {
     pub has_version_7_rules: bool,
     pub has_delta_ids: bool,
     pub limits_active_series: bool,
+    pub allows_decimals: bool,
 }
 
 /// The samples of a batch that are proposed, and the ceilings on the series that they create. The default is the whole
@@ -236,6 +237,7 @@ impl<'a> Splitter<'a> {
         record.use_start_timestamps(StartTimestampMode { zero_samples: inserts_zeros, ..self.rules.start_timestamps });
         record.use_version_7_rules(self.rules.has_version_7_rules);
         record.limit_active_series(self.rules.limits_active_series);
+        record.allow_decimals(self.rules.allows_decimals);
         let (request, time) = (self.batch.request.as_ref(), self.rules.time);
         let reference_ms = request.and_then(|request| request.reference_ms(PartitionId(partition as u16)));
         let settled_ms = reference_ms.map_or(time.settled_ms, |reference_ms| reference_ms.min(time.settled_ms));

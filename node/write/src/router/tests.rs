@@ -152,6 +152,7 @@ const RULES: RecordRules = RecordRules {
     has_version_7_rules: false,
     has_delta_ids: false,
     limits_active_series: false,
+    allows_decimals: true,
     limits: AppendLimits { out_of_order_window_ms: 0, max_timestamp_ms: i64::MAX, series_max: u32::MAX },
     time: RecordTime::UNKNOWN,
     start_timestamps: StartTimestampMode { stored: false, zero_samples: false },

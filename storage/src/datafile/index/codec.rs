@@ -15,7 +15,7 @@ use super::builder::build_runs;
 use super::pages::{put_pages, read_pages};
 use super::rows::RowTable;
 use super::{Extremes, FileChecksum, Ids, Index, LabelColumn, Row, RowLayout, StringTable, durations};
-use crate::datafile::decimal::SCALE_MAX;
+use crate::decimal::SCALE_MAX;
 
 const MAGIC: &[u8; 8] = b"PHARIDX2";
 /// Magic number for a file with start timestamps.

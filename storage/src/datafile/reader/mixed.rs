@@ -4,10 +4,10 @@ use bytes::Bytes;
 use pharos_model::histogram::packed::PackedHistogram;
 use pharos_model::histogram::wire;
 
-use super::super::decimal::join;
 use super::super::page::values::Values;
 use super::decoded::{List, RowPage};
 use super::{RowReader, WantedSamples};
+use crate::decimal::join;
 use crate::read::histograms::HistogramRun;
 
 /// A sequential cursor over one series' values in a Parquet list column, which has one element per sample. It is empty

@@ -1,8 +1,8 @@
 //! Tests of the file size on real data.
 
-use super::super::decimal::{best_scale, join, split};
 use super::super::test_scrapes::node_exporter;
 use super::{Rows, write};
+use crate::decimal::{best_scale, join, split};
 
 fn report(what: &str, rows: &Rows) -> f64 {
     let (summary, file) = write(rows);

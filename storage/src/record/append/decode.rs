@@ -6,13 +6,16 @@ use pharos_model::{Exemplar, LabelSet, RecordKind, TenantId, TimestampMs};
 use super::super::histograms;
 use super::super::start_timestamps::SampleStartTimestamps;
 use super::super::{RecordError, SeriesRef};
-use super::{AppendLimits, AppendRecord, FreshSeries, RECORD_BODY_BYTES_MAX, RecordTime, SeriesExemplar, VALUE_BYTES};
+use super::values::{VALUE_BYTES, take_decimals, take_planes};
+use super::{AppendLimits, AppendRecord, FreshSeries, RECORD_BODY_BYTES_MAX, RecordTime, SeriesExemplar};
 use crate::start_timestamps::StartTimestampMode;
 
 /// Maximum expansion ratio of LZ4.
 const LZ4_RATIO_MAX: u64 = 255;
 /// Allowance beyond that ratio, for the final literals of a block.
 const LZ4_SLACK_BYTES: u64 = 64;
+/// As many samples as the largest body holds in byte planes.
+const SAMPLES_MAX: u64 = RECORD_BODY_BYTES_MAX / (1 + VALUE_BYTES as u64);
 
 impl AppendRecord {
     /// Decodes an append record whose first kind is `kind`. Each prefix is optional, and is followed by the next kind.
@@ -43,16 +46,21 @@ impl AppendRecord {
             time = RecordTime { settled_ms, future_from_ms };
             kind = next_kind(reader)?;
         }
+        let has_decimals = kind == RecordKind::AppendDecimals;
+        if has_decimals {
+            kind = next_kind(reader)?;
+        }
         if !matches!(kind, RecordKind::Append | RecordKind::AppendMixed | RecordKind::AppendStarted) {
             return Err(Malformed("kind of append").into());
         }
-        let body = Self::decode_body(kind, has_ids, tenant, reader)?;
+        let body = Self::decode_body(kind, has_ids, has_decimals, tenant, reader)?;
         Ok(Self { has_version_7_rules, limits_active_series, ceiling_bytes, is_delta, time, ..body })
     }
 
     fn decode_body(
         kind: RecordKind,
         has_ids: bool,
+        has_decimals: bool,
         tenant: TenantId,
         reader: &mut Reader<'_>,
     ) -> Result<Self, RecordError> {
@@ -68,17 +76,19 @@ impl AppendRecord {
         let start_rule = if kind == RecordKind::AppendStarted { Some(StartTimestampMode::take(reader)?) } else { None };
         let body_bytes = reader.varint("body length")?;
         let body = decompress(reader.rest(), body_bytes)?;
-        // Each sample takes at least one byte of timestamp and eight of value. Checking the counts bounds the
+        // Each sample takes at least one byte of timestamp, and one or eight of value. Checking the counts bounds the
         // allocations below.
+        let value_bytes_min = if has_decimals { 1 } else { VALUE_BYTES as u64 };
         let samples = known as u64 + fresh as u64;
         let others = exemplars as u64 + histograms as u64;
-        if samples * (1 + VALUE_BYTES as u64) > body_bytes || others > body_bytes {
+        if samples > SAMPLES_MAX || samples * (1 + value_bytes_min) > body_bytes || others > body_bytes {
             return Err(Malformed("sample counts").into());
         }
         let mut body = Reader::new(&body);
         let known_refs = decode_refs(&mut body, known)?;
         let mut known_ts = decode_timestamps(&mut body, known + fresh)?;
-        let mut known_value_bits = join_planes(body.bytes((known + fresh) * VALUE_BYTES, "values")?, known + fresh);
+        let take_values = if has_decimals { take_decimals } else { take_planes };
+        let mut known_value_bits = take_values(&mut body, known + fresh)?;
         let fresh_ts = known_ts.split_off(known);
         let fresh_values = known_value_bits.split_off(known);
         let mut last = None;
@@ -155,18 +165,6 @@ fn decode_timestamps(body: &mut Reader<'_>, count: usize) -> Result<Vec<Timestam
         timestamps.push(last);
     }
     Ok(timestamps)
-}
-
-fn join_planes(planes: &[u8], count: usize) -> Vec<u64> {
-    let mut values = vec![0_u64; count];
-    if count > 0 {
-        for plane in planes.chunks_exact(count) {
-            for (value, byte) in values.iter_mut().zip(plane) {
-                *value = *value << 8 | u64::from(*byte);
-            }
-        }
-    }
-    values
 }
 
 fn decode_series(

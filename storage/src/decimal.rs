@@ -46,6 +46,17 @@ pub(crate) fn split(value: f64, scale: u8) -> Option<i64> {
     (join(mantissa, scale).to_bits() == value.to_bits()).then_some(mantissa)
 }
 
+/// Returns the smallest mantissa that reproduces `value` bit for bit, and its scale, if they are within these limits.
+pub(crate) fn shortest(value: f64, mantissa_max: f64, scale_max: u8) -> Option<(i64, u8)> {
+    let mut scale = (0..=scale_max).rfind(|scale| value.abs() * POWERS[usize::from(*scale)] <= mantissa_max)?;
+    let mut mantissa = split(value, scale)?;
+    // The quotient stays the same number, so it rounds to the same double.
+    while scale > 0 && mantissa % 10 == 0 {
+        (mantissa, scale) = (mantissa / 10, scale - 1);
+    }
+    Some((mantissa, scale))
+}
+
 /// Rounds like `round_ties_even`, but avoids its call into the C library on baseline x86-64.
 #[inline]
 fn rounded(value: f64) -> f64 {

@@ -1,6 +1,7 @@
 //! Splits a batch of samples into append records, with as many records per partition as its samples need.
 
 use std::collections::HashSet;
+use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 use pharos_append::{KnownSample, SampleBatch};
@@ -11,7 +12,10 @@ use super::handles::open_handle;
 use super::routing::TenantRouting;
 use crate::guard::Ceiling;
 
-/// The records of a batch for one partition, in batch order.
+/// Fewer samples gain nothing from sorting. More may need several records, of which the first must have the oldest.
+const SORTED_SAMPLES: RangeInclusive<usize> = 64..=16_384;
+
+/// The records of a batch for one partition. The samples of each series are in batch order.
 #[derive(Debug)]
 pub(super) struct PartitionParts {
     pub partition: usize,
@@ -92,7 +96,11 @@ pub(super) fn split(
     let times = selection.times.unwrap_or(TimeRange::ALL);
     let mut histograms = batch.histograms.known.iter().peekable();
     let mut start_timestamps = batch.start_timestamps.known.iter().peekable();
-    for (position, sample) in known.iter().enumerate() {
+    let is_plain = histograms.peek().is_none() && start_timestamps.peek().is_none() && !batch.is_delta;
+    let order = is_plain.then(|| order_by_series(known)).flatten();
+    for at in 0..known.len() {
+        let position = order.as_ref().map_or(at, |order| usize::from(order[at] as u16));
+        let sample = &known[position];
         let histogram = histograms.next_if(|(at, _)| *at == position);
         let start = start_timestamps.next_if(|(at, _)| *at == position);
         if !times.contains(sample.ts) {
@@ -141,6 +149,18 @@ pub(super) fn split(
         splitter.open(partition).record.push_exemplar(&exemplar.series, &exemplar.exemplar);
     }
     splitter.finish()
+}
+
+/// Orders samples by their series reference if they are shuffled, because a record stores the differences of references
+/// and of timestamps. The lowest 16 bits of each result are a position, so the samples of a series keep their order.
+fn order_by_series(known: &[KnownSample]) -> Option<Vec<u64>> {
+    let descents = || known.windows(2).filter(|pair| pair[0].series.0 > pair[1].series.0).count();
+    (SORTED_SAMPLES.contains(&known.len()) && descents() > known.len() / 4).then(|| {
+        let key = |(position, sample): (u64, &KnownSample)| u64::from(open_handle(sample.series).1.0) << 16 | position;
+        let mut order: Vec<u64> = (0..).zip(known).map(key).collect();
+        order.sort_unstable();
+        order
+    })
 }
 
 struct Splitter<'a> {

@@ -159,6 +159,18 @@ const RULES: RecordRules = RecordRules {
 };
 
 #[test]
+fn shuffled_series_are_sorted_and_keep_the_order_of_their_samples() {
+    let series = |position: usize| position * 37 % 100;
+    let known = |at| KnownSample { series: handle(PartitionId(0), SeriesRef(series(at) as u32)), ts: 1, value: 1.0 };
+    let batch = SampleBatch { known: (0..300).map(known).collect(), ..SampleBatch::default() };
+    let part = split(&batch, &Selection::default(), RULES, &fixed(PARTITIONS)).remove(0).parts.remove(0);
+    let mut expected: Vec<usize> = (0..300).collect();
+    expected.sort_by_key(|position| series(*position));
+    assert_eq!(part.positions.known, expected);
+    assert!(part.command.len() < 100, "{}", part.command.len());
+}
+
+#[test]
 fn the_positions_of_a_part_refer_to_the_batch() {
     let tenant = TenantId::anonymous();
     let series: Vec<_> = (0..6).map(|i| LabelSet::from_pairs([("i", i.to_string())])).collect();

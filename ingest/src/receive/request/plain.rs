@@ -1,4 +1,4 @@
-//! A fast path for the form in which Prometheus sends nearly every series: short labels, and then one float sample.
+//! A fast path for the form in which Prometheus sends nearly every series: its labels, and then one float sample.
 
 use pharos_model::{Sample, TimestampMs};
 
@@ -31,19 +31,28 @@ impl<'a> RequestReader<'a> {
         let (at, rest) = (self.fields.position(), self.fields.rest());
         let (header, length) = match *rest {
             [SERIES, length @ ..MORE, ..] => (2, usize::from(length)),
-            [SERIES, low, high @ ..MORE, ..] => (3, usize::from(low & !MORE) | usize::from(high) << 7),
+            [SERIES, low, high @ ..MORE, ..] => (3, two_byte_length(low, high)),
             _ => return None,
         };
         let message = rest.get(header..header + length)?;
         let mut labels_end = 0;
-        while let Some(&[LABEL, length @ ..MORE]) = message.get(labels_end..labels_end + 2) {
-            labels_end += 2 + usize::from(length);
+        loop {
+            labels_end += match *message.get(labels_end..)? {
+                [LABEL, length @ ..MORE, ..] => 2 + usize::from(length),
+                [LABEL, low, high @ ..MORE, ..] => 3 + two_byte_length(low, high),
+                _ => break,
+            };
         }
         let (labels, sample) = message.split_at_checked(labels_end)?;
         let (sample, start_ts) = only_sample(sample)?;
         self.fields.advance(header + length);
         Some(PlainSeries { at, labels, sample, start_ts })
     }
+}
+
+#[inline]
+fn two_byte_length(low: u8, high: u8) -> usize {
+    usize::from(low & !MORE) | usize::from(high) << 7
 }
 
 /// Reads fields that consist of exactly one sample. A value of zero is usually omitted.
@@ -115,7 +124,7 @@ mod tests {
     fn any_changed_byte_or_cut_is_read_as_on_the_general_path() {
         let started = Some(1_600_000_000_000);
         for (label_bytes, value, start_ts) in
-            [(3, None, None), (3, Some(7), None), (127, Some(7), None), (3, Some(7), started)]
+            [(3, None, None), (3, Some(7), None), (128, Some(7), None), (3, Some(7), started)]
         {
             let body = request(&[vec![b'a'; label_bytes], vec![SAMPLE, 7]], value, 1_700_000_000_000, start_ts);
             assert!(is_plain(&body));
@@ -132,12 +141,12 @@ mod tests {
 
     proptest! {
         #[test]
-        fn short_labels_and_current_timestamps_take_the_fast_path(
+        fn samples_with_current_timestamps_take_the_fast_path(
             labels in vec(vec(any::<u8>(), 0..140), 0..8),
             value in any::<Option<u64>>(),
             ts in prop_oneof![0..1_u64 << 36, 0..1_u64 << 43, any::<u64>()],
         ) {
-            let expected = labels.iter().all(|label| label.len() < 128) && (1 << 35..1 << 42).contains(&ts);
+            let expected = (1 << 35..1 << 42).contains(&ts);
             prop_assert_eq!(is_plain(&request(&labels, value, ts, None)), expected);
         }
     }

@@ -3,9 +3,10 @@
 //!
 //! Invariant: no rule drops a [protected](is_protected) metric.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use hashbrown::HashMap;
 use parking_lot::RwLock;
 use pharos_model::labels::{METRIC_NAME, USAGE_METRIC};
 use pharos_model::selector::{allows, implies, may_overlap, names_of};
@@ -58,7 +59,7 @@ impl DropRules {
 #[derive(Debug, Default, PartialEq)]
 pub struct TenantDrops {
     /// The rules with an exact metric name, so that a series is not compared with each of them.
-    named: HashMap<String, Vec<Vec<Matcher>>>,
+    named: HashMap<Vec<u8>, Vec<Vec<Matcher>>>,
     others: Vec<Vec<Matcher>>,
 }
 
@@ -66,7 +67,7 @@ impl TenantDrops {
     pub fn add(&mut self, rule: Vec<Matcher>) {
         let name = rule.iter().find(|it| it.name == METRIC_NAME && it.op == MatchOp::Equal).map(|it| it.value.clone());
         let rules = match name {
-            Some(name) => self.named.entry(name).or_default(),
+            Some(name) => self.named.entry(name.into_bytes()).or_default(),
             None => &mut self.others,
         };
         if !rules.contains(&rule) {
@@ -89,6 +90,12 @@ impl TenantDrops {
             }
         }
         rest
+    }
+
+    /// Returns `false` if no series of this metric is dropped, whatever its other labels.
+    #[inline]
+    pub(crate) fn may_drop_metric(&self, name: &[u8]) -> bool {
+        !self.others.is_empty() || self.named.contains_key(name)
     }
 
     /// Returns whether a series is dropped. `value_of` returns the value of a label, or "" if the series lacks it.
@@ -119,6 +126,6 @@ impl TenantDrops {
     }
 
     fn rules_for<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a [Matcher]> + use<'a> {
-        self.named.get(name).into_iter().flatten().chain(&self.others).map(Vec::as_slice)
+        self.named.get(name.as_bytes()).into_iter().flatten().chain(&self.others).map(Vec::as_slice)
     }
 }

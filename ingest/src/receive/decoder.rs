@@ -243,8 +243,7 @@ impl Decoder {
         scratch.keys.clear();
         scratch.dropped = Skipped::default();
         let drops = scratch.drops.take();
-        let is_dropped =
-            |fields: &[u8]| drops.as_deref().is_some_and(|drops| drops.drops(|name| labels::value_of(fields, name)));
+        let is_dropped = |fields: &[u8]| drops.as_deref().is_some_and(|drops| is_dropped_by(drops, fields));
         let mut walker = RequestReader::new(body).with_samples_max(samples_max);
         let mut meter = scratch.memory.meter();
         loop {
@@ -404,6 +403,12 @@ impl Decoder {
         }
         Ok((batch, again))
     }
+}
+
+#[inline]
+fn is_dropped_by(drops: &TenantDrops, label_fields: &[u8]) -> bool {
+    labels::leading_metric_name(label_fields).is_none_or(|name| drops.may_drop_metric(name))
+        && drops.drops(|name| labels::value_of(label_fields, name))
 }
 
 /// Estimates the memory that a series takes once it is decoded.

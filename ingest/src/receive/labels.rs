@@ -68,6 +68,14 @@ pub(crate) fn value_of<'a>(fields: &'a [u8], name: &str) -> &'a str {
     ""
 }
 
+/// Returns the metric name if it is the first label and has the usual encoding. This is far cheaper than [`value_of`].
+#[inline]
+pub(crate) fn leading_metric_name(fields: &[u8]) -> Option<&[u8]> {
+    let [0x0a, label_len @ ..0x80, rest @ ..] = fields else { return None };
+    let (name_len, name) = rest.get(..usize::from(*label_len))?.strip_prefix(b"\x0a\x08__name__\x12")?.split_first()?;
+    (usize::from(*name_len) == name.len()).then_some(name)
+}
+
 /// Formats a series' label fields for an error message. A long label set is truncated.
 pub(crate) fn series_name(fields: &[u8]) -> String {
     let mut labels = Vec::new();
@@ -155,4 +163,22 @@ fn describe(labels: &[(&[u8], &[u8])]) -> String {
     }
     out.push('}');
     out
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_leading_metric_name_is_that_of_the_general_path() {
+        let fields = b"\x0a\x0f\x0a\x08__name__\x12\x03abc\x0a\x06\x0a\x01a\x12\x01b";
+        assert_eq!(leading_metric_name(fields), Some(&b"abc"[..]));
+        for (at, byte) in (0..fields.len()).flat_map(|at| (0..=u8::MAX).map(move |byte| (at, byte))) {
+            let mut changed = *fields;
+            changed[at] = byte;
+            if let Some(name) = leading_metric_name(&changed) {
+                assert_eq!(std::str::from_utf8(name).unwrap_or_default(), value_of(&changed, METRIC_NAME));
+            }
+        }
+    }
 }

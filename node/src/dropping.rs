@@ -63,7 +63,7 @@ pub(crate) fn warnings(rules: &DropRules, scope: &ReadScope, selectors: &[&[Matc
         let Some(drops) = rules.of(&part.tenant) else { continue };
         let mut may_be_affected = selectors.len() > COMPARED_SELECTORS_MAX;
         for requested in selectors.iter().take(COMPARED_SELECTORS_MAX) {
-            let Some(stored) = scope.matchers(part, requested) else { continue };
+            let Some(stored) = scope.borrowed_matchers(part, requested) else { continue };
             if drops.covers(&stored) {
                 warnings.push(format!("{ALL_DROPPED}{} in tenant {}", selector_text(requested), part.tenant));
             } else {

@@ -107,6 +107,12 @@ impl ReadScope {
         Some(stored)
     }
 
+    /// Returns [`Self::matchers`], without a copy if the scope leaves them as they are.
+    pub fn borrowed_matchers<'a>(&self, part: &TenantScope, requested: &'a [Matcher]) -> Option<Cow<'a, [Matcher]>> {
+        let is_unchanged = !self.is_cross_tenant() && part.matchers.is_empty();
+        if is_unchanged { Some(requested.into()) } else { self.matchers(part, requested).map(Cow::Owned) }
+    }
+
     /// Returns the part of a time range that may be read of a tenant, or `None` if all of it is too old.
     pub fn range(&self, tenant: &TenantId, requested: TimeRange) -> Option<TimeRange> {
         let oldest_ms = self.oldest_ms.get(tenant).copied().unwrap_or(TimestampMs::MIN);

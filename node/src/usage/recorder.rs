@@ -56,8 +56,9 @@ impl Recorder {
     }
 
     pub(super) fn record(&self, scope: &ReadScope, reader: Reader, selectors: &[&[Matcher]], now_ms: TimestampMs) {
-        for (tenant, stored) in selectors.iter().flat_map(|requested| scope.requests(requested)) {
-            let targets = Target::of(&stored);
+        for (part, requested) in scope.tenants().iter().flat_map(|part| selectors.iter().map(move |it| (part, it))) {
+            let Some(stored) = scope.borrowed_matchers(part, requested) else { continue };
+            let (tenant, targets) = (&part.tenant, Target::of(&stored));
             let mut pending = self.pending.lock();
             for target in targets {
                 if !pending.add(tenant, target, reader, now_ms) {

@@ -6,7 +6,7 @@ use pharos_model::{Matcher, ReadScope, TenantId};
 
 use super::run::QueryRun;
 use super::{Engine, QueryOptions};
-use crate::plan::Query;
+use crate::plan::{Op, Plan, Query, Scan};
 
 /// The kind of request that reads series.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -50,23 +50,35 @@ pub trait ReadObserver: fmt::Debug + Send + Sync {
 
 impl Engine {
     /// Passes the selectors to the observer, and returns its warnings.
-    pub(super) fn observe(
+    pub(super) fn observe<'a>(
         &self,
         tenant: &TenantId,
         options: &QueryOptions,
-        selectors: impl FnOnce() -> Vec<Vec<Matcher>>,
+        selectors: impl FnOnce() -> Vec<&'a [Matcher]>,
     ) -> Vec<String> {
         let observer = self.observer.as_ref().filter(|it| !options.is_unobserved && it.is_active());
         let Some(observer) = observer else { return Vec::new() };
-        let (scope, selectors) = (options.scope.clone().unwrap_or_else(|| ReadScope::of(tenant.clone())), selectors());
-        observer.observe(&scope, options.reader, &selectors.iter().map(Vec::as_slice).collect::<Vec<_>>())
+        match &options.scope {
+            Some(scope) => observer.observe(scope, options.reader, &selectors()),
+            None => observer.observe(&ReadScope::of(tenant.clone()), options.reader, &selectors()),
+        }
     }
 }
 
 impl QueryRun<'_> {
     /// The selectors come from the plan, because the syntax tree lacks the one that `info()` implies.
     pub(super) fn observe(&self, query: &Query) -> Vec<String> {
-        let selectors = || self.first_requests(query).into_iter().map(|request| request.matchers).collect();
-        self.engine.observe(self.tenant, self.options, selectors)
+        self.engine.observe(self.tenant, self.options, || match query {
+            Query::Rows(plan) | Query::Subquery { inner: plan, .. } => with_selectors(Vec::new(), plan),
+            Query::Raw { selector, .. } => vec![&selector.matchers[..]],
+            Query::Text(_) => Vec::new(),
+        })
     }
+}
+
+fn with_selectors<'a>(mut found: Vec<&'a [Matcher]>, plan: &'a Plan) -> Vec<&'a [Matcher]> {
+    if let Op::Scan(Scan { selector, .. }) | Op::Raw { selector, .. } = &plan.op {
+        found.push(&selector.matchers);
+    }
+    plan.inputs.iter().fold(found, with_selectors)
 }

@@ -218,7 +218,7 @@ impl Host for EngineHost {
 
     fn observe(&self, matchers: &[Matcher]) -> Vec<String> {
         let Statement { engine, request, .. } = &*self.statement;
-        engine.observe(&request.tenant, &request.options, || vec![matchers.to_vec()])
+        engine.observe(&request.tenant, &request.options, || vec![matchers])
     }
 
     fn samples(&self, metric: &'static str, range: TimeRange) -> BoxFuture<'_, Result<QueryOutcome, QueryError>> {

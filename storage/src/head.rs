@@ -45,7 +45,7 @@ use pharos_model::{TenantId, TimeRange, TimestampMs};
 
 use crate::chunk::arena::ChunkArena;
 use crate::chunk::chunk_file::{ChunkHeader, ChunkKind, ChunkPtr};
-use crate::chunk::codec::OpenChunk;
+use crate::chunk::codec::{CHUNK_BYTES_MAX, OpenChunk};
 use crate::chunk::files::ChunkFiles;
 use crate::chunk::histogram::OpenHistogramChunk;
 use crate::index::{Index, Slot};
@@ -196,7 +196,7 @@ impl Head {
     /// Cuts the open chunk of a series and moves it to the chunk files.
     fn cut(&mut self, slot: Slot, files: &mut ChunkFiles) {
         let series = &mut self.series[slot.0 as usize];
-        let mut stream = Vec::with_capacity(series.chunk.byte_len());
+        let mut stream = Vec::with_capacity(CHUNK_BYTES_MAX);
         series.chunk.copy_to(&self.pool, &mut stream);
         let header = ChunkHeader {
             series: series.series,

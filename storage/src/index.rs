@@ -20,6 +20,7 @@ use hashbrown::HashTable;
 use roaring::RoaringBitmap;
 use twox_hash::XxHash3_64;
 
+use crate::chunk::codec::PRELOADED_SERIES;
 use pairs::Pairs;
 use postings::Postings;
 pub(crate) use regex_matches::{RegexMatches, Undecided};
@@ -202,6 +203,23 @@ impl Index {
     pub(crate) fn copy_labels(&self, slot: Slot, out: &mut Vec<u8>) {
         for pair in self.pairs_of(slot) {
             out.extend_from_slice(self.pairs.text(pair));
+        }
+    }
+
+    /// Calls `visit` with a few of the series at a time, once their pair numbers are in the CPU cache.
+    pub(crate) fn visit_preloaded(&self, slots: &RoaringBitmap, mut visit: impl FnMut(&[Slot])) {
+        let (mut slots, mut some) = (slots.iter().map(Slot), [Slot(0); PRELOADED_SERIES]);
+        loop {
+            let mut len = 0;
+            for (place, slot) in some.iter_mut().zip(&mut slots) {
+                (*place, len) = (slot, len + 1);
+            }
+            let ends = |pairs: &[u32]| pairs.first().zip(pairs.last()).map_or(0, |(first, last)| first ^ last);
+            std::hint::black_box(some[..len].iter().fold(0, |all, slot| all ^ ends(self.pair_numbers(*slot))));
+            visit(&some[..len]);
+            if len < PRELOADED_SERIES {
+                return;
+            }
         }
     }
 

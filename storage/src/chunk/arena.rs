@@ -142,6 +142,14 @@ impl ChunkArena {
         &mut self.block_mut(id.0).bytes
     }
 
+    /// Loads the last block of each chain into the CPU cache, and then its first `depth` blocks.
+    pub(super) fn preload(&self, tails: &mut [ArenaBlockId], depth: usize) {
+        for _ in 0..=depth {
+            tails.iter_mut().filter(|id| **id != ArenaBlockId::NONE).for_each(|id| id.0 = self.block(id.0).next);
+        }
+        std::hint::black_box(tails);
+    }
+
     /// Appends the first `len` bytes of a chain to `out`.
     pub(super) fn copy_chain(&self, tail: ArenaBlockId, len: usize, out: &mut Vec<u8>) {
         if tail != ArenaBlockId::NONE {
@@ -161,14 +169,15 @@ impl ChunkArena {
         self.copy_from(first, len, out);
     }
 
-    fn copy_from(&self, mut id: u32, mut len: usize, out: &mut Vec<u8>) {
-        while len > 0 {
+    fn copy_from(&self, mut id: u32, len: usize, out: &mut Vec<u8>) {
+        let end = out.len() + len;
+        // A copy of a constant size needs no call.
+        while out.len() < end {
             let block = self.block(id);
-            let part = len.min(BLOCK_PAYLOAD_BYTES);
-            out.extend_from_slice(&block.bytes[..part]);
-            len -= part;
+            out.extend_from_slice(&block.bytes);
             id = block.next;
         }
+        out.truncate(end);
     }
 
     /// Stores `bytes` in a new chain and returns its tail.

@@ -361,6 +361,15 @@ impl ChunkFile {
         bytes.first_chunk().map(parse_header)
     }
 
+    /// Loads the chunk at `offset` into the CPU cache, if it is in the file and of the usual size.
+    pub(crate) fn preload(&self, offset: usize, scratch: &mut ChunkBytes) {
+        let range = offset..offset + CHUNK_HEADER_BYTES + CHUNK_BYTES_MAX;
+        if let Some(backing) = self.backing.get().filter(|_| range.end <= self.written.load(Ordering::Acquire)) {
+            scratch.bytes.clear();
+            backing.map.copy_to(range, &mut scratch.bytes);
+        }
+    }
+
     fn record_damage(&self, offset: usize, reason: &'static str) -> ChunkDamage {
         if !self.damaged.swap(true, Ordering::Relaxed) {
             error!(file = %self.path.display(), offset, reason, "cannot read a chunk: queries that need it fail. Check the disk");

@@ -14,6 +14,10 @@ pub const CHUNK_SAMPLES_MAX: u8 = 120;
 /// Maximum size of the stream in bytes. This bounds the memory of a series with incompressible values.
 pub const CHUNK_BYTES_MAX: usize = 5 * BLOCK_PAYLOAD_BYTES;
 
+/// The number of series that are loaded into the CPU cache together. Each of them misses it several times, and the CPU
+/// waits for independent loads at once only if little other work lies between them.
+pub(crate) const PRELOADED_SERIES: usize = 32;
+
 const BLOCK_BITS: u16 = (BLOCK_PAYLOAD_BYTES * 8) as u16;
 const FIRST_SAMPLE_BITS: u32 = 128;
 const LEADING_BITS: u32 = 5;
@@ -184,6 +188,24 @@ impl OpenChunk {
             }
             self.bits += (at - before) as u16;
         }
+    }
+
+    /// Loads the blocks that appending to up to [`PRELOADED_SERIES`] chunks will change.
+    pub(crate) fn preload_ends<'a>(pool: &ChunkArena, chunks: impl Iterator<Item = (&'a Self, u64)>) {
+        let mut tails = [ArenaBlockId::NONE; PRELOADED_SERIES];
+        for (tail, (chunk, value_bits)) in tails.iter_mut().zip(chunks) {
+            *tail = std::hint::select_unpredictable(chunk.newest_bits == value_bits, ArenaBlockId::NONE, chunk.tail);
+        }
+        pool.preload(&mut tails, 0);
+    }
+
+    /// Loads the streams of up to [`PRELOADED_SERIES`] chunks.
+    pub(crate) fn preload_streams<'a>(pool: &ChunkArena, chunks: impl Iterator<Item = &'a Self>) {
+        let (mut tails, mut len, mut bits_max) = ([ArenaBlockId::NONE; PRELOADED_SERIES], 0, 0);
+        for (tail, chunk) in tails.iter_mut().zip(chunks) {
+            (*tail, len, bits_max) = (chunk.tail, len + 1, bits_max.max(chunk.bits));
+        }
+        pool.preload(&mut tails[..len], usize::from(bits_max / BLOCK_BITS));
     }
 
     /// Returns the length of the stream in bytes.

@@ -14,6 +14,7 @@ use self::deltas::{Delta, is_of_standby};
 use super::exemplars::LateExemplars;
 use super::lookup::{SampleLookup, SampleValue};
 use super::{CELL_MS, Head, Series, Shared};
+use crate::chunk::codec::{OpenChunk, PRELOADED_SERIES};
 use crate::chunk::files::ChunkFiles;
 use crate::index::{Slot, push_tight};
 use crate::record::{AppendLimits, AppendRecord, AppendResponse, RecordTime, RejectedSample, SeriesRef};
@@ -210,6 +211,9 @@ impl Head {
         let start_timestamps = StartTimestamps::of(record);
         let mut deltas = Vec::with_capacity(record.delta_ids.len());
         for (at, &series) in record.known_refs.iter().enumerate() {
+            if at % PRELOADED_SERIES == 0 {
+                self.preload_known(record, at, appender.shared);
+            }
             let value = values.at(at, record.known_value_bits[at]);
             let Some(slot) = appender.shared.refs.resolve(self.head_number, series) else {
                 response.unknown_refs.push(at as u32);
@@ -278,6 +282,15 @@ impl Head {
             }
         }
         (response, appender.counts)
+    }
+
+    /// Loads what the known samples from position `from` on will change into the CPU cache.
+    fn preload_known(&self, record: &AppendRecord, from: usize, shared: &Shared<'_>) {
+        let samples = record.known_refs[from..].iter().zip(&record.known_value_bits[from..]).take(PRELOADED_SERIES);
+        let chunks = samples.filter_map(|(series, bits)| {
+            Some((&self.series[shared.refs.resolve(self.head_number, *series)?.0 as usize].chunk, *bits))
+        });
+        OpenChunk::preload_ends(&self.pool, chunks);
     }
 
     pub(super) fn register_series(&mut self, slot: Slot, series: Series) {

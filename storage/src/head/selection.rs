@@ -233,6 +233,7 @@ impl HeadSelection {
         if !self.copied.is_empty() {
             return self.copied.read(self.series[i].series, range, out);
         }
+        self.preload_after(i);
         self.read_chunks(i, range, None, out)?;
         if self.late.heads.is_empty() { Ok(()) } else { self.late.read(self.series[i].series, range, out) }
     }

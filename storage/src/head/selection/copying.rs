@@ -7,6 +7,7 @@ use super::super::{Head, Series};
 use super::decoding::SelectedStartTimestamps;
 use super::{HeadSelection, SelectedSeries};
 use crate::chunk::chunk_file::{ChunkKind, ChunkPtr};
+use crate::chunk::codec::OpenChunk;
 use crate::chunk::files::ChunkFileList;
 use crate::index::{RegexMatches, Slot, Undecided};
 use crate::read::SelectRequest;
@@ -50,20 +51,23 @@ impl Head {
             true => selection.out_of_order.reserve(expected),
             false => selection.streams.reserve(expected * STREAM_BYTES),
         }
-        for slot in slots {
-            let series = &self.series[slot as usize];
-            let newest_ts = series.chunk.newest_ts();
-            if newest_ts < request.range.start_ms {
-                continue;
-            }
-            let untouched = !self.tombstones.contains_key(&series.series);
-            if request.newest_only && newest_ts <= request.range.end_ms && untouched {
-                self.copy_newest(Slot(slot), series, &mut selection);
+        self.index.visit_preloaded(slots, |some| self.copy_some(request, some, &mut selection));
+        selection
+    }
+
+    fn copy_some(&self, request: &SelectRequest, slots: &[Slot], selection: &mut HeadSelection) {
+        let all = slots.iter().map(|slot| (*slot, &self.series[slot.0 as usize]));
+        let in_range = all.filter(|(_, series)| series.chunk.newest_ts() >= request.range.start_ms);
+        let needs_stream = |chunk: &OpenChunk| !request.newest_only || chunk.newest_ts() > request.range.end_ms;
+        let chunks = in_range.clone().map(|(_, series)| &series.chunk);
+        OpenChunk::preload_streams(&self.pool, chunks.filter(|chunk| needs_stream(chunk)));
+        for (slot, series) in in_range {
+            if needs_stream(&series.chunk) || self.tombstones.contains_key(&series.series) {
+                self.copy_series(slot, series, selection);
             } else {
-                self.copy_series(Slot(slot), series, &mut selection);
+                self.copy_newest(slot, series, selection);
             }
         }
-        selection
     }
 
     /// Copies only the newest sample of a series. It goes into the out-of-order buffer of the selection, so that

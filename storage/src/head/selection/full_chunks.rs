@@ -8,7 +8,7 @@ use super::super::lookup::{ChunkWalk, first_ts};
 use super::decoding::StoredChunk;
 use super::{HeadSelection, NeedsSort, SelectedSeries};
 use crate::chunk::chunk_file::{ChunkBytes, ChunkDamage, ChunkHeader, ChunkKind, ChunkPtr};
-use crate::chunk::codec::CHUNK_SAMPLES_MAX;
+use crate::chunk::codec::{CHUNK_SAMPLES_MAX, PRELOADED_SERIES};
 use crate::chunk::files::RecoveredChunks;
 use crate::read::SampleColumns;
 use crate::read::histograms::HistogramRequest;
@@ -83,6 +83,21 @@ impl HeadSelection {
         }
         let has_histograms = series.open_kind != ChunkKind::Float || !self.out_of_order_histograms.is_empty();
         samples <= samples_max && !has_histograms && self.late.heads.is_empty()
+    }
+
+    /// Loads the newest full chunks of the series after `i` into the CPU cache, a few at a time.
+    pub(super) fn preload_after(&self, i: usize) {
+        if !i.is_multiple_of(PRELOADED_SERIES) {
+            return;
+        }
+        BUFFERS.with_borrow_mut(|buffers| {
+            let scratch = buffers.next_unused();
+            for SelectedSeries { last_chunk, .. } in self.series[i + 1..].iter().take(PRELOADED_SERIES) {
+                if let Some(segment) = self.segments.get(last_chunk.segment()) {
+                    segment.preload(last_chunk.offset(), scratch);
+                }
+            }
+        });
     }
 
     /// Decodes the full chunks of a series, oldest first: those in `found` if given, and otherwise the linked list.

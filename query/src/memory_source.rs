@@ -16,8 +16,8 @@ use pharos_storage::change_log::{self, ChangeLog};
 
 use self::hint::as_stored;
 use crate::source::{
-    ChangesSince, InMemorySelection, ReadError, ReadUnit, Revision, SampleColumns, SelectRequest, Selection,
-    SeriesSource, TrackedRange,
+    ChangesSince, InMemorySelection, Projection, ReadError, ReadUnit, Revision, SampleColumns, SelectRequest,
+    Selection, SeriesSource, TrackedRange,
 };
 use crate::value::Point;
 
@@ -163,10 +163,24 @@ impl SeriesSource for MemorySource {
     }
 
     async fn select(&self, units: &[ReadUnit], request: &SelectRequest) -> Result<Vec<Box<dyn Selection>>, ReadError> {
+        self.select_projected(units, request, Projection::ALL).await
+    }
+
+    async fn select_projected(
+        &self,
+        units: &[ReadUnit],
+        request: &SelectRequest,
+        projection: Projection,
+    ) -> Result<Vec<Box<dyn Selection>>, ReadError> {
         let select = |unit: &ReadUnit| {
             let series = self.partitions[usize::from(unit.partition().0)].read();
             let matching = series.iter().filter(|(labels, _)| all_match(&request.matchers, labels));
-            let found = matching.map(|(labels, columns)| (labels.clone(), Arc::clone(columns))).collect();
+            // Labels are left out as in storage, so that tests notice an operator that needs more than it asks for.
+            let projected = |labels: &LabelSet| match projection {
+                Projection::ALL => labels.clone(),
+                _ => labels.filter(|name| projection.keeps(name)),
+            };
+            let found = matching.map(|(labels, columns)| (projected(labels), Arc::clone(columns))).collect();
             Box::new(InMemorySelection::new(found, request.clone())) as Box<dyn Selection>
         };
         Ok(units.iter().map(select).collect())

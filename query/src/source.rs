@@ -19,7 +19,7 @@ use pharos_storage::change_log;
 pub use pharos_storage::manifest::LostSamples;
 use pharos_storage::select::PartitionVersion;
 pub use pharos_storage::select::{
-    Estimate, PastRawSpan, ReadError, Readers, ResolutionRead, SampleColumns, SelectRequest,
+    Estimate, PastRawSpan, Projection, ReadError, Readers, ResolutionRead, SampleColumns, SelectRequest,
 };
 
 pub use self::across_eras::AllPartitions;
@@ -135,6 +135,15 @@ pub trait SeriesSource: fmt::Debug + Send + Sync {
     /// Returns one selection for each unit in a prefix of `units`, in order. It returns at least one
     /// selection, and no more than should be held at a time.
     async fn select(&self, units: &[ReadUnit], request: &SelectRequest) -> Result<Vec<Box<dyn Selection>>, ReadError>;
+    /// Selects like [`Self::select`], for a caller that needs only some labels and does not tell series apart by them.
+    async fn select_projected(
+        &self,
+        units: &[ReadUnit],
+        request: &SelectRequest,
+        _projection: Projection,
+    ) -> Result<Vec<Box<dyn Selection>>, ReadError> {
+        self.select(units, request).await
+    }
     /// Starts tracking changes to the given samples, and returns the changes since `since`, the revision from an
     /// earlier call. Any later change is either visible to selections made after this call or reported by the next
     /// call.

@@ -21,6 +21,7 @@ use roaring::RoaringBitmap;
 use twox_hash::XxHash3_64;
 
 use crate::chunk::codec::PRELOADED_SERIES;
+use crate::read::Projection;
 use pairs::Pairs;
 use postings::Postings;
 pub(crate) use regex_matches::{RegexMatches, Undecided};
@@ -202,6 +203,13 @@ impl Index {
     /// Appends the canonical label bytes of a series to `out`.
     pub(crate) fn copy_labels(&self, slot: Slot, out: &mut Vec<u8>) {
         for pair in self.pairs_of(slot) {
+            out.extend_from_slice(self.pairs.text(pair));
+        }
+    }
+
+    /// Appends only the labels that `projection` keeps.
+    pub(crate) fn copy_projected(&self, slot: Slot, projection: &Projection, out: &mut Vec<u8>) {
+        for pair in self.pairs_of(slot).filter(|pair| projection.keeps_tag(self.pairs.name_tag(*pair))) {
             out.extend_from_slice(self.pairs.text(pair));
         }
     }

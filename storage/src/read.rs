@@ -2,6 +2,7 @@
 
 mod blocking;
 pub(crate) mod histograms;
+mod projection;
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -11,6 +12,8 @@ use pharos_model::{FloatHistogram, Matcher, PartitionId, TenantId, TimeRange};
 use crate::start_timestamps;
 
 pub(crate) use blocking::{CancelCheck, run_blocking, run_blocking_cancellable, run_blocking_with_waits};
+pub(crate) use projection::NameTag;
+pub use projection::Projection;
 
 /// The request of a query leaf to one partition.
 #[derive(Clone, Debug)]

@@ -22,7 +22,9 @@ mod tests;
 
 pub use crate::head::cardinality::SeriesCounts;
 pub use crate::head::selection::{HEAD_COPY_BYTES_MAX, HeadCopy};
-pub use crate::read::{Aggregate, Downsampling, Estimate, ReadError, SampleColumns, SampleSlices, SelectRequest};
+pub use crate::read::{
+    Aggregate, Downsampling, Estimate, Projection, ReadError, SampleColumns, SampleSlices, SelectRequest,
+};
 pub use batch::SeriesBatch;
 pub(crate) use files::{SelectedFile, open_files};
 pub(crate) use in_order::SeriesInOrder;

@@ -203,6 +203,7 @@ pub fn iter_encoded(bytes: &[u8]) -> impl Iterator<Item = EncodedLabel<'_>> {
 ///
 /// # Panics
 /// Panics if the name or value is longer than [`LABEL_BYTES_MAX`]. Decoders reject such labels earlier.
+#[inline]
 pub fn push_label(out: &mut Vec<u8>, name: &str, value: &str) {
     push_str(out, name);
     push_str(out, value);
@@ -223,6 +224,7 @@ pub fn set_label(labels: &mut Vec<u8>, name: &str, value: &str) {
     }
 }
 
+#[inline]
 fn push_str(out: &mut Vec<u8>, s: &str) {
     assert!(s.len() <= LABEL_BYTES_MAX, "label string beyond LABEL_BYTES_MAX");
     if s.len() < 255 {

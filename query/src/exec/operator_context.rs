@@ -19,7 +19,7 @@ use crate::annotation::Annotation;
 use crate::functions::{FunctionAnnotations, Grid, ScalarArg};
 use crate::placement::WorkerUnits;
 use crate::plan::{Op, Param};
-use crate::source::ResolutionRead;
+use crate::source::{Projection, ResolutionRead};
 
 /// An operator's view of its plan node.
 #[derive(Clone, Debug)]
@@ -29,6 +29,8 @@ pub(super) struct OperatorContext {
     pub grid: Grid,
     pub span: Span,
     pub share: Option<WorkerUnits>,
+    /// The labels that the consumer of the rows needs.
+    pub projection: Projection,
     pub partition: usize,
     pub partitions: usize,
     pub query: Arc<QueryContext>,

@@ -24,6 +24,8 @@ use crate::batch::batch_schema;
 use crate::functions::Grid;
 use crate::placement::WorkerUnits;
 use crate::plan::Op;
+use crate::plan::names::METADATA_LABELS;
+use crate::source::Projection;
 
 /// The serializable description of an operator, without its inputs.
 #[derive(Clone, Debug, PartialEq)]
@@ -38,9 +40,10 @@ pub struct Operator {
 }
 
 /// An operator in the physical plan.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct OperatorExec {
     operator: Operator,
+    projection: Projection,
     inputs: Vec<Arc<dyn ExecutionPlan>>,
     /// Values of scalar inputs, evaluated once for all partitions.
     scalars: Arc<SharedScalars>,
@@ -86,6 +89,7 @@ impl OperatorExec {
         Self {
             scalars: Arc::new(SharedScalars::new(inputs.len())),
             operator,
+            projection: Projection::ALL,
             shared: None,
             inputs,
             properties: Arc::new(properties),
@@ -109,6 +113,25 @@ impl OperatorExec {
 
     pub fn operator(&self) -> &Operator {
         &self.operator
+    }
+
+    /// Returns the inputs, of which the first is told which of its labels this operator needs. That is derived here,
+    /// and not in the plan, so that it needs no message to workers.
+    fn projected_inputs(&self) -> Vec<Arc<dyn ExecutionPlan>> {
+        let mut inputs = self.inputs.clone();
+        let projection = match (self.op(), self.operator.stage) {
+            (Op::Aggregate { grouping, .. }, Stage::Whole | Stage::Partial) if !grouping.without => {
+                // Annotations name the metric and its type.
+                Projection::of(grouping.labels.iter().map(String::as_str).chain(METADATA_LABELS))
+            }
+            (Op::Map { .. }, _) if self.projection != Projection::ALL => self.projection,
+            _ => return inputs,
+        };
+        let input = self.inputs.first().and_then(|input| input.downcast_ref::<Self>());
+        if let Some(input) = input.filter(|input| matches!(input.op(), Op::Scan(_) | Op::Map { .. })) {
+            inputs[0] = Arc::new(Self { projection, ..input.clone() });
+        }
+        inputs
     }
 }
 
@@ -138,6 +161,7 @@ impl ExecutionPlan for OperatorExec {
         }
         Ok(Arc::new(Self {
             operator: self.operator.clone(),
+            projection: self.projection,
             scalars: Arc::new(SharedScalars::new(inputs.len())),
             shared: self.shared.clone(),
             inputs,
@@ -166,7 +190,8 @@ impl ExecutionPlan for OperatorExec {
             scalars: Arc::clone(&self.scalars),
             read: is_leaf.then(|| Counters::read(&self.metrics, partition)),
             given: given.clone(),
-            inputs: self.inputs.clone(),
+            projection: self.projection,
+            inputs: self.projected_inputs(),
         };
         let query = Arc::clone(&call.query);
         let rows = Timed::new(dispatch::run(call, self.shared.clone())?, given.clone(), Arc::clone(query.clock()));

@@ -22,7 +22,7 @@ use super::{RowStream, inline};
 use crate::batch::RowBatch;
 use crate::plan::{Op, Param, Read};
 use crate::resolution::downsampling;
-use crate::source::SeriesBatch;
+use crate::source::{Projection, SeriesBatch};
 
 pub(super) fn run(call: OperatorContext) -> Result<RowStream> {
     let Some(shared) = call.query.shared_scans.clone().filter(|_| is_complete(&call.op)) else { return read(call) };
@@ -34,7 +34,8 @@ pub(super) fn run(call: OperatorContext) -> Result<RowStream> {
         partition: call.partition,
         partitions: call.partitions,
     };
-    shared.rows(key, || read(call))
+    // Later queries may need other labels.
+    shared.rows(key, || read(OperatorContext { projection: Projection::ALL, ..call }))
 }
 
 /// Returns whether a scan's rows depend on no other operator, which is the case if none of its parameters is a

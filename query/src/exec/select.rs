@@ -45,6 +45,7 @@ pub(super) fn selections(
     let counters = counters.expect("a leaf counts what it reads");
     let (query, span) = (Arc::clone(&call.query), call.span);
     let is_instant = matches!(&*call.op, Op::Scan(scan) if !matches!(scan.read, Read::Range { .. }));
+    let projection = call.projection;
     let planned_epoch = call.share.as_ref().map(|_| query.layout_epoch);
     let selects = futures::stream::try_unfold(own, move |mut left| {
         let (source, request, task) = (Arc::clone(&source), request.clone(), Arc::clone(&task));
@@ -56,7 +57,8 @@ pub(super) fn selections(
             if planned_epoch.is_some_and(|planned| planned > source.layout_epoch()) {
                 source.refresh_layouts().await.map_err(fail)?;
             }
-            let mut selections = read.waiting(&*clock, source.select(&left, &request)).await.map_err(fail)?;
+            let mut selections =
+                read.waiting(&*clock, source.select_projected(&left, &request, projection)).await.map_err(fail)?;
             // Selecting has brought this worker's layouts up to date. The coordinator did not wait for its own.
             if planned_epoch.is_some_and(|planned| planned < source.layout_epoch()) {
                 return Err(fail(QueryError::OutdatedLayout { worker: None }));
@@ -68,7 +70,8 @@ pub(super) fn selections(
             if is_instant && let Some(wider) = with_neighbors(&request, resolution) {
                 let units = &left[..selections.len()];
                 selections.clear();
-                selections = read.waiting(&*clock, source.select(units, &wider)).await.map_err(fail)?;
+                selections =
+                    read.waiting(&*clock, source.select_projected(units, &wider, projection)).await.map_err(fail)?;
             }
             left.drain(..selections.len());
             for lost in selections.iter().flat_map(|selection| selection.lost()) {

@@ -10,9 +10,9 @@ use pharos_storage::select::{self, PartitionReader, PartitionVersion, Readers, S
 use super::across_eras::{AllPartitions, select_merged};
 use super::reader_cache::ReaderCache;
 use super::{
-    ChangesSince, Estimate, HistogramSamples, LostSamples, PastRawSpan, ReadError, ReadUnit, ResolutionRead, Revision,
-    SampleColumns, Samples, SelectRequest, Selection, SeriesBatch, SeriesSamples, SeriesSource, TrackedRange,
-    partitions_of,
+    ChangesSince, Estimate, HistogramSamples, LostSamples, PastRawSpan, Projection, ReadError, ReadUnit,
+    ResolutionRead, Revision, SampleColumns, Samples, SelectRequest, Selection, SeriesBatch, SeriesSamples,
+    SeriesSource, TrackedRange, partitions_of,
 };
 
 /// A source that reads the partitions that this node holds, and others if it has [`AllPartitions`].
@@ -75,6 +75,7 @@ impl Local {
         &self,
         units: &[ReadUnit],
         request: &SelectRequest,
+        projection: Projection,
     ) -> Result<Option<Vec<select::Selection>>, ReadError> {
         let direct = &units[..self.count_direct(units, request)];
         if direct.is_empty() {
@@ -85,7 +86,7 @@ impl Local {
         if self.count_direct(&direct[..1], request) == 0 {
             return Ok(None);
         }
-        PartitionReader::select_some(readers, request).await.map(Some)
+        PartitionReader::select_some(readers, request, projection).await.map(Some)
     }
 }
 
@@ -144,7 +145,16 @@ impl SeriesSource for Local {
     }
 
     async fn select(&self, units: &[ReadUnit], request: &SelectRequest) -> Result<Vec<Box<dyn Selection>>, ReadError> {
-        let selections = match (self.select_direct(units, request).await?, &self.all) {
+        self.select_projected(units, request, Projection::ALL).await
+    }
+
+    async fn select_projected(
+        &self,
+        units: &[ReadUnit],
+        request: &SelectRequest,
+        projection: Projection,
+    ) -> Result<Vec<Box<dyn Selection>>, ReadError> {
+        let selections = match (self.select_direct(units, request, projection).await?, &self.all) {
             (Some(selections), _) => selections,
             (None, _) if units.is_empty() => Vec::new(),
             (None, Some(all)) => Box::pin(select_merged(&*self.readers, &**all, units, request)).await?,

@@ -14,7 +14,8 @@ use pharos_model::{Layout, PartitionId, ReadScope, TenantId, TimestampMs};
 
 use self::selection::TenantSelections;
 use super::{
-    ChangesSince, ReadError, ReadUnit, Revision, SelectRequest, Selection, SeriesSource, TrackedRange, units_in_era,
+    ChangesSince, Projection, ReadError, ReadUnit, Revision, SelectRequest, Selection, SeriesSource, TrackedRange,
+    units_in_era,
 };
 
 /// Number of tenants whose series are selected concurrently in one partition.
@@ -119,9 +120,18 @@ impl SeriesSource for ScopedSource {
     }
 
     async fn select(&self, units: &[ReadUnit], request: &SelectRequest) -> Result<Vec<Box<dyn Selection>>, ReadError> {
+        self.select_projected(units, request, Projection::ALL).await
+    }
+
+    async fn select_projected(
+        &self,
+        units: &[ReadUnit],
+        request: &SelectRequest,
+        projection: Projection,
+    ) -> Result<Vec<Box<dyn Selection>>, ReadError> {
         let requests = scoped_requests(&self.scope, request);
         if let ([source], [(_, only)]) = (self.sources.as_slice(), requests.as_slice()) {
-            return source.select(units, only).await;
+            return source.select_projected(units, only, projection).await;
         }
         // One partition at a time, because storage bounds the memory of only one tenant's selections.
         let mut parts = Vec::new();

@@ -38,7 +38,7 @@ pub(super) fn rewrite(
         index.label_bytes(row, &mut label_bytes);
         let labels = LabelSet::from_canonical_trusted(&label_bytes);
         let (mut samples, mut aggregates) = reader.read_whole(row)?;
-        leave_out(&copy.deleted_ranges(&labels), &mut samples, &mut aggregates);
+        leave_out(&copy.deleted_ranges(labels.as_bytes()), &mut samples, &mut aggregates);
         if !samples.is_empty() {
             writer.append_downsampled(&labels, &samples, &aggregates)?;
         }

@@ -37,7 +37,7 @@ use pharos_model::{TimeRange, TimestampMs};
 
 use super::page::PageMetadata;
 use super::schema::{LabelFrequency, SampleColumn};
-use crate::read::share_within;
+use crate::read::{NameTag, Projection, share_within};
 
 /// An opened index object.
 #[derive(Debug)]
@@ -109,6 +109,7 @@ pub(crate) struct RowLayout {
 #[derive(Debug)]
 struct LabelColumn {
     name: String,
+    name_tag: NameTag,
     values: Arc<StringTable>,
     /// Value ids of the rows that have the label, in row order.
     ids: Arc<Ids>,
@@ -217,10 +218,17 @@ impl Index {
 
     /// Replaces the contents of `out` with the canonical label bytes of a row.
     pub fn label_bytes(&self, row: u32, out: &mut Vec<u8>) {
+        self.projected_label_bytes(row, &Projection::ALL, out);
+    }
+
+    pub(crate) fn projected_label_bytes(&self, row: u32, projection: &Projection, out: &mut Vec<u8>) {
         out.clear();
         let run = self.run_of(row);
         for label in &self.run_labels[run.labels_start as usize..run.labels_end as usize] {
             let column = &self.labels[label.column as usize];
+            if !projection.keeps_tag(column.name_tag) {
+                continue;
+            }
             let id = column.ids.get((label.base + (row - run.start)) as usize);
             push_label(out, &column.name, column.values.get(id as usize));
         }

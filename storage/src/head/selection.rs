@@ -22,7 +22,7 @@ use crate::chunk::chunk_file::{ChunkBytes, ChunkDamage, ChunkKind, ChunkPtr};
 use crate::chunk::files::{ChunkFileList, RecoveredChunks};
 use crate::copy_budget::CopyCharge;
 use crate::read::histograms::{self, HistogramDetail, HistogramRequest};
-use crate::read::{Estimate, ReadError, SampleColumns, share_within};
+use crate::read::{Estimate, Projection, ReadError, SampleColumns, share_within};
 use crate::record::SeriesRef;
 use crate::start_timestamps;
 
@@ -44,6 +44,7 @@ const OUT_OF_ORDER_HISTOGRAM_BYTES: usize = 512;
 pub struct HeadSelection {
     segments: ChunkFileList,
     range: TimeRange,
+    projection: Projection,
     /// Whether histogram buckets may be omitted.
     totals_only: bool,
     complete_from_ms: TimestampMs,
@@ -88,6 +89,7 @@ impl HeadSelection {
         Self {
             segments: ChunkFileList::default(),
             range,
+            projection: Projection::ALL,
             totals_only: false,
             complete_from_ms: TimestampMs::MIN,
             min_ts: None,
@@ -121,6 +123,11 @@ impl HeadSelection {
 
     pub fn is_empty(&self) -> bool {
         self.series.is_empty()
+    }
+
+    /// Returns whether labels may have been left out, so that the series cannot be matched with those of other sources.
+    pub(crate) fn is_projected(&self) -> bool {
+        self.projection != Projection::ALL && !self.is_empty()
     }
 
     /// Returns whether reading the samples needs neither a chunk file nor any decoding.
@@ -328,7 +335,8 @@ impl HeadSelection {
             None if at == ChunkPtr::NONE => "memory".to_owned(),
             None => format!("chunk segment {}", at.segment()),
         };
-        ReadError::DamagedChunk { series: self.labels(i).to_string(), file, offset: at.offset() as u64, reason }
+        let series = format!("{}{}", self.labels(i), if self.is_projected() { " (not all labels shown)" } else { "" });
+        ReadError::DamagedChunk { series, file, offset: at.offset() as u64, reason }
     }
 }
 

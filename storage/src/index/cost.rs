@@ -6,7 +6,7 @@
 use pharos_model::Matcher;
 
 use super::Index;
-use super::select::needs_engine;
+use super::select::{FEW_SERIES, needs_engine};
 
 /// Reads with more matchers than this get no bound.
 pub(crate) const MATCHERS_MAX: usize = 16;
@@ -68,8 +68,9 @@ impl Index {
         let of_matcher = |matcher: &Matcher| match matcher.single_value() {
             Some(_) => Some(series / POSTINGS_PER_UNIT),
             None if needs_engine(matcher) => None,
-            // Either each series or each value is checked, whichever are fewer.
-            None => Some(series.min(self.pairs.of_name(&matcher.name).len())),
+            None if series <= FEW_SERIES => Some(series),
+            // Either each series is checked, or the postings of the matching values are joined.
+            None => Some(series.min(self.pairs.of_name(&matcher.name).len() + self.len() / POSTINGS_PER_UNIT)),
         };
         let matching = matchers.iter().map(of_matcher).sum::<Option<usize>>()?;
         Some(1 + (matching + items) * (1 + self.labels_bytes_max / BYTES_PER_UNIT))

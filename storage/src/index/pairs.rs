@@ -10,6 +10,7 @@ use twox_hash::XxHash3_64;
 
 use super::values::{Named, SortedValues};
 use super::{PairId, labels, push_tight};
+use crate::read::NameTag;
 
 /// In a piece of up to this size, the name and the value each have a length prefix of one byte.
 const SHORT_PIECE_BYTES: usize = 128;
@@ -23,6 +24,7 @@ pub(super) struct Pairs {
     text: Vec<u8>,
     /// The end offset of each piece, indexed by pair number.
     ends: Vec<u32>,
+    name_tags: Vec<NameTag>,
     table: HashTable<u32>,
     by_name: BTreeMap<Box<str>, Named>,
     unused_bytes: usize,
@@ -40,6 +42,7 @@ impl Pairs {
             seed,
             text: Vec::new(),
             ends: Vec::new(),
+            name_tags: Vec::new(),
             table: HashTable::new(),
             by_name: BTreeMap::new(),
             unused_bytes: 0,
@@ -65,7 +68,7 @@ impl Pairs {
     pub(super) fn allocated_bytes(&self) -> usize {
         const NAME_BYTES: usize = 256;
         // Each pair number is in `ends` and in the list of its name.
-        let numbers = 2 * self.ends.capacity() * size_of::<u32>();
+        let numbers = 2 * self.ends.capacity() * size_of::<u32>() + self.name_tags.capacity();
         self.text.capacity() + numbers + self.table.allocation_size() + self.by_name.len() * NAME_BYTES
     }
 
@@ -89,6 +92,11 @@ impl Pairs {
 
     pub(super) fn name(&self, pair: PairId) -> &str {
         labels::parse(self.text(pair)).name
+    }
+
+    #[inline]
+    pub(super) fn name_tag(&self, pair: PairId) -> NameTag {
+        self.name_tags[pair.0 as usize]
     }
 
     /// Compares the name of a pair without validating its text.
@@ -143,6 +151,7 @@ impl Pairs {
         };
         self.table.insert_unique(Self::hash(seed, piece), pair, rehash);
         let name = labels::parse(piece).name;
+        push_tight(&mut self.name_tags, NameTag::of(name));
         match self.by_name.get_mut(name) {
             Some(named) => push_tight(&mut named.pairs, pair),
             None => drop(self.by_name.insert(name.into(), Named::new(pair))),

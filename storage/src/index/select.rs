@@ -12,11 +12,14 @@ use pharos_model::{MatchOp, Matcher, StringList};
 use roaring::RoaringBitmap;
 
 use super::{Index, PairId, Postings, RegexMatches, Slot, Undecided};
+use crate::read::NameTag;
 
 /// The postings of a matcher that lists more values than this are not counted beforehand.
 const COUNTED_VALUES_MAX: usize = 64;
 /// Checking the labels of one series takes about as long as adding this many series to a union.
 const POSTINGS_PER_CHECK: usize = 16;
+/// Checking this many series takes less time than looking up the values of a label.
+pub(super) const FEW_SERIES: usize = 16;
 
 impl Index {
     /// Returns the series that satisfy all matchers. All patterns are matched within this call.
@@ -103,6 +106,9 @@ impl Index {
     /// Returns whether checking each selected series is cheaper than building the union for the matcher. Checking a
     /// value costs about as much as checking a series.
     pub(super) fn should_scan_series(&self, selected: &RoaringBitmap, matcher: &Matcher) -> bool {
+        if selected.len() <= FEW_SERIES as u64 {
+            return true;
+        }
         let union_cost = match (union_values(matcher), self.pairs.of_name(&matcher.name).len()) {
             (_, 0) => 0,
             (Some(listed), _) => listed.len(),
@@ -117,28 +123,39 @@ impl Index {
         matcher: &Matcher,
         regex_matches: &RegexMatches,
     ) -> Result<RoaringBitmap, Undecided> {
-        let absent = matcher.matches_empty();
         if needs_engine(matcher) {
-            let pairs = selected.iter().filter_map(|slot| self.pair_of(Slot(slot), &matcher.name)).map(|pair| pair.0);
+            let pair_of = self.pair_finder(&matcher.name);
+            let pairs = selected.iter().filter_map(|slot| pair_of(Slot(slot))).map(|pair| pair.0);
             let matching = self.matching(matcher, &pairs.collect(), regex_matches)?;
             let wanted = matcher.op == MatchOp::Regex;
-            let is_kept = |slot: &u32| match self.pair_of(Slot(*slot), &matcher.name) {
-                None => absent,
-                Some(pair) => matching.contains(pair.0) == wanted,
-            };
-            return Ok(selected.iter().filter(is_kept).collect());
+            return Ok(self.filter_by_pair(selected, matcher, |pair| matching.contains(pair.0) == wanted));
         }
         if matcher.value.is_empty() {
             // No stored value is empty, so only the presence of the label matters.
-            let is_kept = |slot: &u32| self.pair_of(Slot(*slot), &matcher.name).is_none() == absent;
-            return Ok(selected.iter().filter(is_kept).collect());
+            let present = !matcher.matches_empty();
+            return Ok(self.filter_by_pair(selected, matcher, |_| present));
         }
         let mut known: HashMap<PairId, bool> = HashMap::new();
-        let is_kept = |slot: &u32| match self.pair_of(Slot(*slot), &matcher.name) {
-            None => absent,
-            Some(pair) => *known.entry(pair).or_insert_with(|| matcher.matches(self.pairs.value(pair))),
-        };
-        Ok(selected.iter().filter(is_kept).collect())
+        let accepts = |pair| *known.entry(pair).or_insert_with(|| matcher.matches(self.pairs.value(pair)));
+        Ok(self.filter_by_pair(selected, matcher, accepts))
+    }
+
+    /// Returns the series that satisfy a matcher. `accepts` decides for those that have its label.
+    fn filter_by_pair(
+        &self,
+        selected: &RoaringBitmap,
+        matcher: &Matcher,
+        mut accepts: impl FnMut(PairId) -> bool,
+    ) -> RoaringBitmap {
+        let (pair_of, absent) = (self.pair_finder(&matcher.name), matcher.matches_empty());
+        let mut kept = Vec::with_capacity(selected.len() as usize);
+        self.visit_preloaded(selected, |some| {
+            kept.extend(some.iter().filter(|slot| pair_of(**slot).map_or(absent, &mut accepts)).map(|slot| slot.0));
+        });
+        if kept.len() as u64 == selected.len() {
+            return selected.clone();
+        }
+        RoaringBitmap::from_sorted_iter(kept).expect("the slots ascend")
     }
 
     /// Returns the series that have the label with a value on which the matcher has another result than on an
@@ -174,8 +191,12 @@ impl Index {
         Ok(union)
     }
 
-    fn pair_of(&self, slot: Slot, name: &str) -> Option<PairId> {
-        self.pairs_of(slot).find(|&pair| self.pairs.has_name(pair, name))
+    /// Returns a function that finds the label of a series that has this name.
+    fn pair_finder(&self, name: &str) -> impl Fn(Slot) -> Option<PairId> {
+        let tag = NameTag::of(name);
+        move |slot| {
+            self.pairs_of(slot).find(|&pair| self.pairs.name_tag(pair) == tag && self.pairs.has_name(pair, name))
+        }
     }
 
     /// Returns the sorted label names of the series in `among`, or of all series.
@@ -195,7 +216,7 @@ impl Index {
     /// Returns the sorted values of one label for the series in `among`, or for all series.
     pub(crate) fn label_values(&self, name: &str, among: Option<&RoaringBitmap>) -> StringList {
         if let Some(slots) = among.filter(|slots| (slots.len() as usize) < self.pairs.of_name(name).len()) {
-            let pairs: BTreeSet<PairId> = slots.iter().filter_map(|slot| self.pair_of(Slot(slot), name)).collect();
+            let pairs: BTreeSet<PairId> = slots.iter().map(Slot).filter_map(self.pair_finder(name)).collect();
             let values: BTreeSet<&str> = pairs.into_iter().map(|pair| self.pairs.value(pair)).collect();
             return values.into_iter().collect();
         }

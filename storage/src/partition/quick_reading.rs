@@ -12,7 +12,7 @@ use super::reading::{labels_in, select_in, with_samples};
 use super::state::State;
 use crate::head::HeadSelection;
 use crate::index::{Index, RegexMatches};
-use crate::read::{CancelCheck, SelectRequest};
+use crate::read::{CancelCheck, Projection, SelectRequest};
 
 /// The cost that the reads of one caller may still have together, in the units of `index::cost`.
 #[derive(Debug)]
@@ -39,12 +39,17 @@ impl Partition {
         state.heads_of(&request.tenant).map(|head| head.index().series_bound(&request.matchers)).sum()
     }
 
-    pub(crate) fn try_select(&self, request: &SelectRequest, budget: &mut QuickBudget) -> Option<HeadSelection> {
+    pub(crate) fn try_select(
+        &self,
+        request: &SelectRequest,
+        projection: Projection,
+        budget: &mut QuickBudget,
+    ) -> Option<HeadSelection> {
         let (state, cost) = self.afford(request, budget, |index| index.select_cost(&request.matchers))?;
         if cost == 0 {
             return Some(HeadSelection::empty(request.range));
         }
-        let (head, late) = select_in(&state, request, &RegexMatches::default()).ok()?;
+        let (head, late) = select_in(&state, request, projection, &RegexMatches::default()).ok()?;
         drop(state);
         Some(head.with_late(late))
     }
@@ -71,7 +76,7 @@ impl Partition {
         limit: usize,
         budget: &mut QuickBudget,
     ) -> Option<Vec<LabelSet>> {
-        let selection = self.try_select(request, budget).filter(HeadSelection::is_decoded)?;
+        let selection = self.try_select(request, Projection::ALL, budget).filter(HeadSelection::is_decoded)?;
         with_samples(&selection, request.range, limit, &CancelCheck::default()).ok()
     }
 

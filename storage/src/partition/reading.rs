@@ -10,7 +10,7 @@ use super::state::State;
 use crate::head::cardinality::SeriesCounts;
 use crate::head::{Head, HeadSelection, SeriesExemplars};
 use crate::index::{Index, RegexMatches, Undecided};
-use crate::read::{CancelCheck, ReadError, SampleColumns, SelectRequest};
+use crate::read::{CancelCheck, Projection, ReadError, SampleColumns, SelectRequest};
 use crate::record::SeriesRef;
 
 impl Partition {
@@ -31,7 +31,16 @@ impl Partition {
 
     /// Selects series like `select`, but fails once the caller cancels.
     pub(crate) fn select_for(&self, request: &SelectRequest, caller: &CancelCheck) -> Result<HeadSelection, ReadError> {
-        let (head, late) = self.look(caller, |state, regex_matches| select_in(state, request, regex_matches))?;
+        self.select_projected(request, Projection::ALL, caller)
+    }
+
+    pub(crate) fn select_projected(
+        &self,
+        request: &SelectRequest,
+        projection: Projection,
+        caller: &CancelCheck,
+    ) -> Result<HeadSelection, ReadError> {
+        let (head, late) = self.look(caller, |state, matches| select_in(state, request, projection, matches))?;
         Ok(head.with_late(late))
     }
 
@@ -54,7 +63,7 @@ impl Partition {
         let request = block_request(tenant, span);
         let state = self.state.read();
         let mut selection = match head_of(&state) {
-            Some(head) => head.select_slots(&request, state.files.list(), slots_of(head)),
+            Some(head) => head.select_slots(&request, Projection::ALL, state.files.list(), slots_of(head)),
             None => HeadSelection::empty(request.range),
         };
         drop(state);
@@ -157,13 +166,17 @@ impl Partition {
 pub(super) fn select_in(
     state: &State,
     request: &SelectRequest,
+    projection: Projection,
     regex_matches: &RegexMatches,
 ) -> Result<(HeadSelection, Vec<HeadSelection>), Undecided> {
-    let select = |head: &Head| head.select(request, state.files.list(), regex_matches);
+    let select = |head: &Head, projection| head.select(request, projection, state.files.list(), regex_matches);
     let mut heads = state.heads_of(&request.tenant);
-    let head = heads.next().map_or_else(|| Ok(HeadSelection::empty(request.range)), select)?;
-    let late = heads.filter(|late| overlaps(late, state, request.range)).map(select);
-    Ok((head, late.collect::<Result<_, _>>()?))
+    let head = heads.next();
+    let late = heads.filter(|late| overlaps(late, state, request.range)).map(|late| select(late, Projection::ALL));
+    let late: Vec<_> = late.collect::<Result<_, _>>()?;
+    // Late samples find their series by all of its labels.
+    let projection = if late.iter().all(HeadSelection::is_empty) { projection } else { Projection::ALL };
+    Ok((head.map_or_else(|| Ok(HeadSelection::empty(request.range)), |head| select(head, projection))?, late))
 }
 
 /// Runs a label query. The time range is checked against each head as a whole: either all of its series count or, if it

@@ -1,17 +1,17 @@
 //! Assembles each series of a batch from its sources: first the data files in time order, then the head.
 
-use pharos_model::{LabelSet, TimeRange};
+use pharos_model::TimeRange;
 
 use super::batch::DecodedSeries;
 use super::file_samples::{FileSamples, RowSamples, merge_visible};
 use super::files::SelectedFile;
 use super::overlap::{Layer, merge_layers};
 use super::resolution::PastRawSpan;
-use super::series_sources::{HEAD, Source, labels_of};
+use super::series_sources::{HEAD, Source, fill_label_bytes};
 use crate::datafile::RowReader;
 use crate::head::HeadSelection;
 use crate::read::histograms::{HistogramDetail, HistogramRequest};
-use crate::read::{Aggregate, ReadError, SampleColumns};
+use crate::read::{Aggregate, Projection, ReadError, SampleColumns};
 
 /// The series of one batch and their sources.
 pub(super) struct Assembly<'a> {
@@ -21,6 +21,7 @@ pub(super) struct Assembly<'a> {
     pub range: TimeRange,
     /// The aggregate that the request reads from downsampled files.
     pub aggregate: Aggregate,
+    pub projection: Projection,
 }
 
 impl Assembly<'_> {
@@ -80,12 +81,14 @@ impl Assembly<'_> {
     fn assemble(
         &self,
         mut batch: DecodedSeries,
-        mut from_file: impl FnMut(usize, usize, &LabelSet, &mut DecodedSeries) -> Result<(), ReadError>,
+        mut from_file: impl FnMut(usize, usize, &[u8], &mut DecodedSeries) -> Result<(), ReadError>,
     ) -> Result<DecodedSeries, ReadError> {
-        let Self { head, files, sources, range, aggregate } = *self;
-        let mut scratch = SampleColumns::default();
+        let Self { head, files, sources, range, aggregate, projection } = *self;
+        // A tombstone may match any label.
+        let projection = if files.iter().all(|file| file.hidden.is_empty()) { projection } else { Projection::ALL };
+        let (mut scratch, mut labels) = (SampleColumns::default(), Vec::new());
         for (member, sources) in sources.iter().enumerate() {
-            let labels = labels_of(head, files, sources[0], &mut Vec::new());
+            fill_label_bytes(head, files, sources[0], &projection, &mut labels);
             let mut read = |at: usize, series: &mut DecodedSeries| -> Result<(), ReadError> {
                 let Some(head) = head.filter(|_| sources[at].origin == HEAD) else {
                     return from_file(member, at, &labels, series);

@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use pharos_model::{LabelSet, TimeRange};
+use pharos_model::TimeRange;
 
 use super::resolution::PastRawSpan;
 use crate::head::HeadSelection;
@@ -200,11 +200,11 @@ impl DecodedSeries {
     }
 
     /// Finishes the series being built. A series without samples is omitted.
-    pub(super) fn end_series(&mut self, labels: &LabelSet, past_raw: impl Iterator<Item = PastRawSpan>) {
+    pub(super) fn end_series(&mut self, labels: &[u8], past_raw: impl Iterator<Item = PastRawSpan>) {
         let start = self.open_start();
         let end = SeriesEnd { floats: self.samples.ts.len(), histograms: self.samples.histogram_ts.len(), ..start };
         if end.floats > start.floats || end.histograms > start.histograms {
-            self.labels.extend_from_slice(labels.as_bytes());
+            self.labels.extend_from_slice(labels);
             self.past_raw.extend(past_raw);
             self.ends.push(SeriesEnd { labels: self.labels.len(), past_raw: self.past_raw.len(), ..end });
         }

@@ -58,7 +58,11 @@ impl SelectedFile {
     }
 
     /// Returns the deleted time ranges of a series.
-    pub(crate) fn deleted_ranges(&self, labels: &LabelSet) -> Vec<TimeRange> {
+    pub(crate) fn deleted_ranges(&self, labels: &[u8]) -> Vec<TimeRange> {
+        if self.hidden.is_empty() {
+            return Vec::new();
+        }
+        let labels = &LabelSet::from_canonical_trusted(labels);
         self.hidden.iter().filter(|(matchers, _)| all_match(matchers, labels)).map(|(_, range)| *range).collect()
     }
 
@@ -71,7 +75,7 @@ impl SelectedFile {
         let mut bytes = Vec::new();
         rows.retain(|row| {
             index.label_bytes(*row, &mut bytes);
-            let hidden = self.deleted_ranges(&LabelSet::from_canonical_trusted(&bytes));
+            let hidden = self.deleted_ranges(&bytes);
             let TimeRange { start_ms, end_ms } = index.row_range(*row);
             let (first, last) = (start_ms.max(requested.start_ms), end_ms.min(requested.end_ms));
             !hidden.iter().any(|range| range.start_ms <= first && last <= range.end_ms)

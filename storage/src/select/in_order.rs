@@ -97,7 +97,11 @@ impl SeriesInOrder {
                 self.scratch.clear();
                 input.reader.read(input.row, wanted, &mut self.scratch)?;
                 self.scratch.complete_start_timestamps();
-                merge_visible(&mut self.series, self.scratch.slices(), &input.selected.deleted_ranges(&labels));
+                merge_visible(
+                    &mut self.series,
+                    self.scratch.slices(),
+                    &input.selected.deleted_ranges(labels.as_bytes()),
+                );
                 input.advance();
             }
             if !self.samples().is_empty() {

@@ -22,7 +22,7 @@ use crate::head::HeadSelection;
 use crate::manifest::{Catalog, FileEntry, Manifest};
 use crate::partition::{Partition, QuickBudget};
 use crate::read::{CancelCheck, run_blocking_cancellable};
-use crate::read::{Downsampling, ReadError, SelectRequest};
+use crate::read::{Downsampling, Projection, ReadError, SelectRequest};
 
 /// Maximum memory for the indexes of selections that are created together, in bytes. The indexes are held until the
 /// last of those selections is read.
@@ -103,33 +103,43 @@ impl PartitionReader {
 
     /// Selects the matching series that may have samples in the range. Reads indexes but no samples.
     pub async fn select(&self, request: &SelectRequest) -> Result<Selection, ReadError> {
-        let mut selections = Self::select_some(vec![self.clone()], request).await?;
+        let mut selections = Self::select_some(vec![self.clone()], request, Projection::ALL).await?;
         Ok(selections.pop().expect("there is a selection for each reader"))
     }
 
     /// Runs [`Self::select`] on the longest prefix of `readers` that fits the memory limits, and returns the selections
     /// in order. Uses one blocking task for all heads with many matches and one for all files, instead of one per
     /// partition.
-    pub async fn select_some(readers: Vec<Self>, request: &SelectRequest) -> Result<Vec<Selection>, ReadError> {
-        if let Some(selected) = Self::try_select(readers.clone(), request, false).await? {
+    pub async fn select_some(
+        readers: Vec<Self>,
+        request: &SelectRequest,
+        projection: Projection,
+    ) -> Result<Vec<Selection>, ReadError> {
+        if let Some(selected) = Self::try_select(readers.clone(), request, projection, false).await? {
             return Ok(selected);
         }
-        Ok(Self::try_select(readers, request, true).await?.expect("with originals nothing is missing"))
+        Ok(Self::try_select(readers, request, Projection::ALL, true).await?.expect("with originals nothing is missing"))
     }
 
-    /// Selects series, or returns `None` if downsampled files cannot serve the whole request. Their raw files are
-    /// opened only if `with_originals` is set.
+    /// Selects series. Returns `None` if files have appeared beside a projected head, or if downsampled files cannot
+    /// serve the whole request. Their raw files are opened only if `with_originals` is set.
     async fn try_select(
         mut readers: Vec<Self>,
         request: &SelectRequest,
+        projection: Projection,
         with_originals: bool,
     ) -> Result<Option<Vec<Selection>>, ReadError> {
-        readers.truncate(count_within(readers.iter().map(|reader| reader.known_index_bytes(request))));
+        let index_bytes: Vec<u64> = readers.iter().map(|reader| reader.known_index_bytes(request)).collect();
+        readers.truncate(count_within(index_bytes.iter().copied()));
+        // The series of a head are matched with the rows of its files by all their labels.
+        let of_heads = if index_bytes.iter().all(|bytes| *bytes == 0) { projection } else { Projection::ALL };
         // Read the heads before the manifests: see the documentation of the `select` module.
-        let heads = Self::select_heads(&readers, request).await?;
+        let heads = Self::select_heads(&readers, request, of_heads).await?;
         readers.truncate(heads.len());
         let files = Self::open_many(&readers, request, request.downsampling, with_originals).await?;
-        // The series of a head are matched with the rows of its files, if it has any.
+        if files.iter().zip(&heads).any(|(opened, head)| !opened.files.is_empty() && head.is_projected()) {
+            return Ok(None);
+        }
         let costs =
             files.iter().zip(&heads).filter(|(opened, _)| !opened.files.is_empty()).flat_map(|(opened, head)| {
                 opened.files.iter().map(|it| it.file.index().select_cost(&request.matchers)).chain([Some(head.len())])
@@ -138,7 +148,9 @@ impl PartitionReader {
         let request = request.clone();
         let join = move |caller: &CancelCheck| {
             let parts = readers.into_iter().zip(heads).zip(files);
-            parts.map(|((reader, head), files)| Selection::new(reader, Some(head), files, &request, caller)).collect()
+            parts
+                .map(|((reader, head), files)| Selection::new(reader, Some(head), files, &request, projection, caller))
+                .collect()
         };
         if is_quick { join(&CancelCheck::default()) } else { run_blocking_cancellable(join).await }
     }
@@ -151,10 +163,14 @@ impl PartitionReader {
     }
 
     /// Selects from the heads of the longest prefix of `readers` that fits the memory limit.
-    async fn select_heads(readers: &[Self], request: &SelectRequest) -> Result<Vec<HeadSelection>, ReadError> {
+    async fn select_heads(
+        readers: &[Self],
+        request: &SelectRequest,
+        projection: Projection,
+    ) -> Result<Vec<HeadSelection>, ReadError> {
         let mut budget = QuickBudget::default();
         let mut heads: Vec<_> =
-            readers.iter().map(|reader| reader.partition.try_select(request, &mut budget)).collect();
+            readers.iter().map(|reader| reader.partition.try_select(request, projection, &mut budget)).collect();
         let left: Vec<_> = readers.iter().zip(&heads).filter(|(_, head)| head.is_none()).collect();
         let left: Vec<_> = left.into_iter().map(|(reader, _)| Arc::clone(&reader.partition)).collect();
         if !left.is_empty() {
@@ -166,7 +182,7 @@ impl PartitionReader {
                         break;
                     }
                     caller.check()?;
-                    let head = partition.select_for(&request, caller)?;
+                    let head = partition.select_projected(&request, projection, caller)?;
                     bytes += head.memory_bytes();
                     selected.push(head);
                 }

@@ -1,12 +1,10 @@
 //! Groups the rows of files and the series of the head by their labels.
 
 use hashbrown::HashTable;
-use pharos_model::LabelSet;
 
 use super::files::{ROWS_PER_CHECK, SelectedFile};
 use crate::head::HeadSelection;
-use crate::read::CancelCheck;
-use crate::read::ReadError;
+use crate::read::{CancelCheck, Projection, ReadError};
 
 /// The `origin` value that denotes the head.
 pub(super) const HEAD: u32 = u32::MAX;
@@ -20,6 +18,28 @@ pub(super) struct SeriesSources {
 }
 
 impl SeriesSources {
+    /// Groups the series of the head and the `rows` of each file.
+    pub(super) fn group(
+        head: Option<&HeadSelection>,
+        files: &[SelectedFile],
+        rows: Vec<Vec<u32>>,
+        caller: &CancelCheck,
+    ) -> Result<Self, ReadError> {
+        let head_len = head.map_or(0, HeadSelection::len) as u32;
+        let of_files: Vec<_> = (0..).zip(rows).filter(|(_, rows)| !rows.is_empty()).collect();
+        // A file has each series once.
+        if let (&[(origin, ref rows)], 0) = (&of_files[..], head_len) {
+            let sources = rows.iter().map(|&row| Source { origin, row }).collect();
+            return Ok(Self { sources, ends: (1..=rows.len() as u32).collect() });
+        }
+        let mut grouper = SeriesGrouper { head, files, ..SeriesGrouper::default() };
+        for (origin, rows) in of_files {
+            grouper.add_all(origin, rows.into_iter(), caller)?;
+        }
+        grouper.add_all(HEAD, 0..head_len, caller)?;
+        Ok(grouper.finish())
+    }
+
     pub(super) fn of(&self, series: usize) -> &[Source] {
         let start = if series == 0 { 0 } else { self.ends[series - 1] };
         &self.sources[start as usize..self.ends[series] as usize]
@@ -42,25 +62,9 @@ pub(super) struct Source {
     pub row: u32,
 }
 
-pub(super) fn labels_of(
-    head: Option<&HeadSelection>,
-    files: &[SelectedFile],
-    source: Source,
-    scratch: &mut Vec<u8>,
-) -> LabelSet {
-    match (files.get(source.origin as usize), head) {
-        (Some(selected), _) => {
-            selected.file.index().label_bytes(source.row, scratch);
-            LabelSet::from_canonical_trusted(scratch)
-        }
-        (None, Some(head)) => head.labels(source.row as usize),
-        (None, None) => unreachable!("a source is in a file or in the head"),
-    }
-}
-
 /// Groups the sources of each series, comparing hashes first and then the label bytes.
 #[derive(Default)]
-pub(super) struct SeriesGrouper<'a> {
+struct SeriesGrouper<'a> {
     head: Option<&'a HeadSelection>,
     files: &'a [SelectedFile],
     table: HashTable<u32>,
@@ -72,17 +76,8 @@ pub(super) struct SeriesGrouper<'a> {
     other: Vec<u8>,
 }
 
-impl<'a> SeriesGrouper<'a> {
-    pub(super) fn new(head: Option<&'a HeadSelection>, files: &'a [SelectedFile]) -> Self {
-        Self { head, files, ..Self::default() }
-    }
-
-    pub(super) fn add_all(
-        &mut self,
-        origin: u32,
-        rows: impl Iterator<Item = u32>,
-        caller: &CancelCheck,
-    ) -> Result<(), ReadError> {
+impl SeriesGrouper<'_> {
+    fn add_all(&mut self, origin: u32, rows: impl Iterator<Item = u32>, caller: &CancelCheck) -> Result<(), ReadError> {
         for (at, row) in rows.enumerate() {
             if at % ROWS_PER_CHECK == 0 {
                 caller.check()?;
@@ -94,12 +89,12 @@ impl<'a> SeriesGrouper<'a> {
 
     fn add(&mut self, source: Source) {
         let Self { head, files, table, series, bytes, other, .. } = self;
-        fill_label_bytes(*head, files, source, bytes);
+        fill_label_bytes(*head, files, source, &Projection::ALL, bytes);
         let hash = twox_hash::XxHash3_64::oneshot(bytes);
         let same = |known: &u32| {
             let (first, known_hash) = series[*known as usize];
             known_hash == hash && {
-                fill_label_bytes(*head, files, first, other);
+                fill_label_bytes(*head, files, first, &Projection::ALL, other);
                 other == bytes
             }
         };
@@ -113,11 +108,7 @@ impl<'a> SeriesGrouper<'a> {
         self.members.push((number, source));
     }
 
-    pub(super) fn is_empty(&self) -> bool {
-        self.members.is_empty()
-    }
-
-    pub(super) fn finish(self) -> SeriesSources {
+    fn finish(self) -> SeriesSources {
         let mut ends = vec![0_u32; self.series.len()];
         self.members.iter().for_each(|(number, _)| ends[*number as usize] += 1);
         let mut total = 0;
@@ -141,10 +132,11 @@ pub(super) fn fill_label_bytes(
     head: Option<&HeadSelection>,
     files: &[SelectedFile],
     source: Source,
+    projection: &Projection,
     out: &mut Vec<u8>,
 ) {
     match files.get(source.origin as usize) {
-        Some(selected) => selected.file.index().label_bytes(source.row, out),
+        Some(selected) => selected.file.index().projected_label_bytes(source.row, projection, out),
         None => {
             out.clear();
             out.extend_from_slice(head.expect("a source is in a file or in the head").label_bytes(source.row as usize));
@@ -160,6 +152,6 @@ mod tests {
     fn series_that_nobody_waits_for_are_not_brought_together() {
         let mut grouping = SeriesGrouper::default();
         assert!(grouping.add_all(HEAD, 0..1, &CancelCheck::is_cancelled()).is_err());
-        assert!(grouping.is_empty());
+        assert!(grouping.members.is_empty());
     }
 }

@@ -1,6 +1,7 @@
 mod downsampled;
 mod known_manifest;
 mod overlap;
+mod projection;
 mod start_timestamps;
 mod totals;
 
@@ -10,7 +11,7 @@ use pharos_model::CounterResetHint::{NotCounterReset, Unknown};
 use pharos_model::{FloatHistogram, LabelSet, MatchOp, Matcher, StringList, TenantId, TimeRange};
 
 use super::batch::DecodedSeries;
-use super::{PartitionReader, SampleColumns, SampleSlices, SelectRequest, SeriesBatch};
+use super::{PartitionReader, Projection, SampleColumns, SampleSlices, SelectRequest, SeriesBatch};
 use crate::deletion::Deletion;
 use crate::manifest::Edit;
 use crate::test_histograms::{counter, packed};
@@ -240,10 +241,10 @@ fn merging_keeps_order_and_the_first_of_equal_times() {
     batch.merge(floats(&[10, 20, 30], &[1.0, 2.0, 3.0]));
     batch.merge(floats(&[40], &[4.0]));
     batch.merge(floats(&[5, 20, 35, 50], &[0.5, -2.0, 3.5, 5.0]));
-    batch.end_series(&LabelSet::empty(), std::iter::empty());
-    batch.end_series(&labels(&[("gone", "x")]), std::iter::empty());
+    batch.end_series(LabelSet::empty().as_bytes(), std::iter::empty());
+    batch.end_series(labels(&[("gone", "x")]).as_bytes(), std::iter::empty());
     batch.merge(floats(&[1], &[9.0]));
-    batch.end_series(&labels(&[("a", "b")]), std::iter::empty());
+    batch.end_series(labels(&[("a", "b")]).as_bytes(), std::iter::empty());
     let batch = SeriesBatch::Decoded(batch);
     assert_eq!(batch.len(), 2, "a series without samples is left out");
     let mut scratch = SampleColumns::default();
@@ -272,10 +273,10 @@ fn interleaved_histograms_lose_their_counter_reset_hints() {
     let (two, one) = ([known(1), known(2)], [known(3)]);
     batch.merge(SampleSlices { histogram_ts: &[10, 20], histograms: &two, ..NOTHING });
     batch.merge(SampleSlices { histogram_ts: &[30], histograms: &one, ..NOTHING });
-    batch.end_series(&labels(&[("a", "behind")]), std::iter::empty());
+    batch.end_series(labels(&[("a", "behind")]).as_bytes(), std::iter::empty());
     batch.merge(SampleSlices { histogram_ts: &[10, 20], histograms: &two, ..NOTHING });
     batch.merge(SampleSlices { histogram_ts: &[15], histograms: &one, ..NOTHING });
-    batch.end_series(&labels(&[("a", "between")]), std::iter::empty());
+    batch.end_series(labels(&[("a", "between")]).as_bytes(), std::iter::empty());
     let read = |i| {
         let samples = batch.samples(i);
         let histograms = samples.histograms.iter().map(|h| (h.count as u32 / 4, h.counter_reset_hint));
@@ -371,7 +372,9 @@ async fn heads_are_selected_together_as_long_as_they_fit() {
     let readers = |count: usize| vec![node.reader(); count];
     let count = async |count, matchers| {
         let selections =
-            PartitionReader::select_some(readers(count), &request(matchers, TimeRange::ALL)).await.unwrap();
+            PartitionReader::select_some(readers(count), &request(matchers, TimeRange::ALL), Projection::ALL)
+                .await
+                .unwrap();
         selections.iter().for_each(|selection| assert!(selection.series_count() > 0));
         selections.len()
     };

@@ -8,7 +8,8 @@ use tokio::sync::Mutex;
 
 use crate::memory_source::MemorySource;
 use crate::source::{
-    ChangesSince, Local, ReadError, ReadUnit, Revision, SelectRequest, Selection, SeriesSource, TrackedRange, UnitSet,
+    ChangesSince, Local, Projection, ReadError, ReadUnit, Revision, SelectRequest, Selection, SeriesSource,
+    TrackedRange, UnitSet,
 };
 use crate::testing::stores::Stores;
 
@@ -59,7 +60,16 @@ impl SeriesSource for Stored {
     }
 
     async fn select(&self, units: &[ReadUnit], request: &SelectRequest) -> Result<Vec<Box<dyn Selection>>, ReadError> {
-        self.source().await?.select(units, request).await
+        self.select_projected(units, request, Projection::ALL).await
+    }
+
+    async fn select_projected(
+        &self,
+        units: &[ReadUnit],
+        request: &SelectRequest,
+        projection: Projection,
+    ) -> Result<Vec<Box<dyn Selection>>, ReadError> {
+        self.source().await?.select_projected(units, request, projection).await
     }
 
     async fn track_changes(&self, tracked: &TrackedRange, since: Option<&Revision>) -> Result<ChangesSince, ReadError> {

@@ -10,6 +10,7 @@ use super::super::page::PageMetadata;
 use super::super::schema::SampleColumn;
 use super::rows::RowTable;
 use super::{Extremes, FileChecksum, Ids, Index, LabelColumn, LabelRun, Row, RowLayout, RunLabel, StringTable};
+use crate::read::NameTag;
 
 /// The metadata that the writer provides for each row.
 #[derive(Clone, Copy, Debug)]
@@ -136,7 +137,7 @@ impl ColumnBuilder {
         }
         let ids = self.ids.into_iter().map(|id| position[id as usize]);
         let ids = Arc::new(Ids::pack(ids, values.len()));
-        LabelColumn { name, ids, values: Arc::new(values), segments: Vec::new() }
+        LabelColumn { name_tag: NameTag::of(&name), name, ids, values: Arc::new(values), segments: Vec::new() }
     }
 }
 

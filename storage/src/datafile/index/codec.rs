@@ -16,6 +16,7 @@ use super::pages::{put_pages, read_pages};
 use super::rows::RowTable;
 use super::{Extremes, FileChecksum, Ids, Index, LabelColumn, Row, RowLayout, StringTable, durations};
 use crate::decimal::SCALE_MAX;
+use crate::read::NameTag;
 
 const MAGIC: &[u8; 8] = b"PHARIDX2";
 /// Magic number for a file with start timestamps.
@@ -267,7 +268,13 @@ fn read_label_tables(reader: &mut Reader<'_>) -> Result<(Vec<LabelColumn>, Vec<u
         values.bytes.shrink_to_fit();
         values.ends.shrink_to_fit();
         let (values, ids) = (Arc::new(values), Arc::new(Ids::Same));
-        labels.push(LabelColumn { name: name.to_owned(), values, ids, segments: Vec::new() });
+        labels.push(LabelColumn {
+            name: name.to_owned(),
+            name_tag: NameTag::of(name),
+            values,
+            ids,
+            segments: Vec::new(),
+        });
         counts.push(count);
     }
     Ok((labels, counts))

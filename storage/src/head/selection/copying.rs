@@ -10,7 +10,7 @@ use crate::chunk::chunk_file::{ChunkKind, ChunkPtr};
 use crate::chunk::codec::OpenChunk;
 use crate::chunk::files::ChunkFileList;
 use crate::index::{RegexMatches, Slot, Undecided};
-use crate::read::SelectRequest;
+use crate::read::{Projection, SelectRequest};
 
 /// The buffers start with room for up to this many series of these usual sizes. Growing them from nothing would be
 /// half of the cost of a small selection.
@@ -23,21 +23,24 @@ impl Head {
     pub(crate) fn select(
         &self,
         request: &SelectRequest,
+        projection: Projection,
         segments: &ChunkFileList,
         regex_matches: &RegexMatches,
     ) -> Result<HeadSelection, Undecided> {
-        Ok(self.select_slots(request, segments, &self.index.select_by(&request.matchers, regex_matches)?))
+        Ok(self.select_slots(request, projection, segments, &self.index.select_by(&request.matchers, regex_matches)?))
     }
 
     /// Selects like [`Self::select`], with `slots` in place of the matchers.
     pub(crate) fn select_slots(
         &self,
         request: &SelectRequest,
+        projection: Projection,
         segments: &ChunkFileList,
         slots: &RoaringBitmap,
     ) -> HeadSelection {
         let mut selection = HeadSelection {
             segments: segments.clone(),
+            projection,
             totals_only: request.totals_only,
             complete_from_ms: self.dropped_until_ms,
             min_ts: self.min_ts,
@@ -74,7 +77,7 @@ impl Head {
     /// nothing needs decoding.
     fn copy_newest(&self, slot: Slot, series: &Series, selection: &mut HeadSelection) {
         let labels_at = selection.labels.len();
-        self.index.copy_labels(slot, &mut selection.labels);
+        self.index.copy_projected(slot, &selection.projection, &mut selection.labels);
         let out_of_order_at = selection.out_of_order.len();
         if selection.has_start_timestamps {
             let newest = self.start_timestamps.newest(slot, self.open_count(slot));
@@ -106,7 +109,7 @@ impl Head {
 
     fn copy_series(&self, slot: Slot, series: &Series, selection: &mut HeadSelection) {
         let labels_at = selection.labels.len();
-        self.index.copy_labels(slot, &mut selection.labels);
+        self.index.copy_projected(slot, &selection.projection, &mut selection.labels);
         let stream_at = selection.streams.len();
         let open = self.histograms.get(&slot);
         match open {

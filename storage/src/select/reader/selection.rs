@@ -14,11 +14,11 @@ use crate::datafile::{FileCache, PageCache, RowReader};
 use crate::head::HeadSelection;
 use crate::manifest::LostSamples;
 use crate::object::Bucket;
-use crate::read::{Aggregate, CancelCheck, Downsampling, Estimate, ReadError, SelectRequest};
+use crate::read::{Aggregate, CancelCheck, Downsampling, Estimate, Projection, ReadError, SelectRequest};
 use crate::select::batch::HeadSeries;
 use crate::select::files::{OpenedFiles, SelectedFile, record_unreadable};
 use crate::select::rows::rows_of;
-use crate::select::series_sources::{HEAD, SeriesGrouper, SeriesSources, Source, fill_label_bytes};
+use crate::select::series_sources::{SeriesSources, Source, fill_label_bytes};
 use crate::select::{ResolutionRead, SeriesBatch};
 
 /// Target number of samples per batch, estimated before reading. This is 1 MiB when decoded.
@@ -45,6 +45,7 @@ pub struct Selection {
     bucket: Bucket,
     range: TimeRange,
     aggregate: Aggregate,
+    projection: Projection,
     /// Whether histogram buckets may be omitted.
     totals_only: bool,
     head: Option<Arc<HeadSelection>>,
@@ -113,13 +114,14 @@ impl Selection {
         head: Option<HeadSelection>,
         opened: OpenedFiles,
         request: &SelectRequest,
+        projection: Projection,
         caller: &CancelCheck,
     ) -> Result<Option<Self>, ReadError> {
         let head_min_ts = head.as_ref().and_then(HeadSelection::min_ts);
         let Some(rows) = rows_of(&opened, head_min_ts, request, caller)? else { return Ok(None) };
         let resolution = opened.resolution(&rows);
         let rows = SelectedRows { files: opened.files, rows, resolution, lost: opened.lost };
-        Self::of_rows(Origin::Partition(reader), head, rows, request, caller).map(Some)
+        Ok(Some(Self { projection, ..Self::of_rows(Origin::Partition(reader), head, rows, request, caller)? }))
     }
 
     /// Groups the rows of files and the series of the head into series.
@@ -130,17 +132,10 @@ impl Selection {
         request: &SelectRequest,
         caller: &CancelCheck,
     ) -> Result<Self, ReadError> {
-        let mut grouping = SeriesGrouper::new(head.as_ref(), &files);
-        for (origin, rows) in rows.into_iter().enumerate() {
-            grouping.add_all(origin as u32, rows.into_iter(), caller)?;
-        }
         // Each series appears once in a head, so there is nothing to group without rows from files.
-        let series_sources = if head.is_none() || !grouping.is_empty() {
-            grouping.add_all(HEAD, 0..head.as_ref().map_or(0, HeadSelection::len) as u32, caller)?;
-            Some(grouping.finish())
-        } else {
-            None
-        };
+        let needs_sources = head.is_none() || rows.iter().any(|rows| !rows.is_empty());
+        let series_sources =
+            needs_sources.then(|| SeriesSources::group(head.as_ref(), &files, rows, caller)).transpose()?;
         // The head needs its buckets, because its first histogram is compared with the last one of a file.
         let head = head.map(|head| if series_sources.is_some() { head.with_buckets() } else { head });
         let readers = files
@@ -162,6 +157,7 @@ impl Selection {
             bucket,
             range: request.range,
             aggregate: request.downsampling.map(|downsampling| downsampling.aggregate).unwrap_or_default(),
+            projection: Projection::ALL,
             totals_only: request.totals_only,
             head: head.map(Arc::new),
             files: Arc::new(files),
@@ -233,7 +229,7 @@ impl Selection {
         let mut again = origin.select_after(&error, &SelectRequest { downsampling, ..request }).await?;
         let labels = |selection: &Self, source: Source| {
             let mut bytes = Vec::new();
-            fill_label_bytes(selection.head.as_deref(), &selection.files, source, &mut bytes);
+            fill_label_bytes(selection.head.as_deref(), &selection.files, source, &Projection::ALL, &mut bytes);
             bytes
         };
         if let (Some(series_sources), true) = (&self.series_sources, self.next_series > 0) {

@@ -35,7 +35,8 @@ impl Selection {
         series: std::ops::Range<usize>,
     ) -> Result<DecodedSeries, ReadError> {
         let plans = self.plan(series_sources, series.clone());
-        let (head, files, range, aggregate) = (self.head.clone(), Arc::clone(&self.files), self.range, self.aggregate);
+        let (head, files) = (self.head.clone(), Arc::clone(&self.files));
+        let Self { range, aggregate, projection, .. } = *self;
         let sources: Vec<Vec<Source>> = series.map(|series| series_sources.of(series).to_vec()).collect();
         let ascends = |plan: &FilePlan| plan.rows.is_sorted_by_key(|wanted| wanted.member);
         if self.files.len() <= OPEN_FILES_MAX && plans.iter().all(ascends) {
@@ -45,7 +46,7 @@ impl Selection {
             let assemble = move || {
                 let mut readers = readers.lock();
                 plans.iter().zip(pages).for_each(|(plan, pages)| readers[plan.file].fetch_pages(pages));
-                Assembly { head: head.as_deref(), files: &files, sources: &sources, range, aggregate }
+                Assembly { head: head.as_deref(), files: &files, sources: &sources, range, aggregate, projection }
                     .of_readers(&mut readers, &forms)
             };
             return if is_quick { assemble() } else { run_blocking(assemble).await };
@@ -55,7 +56,8 @@ impl Selection {
             parts.extend(self.read_files(plans.by_ref().take(FILES_AT_ONCE).collect()).await?);
         }
         run_blocking(move || {
-            Assembly { head: head.as_deref(), files: &files, sources: &sources, range, aggregate }.of_parts(&parts)
+            Assembly { head: head.as_deref(), files: &files, sources: &sources, range, aggregate, projection }
+                .of_parts(&parts)
         })
         .await
     }

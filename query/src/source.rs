@@ -128,8 +128,8 @@ pub trait SeriesSource: fmt::Debug + Send + Sync {
     async fn catch_up(&self, _tenant: &TenantId, _partitions: &[PartitionId]) -> Result<(), ReadError> {
         Ok(())
     }
-    /// Returns an upper bound of the matching series, if none is in a data file and a bound is known at once.
-    fn head_series_bound(&self, _request: &SelectRequest) -> Option<usize> {
+    /// Returns an upper bound of the matching series, if one is known at once.
+    fn series_bound(&self, _request: &SelectRequest) -> Option<usize> {
         None
     }
     /// Returns one selection for each unit in a prefix of `units`, in order. It returns at least one

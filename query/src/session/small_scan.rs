@@ -20,6 +20,6 @@ pub(super) fn is_small(leaf: &QueryNode, query: &QueryContext) -> bool {
     }
     let span_ms = if request.newest_only { 0 } else { request.range.end_ms.abs_diff(request.range.start_ms) };
     let per_series = SERIES_SAMPLES + span_ms / SAMPLE_INTERVAL_MS + leaf.grid.n as u64;
-    let series = query.source.head_series_bound(&request);
+    let series = query.source.series_bound(&request);
     series.is_some_and(|series| (series as u64).saturating_mul(per_series) <= SMALL_SCAN_SAMPLES_MAX)
 }

@@ -76,7 +76,7 @@ impl Local {
         units: &[ReadUnit],
         request: &SelectRequest,
         projection: Projection,
-    ) -> Result<Option<Vec<select::Selection>>, ReadError> {
+    ) -> Result<Option<Vec<Box<dyn Selection>>>, ReadError> {
         let direct = &units[..self.count_direct(units, request)];
         if direct.is_empty() {
             return Ok(None);
@@ -86,7 +86,12 @@ impl Local {
         if self.count_direct(&direct[..1], request) == 0 {
             return Ok(None);
         }
-        PartitionReader::select_some(readers, request, projection).await.map(Some)
+        // A selector for one pod or host matches nothing in most partitions.
+        let are_empty: Vec<bool> = readers.iter().map(|reader| reader.has_nothing(request)).collect();
+        let others = readers.into_iter().zip(&are_empty).filter(|(_, is_empty)| !**is_empty).map(|(reader, _)| reader);
+        let mut selected = PartitionReader::select_some(others.collect(), request, projection).await?.into_iter();
+        let next = |is_empty| if is_empty { Some(Box::new(NoSeries) as _) } else { selected.next().map(boxed) };
+        Ok(Some(are_empty.into_iter().map_while(next).collect()))
     }
 }
 
@@ -136,12 +141,12 @@ impl SeriesSource for Local {
         self.readers(tenant, &local).await.map(drop)
     }
 
-    fn head_series_bound(&self, request: &SelectRequest) -> Option<usize> {
+    fn series_bound(&self, request: &SelectRequest) -> Option<usize> {
         if self.era_at(request.range.start_ms) != self.era_at(request.range.end_ms) {
             return None;
         }
         let readers = self.cache.as_ref()?.cached(partitions_of(self, request).map(ReadUnit::partition))?;
-        readers.iter().map(|reader| reader.head_series_bound(request)).sum()
+        PartitionReader::series_bound(&readers, request)
     }
 
     async fn select(&self, units: &[ReadUnit], request: &SelectRequest) -> Result<Vec<Box<dyn Selection>>, ReadError> {
@@ -154,13 +159,15 @@ impl SeriesSource for Local {
         request: &SelectRequest,
         projection: Projection,
     ) -> Result<Vec<Box<dyn Selection>>, ReadError> {
-        let selections = match (self.select_direct(units, request, projection).await?, &self.all) {
-            (Some(selections), _) => selections,
-            (None, _) if units.is_empty() => Vec::new(),
-            (None, Some(all)) => Box::pin(select_merged(&*self.readers, &**all, units, request)).await?,
-            (None, None) => return Err(ReadError::Stopped("this source cannot read across eras".to_owned())),
-        };
-        Ok(selections.into_iter().map(|selection| Box::new(LocalSelection(selection)) as Box<dyn Selection>).collect())
+        match (self.select_direct(units, request, projection).await?, &self.all) {
+            (Some(selections), _) => Ok(selections),
+            (None, _) if units.is_empty() => Ok(Vec::new()),
+            (None, Some(all)) => {
+                let merged = Box::pin(select_merged(&*self.readers, &**all, units, request)).await?;
+                Ok(merged.into_iter().map(boxed).collect())
+            }
+            (None, None) => Err(ReadError::Stopped("this source cannot read across eras".to_owned())),
+        }
     }
 
     async fn track_changes(&self, tracked: &TrackedRange, since: Option<&Revision>) -> Result<ChangesSince, ReadError> {
@@ -190,7 +197,33 @@ impl SeriesSource for Local {
 }
 
 #[derive(Debug)]
+struct NoSeries;
+
+#[async_trait]
+impl Selection for NoSeries {
+    fn series_count(&self) -> usize {
+        0
+    }
+
+    fn estimate(&self) -> Estimate {
+        Estimate::default()
+    }
+
+    fn memory_bytes(&self) -> usize {
+        0
+    }
+
+    async fn next_batch(&mut self) -> Result<Option<Box<dyn SeriesBatch>>, ReadError> {
+        Ok(None)
+    }
+}
+
+#[derive(Debug)]
 struct LocalSelection(select::Selection);
+
+fn boxed(selection: select::Selection) -> Box<dyn Selection> {
+    Box::new(LocalSelection(selection))
+}
 
 #[async_trait]
 impl Selection for LocalSelection {

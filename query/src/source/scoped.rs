@@ -114,9 +114,9 @@ impl SeriesSource for ScopedSource {
         self.sources[0].catch_up(self.scope.first(), partitions).await
     }
 
-    fn head_series_bound(&self, request: &SelectRequest) -> Option<usize> {
+    fn series_bound(&self, request: &SelectRequest) -> Option<usize> {
         let requests = scoped_requests(&self.scope, request);
-        requests.iter().map(|(at, request)| self.sources[*at].head_series_bound(request)).sum()
+        requests.iter().map(|(at, request)| self.sources[*at].series_bound(request)).sum()
     }
 
     async fn select(&self, units: &[ReadUnit], request: &SelectRequest) -> Result<Vec<Box<dyn Selection>>, ReadError> {

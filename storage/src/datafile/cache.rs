@@ -98,9 +98,14 @@ impl FileCache {
         Ok(())
     }
 
+    /// Returns a file if it is open.
+    pub(crate) fn get(&self, key: &str) -> Option<Arc<DataFile>> {
+        self.state.lock().files.get(key).cloned()
+    }
+
     /// Opens a file, or returns it from the cache.
     pub(crate) async fn open(&self, bucket: &Bucket, identity: &FileIdentity) -> Result<Arc<DataFile>, ReadError> {
-        if let Some(file) = self.state.lock().files.get(identity.key.as_str()).cloned() {
+        if let Some(file) = self.get(&identity.key) {
             self.metrics.index_cache_hits.inc();
             return Ok(file);
         }

@@ -20,6 +20,13 @@ const VALUES_PER_UNIT: usize = 4;
 const INTERSECTED_SERIES_MAX: usize = 4096;
 
 impl Index {
+    /// Returns `false` if a quick look shows that the index lacks a label pair which the matchers require.
+    pub(crate) fn may_match(&self, matchers: &[Matcher]) -> bool {
+        matchers.iter().take(MATCHERS_MAX).all(|matcher| {
+            matcher.single_value().is_none_or(|value| value.is_empty() || self.pairs.may_have(&matcher.name, value))
+        })
+    }
+
     /// Returns an upper bound of the number of matching series, from the two matchers with the shortest postings.
     pub(crate) fn series_bound(&self, matchers: &[Matcher]) -> Option<usize> {
         if matchers.len() > MATCHERS_MAX {

@@ -115,19 +115,12 @@ impl Pairs {
     }
 
     pub(super) fn find(&self, name: &str, value: &str) -> Option<PairId> {
-        // A query looks up each of its matchers in every partition, so a short piece is built on the stack.
-        let mut short = [0; SHORT_PIECE_BYTES];
-        if let Some(piece) = short.get_mut(..2 + name.len() + value.len()) {
-            let (of_name, of_value) = piece.split_at_mut(1 + name.len());
-            for (encoded, text) in [(of_name, name), (of_value, value)] {
-                encoded[0] = text.len() as u8;
-                encoded[1..].copy_from_slice(text.as_bytes());
-            }
-            return self.find_piece(piece);
-        }
-        let mut piece = Vec::new();
-        push_label(&mut piece, name, value);
-        self.find_piece(&piece)
+        with_piece(name, value, |piece| self.find_piece(piece))
+    }
+
+    /// Returns `false` for most pairs that are absent. It misses the CPU cache once, and [`Self::find`] four times.
+    pub(super) fn may_have(&self, name: &str, value: &str) -> bool {
+        with_piece(name, value, |piece| self.table.find(Self::hash(self.seed, piece), |_| true).is_some())
     }
 
     /// Interns a piece and returns its number. A new pair counts as unused until [`Self::mark_used`] is called.
@@ -202,4 +195,20 @@ impl Pairs {
     pub(super) fn names(&self) -> impl Iterator<Item = (&str, &[u32])> {
         self.by_name.iter().map(|(name, named)| (&**name, &*named.pairs))
     }
+}
+
+fn with_piece<T>(name: &str, value: &str, look: impl FnOnce(&[u8]) -> T) -> T {
+    // A query looks up each of its matchers in every partition, so a short piece is built on the stack.
+    let mut short = [0; SHORT_PIECE_BYTES];
+    if let Some(piece) = short.get_mut(..2 + name.len() + value.len()) {
+        let (of_name, of_value) = piece.split_at_mut(1 + name.len());
+        for (encoded, text) in [(of_name, name), (of_value, value)] {
+            encoded[0] = text.len() as u8;
+            encoded[1..].copy_from_slice(text.as_bytes());
+        }
+        return look(piece);
+    }
+    let mut piece = Vec::new();
+    push_label(&mut piece, name, value);
+    look(&piece)
 }

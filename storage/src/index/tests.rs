@@ -69,6 +69,7 @@ proptest! {
         let mut found: Vec<_> = selected.iter().map(|slot| labels_of(&index, Slot(slot))).collect();
         found.sort();
         prop_assert_eq!(found, expected.iter().map(|(labels, _)| (*labels).clone()).collect::<Vec<_>>());
+        prop_assert!(index.may_match(&matchers) || selected.is_empty());
         prop_assert!(index.series_bound(&matchers) >= Some(selected.len() as usize));
         prop_assert!(index.select_cost(&matchers).is_none_or(|cost| cost >= selected.len() as usize));
 

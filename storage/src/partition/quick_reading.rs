@@ -33,10 +33,16 @@ impl QuickBudget {
 }
 
 impl Partition {
+    /// Returns `false` if a quick look shows that the heads have no samples for a request.
+    pub(crate) fn may_match(&self, request: &SelectRequest) -> bool {
+        self.state.try_read().is_none_or(|state| state.heads_of(&request.tenant).any(|head| head.may_match(request)))
+    }
+
     /// Returns an upper bound of the number of matching series, if it is known at once.
     pub(crate) fn series_bound(&self, request: &SelectRequest) -> Option<usize> {
         let state = self.state.try_read()?;
-        state.heads_of(&request.tenant).map(|head| head.index().series_bound(&request.matchers)).sum()
+        let heads = state.heads_of(&request.tenant).filter(|head| head.may_match(request));
+        heads.map(|head| head.index().series_bound(&request.matchers)).sum()
     }
 
     pub(crate) fn try_select(
@@ -88,7 +94,8 @@ impl Partition {
         cost_of: impl Fn(&Index) -> Option<usize>,
     ) -> Option<(RwLockReadGuard<'_, State>, usize)> {
         let state = self.state.try_read()?;
-        let cost = state.heads_of(&request.tenant).map(|head| cost_of(head.index())).sum::<Option<usize>>()?;
+        let heads = state.heads_of(&request.tenant).filter(|head| !head.has_dropped(request));
+        let cost = heads.map(|head| cost_of(head.index())).sum::<Option<usize>>()?;
         budget.0 = budget.0.checked_sub(cost)?;
         Some((state, cost))
     }

@@ -1,5 +1,6 @@
 //! Queries on one partition: samples, series, label names and label values.
 
+mod bounds;
 mod file_labels;
 mod known_manifest;
 mod labels;
@@ -92,13 +93,6 @@ impl PartitionReader {
         let head = self.partition.changes_since(tenant, until_ms, since.map(|since| since.head));
         files.changed_ranges.extend(head.changed_ranges);
         Ok((PartitionVersion { head: head.revision, files: files.revision }, files.changed_ranges))
-    }
-
-    /// Returns an upper bound of the matching series, if the request needs no data file and a bound is known at once.
-    pub fn head_series_bound(&self, request: &SelectRequest) -> Option<usize> {
-        let is_read = |file: &FileEntry| TimeRange::new(file.min_ts, file.max_ts).overlaps(request.range);
-        let has_files = self.known_manifest(&request.tenant)?.all_files().any(is_read);
-        self.partition.series_bound(request).filter(|_| !has_files)
     }
 
     /// Selects the matching series that may have samples in the range. Reads indexes but no samples.

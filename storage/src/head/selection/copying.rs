@@ -19,6 +19,16 @@ const LABEL_BYTES: usize = 160;
 const STREAM_BYTES: usize = 96;
 
 impl Head {
+    /// Returns whether the head has dropped all of the requested range, so that only data files have it.
+    pub(crate) fn has_dropped(&self, request: &SelectRequest) -> bool {
+        request.range.end_ms < self.dropped_until_ms
+    }
+
+    /// Returns `false` if a quick look shows that a selection would have no samples.
+    pub(crate) fn may_match(&self, request: &SelectRequest) -> bool {
+        !self.has_dropped(request) && self.index.may_match(&request.matchers)
+    }
+
     /// Selects the series that satisfy the matchers, except those whose newest sample is before the range.
     pub(crate) fn select(
         &self,
@@ -27,7 +37,11 @@ impl Head {
         segments: &ChunkFileList,
         regex_matches: &RegexMatches,
     ) -> Result<HeadSelection, Undecided> {
-        Ok(self.select_slots(request, projection, segments, &self.index.select_by(&request.matchers, regex_matches)?))
+        let slots = match self.has_dropped(request) {
+            true => RoaringBitmap::new(),
+            false => self.index.select_by(&request.matchers, regex_matches)?,
+        };
+        Ok(self.select_slots(request, projection, segments, &slots))
     }
 
     /// Selects like [`Self::select`], with `slots` in place of the matchers.

@@ -55,10 +55,31 @@ async fn a_newer_manifest_that_the_node_has_loaded_replaces_the_known_one() {
 }
 
 #[tokio::test]
-async fn the_series_of_a_head_are_bounded_only_where_no_file_is_read() {
+async fn series_are_bounded_once_their_files_are_open() {
     let node = sealed_node().await;
     let both = |start_ms| request(vec![Matcher::equal("__name__", "both")], TimeRange::new(start_ms, i64::MAX));
     let reader = looked_up(&node).await;
-    assert_eq!(reader.head_series_bound(&both(2 * BLOCK_MS)), Some(1));
-    assert_eq!(reader.head_series_bound(&both(BLOCK_MS)), None);
+    let bound = |start_ms| PartitionReader::series_bound(std::slice::from_ref(&reader), &both(start_ms));
+    assert_eq!(bound(2 * BLOCK_MS), Some(1));
+    assert_eq!(bound(BLOCK_MS), None);
+    count_samples(&reader).await.unwrap();
+    assert_eq!(bound(BLOCK_MS), Some(2));
+}
+
+#[tokio::test]
+async fn a_partition_has_nothing_only_if_its_head_and_its_files_lack_the_series() {
+    let node = sealed_node().await;
+    let reader = looked_up(&node).await;
+    let has_nothing =
+        |name, end_ms| reader.has_nothing(&request(vec![Matcher::equal("__name__", name)], TimeRange::new(0, end_ms)));
+    assert!(!has_nothing("other", i64::MAX), "the files are not open");
+    count_samples(&reader).await.unwrap();
+    assert_eq!(["old", "new", "other"].map(|name| has_nothing(name, i64::MAX)), [false, false, true]);
+    assert_eq!([2 * BLOCK_MS - 1, 2 * BLOCK_MS].map(|end_ms| has_nothing("new", end_ms)), [true, false]);
+
+    // Another node seals the series, so that neither the head nor the known manifest has it.
+    node.append(&labels(&[("__name__", "both"), ("job", "x")]), 6 * BLOCK_MS, 1.0);
+    let leader = node.peer();
+    Sealer { catalog: leader.catalog.clone(), ..node.sealer() }.run(&tenant(), owner(1), 0).await.unwrap();
+    assert!(!has_nothing("new", 2 * BLOCK_MS));
 }

@@ -14,6 +14,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use futures::future::BoxFuture;
 use pharos_model::{Layout, Matcher, PartitionId, TenantId, TimeRange, TimestampMs};
 use pharos_storage::change_log;
 pub use pharos_storage::manifest::LostSamples;
@@ -80,6 +81,10 @@ pub trait Selection: fmt::Debug + Send {
     /// Returns the number of bytes read from the object store so far.
     fn fetched_bytes(&self) -> u64 {
         0
+    }
+    /// Returns a future that fetches what the next batch needs from a remote store, unless that exceeds `bytes_max`.
+    fn fetch_ahead(&mut self, _bytes_max: u64) -> Option<BoxFuture<'_, ()>> {
+        None
     }
     /// Returns the next batch of series, or `None` at the end. This is where I/O happens.
     async fn next_batch(&mut self) -> Result<Option<Box<dyn SeriesBatch>>, ReadError>;

@@ -58,7 +58,7 @@ const CONFLICTS_MAX: usize = 8;
 const CONFLICT_PAUSE: Duration = Duration::from_millis(50);
 
 /// Ranges separated by at most this many bytes are coalesced into one request.
-const GAP_BYTES_MAX: u64 = 256 << 10;
+pub(crate) const GAP_BYTES_MAX: u64 = 256 << 10;
 
 /// The reason why an object could not be read or written.
 #[derive(Debug, thiserror::Error)]
@@ -248,9 +248,11 @@ impl Bucket {
         let request = |range| async move {
             let bytes = self.record_result("get_ranges", key, self.store.get_range(path, range).await)?;
             self.metrics.read("get_ranges", key, bytes.len());
-            Ok(bytes)
+            Ok::<_, ObjectError>(bytes)
         };
-        object_store::coalesce_ranges(ranges, request, GAP_BYTES_MAX).await
+        let parts = object_store::coalesce_ranges(ranges, request, GAP_BYTES_MAX).await?;
+        // A slice would keep the gaps in memory, for which its reader is not charged.
+        Ok(parts.iter().map(|part| Bytes::copy_from_slice(part)).collect())
     }
 
     /// Reads one byte range of an object.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use datafusion::common::{DataFusionError, Result};
 use datafusion::execution::TaskContext;
 use datafusion::execution::memory_pool::MemoryReservation;
+use futures::future::join_all;
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
 use pharos_model::schedule::ERAS_MAX;
@@ -25,6 +26,12 @@ use crate::source::{
     Estimate, LostSamples, ReadUnit, ResolutionRead, SelectRequest, Selection, SeriesBatch, partitions_of,
 };
 
+/// Maximum number of selections that fetch their first pages at once.
+const FETCHED_AHEAD_MAX: usize = 16;
+/// Those pages may take this much memory in each execution partition, and one part in so many of the query's limit.
+const AHEAD_BYTES_MAX: usize = 32 << 20;
+const AHEAD_SHARE: usize = 8;
+
 /// A selection, with the memory reservation for it and for its most recent batch.
 pub(super) struct Selected {
     selection: Box<dyn Selection>,
@@ -32,6 +39,8 @@ pub(super) struct Selected {
     read: Counters,
     query: Arc<QueryContext>,
     matchers: Arc<[Matcher]>,
+    /// The fetched bytes that the query has counted.
+    counted_bytes: u64,
 }
 
 /// Selects from the units that are assigned to this execution partition of the leaf.
@@ -46,6 +55,7 @@ pub(super) fn selections(
     let (query, span) = (Arc::clone(&call.query), call.span);
     let is_instant = matches!(&*call.op, Op::Scan(scan) if !matches!(scan.read, Read::Range { .. }));
     let projection = call.projection;
+    let ahead_bytes = AHEAD_BYTES_MAX.min(query.limits.memory_bytes_max / AHEAD_SHARE / call.partitions);
     let planned_epoch = call.share.as_ref().map(|_| query.layout_epoch);
     let selects = futures::stream::try_unfold(own, move |mut left| {
         let (source, request, task) = (Arc::clone(&source), request.clone(), Arc::clone(&task));
@@ -86,11 +96,26 @@ pub(super) fn selections(
             let matchers: Arc<[Matcher]> = request.matchers.clone().into();
             let selected =
                 |selection| Selected::new(selection, &task, read.clone(), Arc::clone(&query), Arc::clone(&matchers));
-            let selected: Vec<_> = selections.into_iter().map(selected).collect();
-            Ok::<_, DataFusionError>(Some((futures::stream::iter(selected), left)))
+            let mut selected: Vec<_> = selections.into_iter().map(selected).collect::<Result<_>>()?;
+            if selected.len() > 1 {
+                read.waiting(&*clock, fetch_ahead(&mut selected, ahead_bytes)).await?;
+            }
+            Ok::<_, DataFusionError>(Some((futures::stream::iter(selected).map(Ok), left)))
         }
     });
     Ok(selects.try_flatten().boxed())
+}
+
+/// Fetches the first pages of all selections, so that they do not wait for the object store one after another.
+async fn fetch_ahead(selected: &mut [Selected], bytes_max: usize) -> Result<()> {
+    let each_bytes_max = (bytes_max / selected.len()) as u64;
+    for some in selected.chunks_mut(FETCHED_AHEAD_MAX) {
+        let fetches: Vec<_> = some.iter_mut().filter_map(|it| it.selection.fetch_ahead(each_bytes_max)).collect();
+        if !join_all(fetches).await.is_empty() {
+            some.iter_mut().try_for_each(|it| it.account(0))?;
+        }
+    }
+    Ok(())
 }
 
 /// Returns the warning for lost samples, so that an incomplete result is never returned silently.
@@ -160,7 +185,7 @@ impl Selected {
         let memory = QueryContext::reserve(task, "scan");
         memory.try_grow(selection.memory_bytes())?;
         read.add_series(0, selection.memory_bytes());
-        Ok(Self { selection, memory, read, query, matchers })
+        Ok(Self { selection, memory, read, query, matchers, counted_bytes: 0 })
     }
 
     /// Returns the number of series that the source reports for the selection.
@@ -187,12 +212,17 @@ impl Selected {
     }
 
     pub(super) async fn next_batch(&mut self, clock: &dyn Clock) -> Result<Option<Box<dyn SeriesBatch>>> {
-        let fetched_before = self.selection.fetched_bytes();
         let batch = self.read.waiting(clock, self.selection.next_batch()).await.map_err(fail)?;
-        self.query.count_fetched(self.selection.fetched_bytes() - fetched_before, &self.matchers)?;
         let batch_bytes = batch.as_ref().map_or(0, |batch| batch.memory_bytes());
         self.read.add_series(batch.as_ref().map_or(0, |batch| batch.len()), batch_bytes);
-        self.memory.try_resize(self.selection.memory_bytes() + batch_bytes)?;
+        self.account(batch_bytes)?;
         Ok(batch)
+    }
+
+    /// Charges the query for what has been fetched, and for the memory of the selection and of its current batch.
+    fn account(&mut self, batch_bytes: usize) -> Result<()> {
+        let before = std::mem::replace(&mut self.counted_bytes, self.selection.fetched_bytes());
+        self.query.count_fetched(self.counted_bytes - before, &self.matchers)?;
+        self.memory.try_resize(self.selection.memory_bytes() + batch_bytes)
     }
 }

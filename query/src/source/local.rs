@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use futures::future::try_join_all;
+use futures::future::{BoxFuture, try_join_all};
 use pharos_model::{Layout, PartitionId, TenantId, TimeRange, TimestampMs};
 use pharos_storage::select::{self, PartitionReader, PartitionVersion, Readers, SampleSlices};
 
@@ -245,6 +245,10 @@ impl Selection for LocalSelection {
 
     fn fetched_bytes(&self) -> u64 {
         self.0.fetched_bytes()
+    }
+
+    fn fetch_ahead(&mut self, bytes_max: u64) -> Option<BoxFuture<'_, ()>> {
+        self.0.reads_remote_files().then(|| Box::pin(self.0.fetch_ahead(bytes_max)) as _)
     }
 
     fn lost(&self) -> &[LostSamples] {

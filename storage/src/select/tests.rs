@@ -383,3 +383,22 @@ async fn heads_are_selected_together_as_long_as_they_fit() {
     assert_eq!(count(6, Vec::new()).await, 2);
     assert_eq!(count(1, Vec::new()).await, 1);
 }
+
+#[tokio::test]
+async fn pages_are_fetched_ahead_within_a_limit_and_their_batch_reports_a_failure() {
+    use crate::object::faults::Operation;
+
+    let (node, request) = (sealed_node().await, request(Vec::new(), TimeRange::ALL));
+    let select = async |bytes_max| {
+        let mut selection = node.reader().select(&request).await.unwrap();
+        selection.fetch_ahead(bytes_max).await;
+        selection
+    };
+    let (mut fetched, limited) = (select(1 << 20).await, select(1).await);
+    node.faults.reject(Operation::Get, "/data/");
+    let (mut failed, bytes) = (select(1 << 20).await, fetched.fetched_bytes());
+    assert_eq!(fetched.next_batch().await.unwrap().unwrap().len(), 3);
+    assert_eq!((fetched.fetched_bytes(), limited.fetched_bytes()), (bytes, 0));
+    node.faults.clear();
+    assert!(failed.next_batch().await.is_err());
+}

@@ -8,13 +8,21 @@ use super::super::page::PageMetadata;
 use super::super::schema::SampleColumn;
 use super::DataFile;
 use crate::disk_cache::Piece;
-use crate::object::Bucket;
+use crate::object::{Bucket, GAP_BYTES_MAX};
 use crate::read::ReadError;
 
 impl DataFile {
     /// Returns the key of a page in the caches.
     pub(super) fn piece(&self, column: SampleColumn, page: usize) -> Piece {
         Piece { file: self.id, offset: Some(self.index.pages(column)[page].offset) }
+    }
+
+    /// Returns the size of the gaps that are fetched along with these pages, because they share a request.
+    pub(crate) fn gap_bytes(&self, wanted: &[(SampleColumn, usize)]) -> u64 {
+        let mut pages: Vec<_> = wanted.iter().map(|(column, page)| self.index.pages(*column)[*page]).collect();
+        pages.sort_unstable_by_key(|page| page.offset);
+        let gaps = pages.windows(2).map(|pair| (pair[1].offset - pair[0].offset).saturating_sub(pair[0].len.into()));
+        gaps.filter(|gap| *gap <= GAP_BYTES_MAX).sum()
     }
 
     /// Fetches pages from the bucket.

@@ -63,6 +63,8 @@ pub struct Selection {
     /// The lost data files that overlap the range, regardless of the matchers.
     pub lost: Vec<LostSamples>,
     fetched_bytes: AtomicU64,
+    /// The error of [`Self::fetch_ahead`].
+    fetch_error: Option<ReadError>,
 }
 
 /// The reader that made a selection.
@@ -169,6 +171,7 @@ impl Selection {
             origin,
             lost,
             fetched_bytes: AtomicU64::new(0),
+            fetch_error: None,
         })
     }
 
@@ -239,11 +242,15 @@ impl Selection {
             let left = again.series_sources.take().ok_or(error)?;
             again.series_sources = Some(left.retain(|sources| !done.contains(&labels(&again, sources[0]))));
         }
+        again.fetched_bytes = self.fetched_bytes().into();
         *self = again;
         Ok(())
     }
 
     async fn read_next(&mut self) -> Result<Option<SeriesBatch>, ReadError> {
+        if let Some(error) = self.fetch_error.take() {
+            return Err(error);
+        }
         let Some(series_sources) = &self.series_sources else { return Ok(self.next_of_head()) };
         while self.next_series < self.series_count() {
             let end = self.batch_end(series_sources);

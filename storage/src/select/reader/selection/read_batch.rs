@@ -29,6 +29,31 @@ const QUICK_ROW_SAMPLES: usize = 128;
 const QUICK_HEAD_SAMPLES_MAX: usize = 1_024;
 
 impl Selection {
+    /// Returns whether reading a batch may have to wait for a remote object store.
+    pub fn reads_remote_files(&self) -> bool {
+        self.series_sources.is_some() && !self.bucket.is_local()
+    }
+
+    /// Fetches the pages of the next batch, unless they exceed `bytes_max`. That batch reports an error.
+    pub async fn fetch_ahead(&mut self, bytes_max: u64) {
+        let Some(series_sources) = &self.series_sources else { return };
+        let plans = self.plan(series_sources, self.next_series..self.batch_end(series_sources));
+        let bytes_of = |plan: &FilePlan| {
+            let (missing, bytes) = self.missing(&self.readers.lock()[plan.file], plan);
+            bytes + self.files[plan.file].file.gap_bytes(&missing)
+        };
+        if plans.iter().map(bytes_of).sum::<u64>() > bytes_max {
+            return;
+        }
+        match self.fetch(&plans).await {
+            Ok(pages) => {
+                let mut readers = self.readers.lock();
+                plans.iter().zip(pages).for_each(|(plan, pages)| readers[plan.file].fetch_pages(pages));
+            }
+            Err(error) => self.fetch_error = Some(error),
+        }
+    }
+
     pub(super) async fn read_batch(
         &self,
         series_sources: &SeriesSources,
@@ -119,20 +144,24 @@ impl Selection {
         if self.totals_only && in_order { HistogramDetail::Totals } else { HistogramDetail::Whole }
     }
 
+    /// Returns the pages of a plan that its reader lacks, and their size.
+    fn missing(&self, reader: &RowReader, plan: &FilePlan) -> (Vec<(SampleColumn, usize)>, u64) {
+        let rows: Vec<_> = plan.rows.iter().map(|wanted| wanted.row).chain(plan.ahead.iter().copied()).collect();
+        let missing = reader.missing(&rows, plan.rows.len(), AHEAD_BYTES_MAX / self.files.len() as u64);
+        let bytes =
+            missing.iter().map(|&(column, page)| u64::from(reader.file().index().pages(column)[page].len)).sum();
+        (missing, bytes)
+    }
+
     /// Fetches the missing pages of each plan.
     async fn fetch(&self, plans: &[FilePlan]) -> Result<Vec<Vec<(SampleColumn, usize, Bytes)>>, ReadError> {
-        let ahead_bytes = AHEAD_BYTES_MAX / self.files.len() as u64;
         let wanted: Vec<_> = {
             let mut readers = self.readers.lock();
             let missing = plans.iter().map(|plan| {
-                let rows: Vec<_> =
-                    plan.rows.iter().map(|wanted| wanted.row).chain(plan.ahead.iter().copied()).collect();
                 let reader = &mut readers[plan.file];
-                let mut missing = reader.missing(&rows, plan.rows.len(), ahead_bytes);
+                let (mut missing, bytes) = self.missing(reader, plan);
                 // Cached pages count too, so that the limit of a query does not depend on earlier queries.
-                let bytes =
-                    missing.iter().map(|&(column, page)| u64::from(reader.file().index().pages(column)[page].len));
-                self.fetched_bytes.fetch_add(bytes.sum(), Ordering::Relaxed);
+                self.fetched_bytes.fetch_add(bytes, Ordering::Relaxed);
                 if let Some(cache) = &self.page_cache {
                     reader.take_cached(cache, &mut missing);
                 }

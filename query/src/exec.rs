@@ -12,6 +12,7 @@ pub mod operator_exec;
 mod collected_rows;
 mod dispatch;
 pub(crate) mod input;
+mod keys;
 pub(crate) mod operator_context;
 mod operator_metrics;
 mod order;

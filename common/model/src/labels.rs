@@ -209,6 +209,24 @@ pub fn push_label(out: &mut Vec<u8>, name: &str, value: &str) {
     push_str(out, value);
 }
 
+/// Appends the labels whose names `keeps` accepts, from canonical bytes that are known to be valid.
+#[inline]
+pub fn push_filtered(out: &mut Vec<u8>, labels: &[u8], keeps: impl Fn(&[u8]) -> bool) {
+    // Adjacent labels are copied together.
+    let mut run = 0..0;
+    for label in iter_encoded(labels) {
+        let end = run.end + label.encoded.len();
+        if !keeps(label.name) {
+            if !run.is_empty() {
+                out.extend_from_slice(&labels[run.clone()]);
+            }
+            run.start = end;
+        }
+        run.end = end;
+    }
+    out.extend_from_slice(&labels[run]);
+}
+
 /// Sets one label in a buffer of canonical bytes, which is much cheaper than a [`LabelSetBuilder`]. An empty value
 /// removes the label. Panics like [`push_label`].
 pub fn set_label(labels: &mut Vec<u8>, name: &str, value: &str) {

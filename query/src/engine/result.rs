@@ -65,9 +65,13 @@ fn vector(mut rows: RowBuffer, is_ordered: bool, at: TimestampMs, query: &QueryC
         let made = |row: Row<'_>| VectorElement { labels: final_labels(row), ts: at, point: row.point(0) };
         elements.extend(batch.rows().map(made));
     }
-    reject_equal(&elements, query)?;
-    if !is_ordered {
+    if is_ordered {
+        reject_equal(&elements, query)?;
+    } else {
         sort_by(&mut elements, |a, b| a.labels.cmp(&b.labels), || query.check_deadline())?;
+        if elements.windows(2).any(|pair| pair[0].labels == pair[1].labels) {
+            return Err(same_labelset());
+        }
     }
     query.keep_for_result(memory);
     Ok(Value::Vector(elements))

@@ -12,14 +12,13 @@ use std::ops::Range;
 
 use datafusion::common::Result;
 use futures::TryStreamExt;
-use hashbrown::HashTable;
-use hashbrown::hash_table::Entry;
 
 use self::histograms::{Histograms, Rule};
 use super::RowStream;
 use super::accumulate::{Accumulator, Avg, Count, Group, Max, Min, Spread, Sum};
 use super::context::QueryContext;
 use super::input::{BatchWriter, once};
+use super::keys::Keys;
 use super::operator_context::OperatorContext;
 use super::range::metric_name;
 use super::stage::Stage;
@@ -86,10 +85,7 @@ fn run_with<A: Accumulator>(call: OperatorContext, rule: Rule) -> RowStream {
 struct Groups<A> {
     steps: usize,
     words: usize,
-    index: HashTable<usize>,
-    hasher: hashbrown::DefaultHashBuilder,
-    keys: Vec<Box<[u8]>>,
-    key_bytes: usize,
+    keys: Keys,
     drop_name: Vec<bool>,
     present: Vec<u64>,
     lanes: Vec<f64>,
@@ -106,10 +102,7 @@ impl<A: Accumulator> Groups<A> {
         Self {
             steps,
             words: steps.div_ceil(64),
-            index: HashTable::new(),
-            hasher: hashbrown::DefaultHashBuilder::default(),
-            keys: Vec::new(),
-            key_bytes: 0,
+            keys: Keys::default(),
             drop_name: Vec::new(),
             present: Vec::new(),
             lanes: Vec::new(),
@@ -172,40 +165,26 @@ impl<A: Accumulator> Groups<A> {
     }
 
     fn slot(&mut self, key: &[u8], drop_name: bool) -> usize {
-        use std::hash::BuildHasher;
-        let hasher = &self.hasher;
-        let entry = self.index.entry(
-            hasher.hash_one(key),
-            |at| *self.keys[*at] == *key,
-            |at| hasher.hash_one(&*self.keys[*at]),
-        );
-        let at = match entry {
-            Entry::Occupied(found) => *found.get(),
-            Entry::Vacant(vacant) => {
-                let at = self.keys.len();
-                vacant.insert(at);
-                self.keys.push(key.into());
-                self.key_bytes += key.len();
-                self.drop_name.push(false);
-                self.present.resize((at + 1) * self.words, 0);
-                self.lanes.resize((at + 1) * A::LANES * self.steps, 0.0);
-                at
-            }
-        };
+        let at = self.keys.intern(key);
+        if at == self.drop_name.len() {
+            self.drop_name.push(false);
+            self.present.resize((at + 1) * self.words, 0);
+            self.lanes.resize((at + 1) * A::LANES * self.steps, 0.0);
+        }
         self.drop_name[at] |= drop_name;
         at
     }
 
     fn bytes(&self) -> usize {
         let floats = (self.present.capacity() + self.lanes.capacity()) * 8;
-        floats + self.histograms.bytes() + self.key_bytes + self.keys.len() * 32
+        floats + self.histograms.bytes() + self.keys.bytes()
     }
 
     fn into_rows(mut self, query: &QueryContext) -> Result<(Vec<RowBatch>, FunctionAnnotations)> {
         let (steps, words) = (self.steps, self.words);
         let mut output = BatchWriter::new(steps);
         for (at, key) in self.keys.iter().enumerate() {
-            query.check_deadline()?;
+            query.check_deadline_at(at)?;
             let lanes = &mut self.lanes[at * A::LANES * steps..(at + 1) * A::LANES * steps];
             let present = &self.present[at * words..(at + 1) * words];
             crate::functions::grid::set_steps(present).for_each(|step| lanes[step] = A::finish(lanes, steps, step));
@@ -225,7 +204,7 @@ impl<A: Accumulator> Groups<A> {
         let width = A::LANES * self.steps;
         let mut output = BatchWriter::new(width);
         for (at, key) in self.keys.iter().enumerate() {
-            query.check_deadline()?;
+            query.check_deadline_at(at)?;
             let labels = state_key(key, self.histograms.name_of(at));
             let histograms = &mut self.histograms;
             let written = output.builder()?.push_points(&labels, self.drop_name[at], |mut out: PointsOut<'_>| {

@@ -35,6 +35,8 @@ pub const PHASE_QUEUE: &str = "query queue";
 /// All phase names.
 pub const PHASES: [&str; 3] = [PHASE_EXECUTION, PHASE_EVALUATION, PHASE_QUEUE];
 
+const ROWS_PER_CHECK: usize = 16;
+
 /// The limits of one query.
 #[derive(Clone, Debug)]
 pub struct Limits {
@@ -248,10 +250,17 @@ impl QueryContext {
         Ok(())
     }
 
+    /// Checks the deadline for every few rows of a loop, because reading the clock takes as long as a short row.
+    pub fn check_deadline_at(&self, row: usize) -> Result<()> {
+        if row.is_multiple_of(ROWS_PER_CHECK) { self.check_deadline() } else { Ok(()) }
+    }
+
     /// Adds to the number of samples held. Fails if that exceeds the sample limit.
     pub fn reserve_samples(&self, samples: u64) -> Result<()> {
         let held = self.held.fetch_add(samples, Ordering::Relaxed) + samples;
-        self.held_peak.fetch_max(held, Ordering::Relaxed);
+        if held > self.samples_peak() {
+            self.held_peak.fetch_max(held, Ordering::Relaxed);
+        }
         if held > self.limits.samples_max {
             return Err(fail(QueryError::TooManySamples { phase: PHASE_EXECUTION }));
         }

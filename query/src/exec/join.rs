@@ -11,7 +11,6 @@ mod points;
 mod sides;
 
 use datafusion::common::Result;
-use hashbrown::HashMap;
 use pharos_promql::ast::{BinaryOp, Cardinality};
 
 use self::elements::{Operand, Operands};
@@ -22,15 +21,19 @@ use super::RowStream;
 use super::collected_rows::CollectedRows;
 use super::context::QueryContext;
 use super::input::once;
+use super::keys::StepsByKey;
 use super::merge::RowMerger;
 use super::operator_context::OperatorContext;
-use crate::batch::{Row, RowId};
+use crate::batch::Row;
 use crate::error::QueryError;
 use crate::error::fail;
 use crate::functions::annotations;
 use crate::plan::arithmetic::is_trim;
 use crate::plan::{Matching, Op};
 use crate::value::Point;
+
+/// The output is charged to the query in steps of this size, because a charge costs as much as a small match group.
+const UNRESERVED_BYTES_MAX: usize = 16 << 10;
 
 pub(super) fn run(call: OperatorContext) -> Result<RowStream> {
     Ok(once(async move {
@@ -55,14 +58,20 @@ pub(super) fn run(call: OperatorContext) -> Result<RowStream> {
             output: RowMerger::new(call.grid.n),
             values: vec![0.0; call.grid.n],
             points: Points::new(*op, *return_bool),
-            matched: Vec::new(),
+            matched: vec![0; call.grid.words()],
+            taken: StepsByKey::new(call.grid.words()),
+            is_single_pair: false,
+            pairs: 0,
             has_collision: false,
         };
         let reservation = QueryContext::reserve(&call.task, "match");
         for group in sides.groups() {
             join.group(group)?;
-            reservation.try_resize(join.output.bytes())?;
+            if join.output.bytes() > reservation.size() + UNRESERVED_BYTES_MAX {
+                reservation.try_resize(join.output.bytes())?;
+            }
         }
+        reservation.try_resize(join.output.bytes())?;
         if join.has_collision {
             return Err(fail(collision(matching.card)));
         }
@@ -89,48 +98,54 @@ struct Join<'a> {
     points: Points,
     /// The steps at which the current match group has a result, before comparison filters are applied.
     matched: Vec<u64>,
+    /// The same for each of its result labels, to detect duplicate matches.
+    taken: StepsByKey,
+    /// Whether each side of the current match group has at most one row, so that there can be no duplicate match.
+    is_single_pair: bool,
+    /// The number of pairs so far.
+    pairs: usize,
     /// Whether two pairs of series matched at the same step in a way that the matching's cardinality does not allow.
     has_collision: bool,
 }
 
 impl Join<'_> {
-    fn group(&mut self, group: &Group) -> Result<()> {
+    fn group(&mut self, group: Group<'_>) -> Result<()> {
         let (fill_left, fill_right) =
             (self.matching.fill_left.map(|fill| fill.0), self.matching.fill_right.map(|fill| fill.0));
         let (fill_many, fill_one) = if self.swapped { (fill_right, fill_left) } else { (fill_left, fill_right) };
-        let one_present = self.sides.union(self.sides.one, &group.one);
-        let mut taken = MatchedSteps::of(group, self.matching.card);
-        self.matched.clear();
-        self.matched.resize(one_present.len(), 0);
-        for many in &group.many {
-            self.query.check_deadline()?;
+        let fill_one = fill_one.map(|fill| (fill, self.sides.union(self.sides.one, group.one)));
+        self.is_single_pair = group.many.len() <= 1 && group.one.len() <= 1;
+        self.taken.clear();
+        self.matched.fill(0);
+        for many in group.many {
             let many = self.sides.many.get(*many);
-            for one in &group.one {
+            for one in group.one {
                 let one = self.sides.one.get(*one);
                 let bits = self.sides.both(many.present, one.present);
-                self.pair(Side::Row(many), Side::Row(one), bits, &mut taken)?;
+                self.pair(Side::Row(many), Side::Row(one), bits)?;
             }
-            if let Some(fill) = fill_one {
-                let bits = self.sides.without(many.present, &one_present);
-                self.pair(Side::Row(many), Side::Fill(fill), bits, &mut taken)?;
+            if let Some((fill, one_present)) = &fill_one {
+                let bits = self.sides.without(many.present, one_present);
+                self.pair(Side::Row(many), Side::Fill(*fill), bits)?;
             }
         }
         if let Some(fill) = fill_many {
             // A pair for which the operator is undefined, such as a float and a histogram, does not count as a match.
             // The fill value therefore also applies at its steps.
-            let matched = std::mem::take(&mut self.matched);
-            for one in &group.one {
-                self.query.check_deadline()?;
+            let matched = self.matched.clone();
+            for one in group.one {
                 let one = self.sides.one.get(*one);
                 let bits = self.sides.without(one.present, &matched);
-                self.pair(Side::Fill(fill), Side::Row(one), bits, &mut taken)?;
+                self.pair(Side::Fill(fill), Side::Row(one), bits)?;
             }
         }
         Ok(())
     }
 
     /// Applies the operator to one pair of matching series, at the steps in `bits`.
-    fn pair(&mut self, many: Side<'_>, one: Side<'_>, mut bits: Vec<u64>, taken: &mut MatchedSteps) -> Result<()> {
+    fn pair(&mut self, many: Side<'_>, one: Side<'_>, mut bits: Vec<u64>) -> Result<()> {
+        self.query.check_deadline_at(self.pairs)?;
+        self.pairs += 1;
         if bits.iter().all(|word| *word == 0) {
             return Ok(());
         }
@@ -146,7 +161,9 @@ impl Join<'_> {
         // already been removed from `bits` and do not count. Steps at which a comparison is false do count, so the
         // check comes before the comparison filter.
         let (labels, drop_name) = self.labels.of(many.row(), one.row());
-        if !taken.take(labels, &bits) {
+        // In one-to-one matching, any two results at the same step are a duplicate match, regardless of their labels.
+        let key = if self.matching.card == Cardinality::OneToOne { &[] } else { labels };
+        if !self.is_single_pair && !self.taken.add(key, &bits) {
             self.has_collision = true;
             return Ok(());
         }
@@ -205,40 +222,6 @@ impl<'a> Side<'a> {
     }
 }
 
-/// The steps at which a match group already has a result, before comparison filters are applied. It is used to detect
-/// duplicate matches.
-enum MatchedSteps {
-    /// Each side has at most one row, so there can be no duplicate match.
-    Single,
-    /// In one-to-one matching, any two results at the same step are a duplicate match, regardless of their labels.
-    OneToOne(Vec<u64>),
-    ByLabels(HashMap<Vec<u8>, Vec<u64>>),
-}
-
-impl MatchedSteps {
-    fn of(group: &Group, card: Cardinality) -> Self {
-        match card {
-            _ if group.many.len() <= 1 && group.one.len() <= 1 => Self::Single,
-            Cardinality::OneToOne => Self::OneToOne(Vec::new()),
-            _ => Self::ByLabels(HashMap::new()),
-        }
-    }
-
-    /// Records a result with these labels at the steps in `bits`. Returns `false` if an earlier result at one of these
-    /// steps makes it a duplicate match.
-    fn take(&mut self, labels: &[u8], bits: &[u64]) -> bool {
-        let seen = match self {
-            Self::Single => return true,
-            Self::OneToOne(seen) => seen,
-            Self::ByLabels(seen) => seen.entry_ref(labels).or_default(),
-        };
-        seen.resize(bits.len(), 0);
-        let is_free = seen.iter().zip(bits).all(|(seen, bits)| seen & bits == 0);
-        seen.iter_mut().zip(bits).for_each(|(seen, bits)| *seen |= bits);
-        is_free
-    }
-}
-
 /// Returns the error for a duplicate match, in which two pairs of series yield conflicting results at the same step.
 fn collision(card: Cardinality) -> QueryError {
     QueryError::Execution(match card {
@@ -248,6 +231,3 @@ fn collision(card: Cardinality) -> QueryError {
         _ => "multiple matches for labels: grouping labels must ensure unique matches".into(),
     })
 }
-
-/// Rows of one side that belong to one match group.
-type GroupRows = Vec<RowId>;

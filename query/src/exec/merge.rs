@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use datafusion::common::Result;
 use futures::TryStreamExt;
-use hashbrown::hash_table::Entry;
-use hashbrown::{HashMap, HashTable};
+use hashbrown::HashMap;
 
 use super::RowStream;
 use super::context::QueryContext;
 use super::input::{BatchWriter, once};
+use super::keys::Keys;
 use super::operator_context::OperatorContext;
 use crate::batch::{Row, RowBatch};
 use crate::error::QueryError;
@@ -49,10 +49,7 @@ pub(super) fn same_labelset() -> QueryError {
 pub(super) struct RowMerger {
     steps: usize,
     words: usize,
-    index: HashTable<usize>,
-    hasher: hashbrown::DefaultHashBuilder,
-    labels: Vec<Box<[u8]>>,
-    label_bytes: usize,
+    labels: Keys,
     drop_name: Vec<bool>,
     present: Vec<u64>,
     values: Vec<f64>,
@@ -66,10 +63,7 @@ impl RowMerger {
         Self {
             steps,
             words: steps.div_ceil(64),
-            index: HashTable::new(),
-            hasher: hashbrown::DefaultHashBuilder::default(),
-            labels: Vec::new(),
-            label_bytes: 0,
+            labels: Keys::default(),
             drop_name: Vec::new(),
             present: Vec::new(),
             values: Vec::new(),
@@ -79,7 +73,7 @@ impl RowMerger {
     }
 
     pub(super) fn contains(&self, labels: &[u8]) -> bool {
-        self.index.find(hash(&self.hasher, labels), |at| *self.labels[*at] == *labels).is_some()
+        self.labels.find(labels).is_some()
     }
 
     /// Adds a row, merging it with an earlier row that has the same labels.
@@ -104,35 +98,24 @@ impl RowMerger {
     }
 
     fn slot(&mut self, labels: &[u8], drop_name: bool) -> usize {
-        let entry = self.index.entry(
-            hash(&self.hasher, labels),
-            |at| *self.labels[*at] == *labels,
-            |at| hash(&self.hasher, &self.labels[*at]),
-        );
-        match entry {
-            Entry::Occupied(found) => *found.get(),
-            Entry::Vacant(vacant) => {
-                let at = self.labels.len();
-                vacant.insert(at);
-                self.labels.push(labels.into());
-                self.label_bytes += labels.len();
-                self.drop_name.push(drop_name);
-                self.present.resize((at + 1) * self.words, 0);
-                self.values.resize((at + 1) * self.steps, 0.0);
-                at
-            }
+        let at = self.labels.intern(labels);
+        if at == self.drop_name.len() {
+            self.drop_name.push(drop_name);
+            self.present.resize((at + 1) * self.words, 0);
+            self.values.resize((at + 1) * self.steps, 0.0);
         }
+        at
     }
 
     pub(super) fn bytes(&self) -> usize {
         let floats = (self.present.len() + self.values.len()) * 8;
-        floats + self.histogram_bytes + self.label_bytes + self.labels.len() * 32
+        floats + self.histogram_bytes + self.labels.bytes()
     }
 
     pub(super) fn finish(self, query: &QueryContext) -> Result<Vec<RowBatch>> {
         let mut output = BatchWriter::new(self.steps);
         for (at, labels) in self.labels.iter().enumerate() {
-            query.check_deadline()?;
+            query.check_deadline_at(at)?;
             output.builder()?.push(Row {
                 labels,
                 drop_name: self.drop_name[at],
@@ -143,9 +126,4 @@ impl RowMerger {
         }
         output.finish()
     }
-}
-
-fn hash(hasher: &hashbrown::DefaultHashBuilder, labels: &[u8]) -> u64 {
-    use std::hash::BuildHasher;
-    hasher.hash_one(labels)
 }

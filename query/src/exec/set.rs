@@ -5,12 +5,12 @@ use std::sync::Arc;
 use datafusion::common::{DataFusionError, Result};
 use datafusion::execution::memory_pool::MemoryReservation;
 use futures::{StreamExt, TryStreamExt};
-use hashbrown::HashMap;
 
 use super::RowStream;
 use super::collected_rows::CollectedRows;
 use super::context::QueryContext;
 use super::input::{BatchWriter, batches, once};
+use super::keys::StepsByKey;
 use super::merge::RowMerger;
 use super::operator_context::OperatorContext;
 use crate::batch::{Row, RowBatch};
@@ -32,30 +32,27 @@ fn grouping(op: &Op) -> &Grouping {
 
 /// The steps at which each match group has a row.
 struct Presence {
-    groups: HashMap<Vec<u8>, Vec<u64>>,
-    /// The empty bitmap, used for groups without rows.
-    none: Vec<u64>,
+    groups: StepsByKey,
     key: Vec<u8>,
 }
 
 impl Presence {
     fn new(words: usize) -> Self {
-        Self { groups: HashMap::new(), none: vec![0; words], key: Vec::new() }
+        Self { groups: StepsByKey::new(words), key: Vec::new() }
     }
 
     fn add(&mut self, grouping: &Grouping, row: Row<'_>) {
         grouping.key_of(row.labels, &mut self.key);
-        let present = self.groups.entry_ref(self.key.as_slice()).or_insert_with(|| self.none.clone());
-        present.iter_mut().zip(row.present).for_each(|(own, more)| *own |= more);
+        self.groups.add(&self.key, row.present);
     }
 
     fn of(&mut self, grouping: &Grouping, row: Row<'_>) -> &[u64] {
         grouping.key_of(row.labels, &mut self.key);
-        self.groups.get(self.key.as_slice()).unwrap_or(&self.none)
+        self.groups.of(&self.key)
     }
 
     fn bytes(&self) -> usize {
-        self.groups.len() * (self.none.len() * 8 + 64)
+        self.groups.bytes()
     }
 }
 
@@ -93,7 +90,7 @@ impl Filter {
 
     fn batch(&mut self, left: &RowBatch) -> Result<Vec<RowBatch>> {
         let mut output = BatchWriter::new(self.steps);
-        let mut present = Vec::with_capacity(self.right.none.len());
+        let mut present = Vec::new();
         for row in left.rows() {
             let other = self.right.of(grouping(&self.op), row);
             present.clear();

@@ -10,13 +10,13 @@ use std::ops::Range;
 use datafusion::common::Result;
 use datafusion::execution::memory_pool::MemoryReservation;
 use futures::TryStreamExt;
-use hashbrown::HashMap;
 use pharos_model::number::format_g;
 
 use super::RowStream;
 use super::collected_rows::CollectedRows;
 use super::context::QueryContext;
 use super::input::{BatchWriter, once, scalar_values};
+use super::keys::Keys;
 use super::operator_context::OperatorContext;
 use crate::annotation::Annotation;
 use crate::batch::{Row, RowBatch, RowBuffer, RowId};
@@ -219,17 +219,16 @@ impl<'a> TopK<'a> {
     ) -> Result<Self> {
         let ids: Vec<RowId> = rows.ids().collect();
         memory.try_resize(ids.len() * (steps.div_ceil(64) * 8 + ROW_BYTES))?;
-        let mut keys: HashMap<Vec<u8>, usize> = HashMap::new();
+        let mut keys = Keys::default();
         let mut key = Vec::new();
         let mut groups: Vec<usize> = Vec::with_capacity(ids.len());
         for id in &ids {
             grouping.key_of(rows.get(*id).labels, &mut key);
-            let next = keys.len();
-            groups.push(*keys.entry_ref(key.as_slice()).or_insert(next));
+            groups.push(keys.intern(&key));
         }
         // Number the groups in key order, which is the order in which an instant query returns them.
-        let mut order: Vec<(&Vec<u8>, usize)> = keys.iter().map(|(key, at)| (key, *at)).collect();
-        order.sort();
+        let mut order: Vec<(&[u8], usize)> = keys.iter().zip(0..).collect();
+        order.sort_unstable();
         let mut rank = vec![0; order.len()];
         order.iter().enumerate().for_each(|(position, (_, at))| rank[*at] = position);
         let mut group_rows = vec![0; rank.len()];

@@ -360,8 +360,6 @@ impl Grouping {
         if !self.without && self.labels.is_empty() {
             return;
         }
-        for label in pharos_model::labels::iter_encoded(labels).filter(|label| self.keeps_bytes(label.name)) {
-            key.extend_from_slice(label.encoded);
-        }
+        pharos_model::labels::push_filtered(key, labels, |name| self.keeps_bytes(name));
     }
 }

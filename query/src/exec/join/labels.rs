@@ -1,6 +1,6 @@
 //! Computation of the result labels of a vector match.
 
-use pharos_model::labels::{iter_encoded, set_label, value_in};
+use pharos_model::labels::{push_filtered, set_label, value_in};
 use pharos_promql::ast::{BinaryOp, Cardinality};
 
 use crate::batch::Row;
@@ -45,10 +45,7 @@ impl<'a> ResultLabels<'a> {
     /// Starts the result with those labels of a row that `keeps` accepts.
     fn copy(&mut self, row: Row<'_>, keeps: impl Fn(&[u8]) -> bool) {
         self.bytes.clear();
-        for label in iter_encoded(row.labels) {
-            if keeps(label.name) && !(self.drops_metadata && is_metadata_label_bytes(label.name)) {
-                self.bytes.extend_from_slice(label.encoded);
-            }
-        }
+        let is_dropped = |name: &[u8]| self.drops_metadata && is_metadata_label_bytes(name);
+        push_filtered(&mut self.bytes, row.labels, |name| keeps(name) && !is_dropped(name));
     }
 }

@@ -1,26 +1,52 @@
 //! Grouping of the rows of both sides by match group, and the steps at which matching takes place.
 
-use hashbrown::HashMap;
 use pharos_model::LabelSet;
 use pharos_promql::ast::Cardinality;
 
-use super::GroupRows;
 use crate::batch::{RowBuffer, RowId};
 use crate::error::QueryError;
+use crate::exec::keys::Keys;
 use crate::functions::grid::{is_set, set_steps};
 use crate::plan::Matching;
 
 /// One match group: rows with the same values of the labels that are matched on.
-#[derive(Default)]
-pub(super) struct Group {
-    pub many: GroupRows,
-    pub one: GroupRows,
+#[derive(Clone, Copy)]
+pub(super) struct Group<'a> {
+    pub many: &'a [RowId],
+    pub one: &'a [RowId],
+}
+
+/// The rows of one side, ordered by their match groups.
+struct GroupedRows {
+    rows: Vec<RowId>,
+    /// The start of each group in `rows`, and then the end of the last.
+    starts: Vec<usize>,
+}
+
+impl GroupedRows {
+    /// Takes each row with the number of its group, and keeps their order within a group.
+    fn new(members: &[(usize, RowId)], groups: usize) -> Self {
+        let mut starts = vec![0; groups + 1];
+        members.iter().for_each(|(group, _)| starts[*group] += 1);
+        (0..groups).for_each(|group| starts[group + 1] += starts[group]);
+        let mut rows: Vec<RowId> = members.iter().map(|(_, row)| *row).collect();
+        for (group, row) in members.iter().rev() {
+            starts[*group] -= 1;
+            rows[starts[*group]] = *row;
+        }
+        Self { rows, starts }
+    }
+
+    fn groups(&self) -> impl Iterator<Item = &[RowId]> {
+        self.starts.windows(2).map(|bounds| &self.rows[bounds[0]..bounds[1]])
+    }
 }
 
 pub(super) struct Sides<'a> {
     pub many: &'a RowBuffer,
     pub one: &'a RowBuffer,
-    groups: HashMap<Vec<u8>, Group>,
+    many_groups: GroupedRows,
+    one_groups: GroupedRows,
     /// The steps at which matching takes place. At a step where one side is empty, nothing is computed and no error is
     /// raised, unless a fill value is set.
     active: Vec<u64>,
@@ -29,29 +55,26 @@ pub(super) struct Sides<'a> {
 impl<'a> Sides<'a> {
     pub(super) fn new(left: &'a RowBuffer, right: &'a RowBuffer, matching: &Matching, words: usize) -> Self {
         let (many, one) = if matching.card == Cardinality::OneToMany { (right, left) } else { (left, right) };
-        let mut groups: HashMap<Vec<u8>, Group> = HashMap::new();
-        let mut key = Vec::new();
-        for id in one.ids() {
-            matching.on.key_of(one.get(id).labels, &mut key);
-            groups.entry_ref(key.as_slice()).or_default().one.push(id);
-        }
+        let (mut keys, mut key) = (Keys::default(), Vec::new());
+        let mut members = |rows: &RowBuffer, adds_groups: bool| -> Vec<(usize, RowId)> {
+            let with_group = |id| {
+                matching.on.key_of(rows.get(id).labels, &mut key);
+                Some((if adds_groups { keys.intern(&key) } else { keys.find(&key)? }, id))
+            };
+            rows.ids().filter_map(with_group).collect()
+        };
+        // Without a fill value, a row that has no partner yields nothing.
         let filled = matching.fill_left.is_some() || matching.fill_right.is_some();
-        for id in many.ids() {
-            matching.on.key_of(many.get(id).labels, &mut key);
-            // Without a fill value, a row that has no partner yields nothing.
-            let group = if filled { Some(groups.entry_ref(key.as_slice()).or_default()) } else { groups.get_mut(&key) };
-            if let Some(group) = group {
-                group.many.push(id);
-            }
-        }
+        let sides = [members(one, true), members(many, filled)];
+        let [one_groups, many_groups] = sides.map(|members| GroupedRows::new(&members, keys.len()));
         let (many_any, one_any) = (any(many, words), any(one, words));
         let join = |a: u64, b: u64| if filled { a | b } else { a & b };
         let active = many_any.iter().zip(&one_any).map(|(a, b)| join(*a, *b)).collect();
-        Self { many, one, groups, active }
+        Self { many, one, many_groups, one_groups, active }
     }
 
-    pub(super) fn groups(&self) -> impl Iterator<Item = &Group> {
-        self.groups.values()
+    pub(super) fn groups(&self) -> impl Iterator<Item = Group<'_>> {
+        self.many_groups.groups().zip(self.one_groups.groups()).map(|(many, one)| Group { many, one })
     }
 
     /// Returns the steps that are set in both bitmaps, among those at which matching takes place.
@@ -65,7 +88,7 @@ impl<'a> Sides<'a> {
     }
 
     /// Returns the steps at which any of the rows is present.
-    pub(super) fn union(&self, rows: &RowBuffer, members: &GroupRows) -> Vec<u64> {
+    pub(super) fn union(&self, rows: &RowBuffer, members: &[RowId]) -> Vec<u64> {
         let mut union = vec![0; self.active.len()];
         for id in members {
             union.iter_mut().zip(rows.get(*id).present).for_each(|(union, present)| *union |= present);
@@ -77,7 +100,7 @@ impl<'a> Sides<'a> {
     /// first pair in label order.
     pub(super) fn first_duplicate(&self) -> Option<Duplicate> {
         let mut first: Option<Duplicate> = None;
-        for group in self.groups.values().filter(|group| group.one.len() > 1) {
+        for group in self.groups().filter(|group| group.one.len() > 1) {
             let Some(step) = self.first_step_twice(group) else { continue };
             if first.as_ref().is_none_or(|first| step <= first.step) {
                 let found = self.pair_at(group, step);
@@ -87,10 +110,10 @@ impl<'a> Sides<'a> {
         first
     }
 
-    fn first_step_twice(&self, group: &Group) -> Option<usize> {
+    fn first_step_twice(&self, group: Group<'_>) -> Option<usize> {
         let mut seen = vec![0u64; self.active.len()];
         let mut twice = vec![0u64; self.active.len()];
-        for id in &group.one {
+        for id in group.one {
             for (word, present) in self.one.get(*id).present.iter().enumerate() {
                 twice[word] |= seen[word] & present & self.active[word];
                 seen[word] |= present;
@@ -99,7 +122,7 @@ impl<'a> Sides<'a> {
         set_steps(&twice).next()
     }
 
-    fn pair_at(&self, group: &Group, step: usize) -> Duplicate {
+    fn pair_at(&self, group: Group<'_>, step: usize) -> Duplicate {
         let at_step = |id: &&RowId| is_set(self.one.get(**id).present, step);
         let labels = |id: &RowId| LabelSet::from_canonical_trusted(self.one.get(*id).labels);
         let mut found: Vec<LabelSet> = group.one.iter().filter(at_step).map(labels).collect();

@@ -21,5 +21,11 @@ pub fn rewrite_keeping_matchers(plan: Plan) -> Plan {
 }
 
 fn share(plan: Plan) -> Plan {
-    common_subplans::merge_common_subplans(&step_invariant::mark(plan))
+    let plan = step_invariant::mark(plan);
+    if has_branches(&plan) { common_subplans::merge_common_subplans(&plan) } else { plan }
+}
+
+/// Returns whether any node has several inputs. Otherwise nothing can occur twice.
+fn has_branches(plan: &Plan) -> bool {
+    plan.inputs.len() > 1 || plan.inputs.iter().any(has_branches)
 }

@@ -355,8 +355,9 @@ impl Engine {
 
     /// Creates a scan cache for a group of queries that need not see writes made after the first of them started.
     ///
-    /// Queries that are given the same cache read identical selectors at identical times only once. Drop the cache when
-    /// the last query has finished. Series on other nodes are still read separately for each query.
+    /// Queries that are given the same cache evaluate identical selectors, and aggregations of them, only once for
+    /// each time. Drop the cache when the last query has finished. Series on other nodes are still read separately for
+    /// each query.
     pub fn shared_scans(&self) -> Arc<SharedScans> {
         let memory = self.options.memory.account(MemoryKind::SharedScans);
         let outcomes = self.metrics.shared_scans.clone();

@@ -18,8 +18,9 @@ use super::context::{QueryContext, evaluations_of};
 use super::logical::QueryNode;
 use super::operator_context::{OperatorContext, SharedScalars};
 use super::operator_metrics::{Counters, Timed};
+use super::shared_scans::ScanKey;
 pub use super::stage::Stage;
-use super::{aggregate, dispatch, share};
+use super::{RowStream, aggregate, dispatch, share};
 use crate::batch::batch_schema;
 use crate::functions::Grid;
 use crate::placement::WorkerUnits;
@@ -115,6 +116,40 @@ impl OperatorExec {
         &self.operator
     }
 
+    /// Starts the operator, unless another query of its group has left the rows.
+    fn run(&self, call: OperatorContext) -> Result<RowStream> {
+        let shared = call.query.shared_scans.clone();
+        let Some((shared, ops)) = shared.and_then(|shared| Some((shared, self.sharable_ops()?))) else {
+            return dispatch::run(call, self.shared.clone());
+        };
+        let (tenant, scope) = (call.query.tenant.clone(), call.query.scope().map(|scope| scope.tenants().to_vec()));
+        let key =
+            ScanKey { tenant, scope, ops, grid: call.grid, partition: call.partition, partitions: call.partitions };
+        // Later queries may need other labels.
+        shared.rows(key, || dispatch::run(OperatorContext { projection: Projection::ALL, ..call }, None))
+    }
+
+    /// Returns the operators from this one to its scan, if it is a scan or a whole aggregation that depends on nothing
+    /// else. Many rules join with the same such expression.
+    fn sharable_ops(&self) -> Option<Vec<Op>> {
+        let is_whole = matches!(self.operator.stage, Stage::Whole | Stage::Final) && self.operator.partitions == 1;
+        let is_aggregation = matches!(self.op(), Op::Aggregate { .. } | Op::AggregateK { .. });
+        if !(is_aggregation && is_whole || matches!(self.op(), Op::Scan(_))) {
+            return None;
+        }
+        let (mut ops, mut plan) = (Vec::new(), self as &dyn ExecutionPlan);
+        loop {
+            // Other nodes only gather partitions, and a partial aggregation repeats the operator above it.
+            let node = plan.downcast_ref::<Self>().filter(|node| node.operator.stage != Stage::Partial);
+            ops.extend(node.map(|node| node.op().without_positions()));
+            match (ops.last()?, &plan.children()[..]) {
+                (Op::Scan(_), []) => return Some(ops),
+                (Op::Scan(_) | Op::Share(_), _) | (_, [] | [_, _, ..]) => return None,
+                (_, [input]) => plan = &***input,
+            }
+        }
+    }
+
     /// Returns the inputs, of which the first is told which of its labels this operator needs. That is derived here,
     /// and not in the plan, so that it needs no message to workers.
     fn projected_inputs(&self) -> Vec<Arc<dyn ExecutionPlan>> {
@@ -194,7 +229,7 @@ impl ExecutionPlan for OperatorExec {
             inputs: self.projected_inputs(),
         };
         let query = Arc::clone(&call.query);
-        let rows = Timed::new(dispatch::run(call, self.shared.clone())?, given.clone(), Arc::clone(query.clock()));
+        let rows = Timed::new(self.run(call)?, given.clone(), Arc::clone(query.clock()));
         let records = rows.and_then(move |batch| {
             let samples = batch.points();
             given.add_rows(&batch, samples);

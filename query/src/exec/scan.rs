@@ -17,38 +17,13 @@ use self::evaluate::Evaluator;
 pub use self::request::request_of;
 use super::operator_context::OperatorContext;
 use super::select::{Selected, selections, threads};
-use super::shared_scans::ScanKey;
 use super::{RowStream, inline};
 use crate::batch::RowBatch;
-use crate::plan::{Op, Param, Read};
+use crate::plan::Op;
 use crate::resolution::downsampling;
-use crate::source::{Projection, SeriesBatch};
+use crate::source::SeriesBatch;
 
 pub(super) fn run(call: OperatorContext) -> Result<RowStream> {
-    let Some(shared) = call.query.shared_scans.clone().filter(|_| is_complete(&call.op)) else { return read(call) };
-    let key = ScanKey {
-        tenant: call.query.tenant.clone(),
-        scope: call.query.scope().map(|scope| scope.tenants().to_vec()),
-        op: call.op.without_positions(),
-        grid: call.grid,
-        partition: call.partition,
-        partitions: call.partitions,
-    };
-    // Later queries may need other labels.
-    shared.rows(key, || read(OperatorContext { projection: Projection::ALL, ..call }))
-}
-
-/// Returns whether a scan's rows depend on no other operator, which is the case if none of its parameters is a
-/// subexpression.
-fn is_complete(op: &Op) -> bool {
-    let Op::Scan(scan) = op else { unreachable!("planned as a scan") };
-    match &scan.read {
-        Read::Range { call, .. } => call.params.iter().all(|param| matches!(param, Param::Constant(_))),
-        _ => true,
-    }
-}
-
-fn read(call: OperatorContext) -> Result<RowStream> {
     let batches = async move {
         let scanner = Scanner::new(call).await?;
         Ok::<_, DataFusionError>(futures::stream::try_unfold(scanner, |mut scanner| async move {

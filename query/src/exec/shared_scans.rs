@@ -1,5 +1,5 @@
-//! A cache of selector rows for a group of queries. The first query reads and evaluates a selector, and later queries
-//! reuse its rows.
+//! A cache of the rows of selectors and aggregations for a group of queries. The first query evaluates one, and later
+//! queries reuse its rows.
 //!
 //! The caller forms a group by passing the same [`SharedScans`] to queries that need not see writes made after the
 //! first of them started. The cache is dropped with the group, so it needs no invalidation.
@@ -36,13 +36,13 @@ pub struct SharedScans {
     outcomes: IntCounterVec,
 }
 
-/// The cache key, which holds everything that determines the rows of a scan.
+/// The cache key, which holds everything that determines the rows of a scan and of the operators above it.
 #[derive(Debug, PartialEq, Eq, Hash)]
 pub(super) struct ScanKey {
     pub tenant: TenantId,
     pub scope: Option<Vec<TenantScope>>,
-    /// The operator with its text positions removed.
-    pub op: Op,
+    /// The operators from the top to the scan, with their text positions removed.
+    pub ops: Vec<Op>,
     pub grid: Grid,
     pub partition: usize,
     pub partitions: usize,
@@ -68,7 +68,8 @@ impl SharedScans {
     /// Returns the rows of a scan from the cache, or calls `read` on a miss.
     pub(super) fn rows(self: Arc<Self>, key: ScanKey, read: impl FnOnce() -> Result<RowStream>) -> Result<RowStream> {
         let known = self.kept.lock().get(&key).cloned();
-        if key.partition == 0 {
+        // After a miss of an aggregation, its selector is looked up and counted.
+        if key.partition == 0 && (known.is_some() || key.ops.len() == 1) {
             self.outcomes.with_label_values(&[if known.is_some() { "hit" } else { "miss" }]).inc();
         }
         match known {

@@ -70,6 +70,11 @@ impl OpenChunk {
         self.newest_ts
     }
 
+    /// Returns the timestamp before the newest, if the chunk has both.
+    pub(crate) fn previous_ts(&self) -> Option<TimestampMs> {
+        (self.count > 1).then(|| self.newest_ts.saturating_sub(self.step.into()))
+    }
+
     /// Returns the bits of the newest appended value, even after [`Self::clear`].
     pub fn newest_bits(&self) -> u64 {
         self.newest_bits

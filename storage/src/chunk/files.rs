@@ -87,13 +87,23 @@ pub(crate) struct ChunkFiles {
     next_id: u32,
     /// Number of appended bytes that are not yet written to a file.
     tail_bytes: usize,
+    /// An upper bound of the timestamps in out-of-order chunks.
+    out_of_order_until_ms: Option<TimestampMs>,
 }
 
 impl ChunkFiles {
     /// Creates an empty set of segments. `dir` must exist before the first flush.
     pub(crate) fn new(dir: PathBuf, segment_bytes_max: usize) -> Self {
         let segments = ChunkFileList::default();
-        Self { dir, segment_bytes_max, segments, coverage: Vec::new(), next_id: 1, tail_bytes: 0 }
+        Self {
+            dir,
+            segment_bytes_max,
+            segments,
+            coverage: Vec::new(),
+            next_id: 1,
+            tail_bytes: 0,
+            out_of_order_until_ms: None,
+        }
     }
 
     /// Restores the segments that a checkpoint lists, oldest first, and the id of the next segment.
@@ -107,7 +117,9 @@ impl ChunkFiles {
             segments.into_iter().map(|(segment, coverage)| (Arc::new(segment), coverage)).unzip();
         coverage.iter_mut().for_each(|coverage| coverage.sort_unstable_by_key(|c| c.head));
         let segments = ChunkFileList(Arc::new(segments));
-        Self { dir, segment_bytes_max, segments, coverage, next_id, tail_bytes: 0 }
+        // A checkpoint does not say which of its chunks are out of order.
+        let out_of_order_until_ms = coverage.iter().flatten().map(|c| c.newest_ts).max();
+        Self { dir, segment_bytes_max, segments, coverage, next_id, tail_bytes: 0, out_of_order_until_ms }
     }
 
     pub(crate) fn dir(&self) -> &Path {
@@ -120,6 +132,11 @@ impl ChunkFiles {
 
     pub(crate) fn list(&self) -> &ChunkFileList {
         &self.segments
+    }
+
+    /// Returns `true` if it is certain that no out-of-order chunk has a sample at or after `from_ms`.
+    pub(crate) fn is_in_order_from(&self, from_ms: TimestampMs) -> bool {
+        self.out_of_order_until_ms < Some(from_ms)
     }
 
     /// Returns each segment with its per-tenant coverage, oldest first.
@@ -161,6 +178,7 @@ impl ChunkFiles {
         };
         let at = last.append(header, stream, start_timestamps);
         self.tail_bytes += bytes;
+        self.out_of_order_until_ms = self.out_of_order_until_ms.max(header.out_of_order.then_some(header.max_ts));
         let coverage = self.coverage.last_mut().expect("there is a coverage for each segment");
         match coverage.binary_search_by_key(&head, |c| c.head) {
             Ok(position) => {

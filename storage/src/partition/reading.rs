@@ -63,7 +63,7 @@ impl Partition {
         let request = block_request(tenant, span);
         let state = self.state.read();
         let mut selection = match head_of(&state) {
-            Some(head) => head.select_slots(&request, Projection::ALL, state.files.list(), slots_of(head)),
+            Some(head) => head.select_slots(&request, Projection::ALL, &state.files, slots_of(head)),
             None => HeadSelection::empty(request.range),
         };
         drop(state);
@@ -169,7 +169,7 @@ pub(super) fn select_in(
     projection: Projection,
     regex_matches: &RegexMatches,
 ) -> Result<(HeadSelection, Vec<HeadSelection>), Undecided> {
-    let select = |head: &Head, projection| head.select(request, projection, state.files.list(), regex_matches);
+    let select = |head: &Head, projection| head.select(request, projection, &state.files, regex_matches);
     let mut heads = state.heads_of(&request.tenant);
     let head = heads.next();
     let late = heads.filter(|late| overlaps(late, state, request.range)).map(|late| select(late, Projection::ALL));

@@ -402,3 +402,26 @@ async fn pages_are_fetched_ahead_within_a_limit_and_their_batch_reports_a_failur
     node.faults.clear();
     assert!(failed.next_batch().await.is_err());
 }
+
+#[tokio::test]
+async fn a_recent_range_has_its_out_of_order_samples_wherever_they_are_kept() {
+    use crate::record::{AppendLimits, AppendRecordBuilder};
+
+    // 32 samples are cut into a chunk, and fewer stay in a buffer.
+    for count in [0, 1, 32, 33] {
+        let (mut node, series) = (TestNode::new(), labels(&[("__name__", "m")]));
+        let mut times: Vec<i64> = (0..=125).map(|i| i * 100).chain(12_401..12_401 + count).collect();
+        let mut record = AppendRecordBuilder::new(tenant(), AppendLimits::NONE);
+        times.iter().for_each(|ts| record.push_fresh(&series, *ts, 1.0));
+        node.partition.apply(&record.finish());
+        times.sort_unstable();
+        for _ in 0..2 {
+            for start in [11_900, 12_000, 12_400, 12_401, 12_432, 12_433, 12_500] {
+                let dump = node.dump_matching(Vec::new(), TimeRange::new(start, 12_500)).await.unwrap();
+                let found: Vec<i64> = dump.values().flatten().map(|(ts, _)| *ts).collect();
+                assert_eq!(found, times[times.partition_point(|ts| *ts < start)..], "{count} from {start}");
+            }
+            node.reopen_partition();
+        }
+    }
+}

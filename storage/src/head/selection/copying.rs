@@ -2,13 +2,14 @@
 
 use roaring::RoaringBitmap;
 
+use super::super::lookup::first_ts;
 use super::super::start_timestamps::OutOfOrderStartTimestamps;
 use super::super::{Head, Series};
 use super::decoding::SelectedStartTimestamps;
 use super::{HeadSelection, SelectedSeries};
 use crate::chunk::chunk_file::{ChunkKind, ChunkPtr};
 use crate::chunk::codec::OpenChunk;
-use crate::chunk::files::ChunkFileList;
+use crate::chunk::files::ChunkFiles;
 use crate::index::{RegexMatches, Slot, Undecided};
 use crate::read::{Projection, SelectRequest};
 
@@ -34,14 +35,14 @@ impl Head {
         &self,
         request: &SelectRequest,
         projection: Projection,
-        segments: &ChunkFileList,
+        files: &ChunkFiles,
         regex_matches: &RegexMatches,
     ) -> Result<HeadSelection, Undecided> {
         let slots = match self.has_dropped(request) {
             true => RoaringBitmap::new(),
             false => self.index.select_by(&request.matchers, regex_matches)?,
         };
-        Ok(self.select_slots(request, projection, segments, &slots))
+        Ok(self.select_slots(request, projection, files, &slots))
     }
 
     /// Selects like [`Self::select`], with `slots` in place of the matchers.
@@ -49,11 +50,11 @@ impl Head {
         &self,
         request: &SelectRequest,
         projection: Projection,
-        segments: &ChunkFileList,
+        files: &ChunkFiles,
         slots: &RoaringBitmap,
     ) -> HeadSelection {
         let mut selection = HeadSelection {
-            segments: segments.clone(),
+            segments: files.list().clone(),
             projection,
             totals_only: request.totals_only,
             complete_from_ms: self.dropped_until_ms,
@@ -68,19 +69,30 @@ impl Head {
             true => selection.out_of_order.reserve(expected),
             false => selection.streams.reserve(expected * STREAM_BYTES),
         }
-        self.index.visit_preloaded(slots, |some| self.copy_some(request, some, &mut selection));
+        let is_in_order = files.is_in_order_from(request.range.start_ms);
+        self.index.visit_preloaded(slots, |some| self.copy_some(request, is_in_order, some, &mut selection));
         selection
     }
 
-    fn copy_some(&self, request: &SelectRequest, slots: &[Slot], selection: &mut HeadSelection) {
+    /// Copies a few series. `is_in_order` says that no out-of-order chunk reaches into the range.
+    fn copy_some(&self, request: &SelectRequest, is_in_order: bool, slots: &[Slot], selection: &mut HeadSelection) {
+        let range = request.range;
         let all = slots.iter().map(|slot| (*slot, &self.series[slot.0 as usize]));
-        let in_range = all.filter(|(_, series)| series.chunk.newest_ts() >= request.range.start_ms);
-        let needs_stream = |chunk: &OpenChunk| !request.newest_only || chunk.newest_ts() > request.range.end_ms;
-        let chunks = in_range.clone().map(|(_, series)| &series.chunk);
-        OpenChunk::preload_streams(&self.pool, chunks.filter(|chunk| needs_stream(chunk)));
+        let in_range = all.filter(|(_, series)| series.chunk.newest_ts() >= range.start_ms);
+        // This holds for most series that remote write sends.
+        let has_one_sample = |slot: &Slot, chunk: &OpenChunk| {
+            is_in_order
+                && chunk.previous_ts().is_some_and(|ts| ts < range.start_ms)
+                && !self.out_of_order.contains_key(slot)
+                && !self.out_of_order_histograms.contains_key(slot)
+        };
+        let needs_stream = |(slot, Series { chunk, .. }): &(Slot, &Series)| {
+            chunk.newest_ts() > range.end_ms || !(request.newest_only || has_one_sample(slot, chunk))
+        };
+        OpenChunk::preload_streams(&self.pool, in_range.clone().filter(needs_stream).map(|(_, series)| &series.chunk));
         for (slot, series) in in_range {
-            if needs_stream(&series.chunk) || self.tombstones.contains_key(&series.series) {
-                self.copy_series(slot, series, selection);
+            if needs_stream(&(slot, series)) || self.tombstones.contains_key(&series.series) {
+                self.copy_series(slot, series, is_in_order, selection);
             } else {
                 self.copy_newest(slot, series, selection);
             }
@@ -121,7 +133,7 @@ impl Head {
         });
     }
 
-    fn copy_series(&self, slot: Slot, series: &Series, selection: &mut HeadSelection) {
+    fn copy_series(&self, slot: Slot, series: &Series, is_in_order: bool, selection: &mut HeadSelection) {
         let labels_at = selection.labels.len();
         self.index.copy_projected(slot, &selection.projection, &mut selection.labels);
         let stream_at = selection.streams.len();
@@ -130,6 +142,8 @@ impl Head {
             Some(chunk) => selection.streams.extend_from_slice(chunk.stream()),
             None => series.chunk.copy_to(&self.pool, &mut selection.streams),
         }
+        let starts_earlier = first_ts(&selection.streams[stream_at..]).is_some_and(|ts| ts <= selection.range.start_ms);
+        let needs_full_chunks = !(is_in_order && open.is_none() && starts_earlier);
         let out_of_order_at = selection.out_of_order.len();
         if let Some(buffer) = self.out_of_order.get(&slot) {
             selection.out_of_order.extend_from_slice(buffer);
@@ -147,7 +161,7 @@ impl Head {
         }
         selection.series.push(SelectedSeries {
             series: series.series,
-            last_chunk: series.last_chunk,
+            last_chunk: if needs_full_chunks { series.last_chunk } else { ChunkPtr::NONE },
             labels_at,
             stream_at,
             out_of_order_at,

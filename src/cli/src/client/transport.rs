@@ -88,7 +88,11 @@ impl Transport {
 
 fn read_config(file: &Path) -> anyhow::Result<HttpClientConfig> {
     let text = read_text(&Disk, file)?;
-    let mut config: HttpClientConfig = parse(&text).map_err(anyhow::Error::msg)?.unwrap_or_default();
+    let parsed = parse(&text);
+    // The parser's error would quote the secret.
+    let is_token = parsed.is_err() && text.split_whitespace().count() == 1;
+    ensure!(!is_token, "the file is not a YAML mapping: pass a file with a bearer token as --{TOKEN_FILE}");
+    let mut config: HttpClientConfig = parsed.map_err(anyhow::Error::msg)?.unwrap_or_default();
     config.set_directory(file.parent().unwrap_or(Path::new("")));
     Ok(config)
 }
@@ -103,4 +107,17 @@ fn add_token(config: &mut HttpClientConfig, file: &Path) -> anyhow::Result<()> {
     let (auth_type, credentials) = ("Bearer".to_owned(), Secret::new(token));
     config.authorization = Some(Authorization { auth_type, credentials, ..Authorization::default() });
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_token_in_place_of_the_configuration_is_not_printed() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, "s3cret\n").unwrap();
+        let error = format!("{:#}", read_config(file.path()).unwrap_err());
+        assert!(error.contains("--token-file") && !error.contains("s3cret"), "{error}");
+    }
 }

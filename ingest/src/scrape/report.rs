@@ -37,7 +37,7 @@ pub(super) struct ReportPositions {
 
 impl TargetSeries {
     pub(super) fn new(target: &LabelSet) -> Self {
-        let labels = NAMES.map(|name| target.to_builder().set(METRIC_NAME, name).build());
+        let labels = NAMES.map(|name| target.with(METRIC_NAME, name));
         Self { labels, handles: [None; NAMES.len()] }
     }
 

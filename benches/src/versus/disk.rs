@@ -12,7 +12,8 @@ use super::report::Figure;
 use super::scrapes::{INTERVAL_MS, read_scrapes, samples_of};
 
 /// The age given to the first scrape. It is old enough that the block is complete and is sealed at once.
-const AGE_MS: i64 = 12 * 3600 * 1000;
+const AGE_MS: i64 = 12 * HOUR_MS;
+const HOUR_MS: i64 = 3_600_000;
 /// The interval at which the data directory is polled for the sealed files.
 const SEAL_POLL: Duration = Duration::from_millis(250);
 const SEAL_POLLS_MAX: usize = 480;
@@ -21,12 +22,14 @@ const SEAL_POLLS_MAX: usize = 480;
 /// because it keeps such a short time range only in its WAL.
 pub async fn run(kinds: &[Kind], root: &Path, archive: &Path, now_ms: i64) -> Result<Vec<Figure>> {
     let scrapes = read_scrapes(archive)?;
+    // Scrapes on both sides of a block boundary would pay for two files and two indexes.
+    let start_ms = (now_ms - AGE_MS) / HOUR_MS * HOUR_MS;
     let mut bytes = Figure::new("a sample at rest, index included", "bytes");
     for &kind in kinds.iter().filter(|kind| **kind != Kind::Prometheus) {
         let server = Server::start(kind, root, "global: {}\n", &[]).await?;
         let mut samples = 0;
         for (i, text) in scrapes.iter().enumerate() {
-            let (body, count) = request(text, now_ms - AGE_MS + i as i64 * INTERVAL_MS);
+            let (body, count) = request(text, start_ms + i as i64 * INTERVAL_MS);
             server.write(body).await?;
             samples += count;
         }

@@ -101,6 +101,11 @@ class Server:
         assert status == 200, (self.command[0], path, status, body)
         return json.loads(body)["data"]
 
+    def metric(self, name: str) -> float:
+        """Returns the sum of the series of one of the server's own metrics."""
+        lines = self.ask("GET", "/metrics")[1].decode().splitlines()
+        return sum(float(line.rpartition(" ")[2]) for line in lines if line.startswith((name + " ", name + "{")))
+
     def memory_mib(self) -> float:
         status = dict(line.split(":", 1) for line in Path(f"/proc/{self.process.pid}/status").read_text().splitlines())
         return int(status["RssAnon"].split()[0]) / 1024

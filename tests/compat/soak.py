@@ -106,11 +106,6 @@ def chains(objects: Path) -> set[str]:
     return {str(path) for path in (objects / "wal-v1").rglob("*base*")}
 
 
-def metric(nodes: list[Server], name: str) -> float:
-    lines = (line for node in nodes for line in node.ask("GET", "/metrics")[1].decode().splitlines())
-    return sum(float(line.rpartition(" ")[2]) for line in lines if line.partition(" ")[0].partition("{")[0] == name)
-
-
 def restore(nodes: list[Server], objects: Path) -> None:
     cluster_id = json.loads((objects / "v1/cluster.json").read_text())["cluster"]
     for node in nodes:
@@ -141,7 +136,7 @@ def main() -> None:
                 refused += 1
             seen_chains |= chains(objects)
             time.sleep(15)
-        sealed = metric(nodes, "pharos_storage_samples_sealed_total")
+        sealed = sum(node.metric("pharos_storage_samples_sealed_total") for node in nodes)
         print(f"{len(acknowledged)} writes acknowledged, {refused} refused, {len(notifications)} notifications, {sealed:.0f} samples sealed")
         print(f"{len(seen_chains)} chains of the shipped WAL, of which {len(chains(objects))} are current")
         print(f"Anonymous memory: {', '.join(f'{node.memory_mib():.0f} MiB' for node in nodes)}", flush=True)

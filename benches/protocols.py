@@ -1,10 +1,11 @@
 #!/usr/bin/env python3
 """Compares the CPU cost per sample of OTLP ingestion and of sending by remote write in Pharos and Prometheus.
 
-    benches/protocols.py PHAROS PROMETHEUS [ROUNDS]
+    benches/protocols.py PHAROS PROMETHEUS [ROUNDS [SCRAPE_INTERVAL_SECONDS]]
 
 CPU time is the user and system time of the server's process. Everything listens on loopback. Rounds alternate between
-the servers, so that other load on the machine affects both equally.
+the servers, so that other load on the machine affects both equally. The cost of sending depends on the scrape interval,
+because Pharos reads each series once for all its samples of five seconds.
 """
 import http.client
 import http.server
@@ -22,7 +23,8 @@ import urllib.parse
 PHAROS, PROMETHEUS = sys.argv[1:3]
 ROUNDS = int(sys.argv[3]) if len(sys.argv) > 3 else 5
 SENDERS, POINTS = 50, 500           # exporting processes, and points per process
-TARGETS, SAMPLES, SECONDS = 50, 1000, 20   # targets scraped each second, samples per target, seconds per round
+INTERVAL = int(sys.argv[4]) if len(sys.argv) > 4 else 15
+TARGETS, SAMPLES, SECONDS = max(50, 20 * INTERVAL), 1000, 30   # targets, samples per target, seconds per round
 
 
 def free_port():
@@ -177,7 +179,8 @@ def sender(server, scrapes, destination):
     costs, sent = [], 0
     for config in (scrapes, scrapes + destination):
         server.configure(config)
-        time.sleep(3)
+        # Prometheus starts scraping after five seconds, and creating the series must not count.
+        time.sleep(8 + INTERVAL)
         cpu, before = server.cpu(), total()
         time.sleep(SECONDS)
         costs.append(server.cpu() - cpu)
@@ -213,7 +216,7 @@ def main():
         loopback.handle_error = lambda *_: None
         threading.Thread(target=loopback.serve_forever, daemon=True).start()
         port = loopback.server_port
-        jobs = ''.join(f"- {{job_name: j{i}, scrape_interval: 1s, static_configs: [{{targets: ['127.0.0.1:{port}']}}]}}\n" for i in range(TARGETS))
+        jobs = ''.join(f"- {{job_name: j{i}, scrape_interval: {INTERVAL}s, static_configs: [{{targets: ['127.0.0.1:{port}']}}]}}\n" for i in range(TARGETS))
         destination = f'remote_write:\n- url: http://127.0.0.1:{port}/write\n'
         found = {PHAROS: [], PROMETHEUS: []}
         for round in range(ROUNDS):

@@ -427,11 +427,12 @@ def test_a_wal_that_was_deleted_because_shipping_is_off_is_not_missed(group, pha
     live.command = [word.replace("ship-interval=1s", "ship-interval=0") for word in live.command]
     live.start()
     eventually("the chain is deleted", lambda: not list(store.glob("wal-v1/*/e*")), 30)
-    output(pharos, "backup", "verify", store)
+    assert run(pharos, "backup", "verify", store).returncode == 1
+    output(pharos, "backup", "verify", store, "--accept-doubts")
     live.kill()
     # The write of a former leader arrives late.
     (store / "state/shipped/00000").write_bytes(delayed)
-    output(pharos, "backup", "verify", store)
+    output(pharos, "backup", "verify", store, "--accept-doubts")
 
 
 def test_giving_back_keeps_a_first_manifest_from_just_before_the_takeover(group, pharos, mock):
@@ -531,4 +532,4 @@ def test_a_copy_of_a_default_store_without_samples_does_not_pass_as_a_backup(gro
     write(server, series("m", [now()]))
     output(pharos, "backup", "copy", server.folder / "data", tmp_path / "copy")
     verified = run(pharos, "backup", "verify", tmp_path / "copy")
-    assert verified.returncode == 1 and "would bring back no samples" in verified.stderr, verified
+    assert verified.returncode == 1 and "doubt: the store has no shipped WAL" in verified.stdout, verified

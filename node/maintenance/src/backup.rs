@@ -67,9 +67,9 @@ impl Rehearsal<'_> {
         // The state is read last, because a running cluster backs up a partition before it uses it.
         let (claim, state) = (self.bucket.read_claim().await?, self.read_state().await?);
         report.cluster = claim.map(|claim| claim.cluster).or(state.as_ref().map(|state| state.cluster.clone()));
-        let Findings { holes, notes, shipped_until_ms, .. } = &mut report.findings;
+        let Findings { holes, doubts, notes, shipped_until_ms, .. } = &mut report.findings;
         if shipped_until_ms.is_none() {
-            notes.push("the store has no shipped WAL, so it has only the samples that are in data files".to_owned());
+            doubts.push("the store has no shipped WAL, so it has only the samples that are in data files".to_owned());
         } else if !unshipped.is_empty() {
             // This is no proof of a hole, because shipping may be off, or the store may be of an earlier release.
             notes.push(format!(

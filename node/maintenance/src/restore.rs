@@ -169,6 +169,7 @@ impl Restore<'_> {
             return Err(RestoreError::Incomplete { holes: findings.holes });
         }
         findings.holes.iter().for_each(|hole| warn!(%hole, "restoring without data that is missing from the store"));
+        findings.doubts.iter().for_each(|doubt| warn!("{doubt}"));
         findings.notes.iter().for_each(|note| info!("{note}"));
         // The record of an unfinished restore stays, so that the store can go back to the last cluster that used it.
         if let Some(previous) = found.filter(|found| found.restoring_from.is_empty()) {

@@ -54,6 +54,8 @@ pub struct Survey<'a> {
 pub struct Findings {
     pub tenants: BTreeMap<String, TenantRange>,
     pub holes: Vec<Hole>,
+    /// Why samples may be missing, where the store cannot show whether there were any.
+    pub doubts: Vec<String>,
     /// What an operator should know, but does not keep a restore from being complete.
     pub notes: Vec<String>,
     /// The time at which the newest object of the WAL was shipped.
@@ -66,6 +68,7 @@ impl Findings {
     pub fn merge(&mut self, other: Self) {
         other.tenants.into_iter().for_each(|(tenant, range)| self.add_range(tenant, range));
         self.holes.extend(other.holes);
+        self.doubts.extend(other.doubts);
         self.notes.extend(other.notes);
         self.with_heads.extend(other.with_heads);
         self.shipped_until_ms = self.shipped_until_ms.max(other.shipped_until_ms);
@@ -199,7 +202,7 @@ impl Survey<'_> {
         }
         if let Some((from_ms, until_ms)) = head.and_then(|head| head.unproven_gap(&manifest)) {
             let from = from_ms.map_or_else(String::new, |from_ms| format!("from {} ", rfc3339(from_ms)));
-            findings.notes.push(format!(
+            findings.doubts.push(format!(
                 "tenant {tenant} has no samples {from}until {} in partition {partition}, and the WAL is from a release \
                  that does not record whether it had any",
                 rfc3339(until_ms)

@@ -25,6 +25,9 @@ pub(super) fn command() -> Command {
                 .action(ArgAction::SetTrue)
                 .help("Also read all data files and verify their checksums."),
         )
+        .arg(Arg::new("accept-doubts").long("accept-doubts").action(ArgAction::SetTrue).help(
+            "Pass a store that cannot show whether it is complete, such as a snapshot or another store without a shipped WAL.",
+        ))
         .arg(
             Arg::new("state-key-file")
                 .long("state-key-file")
@@ -34,7 +37,7 @@ pub(super) fn command() -> Command {
         )
         .after_help(
             "The store may be in use. The command needs memory, and space in the temporary directory, for the heads of one partition.\n\n\
-             Exit codes: 0 a restore would be complete; 1 data is missing, or the store has no samples or cannot be read; 2 invalid usage.",
+             Exit codes: 0 a restore would be complete; 1 data is or may be missing, or the store cannot be read; 2 invalid usage.",
         )
 }
 
@@ -44,51 +47,53 @@ pub(super) async fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let key_file = matches.get_one::<PathBuf>("state-key-file").map(PathBuf::as_path);
     let report =
         rehearse(&bucket, matches.get_flag("deep"), key_file).await.with_context(|| format!("read {store}"))?;
-    let is_complete = report.findings.holes.is_empty();
-    if is_complete && report.findings.tenants.is_empty() {
-        ensure!(report.cluster.is_some(), "{store} is empty: no cluster has written there");
-        ensure!(
-            report.findings.shipped_until_ms.is_some(),
-            "a restore would bring back no samples, because {store} has no data files and no shipped WAL: see \
-             docs/manual/backup.md#wal-shipping"
-        );
-    }
-    Output::of(matches).result(&as_json(&report), as_text(&report))?;
+    let Report { cluster, findings, .. } = &report;
+    let is_empty = cluster.is_none() && findings.tenants.is_empty() && findings.holes.is_empty();
+    ensure!(!is_empty, "{store} is empty: no cluster has written there");
+    let is_complete = findings.holes.is_empty() && (findings.doubts.is_empty() || matches.get_flag("accept-doubts"));
+    Output::of(matches).result(&as_json(&report, is_complete), as_text(&report, is_complete))?;
     Ok(ExitCode::from(u8::from(!is_complete)))
 }
 
-fn as_json(Report { cluster, partitions, copied_at_ms, findings }: &Report) -> Value {
+fn as_json(Report { cluster, partitions, copied_at_ms, findings }: &Report, is_complete: bool) -> Value {
     let tenants = findings.tenants.iter().map(|(tenant, range)| {
         let mut row = json!(range);
         row["tenant"] = json!(tenant);
         row
     });
     json!({
-        "complete": findings.holes.is_empty(),
+        "complete": is_complete,
         "cluster": cluster,
         "partitions": partitions,
         "copied_at_ms": copied_at_ms,
         "shipped_until_ms": findings.shipped_until_ms,
         "tenants": tenants.collect::<Vec<_>>(),
         "holes": findings.holes,
+        "doubts": findings.doubts,
         "notes": findings.notes,
     })
 }
 
-fn as_text(Report { cluster, partitions, copied_at_ms, findings }: &Report) -> String {
+fn as_text(Report { cluster, partitions, copied_at_ms, findings }: &Report, is_complete: bool) -> String {
     let mut table = plain(&["tenant", "from", "to", "data files"]);
     for (tenant, range) in &findings.tenants {
         table.add_row([tenant.clone(), time(range.min_time_ms), time(range.max_time_ms), range.data_files.to_string()]);
     }
     right(&mut table, &[3]);
     let mut lines = vec![shown(&table), String::new()];
+    lines.extend(findings.doubts.iter().map(|doubt| format!("doubt: {doubt}")));
     lines.extend(findings.notes.iter().map(|note| format!("note: {note}")));
     lines.extend(copied_at_ms.map(|at_ms| format!("The last complete copy began at {}.", time(at_ms))));
     lines.extend(findings.shipped_until_ms.map(|at_ms| format!("The WAL was last shipped at {}.", time(at_ms))));
     if findings.holes.is_empty() {
         let from = cluster.iter().map(|cluster| format!(" --object-store.restore-from={cluster}"));
         let flags: String = from.chain(partitions.map(|count| format!(" --cluster.partitions={count}"))).collect();
-        lines.push(format!("A restore would be complete.{}{flags}", if flags.is_empty() { "" } else { " It needs" }));
+        let verdict = match (findings.doubts.is_empty(), is_complete) {
+            (true, _) => "A restore would be complete.",
+            (false, true) => "A restore would be complete, apart from the doubts.",
+            (false, false) => "A restore may lack samples: pass --accept-doubts if you expect the doubts above.",
+        };
+        lines.push(format!("{verdict}{}{flags}", if flags.is_empty() { "" } else { " It needs" }));
     } else {
         lines.push(format!("\n{}\n", table_of_holes(&findings.holes)));
         lines.push(

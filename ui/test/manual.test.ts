@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { readFileSync, readdirSync } from "node:fs";
 import { test } from "node:test";
 import { convert } from "../src/manual/convert";
+import { splitAtMentions } from "../src/manual/names";
 import { search, sectionsOf } from "../src/manual/search";
 
 const PATH = "docs/manual/alerts.md";
@@ -38,6 +39,22 @@ test("a link to another page stays a link, and one to another file becomes text 
   }
   assert.deepEqual(convert("[Why](../adr/1.md#cost)", PATH), paragraph("Why", " ", { tag: "cite", children: ["(docs/adr/1.md#cost)"] }));
   assert.deepEqual(convert("[deploy/rules.yml](../../deploy/rules.yml)", PATH), paragraph("deploy/rules.yml"));
+});
+
+test("pages that a message names become links, without the punctuation around them", () => {
+  assert.deepEqual(splitAtMentions("see docs/manual/troubleshooting.md#log-missing. Or (docs/manual/README.md)"), [
+    { text: "see " },
+    { text: "docs/manual/troubleshooting.md#log-missing", href: "docs?page=troubleshooting#log-missing" },
+    { text: ". Or (" },
+    { text: "docs/manual/README.md", href: "docs" },
+    { text: ")" },
+  ]);
+});
+
+test("other paths and URLs in a message stay text", () => {
+  for (const text of ["docs/adr/1.md", "docs/manual/a.mdx", "https://example.org/docs/manual/a.md"]) {
+    assert.deepEqual(splitAtMentions(text), [{ text }]);
+  }
 });
 
 test("HTML, images and other kinds of links are rejected", () => {

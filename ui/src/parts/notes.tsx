@@ -2,9 +2,12 @@
 import { toChildArray, type ComponentChildren } from "preact";
 import { useContext } from "preact/hooks";
 import { KnownNodes, withNodeNames } from "../cluster/names";
+import { splitAtMentions } from "../manual/names";
+
+const withManualLinks = (message: string) => splitAtMentions(message).map(({ text, href }, at) => (href ? <a key={at} href={href}>{text}</a> : text));
 
 /** Messages of the server put commands in backticks. Other backticks may be part of a quoted query, so they stay. */
-const withCommands = (text: string) => text.split(/`(pharos [^`]+)`/).map((part, at) => (at % 2 ? <code key={at}>{part}</code> : part));
+const withCommands = (text: string) => text.split(/`(pharos [^`]+)`/).map((part, at) => (at % 2 ? <code key={at}>{part}</code> : withManualLinks(part)));
 
 export function Note({ kind, children }: { kind: "error" | "warning" | "info"; children: ComponentChildren }) {
   const nodes = useContext(KnownNodes);

@@ -89,5 +89,6 @@ function Users({ name }: { name: string }) {
     <ul class="plain-list">{needed?.map((rule, index) => <li key={index}><b>{rule.name}</b> <ExpressionLink expr={rule.query} /></li>)}</ul>
     {clients.error && <Note kind="error">The clients cannot be loaded: {clients.error}</Note>}
     {clients.data && <Clients clients={clients.data.data} warnings={clients.data.warnings} />}
+    {canRead("tenant") && <p><a href={`usage?${new URLSearchParams({ filter: name })}`}>Show the usage and cost of this metric</a></p>}
   </>;
 }

@@ -17,9 +17,8 @@ use crate::harness::{BINARY, Node};
 use crate::import::import;
 
 /// The commands that are only parsed, because a standalone node cannot execute them or because they keep running.
-const READ_ONLY: [&str; 13] = [
+const READ_ONLY: [&str; 12] = [
     "pharos kubernetes",
-    "pharos rules",
     "pharos server",
     "pharos alertmanager",
     "cluster drain",
@@ -37,7 +36,7 @@ const READ_ONLY: [&str; 13] = [
 const WITHOUT_TASK: [&str; 4] = ["README.md", "alerts.md", "flags.md", "metrics.md"];
 
 const CONFIG: &str = "rule_files: [rules/*.yml]\nscrape_configs: [{job_name: node, static_configs: []}]\n";
-const FILES: [(&str, &str); 10] = [
+const FILES: [(&str, &str); 11] = [
     ("auth.yml", "mode: report\n"),
     ("prometheus.yml", CONFIG),
     ("limits.yml", "default: {series_limit: 100000}\n"),
@@ -46,6 +45,7 @@ const FILES: [(&str, &str); 10] = [
     ("web.yml", "basic_auth_users: {}\n"),
     ("client.yml", "{}\n"),
     ("objects.yaml", "{kind: List, items: []}\n"),
+    ("old.yml", "groups: []\n"),
     ("my.test", "load 1m\n  x 1 2\n\neval instant at 1m x\n  x 2\n"),
     ("tests/demo.yml", "rule_files: [../rules/demo.yml]\ntests: []\n"),
 ];

@@ -70,6 +70,23 @@ def test_dropping_and_a_rollback_leave_kept_series_whole(group, pharos, mock, tm
     assert all(total(server, "kept", round(at * 1000) + 1) == 1 for at in succeeded)
 
 
+def test_a_push_refuses_to_drop_what_is_forwarded_or_what_a_template_reads(group, pharos, mock, tmp_path):
+    rules = tmp_path / "rules.yml"
+    # The alert never fires, so its template is never expanded.
+    rule = {"alert": "Full", "expr": "disk > 5", "annotations": {"summary": '{{ query "in_template" | first | value }}'}}
+    rules.write_text(json.dumps({"groups": [{"name": "g", "rules": [rule]}]}))
+    keep = {"source_labels": ["__name__"], "regex": "forwarded", "action": "keep"}
+    destination = {"url": mock(lambda _: Response(204)).url, "write_relabel_configs": [keep]}
+    server = group.pharos(pharos, ADMIN, ONE_PARTITION, config=json.dumps({"rule_files": [str(rules)], "remote_write": [destination]})).ready()
+    write(server, *(series(name, [now()]) for name in ["forwarded", "in_template", "unread"]))
+    eventually("the rule is loaded", lambda: server.data("/api/v1/rules")["groups"], 30)
+    for name, reason in [("forwarded", "remote_write forwards"), ("in_template", "the rule Full in group g of tenant anonymous reads")]:
+        refused = push(pharos, server, f"drop: [{{tenant: anonymous, metrics: [{name}]}}]")
+        assert refused.returncode == 1 and f'{reason} {{__name__="{name}"}}' in refused.stderr, refused
+    # This writes the first version, so it also shows that the refused pushes have stored nothing.
+    push_document(server, "drop.yml", "drop: [{tenant: anonymous, metrics: [unread]}]")
+
+
 def test_the_first_drop_can_be_rolled_back_and_a_rollback_shows_what_it_drops(group, pharos):
     server = group.pharos(pharos, ADMIN, ONE_PARTITION).ready()
     assert push(pharos, server, "drop: [{tenant: anonymous, metrics: [m]}]").returncode == 0
@@ -84,6 +101,10 @@ def test_senders_see_no_failure_if_everything_is_dropped(group, pharos):
     server = group.pharos(pharos, ADMIN).ready()
     push_document(server, "drop.yml", """drop: [{tenant: anonymous, match: '{__name__=~".+"}'}]""")
     eventually("the rules apply", lambda: b"drop.yml" in server.ask("GET", "/api/v1/query?query=go_threads")[1], 10)
+    points = [{"timeUnixNano": str(at * 10**6), "asDouble": 1} for at in [now() - 1, now()]]
+    export = json.dumps({"resourceMetrics": [{"scopeMetrics": [{"metrics": [{"name": "by_otlp", "gauge": {"dataPoints": points}}]}]}]})
+    assert server.ask("POST", "/api/v1/otlp/v1/metrics", export.encode(), {"Content-Type": "application/json"}) == (200, b"{}")
+    assert (query(server, "by_otlp"), metric(server, "pharos_remote_write_dropped_samples_total")) == ([], 2)
     # Without the protected metrics, no request has a sample that is stored.
     keep = "[{source_labels: [__name__], regex: 'go_.*', action: keep}]"
     destination = f"{{url: '{url(server)}/api/v1/write', write_relabel_configs: {keep}, queue_config: {{batch_send_deadline: 200ms}}}}"
@@ -112,6 +133,9 @@ def suggested(pharos, server, *flags):
 
 
 def test_a_metric_that_any_reader_has_read_is_never_suggested(group, pharos, tmp_path):
+    # The import is local, so that the other tests run without this package.
+    from adbc_driver_flightsql import dbapi
+
     nodes = cluster(group, pharos, 3, *RECORDING)
     remote_read = compressed(field(1, field(1, 0) + field(2, now()) + field(3, field(2, "__name__") + field(3, "by_remote_read"))))
     backtest = urlencode({"rules": "groups: [{name: g, rules: [{alert: A, expr: by_backtest > 0}]}]", "since": "5m"}).encode()
@@ -126,11 +150,14 @@ def test_a_metric_that_any_reader_has_read_is_never_suggested(group, pharos, tmp
         "by_remote_read": ("remote_read", "/api/v1/read", remote_read, {}),
         "by_backtest": ("backtest", "/api/v1/rules/backtest", backtest, FORM),
     }
-    write(nodes[0], *(series(name, [now()], only=name) for name in [*reads, "at_the_end", "in_dashboard", "unread"]))
+    write(nodes[0], *(series(name, [now()], only=name) for name in [*reads, "by_flight_sql", "at_the_end", "in_dashboard", "unread"]))
     for at, (_, path, body, headers) in enumerate(reads.values()):
         status, response = nodes[at % 3].ask("POST" if body else "GET", path, body, headers)
         assert status == 200, (path, response)
-    expected = {name: [reader] for name, (reader, *_) in reads.items()}
+    with dbapi.connect(f"grpc://127.0.0.1:{nodes[1].port}", autocommit=True) as connection, connection.cursor() as cursor:
+        cursor.execute("SELECT value FROM by_flight_sql")
+        assert cursor.fetchall() == [(1.0,)]
+    expected = {name: [reader] for name, (reader, *_) in reads.items()} | {"by_flight_sql": ["sql"]}
     eventually("the reads are stored", lambda: readers(nodes[0]) == expected, 15)
     (tmp_path / "dashboard.json").write_text(r'''{"expr": "sum(\nin_dashboard{job=\"$job\"})"}''')
     dashboards = f"--dashboards={tmp_path}"
@@ -155,6 +182,27 @@ def test_a_metric_that_any_reader_has_read_is_never_suggested(group, pharos, tmp
     restored = group.pharos(pharos, *RECORDING, store_flag(group), f"--object-store.restore-from={owner_of(store_of(group))}", "--object-store.restore-force").ready()
     eventually("a restore has lost no read", lambda: readers(restored) == expected, 30)
     assert suggested(pharos, restored, dashboards) == ["unread"]
+
+
+def test_the_report_counts_series_by_a_label_and_can_ignore_a_broad_selector(group, pharos):
+    server = group.pharos(pharos, *RECORDING).ready()
+    counts = [("app_read", "shop", 1), ("app_broad", "shop", 2), ("unread", "shop", 4), ("app_read", "bank", 3), ("app_broad", "bank", 1)]
+    # The first sample precedes the recording, so that no metric is new.
+    sampled = [now() - HOUR // 2, now()]
+    write(server, *(series(name, sampled, namespace=namespace, number=str(number)) for name, namespace, count in counts for number in range(count)))
+    broad = '{__name__=~"app_.+"}'
+    assert (total(server, "app_read"), total(server, broad)) == (4, 7)
+    eventually("the reads are stored", lambda: readers(server) == {"app_read": ["query"], "app_broad": ["query"]}, 30)
+    assert f"The selector {broad} counts as a read of 2 metrics" in output(pharos, "usage", f"--url={url(server)}")
+
+    def by_namespace(*flags):
+        rows = map(str.split, output(pharos, "usage", "--by=namespace", f"--url={url(server)}", *flags).splitlines())
+        return [row for row in rows if row[:1] in (["shop"], ["bank"])]
+
+    assert by_namespace() == [["shop", "7", "4"], ["bank", "4", "0"]]
+    assert by_namespace(f"--ignore={broad}") == [["shop", "7", "6"], ["bank", "4", "1"]]
+    assert suggested(pharos, server) == ["unread"]
+    assert suggested(pharos, server, f"--ignore={broad}") == ["unread", "app_broad"]
 
 
 def test_a_grant_with_matchers_sees_neither_the_report_nor_its_series(group, pharos):

@@ -1,5 +1,6 @@
 """A view returns what one node with all series would, or says which source is missing. Releases had no views."""
 
+import hashlib
 import json
 import math
 import os
@@ -139,6 +140,35 @@ def test_a_view_hides_no_tenant_and_refuses_what_it_cannot_serve(group, pharos):
     assert len(data(server, "query", query='temperature{region="eu"}')["result"]) == 1
 
 
+def test_a_grant_with_matchers_restricts_queries_and_lookups_of_every_source(group, pharos):
+    eu, us = (group.pharos(pharos, ADMIN, ONE_PARTITION) for _ in range(2))
+    for server, scale in [(eu, 1.0), (us, 10.0)]:
+        write(server.ready(), series("cost", [now()], scale, tier="public"), series("cost", [now()], 2 * scale, tier="secret"))
+        write(server, series("salaries", [now()], tier="secret", employee="ann"))
+    define(eu, eu={"tenant": "anonymous"}, us={"urls": [url(us)]})
+    read = {"roles": ["read"], "tenants": ["global"]}
+    grants = {"all": read, "public": read | {"matchers": '{tier!="secret"}'}, "us": read | {"matchers": '{region="us"}'}, "operator": {"roles": ["operator"]}}
+    tokens = {name: f"pharos_{name:A<43}" for name in grants}
+    identities = [{"name": name, "token_sha256": hashlib.sha256(tokens[name].encode()).hexdigest(), "grants": [grant]} for name, grant in grants.items()]
+    push_document(eu, "auth.yml", json.dumps({"identities": identities}))
+    eventually("the policy applies", lambda: eu.ask("GET", "/api/v1/labels")[0] == 401, 30)
+
+    for name, cost, secret_cost, regions, tiers in [
+        ("all", ["33"], ["22"], ["eu", "us"], ["public", "secret"]),
+        ("public", ["11"], [], ["eu", "us"], ["public"]),
+        ("us", ["30"], ["20"], ["us"], ["public", "secret"]),
+    ]:
+        headers = VIEW | {"Authorization": f"Bearer {tokens[name]}"}
+        for expression, expected in [("sum(cost)", cost), ("sum(last_over_time(cost[1h]))", cost), ('sum(cost{tier="secret"})', secret_cost)]:
+            assert values(get(eu, "query", headers, query=expression)[1]) == expected, (name, expression)
+        found = data(eu, "series", headers, **{"match[]": "cost"})
+        assert sorted((it["region"], it["tier"]) for it in found) == [(region, tier) for region in regions for tier in tiers], name
+        assert data(eu, "label/region/values", headers) == regions, name
+        assert data(eu, "label/tier/values", headers) == tiers, name
+        assert data(eu, "label/__name__/values", headers) == (["cost", "salaries"] if secret_cost else ["cost"]), name
+        assert data(eu, "labels", headers) == ["__name__", *(["employee"] if secret_cost else []), "instance", "job", "region", "tier"], name
+
+
 class Region:
     """A source whose temperature is 90, until it has a fault."""
 
@@ -204,23 +234,35 @@ def test_a_hung_source_delays_no_query_of_another(group, pharos, mock):
         assert [values(query.result()[1]) for query in waiting] == [["100"]] * len(waiting)
 
 
-def test_a_rule_keeps_its_alert_while_a_source_is_down(group, pharos, mock):
+def test_a_rule_keeps_its_alert_while_a_source_is_hung_cut_off_or_down(group, pharos, mock):
     routes = group.folder / "alertmanager.yml"
     routes.write_text("route: {receiver: none}\nreceivers: [{name: none}]\n")
-    server, region, _ = start_with_region(group, pharos, mock, "1m", "--web.enable-mimir-api", f"--alertmanager.config.file={routes}")
+    server, region, _ = start_with_region(group, pharos, mock, "2s", "--web.enable-mimir-api", f"--alertmanager.config.file={routes}")
     push_document(server, "limits.yml", "tenants: {ops: {ruler_tenant_federation_enabled: true, ruler_min_rule_evaluation_interval: 1s}}")
     ops, rules = {"X-Scope-OrgID": "ops"}, [{"alert": "Hot", "expr": "sum(temperature) > 50"}]
-    uploaded = json.dumps({"name": "g", "interval": "1s", "source_tenants": ["global"], "rules": rules}).encode()
+    uploaded = json.dumps({"name": "g", "interval": "1s", "query_offset": "0s", "source_tenants": ["global"], "rules": rules}).encode()
     eventually("the group is accepted", lambda: server.ask("POST", "/mimir/prometheus/config/v1/rules/n", uploaded, ops)[0] == 202, 10)
 
-    def states():
+    def loaded():
         groups = json.loads(server.ask("GET", "/mimir/prometheus/api/v1/rules", headers=ops)[1])["data"]["groups"]
-        return [(rule["state"], rule["health"]) for group in groups for rule in group["rules"]]
+        return [rule for group in groups for rule in group["rules"]]
+
+    def states():
+        return [(rule["state"], rule["health"]) for rule in loaded()]
 
     eventually("the alert fires", lambda: states() == [("firing", "ok")], 20)
+    eventually("the alert has the sum of both sources", lambda: float(loaded()[0]["alerts"][0]["value"]) == 100, 30)
+    [alert] = loaded()[0]["alerts"]
+    for fault, error in [("hung", "no response within 2s"), ("cut off", "unexpected EOF")]:
+        region.fault = fault
+        eventually(f"the rule fails, because the source is {fault}", lambda: error in loaded()[0].get("lastError", ""), 30)
+        assert (states(), loaded()[0]["alerts"]) == ([("firing", "err")], [alert]), fault
+        region.fault = None
+        region.released.set()
+        eventually("the rule recovers", lambda: states() == [("firing", "ok")], 30)
     region.fault = "down"
     eventually("the source is reported", lambda: b"PharosViewSourceDown" in server.ask("GET", "/api/v2/alerts")[1], 30)
-    assert states() == [("firing", "err")]
+    assert (states(), loaded()[0]["alerts"]) == ([("firing", "err")], [alert])
 
 
 def test_after_a_restore_without_its_document_a_view_fails_until_that_is_pushed(group, pharos):

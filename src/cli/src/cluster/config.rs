@@ -49,7 +49,7 @@ pub(super) fn command() -> Command {
         .subcommand(Command::new("history").about("Show the retained versions of a document").arg(name()))
         .subcommand(
             Command::new("push")
-                .about("Check a file, make it the newest version of a document, and wait until all nodes use it")
+                .about("Check a file and make it the newest version of a document; for prometheus.yml, wait until all nodes use it")
                 .arg(name())
                 .arg(Arg::new("file").value_name("FILE").required(true).help("The file to push, or - for standard input."))
                 .arg(
@@ -73,7 +73,7 @@ pub(super) fn command() -> Command {
         )
         .subcommand(
             Command::new("rollback")
-                .about("Make an old version the newest again, and wait until all nodes use it")
+                .about("Make an old version the newest again; for prometheus.yml, wait until all nodes use it")
                 .arg(name())
                 .arg(number("to", "Version to roll back to. Version 0 of drop.yml drops nothing.").required(true))
                 .arg(expected())

@@ -97,6 +97,26 @@ def test_the_first_drop_can_be_rolled_back_and_a_rollback_shows_what_it_drops(gr
     assert run(*rollback, "--to=1").stderr.splitlines()[1].split() == ["anonymous", "1", "0", "1", "1"]
 
 
+def test_otlp_samples_are_dropped_by_their_translated_names(group, pharos):
+    server = group.pharos(pharos, ADMIN, ONE_PARTITION).ready()
+
+    def export(at, value):
+        points = [{"timeUnixNano": str(at * 10**6), "asDouble": value, "attributes": [{"key": "status.code", "value": {"stringValue": code}}]} for code in ["200", "500"]]
+        metrics = [{"name": name, "gauge": {"dataPoints": points}} for name in ["app.unwanted", "app.http"]]
+        body = json.dumps({"resourceMetrics": [{"scopeMetrics": [{"metrics": metrics}]}]}).encode()
+        assert server.ask("POST", "/api/v1/otlp/v1/metrics", body, {"Content-Type": "application/json"}) == (200, b"{}")
+
+    at = now()
+    export(at - 1000, 1)
+    document = """drop: [{tenant: anonymous, metrics: [app_unwanted]}, {tenant: anonymous, match: 'app_http{status_code="500"}'}]"""
+    assert push(pharos, server, document).returncode == 0
+    eventually("the rules apply", lambda: b"drop.yml" in server.ask("GET", "/api/v1/query?query=app_unwanted")[1], 10)
+    export(at, 2)
+    newest = {(it["metric"]["__name__"], it["metric"]["status_code"]): it["value"][1] for it in query(server, '{__name__=~"app_.*"}', at)}
+    assert newest == {("app_http", "200"): "2", ("app_http", "500"): "1", ("app_unwanted", "200"): "1", ("app_unwanted", "500"): "1"}
+    assert metric(server, "pharos_remote_write_dropped_samples_total") == 3
+
+
 def test_senders_see_no_failure_if_everything_is_dropped(group, pharos):
     server = group.pharos(pharos, ADMIN).ready()
     push_document(server, "drop.yml", """drop: [{tenant: anonymous, match: '{__name__=~".+"}'}]""")

@@ -7,8 +7,8 @@ cd "$(dirname "$0")/../.."
 . tests/skip.sh
 
 python="${PYTHON:-python3}"
-"$python" -c 'import cramjam, pytest, xdist' 2>/dev/null ||
-	skip tests/regressions "$python lacks one of the packages cramjam, pytest and pytest-xdist, which make peers installs"
+"$python" -c 'import adbc_driver_flightsql, cramjam, pyarrow, pytest, xdist' 2>/dev/null ||
+	skip tests/regressions "$python lacks one of the packages adbc-driver-flightsql, cramjam, pyarrow, pytest and pytest-xdist, which make peers installs"
 
 ignored=()
 # ignore_without PROGRAM FILE

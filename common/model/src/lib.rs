@@ -24,6 +24,7 @@ pub mod time;
 pub mod backoff;
 pub mod clock;
 pub mod feature;
+pub mod grouped;
 pub mod layout;
 pub mod metrics;
 pub mod node_id;
@@ -40,6 +41,7 @@ pub mod text;
 
 pub use clock::Clock;
 pub use feature::Feature;
+pub use grouped::Grouped;
 pub use histogram::{CounterResetHint, FloatHistogram};
 pub use labels::{Label, LabelSet, LabelSetBuilder, LabelsError};
 pub use layout::{Layout, SeriesFilter, SpreadTarget};

@@ -1,6 +1,7 @@
 //! Groups the rows of files and the series of the head by their labels.
 
 use hashbrown::HashTable;
+use pharos_model::Grouped;
 
 use super::files::{ROWS_PER_CHECK, SelectedFile};
 use crate::head::HeadSelection;
@@ -10,49 +11,27 @@ use crate::read::{CancelCheck, Projection, ReadError};
 pub(super) const HEAD: u32 = u32::MAX;
 
 /// Sources grouped by series.
-#[derive(Debug)]
-pub(super) struct SeriesSources {
-    pub(super) sources: Vec<Source>,
-    /// The end offset of each series in `sources`.
-    pub(super) ends: Vec<u32>,
-}
+pub(super) type SeriesSources = Grouped<Source>;
 
-impl SeriesSources {
-    /// Groups the series of the head and the `rows` of each file.
-    pub(super) fn group(
-        head: Option<&HeadSelection>,
-        files: &[SelectedFile],
-        rows: Vec<Vec<u32>>,
-        caller: &CancelCheck,
-    ) -> Result<Self, ReadError> {
-        let head_len = head.map_or(0, HeadSelection::len) as u32;
-        let of_files: Vec<_> = (0..).zip(rows).filter(|(_, rows)| !rows.is_empty()).collect();
-        // A file has each series once.
-        if let (&[(origin, ref rows)], 0) = (&of_files[..], head_len) {
-            let sources = rows.iter().map(|&row| Source { origin, row }).collect();
-            return Ok(Self { sources, ends: (1..=rows.len() as u32).collect() });
-        }
-        let mut grouper = SeriesGrouper { head, files, ..SeriesGrouper::default() };
-        for (origin, rows) in of_files {
-            grouper.add_all(origin, rows.into_iter(), caller)?;
-        }
-        grouper.add_all(HEAD, 0..head_len, caller)?;
-        Ok(grouper.finish())
+/// Groups the series of the head and the `rows` of each file.
+pub(super) fn group_sources(
+    head: Option<&HeadSelection>,
+    files: &[SelectedFile],
+    rows: Vec<Vec<u32>>,
+    caller: &CancelCheck,
+) -> Result<SeriesSources, ReadError> {
+    let head_len = head.map_or(0, HeadSelection::len) as u32;
+    let of_files: Vec<_> = (0..).zip(rows).filter(|(_, rows)| !rows.is_empty()).collect();
+    // A file has each series once.
+    if let (&[(origin, ref rows)], 0) = (&of_files[..], head_len) {
+        return Ok(Grouped::singletons(rows.iter().map(|&row| Source { origin, row }).collect()));
     }
-
-    pub(super) fn of(&self, series: usize) -> &[Source] {
-        let start = if series == 0 { 0 } else { self.ends[series - 1] };
-        &self.sources[start as usize..self.ends[series] as usize]
+    let mut grouper = SeriesGrouper { head, files, ..SeriesGrouper::default() };
+    for (origin, rows) in of_files {
+        grouper.add_all(origin, rows.into_iter(), caller)?;
     }
-
-    pub(super) fn retain(&self, keep: impl Fn(&[Source]) -> bool) -> Self {
-        let mut kept = Self { sources: Vec::new(), ends: Vec::new() };
-        for of_series in (0..self.ends.len()).map(|series| self.of(series)).filter(|sources| keep(sources)) {
-            kept.sources.extend_from_slice(of_series);
-            kept.ends.push(kept.sources.len() as u32);
-        }
-        kept
-    }
+    grouper.add_all(HEAD, 0..head_len, caller)?;
+    Ok(Grouped::new(&grouper.members, grouper.series.len()))
 }
 
 /// A row in one file, identified by the file's position in the list, or a series in the head.
@@ -71,7 +50,7 @@ struct SeriesGrouper<'a> {
     /// The first source and the hash of each series.
     series: Vec<(Source, u64)>,
     /// Every source with its series number, in insertion order.
-    members: Vec<(u32, Source)>,
+    members: Vec<(usize, Source)>,
     bytes: Vec<u8>,
     other: Vec<u8>,
 }
@@ -105,26 +84,7 @@ impl SeriesGrouper<'_> {
             table.insert_unique(hash, number, |known| series[*known as usize].1);
             number
         });
-        self.members.push((number, source));
-    }
-
-    fn finish(self) -> SeriesSources {
-        let mut ends = vec![0_u32; self.series.len()];
-        self.members.iter().for_each(|(number, _)| ends[*number as usize] += 1);
-        let mut total = 0;
-        let mut next: Vec<u32> = Vec::with_capacity(ends.len());
-        for end in &mut ends {
-            next.push(total);
-            total += *end;
-            *end = total;
-        }
-        let mut sources = vec![Source { origin: HEAD, row: 0 }; self.members.len()];
-        for (number, source) in self.members {
-            let position = &mut next[number as usize];
-            sources[*position as usize] = source;
-            *position += 1;
-        }
-        SeriesSources { sources, ends }
+        self.members.push((number as usize, source));
     }
 }
 

@@ -1,6 +1,6 @@
 //! Grouping of the rows of both sides by match group, and the steps at which matching takes place.
 
-use pharos_model::LabelSet;
+use pharos_model::{Grouped, LabelSet};
 use pharos_promql::ast::Cardinality;
 
 use crate::batch::{RowBuffer, RowId};
@@ -16,37 +16,11 @@ pub(super) struct Group<'a> {
     pub one: &'a [RowId],
 }
 
-/// The rows of one side, ordered by their match groups.
-struct GroupedRows {
-    rows: Vec<RowId>,
-    /// The start of each group in `rows`, and then the end of the last.
-    starts: Vec<usize>,
-}
-
-impl GroupedRows {
-    /// Takes each row with the number of its group, and keeps their order within a group.
-    fn new(members: &[(usize, RowId)], groups: usize) -> Self {
-        let mut starts = vec![0; groups + 1];
-        members.iter().for_each(|(group, _)| starts[*group] += 1);
-        (0..groups).for_each(|group| starts[group + 1] += starts[group]);
-        let mut rows: Vec<RowId> = members.iter().map(|(_, row)| *row).collect();
-        for (group, row) in members.iter().rev() {
-            starts[*group] -= 1;
-            rows[starts[*group]] = *row;
-        }
-        Self { rows, starts }
-    }
-
-    fn groups(&self) -> impl Iterator<Item = &[RowId]> {
-        self.starts.windows(2).map(|bounds| &self.rows[bounds[0]..bounds[1]])
-    }
-}
-
 pub(super) struct Sides<'a> {
     pub many: &'a RowBuffer,
     pub one: &'a RowBuffer,
-    many_groups: GroupedRows,
-    one_groups: GroupedRows,
+    many_groups: Grouped<RowId>,
+    one_groups: Grouped<RowId>,
     /// The steps at which matching takes place. At a step where one side is empty, nothing is computed and no error is
     /// raised, unless a fill value is set.
     active: Vec<u64>,
@@ -66,7 +40,7 @@ impl<'a> Sides<'a> {
         // Without a fill value, a row that has no partner yields nothing.
         let filled = matching.fill_left.is_some() || matching.fill_right.is_some();
         let sides = [members(one, true), members(many, filled)];
-        let [one_groups, many_groups] = sides.map(|members| GroupedRows::new(&members, keys.len()));
+        let [one_groups, many_groups] = sides.map(|members| Grouped::new(&members, keys.len()));
         let (many_any, one_any) = (any(many, words), any(one, words));
         let join = |a: u64, b: u64| if filled { a | b } else { a & b };
         let active = many_any.iter().zip(&one_any).map(|(a, b)| join(*a, *b)).collect();

@@ -18,7 +18,7 @@ use crate::read::{Aggregate, CancelCheck, Downsampling, Estimate, Projection, Re
 use crate::select::batch::HeadSeries;
 use crate::select::files::{OpenedFiles, SelectedFile, record_unreadable};
 use crate::select::rows::rows_of;
-use crate::select::series_sources::{SeriesSources, Source, fill_label_bytes};
+use crate::select::series_sources::{SeriesSources, Source, fill_label_bytes, group_sources};
 use crate::select::{ResolutionRead, SeriesBatch};
 
 /// Target number of samples per batch, estimated before reading. This is 1 MiB when decoded.
@@ -136,8 +136,7 @@ impl Selection {
     ) -> Result<Self, ReadError> {
         // Each series appears once in a head, so there is nothing to group without rows from files.
         let needs_sources = head.is_none() || rows.iter().any(|rows| !rows.is_empty());
-        let series_sources =
-            needs_sources.then(|| SeriesSources::group(head.as_ref(), &files, rows, caller)).transpose()?;
+        let series_sources = needs_sources.then(|| group_sources(head.as_ref(), &files, rows, caller)).transpose()?;
         // The head needs its buckets, because its first histogram is compared with the last one of a file.
         let head = head.map(|head| if series_sources.is_some() { head.with_buckets() } else { head });
         let readers = files
@@ -150,7 +149,7 @@ impl Selection {
                 )
             })
             .collect();
-        let is_small = |of: &SeriesSources| of.ends.len() <= CACHED_SERIES_MAX && files.len() <= OPEN_FILES_MAX;
+        let is_small = |of: &SeriesSources| of.group_count() <= CACHED_SERIES_MAX && files.len() <= OPEN_FILES_MAX;
         let (bucket, cache) = origin.stores();
         let bucket = bucket.clone();
         let page_cache = cache.pages().filter(|_| series_sources.as_ref().is_some_and(is_small)).cloned();
@@ -179,7 +178,7 @@ impl Selection {
     /// deleted, or that has a gap there, is counted but does not appear in a batch.
     pub fn series_count(&self) -> usize {
         match (&self.series_sources, &self.head) {
-            (Some(series_sources), _) => series_sources.ends.len(),
+            (Some(series_sources), _) => series_sources.group_count(),
             (None, head) => head.as_ref().map_or(0, |head| head.len()),
         }
     }
@@ -187,7 +186,7 @@ impl Selection {
     /// Estimates the cost of reading the selection, from the indexes of the files and a sample of the head's series.
     pub fn estimate(&self) -> Estimate {
         let of_head = self.head.as_ref().map_or_else(Estimate::default, |head| head.estimate());
-        let sources = self.series_sources.iter().flat_map(|series_sources| &series_sources.sources);
+        let sources = self.series_sources.iter().flat_map(SeriesSources::items);
         let of_files = sources.filter_map(|source| {
             let index = self.files.get(source.origin as usize)?.file.index();
             Some(index.estimate(source.row, self.range))
@@ -199,13 +198,10 @@ impl Selection {
 
     /// Returns the current memory usage in bytes, excluding batches that were already returned.
     pub fn memory_bytes(&self) -> usize {
-        let of_places = |series_sources: &SeriesSources| {
-            series_sources.sources.len() * size_of::<Source>() + series_sources.ends.len() * 4
-        };
         let indexes = self.files.iter().map(|selected| selected.file.memory_bytes());
         let pages = self.readers.lock().iter().map(RowReader::memory_bytes).sum::<usize>();
         let of_head = self.head.as_ref().map_or(0, |head| head.memory_bytes());
-        of_head + self.series_sources.as_ref().map_or(0, of_places) + indexes.sum::<usize>() + pages
+        of_head + self.series_sources.as_ref().map_or(0, SeriesSources::bytes) + indexes.sum::<usize>() + pages
     }
 
     /// Returns the resolution of the files that this selection reads.
@@ -240,7 +236,7 @@ impl Selection {
                 (0..self.next_series).map(|series| labels(self, series_sources.of(series)[0])).collect();
             // A selection without files has no per-series sources, so the returned series cannot be skipped.
             let left = again.series_sources.take().ok_or(error)?;
-            again.series_sources = Some(left.retain(|sources| !done.contains(&labels(&again, sources[0]))));
+            again.series_sources = Some(left.filtered(|sources| !done.contains(&labels(&again, sources[0]))));
         }
         again.fetched_bytes = self.fetched_bytes().into();
         *self = again;

@@ -162,11 +162,7 @@ impl SeriesSource for MemorySource {
         partition::of_matchers(&TenantId::anonymous(), &request.matchers, count)
     }
 
-    async fn select(&self, units: &[ReadUnit], request: &SelectRequest) -> Result<Vec<Box<dyn Selection>>, ReadError> {
-        self.select_projected(units, request, Projection::ALL).await
-    }
-
-    async fn select_projected(
+    async fn select(
         &self,
         units: &[ReadUnit],
         request: &SelectRequest,

@@ -139,16 +139,14 @@ pub trait SeriesSource: fmt::Debug + Send + Sync {
     }
     /// Returns one selection for each unit in a prefix of `units`, in order. It returns at least one
     /// selection, and no more than should be held at a time.
-    async fn select(&self, units: &[ReadUnit], request: &SelectRequest) -> Result<Vec<Box<dyn Selection>>, ReadError>;
-    /// Selects like [`Self::select`], for a caller that needs only some labels and does not tell series apart by them.
-    async fn select_projected(
+    ///
+    /// A source may leave out the labels that `projection` lacks, so the caller must not tell series apart by them.
+    async fn select(
         &self,
         units: &[ReadUnit],
         request: &SelectRequest,
-        _projection: Projection,
-    ) -> Result<Vec<Box<dyn Selection>>, ReadError> {
-        self.select(units, request).await
-    }
+        projection: Projection,
+    ) -> Result<Vec<Box<dyn Selection>>, ReadError>;
     /// Starts tracking changes to the given samples, and returns the changes since `since`, the revision from an
     /// earlier call. Any later change is either visible to selections made after this call or reported by the next
     /// call.
@@ -242,7 +240,7 @@ pub async fn estimate(
 ) -> Result<Estimate, ReadError> {
     let (mut sum, mut left) = (Estimate::default(), units);
     while !left.is_empty() {
-        let selections = source.select(left, request).await?;
+        let selections = source.select(left, request, Projection::ALL).await?;
         for more in selections.iter().map(|selection| selection.estimate()) {
             sum.series = sum.series.saturating_add(more.series);
             sum.samples = sum.samples.saturating_add(more.samples);

@@ -27,7 +27,7 @@ use crate::annotation::INCOMPLETE;
 use crate::error::{QueryError, fail};
 use crate::exec::QueryContext;
 use crate::functions::function_annotation::rfc3339;
-use crate::source::{ReadUnit, SampleColumns, SelectRequest, Selection, SeriesSamples};
+use crate::source::{Projection, ReadUnit, SampleColumns, SelectRequest, Selection, SeriesSamples};
 use crate::wire::wire_struct;
 
 pub(crate) type ChunkStream = BoxStream<'static, Result<Chunk>>;
@@ -87,7 +87,7 @@ impl TableScan {
         let summaries = self.buckets.map(|buckets| Summaries::new(buckets, memory.new_empty()));
         let mut reader = Reader { scan: self, query, summaries, out };
         while !units.is_empty() {
-            let selections = query.source.select(units, &request).await.map_err(fail)?;
+            let selections = query.source.select(units, &request, Projection::ALL).await.map_err(fail)?;
             units = &units[selections.len()..];
             let waiting = memory.new_empty();
             waiting.try_grow(selections.iter().map(|selection| selection.memory_bytes()).sum())?;

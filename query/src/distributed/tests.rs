@@ -40,7 +40,8 @@ use crate::plan::{Op, Plan, Query, passes};
 use crate::read_unit::tests::unit;
 use crate::session::Session;
 use crate::source::{
-    ChangesSince, Estimate, ReadError, ReadUnit, Revision, SelectRequest, Selection, SeriesSource, TrackedRange,
+    ChangesSince, Estimate, Projection, ReadError, ReadUnit, Revision, SelectRequest, Selection, SeriesSource,
+    TrackedRange,
 };
 use crate::testing::Cluster;
 use crate::testing::blocking_source::gated;
@@ -420,7 +421,12 @@ impl SeriesSource for Endless {
         self.inner.partition_of(era, request)
     }
 
-    async fn select(&self, units: &[ReadUnit], request: &SelectRequest) -> Result<Vec<Box<dyn Selection>>, ReadError> {
+    async fn select(
+        &self,
+        units: &[ReadUnit],
+        request: &SelectRequest,
+        _: Projection,
+    ) -> Result<Vec<Box<dyn Selection>>, ReadError> {
         let selection = |_: &ReadUnit| {
             self.alive.fetch_add(1, Ordering::SeqCst);
             let (alive, handed_out) = (Arc::clone(&self.alive), Arc::clone(&self.handed_out));
@@ -451,7 +457,7 @@ impl Selection for EndlessSelection {
 
     async fn next_batch(&mut self) -> Result<Option<Box<dyn crate::source::SeriesBatch>>, ReadError> {
         self.handed_out.fetch_add(1, Ordering::SeqCst);
-        self.inner.select(&[unit(0)], &self.request).await?[0].next_batch().await
+        self.inner.select(&[unit(0)], &self.request, Projection::ALL).await?[0].next_batch().await
     }
 }
 
@@ -589,7 +595,12 @@ impl SeriesSource for Broken {
         None
     }
 
-    async fn select(&self, _: &[ReadUnit], _: &SelectRequest) -> Result<Vec<Box<dyn Selection>>, ReadError> {
+    async fn select(
+        &self,
+        _: &[ReadUnit],
+        _: &SelectRequest,
+        _: Projection,
+    ) -> Result<Vec<Box<dyn Selection>>, ReadError> {
         Err(ReadError::DataFile { file: "f".into(), reason: "checksum".into() })
     }
 

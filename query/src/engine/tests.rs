@@ -17,7 +17,8 @@ use super::*;
 use crate::exec::{Limits, QueryContext};
 use crate::memory_source::MemorySource;
 use crate::source::{
-    ChangesSince, Estimate, ReadError, ReadUnit, Revision, SelectRequest, Selection, SeriesBatch, TrackedRange,
+    ChangesSince, Estimate, Projection, ReadError, ReadUnit, Revision, SelectRequest, Selection, SeriesBatch,
+    TrackedRange,
 };
 use crate::value::{Point, Series, Value};
 
@@ -232,8 +233,13 @@ impl SeriesSource for Counting {
         self.inner.partition_of(era, request)
     }
 
-    async fn select(&self, units: &[ReadUnit], request: &SelectRequest) -> Result<Vec<Box<dyn Selection>>, ReadError> {
-        let selections = self.inner.select(units, request).await?.into_iter();
+    async fn select(
+        &self,
+        units: &[ReadUnit],
+        request: &SelectRequest,
+        projection: Projection,
+    ) -> Result<Vec<Box<dyn Selection>>, ReadError> {
+        let selections = self.inner.select(units, request, projection).await?.into_iter();
         let counting =
             |selection| Box::new(CountingSelection(selection, Arc::clone(&self.batches))) as Box<dyn Selection>;
         Ok(selections.map(counting).collect())
@@ -333,11 +339,16 @@ impl SeriesSource for Waiting {
         None
     }
 
-    async fn select(&self, units: &[ReadUnit], request: &SelectRequest) -> Result<Vec<Box<dyn Selection>>, ReadError> {
+    async fn select(
+        &self,
+        units: &[ReadUnit],
+        request: &SelectRequest,
+        projection: Projection,
+    ) -> Result<Vec<Box<dyn Selection>>, ReadError> {
         self.selecting.fetch_add(1, Ordering::SeqCst);
         let _under_way = Selecting(Arc::clone(&self.selecting));
         self.go.notified().await;
-        self.inner.select(units, request).await
+        self.inner.select(units, request, projection).await
     }
 
     async fn track_changes(&self, tracked: &TrackedRange, since: Option<&Revision>) -> Result<ChangesSince, ReadError> {
@@ -376,9 +387,14 @@ impl SeriesSource for Slow {
         None
     }
 
-    async fn select(&self, units: &[ReadUnit], request: &SelectRequest) -> Result<Vec<Box<dyn Selection>>, ReadError> {
+    async fn select(
+        &self,
+        units: &[ReadUnit],
+        request: &SelectRequest,
+        projection: Projection,
+    ) -> Result<Vec<Box<dyn Selection>>, ReadError> {
         self.1.advance(Duration::from_secs(61));
-        self.0.select(units, request).await
+        self.0.select(units, request, projection).await
     }
 
     async fn track_changes(&self, tracked: &TrackedRange, since: Option<&Revision>) -> Result<ChangesSince, ReadError> {

@@ -68,7 +68,7 @@ pub(super) fn selections(
                 source.refresh_layouts().await.map_err(fail)?;
             }
             let mut selections =
-                read.waiting(&*clock, source.select_projected(&left, &request, projection)).await.map_err(fail)?;
+                read.waiting(&*clock, source.select(&left, &request, projection)).await.map_err(fail)?;
             // Selecting has brought this worker's layouts up to date. The coordinator did not wait for its own.
             if planned_epoch.is_some_and(|planned| planned < source.layout_epoch()) {
                 return Err(fail(QueryError::OutdatedLayout { worker: None }));
@@ -80,8 +80,7 @@ pub(super) fn selections(
             if is_instant && let Some(wider) = with_neighbors(&request, resolution) {
                 let units = &left[..selections.len()];
                 selections.clear();
-                selections =
-                    read.waiting(&*clock, source.select_projected(units, &wider, projection)).await.map_err(fail)?;
+                selections = read.waiting(&*clock, source.select(units, &wider, projection)).await.map_err(fail)?;
             }
             left.drain(..selections.len());
             for lost in selections.iter().flat_map(|selection| selection.lost()) {

@@ -8,8 +8,8 @@ use hashbrown::HashMap;
 use pharos_model::{CounterResetHint, FloatHistogram, LabelSet, PartitionId, TimestampMs};
 
 use super::{
-    ChangesSince, InMemorySelection, InMemorySeries, ReadError, ReadUnit, RemoteSelector, Revision, SampleColumns,
-    SelectRequest, Selection, SeriesSource, TrackedRange,
+    ChangesSince, InMemorySelection, InMemorySeries, Projection, ReadError, ReadUnit, RemoteSelector, Revision,
+    SampleColumns, SelectRequest, Selection, SeriesSource, TrackedRange,
 };
 use crate::value::{Point, Series};
 
@@ -42,7 +42,12 @@ impl SeriesSource for GatheredSource {
         None
     }
 
-    async fn select(&self, _: &[ReadUnit], request: &SelectRequest) -> Result<Vec<Box<dyn Selection>>, ReadError> {
+    async fn select(
+        &self,
+        _: &[ReadUnit],
+        request: &SelectRequest,
+        _: Projection,
+    ) -> Result<Vec<Box<dyn Selection>>, ReadError> {
         let unknown = || ReadError::Stopped("a selector was not gathered before the query ran".into());
         let series = self.find(request).ok_or_else(unknown)?.clone();
         Ok(vec![Box::new(InMemorySelection::new(series, request.clone()))])

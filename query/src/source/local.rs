@@ -149,11 +149,7 @@ impl SeriesSource for Local {
         PartitionReader::series_bound(&readers, request)
     }
 
-    async fn select(&self, units: &[ReadUnit], request: &SelectRequest) -> Result<Vec<Box<dyn Selection>>, ReadError> {
-        self.select_projected(units, request, Projection::ALL).await
-    }
-
-    async fn select_projected(
+    async fn select(
         &self,
         units: &[ReadUnit],
         request: &SelectRequest,

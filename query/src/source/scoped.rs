@@ -63,7 +63,7 @@ impl ScopedSource {
         }
         let own: Vec<_> = units.iter().filter(|unit| may_match.contains(**unit)).map(|unit| unit.partition()).collect();
         source.catch_up(&request.tenant, &own).await?;
-        let selection = source.select(&units[..1], request).await?.pop();
+        let selection = source.select(&units[..1], request, Projection::ALL).await?.pop();
         Ok(selection.map(|selection| (request.tenant.clone(), selection)))
     }
 }
@@ -119,11 +119,7 @@ impl SeriesSource for ScopedSource {
         requests.iter().map(|(at, request)| self.sources[*at].series_bound(request)).sum()
     }
 
-    async fn select(&self, units: &[ReadUnit], request: &SelectRequest) -> Result<Vec<Box<dyn Selection>>, ReadError> {
-        self.select_projected(units, request, Projection::ALL).await
-    }
-
-    async fn select_projected(
+    async fn select(
         &self,
         units: &[ReadUnit],
         request: &SelectRequest,
@@ -131,7 +127,7 @@ impl SeriesSource for ScopedSource {
     ) -> Result<Vec<Box<dyn Selection>>, ReadError> {
         let requests = scoped_requests(&self.scope, request);
         if let ([source], [(_, only)]) = (self.sources.as_slice(), requests.as_slice()) {
-            return source.select_projected(units, only, projection).await;
+            return source.select(units, only, projection).await;
         }
         // One partition at a time, because storage bounds the memory of only one tenant's selections.
         let mut parts = Vec::new();

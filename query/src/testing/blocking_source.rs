@@ -8,8 +8,8 @@ use parking_lot::Mutex;
 use pharos_model::PartitionId;
 
 use crate::source::{
-    ChangesSince, Estimate, ReadError, ReadUnit, Revision, SampleColumns, SelectRequest, Selection, SeriesBatch,
-    SeriesSamples, SeriesSource, TrackedRange,
+    ChangesSince, Estimate, Projection, ReadError, ReadUnit, Revision, SampleColumns, SelectRequest, Selection,
+    SeriesBatch, SeriesSamples, SeriesSource, TrackedRange,
 };
 
 /// Number of series in the only batch of the only partition.
@@ -58,7 +58,12 @@ impl SeriesSource for GatedSource {
         None
     }
 
-    async fn select(&self, units: &[ReadUnit], _request: &SelectRequest) -> Result<Vec<Box<dyn Selection>>, ReadError> {
+    async fn select(
+        &self,
+        units: &[ReadUnit],
+        _request: &SelectRequest,
+        _: Projection,
+    ) -> Result<Vec<Box<dyn Selection>>, ReadError> {
         let selection = |_: &ReadUnit| Box::new(GatedSelection(self.batch.lock().take())) as Box<dyn Selection>;
         Ok(units.iter().map(selection).collect())
     }

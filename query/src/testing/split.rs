@@ -9,8 +9,8 @@ use pharos_model::{PartitionId, TimestampMs};
 use super::random;
 use crate::memory_source::MemorySource;
 use crate::source::{
-    ChangesSince, Estimate, ReadError, ReadUnit, Revision, SampleColumns, SelectRequest, Selection, SeriesBatch,
-    SeriesSamples, SeriesSource, TrackedRange,
+    ChangesSince, Estimate, Projection, ReadError, ReadUnit, Revision, SampleColumns, SelectRequest, Selection,
+    SeriesBatch, SeriesSamples, SeriesSource, TrackedRange,
 };
 
 /// Maximum time, in half minutes since the epoch, of the split between the simulated data files and the head.
@@ -47,12 +47,17 @@ impl SeriesSource for SplitSource {
         self.memory.partition_of(era, request)
     }
 
-    async fn select(&self, units: &[ReadUnit], request: &SelectRequest) -> Result<Vec<Box<dyn Selection>>, ReadError> {
+    async fn select(
+        &self,
+        units: &[ReadUnit],
+        request: &SelectRequest,
+        projection: Projection,
+    ) -> Result<Vec<Box<dyn Selection>>, ReadError> {
         if let Some(foreign) = units.iter().find(|unit| !self.held.contains(&usize::from(unit.partition().0))) {
             return Err(ReadError::Stopped(format!("partition {foreign:?} is not held here")));
         }
         let boundary = self.boundary();
-        let whole = self.memory.select(units, request).await?;
+        let whole = self.memory.select(units, request, projection).await?;
         Ok(whole.into_iter().map(|whole| Box::new(SplitSelection { whole, boundary }) as Box<dyn Selection>).collect())
     }
 

@@ -29,7 +29,8 @@ use tempfile::TempDir;
 
 use crate::memory_source::MemorySource;
 use crate::source::{
-    AllPartitions, Local, ReadError, Readers, SampleColumns, SelectRequest, SeriesSamples, SeriesSource, UnitSet,
+    AllPartitions, Local, Projection, ReadError, Readers, SampleColumns, SelectRequest, SeriesSamples, SeriesSource,
+    UnitSet,
 };
 
 /// Most scripts have a sample every 30 or 60 s, so each block holds a few samples and the head holds the newest.
@@ -153,7 +154,7 @@ async fn route(
     let (layouts, units) =
         (schedule.clone().of_wide_tenant(&tenant), Vec::from_iter(UnitSet::all(0, memory.partitions())));
     let (mut records, mut scratch) = (BTreeMap::new(), SampleColumns::default());
-    for mut selection in memory.select(&units, &all).await? {
+    for mut selection in memory.select(&units, &all, Projection::ALL).await? {
         while let Some(batch) = selection.next_batch().await? {
             for i in 0..batch.len() {
                 let labels = LabelSet::from_canonical(batch.label_bytes(i)).expect("labels of the source");

@@ -19,7 +19,7 @@ use pharos_model::vector::Point;
 use pharos_model::{Clock as _, FloatHistogram, LabelSet, Supervisor, TenantId, TimeRange, TimestampMs};
 use pharos_promql::series::{SequenceValue, SeriesDescription};
 use pharos_promql::{ParserOptions, parse_series_description};
-use pharos_query::source::{SampleColumns, SelectRequest, UnitSet};
+use pharos_query::source::{Projection, SampleColumns, SelectRequest, UnitSet};
 use pharos_query::{Engine, EngineOptions};
 use pharos_replica::host::RealHost;
 use pharos_rules::check::{UnknownKeys, read_groups};
@@ -209,7 +209,7 @@ impl Bench {
         };
         let (mut all, mut scratch) = (Samples::new(), SampleColumns::default());
         for unit in UnitSet::all(0, self.node.source().partitions()) {
-            for mut selection in self.node.source().select(&[unit], &request).await.unwrap() {
+            for mut selection in self.node.source().select(&[unit], &request, Projection::ALL).await.unwrap() {
                 while let Some(batch) = selection.next_batch().await.unwrap() {
                     for at in 0..batch.len() {
                         let labels = LabelSet::from_canonical(batch.label_bytes(at)).unwrap();

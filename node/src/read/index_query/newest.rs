@@ -6,7 +6,7 @@ use pharos_memory::Account;
 use pharos_model::sample::is_stale;
 use pharos_model::{FloatHistogram, LabelSet, TimestampMs};
 use pharos_query::QueryError;
-use pharos_query::source::{Local, ReadUnit, SeriesSamples, SeriesSource, UnitSet, partitions_of};
+use pharos_query::source::{Local, Projection, ReadUnit, SeriesSamples, SeriesSource, UnitSet, partitions_of};
 use pharos_storage::select::{PartitionReader, SampleColumns, SelectRequest};
 
 use super::labels_bytes;
@@ -79,7 +79,7 @@ async fn of_units(
     let mut scratch = SampleColumns::default();
     // The selections of all partitions may be too large to hold at once.
     while !left.is_empty() {
-        let selections = source.select(left, select).await?;
+        let selections = source.select(left, select, Projection::ALL).await?;
         left = &left[selections.len()..];
         for mut selection in selections {
             while let Some(batch) = selection.next_batch().await? {

@@ -35,9 +35,14 @@ impl SeriesSource for Lagging {
         self.refresh_layouts().await
     }
 
-    async fn select(&self, units: &[ReadUnit], request: &SelectRequest) -> Result<Vec<Box<dyn Selection>>, ReadError> {
+    async fn select(
+        &self,
+        units: &[ReadUnit],
+        request: &SelectRequest,
+        projection: Projection,
+    ) -> Result<Vec<Box<dyn Selection>>, ReadError> {
         self.refresh_layouts().await?;
-        self.inner.select(units, request).await
+        self.inner.select(units, request, projection).await
     }
 
     async fn track_changes(&self, tracked: &TrackedRange, since: Option<&Revision>) -> Result<ChangesSince, ReadError> {

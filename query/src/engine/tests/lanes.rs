@@ -3,7 +3,7 @@
 use std::sync::Condvar;
 
 use super::*;
-use crate::source::{SampleColumns, SeriesSamples};
+use crate::source::{Projection, SampleColumns, SeriesSamples};
 
 /// Returns one partition with enough series to be read on several threads. The sum of the values depends on their
 /// order.
@@ -79,7 +79,12 @@ impl SeriesSource for Rendezvous {
         None
     }
 
-    async fn select(&self, units: &[ReadUnit], _request: &SelectRequest) -> Result<Vec<Box<dyn Selection>>, ReadError> {
+    async fn select(
+        &self,
+        units: &[ReadUnit],
+        _request: &SelectRequest,
+        _: Projection,
+    ) -> Result<Vec<Box<dyn Selection>>, ReadError> {
         let (state, series_count) = (&self.state, self.series_count);
         let selection = |_: &ReadUnit| {
             let selection = MeetingSelection { state: Arc::clone(state), series_count, batches: 2 };

@@ -59,17 +59,13 @@ impl SeriesSource for Stored {
         layout.of_matchers(&request.tenant, &request.matchers)
     }
 
-    async fn select(&self, units: &[ReadUnit], request: &SelectRequest) -> Result<Vec<Box<dyn Selection>>, ReadError> {
-        self.select_projected(units, request, Projection::ALL).await
-    }
-
-    async fn select_projected(
+    async fn select(
         &self,
         units: &[ReadUnit],
         request: &SelectRequest,
         projection: Projection,
     ) -> Result<Vec<Box<dyn Selection>>, ReadError> {
-        self.source().await?.select_projected(units, request, projection).await
+        self.source().await?.select(units, request, projection).await
     }
 
     async fn track_changes(&self, tracked: &TrackedRange, since: Option<&Revision>) -> Result<ChangesSince, ReadError> {

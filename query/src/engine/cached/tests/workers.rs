@@ -10,7 +10,7 @@ use crate::distributed::{
     Channels, FixedPlacement, InProcess, Placement, PlacementSnapshot, Worker, WorkerChannel, WorkerId,
 };
 use crate::source::{
-    ChangesSince, ReadError, ReadUnit, Revision, SelectRequest, Selection, SeriesSource, TrackedRange,
+    ChangesSince, Projection, ReadError, ReadUnit, Revision, SelectRequest, Selection, SeriesSource, TrackedRange,
 };
 use crate::testing::Cluster;
 
@@ -205,7 +205,12 @@ impl SeriesSource for Lacking {
         self.source.partition_of(era, request)
     }
 
-    async fn select(&self, _: &[ReadUnit], _: &SelectRequest) -> Result<Vec<Box<dyn Selection>>, ReadError> {
+    async fn select(
+        &self,
+        _: &[ReadUnit],
+        _: &SelectRequest,
+        _: Projection,
+    ) -> Result<Vec<Box<dyn Selection>>, ReadError> {
         Err(self.error.clone())
     }
 

@@ -51,7 +51,7 @@ use crate::read::active_queries;
 use crate::read::lookup::LookupGate;
 use crate::read::query_log::QueryLogs;
 use crate::start_error::StartError;
-use crate::usage::{Reads, Recorder};
+use crate::usage::Reads;
 use crate::views::ClusterViews;
 use crate::write::otlp;
 use crate::write::scrape_threads::ScrapeThreads;
@@ -123,7 +123,7 @@ async fn start_parts(
     shares.publish(&registry)?;
     let budget = MemoryBudget::new(shares.queries);
     registry.register(Box::new(budget.metrics().clone()))?;
-    let lookups = LookupGate::new(flags.query_concurrency_max, &registry)?;
+    let lookups = Arc::new(LookupGate::new(&flags, budget.clone(), &registry)?);
     let context = NodeContext {
         host: Arc::new(RealHost),
         clock: agreed_clock,
@@ -147,8 +147,7 @@ async fn start_parts(
     node.router().set_stale_series_threshold(config::stale_series_threshold(loaded));
     tenant_limits::apply_new_version(&limits, &documents, node.limits(), node.router(), flags.node.series_limit);
     node.follow_drop_rules();
-    let recorder = flags.query_records_usage.then(|| Recorder::new(&registry)).transpose()?;
-    let reads = Arc::new(Reads { node: node.clone(), recorder });
+    let reads = Arc::new(Reads::new(node.clone(), lookups.clone(), &flags, &registry)?);
 
     let config_dir = flags.config_file.parent().map(PathBuf::from).unwrap_or_default();
     let views = ClusterViews::new(node.clone(), config_dir, scraping::client_context(clock.clone()), &registry)?;
@@ -321,7 +320,7 @@ async fn start_parts(
     kubernetes::start(&app);
     backfill::start(&app, led)?;
     MemoryWatch::start(&app)?;
-    app.start_recording_usage();
+    app.reads.start_recording(&app.tasks);
     Box::pin(readiness::start(&app)).await;
     Ok(app)
 }

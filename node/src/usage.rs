@@ -12,23 +12,42 @@ mod standing_readers;
 mod stored;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use pharos_model::labels::{METRIC_NAME, USAGE_METRIC};
 use pharos_model::{MatchOp, Matcher, ReadScope, TenantScope};
 use pharos_query::engine::{ReadObserver, Reader};
+use prometheus::Registry;
 
-use crate::{App, Node, dropping};
+use crate::flags::ServerFlags;
+use crate::{App, LookupGate, Node, dropping};
 pub use preview::{DropPreview, TenantPreview};
-pub(crate) use recorder::Recorder;
+use recorder::Recorder;
 pub use report::{UsageReport, UsageRequest};
 pub use standing_readers::words;
+pub use stored::Stored;
 
 /// Sees every read of this node.
 #[derive(Debug)]
-pub(crate) struct Reads {
-    pub node: Arc<Node>,
+pub struct Reads {
+    node: Arc<Node>,
+    lookups: Arc<LookupGate>,
     /// `None` without `--query.record-usage`.
-    pub recorder: Option<Recorder>,
+    recorder: Option<Recorder>,
+    /// How often reads are stored.
+    interval: Duration,
+}
+
+impl Reads {
+    pub fn new(
+        node: Arc<Node>,
+        lookups: Arc<LookupGate>,
+        flags: &ServerFlags,
+        registry: &Registry,
+    ) -> prometheus::Result<Self> {
+        let recorder = flags.query_records_usage.then(|| Recorder::new(registry)).transpose()?;
+        Ok(Self { node, lookups, recorder, interval: flags.query_usage_interval })
+    }
 }
 
 impl ReadObserver for Reads {

@@ -2,8 +2,9 @@
 //! wait for a slot and are charged to the memory budget, but they have their own queue.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use pharos_memory::{Account, MemoryKind};
+use pharos_memory::{Account, MemoryBudget, MemoryKind};
 use pharos_model::regex::{self, OverBudget};
 use pharos_model::{TenantId, metrics};
 use pharos_query::QueryError;
@@ -16,25 +17,48 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 
 use crate::App;
+use crate::flags::ServerFlags;
 
 /// The number of requests whose regular expressions are compiled at once.
 const PARSERS_MAX: usize = 4;
 
 /// Limits the number of concurrent lookups. Tenants share the limit fairly.
 #[derive(Debug)]
-pub(crate) struct LookupGate {
+pub struct LookupGate {
     turns: RequestGate,
     parsers: Arc<Semaphore>,
+    memory: MemoryBudget,
+    timeout: Duration,
 }
 
 impl LookupGate {
-    pub(crate) fn new(concurrency_max: usize, registry: &Registry) -> Result<Self, prometheus::Error> {
+    pub fn new(flags: &ServerFlags, memory: MemoryBudget, registry: &Registry) -> Result<Self, prometheus::Error> {
         let requests = metrics::gauge(
             registry,
             "pharos_metadata_requests",
             "Series and target metadata requests that are running or queued. Their concurrency limit equals that of queries.",
         )?;
-        Ok(Self { turns: RequestGate::new(concurrency_max, requests), parsers: Arc::new(Semaphore::new(PARSERS_MAX)) })
+        let turns = RequestGate::new(flags.query_concurrency_max, requests);
+        Ok(Self { turns, parsers: Arc::new(Semaphore::new(PARSERS_MAX)), memory, timeout: flags.query_timeout })
+    }
+
+    /// See [`look_up`].
+    pub(crate) async fn run<T, W: Future<Output = Result<T, QueryError>>>(
+        &self,
+        tenant: &TenantId,
+        work: impl Fn(Arc<Account>) -> W,
+    ) -> Result<(T, Arc<Account>), QueryError> {
+        let _counted = self.turns.count();
+        let ends = Instant::now() + self.timeout;
+        let timed_out = |phase| move |_| QueryError::Timeout { phase };
+        let work = &work;
+        let attempt = |memory: Arc<Account>| async move {
+            let _permit = timeout_at(ends, self.turns.enter(tenant)).await.map_err(timed_out(PHASE_QUEUE))?;
+            let found = timeout_at(ends, work(Arc::clone(&memory))).await.map_err(timed_out(PHASE_EVALUATION))??;
+            Ok((found, memory))
+        };
+        let waits = MemoryWaits::new(&self.memory, MemoryKind::Metadata, MEMORY_WAIT_MAX, ends);
+        waits.attempts(attempt).await
     }
 }
 
@@ -45,17 +69,7 @@ pub async fn look_up<T, W: Future<Output = Result<T, QueryError>>>(
     tenant: &TenantId,
     work: impl Fn(Arc<Account>) -> W,
 ) -> Result<(T, Arc<Account>), QueryError> {
-    let _counted = app.lookups.turns.count();
-    let ends = Instant::now() + app.flags.query_timeout;
-    let timed_out = |phase| move |_| QueryError::Timeout { phase };
-    let work = &work;
-    let attempt = |memory: Arc<Account>| async move {
-        let _permit = timeout_at(ends, app.lookups.turns.enter(tenant)).await.map_err(timed_out(PHASE_QUEUE))?;
-        let found = timeout_at(ends, work(Arc::clone(&memory))).await.map_err(timed_out(PHASE_EVALUATION))??;
-        Ok((found, memory))
-    };
-    let waits = MemoryWaits::new(&app.memory, MemoryKind::Metadata, MEMORY_WAIT_MAX, ends);
-    waits.attempts(attempt).await
+    app.lookups.run(tenant, work).await
 }
 
 /// Runs `parse` off the serving threads, with a budget of `bytes_max` for the regular expressions that it compiles.

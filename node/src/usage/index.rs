@@ -10,7 +10,8 @@ use pharos_model::labels::METRIC_NAME;
 use pharos_model::{Feature, LabelSet, Matcher, ReadScope, StringList, TenantId, TimeRange, TimestampMs};
 use pharos_query::QueryError;
 
-use crate::{App, IndexRequest, look_up};
+use super::Reads;
+use crate::IndexRequest;
 
 /// A series is active for this long after its newest sample.
 const ACTIVE_MS: i64 = 20 * 60_000;
@@ -18,21 +19,21 @@ const ACTIVE_MS: i64 = 20 * 60_000;
 /// The series of one tenant that have samples in a range.
 #[derive(Clone, Copy)]
 pub(super) struct Index<'a> {
-    pub app: &'a App,
+    pub reads: &'a Reads,
     pub tenant: &'a TenantId,
     pub range: TimeRange,
 }
 
 impl<'a> Index<'a> {
-    pub(super) fn of_active_series(app: &'a App, tenant: &'a TenantId) -> Self {
-        Self { app, tenant, range: TimeRange::new(app.clock.now_ms() - ACTIVE_MS, TimestampMs::MAX) }
+    pub(super) fn of_active_series(reads: &'a Reads, tenant: &'a TenantId) -> Self {
+        Self { reads, tenant, range: TimeRange::new(reads.node.clock().now_ms() - ACTIVE_MS, TimestampMs::MAX) }
     }
 
     /// Returns the metric names of the matching series.
     pub(super) fn names(self, selector: Vec<Matcher>) -> BoxFuture<'a, Result<StringList, QueryError>> {
         async move {
-            let find = |memory| self.app.node.label_values(METRIC_NAME, self.request(&selector, memory));
-            Ok(look_up(self.app, self.tenant, find).await?.0)
+            let find = |memory| self.reads.node.label_values(METRIC_NAME, self.request(&selector, memory));
+            Ok(self.reads.lookups.run(self.tenant, find).await?.0)
         }
         .boxed()
     }
@@ -40,8 +41,8 @@ impl<'a> Index<'a> {
     /// Returns the matching series, sorted.
     pub(super) fn series(self, selector: Vec<Matcher>) -> BoxFuture<'a, Result<Vec<LabelSet>, QueryError>> {
         async move {
-            let find = |memory| self.app.node.series(self.request(&selector, memory));
-            Ok(look_up(self.app, self.tenant, find).await?.0)
+            let find = |memory| self.reads.node.series(self.request(&selector, memory));
+            Ok(self.reads.lookups.run(self.tenant, find).await?.0)
         }
         .boxed()
     }
@@ -53,13 +54,13 @@ impl<'a> Index<'a> {
         selector: Vec<Matcher>,
     ) -> BoxFuture<'a, Result<HashMap<String, u64>, QueryError>> {
         async move {
-            if !self.app.node.has_scoped_reads() {
+            if !self.reads.node.has_scoped_reads() {
                 return Err(QueryError::Execution("upgrade all nodes before you count series by label".to_owned()));
             }
             let (scope, names) = (ReadScope::of(self.tenant.clone()), [label.to_owned()]);
-            let index = self.app.node.scoped(&scope);
+            let index = self.reads.node.scoped(&scope);
             let count = |memory| index.label_counts(Some(&names[..]), self.request(&selector, memory));
-            let (mut counts, _memory) = look_up(self.app, self.tenant, count).await?;
+            let (mut counts, _memory) = self.reads.lookups.run(self.tenant, count).await?;
             let mut values = counts.labels.remove(label).unwrap_or_default();
             let without = counts.series.saturating_sub(values.values().sum::<u64>());
             values.extend((without > 0).then(|| (String::new(), without)));
@@ -71,11 +72,11 @@ impl<'a> Index<'a> {
     /// Returns the bytes of each metric in data files. It lists none while an older node could not tell them.
     pub(super) fn stored_bytes(self) -> BoxFuture<'a, Result<BTreeMap<String, u64>, QueryError>> {
         async move {
-            if !self.app.node.cluster.supports(Feature::StoredBytes) {
+            if !self.reads.node.cluster.supports(Feature::StoredBytes) {
                 return Ok(BTreeMap::new());
             }
-            let find = |memory| self.app.node.stored_bytes(self.request(&[], memory));
-            Ok(look_up(self.app, self.tenant, find).await?.0)
+            let find = |memory| self.reads.node.stored_bytes(self.request(&[], memory));
+            Ok(self.reads.lookups.run(self.tenant, find).await?.0)
         }
         .boxed()
     }

@@ -52,7 +52,7 @@ impl App {
                 let added = wanted.without(&old);
                 let (added_rules, removed_rules) = (added.rules().count(), old.without(wanted).rules().count());
                 if added_rules + removed_rules > 0 {
-                    let (series, dropped_series) = saving(Index::of_active_series(self, tenant), &added).await?;
+                    let (series, dropped_series) = saving(Index::of_active_series(&self.reads, tenant), &added).await?;
                     let (conflicts, tenant) = (conflicts(self, tenant, &added).await, tenant.to_string());
                     let changed =
                         TenantPreview { tenant, added_rules, removed_rules, series, dropped_series, conflicts };
@@ -110,7 +110,9 @@ async fn conflicts(app: &App, tenant: &TenantId, added: &TenantDrops) -> Vec<Str
         found.extend(is_sent.then(|| format!("remote_write forwards {}", selector_text(rule))));
     }
     for RuleRead { rule, selector } in rule_reads(app, tenant).await {
-        if added.may_affect(&selector) && has_affected(Index::of_active_series(app, tenant), added, &selector).await {
+        if added.may_affect(&selector)
+            && has_affected(Index::of_active_series(&app.reads, tenant), added, &selector).await
+        {
             found.insert(format!("the rule {rule} reads {}", selector_text(&selector)));
         }
     }

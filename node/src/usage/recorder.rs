@@ -14,15 +14,16 @@ use pharos_model::labels::{METRIC_NAME, USAGE_METRIC};
 use pharos_model::supervisor::Need;
 use pharos_model::{LabelSet, Matcher, ReadScope, Sample, TenantId, TimeRange, TimestampMs, metrics};
 use pharos_query::engine::Reader;
+use pharos_replica::tasks::Tasks;
 use prometheus::{IntCounter, IntGauge, Registry};
 use tokio::time::{sleep, timeout};
 use tracing::warn;
 
+use super::Reads;
 use super::heartbeats::{FIRST, LAST, LOST, NODE_LABEL};
 use super::index::Index;
 use super::pending::{Pending, Target, TenantReads};
 use super::series_bound::{WINDOW_MS, remove_excess, series_max};
-use crate::App;
 
 /// The number of tenants whose reads are stored at once.
 const CONCURRENT_TENANTS: usize = 4;
@@ -32,7 +33,7 @@ const FIRST_PAUSE_MAX: Duration = Duration::from_secs(60);
 const FINISH_MAX: Duration = Duration::from_secs(3);
 
 #[derive(Debug)]
-pub(crate) struct Recorder {
+pub(super) struct Recorder {
     pending: Mutex<Pending>,
     /// The time of this process's newest heartbeat in each tenant.
     heartbeats_ms: Mutex<BTreeMap<TenantId, TimestampMs>>,
@@ -41,7 +42,7 @@ pub(crate) struct Recorder {
 }
 
 impl Recorder {
-    pub(crate) fn new(registry: &Registry) -> prometheus::Result<Self> {
+    pub(super) fn new(registry: &Registry) -> prometheus::Result<Self> {
         let waiting_bytes = metrics::gauge(
             registry,
             "pharos_usage_waiting_bytes",
@@ -70,8 +71,8 @@ impl Recorder {
     }
 
     /// Stores the reads and a heartbeat with these bits in each tenant. After an error, they wait for the next time.
-    async fn store(&self, app: &App, bits: u8) {
-        let usage = Box::pin(app.node.usage().collect(None)).await;
+    async fn store(&self, reads: &Reads, bits: u8) {
+        let usage = Box::pin(reads.node.usage().collect(None)).await;
         if usage.has_all_series {
             let exists = |tenant: &TenantId| usage.tenants.contains_key(tenant.as_str());
             self.pending.lock().retain_tenants(exists);
@@ -82,7 +83,7 @@ impl Recorder {
         for some in tenants.chunks(CONCURRENT_TENANTS) {
             let mut stores = Vec::new();
             for tenant in some {
-                stores.push(self.store_tenant(app, tenant, bits));
+                stores.push(self.store_tenant(reads, tenant, bits));
             }
             let results = join_all(stores).await;
             errors.extend(results.into_iter().filter_map(Result::err));
@@ -93,32 +94,34 @@ impl Recorder {
         self.waiting_bytes.set(self.pending.lock().bytes as i64);
     }
 
-    async fn store_tenant(&self, app: &App, tenant: &TenantId, mut bits: u8) -> Result<(), String> {
-        let names = Index::of_active_series(app, tenant).names(Vec::new()).await.map_err(|error| error.to_string())?;
-        if names.iter().all(|name| name == USAGE_METRIC) || app.node.meta().deletions().is_deleting(tenant.as_str()) {
+    async fn store_tenant(&self, reads: &Reads, tenant: &TenantId, mut bits: u8) -> Result<(), String> {
+        let names =
+            Index::of_active_series(reads, tenant).names(Vec::new()).await.map_err(|error| error.to_string())?;
+        if names.iter().all(|name| name == USAGE_METRIC) || reads.node.meta().deletions().is_deleting(tenant.as_str()) {
             return Ok(());
         }
-        let range = TimeRange::new(app.clock.now_ms() - WINDOW_MS, TimestampMs::MAX);
-        let existing = Index { app, tenant, range }.series(vec![Matcher::equal(METRIC_NAME, USAGE_METRIC)]);
+        let range = TimeRange::new(reads.node.clock().now_ms() - WINDOW_MS, TimestampMs::MAX);
+        let existing = Index { reads, tenant, range }.series(vec![Matcher::equal(METRIC_NAME, USAGE_METRIC)]);
         let existing = existing.await.map_err(|error| error.to_string())?;
-        let (now_ms, previous_ms) = (app.clock.now_ms(), self.heartbeats_ms.lock().get(tenant).copied());
-        let (reads, node_lost_ms) = {
+        let (now_ms, previous_ms) = (reads.node.clock().now_ms(), self.heartbeats_ms.lock().get(tenant).copied());
+        let (waiting, node_lost_ms) = {
             let pending = self.pending.lock();
             (pending.of(tenant), pending.lost_ms)
         };
-        let mut fresh = samples(&reads, now_ms);
-        let excess = remove_excess(&mut fresh, &existing, series_max(app.node.router().partition_series_limit(tenant)));
+        let mut fresh = samples(&waiting, now_ms);
+        let excess =
+            remove_excess(&mut fresh, &existing, series_max(reads.node.router().partition_series_limit(tenant)));
         if previous_ms.is_none() {
             bits |= FIRST;
         }
-        if excess > 0 || reads.lost_ms.is_some() || (node_lost_ms.is_some() && node_lost_ms >= previous_ms) {
+        if excess > 0 || waiting.lost_ms.is_some() || (node_lost_ms.is_some() && node_lost_ms >= previous_ms) {
             bits |= LOST;
         }
         // The heartbeat comes first, so that it is the last series that a limit refuses.
-        fresh.insert(0, heartbeat(&app.node.id().to_string(), bits, now_ms));
+        fresh.insert(0, heartbeat(&reads.node.id().to_string(), bits, now_ms));
         // The nodes write the same series, each by its own clock.
         let batch = SampleBatch { tenant: tenant.clone(), fresh, may_be_any_age: true, ..SampleBatch::default() };
-        let outcome = app.node.router().append(Arc::new(batch)).await.map_err(|error| error.to_string())?;
+        let outcome = reads.node.router().append(Arc::new(batch)).await.map_err(|error| error.to_string())?;
         self.heartbeats_ms.lock().insert(tenant.clone(), now_ms);
         // A duplicate means that another node has stored the same read.
         let refused: Vec<_> =
@@ -126,7 +129,7 @@ impl Recorder {
         self.lost.inc_by((excess + refused.len()) as u64);
         // Refused reads are given up, because their retries would make every later period incomplete.
         let mut pending = self.pending.lock();
-        pending.remove(tenant, &reads);
+        pending.remove(tenant, &waiting);
         let Some((_, reason)) = refused.first() else { return Ok(()) };
         pending.note_loss(tenant, now_ms);
         Err(format!("tenant {tenant}: {reason}"))
@@ -147,24 +150,24 @@ fn samples(reads: &TenantReads, ts: TimestampMs) -> Vec<FreshSample> {
     samples
 }
 
-impl App {
-    pub(crate) fn start_recording_usage(self: &Arc<Self>) {
-        if self.reads.recorder.is_none() {
+impl Reads {
+    pub fn start_recording(self: &Arc<Self>, tasks: &Tasks) {
+        if self.recorder.is_none() {
             return;
         }
-        self.tasks.spawn("usage recorder", Need::Optional, Arc::clone(self), |app: Arc<Self>| async move {
-            let mut pause = app.flags.query_usage_interval.min(FIRST_PAUSE_MAX);
-            while let Some(recorder) = &app.reads.recorder {
+        tasks.spawn("usage recorder", Need::Optional, Arc::clone(self), |reads: Arc<Self>| async move {
+            let mut pause = reads.interval.min(FIRST_PAUSE_MAX);
+            while let Some(recorder) = &reads.recorder {
                 sleep(pause).await;
-                Box::pin(recorder.store(&app, 0)).await;
-                pause = app.flags.query_usage_interval;
+                Box::pin(recorder.store(&reads, 0)).await;
+                pause = reads.interval;
             }
         });
     }
 
     /// Stores the reads since the last time. Call it once the node takes no further requests.
-    pub async fn finish_recording_usage(&self) {
-        if let Some(recorder) = &self.reads.recorder
+    pub async fn finish_recording(&self) {
+        if let Some(recorder) = &self.recorder
             && timeout(FINISH_MAX, Box::pin(recorder.store(self, LAST))).await.is_err()
         {
             warn!("shutting down before the newest reads were stored for the usage report");

@@ -109,9 +109,9 @@ struct ValueUsage {
 impl App {
     pub fn usage_report<'a>(&'a self, request: &'a UsageRequest) -> BoxFuture<'a, Result<UsageReport, QueryError>> {
         async move {
-            let index = Index::of_active_series(self, &request.tenant);
+            let index = Index::of_active_series(&self.reads, &request.tenant);
             let Stored { period, problems, lacks_reads, mut uses } =
-                Stored::read(self, &request.tenant, request.since_ms).await?;
+                Stored::read(&self.reads, &self.engine, &request.tenant, request.since_ms).await?;
             let rules = rule_reads(self, &request.tenant).await;
             for target in rules.iter().flat_map(|read| Target::of(&read.selector)) {
                 uses.entry(target).or_default().readers.insert("rule".to_owned());
@@ -121,7 +121,7 @@ impl App {
             let mut report = UsageReport { tenant, from_ms, to_ms, problems, lacks_reads, ..UsageReport::default() };
             // A selector may match only the series of a job that is not running now.
             let range = TimeRange::new(from_ms.unwrap_or(TimestampMs::MAX).min(index.range.start_ms), TimestampMs::MAX);
-            let by_name = report.resolve(Index { range, ..index }, uses, &request.ignored).await?;
+            let by_name = report.resolve(self, Index { range, ..index }, uses, &request.ignored).await?;
             let mut old = BTreeSet::<String>::new();
             if let Some((from_ms, to_ms)) = period {
                 let range =
@@ -131,12 +131,12 @@ impl App {
             }
             let counts = index.counts(METRIC_NAME, Vec::new()).await?;
             let bytes_per_series = self.node.usage().bytes_per_series(&request.tenant).await;
-            report.list_metrics(index, counts, by_name, &old, bytes_per_series);
+            report.list_metrics(self, &request.tenant, counts, by_name, &old, bytes_per_series);
             let range = TimeRange::new(self.clock.now_ms() - STORED_PERIOD_MS, TimestampMs::MAX);
             let stored = Index { range, ..index }.stored_bytes().await?;
             report.metrics.iter_mut().for_each(|metric| metric.stored_bytes = stored.get(&metric.name).copied());
             if let Some(label) = &request.by {
-                report.count_by(index, label).await?;
+                report.count_by(self, index, label).await?;
             }
             Ok(report)
         }
@@ -148,6 +148,7 @@ impl UsageReport {
     /// Lists the selectors, and returns the use of each metric, including that through them.
     async fn resolve(
         &mut self,
+        app: &App,
         index: Index<'_>,
         uses: BTreeMap<Target, Use>,
         ignored: &[String],
@@ -161,7 +162,7 @@ impl UsageReport {
                 Target::Selector(selector) => {
                     let text = selector.clone();
                     let parse = move || parse_metric_selector(&text, &ParserOptions::NONE).ok();
-                    let Ok((Some(matchers), _)) = parse_patterns(index.app, REQUEST_BYTES_MAX, parse).await else {
+                    let Ok((Some(matchers), _)) = parse_patterns(app, REQUEST_BYTES_MAX, parse).await else {
                         unresolved += 1;
                         continue;
                     };
@@ -182,7 +183,8 @@ impl UsageReport {
     /// `old` has the metrics that existed at the start of the period.
     fn list_metrics(
         &mut self,
-        Index { app, tenant, .. }: Index<'_>,
+        app: &App,
+        tenant: &TenantId,
         mut counts: HashMap<String, u64>,
         mut by_name: BTreeMap<String, Use>,
         old: &BTreeSet<String>,
@@ -227,13 +229,13 @@ impl UsageReport {
         self.metrics.sort_by(|a, b| b.series.cmp(&a.series).then_with(|| a.name.cmp(&b.name)));
     }
 
-    async fn count_by(&mut self, index: Index<'_>, label: &str) -> Result<(), QueryError> {
+    async fn count_by(&mut self, app: &App, index: Index<'_>, label: &str) -> Result<(), QueryError> {
         let names: Vec<String> =
             self.metrics.iter().filter(|it| it.state == State::Unused).map(|it| it.name.clone()).collect();
         let mut unused = HashMap::new();
         if !names.is_empty() {
             let compile = move || Matcher::any_of(METRIC_NAME, &names).ok();
-            let Ok((Some(matcher), _)) = parse_patterns(index.app, REQUEST_BYTES_MAX, compile).await else {
+            let Ok((Some(matcher), _)) = parse_patterns(app, REQUEST_BYTES_MAX, compile).await else {
                 return Err(QueryError::Execution(
                     "there are too many unused metrics to count them by label".to_owned(),
                 ));

@@ -104,7 +104,7 @@ async fn serve(flags: ServerFlags) -> Result<(), ServerError> {
             serve_until(signalled + delay, &mut signals).await;
         }
         stop_serving.cancel();
-        app.finish_recording_usage().await;
+        app.reads.finish_recording().await;
         Ok(ended?)
     }
     .await;

@@ -4,8 +4,6 @@ use std::hash::BuildHasher;
 
 use hashbrown::{DefaultHashBuilder, HashTable};
 
-/// The memory of a key besides its bytes.
-const KEY_BYTES: usize = 40;
 /// Clearing takes time in proportion to the capacity, so a larger table is replaced instead.
 const CLEARED_KEYS_MAX: usize = 1_024;
 
@@ -53,7 +51,7 @@ impl Keys {
     }
 
     pub(super) fn bytes(&self) -> usize {
-        self.text.len() + self.len() * KEY_BYTES
+        self.text.capacity() + self.ends.capacity() * size_of::<usize>() + self.table.allocation_size()
     }
 
     fn clear(&mut self) {
@@ -94,11 +92,24 @@ impl StepsByKey {
     }
 
     pub(super) fn bytes(&self) -> usize {
-        self.keys.bytes() + size_of_val(self.bitmaps.as_slice())
+        self.keys.bytes() + self.bitmaps.capacity() * size_of::<u64>()
     }
 
     pub(super) fn clear(&mut self) {
         self.keys.clear();
         self.bitmaps.truncate(self.words);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn memory_that_is_kept_for_reuse_is_charged() {
+        let mut steps = StepsByKey::new(1);
+        steps.add(&[0; 10_000], &[1]);
+        steps.clear();
+        assert!(steps.bytes() > 10_000);
     }
 }

@@ -27,7 +27,7 @@ use super::series_bound::{WINDOW_MS, remove_excess, series_max};
 
 /// The number of tenants whose reads are stored at once.
 const CONCURRENT_TENANTS: usize = 4;
-/// The first heartbeat comes early, so that a crash soon after the start is noticed.
+/// The second write comes early, because a tenant may have no active series at the start.
 const FIRST_PAUSE_MAX: Duration = Duration::from_secs(60);
 /// How long a shutdown waits for the last reads to be stored.
 const FINISH_MAX: Duration = Duration::from_secs(3);
@@ -158,8 +158,9 @@ impl Reads {
         tasks.spawn("usage recorder", Need::Optional, Arc::clone(self), |reads: Arc<Self>| async move {
             let mut pause = reads.interval.min(FIRST_PAUSE_MAX);
             while let Some(recorder) = &reads.recorder {
-                sleep(pause).await;
+                // Without a heartbeat at the start, a crash after a clean shutdown would go unnoticed.
                 Box::pin(recorder.store(&reads, 0)).await;
+                sleep(pause).await;
                 pause = reads.interval;
             }
         });

@@ -12,7 +12,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::host::{SimHost, World};
 use crate::network::Link;
-use crate::plan::{Crash, Plan, Settings};
+use crate::plan::{Crash, Plan, Settings, Step};
 use crate::process::{Process, Server};
 
 pub(crate) const STORAGE_PATH: &str = "/data";
@@ -35,6 +35,7 @@ pub(crate) struct Cluster {
     pub machines: Vec<Machine>,
     /// The value of `--object-store.restore-from` for the processes that start until all are ready.
     pub restore_from: Option<String>,
+    pub records_usage: bool,
     partitions: u16,
     window: Duration,
 }
@@ -52,6 +53,7 @@ impl Cluster {
             world: World::new(plan.seed),
             machines: (0..plan.machines).map(machine).collect(),
             restore_from: None,
+            records_usage: plan.steps.iter().any(|step| matches!(step, Step::ReadMetric { .. })),
             partitions: plan.partitions,
             window: if plan.has_window { WINDOW } else { Duration::ZERO },
         }
@@ -178,6 +180,7 @@ impl Cluster {
                  --cluster.name=simulated --cluster.allow-plaintext"
             );
         }
+        line.extend(self.records_usage.then_some(" --query.record-usage --query.usage-interval=20s"));
         line.extend(self.restore_from.iter().map(|id| format!(" --object-store.restore-from={id}")));
         parse_flags(&line)
     }

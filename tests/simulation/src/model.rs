@@ -57,8 +57,8 @@ impl Model {
         }
     }
 
-    pub(crate) fn requires_any(&self) -> bool {
-        self.0.values().any(|expected| expected.is_required)
+    pub(crate) fn requires_any_before(&self, end_ms: TimestampMs) -> bool {
+        self.0.iter().any(|(key, expected)| key.ts < end_ms && expected.is_required)
     }
 
     pub(crate) fn newest_required_ms(&self, tenant: usize) -> Option<TimestampMs> {

@@ -67,6 +67,15 @@ pub(crate) enum RetentionChange {
     Restore,
 }
 
+/// What happens to a node that has recorded a read in its memory.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) enum AfterRead {
+    /// It runs until it has stored the read.
+    Wait,
+    Restart,
+    Crash,
+}
+
 /// Fields named `back` choose an earlier write, and 0 is the latest.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) enum Step {
@@ -105,6 +114,11 @@ pub(crate) enum Step {
     WriteWhileDropping {
         sender: Sender,
         instance: u8,
+    },
+    /// Queries a metric that nobody has read before. Later checks expect it in the recorded usage.
+    ReadMetric {
+        machine: usize,
+        then: AfterRead,
     },
     /// Defines a view of all tenants. Later checks read through it, on each node that knows it.
     DefineView,
@@ -256,6 +270,13 @@ impl Plan {
         }
         if random.u8(..4) == 0 {
             steps.insert(0, Step::DefineView);
+        }
+        if random.u8(..8) == 0 {
+            let machine = random.usize(..machines);
+            for _ in 0..2 {
+                let then = pick(&mut random, &[AfterRead::Wait, AfterRead::Restart, AfterRead::Crash]);
+                steps.insert(random.usize(..steps.len()), Step::ReadMetric { machine, then });
+            }
         }
         Self { seed, machines, partitions, has_window, settings, steps }
     }

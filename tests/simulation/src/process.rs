@@ -16,8 +16,9 @@ use pharos_memory::MemoryBudget;
 use pharos_model::Supervisor;
 use pharos_model::causes::with_causes;
 use pharos_node::flags::ServerFlags;
+use pharos_node::usage::Reads;
 use pharos_node::views::ClusterViews;
-use pharos_node::{DeletionTasks, MemoryShares, Node, NodeContext, client_context};
+use pharos_node::{DeletionTasks, LookupGate, MemoryShares, Node, NodeContext, client_context};
 use pharos_query::{Engine, EngineOptions};
 use pharos_replica::applied_version::AppliedVersion;
 use pharos_replica::tasks::Tasks;
@@ -50,6 +51,7 @@ struct State {
 pub(crate) struct Server {
     pub node: Arc<Node>,
     pub engine: Arc<Engine>,
+    pub reads: Arc<Reads>,
     pub views: Arc<ClusterViews>,
     /// The handles of series by sender and instance, as the receiver of remote write would cache them.
     pub handles: Mutex<BTreeMap<(Sender, u8), SeriesHandle>>,
@@ -91,7 +93,9 @@ impl Process {
         self.task.abort();
         let server = self.state.lock().server.take();
         if let Some(server) = server {
+            server.tasks.shutdown().await;
             server.node.leave().await;
+            server.reads.finish_recording().await;
             server.close().await;
         }
         self.kill();
@@ -124,15 +128,19 @@ impl Server {
         node.router().set_out_of_order_window(window);
         let views =
             Arc::new(ClusterViews::new(node.clone(), PathBuf::new(), client_context(clock.clone()), &registry)?);
+        let lookups = Arc::new(LookupGate::new(flags, memory.clone(), &registry)?);
+        let reads = Arc::new(Reads::new(node.clone(), lookups, flags, &registry)?);
         let mut engine = Engine::new(node.source().clone(), EngineOptions { memory, ..Default::default() }, clock)?;
         if let Some((placement, channels)) = node.workers() {
             engine = engine.with_workers(placement, channels)?;
         }
-        let (engine, tasks) = (Arc::new(engine.with_views(views.clone())), Tasks::new(node.supervisor().clone()));
+        let engine = Arc::new(engine.with_observer(reads.clone()).with_views(views.clone()));
+        let tasks = Tasks::new(node.supervisor().clone());
+        reads.start_recording(&tasks);
         let (metadata, delete_delay) = (Arc::new(MetadataStore::new(0)), flags.node.object_delete_delay);
         DeletionTasks { node: node.clone(), engine: engine.clone(), metadata, delete_delay }
             .start(&tasks, &registry)?;
-        Ok(Arc::new(Self { node, engine, views, handles: Mutex::default(), tasks }))
+        Ok(Arc::new(Self { node, engine, reads, views, handles: Mutex::default(), tasks }))
     }
 
     async fn close(&self) {

@@ -8,6 +8,7 @@ mod operations;
 mod reads;
 mod retention;
 mod takeovers;
+mod usage;
 mod writes;
 
 use std::time::Duration;
@@ -54,6 +55,7 @@ struct Run {
     lacks_replicas: bool,
     snapshot: Option<Snapshot>,
     disk_copies: Option<DiskCopies>,
+    metrics_read: u8,
     verified_samples: usize,
 }
 
@@ -86,6 +88,7 @@ impl Run {
             lacks_replicas: false,
             snapshot: None,
             disk_copies: None,
+            metrics_read: 0,
             verified_samples: 0,
         }
     }
@@ -130,6 +133,7 @@ impl Run {
             Step::WriteWhileDropping { sender, instance } => {
                 Box::pin(self.write_while_dropping(sender, instance)).await?
             }
+            Step::ReadMetric { machine, then } => Box::pin(self.read_metric(machine, then)).await?,
             Step::DefineView => Box::pin(self.define_view()).await?,
             Step::DeleteTenant => self.delete_tenant().await?,
             Step::SetShardSize(size) => self.set_shard_size(size).await?,

@@ -6,7 +6,7 @@ use pharos_query::view::Views;
 use pharos_query::{QueryOptions, Value};
 
 use super::writes::METRIC;
-use super::{Run, tenant_id};
+use super::{Run, tenant_id, usage};
 use crate::cluster::{Violation, retry, until, within};
 use crate::model::Key;
 use crate::plan::{Sender, TENANTS};
@@ -30,7 +30,7 @@ impl Run {
 
     /// A query may fail while the store is down, and for a while after any other fault. It may never be wrong.
     pub(super) async fn check(&mut self, server: &Server) -> Result<(), Violation> {
-        for tenant in 0..TENANTS.len() {
+        for tenant in (0..TENANTS.len()).chain((self.metrics_read > 0).then_some(usage::TENANT)) {
             let found = if self.cluster.is_store_down() {
                 let Ok(found) = within("a query", self.query(server, tenant)).await? else { continue };
                 found
@@ -44,6 +44,9 @@ impl Run {
     }
 
     async fn query(&self, server: &Server, tenant: usize) -> Result<Vec<(Key, f64)>, String> {
+        if tenant == usage::TENANT {
+            return usage::stored_reads(server).await;
+        }
         // A restore without the state key leaves a view that has no sources, and whose queries fail.
         let (id, text) = match server.views.get(VIEW).filter(|view| !view.sources.is_empty()) {
             Some(view) => (view.name.clone(), format!("{METRIC}{{source=\"{}\"}}[5d]", TENANTS[tenant])),

@@ -10,6 +10,7 @@ use pharos_watch::Latest;
 
 use super::{Run, tenant_id};
 use crate::cluster::{RETENTION_NOTICE, Violation, retry, until};
+use crate::host::BEGAN_MS;
 use crate::plan::{RetentionChange, Settings, TENANTS};
 use crate::process::Server;
 
@@ -101,7 +102,7 @@ impl Run {
     pub(super) fn allow_expiry(&mut self, server: &Server) {
         self.end_notice_if_due();
         // A change that deletes nothing needs no notice.
-        if !self.model.requires_any() {
+        if !self.model.requires_any_before(BEGAN_MS) {
             self.shorten();
         }
         let expired_until_ms = self.senders.newest_ms() - i64::from(self.promise.hours) * HOUR_MS;

@@ -11,7 +11,7 @@ use pharos_promql::{Expr, ParserOptions, parse_expr};
 use pharos_query::testing::Cluster;
 use pharos_query::{Engine, EngineOptions, QueryError, QueryOptions, QueryOutcome, QueryRange};
 
-use crate::compare::{LOOSE, NATIVE, Outcome, Reply, TIGHT, Tolerance, difference, outcomes};
+use crate::compare::{LOOSE, NATIVE, Outcome, Reply, TIGHT, Tolerance, VIEW, difference, outcomes};
 use crate::data::{Data, SPAN_MS, ValuePattern};
 use crate::generate::Dialect;
 use crate::plain::{self, SAME_LABELSET, Settings};
@@ -143,11 +143,10 @@ impl Case {
         dialect: Dialect,
     ) -> Verdict {
         let is_old = dialect == Dialect::Old;
-        let tolerance = if is_old { LOOSE } else { NATIVE };
         let expr = self.expr();
         let expected = Reply::of_engine(self.evaluate(union).await, &expr).without_remarks();
         let got = Reply::of_engine(self.evaluate(view).await, &expr).without_remarks();
-        let Some((shown, shown_got)) = difference(&expected, &got, tolerance) else { return Verdict::Same };
+        let Some((shown, shown_got)) = difference(&expected, &got, VIEW) else { return Verdict::Same };
         let (plain, is_open) = self.run_plain(&expr, data);
         let is_excused = match (&expected.outcome, &got.outcome) {
             (Outcome::Error(_), Outcome::Error(_)) => return Verdict::Same,

@@ -18,6 +18,8 @@ pub(crate) struct Tolerance {
 pub(crate) const TIGHT: Tolerance = Tolerance { relative: 1e-9, absolute: 1e-18 };
 /// The tolerance for native histograms, where many results are differences of sums.
 pub(crate) const NATIVE: Tolerance = Tolerance { relative: 1e-9, absolute: 1e-9 };
+/// The tolerance for a view, which adds up rounded partial sums.
+pub(crate) const VIEW: Tolerance = Tolerance { relative: 1e-12, absolute: 1e-12 };
 /// The tolerance for Prometheus 2.42, which does not use compensated summation.
 pub(crate) const LOOSE: Tolerance = Tolerance { relative: 1e-6, absolute: 1e-9 };
 

@@ -175,7 +175,8 @@ pub fn results_agree(a: &QueryResult, b: &QueryResult) -> bool {
 fn points_agree(points: &[(String, f64)], expected: &[(String, f64)]) -> bool {
     points.len() == expected.len()
         && points.iter().zip(expected).all(|((at, value), (other_at, other))| {
-            let close = (value - other).abs() <= TOLERANCE * value.abs().max(other.abs());
+            let difference = (value - other).abs();
+            let close = difference.is_finite() && difference <= TOLERANCE * value.abs().max(other.abs());
             seconds_equal(at, other_at) && (close || value.to_bits() == other.to_bits())
         })
 }

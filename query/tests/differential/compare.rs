@@ -164,7 +164,7 @@ fn same_samples(a: &[(TimestampMs, f64)], b: &[(TimestampMs, f64)], tolerance: T
 
 fn almost_equal(a: f64, b: f64, tolerance: Tolerance) -> bool {
     let allowed = tolerance.absolute.max(tolerance.relative * a.abs().max(b.abs()));
-    a == b || (a.is_nan() && b.is_nan()) || (a - b).abs() <= allowed
+    a == b || (a.is_nan() && b.is_nan()) || (allowed.is_finite() && (a - b).abs() <= allowed)
 }
 
 fn show(outcome: &Outcome) -> String {
@@ -178,4 +178,10 @@ fn show(outcome: &Outcome) -> String {
 fn show_series((labels, samples): &(LabelSet, Vec<(TimestampMs, f64)>)) -> String {
     let samples: Vec<String> = samples.iter().map(|(ts, value)| format!("{value}@{ts}")).collect();
     format!("{labels} {}", samples.join(" "))
+}
+
+#[test]
+fn infinity_equals_only_itself() {
+    let equals = [f64::INFINITY, f64::NEG_INFINITY, 1.0, f64::NAN].map(|it| almost_equal(f64::INFINITY, it, TIGHT));
+    assert_eq!(equals, [true, false, false, false]);
 }

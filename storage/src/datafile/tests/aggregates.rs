@@ -67,7 +67,9 @@ fn expected(row: &Downsampled, aggregate: Aggregate) -> (Vec<f64>, Vec<i64>) {
 
 fn is_same(aggregate: Aggregate, found: f64, expected: f64) -> bool {
     found.to_bits() == expected.to_bits()
-        || aggregate == Aggregate::Sum && (found - expected).abs() <= expected.abs() * 4.0 * f64::EPSILON
+        || aggregate == Aggregate::Sum
+            && expected.is_finite()
+            && (found - expected).abs() <= expected.abs() * 4.0 * f64::EPSILON
 }
 
 proptest! {

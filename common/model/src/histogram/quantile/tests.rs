@@ -7,8 +7,8 @@ fn check(histogram: &FloatHistogram, quantiles: &[(f64, f64)]) {
     for &(q, expected) in quantiles {
         let quantile = histogram.quantile(q);
         assert_eq!(quantile.nan_effect, None);
-        let is_near =
-            quantile.value == expected || (quantile.value - expected).abs() <= 1e-9 * expected.abs().max(1e-3);
+        let is_near = quantile.value == expected
+            || expected.is_finite() && (quantile.value - expected).abs() <= 1e-9 * expected.abs().max(1e-3);
         assert!(is_near, "{q} of {histogram}: {}, not {expected}", quantile.value);
     }
 }

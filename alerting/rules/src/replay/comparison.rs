@@ -148,7 +148,9 @@ fn surplus(
 
 fn is_same(stored: &Point, computed: &Point) -> bool {
     let is_close = |one: f64, other: f64| {
-        one == other || (one.is_nan() && other.is_nan()) || (one - other).abs() <= RELATIVE_ERROR_MAX * one.abs()
+        one == other
+            || (one.is_nan() && other.is_nan())
+            || (one.is_finite() && (one - other).abs() <= RELATIVE_ERROR_MAX * one.abs())
     };
     match (stored, computed) {
         (Point::Float(stored), Point::Float(computed)) => !is_stale(*computed) && is_close(*stored, *computed),
@@ -156,5 +158,16 @@ fn is_same(stored: &Point, computed: &Point) -> bool {
             is_close(stored.count, computed.count) && is_close(stored.sum, computed.sum)
         }
         _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stored_infinity_differs_from_every_other_value() {
+        let is_same_as = |computed| is_same(&Point::Float(f64::INFINITY), &Point::Float(computed));
+        assert_eq!([f64::INFINITY, f64::NEG_INFINITY, 0.5].map(is_same_as), [true, false, false]);
     }
 }

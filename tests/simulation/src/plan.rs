@@ -273,9 +273,13 @@ impl Plan {
         }
         if random.u8(..8) == 0 {
             let machine = random.usize(..machines);
+            // The current samples of these steps would postpone a later era beyond the samples of all senders.
+            let requests_era =
+                |step: &Step| matches!(step, Step::Grow { .. } | Step::GrowAndCancel { .. } | Step::Spread(_));
+            let first = steps.iter().rposition(requests_era).map_or(0, |at| at + 1);
             for _ in 0..2 {
                 let then = pick(&mut random, &[AfterRead::Wait, AfterRead::Restart, AfterRead::Crash]);
-                steps.insert(random.usize(..steps.len()), Step::ReadMetric { machine, then });
+                steps.insert(random.usize(first..=steps.len()), Step::ReadMetric { machine, then });
             }
         }
         Self { seed, machines, partitions, has_window, settings, steps }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use anyhow::{Result, bail};
+use pharos_model::sample::almost_equal;
 use serde_json::Value;
 
 use super::data::Fleet;
@@ -37,7 +38,7 @@ const EXPRESSIONS: &[&str] = &[
 /// step.
 const STEPS: [i64; 3] = [1, 100, 1000];
 /// The allowed relative difference between two results. Servers add up sums in different orders.
-const TOLERANCE: f64 = 1e-9;
+const TOLERANCE: f64 = 5e-10;
 /// Each query is repeated until it has used this much CPU time, because the kernel reports hundredths of a second.
 const CPU_SECONDS_MIN: f64 = 0.3;
 const REPEATS_MAX: usize = 500;
@@ -175,9 +176,7 @@ pub fn results_agree(a: &QueryResult, b: &QueryResult) -> bool {
 fn points_agree(points: &[(String, f64)], expected: &[(String, f64)]) -> bool {
     points.len() == expected.len()
         && points.iter().zip(expected).all(|((at, value), (other_at, other))| {
-            let difference = (value - other).abs();
-            let close = difference.is_finite() && difference <= TOLERANCE * value.abs().max(other.abs());
-            seconds_equal(at, other_at) && (close || value.to_bits() == other.to_bits())
+            seconds_equal(at, other_at) && almost_equal(*value, *other, TOLERANCE)
         })
 }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use pharos_model::sample::is_stale;
+use pharos_model::sample::almost_equal;
 use pharos_model::{FloatHistogram, LabelSet, TimestampMs};
 use pharos_promql::script::{Annotations, Eval, EvalTime, Expected, ExpectedSeries};
 use pharos_promql::series::SequenceValue;
@@ -29,7 +29,7 @@ impl Difference {
 pub(super) fn value(eval: &Eval, value: &Value) -> Result<(), Difference> {
     match (&eval.expected, value) {
         (Expected::Scalar(expected), Value::Scalar(sample)) => {
-            let same = almost_equal(*expected, sample.value);
+            let same = almost_equal(*expected, sample.value, EPSILON);
             same.then_some(()).ok_or_else(|| Difference::new(expected.to_string(), sample.value.to_string()))
         }
         (Expected::String(expected), Value::String { text, .. }) => {
@@ -134,7 +134,7 @@ fn points_of(series: &Series) -> Vec<(TimestampMs, Point)> {
 /// hint, if the script gives one.
 fn is_expected(expected: &SequenceValue, got: &Point) -> bool {
     match (expected, got) {
-        (SequenceValue::Float(expected), Point::Float(got)) => almost_equal(*expected, *got),
+        (SequenceValue::Float(expected), Point::Float(got)) => almost_equal(*expected, *got, EPSILON),
         (SequenceValue::Histogram { histogram, hint_given }, Point::Histogram(got)) => {
             let same_hint = histogram.counter_reset_hint == got.counter_reset_hint;
             histogram.almost_equals(got, EPSILON) && (same_hint || !hint_given)
@@ -191,20 +191,4 @@ pub(super) fn annotations(kind: &str, expected: &Annotations, got: &[String]) ->
         Some(surplus) => Err(Difference::new(format!("no other {kind}"), surplus.as_str())),
         None => Ok(()),
     }
-}
-
-/// Returns whether two floats are equal within [`EPSILON`]. NaNs are equal to each other, but the staleness marker
-/// equals only itself.
-fn almost_equal(a: f64, b: f64) -> bool {
-    if is_stale(a) || is_stale(b) {
-        return is_stale(a) && is_stale(b);
-    }
-    if a.is_nan() && b.is_nan() || a == b {
-        return true;
-    }
-    let (sum, difference) = (a.abs() + b.abs(), (a - b).abs());
-    if a == 0.0 || b == 0.0 || sum < f64::MIN_POSITIVE {
-        return difference < EPSILON * f64::MIN_POSITIVE;
-    }
-    difference / sum.min(f64::MAX) < EPSILON
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use pharos_model::labels::METRIC_NAME;
-use pharos_model::sample::is_stale;
+use pharos_model::sample::{almost_equal, is_stale};
 use pharos_model::vector::Point;
 use pharos_model::{LabelSet, Matcher, TimeRange, TimestampMs};
 
@@ -17,7 +17,7 @@ use crate::group::Rule;
 /// A sample whose timestamp is taken by a staleness marker is stored this much later.
 pub const MARKER_SHIFT_MS: i64 = 1;
 /// Sums differ in their last bits if their series are read in another order.
-const RELATIVE_ERROR_MAX: f64 = 1e-9;
+const RELATIVE_ERROR_MAX: f64 = 5e-10;
 
 #[derive(Debug, Default)]
 pub struct Comparison {
@@ -147,11 +147,7 @@ fn surplus(
 }
 
 fn is_same(stored: &Point, computed: &Point) -> bool {
-    let is_close = |one: f64, other: f64| {
-        one == other
-            || (one.is_nan() && other.is_nan())
-            || (one.is_finite() && (one - other).abs() <= RELATIVE_ERROR_MAX * one.abs())
-    };
+    let is_close = |one: f64, other: f64| almost_equal(one, other, RELATIVE_ERROR_MAX);
     match (stored, computed) {
         (Point::Float(stored), Point::Float(computed)) => !is_stale(*computed) && is_close(*stored, *computed),
         (Point::Histogram(stored), Point::Histogram(computed)) => {

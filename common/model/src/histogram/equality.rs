@@ -2,7 +2,7 @@
 
 use super::FloatHistogram;
 use super::spans::spans_match;
-use crate::sample::is_stale;
+use crate::sample::almost_equal;
 
 impl FloatHistogram {
     /// Returns whether both histograms hold the same data, like Prometheus' `FloatHistogram.Equals`. The layouts must
@@ -39,22 +39,6 @@ impl FloatHistogram {
     }
 }
 
-/// Compares floats like Prometheus' `almost.Equal`. A staleness marker equals only another staleness marker, and all
-/// other NaNs equal each other.
-fn almost_equal(a: f64, b: f64, epsilon: f64) -> bool {
-    if is_stale(a) || is_stale(b) {
-        return is_stale(a) && is_stale(b);
-    }
-    if a == b || (a.is_nan() && b.is_nan()) {
-        return true;
-    }
-    let (magnitude, difference) = (a.abs() + b.abs(), (a - b).abs());
-    if a == 0.0 || b == 0.0 || magnitude < f64::MIN_POSITIVE {
-        return difference < epsilon * f64::MIN_POSITIVE;
-    }
-    difference / magnitude.min(f64::MAX) < epsilon
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -82,13 +66,5 @@ mod tests {
         assert!(histogram.almost_equals(&loose.clone().with_sum(-f64::NAN), 1e-6));
         assert!(!histogram.almost_equals(&loose.with_sum(f64::NAN), 1e-8));
         assert!(!histogram.almost_equals(&histogram.clone().with_zero(1e-9, 0.0), 1e-6));
-    }
-
-    #[test]
-    fn nothing_is_close_to_zero() {
-        assert!(!almost_equal(0.0, 1e-300, 1e-6));
-        assert!(almost_equal(0.0, 1e-320, 1e-6));
-        assert!(almost_equal(f64::INFINITY, f64::INFINITY, 1e-6));
-        assert!(!almost_equal(f64::INFINITY, f64::MAX, 1e-6));
     }
 }

@@ -88,7 +88,7 @@ fn minutes(values: &[f64]) -> Vec<(i64, f64)> {
 /// Asserts equality within rounding error. NaN equals NaN.
 fn assert_near(got: Option<f64>, want: Option<f64>, what: &str) {
     let near = match (got, want) {
-        (Some(a), Some(b)) => a == b || a.is_nan() && b.is_nan() || b.is_finite() && (a - b).abs() <= 1e-9 * b.abs(),
+        (Some(a), Some(b)) => pharos_model::sample::almost_equal(a, b, 5e-10),
         (a, b) => a.is_none() && b.is_none(),
     };
     assert!(near, "{what}: {got:?}, expected {want:?}");

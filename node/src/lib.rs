@@ -99,7 +99,7 @@ pub use open::NodeContext;
 use query_threads::QueryThreads;
 pub use read::index::{IndexRequest, Newest, NewestValue};
 pub use read::label_counts::LabelCounts;
-pub use read::lookup::{LookupGate, look_up, parse_patterns};
+pub use read::lookup::{LookupGate, parse_patterns};
 use read::query_log::QueryLogs;
 pub use read::remote_read::RemoteReadClients;
 pub use read::sql::SqlCaller;
@@ -319,7 +319,7 @@ pub struct Services {
     /// The memory budget that queries, lookups and their responses are charged to.
     pub memory: MemoryBudget,
     pub memory_shares: MemoryShares,
-    lookups: Arc<LookupGate>,
+    pub lookups: Arc<LookupGate>,
     pub reads: Arc<usage::Reads>,
     _query_threads: QueryThreads,
     pub receiver: Arc<Receiver>,

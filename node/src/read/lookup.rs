@@ -42,8 +42,9 @@ impl LookupGate {
         Ok(Self { turns, parsers: Arc::new(Semaphore::new(PARSERS_MAX)), memory, timeout: flags.query_timeout })
     }
 
-    /// See [`look_up`].
-    pub(crate) async fn run<T, W: Future<Output = Result<T, QueryError>>>(
+    /// Runs a lookup within the query timeout. Returns the result and its memory account, which must be kept until the
+    /// response is sent. If other requests hold the memory that it needs, the lookup is retried with a new account.
+    pub async fn run<T, W: Future<Output = Result<T, QueryError>>>(
         &self,
         tenant: &TenantId,
         work: impl Fn(Arc<Account>) -> W,
@@ -60,16 +61,6 @@ impl LookupGate {
         let waits = MemoryWaits::new(&self.memory, MemoryKind::Metadata, MEMORY_WAIT_MAX, ends);
         waits.attempts(attempt).await
     }
-}
-
-/// Runs a lookup within the query timeout. Returns the result and its memory account, which must be kept until the
-/// response is sent. If other requests hold the memory that it needs, the lookup is retried with a new account.
-pub async fn look_up<T, W: Future<Output = Result<T, QueryError>>>(
-    app: &App,
-    tenant: &TenantId,
-    work: impl Fn(Arc<Account>) -> W,
-) -> Result<(T, Arc<Account>), QueryError> {
-    app.lookups.run(tenant, work).await
 }
 
 /// Runs `parse` off the serving threads, with a budget of `bytes_max` for the regular expressions that it compiles.

@@ -18,7 +18,7 @@ use tokio::time::Instant;
 use super::OpenView;
 use super::remote::{Call, HttpSource, seconds};
 use super::response;
-use crate::{App, IndexRequest, look_up};
+use crate::{App, IndexRequest};
 
 /// A bound of the range that is further from the epoch than the year 9999 is not sent, because it stands for none.
 const SENT_TIME_MAX_MS: u64 = 253_402_300_799_000;
@@ -153,13 +153,13 @@ impl Asked<'_> {
         };
         let (strings, series) = match self.kind {
             LookupKind::Names => {
-                (look_up(app, tenant, |memory| index.label_names(request(memory))).await?.0, Vec::new())
+                (app.lookups.run(tenant, |memory| index.label_names(request(memory))).await?.0, Vec::new())
             }
             LookupKind::Values(name) => {
-                (look_up(app, tenant, |memory| index.label_values(name, request(memory))).await?.0, Vec::new())
+                (app.lookups.run(tenant, |memory| index.label_values(name, request(memory))).await?.0, Vec::new())
             }
             LookupKind::Series => {
-                (StringList::default(), look_up(app, tenant, |memory| index.series(request(memory))).await?.0)
+                (StringList::default(), app.lookups.run(tenant, |memory| index.series(request(memory))).await?.0)
             }
         };
         let label_bytes: usize = series.iter().map(|labels| labels.as_bytes().len()).sum();

@@ -13,7 +13,7 @@ use axum::response::{IntoResponse, Response};
 use http::{HeaderMap, HeaderValue, header};
 use pharos_model::labels::{METRIC_NAME, is_legacy_label_name, is_legacy_metric_name};
 use pharos_model::{FloatHistogram, LabelSet, TimeRange, number};
-use pharos_node::{App, IndexRequest, Newest, NewestValue, look_up};
+use pharos_node::{App, IndexRequest, Newest, NewestValue};
 use pharos_query::engine::Reader;
 
 use super::error::ApiError;
@@ -47,8 +47,9 @@ async fn exposed(
     let now_ms = app.clock.now_ms();
     // The lookback window is open on the left, as everywhere in PromQL.
     let range = TimeRange::new(now_ms - app.flags.query_lookback.as_millis() as i64 + 1, now_ms);
-    let (found, memory) =
-        look_up(app, scope.first(), |memory| {
+    let (found, memory) = app
+        .lookups
+        .run(scope.first(), |memory| {
             let (tenant, matcher_sets) = (scope.first().clone(), matcher_sets.clone());
             let requested = IndexRequest { tenant, matcher_sets, range, limit: usize::MAX, memory };
             async move {

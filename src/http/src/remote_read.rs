@@ -16,7 +16,7 @@ use axum::response::{IntoResponse, Response};
 use http::{HeaderMap, HeaderValue, StatusCode, header};
 use pharos_ingest::compression::snappy_block_bytes;
 use pharos_model::{LabelSet, ReadScope};
-use pharos_node::{App, IndexRequest, look_up};
+use pharos_node::{App, IndexRequest};
 use pharos_query::engine::Reader;
 use pharos_query::value::Series;
 use pharos_query::{QueryOptions, QueryOutcome, Value};
@@ -127,7 +127,7 @@ async fn select(app: &App, scope: &ReadScope, read_path: &str, selection: Select
             memory,
         };
         let (found, memory) =
-            look_up(app, scope.first(), |memory| app.node.scoped(scope).series(requested(memory))).await?;
+            app.lookups.run(scope.first(), |memory| app.node.scoped(scope).series(requested(memory))).await?;
         let series = found.into_iter().map(|labels| Series { labels, ..Series::default() }).collect();
         return Ok(Selected { series, memory: Box::new(memory) });
     }

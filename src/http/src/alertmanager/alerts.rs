@@ -16,7 +16,7 @@ use pharos_alertmanager::matcher::Grammar;
 use pharos_memory::Account;
 use pharos_model::labels::quote;
 use pharos_model::{MatchOp, TenantId};
-use pharos_node::{AlertmanagerInstance, App, look_up};
+use pharos_node::{AlertmanagerInstance, App};
 use pharos_query::QueryError;
 use serde::Serialize;
 use serde::de::MapAccess;
@@ -85,7 +85,7 @@ async fn list<T: Serialize + 'static>(
         }
     };
     let (json, memory) =
-        look_up(app, &tenant.unwrap_or_else(TenantId::anonymous), work).await.map_err(ApiError::from)?;
+        app.lookups.run(&tenant.unwrap_or_else(TenantId::anonymous), work).await.map_err(ApiError::from)?;
     Ok(until_sent(json_response(json), memory))
 }
 

@@ -7,7 +7,7 @@ use axum::extract::State;
 use axum::response::Response;
 use pharos_memory::{Account, MemoryError};
 use pharos_model::{Matcher, ReadScope, TimeRange, TimestampMs};
-use pharos_node::{App, IndexRequest, LabelCounts, look_up};
+use pharos_node::{App, IndexRequest, LabelCounts};
 use pharos_query::QueryError;
 use pharos_replica::off_thread;
 use serde_json::{Value, json};
@@ -57,7 +57,7 @@ pub(super) async fn active_series(State(app): State<Arc<App>>, Scope(scope): Sco
     }
     let (matchers, _patterns) = selector(&app, &params).await?;
     let (index, range) = (app.node.scoped(&scope), active_range(&app));
-    let found = look_up(&app, scope.first(), |memory| index.series(request(&scope, &matchers, range, memory))).await;
+    let found = app.lookups.run(scope.first(), |memory| index.series(request(&scope, &matchers, range, memory))).await;
     let (series, memory) = found.map_err(too_large)?;
     Ok(until_sent(json_response(list_response(series, Vec::new(), Vec::new())), memory))
 }
@@ -73,7 +73,8 @@ async fn count(
         return Err(ApiError::new(ErrorType::Unavailable, "upgrade all nodes before you count series by label"));
     }
     let index = app.node.scoped(scope);
-    look_up(app, scope.first(), |memory| index.label_counts(names, request(scope, matchers, range, memory)))
+    app.lookups
+        .run(scope.first(), |memory| index.label_counts(names, request(scope, matchers, range, memory)))
         .await
         .map_err(too_large)
 }

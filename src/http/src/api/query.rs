@@ -8,7 +8,7 @@ use axum::response::Response;
 use http::{HeaderMap, header};
 use pharos_model::LabelSet;
 use pharos_node::json::StatsDetail;
-use pharos_node::{App, IndexRequest, look_up};
+use pharos_node::{App, IndexRequest};
 use pharos_promql::ast::Expr;
 use pharos_query::engine::{QueryRange, Reader};
 use pharos_query::resolution::{Resolution, UnknownResolution};
@@ -200,7 +200,7 @@ pub(crate) async fn exemplars(
         IndexRequest { tenant, matcher_sets, range, limit: usize::MAX, memory }
     };
     let (found, memory) =
-        look_up(&app, scope.first(), |memory| app.node.scoped(&scope).exemplars(requested(memory))).await?;
+        app.lookups.run(scope.first(), |memory| app.node.scoped(&scope).exemplars(requested(memory))).await?;
     let annotation = if found.is_empty() { empty_tenant_annotation(&app, &scope) } else { None };
     let infos: Vec<String> = annotation.into_iter().collect();
     let mut warnings = lookback_warnings(&scope, &selectors, range.start_ms);

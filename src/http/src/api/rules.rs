@@ -12,7 +12,7 @@ use pharos_model::matcher::all_match;
 use pharos_model::scope::TENANT_LABEL;
 use pharos_model::tenant::ANONYMOUS;
 use pharos_model::{LabelSet, Matcher, ReadScope, TenantId};
-use pharos_node::{AlertLists, App, look_up};
+use pharos_node::{AlertLists, App};
 use pharos_promql::ParserOptions;
 use pharos_replica::off_thread;
 use pharos_rules::status::{AlertStatus, GroupStatus, RuleStatus};
@@ -73,7 +73,7 @@ pub(crate) async fn alertmanagers(State(app): State<Arc<App>>) -> Response {
 /// Returns all rule groups, and the memory account that they are charged to.
 async fn groups(app: &App, scope: &ReadScope, lists: AlertLists) -> Result<(Vec<GroupStatus>, Arc<Account>), ApiError> {
     let look = |memory: Arc<Account>| async move { Ok(gather(app, scope, lists, &memory).await) };
-    let (gathered, memory) = look_up(app, scope.first(), look).await?;
+    let (gathered, memory) = app.lookups.run(scope.first(), look).await?;
     Ok((gathered.map_err(ApiError::temporary)?, memory))
 }
 

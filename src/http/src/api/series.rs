@@ -9,7 +9,7 @@ use pharos_memory::Account;
 use pharos_model::labels::quote;
 use pharos_model::{LabelSet, Matcher, ReadScope, StringList, TimeRange};
 use pharos_node::views::{Found, LookupKind, ViewLookup};
-use pharos_node::{App, IndexRequest, look_up};
+use pharos_node::{App, IndexRequest};
 use pharos_query::QueryError;
 use pharos_query::engine::Reader;
 use pharos_query::source::RemoteSelector;
@@ -37,10 +37,10 @@ pub(crate) async fn labels(
     if let Some(response) = request.in_view(&app, LookupKind::Names, &params, &headers).await? {
         return Ok(response);
     }
-    let (mut names, memory) = look_up(&app, request.scope.first(), |memory| {
-        app.node.scoped(&request.scope).label_names(request.paid_by(memory))
-    })
-    .await?;
+    let (mut names, memory) = app
+        .lookups
+        .run(request.scope.first(), |memory| app.node.scoped(&request.scope).label_names(request.paid_by(memory)))
+        .await?;
     let mut warnings = truncate(names.len(), request.limit, |limit| names.truncate(limit));
     warnings.extend(request.labels_elsewhere(&app).await?);
     Ok(request.respond(&app, names, warnings, memory))
@@ -61,10 +61,12 @@ pub(crate) async fn label_values(
     if let Some(response) = request.in_view(&app, LookupKind::Values(&name), &params, &headers).await? {
         return Ok(response);
     }
-    let (mut values, memory) = look_up(&app, request.scope.first(), |memory| {
-        app.node.scoped(&request.scope).label_values(&name, request.paid_by(memory))
-    })
-    .await?;
+    let (mut values, memory) = app
+        .lookups
+        .run(request.scope.first(), |memory| {
+            app.node.scoped(&request.scope).label_values(&name, request.paid_by(memory))
+        })
+        .await?;
     let mut warnings = truncate(values.len(), request.limit, |limit| values.truncate(limit));
     warnings.extend(request.labels_elsewhere(&app).await?);
     Ok(request.respond(&app, values, warnings, memory))
@@ -84,7 +86,7 @@ pub(crate) async fn series(
         return Ok(response);
     }
     let ((mut found, elsewhere), memory) =
-        look_up(&app, request.scope.first(), |memory| request.series(&app, memory)).await?;
+        app.lookups.run(request.scope.first(), |memory| request.series(&app, memory)).await?;
     let mut warnings = truncate(found.len(), request.limit, |limit| found.truncate(limit));
     warnings.extend(elsewhere);
     Ok(request.respond(&app, found, warnings, memory))

@@ -8,7 +8,7 @@ use axum::response::Response;
 use http::StatusCode;
 use pharos_model::time::rfc3339_millis;
 use pharos_model::{TimeRange, TimestampMs};
-use pharos_node::{App, IndexRequest, build_info, look_up};
+use pharos_node::{App, IndexRequest, build_info};
 use pharos_storage::index::stats::NamedCount;
 use serde_json::{Value, json};
 
@@ -101,7 +101,7 @@ pub(crate) async fn tsdb(
         let (tenant, matcher_sets) = (tenant.clone(), Vec::new());
         IndexRequest { tenant, matcher_sets, range: TimeRange::ALL, limit, memory }
     };
-    let (stats, _memory) = look_up(&app, &tenant, |memory| app.node.head_stats(requested(memory))).await?;
+    let (stats, _memory) = app.lookups.run(&tenant, |memory| app.node.head_stats(requested(memory))).await?;
     let entries = |list: &[NamedCount]| -> Vec<Value> {
         list.iter().map(|(name, value)| json!({"name": name, "value": value})).collect()
     };

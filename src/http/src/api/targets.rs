@@ -8,7 +8,7 @@ use axum::response::Response;
 use pharos_ingest::scrape::target_report::{Family, PoolSnapshots, TargetFilter, TargetMetadata, TargetSnapshot};
 use pharos_model::time::rfc3339_millis;
 use pharos_model::{Metadata, TenantId, duration};
-use pharos_node::{App, look_up};
+use pharos_node::App;
 use serde_json::{Map, Value, json};
 
 use super::super::error::ApiError;
@@ -35,7 +35,7 @@ pub(crate) async fn targets(
         _ => (false, false),
     };
     let choice = TargetFilter { pool: params.get("scrapePool").map(str::to_owned), active, dropped };
-    let (gathered, _) = look_up(&app, &tenant, |_| async { Ok(app.targets(&tenant, &choice).await) }).await?;
+    let (gathered, _) = app.lookups.run(&tenant, |_| async { Ok(app.targets(&tenant, &choice).await) }).await?;
     Ok(warned(&targets_data(&gathered.merged, &choice), &gathered.warnings))
 }
 
@@ -98,8 +98,10 @@ pub(crate) async fn target_metadata(
     })
     .await?;
     let metric = params.get("metric");
-    let (gathered, _) =
-        look_up(&app, &tenant, |_| async { Ok(app.target_metadata(&tenant, &matchers, metric, limit).await) }).await?;
+    let (gathered, _) = app
+        .lookups
+        .run(&tenant, |_| async { Ok(app.target_metadata(&tenant, &matchers, metric, limit).await) })
+        .await?;
     Ok(warned(&target_metadata_data(&gathered.merged, metric.is_none()), &gathered.warnings))
 }
 
@@ -130,7 +132,7 @@ pub(crate) async fn metadata(
     let mut warnings = BTreeSet::new();
     for part in scope.tenants() {
         let (gathered, _) =
-            look_up(&app, &part.tenant, |_| async { Ok(app.families(&part.tenant, metric).await) }).await?;
+            app.lookups.run(&part.tenant, |_| async { Ok(app.families(&part.tenant, metric).await) }).await?;
         for Family { name, metadata } in gathered.merged {
             families.entry(name).or_default().insert(metadata);
         }

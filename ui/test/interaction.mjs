@@ -22,7 +22,9 @@ const address = (page, name) => page.evaluate((wanted) => new URLSearchParams(lo
 /** Types a prefix and clicks a completion. The editor ignores the keyboard for a moment after the list opens. */
 async function complete(page, typed, offered, result) {
   await page.keyboard.type(typed);
-  await page.getByRole("option").filter({ has: page.getByText(offered, { exact: true }) }).click();
+  // The list of the previous keystroke stays visible until the new one has loaded, and ignores clicks.
+  const list = page.locator(".cm-tooltip-autocomplete:not(.cm-tooltip-autocomplete-disabled)");
+  await list.getByRole("option").filter({ has: page.getByText(offered, { exact: true }) }).click();
   await shows(page, ".cm-content", result);
 }
 
@@ -243,6 +245,8 @@ for (const [claims, screen] of SCREENS) {
   for (const [claim, check] of Object.entries(claims).filter(([name]) => name.includes(only))) {
     const context = await browser.newContext(screen);
     context.setDefaultTimeout(TIMEOUT_MS);
+    // On a busy machine, a banner about a slow disk could move the page away from under the pointer.
+    await context.route("**/status/cluster", (route) => route.fulfill({ status: 403 }));
     const page = await context.newPage();
     const fail = (error) => {
       console.error(`failed: ${claim}\n${page.url()}\n${error.stack}\n`);

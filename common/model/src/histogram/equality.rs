@@ -41,7 +41,6 @@ impl FloatHistogram {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use crate::histogram::CounterResetHint;
     use crate::histogram::fixtures::{custom, exponential};
     use crate::sample::stale_nan;

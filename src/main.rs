@@ -8,6 +8,12 @@ use tikv_jemallocator::Jemalloc;
 #[global_allocator]
 static ALLOCATOR: MeteredAllocator<Jemalloc> = MeteredAllocator(Jemalloc);
 
+/// Limits the freed blocks that each thread caches, and uses one arena per core instead of four. A node has dozens of
+/// mostly idle threads, which would otherwise hold as much memory as tens of thousands of series.
+#[expect(unsafe_code, reason = "jemalloc reads its options from this symbol, as a pointer to a C string")]
+#[unsafe(export_name = "_rjem_malloc_conf")]
+static ALLOCATOR_OPTIONS: &[u8; 59] = b"tcache_max:4096,tcache_nslots_small_max:64,narenas_ratio:1\0";
+
 fn main() -> ExitCode {
     pharos_cli::run(std::env::args_os())
 }

@@ -40,8 +40,8 @@ impl Heartbeats {
     pub(super) fn shortfall(&self, since_ms: i64, is_recording: bool) -> Option<String> {
         let Some((from_ms, to_ms)) = self.period() else {
             let reason = if is_recording {
-                "nodes store them a minute after their start and then every --query.usage-interval, in tenants with \
-                 active series"
+                "nodes store them at their start, a minute later and then every --query.usage-interval, in tenants \
+                 with active series"
             } else {
                 "all nodes need --query.record-usage"
             };

@@ -37,6 +37,9 @@ pub(super) struct Recorder {
     pending: Mutex<Pending>,
     /// The time of this process's newest heartbeat in each tenant.
     heartbeats_ms: Mutex<BTreeMap<TenantId, TimestampMs>>,
+    /// Whether the last heartbeat has been sent. A write holds the lock, because overlapping writes could both be marked
+    /// as the first, or end after the last, and either would look like a crash.
+    is_finished: tokio::sync::Mutex<bool>,
     waiting_bytes: IntGauge,
     lost: IntCounter,
 }
@@ -53,7 +56,13 @@ impl Recorder {
             "pharos_usage_lost_reads_total",
             "Reads that the usage report lacks, because they were too long, or too many different ones were waiting or stored.",
         )?;
-        Ok(Self { pending: Mutex::default(), heartbeats_ms: Mutex::default(), waiting_bytes, lost })
+        Ok(Self {
+            pending: Mutex::default(),
+            heartbeats_ms: Mutex::default(),
+            is_finished: false.into(),
+            waiting_bytes,
+            lost,
+        })
     }
 
     pub(super) fn record(&self, scope: &ReadScope, reader: Reader, selectors: &[&[Matcher]], now_ms: TimestampMs) {
@@ -72,6 +81,11 @@ impl Recorder {
 
     /// Stores the reads and a heartbeat with these bits in each tenant. After an error, they wait for the next time.
     async fn store(&self, reads: &Reads, bits: u8) {
+        let mut is_finished = self.is_finished.lock().await;
+        if *is_finished {
+            return;
+        }
+        *is_finished = bits == LAST;
         let usage = Box::pin(reads.node.usage().collect(None)).await;
         if usage.has_all_series {
             let exists = |tenant: &TenantId| usage.tenants.contains_key(tenant.as_str());

@@ -113,12 +113,20 @@ impl Case {
         }
     }
 
-    /// Compares the results of two engines that hold the same data.
-    pub(crate) async fn verdict_between(&self, data: &Data, reference: &Engine, tested: &Engine) -> Verdict {
+    /// Compares the results of two engines that hold the same data. `options` apply to the tested one.
+    pub(crate) async fn verdict_between(
+        &self,
+        data: &Data,
+        reference: &Engine,
+        tested: &Engine,
+        options: QueryOptions,
+    ) -> Verdict {
         let expr = self.expr();
-        let comparable = |reply: Reply| if self.native { reply.without_remarks() } else { reply };
+        // In a batch, only the query that reads a sample gets the annotations about it.
+        let lacks_remarks = self.native || options.shared_scans.is_some();
+        let comparable = |reply: Reply| if lacks_remarks { reply.without_remarks() } else { reply };
         let expected = comparable(Reply::of_engine(self.evaluate(reference).await, &expr));
-        let got = comparable(Reply::of_engine(self.evaluate(tested).await, &expr));
+        let got = comparable(Reply::of_engine(self.evaluate_with(tested, options).await, &expr));
         let Some((shown, shown_got)) = difference(&expected, &got, self.tolerance()) else { return Verdict::Same };
         // The reference evaluator lists all errors that an execution may find first.
         let (plain, is_open) = self.run_plain(&expr, data);
@@ -235,7 +243,11 @@ impl Case {
     }
 
     pub(crate) async fn evaluate(&self, engine: &Engine) -> Result<QueryOutcome, QueryError> {
-        let (tenant, options) = (TenantId::anonymous(), QueryOptions::default());
+        self.evaluate_with(engine, QueryOptions::default()).await
+    }
+
+    async fn evaluate_with(&self, engine: &Engine, options: QueryOptions) -> Result<QueryOutcome, QueryError> {
+        let tenant = TenantId::anonymous();
         match self.step_ms {
             None => engine.instant(&tenant, &self.text, self.start_ms, options).await,
             Some(step_ms) => {

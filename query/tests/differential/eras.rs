@@ -7,7 +7,7 @@ use fastrand::Rng;
 use pharos_model::clock::ManualClock;
 use pharos_model::{Clock, Schedule};
 use pharos_query::distributed::{FixedPlacement, InProcess, Worker, WorkerId};
-use pharos_query::{Engine, EngineOptions};
+use pharos_query::{Engine, EngineOptions, QueryOptions};
 
 use crate::case::{Case, Verdict};
 use crate::data::{Data, SPAN_MS, ValuePattern};
@@ -45,14 +45,39 @@ pub(crate) async fn run(seed: u64) -> (Data, Vec<(Case, Verdict)>) {
             // The whole query reports the same errors.
             drop(Case { start_ms, ..case.clone() }.evaluate(&tested).await);
         }
-        let mut verdict =
-            case.verdict_between(&data, &engine(&unchanged, 1, Reader::Alone, case.options()), &tested).await;
+        let reference = engine(&unchanged, 1, Reader::Alone, case.options());
+        let mut verdict = case.verdict_between(&data, &reference, &tested, QueryOptions::default()).await;
         if let Verdict::Differs { got, .. } = &mut verdict {
             got.push_str(&format!("\n# read by {reader:?} in {schedule:?}"));
         }
         outcomes.push((case, verdict));
     }
+    let (first, _) = &outcomes[0];
+    let rule = |(case, _): &(Case, Verdict)| Case {
+        text: case.text.clone(),
+        end_ms: first.start_ms,
+        step_ms: None,
+        ..first.clone()
+    };
+    let rules: Vec<Case> = outcomes.iter().map(rule).collect();
+    let reference = engine(&unchanged, 1, Reader::Alone, first.options());
+    let tested = engine(&changed, schedule.partitions(), Reader::Alone, first.options());
+    outcomes.extend(run_as_batch(&rules, &data, &reference, &tested).await);
     (data, outcomes)
+}
+
+/// Evaluates each rule twice in one batch, so that it finds the rows of the other rules and then also its own.
+async fn run_as_batch(rules: &[Case], data: &Data, reference: &Engine, tested: &Engine) -> Vec<(Case, Verdict)> {
+    let options = QueryOptions { shared_scans: Some(tested.shared_scans()), ..QueryOptions::default() };
+    let mut outcomes = Vec::new();
+    for rule in rules.iter().chain(rules) {
+        let mut verdict = rule.verdict_between(data, reference, tested, options.clone()).await;
+        if let Verdict::Differs { got, .. } = &mut verdict {
+            got.push_str("\n# read in a batch of rules");
+        }
+        outcomes.push((rule.clone(), verdict));
+    }
+    outcomes
 }
 
 fn engine(stores: &Arc<Stores>, partitions: u16, reader: Reader, options: EngineOptions) -> Engine {

@@ -26,9 +26,10 @@ use super::remote_write::INTERVAL_MS;
 
 /// The number of concurrent write requests.
 const WRITERS: usize = 4;
-/// The number of clients with which throughput is measured, and for how long.
+/// The number of clients with which throughput is measured, and for how long in each turn.
 const CLIENTS: usize = 16;
-const THROUGHPUT_TIME: Duration = Duration::from_secs(1);
+const THROUGHPUT_TIME: Duration = Duration::from_millis(300);
+const THROUGHPUT_TURNS: u32 = 16;
 const PACE: Pace = Pace { turns: 6, turn_time: Duration::from_millis(100), turn_requests_min: 3 };
 /// Samples of this age are moved to data files once newer ones arrive.
 const SEALED_AGE_MS: i64 = 12 * HOUR_MS;
@@ -160,9 +161,11 @@ async fn measure(systems: &[System], workload: &Workload, group: Group, summary:
         let values = latencies.iter().map(|sorted| sorted[(sorted.len() as f64 * part) as usize]);
         summary.add(&format!("{name}, {what} ms"), values.collect());
     }
-    let mut rates = Vec::new();
-    for system in systems {
-        rates.push(throughput(system, workload, group).await?);
+    let mut rates = vec![0.0_f64; systems.len()];
+    for _ in 0..THROUGHPUT_TURNS {
+        for (system, rate) in systems.iter().zip(&mut rates) {
+            *rate += throughput(system, workload, group).await? / f64::from(THROUGHPUT_TURNS);
+        }
     }
     summary.add(&format!("{name}, queries/s with {CLIENTS} clients"), rates);
     Ok(())

@@ -44,11 +44,13 @@ const RULE: SealRule = SealRule {
     tenant_newest_ms: None,
     settled_ms: TimestampMs::MAX,
 };
+const IN_ORDER: AppendLimits = AppendLimits { out_of_order_window_ms: 0, ..AppendLimits::NONE };
+pub(crate) const WRITER: WriterTerm = WriterTerm { node: 1, term: 1 };
 
 #[derive(Debug)]
 pub(crate) struct Stores {
     schedule: Schedule,
-    readers: Vec<PartitionReader>,
+    pub readers: Vec<PartitionReader>,
     cache: Arc<FileCache>,
     _dir: TempDir,
 }
@@ -58,7 +60,7 @@ pub(crate) struct Stores {
 struct WithoutReplicas(Arc<Stores>);
 
 #[derive(Debug)]
-struct DirectLog(Arc<Partition>);
+pub(crate) struct DirectLog(pub Arc<Partition>);
 
 #[async_trait]
 impl HeadLog for DirectLog {
@@ -96,30 +98,38 @@ impl Stores {
         let head_metrics = Metrics::register(&registry).expect("a new registry");
         let metrics = StorageMetrics::register(&registry).expect("a new registry");
         let cache = Arc::new(FileCache::new(FILE_CACHE_BYTES_MAX, metrics.clone()).with_pages(1 << 20));
-        let (mut records, mut readers) = (route(memory, &schedule).await?, Vec::new());
-        for id in (0..schedule.partitions()).map(PartitionId) {
+        let open = |id: PartitionId| {
             let head = dir.path().join(id.to_string());
             let opened = Partition::open(&head, Arc::new(Disk), PartitionOptions::default(), &head_metrics);
-            let partition = Arc::new(opened.expect("an empty folder").partition);
-            if let Some(record) = records.remove(&id) {
-                let response = AppendResponse::decode(&partition.apply(&record.finish())).expect("a response");
-                assert_eq!((response.rejected, response.duplicates), (vec![], 0), "the store accepts all samples");
-            }
             let catalog = Arc::new(Catalog::new(id, bucket.clone(), Arc::clone(&pointers) as _, 0));
+            PartitionReader::new(Arc::new(opened.expect("an empty folder").partition), catalog, cache.clone())
+        };
+        let readers = (0..schedule.partitions()).map(PartitionId).map(open).collect();
+        let stores = Self { schedule, readers, cache, _dir: dir };
+        stores.append(memory, IN_ORDER).await?;
+        for reader in &stores.readers {
             let sealer = Sealer {
-                partition: partition.clone(),
-                catalog: catalog.clone(),
-                cache: cache.clone(),
-                log: Arc::new(DirectLog(partition.clone())),
+                partition: reader.partition().clone(),
+                catalog: reader.catalog().clone(),
+                cache: stores.cache.clone(),
+                log: Arc::new(DirectLog(reader.partition().clone())),
                 metrics: metrics.clone(),
                 rule: RULE,
                 retention: Keep::default(),
                 damage: OnDamage::Fail,
             };
-            sealer.run(&TenantId::anonymous(), WriterTerm { node: 1, term: 1 }, 0).await.expect("a disk that works");
-            readers.push(PartitionReader::new(partition, catalog, cache.clone()));
+            sealer.run(&TenantId::anonymous(), WRITER, 0).await.expect("a disk that works");
         }
-        Ok(Arc::new(Self { schedule, readers, cache, _dir: dir }))
+        Ok(Arc::new(stores))
+    }
+
+    pub(crate) async fn append(&self, memory: &MemorySource, limits: AppendLimits) -> Result<(), ReadError> {
+        for (id, record) in route(memory, &self.schedule, limits).await? {
+            let response = self.readers[usize::from(id.0)].partition().apply(&record.finish());
+            let response = AppendResponse::decode(&response).expect("a response");
+            assert_eq!((response.rejected, response.duplicates), (vec![], 0), "the store accepts all samples");
+        }
+        Ok(())
     }
 
     /// Returns the source of a node that has a replica of every partition, or of none.
@@ -134,11 +144,12 @@ impl Stores {
 async fn route(
     memory: &MemorySource,
     schedule: &Schedule,
+    limits: AppendLimits,
 ) -> Result<BTreeMap<PartitionId, AppendRecordBuilder>, ReadError> {
     let tenant = TenantId::anonymous();
-    let limits = AppendLimits { out_of_order_window_ms: 0, max_timestamp_ms: TimestampMs::MAX, series_max: u32::MAX };
     let new_record = || {
         let mut record = AppendRecordBuilder::new(tenant.clone(), limits);
+        record.use_version_7_rules(true);
         record.use_start_timestamps(StartTimestampMode { stored: true, zero_samples: false });
         record
     };

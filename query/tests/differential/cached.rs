@@ -212,15 +212,15 @@ pub(crate) async fn run(seed: u64) -> Compared {
             }
         }
     }
-    out.cached_steps = cached_steps(&pair.cached);
+    out.cached_steps = counter(&pair.cached, "pharos_query_results_cache_steps_total", "cache");
     out
 }
 
-fn cached_steps(engine: &Engine) -> u64 {
+/// Returns the value of one of the engine's counters, for a value of its only label.
+pub(crate) fn counter(engine: &Engine, name: &str, label: &str) -> u64 {
     let families = engine.metrics().collect();
-    let steps = families.iter().find(|family| family.name() == "pharos_query_results_cache_steps_total");
-    let of_cache = steps.into_iter().flat_map(|family| family.get_metric());
-    of_cache.filter(|of| of.get_label()[0].value() == "cache").map(|of| of.get_counter().get_value() as u64).sum()
+    let series = families.iter().filter(|family| family.name() == name).flat_map(|family| family.get_metric());
+    series.filter(|it| it.get_label()[0].value() == label).map(|it| it.get_counter().get_value() as u64).sum()
 }
 
 /// Generates an expression that does not return a range vector, which a range query would reject.

@@ -130,7 +130,7 @@ impl Case {
         let Some((shown, shown_got)) = difference(&expected, &got, self.tolerance()) else { return Verdict::Same };
         // The reference evaluator lists all errors that an execution may find first.
         let (plain, is_open) = self.run_plain(&expr, data);
-        if difference(&plain, &got, self.tolerance()).is_none() {
+        if difference(&comparable(plain.clone()), &got, self.tolerance()).is_none() {
             return Verdict::Same;
         }
         if is_open || self.hangs_on_order(&expr, data, &plain) || self.native && self.hangs_on_digits(&expr, data) {
@@ -246,7 +246,11 @@ impl Case {
         self.evaluate_with(engine, QueryOptions::default()).await
     }
 
-    async fn evaluate_with(&self, engine: &Engine, options: QueryOptions) -> Result<QueryOutcome, QueryError> {
+    pub(crate) async fn evaluate_with(
+        &self,
+        engine: &Engine,
+        options: QueryOptions,
+    ) -> Result<QueryOutcome, QueryError> {
         let tenant = TenantId::anonymous();
         match self.step_ms {
             None => engine.instant(&tenant, &self.text, self.start_ms, options).await,

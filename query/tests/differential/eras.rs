@@ -9,6 +9,7 @@ use pharos_model::{Clock, Schedule};
 use pharos_query::distributed::{FixedPlacement, InProcess, Worker, WorkerId};
 use pharos_query::{Engine, EngineOptions, QueryOptions};
 
+use crate::batches;
 use crate::case::{Case, Verdict};
 use crate::data::{Data, SPAN_MS, ValuePattern};
 use crate::generate::{Dialect, Generator};
@@ -27,8 +28,8 @@ enum Reader {
     Cached,
 }
 
-/// Returns each case of a seed with its outcome. Odd seeds have native histograms.
-pub(crate) async fn run(seed: u64) -> (Data, Vec<(Case, Verdict)>) {
+/// Returns each case of a seed with its outcome, by the data that was stored then. Odd seeds have native histograms.
+pub(crate) async fn run(seed: u64) -> Vec<(Data, Vec<(Case, Verdict)>)> {
     let (mut rng, native) = (Rng::with_seed(seed), seed % 2 == 1);
     let data = if native { Data::random_native(&mut rng) } else { Data::random(&mut rng, ValuePattern::Wild) };
     let (memory, schedule) = (data.source(1), random_schedule(&mut rng, &["api", "db"]));
@@ -60,24 +61,8 @@ pub(crate) async fn run(seed: u64) -> (Data, Vec<(Case, Verdict)>) {
         ..first.clone()
     };
     let rules: Vec<Case> = outcomes.iter().map(rule).collect();
-    let reference = engine(&unchanged, 1, Reader::Alone, first.options());
-    let tested = engine(&changed, schedule.partitions(), Reader::Alone, first.options());
-    outcomes.extend(run_as_batch(&rules, &data, &reference, &tested).await);
-    (data, outcomes)
-}
-
-/// Evaluates each rule twice in one batch, so that it finds the rows of the other rules and then also its own.
-async fn run_as_batch(rules: &[Case], data: &Data, reference: &Engine, tested: &Engine) -> Vec<(Case, Verdict)> {
-    let options = QueryOptions { shared_scans: Some(tested.shared_scans()), ..QueryOptions::default() };
-    let mut outcomes = Vec::new();
-    for rule in rules.iter().chain(rules) {
-        let mut verdict = rule.verdict_between(data, reference, tested, options.clone()).await;
-        if let Verdict::Differs { got, .. } = &mut verdict {
-            got.push_str("\n# read in a batch of rules");
-        }
-        outcomes.push((rule.clone(), verdict));
-    }
-    outcomes
+    let batches = batches::run(&rules, &data, schedule).await;
+    [(data, outcomes)].into_iter().chain(batches).collect()
 }
 
 fn engine(stores: &Arc<Stores>, partitions: u16, reader: Reader, options: EngineOptions) -> Engine {

@@ -16,6 +16,7 @@
 //! A failure prints the seed and the smallest case that still fails, as a test script with the expected and the actual
 //! result. Once the bug is fixed, add its seed to the list.
 
+mod batches;
 mod cached;
 mod case;
 mod compare;
@@ -103,6 +104,15 @@ impl Tally {
         if matches!(verdict, Verdict::Differs { .. }) {
             let (small, data, verdict) = shrink::shrink(case.clone(), data.clone(), verdict).await;
             self.failures.push(report(seed, &case, &small, &data, &verdict));
+        }
+    }
+
+    fn take_outcomes(&mut self, seed: u64, data: &Data, outcomes: Vec<(Case, Verdict)>) {
+        for (case, verdict) in outcomes {
+            self.count(&verdict);
+            if matches!(verdict, Verdict::Differs { .. }) {
+                self.failures.push(report(seed, &case, &case, data, &verdict));
+            }
         }
     }
 
@@ -227,12 +237,8 @@ fn a_cluster_that_has_grown_agrees_with_one_that_has_not() {
         let new = new_seed();
         println!("new seed {new}");
         for seed in seeds((0..ERA_SEEDS).chain([new])) {
-            let (data, outcomes) = eras::run(seed).await;
-            for (case, verdict) in outcomes {
-                tally.count(&verdict);
-                if matches!(verdict, Verdict::Differs { .. }) {
-                    tally.failures.push(report(seed, &case, &case, &data, &verdict));
-                }
+            for (data, outcomes) in eras::run(seed).await {
+                tally.take_outcomes(seed, &data, outcomes);
             }
             if tally.failures.len() >= FAILURES_MAX {
                 break;
@@ -246,12 +252,7 @@ async fn compare_views(given: Vec<u64>, dialect: Dialect) -> Tally {
     let mut tally = Tally::default();
     for seed in seeds(given) {
         let (data, outcomes) = views::run(seed, dialect).await;
-        for (case, verdict) in outcomes {
-            tally.count(&verdict);
-            if matches!(verdict, Verdict::Differs { .. }) {
-                tally.failures.push(report(seed, &case, &case, &data, &verdict));
-            }
-        }
+        tally.take_outcomes(seed, &data, outcomes);
         if tally.failures.len() >= FAILURES_MAX {
             break;
         }

@@ -1,6 +1,7 @@
 """The budget is checked against the real memory of the process."""
 
 import json
+import os
 import subprocess
 
 from samples import MINUTE, ONE_PARTITION, compressed, metric, now, series, total
@@ -33,7 +34,9 @@ def test_a_node_near_its_limit_sheds_queries_and_says_so(group, pharos):
     eventually("the status says so", lambda: b"sheds queries" in server.ask("GET", "/api/v1/status/cluster")[1], 10)
 
 
-def test_threads_cache_only_small_blocks(pharos):
+def test_the_allocator_has_its_options(pharos):
     """The allocator silently keeps its defaults if it does not find the symbol with its options."""
     done = subprocess.run([pharos, "--version"], env={"_RJEM_MALLOC_CONF": "stats_print:true"}, capture_output=True, text=True, check=True)
     assert "opt.tcache_max: 4096\n" in done.stderr
+    assert "opt.tcache_nslots_small_max: 64\n" in done.stderr
+    assert f"opt.narenas: {len(os.sched_getaffinity(0))}\n" in done.stderr

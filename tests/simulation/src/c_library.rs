@@ -5,11 +5,15 @@
 use std::cell::Cell;
 use std::time::Instant;
 
-use libc::{CLOCK_MONOTONIC, SYS_clock_gettime, c_int, clockid_t, timespec};
+use libc::{
+    CLOCK_MONOTONIC, CPU_SET, SYS_clock_gettime, SYS_sched_getaffinity, c_int, clockid_t, cpu_set_t, pid_t, timespec,
+};
 
 thread_local! {
     /// The monotonic time that this thread has read last, and whether it stays there.
     static MONOTONIC: Cell<(Option<timespec>, bool)> = const { Cell::new((None, false)) };
+    /// The number of cores that this thread finds in place of the real one.
+    static CORES: Cell<Option<usize>> = const { Cell::new(None) };
 }
 
 /// Stops the real monotonic clock for this thread. HTTP/2 forgets a reset stream after a second of real time, so the
@@ -35,6 +39,27 @@ unsafe extern "C" fn clock_gettime(clock: clockid_t, time: *mut timespec) -> c_i
         }
         status
     }
+}
+
+/// Sets the number of cores that this thread finds, by which a node divides its work. A smaller CPU quota still applies.
+pub(crate) fn set_cores(cores: usize) {
+    CORES.set(Some(cores));
+}
+
+/// # Safety
+/// `set` must be valid for writes of `len` bytes.
+#[unsafe(no_mangle)]
+unsafe extern "C" fn sched_getaffinity(process: pid_t, len: usize, set: *mut cpu_set_t) -> c_int {
+    // SAFETY: the caller guarantees it, and the set is borrowed only if it has its full size.
+    unsafe {
+        set.cast::<u8>().write_bytes(0, len);
+        let Some(cores) = CORES.get().filter(|_| len >= size_of::<cpu_set_t>()) else {
+            // On success, the system call returns a length and the C function returns 0.
+            return libc::syscall(SYS_sched_getaffinity, process, len, set).min(0) as c_int;
+        };
+        (0..cores).for_each(|core| CPU_SET(core, &mut *set));
+    }
+    0
 }
 
 /// The standard library seeds hash maps with this function, which determines their order. Each call of a thread gets
@@ -72,4 +97,12 @@ fn real_time_stands_still_on_the_thread_of_a_simulation() {
     std::thread::sleep(std::time::Duration::from_millis(2));
     assert_eq!(Instant::now(), before);
     assert!(std::thread::spawn(Instant::now).join().unwrap() > before);
+}
+
+#[test]
+fn only_the_thread_of_a_simulation_finds_its_number_of_cores() {
+    let cores = || std::thread::available_parallelism().unwrap().get();
+    let real = cores();
+    set_cores(1);
+    assert_eq!((cores(), std::thread::spawn(cores).join().unwrap()), (1, real));
 }

@@ -33,6 +33,8 @@ use crate::plan::{Crash, Plan, Step, TENANTS};
 /// Time for the background work that the last step has caused.
 const FINAL_WAIT: Duration = Duration::from_secs(5);
 const CLOCK_JUMP: Duration = Duration::from_secs(30 * 24 * 3600);
+/// The cores of each simulated machine.
+const CORES: usize = 2;
 
 /// The summary of a run without a violation.
 #[derive(Debug)]
@@ -63,6 +65,7 @@ pub(crate) fn run(plan: &Plan) -> Result<Summary, Violation> {
     let _running = Running::with_seed(plan.seed);
     fastrand::seed(plan.seed);
     c_library::stop_real_time();
+    c_library::set_cores(CORES);
     let mut builder = Builder::new_current_thread();
     builder.enable_time().start_paused(true).rng_seed(RngSeed::from_bytes(&plan.seed.to_le_bytes()));
     let runtime = builder.build().expect("a runtime without I/O can be built");

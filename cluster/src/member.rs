@@ -53,7 +53,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::info;
 
-use crate::agreed_clock::AgreedClock;
+use crate::agreed_clock::{AgreedClock, CLOCK_DIFFERENCE_MAX_MS};
 use crate::bootstrap::BootstrapFlags;
 use crate::controller::ControllerLimits;
 use crate::liveness::Liveness;
@@ -190,8 +190,7 @@ impl Member {
         self.spawn(supervisor.run("announcement", Need::Optional, move || {
             announce::announce(Arc::clone(&announcing), addresses.clone(), Arc::clone(&clock), times.retry)
         }));
-        let peers = Arc::clone(network) as _;
-        let comparison = ClockPoller { node: Arc::clone(node), peers, clock: Arc::clone(&self.clock) };
+        let comparison = self.clock_poller();
         self.spawn(supervisor.run("clocks", Need::Optional, move || comparison.clone().run()));
         let links = LinkMonitor {
             node: Arc::clone(node),
@@ -254,6 +253,21 @@ impl Member {
                 () = task => {}
             }
         });
+    }
+
+    fn clock_poller(&self) -> ClockPoller {
+        ClockPoller {
+            node: Arc::clone(&self.node),
+            peers: Arc::clone(&self.network) as _,
+            clock: Arc::clone(&self.clock),
+        }
+    }
+
+    /// Polls the other clocks at once if the local one differs from the agreed time, because all may just have been set.
+    pub async fn confirm_time(&self) {
+        if self.clock.ahead_ms().is_some_and(|ahead_ms| ahead_ms.saturating_abs() > CLOCK_DIFFERENCE_MAX_MS) {
+            self.clock_poller().round().await;
+        }
     }
 
     pub fn node(&self) -> &Arc<RaftNode> {

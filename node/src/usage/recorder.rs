@@ -182,9 +182,12 @@ impl Reads {
 
     /// Stores the reads since the last time. Call it once the node takes no further requests.
     pub async fn finish_recording(&self) {
-        if let Some(recorder) = &self.recorder
-            && timeout(FINISH_MAX, Box::pin(recorder.store(self, LAST))).await.is_err()
-        {
+        let Some(recorder) = &self.recorder else { return };
+        // Just after all clocks were set back, no series would seem active, and there is no later attempt.
+        if let Some(member) = &self.node.member {
+            member.confirm_time().await;
+        }
+        if timeout(FINISH_MAX, Box::pin(recorder.store(self, LAST))).await.is_err() {
             warn!("shutting down before the newest reads were stored for the usage report");
         }
     }

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pharos_append::{FreshSample, SampleBatch, Sink};
-use pharos_cluster::agreed_clock::CLOCK_DIFFERENCE_MAX_MS;
 use pharos_model::causes::with_causes;
 use pharos_model::{LabelSet, Sample, TenantId};
 use pharos_node::usage::Stored;
@@ -45,27 +44,16 @@ impl Run {
         let server = self.cluster.server(machine)?.expect("all are ready");
         let known_problems = retry("a report", async || stored(&server).await).await?.problems;
         let read = self.read_new_metric(&server).await;
-        let loss = format!("node {} ended without storing its reads", server.node.id());
-        let names_loss = |report: &Stored| {
-            report.problems.iter().any(|problem| problem.starts_with(&loss) && !known_problems.contains(problem))
-        };
-        let true_ms = self.cluster.world.clock.true_ms();
         match then {
             AfterRead::Wait => until("the read is stored", async || Ok(is_stored(&server, read).await)).await?,
-            // A node keeps the agreed time for a moment after all clocks were set back. No series is active then.
-            AfterRead::Restart if server.node.clock().now_ms() - true_ms > CLOCK_DIFFERENCE_MAX_MS => {
-                self.restart(machine, self.cluster.machines[machine].settings).await?;
-                let server = self.cluster.heal().await?;
-                let excludes_read = |it: Stored| names_loss(&it) || it.period.is_some_and(|it| it.0 >= true_ms);
-                let is_known =
-                    async || Ok(is_stored(&server, read).await || stored(&server).await.is_ok_and(excludes_read));
-                return until("the read is stored, or the report does not claim to cover it", is_known).await;
-            }
             AfterRead::Restart => self.restart(machine, self.cluster.machines[machine].settings).await?,
             AfterRead::Crash => {
+                let loss = format!("node {} ended without storing its reads", server.node.id());
                 self.cluster.crash(Crash { machine, loses_power: true });
                 let server = self.cluster.heal().await?;
-                let is_reported = async || Ok(stored(&server).await.is_ok_and(|it| names_loss(&it)));
+                let is_new_loss = |problem: &String| problem.starts_with(&loss) && !known_problems.contains(problem);
+                let is_reported =
+                    async || Ok(stored(&server).await.is_ok_and(|it| it.problems.iter().any(is_new_loss)));
                 return until("the report names the crash", is_reported).await;
             }
         }

@@ -7,6 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
+use super::map::DiskMap;
 use super::{File, FileSystem, Lock, LockGuard, Map};
 
 /// The mode of new files, before the umask. Other users get no access, because the WAL and checkpoints hold
@@ -138,8 +139,8 @@ impl File for DiskFile {
         self.0.set_len(len)
     }
 
-    fn map(&self, len: usize) -> io::Result<Map> {
-        Map::new(&self.0, len)
+    fn map(&self, len: usize) -> io::Result<Box<dyn Map>> {
+        Ok(Box::new(DiskMap::new(&self.0, len)?))
     }
 }
 

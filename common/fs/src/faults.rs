@@ -199,7 +199,7 @@ impl File for FaultyFile {
         self.file.set_len(len)
     }
 
-    fn map(&self, len: usize) -> io::Result<Map> {
+    fn map(&self, len: usize) -> io::Result<Box<dyn Map>> {
         self.file.map(len)
     }
 }

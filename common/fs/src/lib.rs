@@ -24,7 +24,6 @@ use std::sync::Arc;
 
 pub use config_files::{ConfigFiles, FILE_BYTES_MAX, InMemory, problem, read_text};
 pub use disk::Disk;
-pub use map::Map;
 
 /// A large file is synced whenever this much has been written. A disk finishes one sync before the next, so a larger one
 /// would delay the WAL, and with it every write.
@@ -78,7 +77,17 @@ pub trait File: Debug + Send + Sync + 'static {
     fn set_len(&self, len: u64) -> io::Result<()>;
     /// Maps the first `len` bytes into memory. The map reflects later writes through this file, and the file may still
     /// be shorter than `len`. Only bytes that have been written may be read.
-    fn map(&self, len: usize) -> io::Result<Map>;
+    fn map(&self, len: usize) -> io::Result<Box<dyn Map>>;
+}
+
+/// A read-only memory map of a file.
+pub trait Map: Debug + Send + Sync {
+    /// Appends a range of the map to `out`. The range must have been written to the file. Bytes that the disk cannot
+    /// read, or that were truncated from the file, are returned as zeros. The caller must therefore verify the data
+    /// after copying it, not before.
+    fn copy_to(&self, range: Range<usize>, out: &mut Vec<u8>);
+    /// Returns whether reading any page of the map has failed so far.
+    fn has_unreadable_pages(&self) -> bool;
 }
 
 /// A guard that holds a file lock until it is dropped.

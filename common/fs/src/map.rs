@@ -8,27 +8,27 @@ use std::ptr;
 
 use memmap2::{MmapOptions, MmapRaw};
 
+use super::Map;
 use super::unreadable::{self, Watched};
 
-/// A read-only memory map of a file. Its bytes are in the page cache and use no anonymous memory.
+/// A memory map of a real file. Its bytes are in the page cache and use no anonymous memory.
 #[derive(Debug)]
-pub struct Map {
+pub(super) struct DiskMap {
     /// Declared before `map` so that it is dropped first: the address range must be unregistered while it still belongs
     /// to this map.
     watched: Watched,
     map: MmapRaw,
 }
 
-impl Map {
+impl DiskMap {
     pub(super) fn new(file: &File, len: usize) -> io::Result<Self> {
         let map = MmapOptions::new().len(len).map_raw_read_only(file)?;
         Ok(Self { watched: unreadable::watch(map.as_ptr() as usize, map.len()), map })
     }
+}
 
-    /// Appends a range of the map to `out`. The range must have been written to the file. Bytes that the disk cannot
-    /// read, or that were truncated from the file, are returned as zeros. The caller must therefore verify the data
-    /// after copying it, not before.
-    pub fn copy_to(&self, range: Range<usize>, out: &mut Vec<u8>) {
+impl Map for DiskMap {
+    fn copy_to(&self, range: Range<usize>, out: &mut Vec<u8>) {
         assert!(
             range.start <= range.end && range.end <= self.map.len(),
             "{range:?} of {} mapped bytes",
@@ -46,8 +46,7 @@ impl Map {
         }
     }
 
-    /// Returns whether reading any page of the map has failed so far.
-    pub fn has_unreadable_pages(&self) -> bool {
+    fn has_unreadable_pages(&self) -> bool {
         self.watched.faults() > 0
     }
 }
@@ -61,7 +60,7 @@ mod tests {
         let page = 1 << 16;
         let file = tempfile::tempfile().unwrap();
         std::os::unix::fs::FileExt::write_all_at(&file, &vec![7; 3 * page], 0).unwrap();
-        let map = Map::new(&file, 8 * page).unwrap();
+        let map = DiskMap::new(&file, 8 * page).unwrap();
         let read = |range: Range<usize>| {
             let mut bytes = vec![1];
             map.copy_to(range, &mut bytes);
@@ -71,7 +70,7 @@ mod tests {
         file.set_len(page as u64).unwrap();
         assert_eq!(read(page - 1..page + 1), [1, 7, 0], "the page that is left, and the one that is not");
         assert!(map.has_unreadable_pages());
-        let other = Map::new(&file, page).unwrap();
+        let other = DiskMap::new(&file, page).unwrap();
         assert!(!other.has_unreadable_pages());
     }
 }

@@ -157,7 +157,7 @@ pub(crate) struct ChunkFile {
 #[derive(Debug)]
 struct Backing {
     file: Arc<dyn File>,
-    map: Map,
+    map: Box<dyn Map>,
 }
 
 impl ChunkFile {

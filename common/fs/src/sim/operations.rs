@@ -1,8 +1,10 @@
 //! The file system operations of the simulated disk, with the faults that can affect each of them.
 
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use super::state::{NameChange, Node};
@@ -127,7 +129,7 @@ impl Drop for SimLock {
     }
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct SimFile {
     sim: Sim,
     node: u64,
@@ -196,12 +198,70 @@ impl File for SimFile {
         Ok(())
     }
 
-    /// Unsupported, because only the WAL runs on the simulated disk, and it neither truncates nor maps files.
-    fn set_len(&self, _: u64) -> io::Result<()> {
-        Err(io::ErrorKind::Unsupported.into())
+    /// A truncation is durable at once.
+    fn set_len(&self, len: u64) -> io::Result<()> {
+        let size = self.size()?;
+        if len > size {
+            return self.write_all_at(&vec![0; (len - size) as usize], size);
+        }
+        let mut state = self.sim.state.lock();
+        state.operate_whole()?;
+        if let Some(left) = &mut state.faults.space_left {
+            *left += size - len;
+        }
+        state.nodes.get_mut(&self.node).expect("a file keeps its node").truncate(len as usize);
+        Ok(())
     }
 
-    fn map(&self, _: usize) -> io::Result<Map> {
-        Err(io::ErrorKind::Unsupported.into())
+    fn map(&self, len: usize) -> io::Result<Box<dyn Map>> {
+        Ok(Box::new(SimMap { file: self.clone(), len, has_failed: AtomicBool::new(false) }))
+    }
+}
+
+#[derive(Debug)]
+struct SimMap {
+    file: SimFile,
+    len: usize,
+    has_failed: AtomicBool,
+}
+
+impl Map for SimMap {
+    /// One unreadable byte makes the whole range read as zeros.
+    fn copy_to(&self, range: Range<usize>, out: &mut Vec<u8>) {
+        assert!(range.end <= self.len, "{range:?} of {} mapped bytes", self.len);
+        let start = out.len();
+        out.resize(start + range.len(), 0);
+        if self.file.read_exact_at(&mut out[start..], range.start as u64).is_err() {
+            self.has_failed.store(true, Ordering::Relaxed);
+        }
+    }
+
+    fn has_unreadable_pages(&self) -> bool {
+        self.has_failed.load(Ordering::Relaxed)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_map_shows_later_writes_and_truncations() {
+        let (sim, path) = (Sim::new(), Path::new("/chunks"));
+        sim.put(path, vec![7; 2]);
+        let file = sim.open(path).unwrap();
+        let map = file.map(4 * SECTOR_BYTES).unwrap();
+        let read = |range| {
+            let mut bytes = vec![1];
+            map.copy_to(range, &mut bytes);
+            (bytes, map.has_unreadable_pages())
+        };
+        file.write_all_at(&[8; 2 * SECTOR_BYTES], 2).unwrap();
+        assert_eq!(read(1..3), (vec![1, 7, 8], false));
+        file.set_len(1).unwrap();
+        assert_eq!(read(1..3), (vec![1, 0, 0], true));
+        file.set_len(3).unwrap();
+        file.sync_data().unwrap();
+        assert_eq!(sim.reboot(0).content(path), Some(vec![7, 0, 0]));
     }
 }

@@ -154,6 +154,13 @@ impl Node {
         self.dirty.extend(sectors);
     }
 
+    pub(super) fn truncate(&mut self, len: usize) {
+        self.data.truncate(len);
+        self.durable.truncate(len);
+        self.dirty.retain(|sector| sector * SECTOR_BYTES < len);
+        self.lost.retain(|sector| sector * SECTOR_BYTES < len);
+    }
+
     pub(super) fn sync(&mut self) {
         self.durable.resize(self.data.len(), 0);
         for sector in std::mem::take(&mut self.dirty) {

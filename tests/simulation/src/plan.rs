@@ -18,6 +18,9 @@ pub(crate) struct Plan {
     pub partitions: u16,
     /// Whether samples of any age are accepted. Otherwise the out-of-order window is off.
     pub has_window: bool,
+    /// Whether writes have many more samples in their time range, so that chunks fill up and move to chunk files.
+    #[serde(default)]
+    pub is_dense: bool,
     pub settings: Settings,
     pub steps: Vec<Step>,
 }
@@ -282,7 +285,7 @@ impl Plan {
                 steps.insert(random.usize(first..=steps.len()), Step::ReadMetric { machine, then });
             }
         }
-        Self { seed, machines, partitions, has_window, settings, steps }
+        Self { seed, machines, partitions, has_window, is_dense: seed.is_multiple_of(4), settings, steps }
     }
 }
 

@@ -85,7 +85,7 @@ impl Run {
         Self {
             cluster: Cluster::new(plan),
             model: Model::default(),
-            senders: Senders::default(),
+            senders: Senders::new(plan.is_dense),
             has_window: plan.has_window,
             promise: Promise::new(plan.settings.retention_hours),
             lacks_replicas: false,

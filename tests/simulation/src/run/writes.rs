@@ -21,6 +21,8 @@ pub(super) const INSTANCES: u8 = 3;
 /// Samples are days behind the clock, so that hours of them can be written and sealed within seconds.
 const FIRST_MS: TimestampMs = BEGAN_MS - 4 * 24 * 3_600_000;
 const INTERVAL_MS: i64 = 20_000;
+/// The interval within a write of a dense history. Three times `INTERVAL_MS` then fill a chunk.
+const DENSE_INTERVAL_MS: i64 = 500;
 /// A block is sealed once its head has a sample that is 65 minutes newer.
 const JUMP_MS: i64 = 72 * 60_000;
 /// A marker follows the last write of its sender by this time, at which no repetition of that write has a sample.
@@ -33,8 +35,9 @@ pub(super) struct Write {
     pub range: TimeRange,
 }
 
-#[derive(Default)]
 pub(super) struct Senders {
+    /// The interval between the samples of one write.
+    interval_ms: i64,
     /// The writes so far, without their repetitions.
     writes: Vec<Write>,
     newest_ms: Option<TimestampMs>,
@@ -42,6 +45,11 @@ pub(super) struct Senders {
 }
 
 impl Senders {
+    pub(super) fn new(is_dense: bool) -> Self {
+        let interval_ms = if is_dense { DENSE_INTERVAL_MS } else { INTERVAL_MS };
+        Self { interval_ms, writes: Vec::new(), newest_ms: None, last_value: 0 }
+    }
+
     /// Returns the newest timestamp that was sent.
     pub(super) fn newest_ms(&self) -> TimestampMs {
         self.newest_ms.unwrap_or(FIRST_MS)
@@ -60,8 +68,8 @@ impl Senders {
 }
 
 impl Write {
-    fn keys(self) -> impl Iterator<Item = Key> {
-        let times = (self.range.start_ms..=self.range.end_ms).step_by(INTERVAL_MS as usize);
+    fn keys(self, interval_ms: i64) -> impl Iterator<Item = Key> {
+        let times = (self.range.start_ms..=self.range.end_ms).step_by(interval_ms as usize);
         (0..INSTANCES).flat_map(move |instance| times.clone().map(move |ts| Key { sender: self.sender, instance, ts }))
     }
 }
@@ -86,7 +94,10 @@ impl Run {
 
     /// Sends the samples of an earlier write to another cluster too.
     pub(super) async fn copy_write(&mut self, write: Write, other: &Server) -> Result<(), Violation> {
-        let samples = write.keys().map(|key| (key, self.model.send(key, self.senders.last_value))).collect();
+        let samples = write
+            .keys(self.senders.interval_ms)
+            .map(|key| (key, self.model.send(key, self.senders.last_value)))
+            .collect();
         retry("a write", async || append(other, &samples).await.map_err(|error| error.to_string())).await.map(drop)
     }
 
@@ -120,8 +131,10 @@ impl Run {
         let Some(server) = self.cluster.any_server()? else { return Ok(()) };
         self.senders.last_value += 1;
         self.senders.newest_ms = self.senders.newest_ms.max(Some(write.range.end_ms));
-        let samples: BTreeMap<Key, u64> =
-            write.keys().map(|key| (key, self.model.send(key, self.senders.last_value))).collect();
+        let samples: BTreeMap<Key, u64> = write
+            .keys(self.senders.interval_ms)
+            .map(|key| (key, self.model.send(key, self.senders.last_value)))
+            .collect();
         let has_changed_layout =
             || server.node.meta().layouts_of(&tenant_id(write.sender.tenant)).is_some_and(|it| it.changes().len() > 1);
         let had_changed_layout = has_changed_layout();

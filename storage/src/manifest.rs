@@ -366,6 +366,15 @@ impl Manifest {
         self.all_files().filter(is_complete).map(|file| file.end_ms).max()
     }
 
+    /// Returns the end of the last compacted file. A sealer takes every block within such a file as stored, whatever
+    /// its seal interval, so a head must be closed up to there.
+    pub(crate) fn compacted_until_ms(&self) -> Option<TimestampMs> {
+        // The span of a substitute is too short for any block.
+        let has_blocks =
+            |file: &&FileEntry| file.level > 0 && !file.is_imported() && file.span() != imported_span(file.max_ts);
+        self.files.iter().filter(has_blocks).map(|file| file.end_ms).max()
+    }
+
     /// Returns all files, including downsampled files.
     pub fn all_files(&self) -> impl Iterator<Item = &FileEntry> {
         self.files.iter().chain(&self.downsampled)

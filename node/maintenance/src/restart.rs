@@ -109,12 +109,7 @@ async fn apply_command(machine: Arc<dyn StateMachine>, command: Bytes) -> Result
 async fn seal_floors(catalog: &Catalog) -> Result<Vec<Bytes>, CommitError> {
     let mut commands = Vec::new();
     for tenant in catalog.tenants().await? {
-        let until_ms = match catalog.current(&tenant).await {
-            // The leader rebuilds the manifest, and seals again whatever the head has of its blocks.
-            Err(CommitError::Lost { .. }) => None,
-            manifest => manifest?.sealed_until_ms(),
-        };
-        let Some(until_ms) = until_ms else { continue };
+        let Some(until_ms) = catalog.seal_floor_ms(&tenant).await? else { continue };
         commands.extend(record::close_head(&tenant, until_ms));
     }
     Ok(commands)

@@ -190,6 +190,15 @@ impl Catalog {
         self.current_with_pointer(tenant).await.map(|(manifest, _)| manifest)
     }
 
+    /// Returns the time up to which a head that may have missed a seal must be closed.
+    pub async fn seal_floor_ms(&self, tenant: &TenantId) -> Result<Option<TimestampMs>, CommitError> {
+        match self.current(tenant).await {
+            // The leader rebuilds the manifest in the same way, and seals again all blocks that are not compacted.
+            Err(CommitError::Lost { .. }) => Ok(self.manifest_of_files(tenant, 0).await?.compacted_until_ms()),
+            manifest => manifest.map(|manifest| manifest.sealed_until_ms().max(manifest.compacted_until_ms())),
+        }
+    }
+
     /// Returns the current manifest and its pointer. The pointer is `None` before the first change.
     async fn current_with_pointer(
         &self,

@@ -29,10 +29,12 @@ impl Change<'_> {
         let Some(found) = self.find_adoptable().await? else { return Ok(false) };
         let (tenant, partition) = self.subject();
         let covered_ms = found.sealed_until_ms(block_ms);
-        if let Some(until_ms) = covered_ms.max(found.manifest.complete_until_ms()) {
+        // A replay skips the time of shorter blocks too, and the leader may have another seal interval than this node.
+        let stored_ms = found.manifest.complete_until_ms().max(found.manifest.compacted_until_ms());
+        if let Some(until_ms) = covered_ms.max(stored_ms) {
             let [create, close] = record::close_head(tenant, until_ms);
             // Without the drop, the head would acknowledge samples in a block that has a file, and later drop them as
-            // sealed. Files of shorter blocks cover no block, but a replay skips their time too.
+            // sealed.
             let drop = covered_ms.map(|covered_ms| record::drop_covered(tenant, covered_ms));
             let close = (covered_ms < Some(until_ms)).then_some(close);
             for command in [Some(create), drop, close].into_iter().flatten() {

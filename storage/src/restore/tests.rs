@@ -89,6 +89,40 @@ async fn the_head_is_closed_for_the_blocks_that_the_adopted_files_cover() {
     assert_eq!(new.partition.extent(&tenant()).unwrap().sealed_until_ms, 3 * BLOCK_MS);
 }
 
+/// Returns a node whose only file is compacted from blocks 1 to 11, so that its span is no block of any width.
+async fn compacted_node() -> TestNode {
+    let node = TestNode::new();
+    append(&node, "kept", 1..13);
+    node.sealer().run(&tenant(), OLD, 0).await.unwrap();
+    node.compact(OLD).await.unwrap();
+    let spans: Vec<_> = node.manifest().await.files.iter().map(|file| (file.start_ms, file.end_ms)).collect();
+    assert_eq!(spans, [(BLOCK_MS, 12 * BLOCK_MS)]);
+    node
+}
+
+#[tokio::test]
+async fn the_head_is_closed_for_a_whole_compacted_file_whatever_the_seal_interval() {
+    for blocks in [1, 5, 20] {
+        let new = compacted_node().await.successor();
+        let adoption = Adoption { log: &*new.log(), node: 1, expected: 0, block_ms: blocks * BLOCK_MS, now_ms: 0 };
+        assert!(new.catalog.begin_change(&tenant()).await.adopt(adoption).await.unwrap());
+        assert_eq!(new.partition.extent(&tenant()).unwrap().sealed_until_ms, 12 * BLOCK_MS, "{blocks} blocks");
+    }
+}
+
+#[tokio::test]
+async fn without_a_manifest_the_seal_floor_is_the_end_of_the_compacted_files() {
+    let mut node = compacted_node().await;
+    append(&node, "kept", 13..14);
+    node.sealer().run(&tenant(), OLD, 0).await.unwrap();
+    assert_eq!(node.catalog.seal_floor_ms(&tenant()).await.unwrap(), Some(13 * BLOCK_MS));
+    for key in node.bucket.list("v1").await.unwrap().iter().filter(|key| !key.contains("/data/")) {
+        node.bucket.delete(key).await.unwrap();
+    }
+    node.restart();
+    assert_eq!(node.catalog.seal_floor_ms(&tenant()).await.unwrap(), Some(12 * BLOCK_MS));
+}
+
 #[tokio::test]
 async fn a_deletion_whose_pointer_object_was_never_written_is_restored() {
     let old = old_node().await;

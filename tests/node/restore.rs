@@ -284,8 +284,8 @@ fn an_old_disk_beside_a_newer_store_is_refused_until_it_may_catch_up() {
 
     let flags = store.documented_flags("An old disk beside a newer object store");
     setup.assert_refused("copy", &[], &flags[0]);
-    // A disk of an earlier release has no counter.
-    run(setup.own.path(), "rm --force copy/data/counter.json");
+    // Earlier releases have no counters.
+    run(setup.own.path(), "rm --force copy/data/counter.json objects/state/nodes/*.json");
     setup.assert_refused("copy", &[], "has manifest version");
     let mut copy = setup.start("copy", &flags);
     assert_eq!(store.count(&copy), 5 * (SERIES - 1));
@@ -316,8 +316,22 @@ fn an_old_disk_takes_over_samples_that_were_shipped_but_not_sealed() {
     setup.assert_refused("copy", &[], "kept running after its disk was copied");
     // The deletion has committed manifests, and this test is about a store in which only the WAL is newer.
     fs::remove_dir_all(store.path.join("v1/anonymous")).unwrap();
-    let copy = setup.start("copy", &store.documented_flags("An old disk beside a newer object store"));
-    assert_eq!(store.count(&copy), 3 * SERIES);
+    run(setup.own.path(), "mkdir saved && mv copy objects saved");
+    for (change, refusal) in [
+        ("true", None),
+        ("rm copy/data/counter.json", Some("lacks the counter.json")),
+        ("echo corrupt > copy/data/counter.json", None),
+        ("rm --recursive objects/state/nodes", None),
+    ] {
+        run(setup.own.path(), "rm --force --recursive copy objects && cp --archive --sparse=always saved/* .");
+        run(setup.own.path(), change);
+        if let Some(reason) = refusal {
+            setup.assert_refused("copy", &[], reason);
+        }
+        let mut copy = setup.start("copy", &store.documented_flags("An old disk beside a newer object store"));
+        assert_eq!(store.count(&copy), 3 * SERIES, "after `{change}`");
+        copy.kill();
+    }
 }
 
 #[test]

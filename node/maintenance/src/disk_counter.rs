@@ -4,6 +4,7 @@
 //! Each node regularly increments a counter, first on its disk and then in the store. The store's counter can therefore
 //! be higher only if the disk has been rolled back. Layout: `docs/format/state.md`.
 
+use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,6 +34,29 @@ struct Encoded {
     hears_knocks: bool,
 }
 
+/// What the counters say about a disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum DiskAge {
+    Current,
+    /// A counter is corrupt, or the store has lost its own.
+    Unknown,
+    Old {
+        evidence: &'static str,
+    },
+}
+
+impl DiskAge {
+    /// A missing counter is 0, and a corrupt one is `None`.
+    fn of(on_disk: Option<u64>, in_store: Option<u64>) -> Self {
+        match on_disk.zip(in_store) {
+            None | Some((1.., 0)) => Self::Unknown,
+            Some((0, 1..)) => Self::Old { evidence: "the disk lacks the counter.json that this node has written" },
+            Some(_) if on_disk < in_store => Self::Old { evidence: "this node kept running after its disk was copied" },
+            Some(_) => Self::Current,
+        }
+    }
+}
+
 #[derive(Clone, Debug)]
 pub(super) struct DiskCounter {
     files: Arc<dyn FileSystem>,
@@ -47,10 +71,9 @@ impl DiskCounter {
         Self { files: host.files(), path: storage_path.join(FILE), key, bucket: bucket.clone() }
     }
 
-    /// Returns whether the disk is older than the store. A counter that is missing or corrupt proves nothing.
-    pub(super) async fn is_behind(&self) -> Result<bool, ObjectError> {
+    pub(super) async fn compare(&self) -> Result<DiskAge, ObjectError> {
         let in_store = self.in_store().await?;
-        Ok(self.on_disk().await.is_some_and(|on_disk| Some(on_disk) < in_store))
+        Ok(DiskAge::of(self.on_disk().await, in_store))
     }
 
     /// Raises both counters above their current values, which also accepts a disk that is behind.
@@ -67,12 +90,16 @@ impl DiskCounter {
 
     async fn on_disk(&self) -> Option<u64> {
         let (files, path) = (self.files.clone(), self.path.clone());
-        decode(&off_thread(move || files.read(&path)).await.ok()?)
+        match off_thread(move || files.read(&path)).await {
+            // The disk is from before the first count, for example from a release that had no counter.
+            Err(error) if error.kind() == ErrorKind::NotFound => Some(0),
+            read => decode(&read.ok()?),
+        }
     }
 
     async fn in_store(&self) -> Result<Option<u64>, ObjectError> {
         match self.bucket.get(&self.key).await {
-            Err(ObjectError::NotFound { .. }) => Ok(None),
+            Err(ObjectError::NotFound { .. }) => Ok(Some(0)),
             read => Ok(decode(&read?)),
         }
     }
@@ -99,6 +126,19 @@ fn decode(bytes: &[u8]) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_disk_is_current_only_if_the_counters_show_it() {
+        for (on_disk, in_store) in [(0, 0), (7, 7), (8, 7)] {
+            assert_eq!(DiskAge::of(Some(on_disk), Some(in_store)), DiskAge::Current);
+        }
+        for on_disk in [0, 6] {
+            assert!(matches!(DiskAge::of(Some(on_disk), Some(7)), DiskAge::Old { .. }));
+        }
+        for (on_disk, in_store) in [(None, Some(7)), (Some(7), None), (Some(7), Some(0))] {
+            assert_eq!(DiskAge::of(on_disk, in_store), DiskAge::Unknown);
+        }
+    }
 
     #[test]
     fn a_counter_of_format_1_is_read_unless_it_is_corrupt() {

@@ -25,7 +25,7 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
-use super::disk_counter::{COUNT_INTERVAL, DiskCounter};
+use super::disk_counter::{COUNT_INTERVAL, DiskAge, DiskCounter};
 use crate::adoption::{Adopter, Outdated};
 use crate::liveness;
 use crate::open_error::OpenError;
@@ -216,6 +216,11 @@ impl StoreMonitor {
         Ok(())
     }
 
+    async fn disk_age(&self) -> Result<DiskAge, ObjectError> {
+        let Some(counter) = &self.counter else { return Ok(DiskAge::Current) };
+        counter.compare().await
+    }
+
     /// Returns the manifests that seem to be newer in the store, or `None` if the store cannot be listed. Fails if
     /// this node's disk is an old copy.
     async fn find_outdated(&self) -> Result<Option<Vec<Outdated>>, RestoreError> {
@@ -224,14 +229,13 @@ impl StoreMonitor {
             return Ok(Some(self.adopter.find_outdated(usize::MAX).await?));
         }
         let compare = async {
-            match &self.counter {
-                Some(counter) if counter.is_behind().await? => Ok(None),
-                _ => self.adopter.find_outdated(COMPARED_MANIFESTS_MAX).await.map(Some),
+            match self.disk_age().await? {
+                DiskAge::Old { evidence } => Ok(Err(self.refuse(evidence.to_owned()))),
+                _ => self.adopter.find_outdated(COMPARED_MANIFESTS_MAX).await.map(Ok),
             }
         };
         let error = match timeout(CHECK_TIMEOUT, compare).await {
-            Ok(Ok(Some(suspects))) => return Ok(Some(suspects)),
-            Ok(Ok(None)) => return Err(self.refuse("this node kept running after its disk was copied".to_owned())),
+            Ok(Ok(suspects)) => return suspects.map(Some),
             Ok(Err(error)) => with_causes(&error),
             Err(_) => format!("no result within {CHECK_TIMEOUT:?}"),
         };

@@ -10,6 +10,7 @@ use tokio::time::sleep;
 use tracing::{info, warn};
 
 use super::{CHECK_INTERVAL_WHILE_FAILING, CHECK_TIMEOUT, StoreMonitor};
+use crate::disk_counter::DiskAge;
 use crate::open_error::OpenError;
 use crate::restore_error::RestoreError;
 use crate::state_backup::{SavedState, restore_eras};
@@ -42,11 +43,8 @@ impl StoreMonitor {
     async fn take_over_newer_data(&self) -> Result<(), RestoreError> {
         let Self { adopter, cluster, counter, .. } = self;
         cluster.meta().refresh_layouts().await?;
-        // The shipped WAL may be newer even if no manifest is.
-        let old_disk = match counter {
-            Some(counter) if counter.is_behind().await? => Some(counter),
-            _ => None,
-        };
+        let age = self.disk_age().await?;
+        let old_disk = counter.as_ref().filter(|_| matches!(age, DiskAge::Old { .. }));
         let saved = SavedState::read(&adopter.bucket).await?;
         let topology = cluster.meta().read_topology().await?;
         // A fenced era may have become active after the backup, unless this disk is current and still prepares it.
@@ -55,7 +53,8 @@ impl StoreMonitor {
         restore_eras(cluster, eras).await?;
         adopter.create_partitions().await?;
         let mut outdated = adopter.confirm(adopter.find_outdated(usize::MAX).await?).await?;
-        let mut needs_replay = old_disk.is_some();
+        // The shipped WAL may be newer even if no manifest is.
+        let mut needs_replay = age != DiskAge::Current;
         while std::mem::take(&mut needs_replay) || !outdated.is_empty() {
             info!(manifests = outdated.len(), "taking over data that is newer in the object store than on disk");
             SavedState::restore_layouts(&adopter.bucket, cluster.meta()).await?;

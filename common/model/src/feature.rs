@@ -142,4 +142,6 @@ features! {
     StoredBytes = 8,
     /// Append records store their values as decimals.
     DecimalValues = 8,
+    /// The Raft log of a partition names the objects of its shipped WAL.
+    ChainLedger = 9,
 }

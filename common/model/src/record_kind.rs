@@ -87,6 +87,8 @@ kinds! {
         DeletionMark = 150,
         /// Sets the end of an era, and then looks for samples beyond it (`docs/format/eras.md`).
         EndEraAndSearch = 151,
+        /// Adds shipped objects to the ledger of chains (`docs/format/shipped-wal.md`).
+        ChainLedger = 152,
     }
 }
 

@@ -8,7 +8,7 @@ use pharos_test_skip::skip;
 
 use crate::harness::{NO_SCRAPES, Node, WRITE_HEADERS, eventually, exchange, now_ms, write_request};
 
-/// Next to the filler, the disk has room for the node's first WAL segment (8 MiB) but not for the next one (64 MiB).
+/// Next to the filler, the disk has room for the node's first WAL segment (8 MiB) but not for one of full size (64 MiB).
 const DISK: &str = "size=256m";
 const FILLER_BYTES: usize = 228 << 20;
 /// An upper bound on the number of requests that fit into the first segment.

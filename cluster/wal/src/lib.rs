@@ -71,7 +71,7 @@ pub use writer::OnDurable;
 pub struct LogOptions {
     /// Size of a segment file. Default 64 MiB.
     pub segment_bytes: u64,
-    /// Size of the first segment of a new WAL, which is smaller so that startup is fast. Default 8 MiB.
+    /// Size of the first two segments of a new WAL, which are smaller so that startup is fast. Default 8 MiB.
     pub first_segment_bytes: u64,
     /// Maximum size of a record's payload. Default 1 MiB + 64 KiB, enough for the largest entry with its length
     /// prefixes.
@@ -215,8 +215,11 @@ impl Log {
         metrics.lost_entries.inc_by(report.losses.iter().map(|loss| loss.entries).sum());
 
         let space = Arc::new(LogSpace::new(space_limits(&options), metrics.clone()));
+        let newest = recovered.segments.keys().next_back().copied();
+        let is_new = newest.is_none_or(|number| number == 1);
         let spare_options = spare::Options {
             segment_bytes: options.segment_bytes,
+            initial_bytes: if is_new { options.first_segment_bytes } else { options.segment_bytes },
             ready: options.spare_segments,
             retry_interval: options.retry_interval,
         };
@@ -226,7 +229,6 @@ impl Log {
             (id, GroupTail { hard: group.hard, records, last: group.last() })
         };
         let mut kept: BTreeMap<GroupId, GroupTail> = recovered.groups.iter().map(kept).collect();
-        let newest = recovered.segments.keys().next_back().copied();
         let current = match recovered.tail {
             Some(tail) => tail,
             None => {

@@ -44,6 +44,9 @@ pub(super) struct Spares {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Options {
     pub segment_bytes: u64,
+    /// Size of the files that are prepared until the first one is taken. A new WAL starts small, because filling a
+    /// file of full size would be most of what an idle node ever writes.
+    pub initial_bytes: u64,
     /// Number of spare files to keep ready. No more than this are retained.
     pub ready: usize,
     pub retry_interval: Duration,
@@ -53,6 +56,7 @@ pub(super) struct Options {
 struct State {
     ready: Vec<Spare>,
     next_number: u64,
+    has_rotated: bool,
     stopping: bool,
 }
 
@@ -69,7 +73,7 @@ impl Spares {
             let path = dir.join(name);
             let file = fs.open(&path)?;
             let len = file.size()?;
-            if len == options.segment_bytes && state.ready.len() < options.ready {
+            if [options.initial_bytes, options.segment_bytes].contains(&len) && state.ready.len() < options.ready {
                 state.ready.push(Spare { path, file, len });
             } else {
                 fs.remove_file(&path)?;
@@ -89,6 +93,7 @@ impl Spares {
                 return None;
             }
             if let Some(spare) = state.ready.pop() {
+                state.has_rotated = true;
                 self.space.set_spares(state.lens());
                 self.changed.notify();
                 return Some(spare);
@@ -191,13 +196,14 @@ impl Spares {
         let path = self.dir.join(segment::spare_name(number));
         let draft = path.with_extension("tmp");
         self.check_space()?;
-        let prepared = self.fill(&draft).and_then(|file| {
+        let len = if self.state.lock().has_rotated { self.options.segment_bytes } else { self.options.initial_bytes };
+        let prepared = self.fill(&draft, len).and_then(|file| {
             self.fs.rename(&draft, &path)?;
             self.fs.sync_dir(&self.dir)?;
             Ok(file)
         });
         match prepared {
-            Ok(file) => Ok(Spare { path, file, len: self.options.segment_bytes }),
+            Ok(file) => Ok(Spare { path, file, len }),
             Err(error) => {
                 // Free the space allocated so far. If that fails too, the next start removes the file.
                 drop(self.fs.remove_file(&draft));
@@ -207,7 +213,7 @@ impl Spares {
     }
 
     /// Fails if a new file would not fit. Filling it anyway would starve all other writers on the disk until the
-    /// attempt failed.
+    /// attempt failed. A small file needs room for one of full size too, so that a new node reports a short disk at once.
     fn check_space(&self) -> io::Result<()> {
         let needed = self.options.segment_bytes + self.rewritten_bytes();
         match self.fs.free_bytes(&self.dir)? {
@@ -225,14 +231,14 @@ impl Spares {
         self.options.segment_bytes.min(FILL_CHUNK_BYTES as u64)
     }
 
-    fn fill(&self, path: &Path) -> io::Result<Arc<dyn File>> {
+    fn fill(&self, path: &Path, len: u64) -> io::Result<Arc<dyn File>> {
         let file = self.fs.create(path)?;
         let mut bytes = vec![0; FILL_CHUNK_BYTES];
         fastrand::Rng::with_seed(0).fill(&mut bytes);
-        write_over(&*file, 0, self.options.segment_bytes, &bytes)?;
+        write_over(&*file, 0, len, &bytes)?;
         file.sync_data()?;
         // Overwrite the start, to check that a copy-on-write file system still has room for the first records.
-        write_over(&*file, 0, self.rewritten_bytes(), &bytes)?;
+        write_over(&*file, 0, self.rewritten_bytes().min(len), &bytes)?;
         file.sync_data()?;
         Ok(file)
     }
@@ -298,7 +304,12 @@ mod tests {
         let sim = Sim::new();
         let dir = Path::new("/log");
         sim.create_dir_all(dir).unwrap();
-        let options = Options { segment_bytes: 64 << 10, ready: 1, retry_interval: Duration::from_millis(1) };
+        let options = Options {
+            segment_bytes: 64 << 10,
+            initial_bytes: 16 << 10,
+            ready: 1,
+            retry_interval: Duration::from_millis(1),
+        };
         let limits = SpaceLimits { record_bytes_max: 8 << 10, segment_overhead: 0, housekeeping: 0 };
         let space = Arc::new(LogSpace::new(limits, LogMetrics::register(&Registry::new()).unwrap()));
         let spares = Spares::open(Arc::new(sim.clone()), dir, options, space).unwrap();

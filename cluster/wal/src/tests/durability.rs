@@ -70,6 +70,34 @@ fn an_append_is_not_acknowledged_before_its_sync() {
 }
 
 #[test]
+fn a_new_log_preallocates_little_until_its_first_segment_is_full() {
+    let options = LogOptions { segment_bytes: 512 << 10, ..small() };
+    let sizes_kib = |sim: &Sim, log: &Log| {
+        while log.shared.metrics.spare_segments.get() == 0 {
+            std::thread::yield_now();
+        }
+        let files = sim.paths().into_iter().filter(|path| path.extension().is_some_and(|it| it == "seg"));
+        let mut sizes: Vec<u64> = files.map(|path| sim.open(&path).unwrap().size().unwrap() >> 10).collect();
+        sizes.sort_unstable();
+        sizes
+    };
+    let mut sim = Sim::new();
+    for (entries, expected) in [
+        (0..1, &[64, 64][..]),
+        (1..2, &[64, 64]),
+        (2..40, &[64, 64, 512]),
+        (40..80, &[64, 64, 512, 512]),
+        (80..81, &[64, 64, 512, 512]),
+    ] {
+        let (log, _) = try_open(&sim, options).unwrap();
+        assert_eq!(indexes(&group(&log, 1)), (0..entries.start).collect::<Vec<_>>());
+        append_commands(&group(&log, 1), entries.clone(), 2000);
+        assert_eq!(sizes_kib(&sim, &log), expected);
+        sim = sim.reboot(entries.end);
+    }
+}
+
+#[test]
 fn purged_segments_are_recycled_and_their_stale_records_never_come_back() {
     let sim = Sim::new();
     let (log, _) = open(&sim);

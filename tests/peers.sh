@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Installs the programs and packages that the tests need. `make peers` runs it, and the Makefile puts them on the PATH of the tests.
-#   tests/peers.sh         installs what `make test` needs
+#   tests/peers.sh         installs what `make test` and `make test-all` need
 #   tests/peers.sh --all   also installs what `make check-deploy` and `make jepsen` need
 #   tests/peers.sh --long  also installs Spark and the rest of Kubernetes, for `make test-long`
 # A failed step only prints a warning, and the tests that depend on it are skipped. With PHAROS_REQUIRE_PEERS=1 the script fails.
@@ -18,7 +18,7 @@ debian_packages=(
 	chromium curl faketime mount openssl procps python3-venv shellcheck util-linux xz-utils
 )
 # The Prometheus client imports pandas for its metric classes, but only its `dataframe` extra depends on pandas.
-python_packages=(adbc-driver-flightsql cramjam duckdb pandas pyarrow 'prometheus-api-client[dataframe]' pytest pytest-xdist ruff==0.17.8)
+python_packages=(adbc-driver-flightsql cramjam duckdb pandas pyarrow 'prometheus-api-client[dataframe]' pytest pytest-xdist ruff==0.17.8 mypy==2.5.0)
 command -v systemd-analyze >/dev/null || debian_packages+=(systemd)
 
 case "${1:-}" in

@@ -7,19 +7,22 @@ Each panel is a tuple of title, unit, and queries with their legends. `$s` expan
 import json
 import pathlib
 
+Queries = list[tuple[str, str]]
+Json = dict[str, object]
+
 SELECTED = 'job=~"$job", instance=~"$instance"'
 RATE = "[$__rate_interval]"
 
 
-def rate(metric, by="instance", more=""):
+def rate(metric: str, by: str = "instance", more: str = "") -> str:
     return f"sum by ({by}) (rate({metric}{{$s{more}}}{RATE}))"
 
 
-def seconds(metric, by="instance", quantile=0.99):
+def seconds(metric: str, by: str = "instance", quantile: float = 0.99) -> str:
     return f"histogram_quantile({quantile}, sum by ({by}, le) (rate({metric}_bucket{{$s}}{RATE})))"
 
 
-def average(metric, by="instance"):
+def average(metric: str, by: str = "instance") -> str:
     return f"{rate(metric + '_sum', by)} / {rate(metric + '_count', by)}"
 
 
@@ -132,7 +135,7 @@ QUERIES = {
 SOURCE = {"type": "prometheus", "uid": "${datasource}"}
 
 
-def panel(number, place, title, unit, queries):
+def panel(number: int, place: dict[str, int], title: str, unit: str, queries: Queries) -> Json:
     targets = [
         {"refId": chr(65 + at), "datasource": SOURCE, "expr": expr.replace("$s", SELECTED), "legendFormat": legend}
         for at, (expr, legend) in enumerate(queries)
@@ -152,7 +155,7 @@ def panel(number, place, title, unit, queries):
     }
 
 
-def variable(name, query):
+def variable(name: str, query: str) -> Json:
     return {
         "name": name,
         "type": "query",
@@ -165,7 +168,7 @@ def variable(name, query):
     }
 
 
-def dashboard(uid, title, rows):
+def dashboard(uid: str, title: str, rows: dict[str, list[tuple[str, str, Queries]]]) -> Json:
     panels, number, top = [], 0, 0
     for row, lines in rows.items():
         number += 1

@@ -129,7 +129,7 @@ def upload_as_tenant(group: Servers, node: Server) -> None:
         ("POST", "/mimir/prometheus/config/v1/rules/n", rules),
     ]:
         request = (method, path, json.dumps(content).encode(), TENANT)
-        eventually(f"{path} is accepted", lambda request=request: node.ask(*request)[0] in range(200, 300))
+        eventually(f"{path} is accepted", lambda: node.ask(*request)[0] in range(200, 300))
 
 
 def start_prometheus(group: Servers, options: argparse.Namespace) -> tuple[list[Server], list[Server]]:

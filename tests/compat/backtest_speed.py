@@ -36,7 +36,7 @@ def pattern(is_counter: bool, has_incident: bool, interval: int) -> bytes:
 def write_days(folder: Path, start_ms: int, options: argparse.Namespace) -> Counter[str]:
     """Returns the number of incidents that each rule should find."""
     kinds = list(itertools.product([False, True], repeat=2))
-    chunks = [pattern(*kind, options.sample_interval) for kind in kinds for _ in range(PATTERNS)]
+    chunks = [pattern(is_counter, has_incident, options.sample_interval) for is_counter, has_incident in kinds for _ in range(PATTERNS)]
     incidents: Counter[str] = Counter()
     for day_ms in range(start_ms, start_ms + options.days * DAY_MS, DAY_MS):
         series = []

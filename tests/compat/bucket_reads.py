@@ -37,7 +37,8 @@ class Link(socketserver.ThreadingTCPServer):
         self.port, self.reads, self.bytes = port, 0, 0
         threading.Thread(target=self.serve_forever, daemon=True).start()
 
-    def finish_request(self, client: socket.socket, _: object) -> None:
+    def finish_request(self, client: object, _: object) -> None:
+        assert isinstance(client, socket.socket)
         with socket.create_connection(("127.0.0.1", self.port)) as store:
             threading.Thread(target=self.relay, args=(store, client), daemon=True).start()
             self.relay(client, store)

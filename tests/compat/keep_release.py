@@ -105,7 +105,7 @@ def responses(node: Server, is_first_release: bool) -> list[dict[str, Any]]:
     if not is_first_release:
         wanted += [("anonymous", "/api/v2/silences"), ("anonymous", "/pushgateway/api/v1/metrics")]
     return [
-        {"tenant": tenant, "path": path, "body": json.loads(call(node, "GET", path, **{"X-Scope-OrgID": tenant}))}
+        {"tenant": tenant, "path": path, "body": json.loads(call(node, "GET", path, b"", **{"X-Scope-OrgID": tenant}))}
         for tenant, path in wanted
     ]
 

@@ -20,7 +20,7 @@ Samples = dict[tuple[str, float], float]
 
 
 def samples(server: Server, seconds: int, until: int) -> Samples:
-    found = {}
+    found: Samples = {}
     for series in server.data("/api/v1/query", query=f'{{job="self"}}[{seconds}s]', time=until)["result"]:
         labels = str(sorted((name, value) for name, value in series["metric"].items() if name != "source"))
         found |= {(labels, at): float(value) for at, value in series["values"] if value != "NaN"}

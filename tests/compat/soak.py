@@ -126,7 +126,9 @@ def main() -> None:
         objects = run.folder / "objects"
         exporter = run.start([options.exporter, "--web.listen-address=127.0.0.1:{port}"])
         nodes = start_nodes(run, options.pharos, serve(notifications), exporter)
-        start, acknowledged, refused = time.time(), [], 0
+        start = time.time()
+        acknowledged: list[float] = []
+        refused = 0
         seen_chains: set[str] = set()
         while time.time() < start + options.minutes * 60:
             at_ms = int(time.time() * 1000)

@@ -117,7 +117,9 @@ def is_close(a: float, b: float) -> bool:
 
 def agreement(group: Servers, options: argparse.Namespace) -> bool:
     union, *nodes = [group.pharos(options.pharos, *FLAGS) for _ in range(1 + len(REGIONS))]
-    texts, distinct, rng = expressions(options.manifests), {}, random.Random(1)
+    texts = expressions(options.manifests)
+    distinct: dict[str, dict[str, str]] = {}
+    rng = random.Random(1)
     union.ready()
     for text in texts:
         for item in objects(union.data("/api/v1/parse_query", query=text)):

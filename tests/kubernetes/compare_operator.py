@@ -89,7 +89,7 @@ def main() -> None:
     with servers() as group, control_plane(group.folder, *flags, address="10.0.0.1", kinds=[]) as api:
         install(api, arguments.definitions, arguments.manifests)
         add_workloads(api)
-        command = [sys.executable, TESTDATA / "generate.py", arguments.definitions, str(arguments.count * 5 // 4), str(arguments.seed)]
+        command = [sys.executable, str(TESTDATA / "generate.py"), arguments.definitions, str(arguments.count * 5 // 4), str(arguments.seed)]
         sources, complete = add_generated(api, json.loads(subprocess.check_output(command))["items"], arguments.count)
         api.apply(operator_object("Prometheus", "monitoring", "enforcing", ENFORCING))
         differences = report("pharos convert", compare_conversion(group, arguments, sources + complete))
@@ -124,7 +124,7 @@ def install(api: ControlPlane, definitions: Path, manifests: Path) -> None:
     account = Path("/run/secrets/kubernetes.io/serviceaccount")
     account.mkdir(parents=True)
     (account / "token").write_text(api.token)
-    for source, copy in [(api.authority.certificate, account / "ca.crt"), (api.certificate, "/run/cert"), (api.key, "/run/key")]:
+    for source, copy in [(api.authority.certificate, account / "ca.crt"), (api.certificate, Path("/run/cert")), (api.key, Path("/run/key"))]:
         shutil.copy(source, copy)
 
 
@@ -213,7 +213,7 @@ def compare_server(group: Servers, api: ControlPlane, arguments: argparse.Namesp
     flags = [f"--kubernetes.{flag}" for flag in ["read-objects", f"kubeconfig={api.kubeconfig}", f"prometheus=monitoring/{adopted}", "trusted-namespaces=*"]]
     server = group.pharos(arguments.pharos, "--cluster.partitions=1", f"--alertmanager.config.file={group.folder}/alertmanager.yml", *flags).ready()
     states, targets = settled(server, len(items))
-    rules = defaultdict(list)
+    rules: dict[str, list[str]] = defaultdict(list)
     for one in server.data("/api/v1/rules")["groups"]:
         rules[one["file"].partition("/")[2]] += [f"{one['name']}: {rule['name']}: {rule['query']}" for rule in one["rules"]]
     routing = load(json.loads(server.ask("GET", "/api/v2/status")[1])["config"]["original"])

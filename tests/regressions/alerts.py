@@ -56,6 +56,8 @@ class Receiver(ThreadingHTTPServer):
 
 
 class _HttpHandler(BaseHTTPRequestHandler):
+    server: Receiver
+
     def handle_request(self) -> None:
         request = Request(self.command, self.path, self.rfile.read(int(self.headers.get("Content-Length", 0))), time.monotonic())
         self.server.requests.append(request)
@@ -84,6 +86,8 @@ class MailServer(socketserver.ThreadingTCPServer):
 
 
 class _SmtpHandler(socketserver.StreamRequestHandler):
+    server: MailServer
+
     def handle(self) -> None:
         recipients = []
         self.wfile.write(b"220 mock\r\n")

@@ -60,10 +60,11 @@ def test_a_login_returns_credentials_that_work_as_a_bearer_token(group: Servers)
         bearer = client.authenticate_basic_token("ann", "secret")
         # The client of a proxy that adds the credentials must not learn them.
         for login, secret in [(client.authenticate_basic_token("any", token, of_a), f"any:{token}"), (bearer, "ann:secret")]:
-            password, encoded = secret.split(":")[1].encode(), base64.b64encode(secret.encode()).rstrip(b"=")
-            assert password not in login[1] and encoded not in login[1]
+            plain = secret.split(":")[1].encode()
+            encoded = base64.b64encode(secret.encode()).rstrip(b"=")
+            assert plain not in login[1] and encoded not in login[1]
             sealed = base64.urlsafe_b64decode(login[1].removeprefix(b"Bearer login.") + b"==")
-            assert password not in sealed and encoded not in sealed
+            assert plain not in sealed and encoded not in sealed
         with pytest.raises(flight.FlightUnauthenticatedError):
             list(client.do_action("CloseSession", flight.FlightCallOptions(headers=[(bearer[0], bearer[1][:-8] + b"AAAAAAAA")])))
         with pytest.raises(flight.FlightUnauthenticatedError):

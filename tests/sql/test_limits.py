@@ -4,6 +4,7 @@ import csv
 import http.client
 import io
 import json
+from collections.abc import Callable
 from typing import Any
 from urllib.parse import urlencode
 
@@ -96,7 +97,7 @@ def begin_export(node: Server, kind: str, encoding: str = "identity") -> tuple[h
     return connection, response
 
 
-READERS = {
+READERS: dict[str, Callable[[bytes], object]] = {
     "json": json.loads,
     "csv": lambda data: list(csv.reader(io.StringIO(data.decode()), strict=True)),
     "arrow": lambda data: pa.ipc.open_stream(data).read_all(),

@@ -82,6 +82,7 @@ def test_random_statements(group: Servers) -> None:
         try:
             for at in range(COUNT):
                 noise = random.Random(f"{SEED}/{at}")
+                outcome: str | int
                 if at % 3:
                     query, outcome = statements.Ordinary(noise).statement(), "compared"
                     failure = difference(node, database, query)

@@ -83,7 +83,8 @@ def first_match(patterns: tuple[str, ...], path: str) -> str | None:
 
 
 def by_path(table: dict[str, Json], path: str, default: Json) -> Json:
-    return table.get(first_match(tuple(table), path), default)
+    pattern = first_match(tuple(table), path)
+    return default if pattern is None else table[pattern]
 
 
 def generate(schema: Json, path: str) -> Json:
@@ -105,7 +106,7 @@ def generate(schema: Json, path: str) -> Json:
 
 
 def generate_object(schema: Json, path: str) -> Json:
-    made = {}
+    made: dict[str, Json] = {}
     for name, field in schema["properties"].items():
         if name == "routes" and random.random() < 0.4:
             made[name] = [generate_object(schema, path)]

@@ -17,7 +17,8 @@ KEYS = [
     ("ed25519", ed25519.Ed25519PrivateKey.generate(), ["EdDSA"]),
 ]
 
-keys, tokens = [], {}
+keys = []
+tokens: dict[str, str] = {}
 for name, key, algorithms in KEYS:
     keys.append(jwt.get_algorithm_by_name(algorithms[0]).to_jwk(key.public_key(), as_dict=True) | {"kid": name})
     tokens |= {algorithm: jwt.encode(CLAIMS, key, algorithm, {"kid": name}) for algorithm in algorithms}

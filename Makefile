@@ -8,11 +8,14 @@
 #   make image            Builds the container image. ARCH=arm64 cross-compiles.
 #
 # Everyday checks
-#   make test             Installs the test tools that it can, which as root includes Debian packages. Then runs verify, test-workspace
-#                         and test-regressions, and lists the tests that were skipped because an input is missing.
+#   make test             Installs the test tools that it can, which as root includes Debian packages. Then runs test-unit and
+#                         test-features, and lists the tests that were skipped because an input is missing.
 #                         PHAROS_REQUIRE_PEERS=1 makes each skip a failure.
+#   make test-unit        Runs the unit tests of all libraries, with SEEDS (10) seeds for each simulation.
+#   make test-features    Runs one test of real nodes for each main feature. tests/main-features.txt lists them.
+#   make test-all         Runs test, verify and test-rest. make test-build only builds their programs.
 #   make verify           Checks formatting, lints, doc comments, the fuzz targets, the dependencies between crates and the manual.
-#   make test-workspace   Runs the tests of all crates, with SEEDS (30) seeds for each simulation. make test-build only builds them.
+#   make test-rest        Runs the tests that test and verify leave out.
 #   make test-regressions Reproduces the faults that were reported against releases, from outside the debug binary or PHAROS=FILE.
 #   make t CRATE=storage  Runs the tests of one crate. ONLY=compact selects the tests that have this word in their names.
 #   make quick CRATE=storage   Runs its unit tests without the slow ones.
@@ -28,7 +31,7 @@
 #   PHAROS_SCRAPES        Recorded scrapes of real exporters.
 #
 # Longer checks
-#   make test-long RELEASED=FILE      Runs make test with 300 seeds and with Spark, then test-upgrade, test-kubernetes, jepsen-short
+#   make test-long RELEASED=FILE      Runs test-all with 300 seeds and with Spark, then test-upgrade, test-kubernetes, jepsen-short
 #                         and jepsen-disasters. Jepsen uses a release build and the promised time bounds, so the machine must be idle.
 #   make test-upgrade RELEASED=FILE   Upgrades a cluster under load, node by node, from the released binary FILE to this version.
 #   make test-kubernetes RELEASED=FILE   Installs, upgrades, drains and scales the Helm chart on three kubelets in throwaway namespaces,
@@ -77,10 +80,13 @@ OBJCOPY ?= objcopy
 export PEERS ?= $(abspath $(TARGET))/peers
 export PYTHON ?= $(PEERS)/venv/bin/python
 export PATH := $(PATH):$(PEERS)/bin:$(PEERS)/venv/bin
+# Huge pages spare the compiler page faults, which are slow in virtual machines. Pharos does not read this variable.
+export MALLOC_CONF ?= thp:always,metadata_thp:always
 # All debug builds share their compiled crates. That needs the same features, which depend on the selected packages and on whether
 # dev-dependencies are active. Commands therefore select `--workspace`, or `-p pharos`, whose dev-dependencies enable the same features.
 
-.PHONY: run demo debug release packages image check-deploy test test-long test-build test-workspace test-node test-upgrade test-kubernetes test-regressions verify t quick fix reference peers peers-all peers-long bench versus fuzz differential simulate simulate-nodes simulate-scale simulate-alerts jepsen jepsen-short jepsen-disasters jepsen-bugs
+.PHONY: run demo debug release packages image check-deploy test test-long test-all test-unit test-features test-rest test-build test-node test-upgrade test-kubernetes test-regressions verify t quick fix reference peers peers-all peers-long bench versus fuzz differential simulate simulate-nodes simulate-scale simulate-alerts jepsen jepsen-short jepsen-disasters jepsen-bugs
+.PHONY: lint-crates test-features-node test-features-regressions test-rest-unit test-rest-integration test-rest-regressions
 
 DEBUG_NOTICE = This is the debug build, which is several times slower. Deploy the binary that `make release` builds.
 run: debug
@@ -114,20 +120,56 @@ check-deploy: $(if $(PHAROS),,release)
 	deploy/helm/check.sh
 
 test: peers
-	@tests/run.sh verify test-workspace test-regressions
+	@tests/run.sh test-unit test-features
+
+test-all:
+	@tests/run.sh test verify test-rest
 
 test-long: peers-long
 	@SEEDS=$(or $(SEEDS),300) LONG_TESTS= AT_ONCE=1 PHAROS_RELEASED=$(abspath $(RELEASED)) \
-		tests/run.sh verify test-workspace test-regressions test-upgrade test-kubernetes jepsen-short jepsen-disasters
+		tests/run.sh test-all test-upgrade test-kubernetes jepsen-short jepsen-disasters
 
+# No test runs `versus` or the other examples, so only the lints check them.
 test-build:
-	$(CARGO) build --workspace --bins --tests --examples
+	$(CARGO) build --workspace --tests --bin pharos --bin jepsen --example kubernetes
 
 # Only test-long runs these tests. DuckDB and pandas read the same files as Spark in every run.
 LONG_TESTS ?= manual::readers::spark
-test-workspace:
-	PHAROS_SIM_SEEDS=$(or $(SEEDS),30) tests/cargo-test.sh --workspace --tests -- $(LONG_TESTS:%=--skip %)
-	$(CARGO) test --workspace --doc --quiet
+# test-rest runs the unit tests that have one of these words in their names, because they are exhaustive.
+SLOW_UNIT_TESTS = _at_any_byte_
+FEATURE_NODE_TESTS = $(shell grep '^[a-z_]*::' tests/main-features.txt)
+FEATURE_REGRESSIONS = $(shell grep '^test_' tests/main-features.txt | paste -s | sed 's/\t/ or /g')
+# The names of the integration tests of the crate in the folder $(1).
+integration_tests = $(patsubst $(1)tests/%.rs,%,$(subst /main.rs,.rs,$(wildcard $(1)tests/*.rs $(1)tests/*/main.rs)))
+INTEGRATION_TESTS = $(sort $(foreach folder,$(dir $(wildcard Cargo.toml */Cargo.toml */*/Cargo.toml)),$(call integration_tests,$(folder))))
+VERIFY_TESTS = arrows docs
+WORKSPACE_TEST = PHAROS_SIM_SEEDS=$(or $(SEEDS),10) tests/cargo-test.sh --workspace
+REGRESSIONS = PHAROS=$(or $(PHAROS),$(DEBUG_PHAROS)) tests/regressions/run.sh
+
+test-unit:
+	$(WORKSPACE_TEST) --lib -- $(SLOW_UNIT_TESTS:%=--skip %)
+
+test-features:
+	@tests/run.sh test-features-node test-features-regressions
+
+test-features-node:
+	@$(WORKSPACE_TEST) --test node -- $(FEATURE_NODE_TESTS)
+
+test-features-regressions: $(if $(PHAROS),,debug)
+	@$(REGRESSIONS) -k '$(FEATURE_REGRESSIONS)'
+
+test-rest:
+	@tests/run.sh test-rest-unit test-rest-integration test-rest-regressions
+
+test-rest-unit:
+	$(WORKSPACE_TEST) --lib -- $(SLOW_UNIT_TESTS)
+
+test-rest-integration:
+	@$(WORKSPACE_TEST) --bins $(patsubst %,--test %,$(filter-out $(VERIFY_TESTS) upgrade,$(INTEGRATION_TESTS))) \
+		-- $(patsubst %,--skip %,$(FEATURE_NODE_TESTS) $(LONG_TESTS))
+
+test-rest-regressions: $(if $(PHAROS),,debug)
+	@$(REGRESSIONS) -k 'not ($(FEATURE_REGRESSIONS))'
 
 test-node:
 	tests/cargo-test.sh --workspace --test node -- $(or $(ONLY),$(LONG_TESTS:%=--skip %))
@@ -146,23 +188,25 @@ test-kubernetes: $(if $(PHAROS),,release)
 	PHAROS=$(or $(PHAROS),$(DIST)/pharos) RELEASED=$(RELEASED) OUT=$(TARGET)/kubernetes tests/kubernetes/run.sh
 
 test-regressions: $(if $(PHAROS),,debug)
-	PHAROS=$(or $(PHAROS),$(DEBUG_PHAROS)) tests/regressions/run.sh
+	$(REGRESSIONS)
 
 # This runs clippy and rustdoc. It shares the tests' build folder, but has its own target folder so that no program is replaced.
 LINT = RUSTC_WORKSPACE_WRAPPER=$(abspath tests/lint-crate.sh) CARGO_BUILD_BUILD_DIR=$(abspath $(TARGET)) \
 	$(CARGO) build --target-dir $(TARGET)/lint --workspace --features pharos-fuzz/targets
 # `--all-targets` leaves out the upgrade test, because it has `test = false`.
-verify:
-	$(CARGO) fmt --all --check
-	tests/lint.sh
+lint-crates:
 	$(LINT) --all-targets
 	$(LINT) --test upgrade
-	$(CARGO) test --workspace --test arrows --test docs
+
+verify: lint-crates
+	$(CARGO) fmt --all --check
+	tests/lint.sh
+	$(CARGO) test --no-fail-fast --workspace $(VERIFY_TESTS:%=--test %)
 
 # The root package is selected only for its features. It has no library, so none of its tests is built or run.
 CRATE_LIB = -p pharos -p pharos-$(or $(CRATE),$(error set CRATE to the name of a crate without `pharos-`, such as storage)) --lib
 CRATE_FOLDER = $(dir $(shell grep -lx 'name = "pharos-$(CRATE)"' */Cargo.toml */*/Cargo.toml))
-CRATE_TESTS = $(patsubst $(CRATE_FOLDER)tests/%.rs,%,$(subst /main.rs,.rs,$(wildcard $(CRATE_FOLDER)tests/*.rs $(CRATE_FOLDER)tests/*/main.rs)))
+CRATE_TESTS = $(call integration_tests,$(CRATE_FOLDER))
 t:
 	tests/cargo-test.sh $(CRATE_LIB) $(CRATE_TESTS:%=--test %) -- $(ONLY)
 

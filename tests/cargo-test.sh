@@ -5,6 +5,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . tests/skip.sh
+. tests/times.sh
 
 # cargo-nextest hides the output of a test that passes, which would include the report of a skip.
 list_skips_on_exit
@@ -12,7 +13,12 @@ list_skips_on_exit
 threads=$(($(nproc) + 2))
 
 if command -v cargo-nextest >/dev/null; then
-	NEXTEST_TEST_THREADS="${NEXTEST_TEST_THREADS:-$threads}" "${CARGO:-cargo}" nextest run "$@"
+	report=target/nextest/default/junit.xml
+	rm -f "$report"
+	status=0
+	NEXTEST_TEST_THREADS="${NEXTEST_TEST_THREADS:-$threads}" "${CARGO:-cargo}" nextest run "$@" || status=$?
+	record_test_times "$report"
+	exit "$status"
 else
 	echo "cargo-nextest is not installed, so the tests run with cargo test, which is slower and does not end a hung test." >&2
 	RUST_TEST_THREADS="${RUST_TEST_THREADS:-$threads}" "${CARGO:-cargo}" test --no-fail-fast "$@"

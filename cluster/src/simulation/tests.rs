@@ -10,7 +10,7 @@ use tracing_subscriber::fmt::time::FormatTime;
 use super::faults::Plan;
 use super::run::{Outcome, Planted, run};
 
-/// Default number of seeds. `make test` and `make simulate` run more.
+/// Default number of seeds. `.ci/run` and `make simulate` run more.
 const SEEDS: u64 = 10;
 /// Maximum number of failures that are reported in full.
 const REPORTED_MAX: usize = 3;

@@ -3,6 +3,7 @@
 //!
 //! This state is informational: no decision depends on it.
 
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -13,6 +14,8 @@ const LOAD_KEY: &str = "1/load";
 const CONFIG_KEY: &str = "1/config";
 /// Maximum size of a value. Longer values are ignored.
 const VALUE_BYTES_MAX: usize = 2048;
+/// Rates are averaged over this time, because scrapes and remote write deliver samples in bursts.
+const RATE_WINDOW: Duration = Duration::from_secs(60);
 
 /// The state that a node publishes.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -62,9 +65,25 @@ pub struct LoadCounters {
     pub free_bytes: Option<u64>,
 }
 
+/// The readings of the counters that cover the last [`RATE_WINDOW`], oldest first.
+#[derive(Debug, Default)]
+pub(super) struct LoadWindow(VecDeque<(LoadCounters, Duration)>);
+
+impl LoadWindow {
+    /// Adds a reading, and returns the average load of the window.
+    pub(super) fn record(&mut self, counters: LoadCounters, now: Duration, leads: u64) -> Load {
+        while self.0.get(1).is_some_and(|(_, at)| *at + RATE_WINDOW <= now) {
+            self.0.pop_front();
+        }
+        let oldest = self.0.front().copied();
+        self.0.push_back((counters, now));
+        Load::between(oldest, (counters, now), leads)
+    }
+}
+
 impl Load {
     /// Computes the load from two readings of the counters. Without an earlier reading, the rates are zero.
-    pub(super) fn between(before: Option<(LoadCounters, Duration)>, now: (LoadCounters, Duration), leads: u64) -> Self {
+    fn between(before: Option<(LoadCounters, Duration)>, now: (LoadCounters, Duration), leads: u64) -> Self {
         let LoadCounters { series, free_bytes, .. } = now.0;
         let Some((counters, at)) = before.filter(|(_, at)| *at < now.1) else {
             return Self { series, leads, free_bytes, ..Self::default() };
@@ -122,6 +141,17 @@ mod tests {
         keys.insert(CONFIG_KEY, "x".repeat(VALUE_BYTES_MAX + 1));
         let read = GossipState::read(|key| keys.get(key).map(String::as_str));
         assert_eq!(read, GossipState { load: Some(Load { cpu: 1.0, ..Load::default() }), ..GossipState::default() });
+    }
+
+    #[test]
+    fn regular_bursts_give_a_steady_rate() {
+        let mut window = LoadWindow::default();
+        for second in (0..300).step_by(5) {
+            let counters = LoadCounters { samples: second / 15 * 1500, ..LoadCounters::default() };
+            let load = window.record(counters, Duration::from_secs(second), 0);
+            assert!(second < 60 || load.samples == 100.0, "{load:?} at {second} s");
+        }
+        assert_eq!(window.0.len(), 13);
     }
 
     #[test]

@@ -39,6 +39,7 @@ use peer_state::{PeerStates, Process};
 use socket::SealedTransport;
 
 pub use datagram_filter::{DatagramFilter, OpenedDatagram};
+use gossip_state::LoadWindow;
 pub use gossip_state::{GossipState, Load, LoadCounters, NodeInfo};
 pub use keys::{Keys, SECRET_BYTES_MIN, SECRETS_MAX, SecretError, Secrets};
 pub use peer_state::PeerState;
@@ -161,7 +162,7 @@ impl std::fmt::Debug for Gossip {
 /// Mutable state of one chitchat instance.
 struct GossipRun {
     random: fastrand::Rng,
-    last_counters: Option<(LoadCounters, Duration)>,
+    load: LoadWindow,
     published_at: Option<Duration>,
 }
 
@@ -284,7 +285,7 @@ impl Gossip {
         let handle = spawn_chitchat(self.config(own), Vec::new(), &transport).await?;
         let ended = handle.termination_watcher();
         tokio::pin!(ended);
-        let mut round = GossipRun { random, last_counters: None, published_at: None };
+        let mut round = GossipRun { random, load: LoadWindow::default(), published_at: None };
         let mut looks = interval(self.options.times.refresh);
         looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
@@ -333,7 +334,7 @@ impl Gossip {
         }
         round.published_at = Some(now);
         let counters = (self.options.read_load)();
-        let load = Load::between(round.last_counters.replace((counters, now)), (counters, now), leads());
+        let load = round.load.record(counters, now, leads());
         let keys = {
             let mut published = self.published.lock();
             published.load = Some(load);

@@ -20,6 +20,9 @@ pub struct MetadataCache {
     /// The total size of the names, help texts and units.
     bytes: usize,
     scrape: u64,
+    /// Whether a limit has left out metadata.
+    has_overflowed: bool,
+    is_overflow_reported: bool,
 }
 
 #[derive(Debug)]
@@ -37,7 +40,10 @@ impl Entry {
 impl MetadataCache {
     pub(super) fn set_type(&mut self, family: &str, metric_type: MetricType) {
         if self.ensure_cached(family) {
-            self.change(family, |metadata, _| metadata.metric_type = metric_type);
+            self.change(family, |metadata, _| {
+                metadata.metric_type = metric_type;
+                true
+            });
         }
     }
 
@@ -60,6 +66,7 @@ impl MetadataCache {
         }
         let has_room = self.families.len() < FAMILIES_MAX && self.bytes + family.len() <= BYTES_MAX;
         if !has_room || family.len() > TEXT_BYTES_MAX {
+            self.has_overflowed = true;
             return false;
         }
         self.bytes += family.len();
@@ -67,12 +74,13 @@ impl MetadataCache {
         true
     }
 
-    /// Modifies a cached family. The closure's second argument is the number of bytes by which its strings may grow.
-    fn change(&mut self, family: &str, change: impl FnOnce(&mut Metadata, usize)) {
+    /// Modifies a cached family. The closure's second argument is the number of bytes by which its strings may grow,
+    /// and it returns whether the change fits.
+    fn change(&mut self, family: &str, change: impl FnOnce(&mut Metadata, usize) -> bool) {
         let Some(entry) = self.families.get_mut(family) else { return };
         entry.seen_in = self.scrape;
         let others = self.bytes - entry.text_bytes();
-        change(&mut entry.metadata, BYTES_MAX - self.bytes);
+        self.has_overflowed |= !change(&mut entry.metadata, BYTES_MAX - self.bytes);
         self.bytes = others + entry.text_bytes();
     }
 
@@ -88,6 +96,11 @@ impl MetadataCache {
             stays
         });
         self.scrape += 1;
+    }
+
+    /// Returns true once, after a limit has first left out metadata.
+    pub(super) fn take_first_overflow(&mut self) -> bool {
+        self.has_overflowed && !std::mem::replace(&mut self.is_overflow_reported, true)
     }
 
     /// Returns the metadata of one family.
@@ -118,12 +131,14 @@ impl MetadataCache {
 }
 
 /// Replaces `slot` with `text`, truncated to the length limit at a character boundary. Does not allocate if nothing
-/// changed. Keeps the old value if the new one is longer by more than `growth_max`.
-fn replace(slot: &mut String, text: &str, growth_max: usize) {
+/// changed. Keeps the old value and returns false if the new one is longer by more than `growth_max`.
+fn replace(slot: &mut String, text: &str, growth_max: usize) -> bool {
     let text = &text[..text.floor_char_boundary(TEXT_BYTES_MAX)];
-    if slot != text && text.len() <= slot.len() + growth_max {
+    let fits = text.len() <= slot.len() + growth_max;
+    if fits && slot != text {
         text.clone_into(slot);
     }
+    fits
 }
 
 #[cfg(test)]
@@ -149,6 +164,7 @@ mod tests {
         let mut cache = MetadataCache::default();
         for i in 0..FAMILIES_MAX + 10 {
             cache.set_type(&format!("f{i}"), MetricType::Gauge);
+            assert_eq!(cache.take_first_overflow(), i == FAMILIES_MAX);
         }
         assert_eq!(cache.len(), FAMILIES_MAX);
         cache.set_help("f1", &"ü".repeat(10_000));

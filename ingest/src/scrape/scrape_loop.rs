@@ -400,6 +400,9 @@ impl ScrapeLoop {
         } else {
             self.parse_blocking(fetched.body, format, at, now).await
         };
+        if self.live.metadata.lock().take_first_overflow() {
+            warn!(target = self.spec.target.url_text, "too much metadata: some metrics get no type, help text or unit");
+        }
         self.options.metrics.exemplars_refused.inc_by(reading.exemplars_refused as u64);
         (reading, read.map(|body| (body, format)))
     }

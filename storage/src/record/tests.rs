@@ -140,12 +140,15 @@ proptest! {
     }
 
     #[test]
-    fn hostile_bytes_are_refused_without_a_panic(bytes in prop::collection::vec(any::<u8>(), 0..300), kind in 0..11_u8) {
-        let mut command = vec![kind];
+    fn hostile_bytes_are_refused_without_a_panic(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
+        let mut command = vec![0];
         put_prefixed(&mut command, b"anonymous");
         command.extend_from_slice(&bytes);
+        for kind in 0..=u8::MAX {
+            command[0] = kind;
+            let _ = Command::decode(&command);
+        }
         let _ = Command::decode(&bytes);
-        let _ = Command::decode(&command);
         let _ = AppendResponse::decode(&bytes);
         let _ = decode_delete_response(&bytes);
     }

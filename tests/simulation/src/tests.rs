@@ -142,8 +142,10 @@ fn histories_that_once_failed_pass() {
 }
 
 #[test]
-fn a_seed_determines_its_run() {
-    for seed in [3, 4] {
-        assert_eq!(run_alone(&Plan::of(seed)), run_alone(&Plan::of(seed)));
-    }
+fn a_seed_determines_its_run_and_runs_verify_samples() {
+    let summaries = || [3, 4].map(|seed| run_alone(&Plan::of(seed)).unwrap());
+    let first = summaries();
+    assert_eq!(first, summaries());
+    // If the model required no sample, every history would pass.
+    assert!(first.iter().any(|summary| !summary.contains("verified_samples: 0,")), "{first:?}");
 }

@@ -258,6 +258,12 @@ def test_a_selector_of_a_nightly_job_protects_its_metrics_during_the_day(group, 
     assert push(pharos, server, "drop: [{tenant: anonymous, metrics: [unread]}]").returncode == 0
 
 
+def test_the_use_of_a_metric_is_unknown_while_recording_is_off(group, pharos):
+    server = group.pharos(pharos, ONE_PARTITION).ready()
+    write(server, series("monthly", [now()]))
+    assert states(server, "1h") == {"monthly": "unknown"}
+
+
 def test_the_report_says_why_it_has_observed_little_or_nothing(group, pharos):
     server = group.pharos(pharos, *RECORDING).ready()
     [problem] = server.data("/api/v1/status/usage")["problems"]

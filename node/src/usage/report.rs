@@ -214,6 +214,8 @@ impl UsageReport {
                 State::Used
             } else if is_exempt {
                 State::Exempt
+            } else if self.from_ms.is_none() {
+                State::Unknown
             } else if !old.contains(&name) {
                 State::New
             } else if self.lacks_reads {

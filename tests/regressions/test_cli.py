@@ -4,6 +4,7 @@ import json
 import re
 
 import pytest
+from mocks import Response, mock_fixture  # noqa: F401
 from samples import (
     ADMIN,
     ONE_PARTITION,
@@ -189,3 +190,60 @@ def test_valid_operator_objects_do_not_break_the_converted_configuration(pharos,
     output(pharos, "convert", tmp_path / "objects.yml", f"--output={tmp_path}/out")
     assert len(list((tmp_path / "out/rules").iterdir())) == 2
     output(pharos, "check", "config", tmp_path / "prometheus.yml")
+
+
+def test_a_table_shows_native_histograms_in_order_with_floats(pharos, mock):
+    histogram = {"count": "6", "sum": "2.5", "buckets": [[1, "-2", "-1", "1"], [3, "-0.5", "0.5", "2"], [0, "1", "2", "3"]]}
+    shown = "{count:6, sum:2.5, [-2,-1):1, [-0.5,0.5]:2, (1,2]:3}"
+
+    def rows(command, kind, **points):
+        body = json.dumps({"status": "success", "data": {"resultType": kind, "result": [{"metric": {"__name__": "h"}, **points}]}})
+        server = mock(lambda _: Response(200, body.encode()))
+        return [re.split(" {2,}", line.strip())[-1] for line in output(pharos, "query", command, server.address, "h").splitlines()[1:]]
+
+    assert rows("instant", "vector", histogram=[1, histogram]) == [shown]
+    assert rows("range", "matrix", values=[[1, "7"], [3, "8"]], histograms=[[2, histogram]]) == ["7", shown, "8"]
+
+
+def test_list_shows_alerts_and_silences(group, pharos, tmp_path):
+    (tmp_path / "alertmanager.yml").write_text("route: {receiver: none}\nreceivers: [{name: none}]")
+    server = group.pharos(pharos, ONE_PARTITION, f"--alertmanager.config.file={tmp_path}/alertmanager.yml").ready()
+    flag = f"--url={url(server)}"
+    output(pharos, "alert", "add", "DiskFull", flag)
+    output(pharos, "silence", "add", "Other", "--comment=planned", "--author=ann", flag)
+    assert "DiskFull" in output(pharos, "alert", "list", flag)
+    assert "planned" in output(pharos, "silence", flag, "ls")
+    assert "DiskFull" not in output(pharos, "alert", "query", "list", flag)
+
+
+def test_commands_take_dates_and_relative_times(group, pharos):
+    server = group.pharos(pharos, ONE_PARTITION, ADMIN).ready()
+    write(server, series("recent", [now() - 600_000]))
+    flag = f"--url={url(server)}"
+    assert "86400" in output(pharos, "query", "instant", "time()", "--time=1970-01-02", flag)
+    for command in [("query", "range", "recent"), ("sql", "SELECT 'recent' AS name FROM recent"), ("series", "delete", "recent", "--dry-run")]:
+        assert "recent" in output(pharos, *command, "--start", "-1h", "--end=now", flag)
+        assert "an offset such as -1h" in run(pharos, *command, "--start=soon", flag).stderr
+
+
+def test_the_environment_names_the_server_unless_a_flag_does(pharos, mock, monkeypatch):
+    named, flagged = (mock(lambda _, name=name: Response(400, name)) for name in [b"from the variable", b"from the flag"])
+    monkeypatch.setenv("PHAROS_URL", f"http://{named.address}")
+    # A binary that ignores the variable stops here, before it contacts whatever listens on the default port.
+    assert "PHAROS_URL" in output(pharos, "query", "--help")
+    for command in [("query", "instant", "up"), ("tenant", "list"), ("alert", "list")]:
+        assert named.address not in output(pharos, *command, "--help")
+        assert "from the variable" in run(pharos, *command).stderr
+        assert "from the flag" in run(pharos, *command, f"--url=http://{flagged.address}").stderr
+
+
+def test_https_on_a_plain_port_is_explained(group, pharos, tmp_path):
+    server = group.pharos(pharos, ONE_PARTITION).ready()
+    (tmp_path / "token").write_text("token")
+    for command in [("query", "instant", "up"), ("alert",), ("tenant", "list", f"--token-file={tmp_path}/token")]:
+        assert "try http://" in run(pharos, *command, f"--url=https://127.0.0.1:{server.port}").stderr
+
+
+def test_a_flag_of_the_server_without_the_subcommand_names_it(pharos):
+    done = run(pharos, "--config.file=prometheus.yml")
+    assert done.returncode == 2 and "run `pharos server`" in done.stderr, done

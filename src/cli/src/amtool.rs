@@ -28,7 +28,7 @@ use pharos_alertmanager::matcher::Grammar;
 use pharos_fs::{Disk, read_text};
 
 use self::session::{Session, wait_for};
-use super::client::URL_DEFAULT;
+use super::client::{URL_DEFAULT, url_from_environment};
 use super::{EXIT_USAGE, eprint_line, print_text, report_usage};
 
 /// The amtool commands that `pharos` also offers, under the same names.
@@ -40,12 +40,12 @@ pub(crate) struct Caller {
     name: &'static str,
     /// Exit code for invalid arguments.
     usage: u8,
-    /// The Alertmanager URL to use if neither a flag nor a configuration file gives one.
-    url: Option<&'static str>,
+    /// Whether the command also follows the conventions of `pharos`: its default URL, and the verb `list`.
+    is_pharos: bool,
 }
 
-pub(crate) const AMTOOL: Caller = Caller { name: "amtool", usage: 1, url: None };
-pub(crate) const PHAROS: Caller = Caller { name: "pharos", usage: EXIT_USAGE, url: Some(URL_DEFAULT) };
+pub(crate) const AMTOOL: Caller = Caller { name: "amtool", usage: 1, is_pharos: false };
+pub(crate) const PHAROS: Caller = Caller { name: "pharos", usage: EXIT_USAGE, is_pharos: true };
 
 /// Runs the command in `args`. The first argument is the program name.
 pub(crate) fn run(args: Vec<OsString>, caller: Caller) -> ExitCode {
@@ -57,10 +57,14 @@ pub(crate) fn run(args: Vec<OsString>, caller: Caller) -> ExitCode {
         Ok(settings) => settings,
         Err(error) => return fail(&error),
     };
-    if let Some(url) = caller.url {
-        settings.entry(session::URL.to_owned()).or_insert_with(|| url.to_owned());
+    let mut command = command().name(caller.name);
+    if caller.is_pharos {
+        settings.extend(url_from_environment().map(|url| (session::URL.to_owned(), url)));
+        settings.entry(session::URL.to_owned()).or_insert_with(|| URL_DEFAULT.to_owned());
+        let with_list = |parent: Command| parent.mut_subcommand("query", |query| query.visible_aliases(["list", "ls"]));
+        command = command.mut_subcommand("alert", with_list).mut_subcommand("silence", with_list);
     }
-    let command = arguments::with_settings(command(), &settings).name(caller.name);
+    let command = arguments::with_settings(command, &settings);
     let args = arguments::with_default_subcommand(&command, args);
     let matches = match command.try_get_matches_from(args) {
         Ok(matches) => matches,

@@ -14,6 +14,7 @@ use serde_json::Value;
 
 pub(crate) use self::arguments::{
     CONFIG_FILE, TOKEN_FILE, URL, URL_DEFAULT, connection_args, credential_args, operand_args, url, url_and_operand,
+    url_from_environment,
 };
 pub(crate) use self::transport::{NoResponse, Transport};
 

@@ -12,6 +12,7 @@ mod features;
 mod location;
 mod output;
 mod rehearsal;
+mod time_flag;
 
 mod amtool;
 mod auth;
@@ -71,7 +72,12 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
         return amtool::run(args, amtool::PHAROS);
     }
     let program = called(&args).unwrap_or_default().to_owned();
-    let matches = match command().try_get_matches_from(with_personality(args)) {
+    let args = with_personality(args);
+    if let Some(flag) = leading_server_flag(&args) {
+        eprint_line(format_args!("error: --{flag} is a flag of the server: run `pharos server` with these flags"));
+        return ExitCode::from(EXIT_USAGE);
+    }
+    let matches = match command().try_get_matches_from(args) {
         Ok(matches) => matches,
         Err(error) => return report_usage(&error, &program, EXIT_USAGE),
     };
@@ -206,6 +212,13 @@ fn with_personality(mut args: Vec<OsString>) -> Vec<OsString> {
         _ => {}
     }
     args
+}
+
+/// Returns the name of a flag of the server that stands in place of the subcommand.
+fn leading_server_flag(args: &[OsString]) -> Option<&str> {
+    let name = args.get(1)?.to_str()?.strip_prefix("--")?.split('=').next()?;
+    let is_of_server = pharos_node::flags::command().get_arguments().any(|arg| arg.get_long() == Some(name));
+    (is_of_server && !["help", "version"].contains(&name)).then_some(name)
 }
 
 fn command() -> Command {

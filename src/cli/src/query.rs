@@ -6,14 +6,14 @@ use std::io::IsTerminal;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::Context as _;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use comfy_table::{Table, presets};
 use serde_json::Value;
 
 use super::client::{Client, connection_args, operand_args, url_and_operand};
+use super::fields::items;
 use super::output::{self, Output};
-use super::{duration, eprint_line, print_line};
+use super::{duration, eprint_line, print_line, time_flag};
 
 /// The column headers of the tables for instant and range results.
 const INSTANT_COLUMNS: [&str; 2] = ["series", "value"];
@@ -27,7 +27,7 @@ pub(crate) fn command() -> Command {
             .args(operand_args("EXPR", "PromQL expression."))
             .arg(Arg::new("tenant").long("tenant").value_name("ID").help("Tenant to query."))
     };
-    let time = || Arg::new("time").long("time").value_name("TIME").help("RFC 3339 or Unix seconds. Default: now.");
+    let time = || time_flag::arg("time", "Evaluation time. Default: now.");
     let range = || {
         [
             Arg::new("since")
@@ -36,11 +36,8 @@ pub(crate) fn command() -> Command {
                 .value_parser(duration)
                 .conflicts_with("start")
                 .help("Length of the range, such as 6h. Default: 1h."),
-            Arg::new("start")
-                .long("start")
-                .value_name("TIME")
-                .help("RFC 3339 or Unix seconds. Default: --since before the end."),
-            Arg::new("end").long("end").value_name("TIME").help("RFC 3339 or Unix seconds. Default: now."),
+            time_flag::arg("start", "Start of the range. Default: --since before the end."),
+            time_flag::arg("end", "End of the range. Default: now."),
             Arg::new("step")
                 .long("step")
                 .value_name("DURATION")
@@ -120,22 +117,12 @@ fn text(matches: &ArgMatches, name: &str) -> Option<String> {
 /// Returns the `start`, `end` and `step` parameters, with defaults relative to the current time.
 fn range_form(matches: &ArgMatches) -> anyhow::Result<Vec<(&'static str, String)>> {
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH)?.as_secs_f64();
-    let given = |name| text(matches, name).map(|text| seconds(name, &text)).transpose();
-    let end = given("end")?.unwrap_or(now);
+    let given = |name| time_flag::absolute_ms(&text(matches, name)?).map(|ms| ms as f64 / 1000.0);
+    let end = given("end").unwrap_or(now);
     let since = matches.get_one::<Duration>("since").map_or(3600.0, Duration::as_secs_f64);
-    let start = given("start")?.unwrap_or(end - since);
+    let start = given("start").unwrap_or(end - since);
     let step = text(matches, "step").unwrap_or_else(|| ((end - start) / 250.0).max(1.0).to_string());
     Ok(vec![("start", start.to_string()), ("end", end.to_string()), ("step", step)])
-}
-
-/// Parses a time, given as Unix seconds or in RFC 3339, into Unix seconds.
-fn seconds(name: &str, text: &str) -> anyhow::Result<f64> {
-    if let Ok(seconds) = text.parse() {
-        return Ok(seconds);
-    }
-    let time = chrono::DateTime::parse_from_rfc3339(text);
-    let time = time.with_context(|| format!("--{name}={text}: neither Unix seconds nor an RFC 3339 time"))?;
-    Ok(time.timestamp_millis() as f64 / 1000.0)
 }
 
 fn send(url: &str, matches: &ArgMatches, path: &str, form: &[(&str, String)]) -> anyhow::Result<Value> {
@@ -155,15 +142,19 @@ fn table(data: &Value) -> Table {
             table.set_header(RANGE_COLUMNS);
             for series in result.as_array().into_iter().flatten() {
                 let name = series_name(&series["metric"]);
-                for point in series["values"].as_array().into_iter().flatten() {
-                    table.add_row([name.clone(), time(&point[0]), plain(&point[1])]);
+                let mut points: Vec<&Value> =
+                    items(&series["values"]).iter().chain(items(&series["histograms"])).collect();
+                points.sort_by_key(|point| time_ms(&point[0]));
+                for point in points {
+                    table.add_row([name.clone(), time(&point[0]), sample(&point[1])]);
                 }
             }
         }
         Some("vector") => {
             table.set_header(INSTANT_COLUMNS);
             for element in result.as_array().into_iter().flatten() {
-                table.add_row([series_name(&element["metric"]), plain(&element["value"][1])]);
+                let point = element.get("histogram").unwrap_or(&element["value"]);
+                table.add_row([series_name(&element["metric"]), sample(&point[1])]);
             }
         }
         kind => {
@@ -191,13 +182,30 @@ fn series_name(metric: &Value) -> String {
     if rest.is_empty() && !name.is_empty() { name } else { format!("{name}{rest}") }
 }
 
+/// Formats a float, or a native histogram as Prometheus writes it: `{count:3, sum:4.5, (1,2]:3}`.
+fn sample(value: &Value) -> String {
+    if !value.is_object() {
+        return plain(value);
+    }
+    let mut parts = vec![format!("count:{}", plain(&value["count"])), format!("sum:{}", plain(&value["sum"]))];
+    for bucket in items(&value["buckets"]) {
+        let open = if bucket[0] == 1 || bucket[0] == 3 { '[' } else { '(' };
+        let close = if bucket[0] == 0 || bucket[0] == 3 { ']' } else { ')' };
+        parts.push(format!("{open}{},{}{close}:{}", plain(&bucket[1]), plain(&bucket[2]), plain(&bucket[3])));
+    }
+    format!("{{{}}}", parts.join(", "))
+}
+
 fn plain(value: &Value) -> String {
     value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }
 
+fn time_ms(value: &Value) -> i64 {
+    (value.as_f64().unwrap_or_default() * 1000.0).round() as i64
+}
+
 fn time(value: &Value) -> String {
-    let ms = (value.as_f64().unwrap_or_default() * 1000.0).round() as i64;
-    chrono::DateTime::from_timestamp_millis(ms)
+    chrono::DateTime::from_timestamp_millis(time_ms(value))
         .map_or_else(|| value.to_string(), |time| time.to_rfc3339_opts(chrono::SecondsFormat::AutoSi, true))
 }
 
@@ -221,8 +229,7 @@ mod tests {
             expected("7200", "7200.5", "1")
         );
         assert_eq!(form(&["--end=7200", "--since=25m"]).unwrap(), expected("5700", "7200", "6"));
-        let error = form(&["--start=yesterday"]).unwrap_err().to_string();
-        assert!(error.starts_with("--start=yesterday: neither"), "{error}");
+        assert_eq!(form(&["--end=1970-01-02"]).unwrap(), expected("82800", "86400", "14.4"));
     }
 
     #[test]

@@ -8,21 +8,20 @@ use pharos_model::LabelSet;
 use serde_json::{Map, Value};
 
 use super::client::{Client, connection_args};
-use super::confirm;
 use super::output::{self, Output};
+use super::{confirm, time_flag};
 
 /// Maximum number of series that the preview counts, and that it lists.
 const COUNTED_MAX: usize = 10_000;
 const LISTED_MAX: usize = 10;
 
 pub(crate) fn command() -> Command {
-    let time = |name: &'static str, help: &'static str| Arg::new(name).long(name).value_name("TIME").help(help);
     let selectors = Arg::new("selector").value_name("SELECTOR").required(true).action(ArgAction::Append);
     let delete = Command::new("delete")
         .about("Delete the samples of the series that match any of the selectors")
         .arg(selectors.help("A series selector, such as 'up{job=\"old\"}'."))
-        .arg(time("start", "RFC 3339 or Unix seconds. Default: the oldest sample."))
-        .arg(time("end", "RFC 3339 or Unix seconds. Default: the newest sample."))
+        .arg(time_flag::arg("start", "Start of the range. Default: the oldest sample."))
+        .arg(time_flag::arg("end", "End of the range. Default: the newest sample."))
         .arg(Arg::new("tenant").long("tenant").value_name("ID").help("The tenant of the series."))
         .args(confirm::args())
         .after_help("The node must run with --web.enable-admin-api.");

@@ -12,17 +12,12 @@ use serde_json::Value;
 use super::client::{Client, connection_args, operand_args, url_and_operand};
 use super::fields::items;
 use super::output::{self, OUTPUT};
-use super::{eprint_line, print_line, print_text, table};
+use super::{eprint_line, print_line, print_text, table, time_flag};
 
 /// A table is laid out in memory, so it shows at most this many rows by default.
 const TABLE_ROWS_MAX: &str = "10000";
 /// The flags that are sent as parameters of the same name.
-const PARAMETERS: [(&str, &str, &str); 4] = [
-    ("start", "TIME", "Ignore samples before this time, in RFC 3339 or Unix seconds."),
-    ("end", "TIME", "Ignore samples after this time."),
-    ("limit", "ROWS", "Maximum number of rows, or 0 for all. Default: 10000 for a table, and otherwise all."),
-    ("timeout", "DURATION", "A timeout shorter than that of the server."),
-];
+const PARAMETERS: [&str; 4] = ["start", "end", "limit", "timeout"];
 
 pub(crate) fn command() -> Command {
     let output = output::arg()
@@ -32,7 +27,20 @@ pub(crate) fn command() -> Command {
         .args(operand_args("STATEMENT", "SQL, or - to read standard input."))
         .arg(output.value_parser(["table", "json", "csv", "spreadsheet", "arrow", "parquet"]).default_value("table"))
         .arg(Arg::new("tenant").long("tenant").value_name("ID").help("Tenant to query."))
-        .args(PARAMETERS.map(|(name, value, help)| Arg::new(name).long(name).value_name(value).help(help)))
+        .arg(time_flag::arg("start", "Ignore samples before this time."))
+        .arg(time_flag::arg("end", "Ignore samples after this time."))
+        .arg(
+            Arg::new("limit")
+                .long("limit")
+                .value_name("ROWS")
+                .help("Maximum number of rows, or 0 for all. Default: 10000 for a table, and otherwise all."),
+        )
+        .arg(
+            Arg::new("timeout")
+                .long("timeout")
+                .value_name("DURATION")
+                .help("A timeout shorter than that of the server."),
+        )
         .args(connection_args())
         .after_help(
             "Examples:\n  \
@@ -53,7 +61,7 @@ pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let is_binary = matches!(format.as_str(), "arrow" | "parquet");
     ensure!(!(is_binary && io::stdout().is_terminal()), "{format} is a binary format: redirect the output to a file");
     let mut form = vec![("query", statement)];
-    form.extend(PARAMETERS.iter().filter_map(|(name, ..)| Some((*name, text(name)?))));
+    form.extend(PARAMETERS.iter().filter_map(|name| Some((*name, text(name)?))));
 
     let client = Client::at(url, matches)?.with_tenant(text("tenant"))?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;

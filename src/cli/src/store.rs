@@ -16,7 +16,7 @@ use anyhow::Context as _;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use pharos_model::{TimeRange, TimestampMs};
 
-use super::output;
+use super::{output, time_flag};
 use opened::OpenedStore;
 
 pub(crate) fn command() -> Command {
@@ -26,15 +26,12 @@ pub(crate) fn command() -> Command {
         )
     };
     let tenant = || Arg::new("tenant").long("tenant").value_name("ID").help("Only this tenant.");
-    let time = |name: &'static str, help: String| {
-        Arg::new(name).long(name).value_name("TIME").value_parser(time).allow_hyphen_values(true).help(help)
-    };
     let chosen = |name: &'static str, what: &'static str| {
         Command::new(name)
             .arg(store())
             .arg(tenant())
-            .arg(time("start", format!("Only {what} at or after this time: RFC 3339 or Unix seconds.")))
-            .arg(time("end", format!("Only {what} at or before this time.")))
+            .arg(time_flag::arg("start", &format!("Only {what} at or after this time.")))
+            .arg(time_flag::arg("end", &format!("Only {what} at or before this time.")))
     };
     let of_store = |name: &'static str| chosen(name, "files with samples").arg(output::json_switch());
     Command::new("store")
@@ -110,16 +107,6 @@ pub(crate) fn command() -> Command {
         )
 }
 
-/// Parses a time given as Unix seconds or in RFC 3339.
-fn time(text: &str) -> Result<TimestampMs, String> {
-    if let Ok(seconds) = text.parse::<f64>() {
-        return Ok((seconds * 1000.0) as TimestampMs);
-    }
-    let time = chrono::DateTime::parse_from_rfc3339(text);
-    time.map(|time| time.timestamp_millis())
-        .map_err(|_| "neither Unix seconds nor a time such as 2026-01-31T00:00:00Z".to_owned())
-}
-
 pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let (command, matches) = matches.subcommand().expect("clap requires the subcommand");
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
@@ -128,7 +115,7 @@ pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
         "retention" => return runtime.block_on(retention::run(matches)),
         _ => {}
     }
-    let given = |name: &str| matches.get_one::<TimestampMs>(name).copied();
+    let given = |name: &str| time_flag::absolute_ms(matches.get_one::<String>(name)?);
     let range = TimeRange::new(given("start").unwrap_or(TimestampMs::MIN), given("end").unwrap_or(TimestampMs::MAX));
     let tenant = matches.get_one::<String>("tenant").map(String::as_str);
     runtime.block_on(async {

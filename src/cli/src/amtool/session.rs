@@ -35,7 +35,11 @@ pub(super) fn flags() -> Vec<Arg> {
     let unused = |name| switch(name).hide(true);
     let [token_file, config_file] = credential_args();
     vec![
-        text(URL, "URL").visible_alias(client::URL).help("URL of the Alertmanager, such as http://localhost:9093"),
+        // The default may contain a password.
+        text(URL, "URL")
+            .visible_alias(client::URL)
+            .hide_default_value(true)
+            .help("URL of the Alertmanager, such as http://localhost:9093"),
         text("output", "FORMAT").short('o').default_value("simple").help("simple, extended or json"),
         text(DATE_FORMAT, "LAYOUT")
             .default_value("2006-01-02 15:04:05 MST")

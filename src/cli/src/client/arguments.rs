@@ -10,15 +10,23 @@ pub(crate) const CONFIG_FILE: &str = "http.config.file";
 pub(crate) const TOKEN_FILE: &str = "token-file";
 pub(crate) const URL: &str = "url";
 pub(crate) const URL_DEFAULT: &str = "http://localhost:9090";
+const URL_VARIABLE: &str = "PHAROS_URL";
 /// The two positional arguments of [`operand_args`]. If only one is given, it is the operand.
 const FIRST: &str = "first";
 const SECOND: &str = "second";
 
 /// Returns `--url` and the flags for credentials. They also apply to all subcommands.
 pub(crate) fn connection_args() -> [Arg; 3] {
-    let url = Arg::new(URL).long(URL).value_name("URL").global(true).default_value(URL_DEFAULT);
+    let default = url_from_environment().unwrap_or_else(|| URL_DEFAULT.to_owned());
+    // The help does not show the variable's value, which may contain a password.
+    let url = Arg::new(URL).long(URL).value_name("URL").global(true).default_value(default).hide_default_value(true);
+    let help = format!("URL of any node of the cluster. Default: ${URL_VARIABLE}, or {URL_DEFAULT}.");
     let [token_file, config_file] = credential_args();
-    [url.help("URL of any node of the cluster."), token_file, config_file]
+    [url.help(help), token_file, config_file]
+}
+
+pub(crate) fn url_from_environment() -> Option<String> {
+    std::env::var(URL_VARIABLE).ok().filter(|url| !url.is_empty())
 }
 
 /// Returns the flags that give commands the credentials and TLS settings for a protected server.

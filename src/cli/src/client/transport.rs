@@ -38,6 +38,16 @@ pub(crate) enum NoResponse {
     Late(Duration),
     #[error("not a URL: {0}")]
     Url(String),
+    #[error("the server does not use TLS on this port: try http:// instead of https://")]
+    NotTls,
+}
+
+impl NoResponse {
+    /// Replaces the error that rustls reports for a response in plain text. Neither client exposes it as a type.
+    fn explained(self) -> Self {
+        let is_plain = anyhow::Chain::new(&self).any(|cause| cause.to_string().contains("InvalidContentType"));
+        if is_plain { Self::NotTls } else { self }
+    }
 }
 
 impl Transport {
@@ -79,10 +89,13 @@ impl Transport {
         body: Bytes,
     ) -> Result<reqwest::Response, NoResponse> {
         let url = reqwest::Url::parse(url).map_err(|error| NoResponse::Url(error.to_string()))?;
-        Ok(match self {
-            Self::Plain(http) => http.request(method, url).headers(headers).body(body).send().await?,
-            Self::Configured(http) => http.send(method, &url, &headers, body).await?,
-        })
+        let sent = match self {
+            Self::Plain(http) => {
+                http.request(method, url).headers(headers).body(body).send().await.map_err(NoResponse::from)
+            }
+            Self::Configured(http) => http.send(method, &url, &headers, body).await.map_err(NoResponse::from),
+        };
+        sent.map_err(NoResponse::explained)
     }
 }
 

@@ -34,7 +34,8 @@ pub(super) fn commands() -> [Command; 3] {
         Arg::new("tenant").long("tenant").value_name("TENANT").help("Its tenant. Default: anonymous."),
     ];
     let common = [
-        Arg::new("start").long("start").value_name("TIME").help(
+        crate::time_flag::arg(
+            "start",
             "The sample time at which the change takes effect, rounded up to a block boundary. Default: the first \
              boundary that is at least 20 minutes ahead.",
         ),

@@ -7,15 +7,15 @@ use clap::{Arg, ArgMatches};
 use pharos_fs::{Disk, read_text};
 use serde_json::Value;
 
-use crate::eprint_line;
+use crate::{eprint_line, time_flag};
 
 pub(super) fn args() -> [Arg; 5] {
     let option = |name: &'static str, value: &'static str| Arg::new(name).long(name).value_name(value);
     [
         option("tenant", "ID").help("Tenant whose samples the rules read."),
         option("since", "DURATION").help("Length of the range, such as 30d."),
-        option("start", "TIME").conflicts_with("since").help("Start of the range, in RFC 3339 or Unix seconds."),
-        option("end", "TIME").help("End of the range. Default: now."),
+        time_flag::arg("start", "Start of the range.").conflicts_with("since"),
+        time_flag::arg("end", "End of the range. Default: now."),
         option("name", "NAME").help(
             "The file's path relative to the server's configuration file, or its namespace. Default: the file's name.",
         ),

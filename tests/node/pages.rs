@@ -142,9 +142,11 @@ fn pages_are_served_without_a_browser_too() {
     assert!(status == 200 && page.contains("<title>&lt;My&gt; page</title>"), "{page}");
     assert_eq!(node.get("/assets/main.js").0, 200);
     let manual: serde_json::Value = serde_json::from_str(&node.get("/assets/manual.json").1).unwrap();
-    for file in std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/manual")).unwrap() {
-        let path = format!("docs/manual/{}", file.unwrap().file_name().display());
-        assert!(manual[&path].is_string(), "add {path} to src/http/src/manual.rs");
+    for folder in ["docs/adr", "docs/format", "docs/manual"] {
+        for file in std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join(folder)).unwrap() {
+            let path = format!("{folder}/{}", file.unwrap().file_name().display());
+            assert!(manual[&path].is_string(), "{path} is not embedded");
+        }
     }
     assert_eq!(node.get("/assets/nothing.js").0, 404);
     let requested =

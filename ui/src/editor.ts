@@ -18,7 +18,7 @@ import type { Preferences } from "./lib/preferences";
 
 export { Names } from "./editor/names";
 export { about } from "./editor/help";
-export { partsOf, withoutRange } from "./editor/parts";
+export { partsOf, selectorsOf, withoutRange } from "./editor/parts";
 export { thresholdOf } from "./editor/threshold";
 
 export interface EditorOptions {

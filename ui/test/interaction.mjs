@@ -168,6 +168,21 @@ const WIDE = {
     await button(page, "‹ All metrics").click();
     await shows(page, ".page-head", "1 metric");
   },
+  async "a prefix selects its metrics"(page) {
+    await open(page, "explore");
+    await button(page, "waits (1)").click();
+    await page.locator(".metric-tile", { hasText: "drawn" }).waitFor({ state: "detached" });
+    await shows(page, ".metric-tile", "waits_bucket");
+  },
+  async "only the selectors of a rule that match nothing get a hint"(page) {
+    const evaluated = { lastEvaluation: new Date().toISOString(), evaluationTime: 0 };
+    const rules = [{ ...evaluated, type: "recording", name: "r", health: "ok", query: 'drawn{job="db"} / rate(drwan[5m] offset 1m) / drawn{job="bd"}' }];
+    const groups = [{ ...evaluated, name: "g", file: "g.yml", interval: 60, rules }];
+    await page.route("**/api/v1/rules?exclude_alerts=true*", (route) => route.fulfill({ json: { status: "success", data: { groups } } }));
+    await open(page, "rules");
+    await shows(page, "table.rules", "has matched no series");
+    assert.deepEqual(await page.locator("table.rules .note code").allInnerTexts(), ["drwan", 'drawn{job="bd"}']);
+  },
   async "SQL is completed, drawn and downloaded"(page) {
     await open(page, "sql");
     await page.getByRole("textbox", { name: "SQL statement" }).click();

@@ -37,7 +37,8 @@ test("a link to another page stays a link, and one to another file becomes text 
   for (const [target, href] of [["cluster.md#replace", "docs?page=cluster#replace"], ["../promises.md", "docs?page=promises"], ["README.md", "docs"]]) {
     assert.deepEqual(convert(`[a](${target})`, PATH), paragraph({ tag: "a", href, children: ["a"] }));
   }
-  assert.deepEqual(convert("[Why](../adr/1.md#cost)", PATH), paragraph("Why", " ", { tag: "cite", children: ["(docs/adr/1.md#cost)"] }));
+  assert.deepEqual(convert("[Why](../adr/1.md#cost)", PATH), paragraph({ tag: "a", href: "docs?page=adr/1#cost", children: ["Why"] }));
+  assert.deepEqual(convert("[Why](../../SECURITY.md)", PATH), paragraph("Why", " ", { tag: "cite", children: ["(SECURITY.md)"] }));
   assert.deepEqual(convert("[deploy/rules.yml](../../deploy/rules.yml)", PATH), paragraph("deploy/rules.yml"));
 });
 
@@ -72,7 +73,7 @@ test("every runbook_url and every link within the page has a heading", () => {
 });
 
 test("every page can be shown, and has a title", () => {
-  const paths = ["docs", "docs/manual"].flatMap((folder) => readdirSync(`../${folder}`).map((name) => `${folder}/${name}`));
+  const paths = ["docs", "docs/adr", "docs/format", "docs/manual"].flatMap((folder) => readdirSync(`../${folder}`).map((name) => `${folder}/${name}`));
   for (const path of paths.filter((name) => name.endsWith(".md"))) {
     assert.match(JSON.stringify(convert(readFileSync(`../${path}`, "utf8"), path)), /"tag":"h1"/, path);
   }

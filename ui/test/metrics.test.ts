@@ -3,6 +3,13 @@ import { test } from "node:test";
 import { unitOf, withUnit } from "../src/lib/units";
 import { sparkline } from "../src/metrics/metric_tile";
 import { overviewQuery } from "../src/metrics/overview_query";
+import { byPrefix } from "../src/metrics/prefixes";
+
+test("the largest exporters come first, and the monitoring's own metrics last", () => {
+  assert.deepEqual(byPrefix(["alertmanager_a", "alertmanager_b", "http.server", "node:a", "node_b", "up"]), [
+    ["node", ["node:a", "node_b"]], ["http", ["http.server"]], ["up", ["up"]], ["alertmanager", ["alertmanager_a", "alertmanager_b"]],
+  ]);
+});
 
 test("a unit follows from the names of the metrics", () => {
   const cases = {

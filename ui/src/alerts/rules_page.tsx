@@ -20,6 +20,7 @@ import { LabelBoxes } from "../parts/series";
 import { Annotations } from "./annotations";
 import { rules, type Group, type Rule } from "./api";
 import { NoRules } from "./no_rules";
+import { useUnmatched } from "./unmatched";
 import { waits } from "./waits";
 
 const HEALTH: Record<Rule["health"], [Tone, string]> = { ok: ["good", "ok"], err: ["bad", "error"], unknown: ["quiet", "unknown"] };
@@ -67,6 +68,7 @@ function GroupCard({ group, isShort }: { group: Group; isShort: boolean }) {
   const firing = group.rules.filter(({ state }) => state === "firing").length;
   const [chosen, setChosen] = useState<boolean>();
   const isOpen = chosen ?? (isShort || failing > 0 || isSlow);
+  const unmatched = useUnmatched(group, isOpen);
   return <details class="card fold" open={isOpen}>
     <summary onClick={(event) => {
       event.preventDefault();
@@ -80,12 +82,12 @@ function GroupCard({ group, isShort }: { group: Group; isShort: boolean }) {
     {isSlow && <Note kind="warning">This group takes longer to evaluate than its interval, so evaluations are skipped. Split the group or increase the interval.</Note>}
     {isOpen && <table class="stacked rules">
       <thead><tr><th>Rule</th><th>Health</th><th class="value">Duration</th></tr></thead>
-      <tbody>{group.rules.map((rule, index) => <RuleRow key={index} group={group} rule={rule} />)}</tbody>
+      <tbody>{group.rules.map((rule, index) => <RuleRow key={index} group={group} rule={rule} unmatched={unmatched?.get(rule.query) ?? []} />)}</tbody>
     </table>}
   </details>;
 }
 
-function RuleRow({ group, rule }: { group: Group; rule: Rule }) {
+function RuleRow({ group, rule, unmatched }: { group: Group; rule: Rule; unmatched: string[] }) {
   const [tone, text] = HEALTH[rule.health];
   const isAlert = rule.type === "alerting";
   return <tr>
@@ -98,6 +100,9 @@ function RuleRow({ group, rule }: { group: Group; rule: Rule }) {
       {isAlert && <div class="rule-line"><span class="soft">{waits(rule)}</span> <BacktestLink group={group} rule={rule} /></div>}
       <Annotations annotations={rule.annotations} />
       {rule.lastError && <Note kind="error">{rule.lastError} <a href={queryAddress({ expr: rule.query, tab: "plan" })}>Explain</a></Note>}
+      {unmatched.map((one) => <Note key={one} kind="info">
+        <code>{one}</code> has matched no series of this tenant in the last hour. Check its spelling, unless it matches only during a fault.
+      </Note>)}
     </td>
     <td><Pill tone={tone}>{text}</Pill></td>
     <td class="value" data-head="in" title={`evaluated ${ago(rule.lastEvaluation)}`}>{formatElapsed(rule.evaluationTime)}</td>

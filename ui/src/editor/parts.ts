@@ -35,6 +35,17 @@ export function partsOf(text: string): Part[] {
   return parts;
 }
 
+/** Returns the distinct series selectors of an expression, without their ranges and modifiers. */
+export function selectorsOf(text: string): string[] {
+  const selectors = new Set<string>();
+  parser.parse(text).iterate({
+    enter: ({ name, from, to }) => {
+      if (name === "VectorSelector") selectors.add(text.slice(from, to));
+    },
+  });
+  return [...selectors];
+}
+
 /** Turns `up[5m]` into `up`, keeping `offset` and `@` modifiers. Returns undefined if the expression is not a range selector. */
 export function withoutRange(text: string): string | undefined {
   const top = parser.parse(text).topNode;

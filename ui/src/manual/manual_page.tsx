@@ -9,7 +9,8 @@ import { convert } from "./convert";
 import { INDEX, linkTo, nameOf } from "./names";
 import { search, sectionsOf } from "./search";
 
-type Pages = Map<string, Content[]>;
+/** A page is converted when it is needed, because most visits read only one. */
+type Pages = Map<string, () => Content[]>;
 
 export const ManualPage = () => <Manual title="Manual" name={new URLSearchParams(location.search).get("page") ?? INDEX} />;
 
@@ -18,7 +19,7 @@ export const RunbooksPage = () => <Manual title="Runbooks" name="alerts" />;
 
 async function load(): Promise<Pages> {
   const texts = Object.entries(await asset<Record<string, string>>("manual.json"));
-  return new Map(texts.map(([path, markdown]) => [nameOf(path) ?? path, convert(markdown, path)]));
+  return new Map(texts.map(([path, markdown]) => [nameOf(path) ?? path, () => convert(markdown, path)]));
 }
 
 function Manual({ title, name }: { title: string; name: string }) {
@@ -28,8 +29,8 @@ function Manual({ title, name }: { title: string; name: string }) {
   useEffect(() => {
     load().then(setPages, (reason: Error) => setError(`Cannot load the manual: ${reason.message}`));
   }, []);
+  const content = useMemo(() => pages?.get(name)?.(), [pages, name]);
   if (!pages) return <PageHead title={title} polled={{ data: pages, error }} />;
-  const content = pages.get(name);
   const page = content ? <Article content={content} /> : <Note kind="error">The manual has no page “{name}”.</Note>;
   return <>
     <div class="manual-search">
@@ -42,7 +43,8 @@ function Manual({ title, name }: { title: string; name: string }) {
 }
 
 function Results({ pages, query, onChoose }: { pages: Pages; query: string; onChoose: () => void }) {
-  const sections = useMemo(() => [...pages].flatMap(([name, content]) => sectionsOf(name, content)), [pages]);
+  // The search leaves out the folders of ADRs and formats, whose sections would displace those about tasks.
+  const sections = useMemo(() => [...pages].flatMap(([name, content]) => (name.includes("/") ? [] : sectionsOf(name, content()))), [pages]);
   const found = search(sections, query);
   return <section class="card manual" aria-label="Search results">
     <h1>Search results</h1>

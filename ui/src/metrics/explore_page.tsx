@@ -4,7 +4,7 @@ import { matcherText, type Matcher } from "../alerts/matchers";
 import { useRequested } from "../api/requested";
 import { bestNames } from "../lib/best_names";
 import { parseFilter } from "../lib/filter";
-import { many } from "../lib/numbers";
+import { count, many } from "../lib/numbers";
 import { useSetting } from "../lib/setting";
 import { useSettled } from "../lib/settled";
 import { useFirst } from "../parts/more";
@@ -17,12 +17,15 @@ import { LabelFilter } from "./label_filter";
 import { MetricDetails } from "./metric_details";
 import { MetricTile } from "./metric_tile";
 import { selectorOf } from "./overview_query";
+import { byPrefix } from "./prefixes";
 
 const TILES = 12;
+const PREFIXES = 16;
 
 export function ExplorePage() {
   const [filter, setFilter] = useSetting("filter");
   const [metric, setMetric] = useSetting("metric");
+  const [prefix, setPrefix] = useSetting("prefix");
   const [labels, setLabels] = useSetting("labels");
   const [range, setRange] = useRangeSetting("1h");
   const [refresh, refreshMenu] = useRefresh();
@@ -34,7 +37,10 @@ export function ExplorePage() {
   const { names = [], metadata = {}, warnings } = loaded.data ?? {};
   // Each tile runs a query, so the tiles wait for a pause in the typing.
   const text = useSettled(filter.trim());
-  const [shown, more] = useFirst(useMemo(() => (text ? bestNames(names, text) : names), [names, text]), TILES, 2);
+  const groups = useMemo(() => byPrefix(names), [names]);
+  const [prefixes, morePrefixes] = useFirst(groups, PREFIXES);
+  const browsed = useMemo(() => groups.find(([one]) => one === prefix)?.[1] ?? groups.flatMap(([, members]) => members), [groups, prefix]);
+  const [shown, more] = useFirst(useMemo(() => (text ? bestNames(names, text) : browsed), [names, text, browsed]), TILES, 2);
   const select = (name: string) => {
     setMetric(name);
     scrollTo(0, 0);
@@ -57,6 +63,13 @@ export function ExplorePage() {
     <Warnings warnings={warnings} />
     {loaded.data && metric && <MetricDetails key={metric} name={metric} about={metadataOf(metric, metadata)} {...{ view, span }} onSpan={(next) => setRange(rangeOf(next))} onMatchers={setMatchers} />}
     {!metric && <>
+      {!text && groups.length > 1 && <div class="row explore-tools prefixes" role="group" aria-label="Prefixes">
+        {prefixes.map(([one, members]) =>
+          <button key={one} type="button" class={one === prefix ? "main" : ""} aria-pressed={one === prefix} onClick={() => setPrefix(one === prefix ? "" : one)}>
+            {one} ({count(members.length)})
+          </button>)}
+        {morePrefixes}
+      </div>}
       <div class="metric-tiles">{shown.map((name) => <MetricTile key={name} about={metadataOf(name, metadata)} {...{ name, view, span }} onSelect={() => select(name)} />)}</div>
       {more}
       {loaded.data && !shown.length && (text || match ? <Empty title="No matching metrics" /> : <Empty title="No metrics yet">Metrics appear after the first scrape or write.</Empty>)}

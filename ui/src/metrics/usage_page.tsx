@@ -18,7 +18,7 @@ const PERIODS = ["1d", "7d", "30d", "90d"];
 const MEANINGS: Record<State, string> = {
   unused: "Nothing has read it in the observed period.",
   new: "Nothing has read it, but it is younger than the observed period.",
-  unknown: "No read of it is known, but some reads are missing.",
+  unknown: "No read of it is known, but reads were not recorded, or some are missing.",
   used: "It was read, or the configuration reads it.",
   exempt: "Nothing has read it, but it cannot be dropped.",
   dropped: "drop.yml drops its new samples.",

@@ -6,7 +6,7 @@ import { usePreferences } from "../lib/preferences";
 import type * as EditorScript from "../editor";
 import { recent } from "./recent";
 
-type Script = Pick<typeof EditorScript, "createEditor" | "partsOf" | "withoutRange" | "thresholdOf" | "about"> & { names: EditorScript.Names };
+type Script = Pick<typeof EditorScript, "createEditor" | "partsOf" | "selectorsOf" | "withoutRange" | "thresholdOf" | "about"> & { names: EditorScript.Names };
 
 let script: Promise<Script> | undefined;
 
@@ -14,8 +14,8 @@ let script: Promise<Script> | undefined;
 export function loadEditor(): Promise<Script> {
   // The URL is computed at run time, so the bundler leaves this script separate.
   const address = url("assets/editor.js").href;
-  script ??= import(address).then(({ createEditor, partsOf, withoutRange, thresholdOf, about, Names }: typeof EditorScript) =>
-    ({ createEditor, partsOf, withoutRange, thresholdOf, about, names: new Names(get) }));
+  script ??= import(address).then(({ createEditor, partsOf, selectorsOf, withoutRange, thresholdOf, about, Names }: typeof EditorScript) =>
+    ({ createEditor, partsOf, selectorsOf, withoutRange, thresholdOf, about, names: new Names(get) }));
   return script;
 }
 

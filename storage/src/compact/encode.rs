@@ -32,7 +32,7 @@ pub(super) fn encode(
     let mut sinks = sinks.into_iter();
     let mut writer = Writer::new(sinks.next().expect("there is a sink for the file"), columns.clone())?;
     let copies = resolutions_ms.iter().zip(sinks).map(|(resolution_ms, sink)| {
-        let writer = Writer::new(sink, of_copy(columns.clone(), span_ms, *resolution_ms))?;
+        let writer = Writer::for_copy(sink, of_copy(columns.clone(), span_ms, *resolution_ms))?;
         Ok::<_, CompactError>(DownsampledWriter { resolution_ms: *resolution_ms, writer, row: Downsampled::default() })
     });
     let mut copies = copies.collect::<Result<Vec<_>, _>>()?;
@@ -49,7 +49,10 @@ pub(super) fn encode(
             finer = Some(row);
         }
     }
-    std::iter::once(writer).chain(copies.into_iter().map(|copy| copy.writer)).map(finish).collect()
+    // Free the indexes of the inputs before those of the outputs are encoded.
+    drop(series);
+    let copies = copies.into_iter().map(|copy| copy.writer).collect();
+    writer.finish_with_copies(copies)?.into_iter().map(flush).collect()
 }
 
 /// Returns the columns that a raw file needs to hold the series of the given indexes.
@@ -73,8 +76,7 @@ pub(super) fn of_copy(columns: FileColumns, span_ms: i64, resolution_ms: i64) ->
     FileColumns { aggregates: Some(NonZeroUsize::MIN.saturating_add((span_ms / resolution_ms) as usize)), ..columns }
 }
 
-pub(super) fn finish(writer: Writer<UploadWriter>) -> Result<FileSummary, CompactError> {
-    let (summary, mut sink) = writer.finish()?;
+pub(super) fn flush((summary, mut sink): (FileSummary, UploadWriter)) -> Result<FileSummary, CompactError> {
     sink.flush()?;
     Ok(summary)
 }

@@ -6,7 +6,7 @@ use pharos_model::{LabelSet, TimeRange, TimestampMs};
 use tokio::runtime::Handle;
 
 use super::CompactError;
-use super::encode::{columns_of, finish, of_copy, span_ms};
+use super::encode::{columns_of, flush, of_copy, span_ms};
 use crate::datafile::{Aggregates, FileSummary, RowReader, UploadWriter, Writer};
 use crate::object::Bucket;
 use crate::read::{CancelCheck, SampleColumns, histograms};
@@ -43,7 +43,7 @@ pub(super) fn rewrite(
             writer.append_downsampled(&labels, &samples, &aggregates)?;
         }
     }
-    finish(writer)
+    flush(writer.finish()?)
 }
 
 /// Removes the samples in the `hidden` ranges. The rest is what queries read while the tombstones applied, except for

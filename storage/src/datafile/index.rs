@@ -106,7 +106,7 @@ pub(crate) struct RowLayout {
 }
 
 /// The dictionary of one label and the value id of each row.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct LabelColumn {
     name: String,
     name_tag: NameTag,

@@ -106,6 +106,14 @@ impl RowGroup {
         self.samples
     }
 
+    /// Returns the compressed size of the finished pages of the columns that grow fastest with the samples.
+    pub(crate) fn sample_bytes(&self) -> u64 {
+        let aggregates = self.aggregates.iter().flat_map(|of| of.mantissas.iter().zip(&of.doubles));
+        let values = aggregates.chain([(&self.mantissas, &self.doubles)]);
+        let value_bytes: u64 = values.map(|(mantissas, doubles)| mantissas.bytes() + doubles.bytes()).sum();
+        self.ts.bytes() + self.histograms.bytes() + value_bytes
+    }
+
     /// Appends one row, which must not be empty.
     pub(crate) fn append(&mut self, labels: &LabelSet, values: &RowColumns) -> Result<()> {
         let ts = &values.ts;
@@ -234,6 +242,10 @@ impl<T: DataType> Column<T> {
         let sink = ChunkSink::default();
         let writer = ColumnWriterImpl::new(column, WriterPropertiesPtr::clone(properties), Box::new(sink.clone()));
         Self { writer, sink, values: Vec::new(), def: Vec::new(), rep: Vec::new() }
+    }
+
+    fn bytes(&self) -> u64 {
+        self.writer.get_total_bytes_written()
     }
 
     /// Buffers a value of a required column.

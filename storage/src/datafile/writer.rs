@@ -15,7 +15,7 @@ use pharos_model::histogram::packed::PackError;
 use pharos_model::{LabelSet, TimestampMs};
 
 use super::aggregates::Aggregates;
-use super::index::{FileChecksum, INDEX_BYTES_MAX, IndexBuilder, RowMetadata};
+use super::index::{FileChecksum, INDEX_BYTES_MAX, Index, IndexBuilder, RowMetadata};
 use super::page::PageMetadata;
 use super::row_group::{ClosedColumn, RowGroup};
 use super::schema::{FileColumns, FileSchema, SampleColumn, label_properties};
@@ -25,6 +25,8 @@ use crate::read::SampleColumns;
 /// A row group is closed at this many rows or samples, whichever comes first. That is about 10 MB compressed.
 const GROUP_ROWS_MAX: usize = 65_536;
 const GROUP_SAMPLES_MAX: u64 = 16 << 20;
+/// A row group stays in memory until it is closed, so histograms and noisy values close it earlier, at this size.
+const GROUP_BYTES_MAX: u64 = 16 << 20;
 /// Maximum time span of one file. The index stores timestamps as 32-bit offsets from the first sample.
 pub const FILE_SPAN_MS_MAX: i64 = u32::MAX as i64;
 
@@ -41,7 +43,7 @@ pub enum WriteError {
     Histogram { labels: LabelSet, source: PackError },
     #[error("data file would span {span_ms} ms, the limit is {FILE_SPAN_MS_MAX}")]
     Span { span_ms: i64 },
-    #[error("label sets of {bytes} bytes, the limit of one file is {INDEX_BYTES_MAX}")]
+    #[error("the index would have {bytes} bytes, the limit of one file is {INDEX_BYTES_MAX}")]
     Labels { bytes: u64 },
     #[error("parquet")]
     Parquet(#[from] ParquetError),
@@ -70,7 +72,8 @@ pub struct Writer<W: Write + Send> {
     last: Option<LabelSet>,
     split: RowColumns,
     samples: u64,
-    label_bytes: u64,
+    /// Whether the index gets its labels from another file: see [`Self::for_copy`].
+    borrows_labels: bool,
     times: Option<(TimestampMs, TimestampMs)>,
 }
 
@@ -94,9 +97,15 @@ impl<W: Write + Send> Writer<W> {
             last: None,
             split: RowColumns::default(),
             samples: 0,
-            label_bytes: 0,
+            borrows_labels: false,
             times: None,
         })
+    }
+
+    /// Creates a writer for a file that has the same series as another. Collecting labels takes most of the memory of a
+    /// writer, so this one leaves it to the other, and must be passed to its [`Self::finish_with_copies`].
+    pub(crate) fn for_copy(sink: W, columns: FileColumns) -> Result<Self, WriteError> {
+        Ok(Self { borrows_labels: true, ..Self::new(sink, columns)? })
     }
 
     /// Appends a row. Every value is preserved bit for bit.
@@ -135,10 +144,18 @@ impl<W: Write + Send> Writer<W> {
             None => self.group.insert(RowGroup::new(&self.columns)?),
         };
         group.append(labels, &self.split)?;
-        self.index.push_row(labels, RowMetadata { first_ts, last_ts, samples: samples as u32, layout });
+        let metadata = RowMetadata { first_ts, last_ts, samples: samples as u32, layout };
+        if self.borrows_labels {
+            self.index.push_metadata(metadata);
+        } else {
+            self.index.push_row(labels, metadata);
+        }
         self.samples += samples as u64;
         self.last = Some(labels.clone());
-        if group.rows() >= GROUP_ROWS_MAX || group.samples() >= GROUP_SAMPLES_MAX {
+        if group.rows() >= GROUP_ROWS_MAX
+            || group.samples() >= GROUP_SAMPLES_MAX
+            || group.sample_bytes() >= GROUP_BYTES_MAX
+        {
             self.close_group()?;
         }
         Ok(())
@@ -157,9 +174,9 @@ impl<W: Write + Send> Writer<W> {
         if span_ms > FILE_SPAN_MS_MAX {
             return Err(WriteError::Span { span_ms });
         }
-        self.label_bytes += labels.as_bytes().len() as u64;
-        if self.label_bytes > INDEX_BYTES_MAX {
-            return Err(WriteError::Labels { bytes: self.label_bytes });
+        let bytes = self.index.encoded_bytes() + labels.as_bytes().len() as u64;
+        if bytes > INDEX_BYTES_MAX {
+            return Err(WriteError::Labels { bytes });
         }
         self.times = Some((start, end));
         Ok((first, last))
@@ -192,14 +209,35 @@ impl<W: Write + Send> Writer<W> {
     }
 
     /// Writes the footer and builds the index.
-    pub fn finish(mut self) -> Result<(FileSummary, W), WriteError> {
+    pub fn finish(self) -> Result<(FileSummary, W), WriteError> {
+        assert!(!self.borrows_labels, "a copy is finished together with the file that has its labels");
+        let (index, sink) = self.close()?;
+        Ok((summary(&index), sink))
+    }
+
+    /// Finishes this file, and then those of [`Self::for_copy`].
+    pub(crate) fn finish_with_copies(self, copies: Vec<Self>) -> Result<Vec<(FileSummary, W)>, WriteError> {
+        let (original, sink) = self.close()?;
+        let mut finished = vec![(summary(&original), sink)];
+        for copy in copies {
+            let (index, sink) = copy.close()?;
+            finished.push((summary(&index.with_labels_of(&original)), sink));
+        }
+        Ok(finished)
+    }
+
+    fn close(mut self) -> Result<(Index, W), WriteError> {
         self.close_group()?;
         let sink = self.file.into_inner()?;
-        let (bytes, crc) = (sink.bytes, sink.crc.finalize());
-        let rows = self.index.rows() as u64;
-        let index = self.index.finish(FileChecksum { bytes, crc, samples: self.samples }).encode();
-        Ok((FileSummary { rows, samples: self.samples, bytes, crc, times: self.times, index }, sink.inner))
+        let file = FileChecksum { bytes: sink.bytes, crc: sink.crc.finalize(), samples: self.samples };
+        Ok((self.index.finish(file), sink.inner))
     }
+}
+
+fn summary(index: &Index) -> FileSummary {
+    let FileChecksum { bytes, crc, samples } = index.file;
+    let times = (!index.is_empty()).then_some((index.min_ts, index.max_ts));
+    FileSummary { rows: index.len() as u64, samples, bytes, crc, times, index: index.encode() }
 }
 
 fn with_rows(mut marks: Vec<PageMetadata>, first_rows: &[u64], rows: u64) -> Vec<PageMetadata> {

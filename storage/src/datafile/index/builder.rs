@@ -12,6 +12,10 @@ use super::rows::RowTable;
 use super::{Extremes, FileChecksum, Ids, Index, LabelColumn, LabelRun, Row, RowLayout, RunLabel, StringTable};
 use crate::read::NameTag;
 
+/// Upper bounds on the encoded size of a row's metadata, and of a value id, a length or a column number.
+const ROW_BYTES: usize = 24;
+const NUMBER_BYTES: usize = 4;
+
 /// The metadata that the writer provides for each row.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RowMetadata {
@@ -29,6 +33,8 @@ pub(crate) struct IndexBuilder {
     runs: Vec<RunBuilder>,
     rows: Vec<RowMetadata>,
     pages: [Vec<PageMetadata>; SampleColumn::ALL.len()],
+    /// An upper bound on the encoded size of the labels.
+    label_bytes: usize,
 }
 
 #[derive(Debug, Default)]
@@ -49,13 +55,24 @@ impl IndexBuilder {
         let mut shape = Vec::new();
         for label in labels {
             let column = self.column_of(label.name);
-            self.columns[column].push(label.value);
+            self.label_bytes += self.columns[column].push(label.value);
             shape.push(column);
         }
         if self.runs.last().is_none_or(|run| run.columns != shape) {
+            self.label_bytes += shape.len() * NUMBER_BYTES;
             self.runs.push(RunBuilder { start: self.rows.len() as u32, columns: shape });
         }
+        self.push_metadata(facts);
+    }
+
+    /// Adds a row whose labels [`Index::with_labels_of`] provides.
+    pub(crate) fn push_metadata(&mut self, facts: RowMetadata) {
         self.rows.push(facts);
+    }
+
+    /// Returns an upper bound on the uncompressed size of the rows and their labels in the index object.
+    pub(crate) fn encoded_bytes(&self) -> u64 {
+        (self.label_bytes + self.rows.len() * ROW_BYTES) as u64
     }
 
     pub(crate) fn push_page(&mut self, column: SampleColumn, page: PageMetadata) {
@@ -70,6 +87,7 @@ impl IndexBuilder {
         if let Some(&column) = self.labels.get(name) {
             return column;
         }
+        self.label_bytes += name.len() + 2 * NUMBER_BYTES;
         self.labels.insert(name.to_owned(), self.columns.len());
         self.columns.push(ColumnBuilder::default());
         self.columns.len() - 1
@@ -118,11 +136,27 @@ impl IndexBuilder {
     }
 }
 
+impl Index {
+    /// Gives each row the labels of the same row in `original`.
+    pub(crate) fn with_labels_of(self, original: &Self) -> Self {
+        assert_eq!(self.len(), original.len(), "both files have the same series");
+        Self {
+            extremes: Extremes::of(&self.rows, &original.labels),
+            labels: original.labels.clone(),
+            runs: original.runs.clone(),
+            run_labels: original.run_labels.clone(),
+            ..self
+        }
+    }
+}
+
 impl ColumnBuilder {
-    fn push(&mut self, value: &str) {
+    /// Returns an upper bound on the bytes that the value adds to the index object.
+    fn push(&mut self, value: &str) -> usize {
         let next = self.numbers.len() as u32;
         let id = *self.numbers.entry_ref(value).or_insert(next);
         self.ids.push(id);
+        if id == next { value.len() + 2 * NUMBER_BYTES } else { NUMBER_BYTES }
     }
 
     fn finish(self, name: String) -> LabelColumn {

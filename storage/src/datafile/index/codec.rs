@@ -6,7 +6,7 @@
 use std::io::Read;
 use std::sync::Arc;
 
-use pharos_model::binary::{Malformed, Reader, put_prefixed, put_signed, put_varint};
+use pharos_model::binary::{Malformed, Reader, put_prefixed, put_prefixed32, put_signed, put_u32, put_varint};
 use pharos_model::labels::LABEL_BYTES_MAX;
 
 use super::super::page::PageMetadata;
@@ -27,11 +27,11 @@ const MAGIC_DOWNSAMPLED: &[u8; 8] = b"PHARIDX4";
 const MAGIC_FLOATS: &[u8; 8] = b"PHARIDX1";
 /// Maximum decoded size of an index object in bytes, enough for about 40 million rows.
 pub const INDEX_BYTES_MAX: u64 = 1 << 30;
-/// Maximum ratio of decompressed to compressed body size. The indexes that Pharos writes stay far below it.
+/// Maximum ratio of decompressed to compressed body size. An index that would exceed it is padded.
 const EXPANSION_MAX: u64 = 1_000;
 const ZSTD_LEVEL: i32 = 6;
-/// Maximum number of labels in one run. This bounds the memory that one byte of the body can make the decoder allocate.
-const RUN_LABELS_MAX: u64 = 4_096;
+/// Maximum number of labels in one run, which is as many as a series of the head can have.
+const RUN_LABELS_MAX: u64 = u16::MAX as u64;
 
 /// The low bits of a row's layout byte hold the scale, or this value if the row has no mantissas.
 const NO_MANTISSAS: u8 = 0x1f;
@@ -201,6 +201,12 @@ pub(super) fn seal_envelope(magic: &[u8; 8], body: &[u8], appendix: &[u8]) -> Ve
     out.extend_from_slice(&(body.len() as u64).to_le_bytes());
     out.extend_from_slice(&compressed);
     out.extend_from_slice(appendix);
+    // Very regular labels compress better than the decoder allows, and every read would then rebuild the index.
+    let padding = body.len().div_ceil(EXPANSION_MAX as usize).saturating_sub(compressed.len() + appendix.len());
+    if padding > 0 {
+        put_u32(&mut out, durations::SKIPPABLE_FRAME);
+        put_prefixed32(&mut out, &vec![0; padding]);
+    }
     out.extend_from_slice(&crc32fast::hash(&out).to_le_bytes());
     out
 }

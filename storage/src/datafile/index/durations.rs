@@ -9,7 +9,7 @@ use super::super::schema::SampleColumn;
 use super::pages::{put_pages, read_pages};
 use super::{Index, Row};
 
-const SKIPPABLE_FRAME: u32 = 0x184d_2a50;
+pub(super) const SKIPPABLE_FRAME: u32 = 0x184d_2a50;
 const MAGIC: &[u8; 8] = b"PHARDUR1";
 const FIELD: &str = "durations";
 

@@ -155,3 +155,29 @@ fn a_pattern_is_matched_no_longer_than_somebody_waits() {
     let stopped = index.select_for(&matchers, TimeRange::ALL, &crate::read::CancelCheck::is_cancelled()).unwrap_err();
     assert_eq!(stopped.to_string(), "reading stopped: the caller cancelled the read");
 }
+
+#[test]
+fn an_index_that_compresses_extremely_well_can_be_opened() {
+    let rows = [LabelSet::from_pairs([("a", "x".repeat(1 << 20).as_str())])];
+    assert_eq!(Index::open(&build(&rows).encode()).unwrap().len(), 1);
+}
+
+#[test]
+fn an_index_with_thousands_of_labels_in_a_series_can_be_opened() {
+    let names: Vec<_> = (0..5_000).map(|at| format!("l{at}")).collect();
+    let rows = [LabelSet::from_pairs(names.iter().map(|name| (name.as_str(), "v")))];
+    assert_eq!(Index::open(&build(&rows).encode()).unwrap().names().len(), names.len());
+}
+
+#[test]
+fn a_repeated_label_value_counts_once_towards_the_size_limit() {
+    let long = "x".repeat(10_000);
+    let mut builder = IndexBuilder::default();
+    for row in 0..100 {
+        builder.push_row(&LabelSet::from_pairs([("a", long.as_str()), ("b", &format!("{row:03}"))]), facts(row));
+    }
+    let bound = builder.encoded_bytes();
+    let encoded = builder.finish(FileChecksum { bytes: 100, crc: 7, samples: 8 }).encode();
+    let actual = codec::open_envelope(&encoded).unwrap().body.len() as u64;
+    assert!(actual <= bound && bound < 2 * actual, "{actual} of {bound}");
+}

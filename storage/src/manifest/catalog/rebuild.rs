@@ -83,6 +83,15 @@ fn supersedes(of: &FileEntry, file: &FileEntry) -> bool {
     (of.level > file.level && of.covers(file.span())) || (is_later && samples(of) == samples(file))
 }
 
+/// Leaves out the superseded raw files and their downsampled files. A downsampled file whose raw file has expired always
+/// stays, because a later file of its time has only the samples that arrived since.
+fn without_superseded(found: &[FileEntry]) -> Vec<FileEntry> {
+    let is_superseded = |file: &&FileEntry| file.resolution_ms == 0 && found.iter().any(|of| supersedes(of, file));
+    let superseded: Vec<_> = found.iter().filter(is_superseded).collect();
+    let is_kept = |file: &&FileEntry| !superseded.iter().any(|raw| raw.key == file.key || file.is_copy_of(raw));
+    found.iter().filter(is_kept).cloned().collect()
+}
+
 impl Catalog {
     /// Builds a manifest with the given version and without a leader from the tenant's data files.
     pub(super) async fn manifest_of_files(&self, tenant: &TenantId, version: u64) -> Result<Manifest, CommitError> {
@@ -97,8 +106,7 @@ impl Catalog {
             };
             found.push(entry);
         }
-        let mut files: Vec<_> =
-            found.iter().filter(|file| !found.iter().any(|of| supersedes(of, file))).cloned().collect();
+        let mut files = without_superseded(&found);
         // It is no longer known whether a file had its whole block, so let the head seal whatever it still has of that
         // block again.
         files.iter_mut().for_each(FileEntry::narrow);
@@ -171,9 +179,25 @@ impl Catalog {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::datafile::FileSummary;
     use crate::keys::{compacted_key, downsampled_key};
     use crate::manifest::data_key;
-    use crate::test_node::{PARTITION, tenant};
+    use crate::seal::file_entry;
+    use crate::test_node::{PARTITION, owner, tenant};
+
+    #[test]
+    fn a_downsampled_file_is_superseded_only_together_with_its_raw_file() {
+        let with_copy = |level| {
+            let span = BlockSpan::new(0, 100);
+            let key = compacted_key(&tenant(), PARTITION, span, level, owner(1), 1);
+            let summary = FileSummary { rows: 1, samples: 1, bytes: 1, crc: 0, times: None, index: Vec::new() };
+            let raw = FileEntry { level, ..file_entry(key.clone(), span, owner(1), 1, &summary) };
+            [raw.clone(), FileEntry { key: downsampled_key(&key, 10), resolution_ms: 10, ..raw }]
+        };
+        let found = [with_copy(0), with_copy(1)].concat();
+        assert_eq!(without_superseded(&found), found[2..]);
+        assert_eq!(without_superseded(&found[1..]), found[1..]);
+    }
 
     #[test]
     fn names_of_data_files_round_trip() {

@@ -186,9 +186,11 @@ impl ServerFlags {
         flags.is_query_memory_given =
             FLAGS.iter().any(|flag| flag.name == "query.max-memory" && is_given(matches, flag));
         if is_unsaid {
-            let is_on = flags.node.has_bucket();
+            // A retention for downsampled data asks for that data. It would otherwise keep nothing.
+            let has_retention = flags.node.downsampling.keep_ms.iter().any(Option::is_some);
+            let is_on = has_retention || flags.node.has_bucket();
             flags.node.downsampling.is_on = is_on;
-            flags.node.downsampling.yields_to_size = true;
+            flags.node.downsampling.yields_to_size = !has_retention;
             flags.texts.insert(table::DOWNSAMPLING.to_owned(), is_on.to_string());
         }
         Ok(flags)

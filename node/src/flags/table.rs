@@ -323,7 +323,7 @@ pub(super) const FLAGS: &[Flag] = &[
     ),
     switch(
         DOWNSAMPLING,
-        "Downsample compacted data files to 5-minute and 1-hour resolution, for queries over long time ranges. On by default if the object store is a bucket and no retention size is set.",
+        "Downsample data files to 5-minute and 1-hour resolution, for queries over long time ranges. On by default if the object store is a bucket and no retention size is set, or if downsampled files have a retention.",
     ),
     text(
         "storage.retention.resolution-5m",

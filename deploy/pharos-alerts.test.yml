@@ -360,6 +360,19 @@ tests:
             exp_annotations:
               summary: "a is failing to write or compact data files."
               runbook_url: /runbooks#pharossealingfailing
+  - name: PharosStorageWorkStalled
+    interval: 1m
+    input_series:
+      - {series: 'pharos_storage_stalled_jobs{job="pharos", instance="a", work="downsampling"}', values: '1x60'}
+      - {series: 'pharos_storage_stalled_jobs{job="pharos", instance="a", work="sealing"}', values: '0x60'}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: PharosStorageWorkStalled
+        exp_alerts:
+          - exp_labels: {instance: "a", job: "pharos", severity: "warning", work: "downsampling"}
+            exp_annotations:
+              summary: "a cannot proceed with background work: downsampling."
+              runbook_url: /runbooks#pharosstorageworkstalled
   - name: PharosOverloaded
     interval: 1m
     input_series:

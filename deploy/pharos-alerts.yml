@@ -187,6 +187,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is failing to write or compact data files."
           runbook_url: "{{ $externalURL }}/runbooks#pharossealingfailing"
+      - alert: PharosStorageWorkStalled
+        expr: pharos_storage_stalled_jobs{job="pharos"} > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot proceed with background work: {{ $labels.work }}."
+          runbook_url: "{{ $externalURL }}/runbooks#pharosstorageworkstalled"
 
   - name: pharos-samples
     rules:

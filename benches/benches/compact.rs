@@ -8,6 +8,7 @@ use pharos_fs::Disk;
 use pharos_model::clock::SystemClock;
 use pharos_model::{BlockSpan, LabelSet, PartitionId, TenantId, TimestampMs};
 use pharos_storage::compact::{Compactor, MergeRule};
+use pharos_storage::copy_budget::CopyBudget;
 use pharos_storage::datafile::{FILE_CACHE_BYTES_MAX, FileCache, FileColumns, Writer};
 use pharos_storage::downsample::RESOLUTIONS_MS;
 use pharos_storage::manifest::{Catalog, Edit, FileEntry, MemoryPointers, WriterTerm, data_key, index_key};
@@ -48,13 +49,22 @@ async fn join_all(resolutions_ms: Vec<i64>) {
     report("blocks", began, samples, &catalog, &tenant).await;
     let metrics = StorageMetrics::register(&registry).expect("new metrics");
     let cache = Arc::new(FileCache::new(FILE_CACHE_BYTES_MAX, metrics.clone()));
-    let rule = |blocks: i64| MergeRule { block_ms: BLOCK_MS, span_ms_max: blocks * BLOCK_MS, bytes_max: u64::MAX };
+    let rule = |blocks: i64| MergeRule { span_ms_max: blocks * BLOCK_MS, ..MergeRule::for_blocks(BLOCK_MS) };
     let all = cpu_seconds();
     for (name, blocks) in [("days", 12), ("weeks", 84)] {
         let (catalog, cache, metrics, clock) =
             (catalog.clone(), cache.clone(), metrics.clone(), Arc::new(SystemClock::default()));
         let (rule, resolutions_ms) = (rule(blocks), resolutions_ms.clone());
-        let compactor = Compactor { catalog, cache, metrics, clock, rule, resolutions_ms, retention: None };
+        let compactor = Compactor {
+            catalog,
+            cache,
+            metrics,
+            clock,
+            rule,
+            memory: CopyBudget::default(),
+            resolutions_ms,
+            retention: None,
+        };
         let began = cpu_seconds();
         while compactor.run(&tenant, OWNER, TimestampMs::MAX).await.expect("files can be joined").is_some() {}
         report(name, began, samples, &compactor.catalog, &tenant).await;

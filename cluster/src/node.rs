@@ -459,6 +459,10 @@ impl RaftNode {
         self.reported_health.lock().object_store_error = error;
     }
 
+    pub fn set_stalled_work(&self, work: Vec<String>) {
+        self.reported_health.lock().stalled_work = work;
+    }
+
     pub fn set_ships_wal(&self, ships: bool) {
         self.reported_health.lock().ships_wal = Some(ships);
     }

@@ -1,7 +1,7 @@
 //! Divides the memory of a node among its uses. Each user enforces its own share.
 //!
-//! Copies of heads, alerts and one large request may exceed their shares, and borrow the excess from the queries. What is not
-//! assigned is the reserve for compaction, rules and the process itself.
+//! Copies of heads, compaction, alerts and one large request may exceed their shares, and borrow the excess from the
+//! queries. What is not assigned is the reserve for compaction, rules and the process itself.
 
 mod available;
 mod resident;
@@ -10,9 +10,10 @@ mod watch;
 use pharos_ingest::scrape::BODIES_BYTES_MAX as SCRAPE_BODIES_BYTES_MAX;
 use pharos_memory::MemoryBudget;
 use pharos_model::metrics;
+use pharos_storage::compact::MergeLimits;
 use pharos_storage::copy_budget::CopyBudget;
 use pharos_storage::datafile::FILE_CACHE_BYTES_MAX;
-use prometheus::Registry;
+use prometheus::{IntGauge, Registry};
 use tracing::{info, warn};
 
 pub(crate) use self::watch::MemoryWatch;
@@ -121,11 +122,28 @@ impl MemoryShares {
     ) -> Result<CopyBudget, prometheus::Error> {
         let help = "Memory used by checkpoints, Raft snapshots and blocks that are being sealed.";
         let gauge = metrics::gauge(registry, "pharos_memory_head_copies_bytes", help)?;
-        let (share, mut loan) = (self.head_copies, queries.loan());
-        Ok(CopyBudget::new(share, move |bytes| {
-            gauge.set(bytes as i64);
-            loan.resize(bytes.saturating_sub(share));
-        }))
+        Ok(borrowing_budget(self.head_copies, queries, gauge))
+    }
+
+    /// Returns the limits of each of `at_once` concurrent compactions.
+    pub(super) fn merge_limits(&self, at_once: usize) -> MergeLimits {
+        MergeLimits {
+            memory_bytes_target: (self.limit / 5 / at_once).min(MergeLimits::LARGEST.memory_bytes_target),
+            // A series takes less in a compaction than in a head, so what a head has held can be downsampled.
+            memory_bytes_max: self.heads.max(self.limit / 3) / at_once,
+            ..MergeLimits::LARGEST
+        }
+    }
+
+    /// Returns the budget for compaction, which borrows from `queries` what exceeds its part of the reserve.
+    pub(super) fn compaction_budget(
+        &self,
+        queries: &MemoryBudget,
+        registry: &Registry,
+    ) -> Result<CopyBudget, prometheus::Error> {
+        let help = "Memory reserved by running compactions.";
+        let gauge = metrics::gauge(registry, "pharos_memory_compaction_bytes", help)?;
+        Ok(borrowing_budget(self.reserve() - self.alerts_in_reserve(), queries, gauge))
     }
 
     fn by_use(&self) -> [(&'static str, usize); 9] {
@@ -175,6 +193,14 @@ impl MemoryShares {
         }
         Ok(())
     }
+}
+
+fn borrowing_budget(share_bytes: usize, queries: &MemoryBudget, used: IntGauge) -> CopyBudget {
+    let mut loan = queries.loan();
+    CopyBudget::new(share_bytes, move |bytes| {
+        used.set(bytes as i64);
+        loan.resize(bytes.saturating_sub(share_bytes));
+    })
 }
 
 #[cfg(test)]

@@ -168,6 +168,7 @@ impl Node {
         };
         let router = Arc::new(WriteRouter::new(cluster.clone(), stores, clock.clone(), write_rules));
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        let merges_at_once = merges_at_once(cores, shares.limit as u64);
         let maintenance = Maintenance {
             local: local.clone(),
             peers: local.is_clustered.then(|| locator.liveness.clone()),
@@ -177,7 +178,9 @@ impl Node {
             seal_interval: config.seal_interval,
             retention: retention.clone(),
             downsampling: config.downsampling,
-            merges_at_once: merges_at_once(cores, shares.limit as u64),
+            merges_at_once,
+            merge_limits: config.merge_limits.unwrap_or_else(|| shares.merge_limits(merges_at_once)),
+            merge_memory: shares.compaction_budget(&memory, &registry)?,
             idle: Mutex::default(),
             clock_file,
             damage: Damage::default(),

@@ -6,19 +6,29 @@
 //! and deletions continue during a compaction. The commit changes nothing if an input has left the manifest, and
 //! tombstones created after the compaction started also apply to the output.
 //!
+//! Every job also writes the downsampled files of its output, and a file that no merge reaches gets a job of its own.
+//! See `docs/adr/0052-downsampling-before-expiry.md`.
+//!
 //! Invariant: a query over all time returns the same result before and after a compaction, bit for bit.
 
+mod backlog;
+mod compactor;
+mod downsampling;
 mod encode;
 mod error;
+mod inputs;
 mod job;
 mod plan;
 mod rewrite_downsampled;
+mod rule;
 mod run;
 mod tombstones;
 
+pub use compactor::{Compactor, LeftOut};
 pub use error::CompactError;
-pub use plan::{INPUT_BYTES_MAX, INPUT_ROWS_MAX, INPUTS_MAX, Merge, MergeRule, merges};
-pub use run::{Compacted, Compactor, LeftOut};
+pub use plan::{Merge, merges};
+pub use rule::{MergeLimits, MergeRule};
+pub use run::Compacted;
 
 #[cfg(test)]
 mod tests;

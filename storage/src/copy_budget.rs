@@ -1,4 +1,5 @@
 //! The memory for temporary copies of heads: checkpoints, Raft snapshots, and the blocks that are being sealed.
+//! Compaction has a second budget of this kind.
 //!
 //! A copy is never refused, because these are the steps that free memory and disk space. Background work waits for
 //! other copies to end, and what still exceeds the budget is reported to the node, which takes it from the queries.

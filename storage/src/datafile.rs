@@ -19,6 +19,7 @@ pub(crate) use schema::SampleColumn;
 pub use schema::{FileColumns, LabelFrequency, PROMOTED_LABELS_MAX};
 
 mod index;
+pub(crate) use index::SharedTables;
 pub use index::{INDEX_BYTES_MAX, Index, IndexError, Usage};
 
 mod identity;

@@ -149,7 +149,7 @@ impl Importer {
             Err(error) => {
                 drop(change);
                 // The commit may have succeeded despite the error. The next part finds out.
-                self.catalog.record_not_compacted(tenant, &key, vec![key.clone()], owner, now_ms).await;
+                self.catalog.record_not_compacted(tenant, vec![key.clone()], owner).await;
                 Err(error)
             }
         }

@@ -62,12 +62,20 @@ pub(crate) fn downsampled_key(data_key: &str, resolution_ms: i64) -> String {
     format!("{what}-r{resolution_ms}-n{owner}")
 }
 
-/// Returns the key for a downsampled file that is rewritten on its own. Its span, level and resolution stay the same.
-pub(crate) fn rewritten_key(copy_key: &str, owner: WriterTerm, version: u64) -> String {
-    let (what, _) = copy_key.rsplit_once("-n").expect("a data file has its owner in its name");
-    let (span_and_level, rest) = what.rsplit_once("-v").expect("a copy has a version in its name");
-    let kind = rest.trim_start_matches(|digit: char| digit.is_ascii_digit());
-    format!("{span_and_level}-v{version}{kind}-n{}-t{}.parquet", owner.node, owner.term)
+/// Returns the key for a downsampled file that is rewritten on its own. Its [`origin`] stays the same.
+pub(crate) fn rewritten_key(copy_key: &str, resolution_ms: i64, owner: WriterTerm, version: u64) -> String {
+    let WriterTerm { node, term } = owner;
+    format!("{}-w{version}-r{resolution_ms}-n{node}-t{term}.parquet", origin(copy_key))
+}
+
+/// Returns the identity of the job that wrote a raw file and its downsampled files, given the key of any of them. It
+/// includes the manifest version that the job read, from which at most one compaction is committed.
+pub(crate) fn origin(key: &str) -> &str {
+    fn without<'a>(text: &'a str, field: &str) -> &'a str {
+        text.trim_end_matches(|digit: char| digit.is_ascii_digit()).strip_suffix(field).unwrap_or(text)
+    }
+    let what = key.rsplit_once("-n").map_or(key, |(what, _)| what);
+    without(without(what, "-r"), "-w")
 }
 
 /// Returns the key prefix that all downsampled files of one raw file share, even after rewrites. It ends with the span

@@ -39,6 +39,7 @@ pub mod metrics;
 mod read;
 mod retries;
 pub mod select;
+pub mod stalls;
 
 mod decimal;
 mod start_timestamps;

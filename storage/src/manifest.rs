@@ -11,9 +11,11 @@
 //! - Every object that was ever listed is either still listed, retired with a timestamp, or deleted.
 
 mod catalog;
+mod copies;
 mod format;
 mod imports;
 mod lost;
+mod overlap;
 mod pointer;
 mod substitutes;
 mod totals;
@@ -26,12 +28,15 @@ use serde::{Deserialize, Serialize};
 
 use crate::datafile::FileIdentity;
 pub use crate::keys::{WriterTerm, data_key, index_key};
+pub(crate) use catalog::CompactionFailure;
 pub(crate) use catalog::{Adoptable, NO_TERM, Origin, VERSION_GAP};
 pub use catalog::{COMMIT_ATTEMPTS_MAX, Catalog, Change, CommitError, ManifestPeers};
+pub(crate) use copies::Copies;
 pub use format::ManifestFormat;
 pub use imports::ImportPosition;
 pub(crate) use imports::imported_span;
 pub use lost::LostSamples;
+pub(crate) use overlap::overlapping_groups;
 pub use pointer::{ManifestPointer, MemoryPointers, PointerError, PointerStore, SwapOutcome};
 
 /// One version of the list of data files.
@@ -456,12 +461,6 @@ impl FileEntry {
 
     pub fn index_key(&self) -> String {
         index_key(&self.key)
-    }
-
-    /// Returns whether this is a downsampled file of `file`, which means that the same compaction wrote both.
-    pub fn is_copy_of(&self, file: &Self) -> bool {
-        let made = |file: &Self| (file.read_at_version, file.start_ms, file.end_ms, file.level, file.owner);
-        self.resolution_ms > 0 && file.resolution_ms == 0 && made(self) == made(file)
     }
 }
 

@@ -8,6 +8,7 @@ use pharos_model::metrics;
 use pharos_model::{PartitionId, TenantId, duration};
 use prometheus::{Histogram, HistogramOpts, IntCounter, IntGauge, IntGaugeVec, Opts, Registry};
 
+use crate::stalls::Stalls;
 use crate::tenant_labels::TenantLabels;
 
 /// The storage metrics, registered once per node. Clones share the counters.
@@ -28,6 +29,11 @@ pub struct StorageMetrics {
     pub compaction_paused: IntGauge,
     /// Number of data files in pending compactions.
     pub compaction_pending_files: IntGauge,
+    /// Number of raw files that are due for downsampling.
+    pub downsampling_pending_files: IntGauge,
+    /// Number of merges that took fewer files than planned.
+    pub compactions_cut: IntCounter,
+    pub stalls: Stalls,
     /// Duration of compactions, excluding seals.
     pub compaction_seconds: Histogram,
     /// Total size of compaction inputs.
@@ -65,9 +71,16 @@ pub struct StorageMetrics {
     pub downsampled_unreadable: IntCounter,
     /// The contribution of each manifest to the file gauges.
     manifests: Arc<Mutex<HashMap<(PartitionId, TenantId), FileTotals>>>,
-    /// The contribution of each manifest to `compaction_pending_files`.
-    pending_files: Arc<Mutex<HashMap<(PartitionId, TenantId), i64>>>,
+    /// The contribution of each manifest to the gauges of pending files.
+    pending_files: Arc<Mutex<HashMap<(PartitionId, TenantId), PendingFiles>>>,
     tenants: TenantLabels,
+}
+
+/// The numbers of files in one manifest that wait for background work.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct PendingFiles {
+    pub compaction: i64,
+    pub downsampling: i64,
 }
 
 /// The totals of the data files in one manifest.
@@ -136,6 +149,15 @@ impl StorageMetrics {
                 "pharos_storage_compaction_pending_files",
                 "Data files that wait to be compacted in the partitions that this node leads.",
             )?,
+            downsampling_pending_files: gauge(
+                "pharos_storage_downsampling_pending_files",
+                "Raw data files that wait to be downsampled in the partitions that this node leads.",
+            )?,
+            compactions_cut: counter(
+                "pharos_storage_compactions_cut_total",
+                "Compactions that merged fewer files than planned, because of their memory or their number of series.",
+            )?,
+            stalls: Stalls::register(registry)?,
             compaction_seconds: metrics::register(registry, Histogram::with_opts(compaction_seconds())?)?,
             compaction_read_bytes: counter(
                 "pharos_storage_compaction_read_bytes_total",
@@ -254,10 +276,11 @@ impl StorageMetrics {
         }
     }
 
-    /// Sets the number of one tenant's files in one partition that await compaction.
-    pub(crate) fn set_pending_files(&self, tenant: &TenantId, partition: PartitionId, files: usize) {
-        let before = self.pending_files.lock().insert((partition, tenant.clone()), files as i64);
-        self.compaction_pending_files.add(files as i64 - before.unwrap_or_default());
+    /// Sets the number of one tenant's files in one partition that await compaction or downsampling.
+    pub(crate) fn set_pending_files(&self, tenant: &TenantId, partition: PartitionId, files: PendingFiles) {
+        let before = self.pending_files.lock().insert((partition, tenant.clone()), files).unwrap_or_default();
+        self.compaction_pending_files.add(files.compaction - before.compaction);
+        self.downsampling_pending_files.add(files.downsampling - before.downsampling);
     }
 
     /// Removes a partition from the totals because another node has become its leader.
@@ -275,8 +298,10 @@ impl StorageMetrics {
             self.add(&tenant, &FileTotals::default().since(&totals));
         }
         for (_, files) in self.pending_files.lock().extract_if(|key, _| is_gone(key)) {
-            self.compaction_pending_files.sub(files);
+            self.compaction_pending_files.sub(files.compaction);
+            self.downsampling_pending_files.sub(files.downsampling);
         }
+        self.stalls.forget_where(|_, partition, tenant| is_gone(&(partition, tenant.clone())));
     }
 
     fn add(&self, tenant: &TenantId, more: &FileTotals) {

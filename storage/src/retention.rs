@@ -6,12 +6,14 @@
 mod by_series;
 mod expiry;
 mod size;
+mod unreplaced;
 
 use std::cmp::Reverse;
 use std::sync::Arc;
 
 use pharos_model::TimestampMs;
 
+use self::unreplaced::unreplaced;
 use crate::downsample::RESOLUTIONS_MS;
 use crate::manifest::{FileEntry, Manifest};
 
@@ -57,6 +59,8 @@ pub struct Keep {
     /// The retention time of downsampled files, for each of [`RESOLUTIONS_MS`]. They are kept at least as long as their
     /// raw files, and `None` means exactly as long.
     pub downsampled_ms: [Option<i64>; RESOLUTIONS_MS.len()],
+    /// Whether downsampling is on. If it is, a file waits for the downsampled files that are to outlive it.
+    pub downsamples: bool,
     /// The result of [`tenant_newest_ms`]. Without it, age is measured from the newest sample of the partition.
     pub tenant_newest_ms: Option<TimestampMs>,
 }
@@ -95,12 +99,18 @@ pub fn tenant_newest_ms(
 }
 
 /// Returns the keys of the expired files, newest first. Downsampled files are evaluated and listed individually.
+///
+/// A file expires by age only once its replacement is listed. The size limit does not wait for that.
 pub fn expired(manifest: &Manifest, keep: &Keep, newest: Newest) -> Vec<String> {
     let newest_ms = newest_ms(manifest, newest.or_later(keep.tenant_newest_ms));
     let is_old =
         |file: &FileEntry| keep.time_of(file).is_some_and(|keep_ms| newest_ms.saturating_sub(file.end_ms) >= keep_ms);
     let has_no_space = |end_ms: TimestampMs| keep.after_ms.is_some_and(|after_ms| end_ms <= after_ms);
     let mut gone: Vec<_> = manifest.all_files().filter(|file| is_old(file) || has_no_space(file.end_ms)).collect();
+    if keep.downsamples && !gone.is_empty() {
+        let kept = unreplaced(manifest, keep.downsampled_ms, newest_ms);
+        gone.retain(|file| has_no_space(file.end_ms) || !kept.contains(file.key.as_str()));
+    }
     gone.sort_by_key(|file| Reverse(file.end_ms));
     gone.into_iter().map(|file| file.key.clone()).collect()
 }

@@ -14,6 +14,7 @@ use pharos_model::{FloatHistogram, LabelSet, Matcher, PartitionId, TenantId, Tim
 use prometheus::Registry;
 
 use crate::compact::{CompactError, Compactor, MergeRule};
+use crate::copy_budget::CopyBudget;
 use crate::datafile::{FILE_CACHE_BYTES_MAX, FileCache};
 use crate::head::sealing::SealRule;
 use crate::manifest::{Catalog, Manifest, MemoryPointers, PointerStore, WriterTerm};
@@ -206,7 +207,8 @@ impl TestNode {
             cache: self.cache.clone(),
             metrics: self.metrics.clone(),
             clock: self.clock.clone(),
-            rule: MergeRule { block_ms: BLOCK_MS, span_ms_max: i64::MAX, bytes_max: u64::MAX },
+            rule: MergeRule::for_blocks(BLOCK_MS),
+            memory: CopyBudget::default(),
             resolutions_ms: self.resolutions_ms.clone(),
             retention: None,
         }

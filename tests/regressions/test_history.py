@@ -111,7 +111,7 @@ def test_an_import_does_not_hide_hourly_data_of_the_same_time(group, pharos, nod
 def test_samples_in_both_the_head_and_an_hourly_file_count_once(group, pharos, archive, tmp_path):
     """The release added the samples of the head to the count of the downsampled file that already included them."""
     server = group.pharos(pharos, *FLAGS).ready()
-    # Only compaction downsamples, and it needs two files.
+    # The release downsampled only by merging, which needs two files.
     for first, last in [(1, 11), (12, 23)]:
         span = [f"--start={(START + first * MINUTE) // 1000}", f"--end={(START + last * MINUTE) // 1000}"]
         output(pharos, "store", "export", archive, tmp_path / "blocks", "--match=up", *span)

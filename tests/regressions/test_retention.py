@@ -143,7 +143,7 @@ def test_the_retention_of_downsampled_files_is_a_value_of_the_cluster(group, pha
     restart_other("1y")
     eventually("the status says so", lambda: "Nodes disagree about the retention" in problems(leader), 15)
     write(leader, series("last", [START + 40 * 24 * HOUR]))
-    eventually("only the raw files expire", lambda: files() == [0, 1, 1], 30)
+    eventually("only the raw files expire", lambda: files() == [0, 2, 2], 30)
 
     restart_other("20d")
     change = "from 15d (5m resolution: 1y, 1h resolution: 1y) to 15d (5m resolution: 20d, 1h resolution: 20d). That would delete"

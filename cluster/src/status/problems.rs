@@ -88,5 +88,7 @@ fn node_problems(node: &NodeStatus) -> Vec<String> {
         health.refuses_new_series.then(|| "refuses new series, because the heads are short of memory".to_owned()),
         health.sheds_queries.then(|| "sheds queries, because its process is near the memory limit".to_owned()),
     ];
-    problems.into_iter().flatten().collect()
+    // A failing object store stalls all work, and is the only cause that needs to be named.
+    let stalled = health.stalled_work.iter().filter(|_| health.object_store_error.is_none());
+    problems.into_iter().flatten().chain(stalled.cloned()).collect()
 }

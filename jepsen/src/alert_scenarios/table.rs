@@ -209,7 +209,7 @@ pub const TROUBLES: &[Trouble] = &[
     Trouble {
         name: "store-full",
         about: "the object store has no room left",
-        alerts: &["PharosObjectStoreFailing", "PharosSealingFailing"],
+        alerts: &["PharosObjectStoreFailing", "PharosSealingFailing", "PharosStorageWorkStalled"],
         work: Load::Hurried,
         cause: Cause::StoreFull,
         config: IN_ORDER,
@@ -218,7 +218,7 @@ pub const TROUBLES: &[Trouble] = &[
     Trouble {
         name: "store-away",
         about: "the object store can be neither read nor written",
-        alerts: &["PharosObjectStoreFailing", "PharosSealingFailing"],
+        alerts: &["PharosObjectStoreFailing", "PharosSealingFailing", "PharosStorageWorkStalled"],
         work: Load::Hurried,
         cause: Cause::StoreDown,
         config: IN_ORDER,

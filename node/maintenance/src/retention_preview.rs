@@ -62,6 +62,7 @@ impl Admin {
                 rules: Arc::clone(&rules),
                 newest_ms: newest_ms(&manifest, newest),
                 downsampled_ms: policy.downsampled_ms(),
+                downsamples: policy.needs_downsampling(),
             };
             for retained in expiry.find(&context, tenant, &manifest, &cutoff).await? {
                 for ((rule, share), found) in retained.shares.iter().enumerate().zip(&mut found) {

@@ -23,6 +23,8 @@ use pharos_replica::config::Downsampling;
 use pharos_replica::local_partitions::LocalPartitions;
 use pharos_replica::tasks::Tasks;
 use pharos_replica::{disk_cache, fence, file_sizes};
+use pharos_storage::compact::MergeLimits;
+use pharos_storage::copy_budget::CopyBudget;
 use pharos_storage::manifest::PointerError;
 use pharos_storage::metrics::StorageMetrics;
 use pharos_storage::retention::SeriesExpiry;
@@ -49,6 +51,8 @@ const SMALL_SERIES_MAX: usize = 2_000;
 
 /// Interval between attempts to write chunks that are held in memory because the disk was full.
 const FLUSH_RETRY: Duration = Duration::from_secs(1);
+/// Interval between updates of the stalled work in the status.
+const STALL_REPORT_PAUSE: Duration = Duration::from_secs(1);
 /// Interval between searches for abandoned uploads.
 const UPLOAD_SEARCH_PAUSE: Duration = Duration::from_secs(24 * 3600);
 /// Timeout of a maintenance command, including a possible change of leader.
@@ -67,6 +71,8 @@ pub struct Maintenance {
     pub retention: Retention,
     pub downsampling: Downsampling,
     pub merges_at_once: usize,
+    pub merge_limits: MergeLimits,
+    pub merge_memory: CopyBudget,
     pub idle: Mutex<IdleTimes>,
     pub clock_file: ClockFile,
     pub damage: Damage,
@@ -95,6 +101,14 @@ async fn abort_uploads_loop(maintenance: Arc<Maintenance>) {
     }
 }
 
+/// Copies the stalled work into the status. The passes cannot do that themselves, because one may last for hours.
+async fn report_stalls_loop(maintenance: Arc<Maintenance>) {
+    loop {
+        tokio::time::sleep(STALL_REPORT_PAUSE).await;
+        maintenance.local.cluster.set_stalled_work(maintenance.metrics.stalls.problems());
+    }
+}
+
 async fn flush_loop(maintenance: Arc<Maintenance>) {
     loop {
         tokio::time::sleep(FLUSH_RETRY).await;
@@ -120,6 +134,7 @@ impl Maintenance {
         tasks.spawn("release", Need::Optional, maintenance.clone(), release::release_loop);
         tasks.spawn("flush", Need::Optional, maintenance.clone(), flush_loop);
         tasks.spawn("compact", Need::Optional, maintenance.clone(), compaction::compact_loop);
+        tasks.spawn("stalls", Need::Optional, maintenance.clone(), report_stalls_loop);
         tasks.spawn("uploads", Need::Optional, maintenance, abort_uploads_loop);
         tasks.spawn("restart", Need::Optional, local.clone(), restart_loop);
         tasks.spawn("cache", Need::Optional, local.clone(), move |local| disk_cache::follow_loop(local, pause));
@@ -140,10 +155,12 @@ impl Maintenance {
     /// the retention size. Returns `None` if that cannot be determined, so that nothing is deleted.
     async fn expired_by_size_until(&self) -> Option<TimestampMs> {
         let Some(bytes_max) = self.retention.enforced().rule().bytes else {
+            self.metrics.stalls.record_size_check(None);
             self.retention.admit_excess(None, 0, self.clock.now_ms());
             return None;
         };
         let sizes = file_sizes::collect(&self.local, self.peers.as_ref()).await;
+        self.metrics.stalls.record_size_check(sizes.as_ref().err().map(ToString::to_string));
         let sizes = sizes
             .inspect_err(|error| warn!(%error, "cannot read all manifests, retrying: size-based retention is paused"))
             .ok()?;

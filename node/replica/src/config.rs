@@ -5,6 +5,7 @@ use std::num::NonZeroU64;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use pharos_storage::compact::MergeLimits;
 use pharos_storage::downsample::RESOLUTIONS_MS;
 use pharos_storage::record::StartTimestampMode;
 
@@ -44,6 +45,8 @@ pub struct NodeConfig {
     pub retention_notice: Duration,
     pub seal_interval: Duration,
     pub downsampling: Downsampling,
+    /// The limits of one compaction. `None` derives them from the memory.
+    pub merge_limits: Option<MergeLimits>,
     pub checkpoint_interval: Duration,
     pub series_limit: Option<u32>,
     /// Maximum number of tenants. `None` means no limit.
@@ -81,7 +84,7 @@ impl NodeConfig {
 /// The settings for downsampled files.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Downsampling {
-    /// Whether downsampled files are created for compacted files.
+    /// Whether downsampled files are created.
     pub is_on: bool,
     /// Whether size-based retention disables downsampling. This is set if the operator did not ask for downsampling,
     /// because downsampled files would displace raw samples.

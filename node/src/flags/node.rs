@@ -47,6 +47,7 @@ pub(super) fn read_node(read: &FlagReader<'_>, features: &[String]) -> Result<No
                 read.duration_unless_zero("storage.retention.resolution-1h")?.map(|keep| keep.as_millis() as i64),
             ],
         },
+        merge_limits: None,
         checkpoint_interval: read.duration("storage.checkpoint-interval")?,
         tenants_max: Some(read.number("storage.max-tenants", 0)?).filter(|max| *max > 0),
         series_limit: Some(read.number("storage.series-limit", 0)? as u32).filter(|limit| *limit > 0),

@@ -14,6 +14,7 @@ use pharos_model::sample::STALE_NAN_BITS;
 use pharos_model::{FloatHistogram, LabelSet, PartitionId, TenantId, TimestampMs};
 use pharos_promql::ParserOptions;
 use pharos_storage::compact::{Compactor, MergeRule};
+use pharos_storage::copy_budget::CopyBudget;
 use pharos_storage::datafile::{FILE_CACHE_BYTES_MAX, FileCache};
 use pharos_storage::head::SealRule;
 use pharos_storage::manifest::{Catalog, Edit, MemoryPointers, WriterTerm};
@@ -173,7 +174,8 @@ impl Store {
             cache: cache.clone(),
             metrics,
             clock: Arc::new(ManualClock::default()),
-            rule: MergeRule { block_ms: BLOCK_MS, span_ms_max: i64::MAX, bytes_max: u64::MAX },
+            rule: MergeRule::for_blocks(BLOCK_MS),
+            memory: CopyBudget::default(),
             resolutions_ms: RESOLUTIONS_MS.to_vec(),
             retention: None,
         };

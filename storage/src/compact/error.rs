@@ -22,4 +22,20 @@ pub enum CompactError {
     Overtaken,
     #[error("the compacted data file has {found} samples, but its input files have {expected}")]
     Samples { found: u64, expected: u64 },
+    #[error(
+        "data file {file} needs {} MiB of memory, but a compaction may use {} MiB: raise --memory.limit",
+        .bytes.div_ceil(1 << 20),
+        .bytes_max >> 20
+    )]
+    Memory { file: String, bytes: usize, bytes_max: usize },
+}
+
+impl CompactError {
+    /// Returns the key of the input that has caused the failure, if jobs without it can succeed.
+    pub fn file(&self) -> Option<&str> {
+        match self {
+            Self::Read(ReadError::DataFile { file, .. }) | Self::Memory { file, .. } => Some(file),
+            _ => None,
+        }
+    }
 }

@@ -37,15 +37,17 @@ impl Job {
         let span = BlockSpan::new(files[0].start_ms, end_ms);
         let (partition, version) = (PartitionId(manifest.partition), manifest.version);
         if files[0].resolution_ms > 0 {
-            let keys = vec![rewritten_key(&files[0].key, owner, version)];
+            let keys = vec![rewritten_key(&files[0].key, files[0].resolution_ms, owner, version)];
             return Self { manifest: Arc::clone(manifest), files, level, keys, span };
         }
         let awaits_block = level == 0 && (files.len() > 1 || end_ms > closed_until_ms);
+        let is_open = end_ms > closed_until_ms;
+        let are_imported = files.iter().all(FileEntry::is_imported);
         // If the span of the output covered blocks that the head may still receive, those blocks would appear to be
         // sealed.
         let key = if awaits_block && files.iter().all(FileEntry::has_ended_series) {
             late_key(tenant, partition, span, ENDED_HEAD, owner, version)
-        } else if files.iter().all(FileEntry::is_imported) && (level == 0 || end_ms > closed_until_ms) {
+        } else if (are_imported && level == 0) || (is_open && (are_imported || files.len() > 1)) {
             imported_key(tenant, partition, span, level, SEVERAL_BLOCKS, owner, version)
         } else {
             compacted_key(tenant, partition, span, level, owner, version)
@@ -62,7 +64,7 @@ impl Job {
 
     /// Returns the span to record in the manifest for an output whose last sample is at `max_ts`.
     pub(super) fn span(&self, max_ts: TimestampMs) -> BlockSpan {
-        // Downsampled files of the same raw file are identified by their span, so the span must not change.
+        // A downsampled file keeps its span, so that it stays as old as the others of its raw file.
         if is_imported(&self.keys[0]) && !is_ended(&self.keys[0]) && self.lone_downsampled_file().is_none() {
             imported_span(max_ts)
         } else {

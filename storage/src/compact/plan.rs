@@ -4,37 +4,19 @@ use std::ops::Range;
 
 use pharos_model::TimestampMs;
 
+use super::rule::{LEVEL_BLOCKS, MergeRule};
 use crate::datafile::FILE_SPAN_MS_MAX;
 use crate::keys::is_late;
 use crate::manifest::FileEntry;
 
-/// The window width of each level above level 0, in blocks. Windows are aligned to their width. With blocks of 2 h, the
-/// widths are a day, a week and four weeks.
-const LEVEL_BLOCKS: [i64; 3] = [12, 84, 336];
 /// Maximum average number of samples per series at the last level: one week at a 15 s interval. A row holds all samples
 /// of its series and must be decoded in full even to read one hour, so longer rows cost more than they save.
 const SERIES_SAMPLES_MAX: u64 = 40_320;
-/// Maximum number of input files of one compaction. Each input keeps its index and some pages in memory.
-pub const INPUTS_MAX: usize = 32;
-/// Maximum total number of input rows. Each row takes about 50 bytes of memory, and as much again in the index of the
-/// output, which queries load in full.
-pub const INPUT_ROWS_MAX: u64 = 256 << 10;
 /// Maximum total size of the inputs in bytes. This bounds the work that is lost if the leader stops during a
 /// compaction.
-pub const INPUT_BYTES_MAX: u64 = 4 << 30;
+const INPUT_BYTES_MAX: u64 = 4 << 30;
 /// The number of files with ended series of one block that are merged before the block is sealed.
 const ENDED_FILES_MERGED: usize = 8;
-
-/// Limits on the files that compaction produces.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct MergeRule {
-    /// Width of a sealed block.
-    pub block_ms: i64,
-    /// Maximum time span of a file. It is limited because a file is retained in full until its end has expired.
-    pub span_ms_max: i64,
-    /// Maximum size of a file. It is limited for the same reason when retention is by size.
-    pub bytes_max: u64,
-}
 
 /// A run of adjacent files to compact.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,6 +27,13 @@ pub struct Merge {
     pub files: Range<usize>,
 }
 
+impl Merge {
+    /// Returns a merge of the files at `part` that raises no level.
+    pub(super) fn at_own_level(files: &[FileEntry], part: Range<usize>) -> Self {
+        Self { level: files[part.clone()].iter().map(|file| file.level).max().unwrap_or_default(), files: part }
+    }
+}
+
 /// Returns the pending compactions, most urgent first: lower levels first, and within a level the newest files, which
 /// most queries read.
 ///
@@ -52,12 +41,12 @@ pub struct Merge {
 /// nor accepts samples before `closed_until_ms`. Imported files need not wait for that, because they represent no block
 /// of the head. A file is rewritten at most once per level. Files that overlap in time are compacted together or not at
 /// all, so that the same file keeps precedence for a timestamp that several of them contain.
+///
+/// The manifest does not show how many series the files share, so memory is considered only when a job opens them.
 pub fn merges(files: &[FileEntry], closed_until_ms: TimestampMs, rule: &MergeRule) -> Vec<Merge> {
     let groups = overlapping(files, 1);
-    let widths = LEVEL_BLOCKS.iter().map(|blocks| blocks.saturating_mul(rule.block_ms));
-    let widths = widths.take_while(|width_ms| *width_ms <= rule.span_ms_max.min(FILE_SPAN_MS_MAX));
     let mut found: Vec<Merge> = Vec::new();
-    for (level, width_ms) in (1..).zip(widths) {
+    for (level, width_ms) in (1..).zip(rule.widths_ms()) {
         let series_samples_max = if usize::from(level) < LEVEL_BLOCKS.len() { u64::MAX } else { SERIES_SAMPLES_MAX };
         let window_of = |group: &Range<usize>| {
             let files = &files[group.clone()];
@@ -84,7 +73,27 @@ pub fn merges(files: &[FileEntry], closed_until_ms: TimestampMs, rule: &MergeRul
     }
     found.extend(late_merges(files, closed_until_ms, rule));
     found.extend(ended_merges(files, rule));
+    found.extend(crowded_merges(files, &groups, closed_until_ms, rule));
     found
+}
+
+/// Returns the merges that shrink groups of more overlapping files than one merge takes, such as the parts of an import.
+fn crowded_merges(
+    files: &[FileEntry],
+    groups: &[Range<usize>],
+    closed_until_ms: TimestampMs,
+    rule: &MergeRule,
+) -> Vec<Merge> {
+    let is_closed = |file: &FileEntry| file.end_ms <= closed_until_ms || is_from_import(file);
+    let crowded = groups.iter().filter(|group| group.len() > rule.limits.inputs_max);
+    let parts = crowded.map(|group| group.start..group.start + rule.limits.inputs_max);
+    let is_due = |part: &[FileEntry]| part.iter().all(is_closed) && fits(part, rule, u64::MAX);
+    parts.filter(|part| is_due(&files[part.clone()])).map(|part| Merge::at_own_level(files, part)).collect()
+}
+
+/// Returns whether a file belongs to no block of the head, not even as its late samples or ended series.
+pub(super) fn is_from_import(file: &FileEntry) -> bool {
+    file.is_imported() && !is_late(&file.key)
 }
 
 /// Returns the merges that keep the files of ended series few while their block is still in the head.
@@ -98,7 +107,7 @@ fn ended_merges(files: &[FileEntry], rule: &MergeRule) -> Vec<Merge> {
 }
 
 /// Returns the merges that take late samples into the files of their time, whatever the level of those. A file of late
-/// samples that is alone is rewritten too, because only compaction writes downsampled files.
+/// samples that is alone is rewritten too, which gives it its downsampled files.
 fn late_merges(files: &[FileEntry], closed_until_ms: TimestampMs, rule: &MergeRule) -> Vec<Merge> {
     let of_group = |group: Range<usize>| {
         let late = group.clone().find(|at| is_late(&files[*at].key))?;
@@ -109,7 +118,7 @@ fn late_merges(files: &[FileEntry], closed_until_ms: TimestampMs, rule: &MergeRu
         // If the group is too large, the merge takes as many adjacent files as it can, preferring the earlier ones.
         let start = (group.start..=late).find(|start| is_possible(&(*start..late + 1)))?;
         let part = (late + 1..=group.end).map(|end| start..end).take_while(is_possible).last()?;
-        Some(Merge { level: files[part.clone()].iter().map(|file| file.level).max()?, files: part })
+        Some(Merge::at_own_level(files, part))
     };
     overlapping(files, rule.block_ms).into_iter().rev().filter_map(of_group).collect()
 }
@@ -153,11 +162,10 @@ fn fits(files: &[FileEntry], rule: &MergeRule, series_samples_max: u64) -> bool 
     let sum = |of: fn(&FileEntry) -> u64| files.iter().map(of).sum::<u64>();
     let series = files.iter().map(|file| file.rows).max().unwrap_or_default();
     let times = files.iter().map(|file| file.min_ts).min().zip(files.iter().map(|file| file.max_ts).max());
-    files.len() <= INPUTS_MAX
+    files.len() <= rule.limits.inputs_max
         && times.is_some_and(|(min_ts, max_ts)| max_ts.saturating_sub(min_ts) <= FILE_SPAN_MS_MAX)
         && sum(|file| file.samples) <= series.saturating_mul(series_samples_max)
-        && sum(|file| file.rows) <= INPUT_ROWS_MAX
-        && sum(|file| file.bytes) <= INPUT_BYTES_MAX.min(rule.bytes_max)
+        && sum(|file| file.bytes) <= INPUT_BYTES_MAX.min(rule.bytes_max).min(rule.space_bytes_max)
 }
 
 #[cfg(test)]
@@ -168,7 +176,7 @@ mod tests {
     use crate::manifest::data_key;
     use crate::test_node::{PARTITION, owner, tenant};
 
-    const RULE: MergeRule = MergeRule { block_ms: 1, span_ms_max: i64::MAX, bytes_max: u64::MAX };
+    const RULE: MergeRule = MergeRule::for_blocks(1);
 
     /// Parses files written as `START-END/LEVEL`, in blocks, optionally followed by a size in bytes.
     fn files(text: &str) -> Vec<FileEntry> {
@@ -240,6 +248,27 @@ mod tests {
     }
 
     #[test]
+    fn a_short_retention_can_shorten_the_first_level() {
+        let rule = |span_ms_max| MergeRule { span_ms_max, shortens_first_level: true, ..RULE };
+        check(&blocks(0..12), 12, &rule(12), "0..12/1");
+        check(&blocks(0..12), 12, &rule(11), "6..12/1 0..6/1");
+        check(&blocks(0..12), 12, &rule(1), "");
+    }
+
+    #[test]
+    fn files_with_any_number_of_series_are_planned() {
+        let mut day = files(&blocks(0..12));
+        day.iter_mut().for_each(|file| file.rows = 10_000_000);
+        assert_eq!(merges(&day, 12, &RULE), [Merge { level: 1, files: 0..12 }]);
+    }
+
+    #[test]
+    fn more_overlapping_files_than_one_merge_takes_are_merged_in_steps() {
+        check(&"0-1/0 ".repeat(33), 12, &RULE, "0..32/0");
+        check(&"0-1/0 ".repeat(33), 0, &RULE, "");
+    }
+
+    #[test]
     fn oversized_groups_are_merged_in_parts_or_not_at_all() {
         let rule = MergeRule { bytes_max: 10, ..RULE };
         check("0-1/0:4 1-2/0:4 2-3/0:4 3-4/0:4 4-5/0:4", 12, &rule, "2..4/1 0..2/1");
@@ -268,7 +297,7 @@ mod tests {
             for &at in late {
                 files[at].key = crate::keys::late_key(&tenant(), PARTITION, files[at].span(), "0", owner(1), 1);
             }
-            let rule = MergeRule { block_ms: 10, span_ms_max: 0, bytes_max: 10 };
+            let rule = MergeRule { block_ms: 10, span_ms_max: 0, bytes_max: 10, ..RULE };
             merges(&files, closed_until_ms, &rule).into_iter().map(|merge| (merge.files, merge.level)).collect()
         };
         assert_eq!(planned("0-120/1 9-10/0 49-50/0 120-130/0", &[1, 2], 130), [(0..3, 1)]);

@@ -1,49 +1,24 @@
-//! Runs the compactions that [`merges`] plans, and rewrites files that contain deleted or expired samples.
+//! Runs the jobs of compaction: merges, downsampling, and rewrites of files that contain deleted or expired samples.
 
-use std::collections::HashSet;
 use std::sync::Arc;
 
-use pharos_model::{Clock, TenantId, TimestampMs};
+use pharos_model::causes::with_causes;
+use pharos_model::{TenantId, TimestampMs};
 use roaring::RoaringBitmap;
 use tokio::runtime::Handle;
 use tracing::{info, warn};
 
+use super::backlog::Planned;
 use super::encode::encode;
+use super::inputs::Inputs;
 use super::job::Job;
-use super::{CompactError, MergeRule, merges, rewrite_downsampled};
-use crate::datafile::{FileCache, FileSummary, UploadWriter, write_together};
-use crate::manifest::{Catalog, Edit, FileEntry, Manifest, WriterTerm};
-use crate::metrics::StorageMetrics;
+use super::{CompactError, Compactor, rewrite_downsampled};
+use crate::datafile::{FileSummary, UploadWriter, write_together};
+use crate::manifest::{CompactionFailure, Edit, FileEntry, Manifest, WriterTerm};
 use crate::read::{CancelCheck, ReadError, run_blocking};
 use crate::retention::SeriesCutoff;
 use crate::seal::file_entry;
-use crate::select::{SelectedFile, SeriesInOrder, open_files};
-
-/// Imported files are not compacted until no import part has arrived for a block width divided by this number.
-/// Otherwise every few days of an import would end up in a separate file permanently.
-const IMPORT_QUIET_PARTS: i64 = 24;
-
-/// Compacts data files of one partition. Only the partition's leader runs one, one run at a time for each tenant.
-#[derive(Debug)]
-pub struct Compactor {
-    pub catalog: Arc<Catalog>,
-    pub cache: Arc<FileCache>,
-    pub metrics: StorageMetrics,
-    pub clock: Arc<dyn Clock>,
-    pub rule: MergeRule,
-    /// The resolutions of the [downsampled](crate::downsample) files written for each output. They ascend, each a
-    /// multiple of the previous one.
-    pub resolutions_ms: Vec<i64>,
-    pub retention: Option<LeftOut>,
-}
-
-/// The expired series that compaction omits from its output.
-#[derive(Clone, Debug)]
-pub struct LeftOut {
-    pub cutoff: SeriesCutoff,
-    /// Keys of the files that have enough expired samples to be worth rewriting.
-    pub rewrite: Vec<String>,
-}
+use crate::select::{SelectedFile, SeriesInOrder};
 
 /// The result of one compaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,84 +45,94 @@ impl Compactor {
         closed_until_ms: TimestampMs,
     ) -> Result<Option<Compacted>, CompactError> {
         let known = self.catalog.current(tenant).await?;
-        self.count_pending_files(tenant, &known, closed_until_ms);
+        if !self.has_work(tenant, &known, closed_until_ms) {
+            return Ok(None);
+        }
         let mut with_deleted = None;
-        if self.plan(&known, closed_until_ms, None).is_none() {
+        if self.next_merge(tenant, &known, closed_until_ms).is_none() {
             with_deleted = self.next_with_deleted(tenant, &known, owner).await?;
-            if with_deleted.is_none() {
+            if with_deleted.is_none() && self.next_downsampling(&known, closed_until_ms).is_none() {
                 return Ok(None);
             }
         }
-        let manifest = self.catalog.begin_compaction(tenant, owner, self.clock.now_ms()).await?;
-        let Some((files, level)) = self.plan(&manifest, closed_until_ms, with_deleted.as_ref()) else {
-            return Ok(None);
-        };
-        let job = Job::new(&manifest, files, level, tenant, owner, closed_until_ms, &self.resolutions_ms);
-        let began = self.clock.monotonic();
-        let compacted = self.compact(tenant, &job, owner).await;
-        let first_key = &job.files[0].key;
-        match compacted {
-            Ok(compacted) => {
-                self.catalog.record_compacted(first_key);
-                self.metrics.compactions.inc();
-                self.metrics.compaction_seconds.observe((self.clock.monotonic() - began).as_secs_f64());
-                Ok(Some(compacted))
-            }
+        let plan = |manifest| self.plan(tenant, manifest, closed_until_ms, with_deleted.as_ref());
+        let manifest = match self.catalog.begin_compaction(tenant, owner, self.clock.now_ms()).await {
+            Ok(manifest) => manifest,
             Err(error) => {
-                self.metrics.compactions_failed.inc();
-                let now_ms = self.clock.now_ms();
-                if self.catalog.record_not_compacted(tenant, first_key, job.keys.clone(), owner, now_ms).await {
-                    let partition = self.catalog.partition();
-                    let error = &error as &dyn std::error::Error;
-                    warn!(error, %tenant, %partition, "cannot compact data files, retrying. No data is lost: queries read the uncompacted files");
-                }
-                Err(error)
+                let error = error.into();
+                plan(&known).into_iter().for_each(|planned| self.record_failure(tenant, planned, &error));
+                return Err(error);
             }
+        };
+        let Some(planned) = plan(&manifest) else { return Ok(None) };
+        let began = self.clock.monotonic();
+        let mut compacted = self.run_planned(tenant, &manifest, planned, owner, closed_until_ms).await;
+        if matches!(compacted, Err(CompactError::Read(ReadError::ObjectStore(_))))
+            && let Some(cause) = self.find_lost_input(planned).await
+        {
+            compacted = Err(cause.into());
+        }
+        let compacted = compacted.inspect_err(|error| self.record_failure(tenant, planned, error))?;
+        self.metrics.compactions.inc();
+        self.metrics.compaction_seconds.observe((self.clock.monotonic() - began).as_secs_f64());
+        Ok(Some(compacted))
+    }
+
+    /// Returns the most urgent job that has not failed recently. `with_deleted` is the key of a file that contains
+    /// deleted samples. Downsampling comes last, because every other job includes it.
+    fn plan<'a>(
+        &self,
+        tenant: &TenantId,
+        manifest: &'a Manifest,
+        closed_until_ms: TimestampMs,
+        with_deleted: Option<&String>,
+    ) -> Option<Planned<'a>> {
+        let with_deleted = with_deleted.and_then(|key| manifest.all_files().find(|file| file.key == *key));
+        self.next_merge(tenant, manifest, closed_until_ms)
+            .or_else(|| with_deleted.map(Planned::rewrite).filter(|planned| self.may_run(planned)))
+            .or_else(|| self.next_downsampling(manifest, closed_until_ms))
+    }
+
+    fn record_failure(&self, tenant: &TenantId, planned: Planned<'_>, error: &CompactError) {
+        self.metrics.compactions_failed.inc();
+        let cause = planned.files.iter().find(|file| error.file() == Some(&file.key));
+        let failure = CompactionFailure { reason: with_causes(error), is_of_file: cause.is_some(), count: 1 };
+        let key = &cause.unwrap_or(&planned.files[0]).key;
+        if self.catalog.record_compaction_failure(tenant, key, failure, self.clock.now_ms()) {
+            let partition = self.catalog.partition();
+            let error = error as &dyn std::error::Error;
+            warn!(error, %tenant, %partition, "cannot compact data files, retrying. No data is lost: queries read the uncompacted files");
         }
     }
 
-    /// Returns, without any request, whether a run might find work in `manifest`. Updates the gauge of pending files.
-    pub fn has_work(&self, tenant: &TenantId, manifest: &Manifest, closed_until_ms: TimestampMs) -> bool {
-        self.count_pending_files(tenant, manifest, closed_until_ms) > 0
-            || manifest.all_files().any(|file| manifest.has_tombstone_for(file))
-            || self.retention.as_ref().is_some_and(|retention| !retention.rewrite.is_empty())
-    }
-
-    fn count_pending_files(&self, tenant: &TenantId, manifest: &Manifest, closed_until_ms: TimestampMs) -> usize {
-        // A file can appear in merges of several levels, so count it only once.
-        let due = merges(&manifest.files, closed_until_ms, &self.rule);
-        let pending: HashSet<usize> = due.into_iter().flat_map(|merge| merge.files).collect();
-        self.metrics.set_pending_files(tenant, self.catalog.partition(), pending.len());
-        pending.len()
-    }
-
-    /// Returns the files and level of the most urgent merge that has not failed recently. `with_deleted` is the key of
-    /// a file that contains deleted samples.
-    fn plan(
+    async fn run_planned(
         &self,
-        manifest: &Manifest,
+        tenant: &TenantId,
+        manifest: &Arc<Manifest>,
+        planned: Planned<'_>,
+        owner: WriterTerm,
         closed_until_ms: TimestampMs,
-        with_deleted: Option<&String>,
-    ) -> Option<(Vec<FileEntry>, u8)> {
-        let now_ms = self.clock.now_ms();
-        let is_importing =
-            self.catalog.since_import_ms(now_ms) < (self.rule.block_ms / IMPORT_QUIET_PARTS).unsigned_abs();
-        let may_compact = |files: &[FileEntry]| {
-            self.catalog.may_compact(&files[0].key, now_ms)
-                && !(is_importing && files.iter().any(FileEntry::is_imported))
-        };
-        let expired = self.retention.iter().flat_map(|retention| &retention.rewrite);
-        let expired = expired.filter_map(|key| manifest.files.iter().find(|file| file.key == *key));
-        let with_deleted = with_deleted.and_then(|key| manifest.all_files().find(|file| file.key == *key));
-        let rewrites = expired.chain(with_deleted).map(|file| (std::slice::from_ref(file), file.level));
-        let merges = merges(&manifest.files, closed_until_ms, &self.rule);
-        let mut all = merges.into_iter().map(|merge| (&manifest.files[merge.files], merge.level)).chain(rewrites);
-        all.find(|(files, _)| may_compact(files)).map(|(files, level)| (files.to_vec(), level))
+    ) -> Result<Compacted, CompactError> {
+        let Inputs { opened, level, charge } = self.open_inputs(manifest, planned).await?;
+        let files = planned.files[..opened.len()].to_vec();
+        let job = Job::new(manifest, files, level, tenant, owner, closed_until_ms, &self.resolutions_ms);
+        let compacted = self.compact(tenant, &job, opened, owner).await;
+        drop(charge);
+        if compacted.is_err() {
+            self.catalog.record_not_compacted(tenant, job.keys, owner).await;
+        }
+        compacted
     }
 
-    async fn compact(&self, tenant: &TenantId, job: &Job, owner: WriterTerm) -> Result<Compacted, CompactError> {
+    async fn compact(
+        &self,
+        tenant: &TenantId,
+        job: &Job,
+        opened: Vec<SelectedFile>,
+        owner: WriterTerm,
+    ) -> Result<Compacted, CompactError> {
         let Job { manifest, files, level, keys: made, .. } = job;
-        let (written, left_out) = self.write(job).await?;
+        let (written, left_out) = self.write(job, opened).await?;
         job.check(written.first().map_or(0, |summary| summary.samples), left_out)
             .inspect_err(|_| self.catalog.discard_compacted(tenant, made))?;
         let span = job.span(written.first().and_then(|summary| summary.times).map_or(0, |(_, max_ts)| max_ts));
@@ -179,9 +164,8 @@ impl Compactor {
     }
 
     /// Writes the output objects of a job to the store. Also returns the number of expired samples that were omitted.
-    async fn write(&self, job: &Job) -> Result<(Vec<FileSummary>, u64), CompactError> {
+    async fn write(&self, job: &Job, opened: Vec<SelectedFile>) -> Result<(Vec<FileSummary>, u64), CompactError> {
         let (bucket, runtime) = (self.catalog.bucket(), Handle::current());
-        let opened = open_files(bucket, &self.cache, &job.manifest, job.files.clone()).await?;
         if job.lone_downsampled_file().is_some() {
             let own_bucket = bucket.clone();
             let encode = move |sinks: Vec<UploadWriter>, caller: &CancelCheck| {

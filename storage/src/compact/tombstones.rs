@@ -22,14 +22,12 @@ impl Compactor {
     ) -> Result<Option<String>, CompactError> {
         let now_ms = self.clock.now_ms();
         let is_copy_of_one = |copy: &FileEntry| manifest.files.iter().any(|file| copy.is_copy_of(file));
-        let files = manifest.all_files().filter(|file| !is_copy_of_one(file) && manifest.has_tombstone_for(file));
+        let files = manifest.all_files().filter(|file| manifest.has_tombstone_for(file) && !is_copy_of_one(file));
         let files: Vec<_> = files.filter(|file| self.catalog.may_compact(&file.key, now_ms)).cloned().collect();
         let (mut found, mut keys) = (None, Vec::new());
         for file in files {
             match self.has_deleted(manifest, &file).await {
                 Some(false) => keys.push(file.key),
-                // An unreadable downsampled file that has outlived its raw file is left to `pharos store repair`.
-                None if file.resolution_ms > 0 => {}
                 // If the index is unreadable, the rewrite fails too. It reports the error and is retried later.
                 Some(true) | None => _ = found.get_or_insert(file.key),
             }

@@ -110,13 +110,19 @@ impl FileCache {
             return Ok(file);
         }
         self.metrics.index_cache_misses.inc();
+        let file = self.open_uncached(bucket, identity).await?;
+        let mut state = self.state.lock();
+        let file = state.insert(&identity.key, file, self.bytes_max);
+        self.metrics.index_cache_bytes.set(state.bytes() as i64);
+        Ok(file)
+    }
+
+    /// Opens a file without keeping it in memory, for a caller that accounts for the memory itself.
+    pub(crate) async fn open_uncached(&self, bucket: &Bucket, identity: &FileIdentity) -> Result<DataFile, ReadError> {
         let (file, origin) = DataFile::open(bucket, self.disk.as_ref(), identity).await?;
         if origin == IndexOrigin::Rebuilt {
             self.metrics.index_rebuilds.inc();
         }
-        let mut state = self.state.lock();
-        let file = state.insert(&identity.key, file, self.bytes_max);
-        self.metrics.index_cache_bytes.set(state.bytes() as i64);
         Ok(file)
     }
 

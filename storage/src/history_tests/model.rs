@@ -30,6 +30,8 @@ struct Sample {
     source: Source,
     may_lose_raw: bool,
     is_downsampled: bool,
+    /// Whether the raw sample may have expired while downsampling was off.
+    may_skip_downsampling: bool,
     is_in_late_head: bool,
     may_lose_downsampled: bool,
     /// A deletion removes whole windows from downsampled files, so it can take undeleted samples with it.
@@ -38,7 +40,8 @@ struct Sample {
 
 impl Sample {
     fn must_be_represented(&self) -> bool {
-        !self.may_lose_raw || (self.is_downsampled && !self.may_lose_downsampled && !self.shares_window_with_deletion)
+        let gets_downsampled = self.is_downsampled || !self.may_skip_downsampling;
+        !self.may_lose_raw || (gets_downsampled && !self.may_lose_downsampled && !self.shares_window_with_deletion)
     }
 
     fn has_left_head(&self, ts: TimestampMs, dropped_until_ms: TimestampMs) -> bool {
@@ -61,6 +64,7 @@ impl Model {
             source,
             may_lose_raw: false,
             is_downsampled: false,
+            may_skip_downsampling: false,
             is_in_late_head: false,
             may_lose_downsampled: false,
             shares_window_with_deletion: false,
@@ -91,6 +95,7 @@ impl Model {
             // A file's span ends a millisecond after its last sample, and can be the reference time.
             let age_ms = newest_ms + 1 - ts;
             sample.may_lose_raw |= settings.raw_ms_of(*series).is_some_and(|keep_ms| age_ms >= keep_ms);
+            sample.may_skip_downsampling |= sample.may_lose_raw && !settings.downsamples;
             sample.may_lose_downsampled |=
                 sample.may_lose_raw && settings.downsampled_ms[1].is_none_or(|keep_ms| age_ms >= keep_ms);
         }

@@ -7,8 +7,6 @@ use super::{DAY_MS, HOUR_MS, MINUTE_MS, PARTITIONS, SERIES};
 
 /// All timestamps are multiples of this, so that different operations often hit the same ones.
 pub(super) const GRID_MS: i64 = 2 * MINUTE_MS;
-/// An upper bound on the time that one data file spans: a week of compaction, plus the longest import.
-pub(super) const FILE_SPAN_MS_MAX: i64 = 9 * DAY_MS;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Settings {
@@ -20,6 +18,8 @@ pub(super) struct Settings {
     pub downsampled_ms: [Option<i64>; 2],
     pub downsamples: bool,
     pub compacted_span_ms_max: i64,
+    /// Whether each job has the fewest inputs with which it makes progress.
+    pub lacks_memory: bool,
     pub out_of_order_window_ms: i64,
 }
 
@@ -95,19 +95,21 @@ pub(super) fn settings() -> impl Strategy<Value = Settings> {
     let retention = (days(&[0, 2, 2, 4]), days(&[0, 0, 1, 500]), days(&[0, 6]), days(&[0, 12, 400, 400]));
     let others = (
         prop::bool::weighted(0.9),
-        select(vec![DAY_MS, 7 * DAY_MS]),
+        select(vec![HOUR_MS, 9 * HOUR_MS, DAY_MS, 7 * DAY_MS]),
+        prop::bool::weighted(0.2),
         select(vec![0, HOUR_MS, 6 * HOUR_MS, 30 * DAY_MS, 30 * DAY_MS]),
     );
-    (retention, others).prop_map(|((raw_ms, rule_ms, minutes_ms, hourly_ms), (downsamples, span_ms, window_ms))| {
-        Settings {
+    (retention, others).prop_map(
+        |((raw_ms, rule_ms, minutes_ms, hourly_ms), (downsamples, span_ms, lacks_memory, window_ms))| Settings {
             raw_ms,
             rule_ms,
             downsampled_ms: [minutes_ms, hourly_ms],
             downsamples,
+            lacks_memory,
             compacted_span_ms_max: span_ms,
             out_of_order_window_ms: window_ms,
-        }
-    })
+        },
+    )
 }
 
 fn time_ms(max_ms: i64) -> impl Strategy<Value = i64> {

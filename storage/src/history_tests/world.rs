@@ -7,10 +7,10 @@ use pharos_append::SamplePosition;
 use pharos_model::{BlockSpan, Clock, Matcher, TimeRange, TimestampMs};
 
 use super::model::{Model, Source};
-use super::operations::{Crash, FILE_SPAN_MS_MAX, Operation, Samples, Settings};
+use super::operations::{Crash, Operation, Samples, Settings};
 use super::queries::{self, series_labels};
 use super::{DAY_MS, HOUR_MS, PARTITIONS};
-use crate::compact::{Compactor, LeftOut, MergeRule};
+use crate::compact::{Compactor, LeftOut, MergeLimits, MergeRule};
 use crate::deletion::Deletion;
 use crate::downsample::RESOLUTIONS_MS;
 use crate::head::SealRule;
@@ -74,6 +74,8 @@ impl World {
                 for partition in 0..PARTITIONS {
                     self.seal(partition, None).await;
                     self.compact(partition, None).await;
+                    self.seal(partition, None).await;
+                    self.check_expired(partition).await;
                 }
             }
             Operation::Restart { partition } => {
@@ -157,12 +159,13 @@ impl World {
     }
 
     async fn seal(&mut self, partition: usize, crash: Option<Crash>) {
-        let (settings, in_heads_ms) = (self.settings, self.newest_in_heads_ms());
+        let settings = self.settings;
         let retention = Keep {
             // With retention rules, files expire together with compaction.
             time_ms: settings.raw_ms.filter(|_| settings.rule_ms.is_none()),
             after_ms: None,
             downsampled_ms: settings.downsampled_ms,
+            downsamples: settings.downsamples,
             tenant_newest_ms: self.tenant_newest_ms().await,
         };
         let rule = SealRule::default();
@@ -178,10 +181,21 @@ impl World {
             }
         }
         replica.check().await;
-        if let Some((keep_ms, newest_ms)) = retention.time_ms.zip(in_heads_ms) {
-            let (raw, until_ms) = (queries::samples(&replica.node, None).await, newest_ms - keep_ms - FILE_SPAN_MS_MAX);
-            replica.model.check_expired(&raw, until_ms, replica.dropped_until_ms());
+        // With downsampling, files also wait for compaction.
+        if !settings.downsamples {
+            self.check_expired(partition).await;
         }
+    }
+
+    /// Checks that raw samples beyond the global retention are left only in files that reach into it.
+    async fn check_expired(&self, partition: usize) {
+        let keep_ms = self.settings.raw_ms.filter(|_| self.settings.rule_ms.is_none());
+        let Some((keep_ms, newest_ms)) = keep_ms.zip(self.newest_in_heads_ms()) else { return };
+        let replica = &self.replicas[partition];
+        let manifest = replica.node.manifest().await;
+        let retained = manifest.files.iter().filter(|file| newest_ms - file.end_ms < keep_ms);
+        let until_ms = retained.map(|file| file.min_ts).fold(newest_ms - keep_ms, i64::min);
+        replica.model.check_expired(&queries::samples(&replica.node, None).await, until_ms, replica.dropped_until_ms());
     }
 
     async fn compact(&mut self, partition: usize, crash: Option<Crash>) {
@@ -275,8 +289,17 @@ impl Replica {
             Some(_) => Some(self.expire_series(settings, newest).await.ok()?),
             None => None,
         };
+        let newest_ms = newest_ms(&*self.node.catalog.current(&tenant()).await.ok()?, newest);
+        let shortest_ms = settings.raw_ms.into_iter().chain(settings.rule_ms).min();
+        let memory_bytes_target = if settings.lacks_memory { 0 } else { usize::MAX };
         let compactor = Compactor {
-            rule: MergeRule { block_ms: BLOCK_MS, span_ms_max: settings.compacted_span_ms_max, bytes_max: u64::MAX },
+            rule: MergeRule {
+                span_ms_max: settings.compacted_span_ms_max,
+                shortens_first_level: settings.downsamples,
+                overdue_until_ms: shortest_ms.map_or(TimestampMs::MIN, |keep_ms| newest_ms.saturating_sub(keep_ms)),
+                limits: MergeLimits { memory_bytes_target, ..MergeLimits::LARGEST },
+                ..MergeRule::for_blocks(BLOCK_MS)
+            },
             resolutions_ms: if settings.downsamples { RESOLUTIONS_MS.to_vec() } else { Vec::new() },
             retention,
             ..self.node.compactor()
@@ -292,6 +315,7 @@ impl Replica {
             rules: Arc::new(SeriesRetention { selectors: vec![selector], default_ms: settings.raw_ms }),
             newest_ms: newest_ms(&*node.catalog.current(&tenant()).await?, newest),
             downsampled_ms: settings.downsampled_ms,
+            downsamples: settings.downsamples,
         };
         let context = ExpiryContext {
             catalog: node.catalog.clone(),

@@ -6,7 +6,7 @@ use pharos_model::matcher::all_match;
 use pharos_model::{LabelSet, Matcher, TimestampMs};
 use roaring::RoaringBitmap;
 
-use super::own_retention_ms;
+use super::unreplaced::retained_resolutions;
 use crate::datafile::Index;
 use crate::downsample::RESOLUTIONS_MS;
 use crate::inspect::Usage;
@@ -108,6 +108,8 @@ pub struct SeriesCutoff {
     pub newest_ms: TimestampMs,
     /// See [`Keep::downsampled_ms`](super::Keep::downsampled_ms).
     pub downsampled_ms: [Option<i64>; RESOLUTIONS_MS.len()],
+    /// See [`Keep::downsamples`](super::Keep::downsamples).
+    pub downsamples: bool,
 }
 
 impl SeriesCutoff {
@@ -116,16 +118,16 @@ impl SeriesCutoff {
         self.rules.is_out(rule, end_ms, self.newest_ms)
     }
 
-    /// Returns whether a raw file has a downsampled file that is still within the retention of its resolution.
+    /// Returns whether a raw file has or will get a downsampled file that is within the retention of its resolution.
     ///
     /// Expired series must then stay in the raw file. A rewrite replaces the downsampled files too, and they always
     /// have the same series as their raw file.
     pub(crate) fn protects(&self, manifest: &Manifest, file: &FileEntry) -> bool {
-        let is_retained = |copy: &FileEntry| {
-            let age_ms = self.newest_ms.saturating_sub(copy.end_ms);
-            own_retention_ms(&self.downsampled_ms, copy).is_some_and(|keep_ms| age_ms < keep_ms)
+        let has_copy = |resolution_ms: i64| {
+            manifest.downsampled.iter().any(|copy| copy.resolution_ms == resolution_ms && copy.is_copy_of(file))
         };
-        manifest.downsampled.iter().any(|copy| copy.is_copy_of(file) && is_retained(copy))
+        let mut retained = retained_resolutions(file, self.downsampled_ms, self.newest_ms);
+        retained.any(|resolution_ms| self.downsamples || has_copy(resolution_ms))
     }
 
     /// Returns the expired part of a file that ends at `end_ms`, given its per-rule `shares`.
@@ -193,7 +195,7 @@ mod tests {
         let rules = Arc::new(SeriesRetention { selectors: vec![selector("a", Some(10))], default_ms: Some(20) });
         let shares = [3, 4].map(|bytes| Usage { series: 1, samples: bytes, bytes });
         let out = |newest_ms| {
-            SeriesCutoff { rules: rules.clone(), newest_ms, downsampled_ms: Default::default() }
+            SeriesCutoff { rules: rules.clone(), newest_ms, downsampled_ms: Default::default(), downsamples: false }
                 .out_of(&shares, 100)
                 .bytes
         };

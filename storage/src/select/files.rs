@@ -35,6 +35,17 @@ pub(crate) struct SelectedFile {
 }
 
 impl SelectedFile {
+    pub(crate) fn new(manifest: Arc<Manifest>, entry: &FileEntry, file: Arc<DataFile>) -> Result<Self, ReadError> {
+        Ok(Self {
+            file,
+            hidden: tombstones_in(&manifest, entry)?,
+            start_ms: entry.start_ms,
+            resolution_ms: entry.resolution_ms,
+            has_original: original_of(&manifest, entry).is_some(),
+            _manifest: manifest,
+        })
+    }
+
     pub(crate) fn is_copy(&self) -> bool {
         self.resolution_ms > 0
     }
@@ -159,16 +170,7 @@ pub(crate) async fn open_files(
                     cache.set_unreadable(&entry.key, manifest.version, error);
                 }
             })?;
-            let hidden = tombstones_in(&manifest, &entry)?;
-            let has_original = original_of(&manifest, &entry).is_some();
-            Ok(SelectedFile {
-                file,
-                _manifest: manifest,
-                hidden,
-                start_ms: entry.start_ms,
-                resolution_ms,
-                has_original,
-            })
+            SelectedFile::new(manifest, &entry, file)
         }
     });
     stream::iter(opens).buffered(OPENS_AT_ONCE).try_collect().await

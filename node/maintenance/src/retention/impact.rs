@@ -229,8 +229,12 @@ impl Measurement<'_> {
             clock: self.clock.clone(),
             reads_max: usize::MAX,
         };
-        let cutoff =
-            SeriesCutoff { rules: policy.of_tenant(tenant), newest_ms, downsampled_ms: policy.downsampled_ms() };
+        let cutoff = SeriesCutoff {
+            rules: policy.of_tenant(tenant),
+            newest_ms,
+            downsampled_ms: policy.downsampled_ms(),
+            downsamples: policy.needs_downsampling(),
+        };
         Ok(SeriesExpiry::expired(&context, tenant, manifest, &cutoff).await?)
     }
 }

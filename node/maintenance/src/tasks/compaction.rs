@@ -1,5 +1,5 @@
-//! Compacts the data files of the partitions that this node leads. Each manifest has at most one merge at a time.
-//! Sealing runs concurrently and does not wait for them.
+//! Compacts and downsamples the data files of the partitions that this node leads. Each manifest has at most one merge
+//! at a time. Sealing runs concurrently and does not wait for them.
 
 use std::sync::Arc;
 
@@ -7,9 +7,10 @@ use futures::{StreamExt, stream};
 use pharos_model::{Feature, TenantId, TimestampMs};
 use pharos_storage::compact::{Compactor, LeftOut, MergeRule};
 use pharos_storage::downsample::RESOLUTIONS_MS;
-use pharos_storage::manifest::{CommitError, WriterTerm};
+use pharos_storage::manifest::{CommitError, Manifest, WriterTerm};
 use pharos_storage::retention::{ExpiryContext, Newest, READS_MAX, RetentionRule, SeriesCutoff, newest_ms};
 use pharos_storage::select::PartitionReader;
+use pharos_storage::stalls::Work;
 use tracing::warn;
 
 use super::{Maintenance, NewestSamples, SMALL_SERIES_MAX, look_pause};
@@ -23,7 +24,7 @@ const RETENTION_PARTS: i64 = 10;
 /// inputs any more, and so does the data of the previous merge.
 const SPACE_PARTS: u64 = 4;
 
-/// Each concurrent merge needs this many of the node's cores and this much of its memory, of which it uses the reserve.
+/// Each concurrent merge needs this many of the node's cores and this much of its memory.
 const CORES_PER_MERGE: usize = 4;
 const MEMORY_BYTES_PER_MERGE: u64 = 8 << 30;
 const MERGES_AT_ONCE_MAX: usize = 8;
@@ -43,6 +44,8 @@ struct Candidate {
     tenant: TenantId,
     /// See [`merge_rule`].
     shares: u64,
+    /// See [`MergeRule::overdue_until_ms`].
+    overdue_until_ms: TimestampMs,
 }
 
 fn closed_until_ms(reader: &PartitionReader, tenant: &TenantId) -> TimestampMs {
@@ -71,12 +74,11 @@ pub(super) async fn compact_loop(maintenance: Arc<Maintenance>) {
 /// oldest file of all of them at once. `available_bytes` is the free disk space.
 fn merge_rule(block_ms: i64, retention: &RetentionRule, shares: u64, available_bytes: Option<u64>) -> MergeRule {
     let parts = RETENTION_PARTS.unsigned_abs() * shares.max(1);
-    let of_retention = retention.bytes.map_or(u64::MAX, |bytes| bytes / parts);
     MergeRule {
-        block_ms,
         span_ms_max: retention.time_ms.map_or(i64::MAX, |time_ms| time_ms / RETENTION_PARTS),
-        bytes_max: available_bytes
-            .map_or(of_retention, |available_bytes| of_retention.min(available_bytes / SPACE_PARTS)),
+        bytes_max: retention.bytes.map_or(u64::MAX, |bytes| bytes / parts),
+        space_bytes_max: available_bytes.map_or(u64::MAX, |bytes| bytes / SPACE_PARTS),
+        ..MergeRule::for_blocks(block_ms)
     }
 }
 
@@ -85,6 +87,10 @@ impl Maintenance {
     /// because the backlog may span years of data.
     pub(super) async fn compact(&self) {
         self.expiry.retain(|partition| self.local.owner(partition).is_some());
+        let enforced = self.retention.enforced();
+        self.metrics
+            .stalls
+            .forget_where(|work, _, tenant| work == Work::Expiry && enforced.of_series(tenant).is_none());
         while self.local.cluster.supports(Feature::Compaction) {
             let began = self.clock.monotonic();
             if self.compact_in_turn().await == 0 {
@@ -98,15 +104,18 @@ impl Maintenance {
     async fn compact_in_turn(&self) -> usize {
         let (mut large, mut small) = (Vec::new(), Vec::new());
         let (retention, available_bytes) = (self.retention.wanted().rule(), self.retention.available_bytes());
+        let newest = NewestSamples::default();
         for (reader, _) in self.local.led_partitions() {
             // If the tenants cannot be listed or a manifest cannot be read, sealing logs the error.
             let versions = reader.catalog().versions().await.unwrap_or_default();
             let tenants = versions.len().max(reader.partition().tenant_count());
             let shares = tenants as u64 * u64::from(self.local.cluster.partitions());
-            let compactor = self.compactor(&reader, &retention, shares, available_bytes);
+            let mut compactor = self.compactor(&reader, &retention, shares, available_bytes);
             for (tenant, version) in versions {
                 tokio::task::coop::consume_budget().await;
                 let Ok(manifest) = reader.catalog().listed(&tenant, version).await else { continue };
+                let overdue_until_ms = self.overdue_until_ms(&reader, &tenant, &manifest, &newest).await;
+                compactor.rule.overdue_until_ms = overdue_until_ms;
                 // Retention by series is always evaluated, because the manifest does not show what has expired.
                 if self.retention.enforced().of_series(&tenant).is_some()
                     || compactor.has_work(&tenant, &manifest, closed_until_ms(&reader, &tenant))
@@ -115,12 +124,39 @@ impl Maintenance {
                         .all_files()
                         .all(|file| file.rows <= SMALL_SERIES_MAX as u64 && file.bytes <= SMALL_FILE_BYTES_MAX);
                     let candidates = if is_small { &mut small } else { &mut large };
-                    candidates.push(Candidate { reader: reader.clone(), tenant, shares });
+                    candidates.push(Candidate { reader: reader.clone(), tenant, shares, overdue_until_ms });
                 }
             }
         }
         self.compact_all(large, self.merges_at_once).await
             + self.compact_all(small, self.merges_at_once * SMALL_MERGES_PER_MERGE).await
+    }
+
+    /// Returns the time up to which raw files must be downsampled now, because they would otherwise have expired, or
+    /// because their head is idle and may never close their window.
+    async fn overdue_until_ms(
+        &self,
+        reader: &PartitionReader,
+        tenant: &TenantId,
+        manifest: &Manifest,
+        newest: &NewestSamples,
+    ) -> TimestampMs {
+        let policy = self.retention.enforced();
+        let Some(keep_ms) = policy.of_tenant(tenant).shortest_ms().filter(|_| policy.needs_downsampling()) else {
+            return TimestampMs::MIN;
+        };
+        let extent = reader.partition().extent(tenant);
+        let Some(sample_ms) = extent.and_then(|extent| extent.max_ts.filter(|ts| *ts >= extent.dropped_until_ms))
+        else {
+            return TimestampMs::MAX;
+        };
+        let settled_ms = self.clock.settled_ms();
+        // The lookup reads the metadata, so it is made only if a current sample would expire a file.
+        if manifest.files.iter().all(|file| settled_ms.saturating_sub(file.end_ms) < keep_ms) {
+            return TimestampMs::MIN;
+        }
+        let of_tenant_ms = newest.of(tenant, &self.local, &*self.clock).await;
+        newest_ms(manifest, Newest { sample_ms, settled_ms }.or_later(of_tenant_ms)).saturating_sub(keep_ms)
     }
 
     async fn compact_all(&self, candidates: Vec<Candidate>, at_once: usize) -> usize {
@@ -130,8 +166,9 @@ impl Maintenance {
         merged.into_iter().map(usize::from).sum()
     }
 
+    /// Returns whether another job of the candidate may follow at once.
     async fn compact_one(&self, candidate: Candidate, newest: &NewestSamples) -> bool {
-        let Candidate { reader, tenant, shares } = &candidate;
+        let Candidate { reader, tenant, shares, overdue_until_ms } = &candidate;
         // Check leadership again, because the previous merge may have outlasted it.
         let Some(owner) = self.local.owner(reader.catalog().partition()) else { return false };
         let (enforced, mut left_out) = (self.retention.enforced(), None);
@@ -145,8 +182,12 @@ impl Maintenance {
         let retention = RetentionRule { time_ms: wanted.of_tenant(tenant).default_ms, ..wanted.rule() };
         let mut compactor = self.compactor(reader, &retention, *shares, self.retention.available_bytes());
         compactor.retention = left_out;
-        // A failure has already been logged and is retried later.
-        matches!(compactor.run(tenant, owner, closed_until_ms(reader, tenant)).await, Ok(Some(_)))
+        compactor.rule.overdue_until_ms = *overdue_until_ms;
+        match compactor.run(tenant, owner, closed_until_ms(reader, tenant)).await {
+            Ok(compacted) => compacted.is_some(),
+            // The failure has been logged and is retried later. The other files need not wait for a damaged one.
+            Err(error) => error.file().is_some(),
+        }
     }
 
     fn compactor(
@@ -158,14 +199,19 @@ impl Maintenance {
     ) -> Compactor {
         let block_ms = self.seal_interval.as_millis() as i64;
         let available_bytes = available_bytes.map(|bytes| bytes / self.merges_at_once as u64);
-        let makes_copies =
-            self.downsampling.makes_copies(retention.bytes.is_some()) || self.retention.expected().needs_downsampling();
+        let needs_downsampling = self.retention.expected().needs_downsampling();
+        let makes_copies = self.downsampling.makes_copies(retention.bytes.is_some()) || needs_downsampling;
         Compactor {
             catalog: reader.catalog().clone(),
             cache: self.local.cache.clone(),
             metrics: self.metrics.clone(),
             clock: self.clock.clone(),
-            rule: merge_rule(block_ms, retention, shares, available_bytes),
+            rule: MergeRule {
+                shortens_first_level: needs_downsampling,
+                limits: self.merge_limits,
+                ..merge_rule(block_ms, retention, shares, available_bytes)
+            },
+            memory: self.merge_memory.clone(),
             retention: None,
             resolutions_ms: match makes_copies && self.local.cluster.supports(Feature::Downsampling) {
                 true => RESOLUTIONS_MS.to_vec(),
@@ -196,13 +242,20 @@ impl Maintenance {
             Newest { sample_ms: newest_sample_ms.unwrap_or(TimestampMs::MIN), settled_ms: self.clock.settled_ms() };
         let expired = async {
             let newest_ms = newest_ms(&*catalog.current(tenant).await?, newest);
-            let cutoff = SeriesCutoff { rules, newest_ms, downsampled_ms: policy.downsampled_ms() };
+            let cutoff = SeriesCutoff {
+                rules,
+                newest_ms,
+                downsampled_ms: policy.downsampled_ms(),
+                downsamples: policy.needs_downsampling(),
+            };
             Ok::<_, CommitError>((self.expiry.run(&context, tenant, owner, &cutoff).await?, cutoff))
         };
         match expired.await {
             Ok((rewrite, cutoff)) => Some(LeftOut { cutoff, rewrite }),
             Err(error) => {
-                let (error, partition) = (&error as &dyn std::error::Error, catalog.partition());
+                let partition = catalog.partition();
+                self.metrics.stalls.record_attempt(Work::Expiry, partition, tenant, Some(&error));
+                let error = &error as &dyn std::error::Error;
                 warn!(error, %tenant, %partition, "cannot delete expired data, retrying");
                 None
             }
@@ -222,13 +275,13 @@ mod tests {
     fn a_file_covers_at_most_a_tenth_of_the_retention() {
         let day_ms = 24 * HOUR_MS;
         let rule = |time_ms, bytes| merge_rule(1, &RetentionRule { time_ms, bytes }, 24, None);
-        assert_eq!(rule(None, None), MergeRule { block_ms: 1, span_ms_max: i64::MAX, bytes_max: u64::MAX });
+        assert_eq!(rule(None, None), MergeRule::for_blocks(1));
         assert_eq!(rule(Some(15 * day_ms), None).span_ms_max, 36 * HOUR_MS);
         assert_eq!(rule(None, Some(240 << 30)).bytes_max, 1 << 30);
         let available_bytes = |available_bytes| {
             merge_rule(1, &RetentionRule { time_ms: None, bytes: Some(240 << 30) }, 24, Some(available_bytes))
         };
-        assert_eq!((available_bytes(400).bytes_max, available_bytes(1 << 40).bytes_max), (100, 1 << 30));
+        assert_eq!((available_bytes(400).space_bytes_max, available_bytes(1 << 40).bytes_max), (100, 1 << 30));
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

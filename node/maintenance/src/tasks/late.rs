@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use pharos_storage::seal::{LateFlusher, OnDamage};
 use pharos_storage::select::PartitionReader;
+use pharos_storage::stalls::Work;
 use tracing::warn;
 
 use super::{Damage, Maintenance, RaftHeadLog};
@@ -62,12 +63,17 @@ impl Maintenance {
             let flusher = self.flusher(&reader, damage.verdict(&head, now));
             let flushed = flusher.run(&tenant, generation, owner, self.clock.now_ms()).await;
             damage.note(head, &flushed, now);
+            self.metrics.stalls.record_attempt(Work::LateFlush, partition, &tenant, flushed.as_ref().err());
             has_succeeded |= flushed.is_ok();
             if let Err(error) = flushed {
                 has_failed = true;
                 let error = &error as &dyn std::error::Error;
                 warn!(error, %tenant, %partition, "cannot write late samples to data files, retrying: they stay in memory and in the WAL");
             }
+        }
+        if !has_failed {
+            // A flush that seemed to fail may have dropped its head, which then has no further attempt.
+            self.metrics.stalls.forget_where(|work, _, _| work == Work::LateFlush);
         }
         if has_failed && !has_succeeded { RETRY_INTERVAL } else { CHECK_INTERVAL }
     }

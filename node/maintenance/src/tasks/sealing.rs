@@ -14,6 +14,7 @@ use pharos_storage::manifest::{Catalog, PointerError, WriterTerm};
 use pharos_storage::retention::Keep;
 use pharos_storage::seal::{SealReport, SealWork, Sealer};
 use pharos_storage::select::PartitionReader;
+use pharos_storage::stalls::Work;
 use tracing::warn;
 
 use super::{Maintenance, NewestSamples, RaftHeadLog, SMALL_SERIES_MAX, look_pause};
@@ -160,6 +161,7 @@ impl PartitionPass<'_> {
         let work = sealer.work(tenant, &manifest, listed.extent, self.owner, clock.now_ms());
         if work != SealWork::Due {
             metrics.reloads.inc();
+            metrics.stalls.set(Work::Sealing, catalog.partition(), tenant, None);
             metrics.observe(tenant, catalog.partition(), manifest.totals());
             damage.note((catalog.partition(), tenant.clone()), &Ok(SealReport::default()), clock.monotonic());
         }
@@ -180,6 +182,7 @@ impl PartitionPass<'_> {
         self.find_newest_sample(&tenant, &mut sealer.retention).await;
         let sealed = sealer.run(&tenant, self.owner, clock.now_ms()).await;
         damage.note((partition, tenant.clone()), &sealed, now);
+        self.maintenance.metrics.stalls.record_attempt(Work::Sealing, partition, &tenant, sealed.as_ref().err());
         if let Err(error) = sealed {
             let error = &error as &dyn std::error::Error;
             warn!(error, %tenant, %partition, "cannot write data files, retrying: samples stay in memory and in the WAL");
@@ -234,6 +237,7 @@ impl PartitionPass<'_> {
                 time_ms,
                 after_ms: self.after_ms,
                 downsampled_ms: retention.downsampled_ms(),
+                downsamples: retention.needs_downsampling(),
                 tenant_newest_ms: None,
             },
             damage: damage.verdict(&head, now),

@@ -129,6 +129,8 @@ impl Cluster {
             downsampling: Downsampling { is_on: true, ..Downsampling::default() },
             peers: None,
             merges_at_once: 1,
+            merge_limits: MergeLimits::LARGEST,
+            merge_memory: CopyBudget::default(),
             idle: Mutex::default(),
             damage: Damage::default(),
             expiry: SeriesExpiry::default(),

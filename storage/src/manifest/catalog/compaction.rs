@@ -4,30 +4,44 @@
 //! that this process commits settles the question. A key contains the manifest version of the inputs, so no later
 //! attempt writes an object that is being deleted.
 
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
+use parking_lot::Mutex;
 use pharos_model::{TenantId, TimestampMs};
 
 use super::{Catalog, CommitError};
 use crate::manifest::{Edit, Manifest, WriterTerm, index_key};
 use crate::retries::Retries;
 
+/// Why the jobs that read a file have failed.
+#[derive(Clone, Debug)]
+pub(crate) struct CompactionFailure {
+    pub reason: String,
+    /// Whether the file itself is the cause, so that jobs without it can succeed.
+    pub is_of_file: bool,
+    pub count: u32,
+}
+
 #[derive(Debug)]
 pub(super) struct CompactionState {
-    /// The backoff of failed compactions, keyed by their first input file.
+    /// The backoff of failed compactions, keyed by the input that has caused the failure, or else by the first.
     failing: Retries<String>,
+    /// The causes, with the same keys.
+    failures: Mutex<HashMap<TenantId, BTreeMap<String, CompactionFailure>>>,
     /// The time at which the last import part arrived.
     imported_at_ms: AtomicI64,
 }
 
 impl CompactionState {
     pub(super) fn new(failing: Retries<String>) -> Self {
-        Self { failing, imported_at_ms: AtomicI64::new(TimestampMs::MIN) }
+        Self { failing, failures: Mutex::default(), imported_at_ms: AtomicI64::new(TimestampMs::MIN) }
     }
 
     pub(super) fn resign(&self) {
         self.failing.clear();
+        self.failures.lock().clear();
     }
 }
 
@@ -48,9 +62,9 @@ impl Catalog {
         self.current(tenant).await
     }
 
-    /// Returns whether the compaction whose first input is `first_key` may run, or is still backing off.
-    pub(crate) fn may_compact(&self, first_key: &str, now_ms: TimestampMs) -> bool {
-        self.compaction.failing.is_due(&first_key.to_owned(), now_ms)
+    /// Returns whether a job may read this file, or is still backing off.
+    pub(crate) fn may_compact(&self, key: &str, now_ms: TimestampMs) -> bool {
+        self.compaction.failing.is_due(&key.to_owned(), now_ms)
     }
 
     pub(crate) fn record_importing(&self, now_ms: TimestampMs) {
@@ -61,8 +75,33 @@ impl Catalog {
         now_ms.abs_diff(self.compaction.imported_at_ms.load(Ordering::Relaxed))
     }
 
-    pub(crate) fn record_compacted(&self, first_key: &str) {
-        self.compaction.failing.record_success(&first_key.to_owned());
+    /// Returns the failures by file, and forgets those of files that have left the manifest.
+    pub(crate) fn compaction_failures(
+        &self,
+        tenant: &TenantId,
+        manifest: &Manifest,
+    ) -> BTreeMap<String, CompactionFailure> {
+        let mut all = self.compaction.failures.lock();
+        let Some(failures) = all.get_mut(tenant) else { return BTreeMap::new() };
+        for (key, _) in failures.extract_if(.., |key, _| manifest.all_files().all(|file| file.key != *key)) {
+            self.compaction.failing.record_success(&key);
+        }
+        failures.clone()
+    }
+
+    /// Makes the jobs that read a file back off. Returns whether this is the first failure, which the caller logs.
+    pub(crate) fn record_compaction_failure(
+        &self,
+        tenant: &TenantId,
+        key: &str,
+        mut failure: CompactionFailure,
+        now_ms: TimestampMs,
+    ) -> bool {
+        let mut all = self.compaction.failures.lock();
+        let failures = all.entry(tenant.clone()).or_default();
+        failure.count += failures.get(key).map_or(0, |earlier| earlier.count);
+        failures.insert(key.to_owned(), failure);
+        self.compaction.failing.record_failure(key.to_owned(), now_ms)
     }
 
     /// Schedules the deletion of compacted files that no manifest has ever listed.
@@ -75,20 +114,11 @@ impl Catalog {
         self.garbage.add_uncertain(tenant, keys.into_iter().flat_map(|key| [index_key(&key), key]));
     }
 
-    /// Records compacted files whose commit may have failed. Returns whether this is the first failure, which the
-    /// caller logs.
-    pub(crate) async fn record_not_compacted(
-        &self,
-        tenant: &TenantId,
-        first_key: &str,
-        keys: Vec<String>,
-        owner: WriterTerm,
-        now_ms: TimestampMs,
-    ) -> bool {
+    /// Records compacted files whose commit may have failed.
+    pub(crate) async fn record_not_compacted(&self, tenant: &TenantId, keys: Vec<String>, owner: WriterTerm) {
         for key in &keys {
             self.delete_if_deposed(tenant, key, owner).await;
         }
         self.record_uncertain(tenant, keys);
-        self.compaction.failing.record_failure(first_key.to_owned(), now_ms)
     }
 }

@@ -31,7 +31,7 @@ async fn filled() -> (TestNode, Dump) {
 fn cutoff(default_ms: Option<i64>) -> SeriesCutoff {
     let debug = SelectorRetention { matchers: vec![Matcher::equal("__name__", "debug")], keep_ms: Some(BLOCK_MS) };
     let rules = Arc::new(SeriesRetention { selectors: vec![debug], default_ms });
-    SeriesCutoff { rules, newest_ms: 4 * BLOCK_MS, downsampled_ms: Default::default() }
+    SeriesCutoff { rules, newest_ms: 4 * BLOCK_MS, downsampled_ms: Default::default(), downsamples: false }
 }
 
 fn context(node: &TestNode) -> ExpiryContext {
@@ -107,7 +107,7 @@ async fn downsampled() -> TestNode {
 fn with_hourly(bills_ms: Option<i64>, age_ms: i64) -> SeriesCutoff {
     let bills = SelectorRetention { matchers: vec![Matcher::equal("__name__", "bills")], keep_ms: bills_ms };
     let rules = Arc::new(SeriesRetention { selectors: vec![bills], default_ms: Some(BLOCK_MS) });
-    SeriesCutoff { rules, newest_ms: 3 * BLOCK_MS + age_ms, downsampled_ms: [None, Some(HOURLY_MS)] }
+    SeriesCutoff { rules, newest_ms: 3 * BLOCK_MS + age_ms, downsampled_ms: [None, Some(HOURLY_MS)], downsamples: true }
 }
 
 /// Applies retention as a node does, and then runs all compactions.
@@ -171,4 +171,37 @@ async fn a_fully_expired_file_is_deleted_and_its_hourly_data_stays() {
     maintain(&node, with_hourly(Some(5 * BLOCK_MS), 5 * BLOCK_MS), TimestampMs::MIN).await;
     assert_eq!(node.manifest().await.files, []);
     assert_eq!(hourly_count(&node, "more").await, SEALED_SAMPLES);
+}
+
+#[tokio::test]
+async fn series_that_expire_before_their_first_compaction_get_their_hourly_data() {
+    for bills_ms in [None, Some(BLOCK_MS)] {
+        let (mut node, _) = filled().await;
+        node.resolutions_ms = RESOLUTIONS_MS.to_vec();
+        for _ in 0..2 {
+            maintain(&node, with_hourly(bills_ms, 10 * BLOCK_MS), 12 * BLOCK_MS).await;
+        }
+        assert_eq!(node.manifest().await.files.is_empty(), bills_ms.is_some());
+        assert_eq!(hourly_count(&node, "more").await, SEALED_SAMPLES);
+    }
+}
+
+#[tokio::test]
+async fn an_unreadable_file_is_reported_and_holds_up_no_other() {
+    let (node, _) = filled().await;
+    let lost = node.manifest().await.files[0].clone();
+    for key in [&lost.key, &lost.index_key()] {
+        node.bucket.delete(key).await.unwrap();
+    }
+    let expiry = SeriesExpiry::default();
+    look(&node, &expiry, &cutoff(None)).await;
+    for _ in 0..2 {
+        assert_eq!(look(&node, &expiry, &cutoff(None)).await.len(), 2);
+    }
+    assert!(node.metrics.stalls.problems()[0].contains(&lost.key));
+    for _ in 0..2 {
+        look(&node, &expiry, &cutoff(Some(BLOCK_MS))).await;
+    }
+    assert_eq!(node.manifest().await.files, []);
+    assert!(node.metrics.stalls.problems().is_empty());
 }

@@ -1,0 +1,112 @@
+"""History that outlives its raw samples. The release deleted every raw file that no merge had happened to downsample."""
+
+import pytest
+from samples import (
+    ADMIN,
+    HOUR,
+    MINUTE,
+    ONE_PARTITION,
+    QUICK_SEALS,
+    SEAL_DELAY,
+    START,
+    metric,
+    minutes,
+    output,
+    push_document,
+    sealed_store,
+    series,
+    total,
+    url,
+    write,
+)
+from servers import eventually
+
+HOURLY_FOR_A_YEAR = "--storage.retention.resolution-1h=1y"
+FLAGS = [ONE_PARTITION, QUICK_SEALS, ADMIN, "--storage.downsampling", HOURLY_FOR_A_YEAR]
+# A tenth of this is less than the twelve blocks of the first level, as with a week and blocks of two hours.
+SHORT_RETENTION = "--storage.tsdb.retention.time=100m"
+MUCH_LATER = START + 20 * 24 * HOUR
+
+
+def count(server, name="m"):
+    return total(server, f"count_over_time({name}[1h])", START + HOUR)
+
+
+def problems(server):
+    return " ".join(server.data("/api/v1/status/cluster")["problems"])
+
+
+def await_expiry(server, name="m"):
+    def raw_samples():
+        return server.data("/api/v1/query", query=f"{name}[1h]", time=(START + HOUR) / 1000, resolution="raw")["result"]
+
+    eventually("the raw samples have expired", lambda: not raw_samples(), 60)
+
+
+def expire(server):
+    write(server, series("newest", [MUCH_LATER]))
+    await_expiry(server)
+
+
+@pytest.mark.parametrize(
+    ("samples", "flags"),
+    [(1, FLAGS), (11, [*FLAGS, SHORT_RETENTION]), (11, [ONE_PARTITION, QUICK_SEALS, HOURLY_FOR_A_YEAR])],
+    ids=["a lone file", "a short raw retention", "only the retention flag"],
+)
+def test_hourly_data_outlives_the_raw_files(group, pharos, samples, flags):
+    server = group.pharos(pharos, *flags).ready()
+    write(server, series("m", minutes(1, 1 + samples)), series("newest", [START + 12 * MINUTE + SEAL_DELAY]))
+    eventually("the samples are sealed", lambda: metric(server, "pharos_storage_samples_sealed_total") == samples, 30)
+    expire(server)
+    assert count(server) == samples
+
+
+def test_hourly_data_outlives_the_retention_of_a_tenant(group, pharos):
+    server = group.pharos(pharos, *FLAGS).ready()
+    push_document(server, "retention.yml", "retention: [{tenant: anonymous, keep: 100m}]")
+    write(server, series("m", minutes(1, 4)))
+    expire(server)
+    assert count(server) == 3
+
+
+def test_the_last_files_of_an_idle_partition_are_downsampled(group, pharos):
+    server = group.pharos(pharos, *FLAGS[1:], "--cluster.partitions=4").ready()
+    write(server, *(series("m", minutes(1, 3), instance=str(instance)) for instance in range(8)))
+    expire(server)
+    assert count(server) == 16
+
+
+def test_an_imported_file_is_kept_as_hourly_data(group, pharos, tmp_path):
+    output(pharos, "store", "export", sealed_store(group, pharos, "m", minutes(1, 4)), tmp_path / "blocks")
+    server = group.pharos(pharos, *FLAGS).ready()
+    output(pharos, "import", tmp_path / "blocks", f"--url={url(server)}")
+    expire(server)
+    assert count(server) == 3
+
+
+def test_late_samples_are_kept_after_the_raw_files_of_their_time_are_gone(group, pharos):
+    server = group.pharos(pharos, *FLAGS, config="storage: {tsdb: {out_of_order_time_window: 30d}}").ready()
+    write(server, series("m", minutes(1, 4)))
+    expire(server)
+    write(server, series("m", minutes(5, 7)), series("other", minutes(1, 4)))
+    await_expiry(server, '{__name__=~"m|other"}')
+    assert [count(server), count(server, "other")] == [5, 3]
+
+
+def test_a_damaged_file_is_a_problem_and_holds_up_no_other(group, pharos):
+    """The release downsampled none of the files around it, and said that all was well."""
+    server = group.pharos(pharos, *FLAGS).ready()
+    write(server, series("m", minutes(1, 6)), series("newest", [START + 6 * MINUTE + SEAL_DELAY]))
+    eventually("the samples are sealed", lambda: metric(server, "pharos_storage_samples_sealed_total") == 5, 30)
+    damaged = sorted((server.folder / "data").rglob("*.parquet"))[2]
+    damaged.write_bytes(bytes(damaged.stat().st_size))
+
+    write(server, series("newest", [MUCH_LATER]))
+    eventually("the status names the file", lambda: damaged.name in problems(server), 20)
+    eventually("the other raw files have expired", lambda: metric(server, "pharos_storage_files") == 1, 30)
+    assert "cannot downsample" in problems(server)
+    assert metric(server, 'pharos_storage_stalled_jobs{work="downsampling"}') == 1
+
+    output(pharos, "store", "repair", f"--url={url(server)}", "--deep", "--yes")
+    eventually("all is well", lambda: not problems(server), 30)
+    assert count(server) == 4

@@ -7,12 +7,13 @@ use std::time::Duration;
 use pharos_cluster::status::PartitionState;
 use pharos_fs::sim::Sim;
 use pharos_node::flags::{self, ServerFlags};
+use pharos_storage::compact::MergeLimits;
 use pharos_watch::Latest;
 use tokio::time::{sleep, timeout};
 
 use crate::host::{SimHost, World};
 use crate::network::Link;
-use crate::plan::{Crash, Plan, Settings, Step};
+use crate::plan::{Crash, LongTerm, Plan, Settings, SmallMerges, Step};
 use crate::process::{Process, Server};
 
 pub(crate) const STORAGE_PATH: &str = "/data";
@@ -36,6 +37,8 @@ pub(crate) struct Cluster {
     /// The value of `--object-store.restore-from` for the processes that start until all are ready.
     pub restore_from: Option<String>,
     pub records_usage: bool,
+    pub long_term: Option<LongTerm>,
+    small_merges: Option<SmallMerges>,
     partitions: u16,
     window: Duration,
 }
@@ -54,6 +57,8 @@ impl Cluster {
             machines: (0..plan.machines).map(machine).collect(),
             restore_from: None,
             records_usage: plan.steps.iter().any(|step| matches!(step, Step::ReadMetric { .. })),
+            long_term: plan.long_term,
+            small_merges: plan.small_merges,
             partitions: plan.partitions,
             window: if plan.has_window { WINDOW } else { Duration::ZERO },
         }
@@ -161,13 +166,18 @@ impl Cluster {
 
     fn command_line(&self, settings: Settings) -> String {
         let Settings { block_minutes, ship_seconds, checkpoint_seconds, retention_hours } = settings;
-        format!(
+        let mut line = format!(
             "server --memory.limit=1GB --storage.path={STORAGE_PATH} --storage.cache.size=1MB \
              --storage.seal-interval={block_minutes}m --storage.checkpoint-interval={checkpoint_seconds}s \
              --storage.tsdb.retention.time={retention_hours}h --cluster.partitions={} \
              --object-store={STORE_URL} --object-store.ship-interval={ship_seconds}s",
             self.partitions
-        )
+        );
+        if let Some(LongTerm { five_minute_hours, hourly_hours }) = self.long_term {
+            line += &format!(" --storage.retention.resolution-5m={five_minute_hours}h");
+            line += &format!(" --storage.retention.resolution-1h={hourly_hours}h");
+        }
+        line
     }
 
     fn flags(&self, machine: usize) -> ServerFlags {
@@ -182,7 +192,13 @@ impl Cluster {
         }
         line.extend(self.records_usage.then_some(" --query.record-usage --query.usage-interval=20s"));
         line.extend(self.restore_from.iter().map(|id| format!(" --object-store.restore-from={id}")));
-        parse_flags(&line)
+        let mut flags = parse_flags(&line);
+        flags.node.merge_limits = self.small_merges.map(|SmallMerges { inputs_max, memory_bytes }| MergeLimits {
+            inputs_max,
+            memory_bytes_target: memory_bytes,
+            ..MergeLimits::LARGEST
+        });
+        flags
     }
 }
 

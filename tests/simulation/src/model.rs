@@ -1,9 +1,12 @@
 //! What queries must and may return: the acknowledged samples, less what `docs/promises.md` allows to be lost.
 
+mod hourly;
+
 use std::collections::BTreeMap;
 
 use pharos_model::TimestampMs;
 
+pub(crate) use self::hourly::{HOUR_MS, Totals, hour_end_ms};
 use crate::plan::Sender;
 
 /// Maximum number of differences that a failed comparison lists.
@@ -17,7 +20,7 @@ pub(crate) struct Key {
     pub ts: TimestampMs,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 struct Expected {
     /// A sample that is written again after its deletion gets a new value, so that the old one cannot pass for it.
     value: u64,
@@ -25,6 +28,16 @@ struct Expected {
     is_shipped: bool,
     /// Whether a write without a response may still store the sample, even after a deletion.
     is_in_flight: bool,
+    /// Whether the raw sample may have expired, so that only downsampled data has to represent it.
+    is_past_raw: bool,
+    /// A deletion removes whole windows from downsampled data, and so may have taken this sample with it.
+    shares_hour_with_deletion: bool,
+}
+
+impl Expected {
+    fn is_required_raw(&self) -> bool {
+        self.is_required && !self.is_past_raw
+    }
 }
 
 /// The samples that may exist. No query may return any other.
@@ -34,12 +47,15 @@ pub(crate) struct Model(BTreeMap<Key, Expected>);
 impl Model {
     /// Records that a sample is about to be sent, and returns its value. That is `new_value` unless it may exist.
     pub(crate) fn send(&mut self, key: Key, new_value: u64) -> u64 {
-        let unknown = Expected { value: new_value, is_required: false, is_shipped: false, is_in_flight: false };
+        let unknown = Expected { value: new_value, ..Expected::default() };
         self.0.entry(key).or_insert(unknown).value
     }
 
     pub(crate) fn acknowledge(&mut self, key: Key) {
-        self.0.entry(key).and_modify(|expected| expected.is_required = true);
+        self.0.entry(key).and_modify(|expected| {
+            expected.is_past_raw &= expected.is_required;
+            expected.is_required = true;
+        });
     }
 
     pub(crate) fn leave_in_flight(&mut self, key: Key) {
@@ -58,11 +74,12 @@ impl Model {
     }
 
     pub(crate) fn requires_any_before(&self, end_ms: TimestampMs) -> bool {
-        self.0.iter().any(|(key, expected)| key.ts < end_ms && expected.is_required)
+        self.0.iter().any(|(key, expected)| key.ts < end_ms && expected.is_required_raw())
     }
 
     pub(crate) fn newest_required_ms(&self, tenant: usize) -> Option<TimestampMs> {
-        let required = self.0.iter().filter(|(key, expected)| key.sender.tenant == tenant && expected.is_required);
+        let required =
+            self.0.iter().filter(|(key, expected)| key.sender.tenant == tenant && expected.is_required_raw());
         required.map(|(key, _)| key.ts).max()
     }
 
@@ -89,7 +106,8 @@ impl Model {
                 Some(_) => {}
             }
         }
-        let required = || self.0.iter().filter(|(key, expected)| key.sender.tenant == tenant && expected.is_required);
+        let required =
+            || self.0.iter().filter(|(key, expected)| key.sender.tenant == tenant && expected.is_required_raw());
         wrong
             .extend(required().filter(|(key, _)| !unique.contains_key(key)).map(|(key, _)| format!("{key:?} is lost")));
         match wrong.len() {

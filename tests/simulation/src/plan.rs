@@ -21,8 +21,27 @@ pub(crate) struct Plan {
     /// Whether writes have many more samples in their time range, so that chunks fill up and move to chunk files.
     #[serde(default)]
     pub is_dense: bool,
+    /// The retention of downsampled data. Without it, that data expires with the raw samples.
+    #[serde(default)]
+    pub long_term: Option<LongTerm>,
+    /// Limits of compaction that the few files and series of a history reach.
+    #[serde(default)]
+    pub small_merges: Option<SmallMerges>,
     pub settings: Settings,
     pub steps: Vec<Step>,
+}
+
+/// The retention of 5-minute and of hourly files in hours, or 0 for that of raw samples.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct LongTerm {
+    pub five_minute_hours: u16,
+    pub hourly_hours: u16,
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct SmallMerges {
+    pub inputs_max: usize,
+    pub memory_bytes: usize,
 }
 
 /// The flags that a restart may change.
@@ -265,7 +284,18 @@ impl Plan {
         }
         let Planner { mut random, mut steps, .. } = planner;
         let (partitions, has_window) = (random.u16(1..=3), random.u8(..8) > 0);
-        let settings = Settings::random(&mut random);
+        let mut settings = Settings::random(&mut random);
+        // These choices have a generator of their own, so that they change nothing else that a seed does.
+        let mut of_storage = Rng::with_seed(!seed);
+        let small_merges = of_storage.bool().then(|| SmallMerges::random(&mut of_storage));
+        let long_term = (of_storage.u8(..3) == 0).then(|| LongTerm::random(&mut of_storage));
+        if long_term.is_some() && of_storage.u8(..4) > 0 {
+            settings.retention_hours = 2;
+            // Two jumps make the earlier raw samples expire, and a late sample may follow them.
+            let sender = Sender { tenant: TENANTS.len() - 1, job: 0 };
+            let jump = Step::Write { sender, pace: Pace::Jump, samples: 1 };
+            steps.extend([jump, jump, Step::Wait { seconds: 10 }, Step::Rewrite { back: 2, offset_ms: 3 }]);
+        }
         // These steps come last, so that they change nothing that a seed does before. The second undoes the first drop.
         if random.u8(..4) == 0 {
             let sender = Sender { tenant: TENANTS.len() - 1, job: random.u8(..JOBS) };
@@ -285,7 +315,36 @@ impl Plan {
                 steps.insert(random.usize(first..=steps.len()), Step::ReadMetric { machine, then });
             }
         }
-        Self { seed, machines, partitions, has_window, is_dense: seed.is_multiple_of(4), settings, steps }
+        Self {
+            seed,
+            machines,
+            partitions,
+            has_window,
+            is_dense: seed.is_multiple_of(4),
+            long_term,
+            small_merges,
+            settings,
+            steps,
+        }
+    }
+}
+
+impl LongTerm {
+    fn random(random: &mut Rng) -> Self {
+        let (five_minute_hours, hourly_hours) =
+            pick(random, &[(0, 2_000), (3, 2_000), (1_000, 2_000), (1_000, 0), (3, 4)]);
+        Self { five_minute_hours, hourly_hours }
+    }
+
+    /// Returns for how long some resolution is kept.
+    pub(crate) fn hours(self) -> u16 {
+        self.five_minute_hours.max(self.hourly_hours)
+    }
+}
+
+impl SmallMerges {
+    fn random(random: &mut Rng) -> Self {
+        Self { inputs_max: pick(random, &[2, 3, 32]), memory_bytes: pick(random, &[0, 4_000, 20_000]) }
     }
 }
 

@@ -4,6 +4,7 @@ mod backups;
 mod deltas;
 mod disasters;
 mod drops;
+mod long_term;
 mod operations;
 mod reads;
 mod retention;
@@ -43,6 +44,8 @@ pub(crate) struct Summary {
     lasted: Duration,
     /// The number of required samples that queries have returned.
     verified_samples: usize,
+    /// The same for samples beyond the raw retention, which hourly aggregates have included.
+    verified_past_raw: usize,
     /// The last random number, which differs between two runs if anything has.
     digest: u64,
 }
@@ -59,6 +62,7 @@ struct Run {
     disk_copies: Option<DiskCopies>,
     metrics_read: u8,
     verified_samples: usize,
+    verified_past_raw: usize,
 }
 
 pub(crate) fn run(plan: &Plan) -> Result<Summary, Violation> {
@@ -93,6 +97,7 @@ impl Run {
             disk_copies: None,
             metrics_read: 0,
             verified_samples: 0,
+            verified_past_raw: 0,
         }
     }
 
@@ -111,9 +116,15 @@ impl Run {
         Box::pin(self.await_expiry()).await?;
         for server in self.cluster.servers()? {
             self.check(&server).await.map_err(|violation| format!("at the end: {violation}"))?;
+            Box::pin(self.check_long_term(&server)).await?;
         }
         let world = &self.cluster.world;
-        Ok(Summary { lasted: world.clock.monotonic(), verified_samples: self.verified_samples, digest: world.draw() })
+        Ok(Summary {
+            lasted: world.clock.monotonic(),
+            verified_samples: self.verified_samples,
+            verified_past_raw: self.verified_past_raw,
+            digest: world.draw(),
+        })
     }
 
     async fn step(&mut self, step: Step) -> Result<(), Violation> {

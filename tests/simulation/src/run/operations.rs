@@ -13,6 +13,7 @@ use tokio::time::sleep;
 use super::writes::Write;
 use super::{Run, tenant_id};
 use crate::cluster::{Violation, retry, until};
+use crate::model::{Key, hour_end_ms};
 use crate::plan::{Sender, TENANTS};
 use crate::process::Server;
 
@@ -28,8 +29,10 @@ impl Run {
         matchers.extend(is_one_series.then(|| Matcher::equal("instance", "0")));
         let delete = async || server.node.admin().delete_series(&tenant, &matchers, range).await;
         retry("a deletion", async || delete().await.map_err(|error| with_causes(&error))).await?;
-        self.model
-            .delete(|key| key.sender == sender && range.contains(key.ts) && (key.instance == 0 || !is_one_series));
+        let is_matched = |key: &Key| key.sender == sender && (key.instance == 0 || !is_one_series);
+        self.model.delete(|key| is_matched(key) && range.contains(key.ts));
+        let hours = hour_end_ms(range.start_ms)..=hour_end_ms(range.end_ms);
+        self.model.note_deletion_in_hour(|key| is_matched(key) && hours.contains(&hour_end_ms(key.ts)));
         Ok(())
     }
 

@@ -11,10 +11,9 @@ use pharos_watch::Latest;
 use super::{Run, tenant_id};
 use crate::cluster::{RETENTION_NOTICE, Violation, retry, until};
 use crate::host::BEGAN_MS;
-use crate::plan::{RetentionChange, Settings, TENANTS};
+use crate::model::HOUR_MS;
+use crate::plan::{LongTerm, RetentionChange, Settings, TENANTS};
 use crate::process::Server;
-
-const HOUR_MS: i64 = 3_600_000;
 
 /// What the cluster has promised to keep.
 pub(super) struct Promise {
@@ -105,11 +104,14 @@ impl Run {
         if !self.model.requires_any_before(BEGAN_MS) {
             self.shorten();
         }
-        let expired_until_ms = self.senders.newest_ms() - i64::from(self.promise.hours) * HOUR_MS;
+        let until_ms = |hours: u16| self.senders.newest_ms() - i64::from(hours) * HOUR_MS;
+        self.model.allow_raw_expiry(until_ms(self.promise.hours));
+        let expired_until_ms = until_ms(self.promise.hours.max(self.cluster.long_term.map_or(0, LongTerm::hours)));
         self.model.allow_loss(|key| key.ts < expired_until_ms);
         // A longer retention is promised from the moment at which the status shows it.
         let (configured, report) = (self.configured_hours(), server.node.admin().retention_coordinator.report());
-        if report.in_force == Some(duration::format_ms(i64::from(configured) * HOUR_MS)) {
+        let raw_in_force = report.in_force.as_deref().and_then(|text| text.split(" (").next());
+        if raw_in_force == Some(&duration::format_ms(i64::from(configured) * HOUR_MS)) {
             self.promise.hours = self.promise.hours.max(configured);
         }
     }

@@ -19,7 +19,7 @@ pub(super) const METRIC: &str = "m";
 /// Each instance of a job has one series. Instances are hashed to partitions separately.
 pub(super) const INSTANCES: u8 = 3;
 /// Samples are days behind the clock, so that hours of them can be written and sealed within seconds.
-const FIRST_MS: TimestampMs = BEGAN_MS - 4 * 24 * 3_600_000;
+pub(super) const FIRST_MS: TimestampMs = BEGAN_MS - 4 * 24 * 3_600_000;
 const INTERVAL_MS: i64 = 20_000;
 /// The interval within a write of a dense history. Three times `INTERVAL_MS` then fill a chunk.
 const DENSE_INTERVAL_MS: i64 = 500;

@@ -26,7 +26,7 @@ use super::super::state_log::SLOT_WRITTEN_EACH_MS;
 use super::super::status::GroupStatus;
 use super::{EvaluatedGroup, Ports, Settings};
 
-/// Maximum number of missed slots that a new leader evaluates. Earlier ones are counted as missed.
+/// Maximum number of missed slots that a new leader evaluates.
 const CATCH_UP_MAX: usize = 10;
 /// The delay before retrying to restore a group's state.
 const RESTORE_PAUSE: Duration = Duration::from_secs(1);
@@ -184,7 +184,7 @@ impl GroupRunner {
                 let Some(mut state) = self.restored(changes).await else { return };
                 metrics.restored(self.ports.clock.monotonic().saturating_sub(begun));
                 let before = Mutex::new(NotifiedState::of(&state));
-                self.while_notifying(&before, self.catch_up(&mut state, &metrics)).await;
+                self.while_notifying(&before, self.catch_up(&mut state)).await;
                 self.remember(&state, true);
                 state
             }
@@ -315,14 +315,12 @@ impl GroupRunner {
 
     /// Evaluates the recording rules at missed slots, so that their series have no gap. The last evaluated slot is
     /// repeated too, because its samples may not have been written.
-    async fn catch_up(&self, state: &mut GroupState, metrics: &GroupMetrics) {
+    async fn catch_up(&self, state: &mut GroupState) {
         let Some(last) = state.slot else { return };
         let newest = self.slots.newest(self.now());
         // If the newest slot has not been evaluated, it is left to the regular evaluation of the whole group.
         let end = if newest == last { newest + self.configured.interval_ms } else { newest };
         let missed = self.slots.between((last - 1).max(self.last_slot_before_recovery()), end, CATCH_UP_MAX);
-        let gap = missed.first().and_then(|first| self.slots.due(last.max(self.last_slot_before_recovery()), *first));
-        metrics.missed(gap.map_or(0, |due| due.missed));
         for slot in missed.into_iter().filter(|slot| !self.may_read_lost_samples(*slot)) {
             let before = state.rules.clone();
             self.ports

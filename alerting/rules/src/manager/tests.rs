@@ -279,20 +279,6 @@ async fn a_new_leader_continues_pending_alerts_and_fills_missed_evaluations() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn evaluations_that_are_too_old_to_be_filled_count_as_missed() {
-    let bench = Bench::new();
-    bench.apply("{record: r, expr: up}").await;
-    bench.pass(30).await;
-    for (is_leader, seconds) in [(false, 300), (true, 10)] {
-        bench.leadership.is_leader.store(is_leader, Ordering::SeqCst);
-        bench.leadership.changes.send_modify(|count| *count += 1);
-        bench.pass(seconds).await;
-    }
-    // Of 30 slots, the newest is evaluated as usual, and the ten before it are filled.
-    assert_eq!(bench.metric("prometheus_rule_group_iterations_missed_total"), Some(19.0));
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_former_leader_sends_no_alerts_of_its_group() {
     let bench = Bench::new();
     bench.apply("{alert: A, expr: up}").await;

@@ -1,10 +1,12 @@
 """Jumps of a node's wall clock, which libfaketime makes."""
 
+import json
 import os
 import subprocess
 from pathlib import Path
 
 import pytest
+from nodes import cluster
 from samples import HOUR, MINUTE, ONE_PARTITION, compressed, now, series, total, write
 from servers import eventually
 
@@ -46,3 +48,27 @@ def test_a_jump_of_the_clock_makes_no_sample_too_old(group, server):
         write(server, series("current", [now() - MINUTE]))
         assert server.write(compressed(series("current", [now() - 6 * MINUTE])))[0] == 400
     assert [total(server, f"count_over_time({name}[2h])", now()) for name in ("current", "lagging")] == [6, 3]
+
+
+def test_a_backlog_is_not_too_old_in_the_first_seconds_after_an_outage(group, pharos):
+    """Until its second poll of the clocks, the release judged the backlog by the newest sample and responded with 400."""
+    nodes = cluster(group, pharos, 3, ONE_PARTITION)
+    stopped_ms = now() - 60 * HOUR
+    for node in nodes:
+        node.kill()
+        saved = {"version": 1, "settled_ms": stopped_ms, "readings_ms": [0], "next_in_ms": HOUR}
+        (node.folder / "data/cluster/clock.json").write_text(json.dumps(saved))
+    for node in nodes:
+        node.start()
+
+    def deliver(node, encoded):
+        def is_stored():
+            status, body = node.write(compressed(encoded))
+            assert status != 400, body
+            return status == 204
+
+        eventually("the sample is stored", is_stored, 30)
+
+    deliver(nodes[0], series("scraped", [now()]))
+    for number, node in enumerate(nodes):
+        deliver(node, series(f"backlog{number}", [stopped_ms + MINUTE]))

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
-use pharos_model::{Clock, Feature, NodeId};
+use pharos_model::{Clock, Feature, NodeId, TimestampMs};
 use pharos_rpc::peers::Peers;
 use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
@@ -19,6 +19,8 @@ use crate::node::RaftNode;
 const ROUND_EVERY: Duration = Duration::from_secs(10);
 /// Minimum interval between rounds, which applies if the local clock keeps jumping.
 const ROUND_PAUSE_MIN: Duration = Duration::from_secs(1);
+/// Interval between rounds until a quorum has reported its settled time, for which some writes wait.
+const ROUND_EVERY_WHILE_UNSETTLED: Duration = Duration::from_millis(250);
 /// Timeout of a clock request. Slower responses are ignored, because it is too uncertain when their clock was read.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -49,9 +51,13 @@ pub(super) struct ClockPoller {
 impl ClockPoller {
     pub(super) async fn run(self) {
         loop {
-            sleep(ROUND_PAUSE_MIN).await;
-            // The wait ends early if the local clock jumps.
-            drop(timeout(ROUND_EVERY - ROUND_PAUSE_MIN, self.clock.was_set()).await);
+            if self.clock.steady_ms() == TimestampMs::MIN {
+                sleep(ROUND_EVERY_WHILE_UNSETTLED).await;
+            } else {
+                sleep(ROUND_PAUSE_MIN).await;
+                // The wait ends early if the local clock jumps.
+                drop(timeout(ROUND_EVERY - ROUND_PAUSE_MIN, self.clock.was_set()).await);
+            }
             self.round().await;
         }
     }

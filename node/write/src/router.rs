@@ -13,6 +13,7 @@ mod route;
 mod routing;
 mod split;
 mod tenant_limit;
+mod unsettled;
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -411,7 +412,11 @@ impl Sink for WriteRouter {
         let mut route = self.route(&batch.tenant).await?;
         let mut deadline = None;
         loop {
-            let appended = self.append_by(&route, Arc::clone(&batch)).await;
+            let appended = if self.can_judge_age(&batch) {
+                self.append_by(&route, Arc::clone(&batch)).await
+            } else {
+                Box::pin(self.append_unsettled(&route, &batch)).await
+            };
             if route.refusal().is_none() || Instant::now() >= *deadline.get_or_insert(Instant::now() + REROUTE_MAX) {
                 return appended;
             }

@@ -4,6 +4,7 @@ mod metadata_changes;
 mod new_series;
 
 use pharos_append::{BatchHistograms, BatchStartTimestamps, FreshSample, KnownSample, RejectReason, SeriesExemplar};
+use pharos_cluster::agreed_clock::{AgreedClock, ClockMetrics, SavedClock};
 use pharos_cluster::checkpoint::CheckpointPolicy;
 use pharos_cluster::metrics::Metrics;
 use pharos_cluster::node::{ClusterOptions, NewIds, NodeDir, NodeOptions, RaftNode};
@@ -352,4 +353,25 @@ fn a_batch_that_spans_eras_is_divided_at_their_starts() {
     };
     assert_eq!(positions(&[9, 10, 19, 20]), [vec![0], vec![1, 2], vec![3]]);
     assert_eq!(positions(&[10, 19]), Vec::<Vec<usize>>::new());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_without_the_settled_time_stores_current_samples_and_rejects_none_for_its_age() {
+    let mut bench = Bench::open(ProposerOptions::default()).await;
+    let metrics = ClockMetrics::register(&Registry::new()).unwrap();
+    let clock = Arc::new(AgreedClock::new(Arc::new(SystemClock::default()), metrics));
+    bench.router.clock = clock.clone();
+    bench.router.set_out_of_order_window(Duration::ZERO);
+    let now_ms = clock.now_ms();
+    let outage_from_ms = now_ms - 60 * 3_600_000;
+    let append = |series, ts| bench.append(vec![sample(&long_labels(series), ts)]);
+
+    assert!(append(0, now_ms + 300_000).await.unwrap().rejected.is_empty());
+    for refused in join_all([append(0, now_ms), append(1, outage_from_ms)]).await {
+        assert!(matches!(refused, Err(AppendError::Unavailable { .. })), "{refused:?}");
+    }
+    clock.begin(Some(SavedClock::of_sample(outage_from_ms)));
+    for retried in join_all([append(0, now_ms), append(1, outage_from_ms)]).await {
+        assert!(retried.unwrap().rejected.is_empty());
+    }
 }

@@ -13,6 +13,7 @@ mod azure;
 mod claim;
 mod clients;
 mod credentials;
+mod download;
 mod empty_directories;
 mod gcs;
 mod metrics;
@@ -213,7 +214,7 @@ impl Bucket {
             let response = self.store.get(&path).await?;
             let size = response.meta.size;
             let is_whole = self.is_local() || size <= UPLOAD_PART_BYTES as u64;
-            Ok((size, if is_whole { Some(response.bytes().await?) } else { None }))
+            Ok((size, if is_whole { Some(self.read_body(&path, response).await?) } else { None }))
         };
         let (size, whole) = self.record_result("get", key, read.await)?;
         if let Some(bytes) = whole {
@@ -246,7 +247,7 @@ impl Bucket {
         // Count as the service does: once per request, including the bytes between coalesced ranges.
         let path = &self.path(key)?;
         let request = |range| async move {
-            let bytes = self.record_result("get_ranges", key, self.store.get_range(path, range).await)?;
+            let bytes = self.record_result("get_ranges", key, self.download(path, range).await)?;
             self.metrics.read("get_ranges", key, bytes.len());
             Ok::<_, ObjectError>(bytes)
         };
@@ -257,7 +258,7 @@ impl Bucket {
 
     /// Reads one byte range of an object.
     pub async fn get_range(&self, key: &str, range: Range<u64>) -> Result<Bytes, ObjectError> {
-        let bytes = self.record_result("get_range", key, self.store.get_range(&self.path(key)?, range).await)?;
+        let bytes = self.record_result("get_range", key, self.download(&self.path(key)?, range).await)?;
         self.metrics.read("get_range", key, bytes.len());
         Ok(bytes)
     }

@@ -92,6 +92,14 @@ pub enum ObjectError {
     },
 }
 
+impl ObjectError {
+    /// Returns whether a read has failed as that of an archived object does: with 403 in S3, and with 409 in Azure.
+    pub(crate) fn is_refused_read(&self) -> bool {
+        use object_store::Error::{AlreadyExists, PermissionDenied};
+        matches!(self, Self::Store { source: PermissionDenied { .. } | AlreadyExists { .. }, .. })
+    }
+}
+
 impl From<ObjectError> for ReadError {
     fn from(error: ObjectError) -> Self {
         Self::ObjectStore(with_causes(&error))

@@ -8,7 +8,7 @@ import subprocess
 import threading
 
 import pytest
-from mocks import CLAIM, STATIC_KEYS, ListedStore, environment, mock_fixture  # noqa: F401
+from mocks import CLAIM, STATIC_KEYS, ListedStore, Response, environment, mock_fixture  # noqa: F401
 from nodes import start_with
 from samples import ADMIN, MINUTE, ONE_PARTITION, QUICK_SEALS, START, compressed, metric, minutes, now, output, push_document, run, series, total, url, write
 from servers import WRITE_HEADERS, eventually
@@ -530,6 +530,25 @@ def test_a_tenant_deletion_that_the_other_cluster_has_finished_leaves_nothing_af
 def test_a_copy_of_a_default_store_without_samples_does_not_pass_as_a_backup(group, pharos, tmp_path):
     server = group.pharos(pharos, ONE_PARTITION).ready()
     write(server, series("m", [now()]))
-    output(pharos, "backup", "copy", server.folder / "data", tmp_path / "copy")
+    command = (pharos, "backup", "copy", server.folder / "data", tmp_path / "copy")
+    copied = run(*command)
+    assert copied.returncode == 1 and "doubt: the store has no shipped WAL" in copied.stdout and "is complete" not in copied.stdout, copied
+    output(*command, "--accept-doubts")
     verified = run(pharos, "backup", "verify", tmp_path / "copy")
     assert verified.returncode == 1 and "doubt: the store has no shipped WAL" in verified.stdout, verified
+
+
+def test_a_copy_whose_data_files_are_archived_is_not_complete(group, pharos, mock, live):
+    """The release only listed the files."""
+    live.kill()
+    target = ListedStore()
+
+    def respond(request):
+        is_archived = request.method == "GET" and request.path.endswith(".parquet")
+        return Response(403, "<Error><Code>InvalidObjectState</Code></Error>") if is_archived else target(request)
+
+    variables = environment(group.folder, mock(respond), **STATIC_KEYS)
+    for words in ["copy", group.folder / "live"], ["verify"]:
+        done = subprocess.run([pharos, "backup", *words, "s3://right/p", "-o", "json"], env=variables, capture_output=True, timeout=60)
+        assert done.returncode == 1, done
+        assert [hole["min_time_ms"] for hole in json.loads(done.stdout)["holes"]] == [START, START + MINUTE]

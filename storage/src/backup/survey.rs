@@ -27,12 +27,15 @@ use super::hole::{Hole, HoleKind};
 use super::inventory::Inventory;
 use crate::inspect::{CheckDepth, check_file};
 use crate::keys::{SHIPPED_ROOT, folder};
-use crate::manifest::{Adoptable, Catalog, CommitError, Manifest, Origin};
+use crate::manifest::{Adoptable, Catalog, CommitError, FileEntry, Manifest, Origin};
 use crate::object::{Bucket, ObjectError};
 use crate::read::run_blocking;
 use crate::receipt::PartitionReceipt;
 use crate::restore::stored_partitions;
 use crate::shipping::{LoadError, Loaded, ObjectName, lacks_end, load, recorded_deletions, recorded_end};
+
+/// Maximum number of files of one manifest that are probed concurrently.
+const PROBES_AT_ONCE: usize = 8;
 
 /// The survey of a store.
 #[derive(Debug)]
@@ -42,7 +45,7 @@ pub struct Survey<'a> {
     pub inventory: &'a Inventory,
     /// For each deleted tenant, the version up to which its manifests are void.
     pub version_floors: &'a BTreeMap<String, u64>,
-    /// Whether all data is read. Otherwise data files are checked for their existence and size.
+    /// Whether all data is read. Otherwise data files are checked for their size, and for a readable first byte.
     pub is_deep: bool,
     pub files: Arc<dyn FileSystem>,
     /// A directory that only this survey uses. It needs space for one partition's heads, and is removed afterwards.
@@ -231,7 +234,15 @@ impl Survey<'_> {
         let sizes = self.bucket.sizes(&format!("{}/data", folder(tenant, PartitionId(manifest.partition)))).await?;
         let depth = if self.is_deep { CheckDepth::Data } else { CheckDepth::Index };
         let files: Vec<_> = manifest.all_files().collect();
-        for file in files {
+        let probes: Vec<_> = files.iter().map(|file| self.refusal_to_read(file, &sizes)).collect();
+        let refusals: Vec<_> = stream::iter(probes).buffered(PROBES_AT_ONCE).try_collect().await?;
+        for (file, refusal) in files.into_iter().zip(refusals) {
+            if let Some(reason) = refusal {
+                findings
+                    .holes
+                    .push(Hole::new(HoleKind::DataFile, reason).between(Some(file.min_ts), Some(file.max_ts)));
+                continue;
+            }
             let is_listed = sizes.get(&file.key) == Some(&file.bytes) && sizes.contains_key(&file.index_key());
             let found = if is_listed && !self.is_deep { None } else { check_file(self.bucket, file, depth).await? };
             match found {
@@ -247,6 +258,29 @@ impl Survey<'_> {
             findings.add_range(tenant.to_string(), range);
         }
         Ok(())
+    }
+
+    /// Reads one byte of a data file and of its index, because a store also lists the objects that it has archived.
+    async fn refusal_to_read(
+        &self,
+        file: &FileEntry,
+        sizes: &BTreeMap<String, u64>,
+    ) -> Result<Option<String>, ObjectError> {
+        for key in [file.key.clone(), file.index_key()] {
+            if sizes.get(&key).is_none_or(|size| *size == 0) {
+                continue;
+            }
+            match self.bucket.get_range(&key, 0..1).await {
+                Ok(_) => {}
+                Err(error) if error.is_refused_read() => {
+                    return Ok(Some(format!(
+                        "the store refuses to read {key}: check its storage class and permissions"
+                    )));
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(None)
     }
 
     async fn remove_scratch(&self) -> Result<(), BackupError> {

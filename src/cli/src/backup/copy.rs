@@ -9,14 +9,16 @@ use anyhow::Context as _;
 use clap::{Arg, ArgMatches, Command};
 use pharos_model::Clock;
 use pharos_model::clock::SystemClock;
-use pharos_storage::backup::{CopyProgress, copy};
+use pharos_storage::backup::{CopyProgress, Findings, copy};
 use pharos_storage::object::override_variables;
 use serde_json::json;
 
 use super::super::eprint_line;
 use super::super::location::Location;
 use super::super::output::Output;
+use super::super::rehearsal::{rehearse, table_of_holes};
 use super::super::table::bytes;
+use super::verify::{accept_doubts_arg, is_complete};
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -26,10 +28,12 @@ pub(super) fn command() -> Command {
         .about("Make or update a consistent copy of an object store, while its cluster runs")
         .arg(store("FROM", "The object store: a URL as in --object-store, the store's directory, or the --storage.path of a node."))
         .arg(store("TO", "An empty bucket prefix or directory, or an earlier copy of the same store."))
+        .arg(accept_doubts_arg())
         .after_help(
             "The copy restores everything that FROM had when the command began. Only new objects are transferred. Objects that FROM no longer needs are deleted from TO at the end. If the command is interrupted, TO still restores the previous copy, and running it again continues.\n\n\
+             At the end, the copy is checked as by `pharos backup verify`, which needs memory and temporary space for the heads of one partition.\n\n\
              A variable with the prefix PHAROS_FROM_ or PHAROS_TO_ applies to one side only, as in PHAROS_TO_AWS_ENDPOINT_URL. Other commands, such as verify, ignore it.\n\n\
-             Exit codes: 0 the copy is complete; 1 it is not; 2 invalid usage.",
+             Exit codes: 0 the copy is complete; 1 it is not, or may not be; 2 invalid usage.",
         )
 }
 
@@ -60,16 +64,45 @@ pub(super) async fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     target.remove_abandoned_uploads(0, now_ms);
     target.abort_abandoned_uploads(now_ms).await;
 
+    let findings = rehearse(&target, false, None).await.with_context(|| format!("verify {to}"))?.findings;
+    let is_complete = is_complete(&findings, matches);
     let [objects, size, deleted] = [&progress.objects, &progress.bytes, &progress.deleted].map(count);
     let seconds = began.elapsed().as_secs_f64();
     Output::of(matches).result(
-        &json!({"objects": objects, "bytes": size, "deleted": deleted, "seconds": seconds}),
+        &json!({
+            "objects": objects,
+            "bytes": size,
+            "deleted": deleted,
+            "seconds": seconds,
+            "complete": is_complete,
+            "holes": findings.holes,
+            "doubts": findings.doubts,
+        }),
         format_args!(
-            "the copy is complete: wrote {objects} objects with {} and deleted {deleted} in {seconds:.1} s",
+            "{}: wrote {objects} objects with {} and deleted {deleted} in {seconds:.1} s",
+            verdict(&findings, is_complete),
             bytes(size)
         ),
     )?;
-    Ok(ExitCode::SUCCESS)
+    Ok(ExitCode::from(u8::from(!is_complete)))
+}
+
+/// Returns what the copy lacks or may lack, followed by the start of the last line.
+fn verdict(findings: &Findings, is_complete: bool) -> String {
+    let mut lines: Vec<_> = findings.doubts.iter().map(|doubt| format!("doubt: {doubt}")).collect();
+    let verdict = if !findings.holes.is_empty() {
+        lines.push(table_of_holes(&findings.holes));
+        "data is missing from the copy"
+    } else if findings.doubts.is_empty() {
+        "the copy is complete"
+    } else if is_complete {
+        "the copy is complete, apart from the doubts"
+    } else {
+        lines.push("Pass --accept-doubts if you expect this.".to_owned());
+        "the copy may lack samples"
+    };
+    lines.push(verdict.to_owned());
+    lines.join("\n")
 }
 
 /// Returns the variables for one side. Those with its prefix override the shared ones.

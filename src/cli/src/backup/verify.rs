@@ -6,6 +6,7 @@ use std::process::ExitCode;
 use anyhow::{Context as _, ensure};
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use pharos_maintenance::backup::Report;
+use pharos_storage::backup::Findings;
 use serde_json::{Value, json};
 
 use super::super::location::Location;
@@ -25,9 +26,7 @@ pub(super) fn command() -> Command {
                 .action(ArgAction::SetTrue)
                 .help("Also read all data files and verify their checksums."),
         )
-        .arg(Arg::new("accept-doubts").long("accept-doubts").action(ArgAction::SetTrue).help(
-            "Pass a store that cannot show whether it is complete, such as a snapshot or another store without a shipped WAL.",
-        ))
+        .arg(accept_doubts_arg())
         .arg(
             Arg::new("state-key-file")
                 .long("state-key-file")
@@ -41,6 +40,16 @@ pub(super) fn command() -> Command {
         )
 }
 
+pub(super) fn accept_doubts_arg() -> Arg {
+    Arg::new("accept-doubts").long("accept-doubts").action(ArgAction::SetTrue).help(
+        "Pass a store that cannot show whether it is complete, such as a snapshot or another store without a shipped WAL.",
+    )
+}
+
+pub(super) fn is_complete(findings: &Findings, matches: &ArgMatches) -> bool {
+    findings.holes.is_empty() && (findings.doubts.is_empty() || matches.get_flag("accept-doubts"))
+}
+
 pub(super) async fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let store = matches.get_one::<String>("STORE").expect("clap requires the store");
     let bucket = Location::existing(store).and_then(|at| at.open()).with_context(|| format!("open {store}"))?;
@@ -50,7 +59,7 @@ pub(super) async fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let Report { cluster, findings, .. } = &report;
     let is_empty = cluster.is_none() && findings.tenants.is_empty() && findings.holes.is_empty();
     ensure!(!is_empty, "{store} is empty: no cluster has written there");
-    let is_complete = findings.holes.is_empty() && (findings.doubts.is_empty() || matches.get_flag("accept-doubts"));
+    let is_complete = is_complete(findings, matches);
     Output::of(matches).result(&as_json(&report, is_complete), as_text(&report, is_complete))?;
     Ok(ExitCode::from(u8::from(!is_complete)))
 }

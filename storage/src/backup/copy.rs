@@ -143,7 +143,7 @@ struct Run<'a> {
     deleted: Vec<String>,
 }
 
-/// The manifests of one partition.
+/// The manifests of one partition. If a tenant has several, the newest is last.
 type Manifests = Vec<(TenantId, StoredManifest)>;
 
 impl Run<'_> {
@@ -232,8 +232,13 @@ impl Run<'_> {
             return Err(BackupError::OlderSource { key: end.key(partition) });
         }
         let read = |tenant: TenantId| async move {
-            let newest = StoredManifest::newest(from, &tenant, partition).await?;
-            Ok::<_, BackupError>(newest.map(|manifest| (tenant, manifest)))
+            let mut manifests = Vec::new();
+            if let Some(newest) = StoredManifest::newest(from, &tenant, partition).await? {
+                // The cluster needs the one that it has committed, if it moves to the copy.
+                manifests = newest.alternatives(from, &tenant, partition).await?;
+                manifests.push(newest);
+            }
+            Ok::<Manifests, BackupError>(manifests.into_iter().map(|manifest| (tenant.clone(), manifest)).collect())
         };
         let found: Vec<_> = stream::iter(tenants).map(read).buffered(Catalog::TENANTS_AT_ONCE).try_collect().await?;
         Ok(found.into_iter().flatten().collect())
@@ -318,7 +323,8 @@ impl Run<'_> {
                 _ => return Err(BackupError::Damaged { key }),
             }
         }
-        // A manifest whose commit fails disappears again. In a copy it looks committed, so only the inventory counts.
+        // A manifest whose commit fails disappears again. In the copy of an earlier release it looks committed, so
+        // only the inventory counts.
         let is_original = self.of_source.began_ms.is_none();
         let committed = manifests.iter().filter(|(_, manifest)| is_original && manifest.is_committed);
         versions.extend(committed.map(|(tenant, manifest)| (tenant.to_string(), manifest.pointer.version)));
@@ -358,5 +364,7 @@ fn files_of(manifests: &Manifests) -> Result<Vec<FileEntry>, BackupError> {
     for (_, manifest) in manifests {
         files.extend(manifest.decode()?.all_files().cloned());
     }
+    let mut keys = BTreeSet::new();
+    files.retain(|file| keys.insert(file.key.clone()));
     Ok(files)
 }

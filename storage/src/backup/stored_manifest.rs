@@ -5,7 +5,7 @@ use pharos_model::{PartitionId, TenantId};
 use serde::{Deserialize, Serialize};
 
 use super::error::BackupError;
-use crate::keys::{copy_key, manifest_key, pointer_key};
+use crate::keys::{copy_key, folder, manifest_key, pointer_key, version_of};
 use crate::manifest::{Adoptable, Catalog, CommitError, Manifest, ManifestPointer, NO_TERM, Origin, WriterTerm};
 use crate::object::Bucket;
 
@@ -44,16 +44,53 @@ impl StoredManifest {
         }
     }
 
+    /// Returns the other manifests that the metadata may point to, if this one is the newest. There are some only while
+    /// the store does not show whether it was committed.
+    pub(super) async fn alternatives(
+        &self,
+        bucket: &Bucket,
+        tenant: &TenantId,
+        partition: PartitionId,
+    ) -> Result<Vec<Self>, BackupError> {
+        let mut found = Vec::new();
+        if self.is_committed {
+            return Ok(found);
+        }
+        let published = Catalog::of_store(partition, bucket).recover_pointer(tenant).await?;
+        let published_version = published.as_ref().map_or(0, |pointer| pointer.version);
+        for key in bucket.list(&format!("{}/manifests", folder(tenant, partition))).await? {
+            let version = version_of(&key).unwrap_or_default();
+            let is_committed = published.as_ref().is_some_and(|pointer| pointer.key == key);
+            let may_be_current = is_committed || version > published_version;
+            if !may_be_current || version > self.pointer.version || key == self.pointer.key {
+                continue;
+            }
+            let bytes = bucket.get(&key).await?;
+            let checksum = crc32fast::hash(&bytes);
+            // The name has the checksum, unless a power loss has torn the object.
+            if key.contains(&format!("-{checksum:08x}-")) {
+                let text = String::from_utf8_lossy(&bytes).into_owned();
+                found.push(Self { pointer: ManifestPointer { version, key, checksum }, is_committed, text });
+            }
+        }
+        Ok(found)
+    }
+
     pub(super) fn decode(&self) -> Result<Manifest, CommitError> {
         let decoded = Manifest::decode(self.text.as_bytes(), self.pointer.checksum);
         decoded.map_err(|source| CommitError::Manifest { key: self.pointer.key.clone(), source })
     }
 
-    /// Returns the manifest, its copy and its pointer object, in the order in which they must be written.
-    pub(super) fn objects(&self, tenant: &TenantId, partition: PartitionId) -> [(String, Bytes); 3] {
-        let (Self { pointer, .. }, text) = (self, Bytes::from(self.text.clone()));
+    /// Returns the manifest, its copy and its pointer object, in the order in which they must be written. The last
+    /// two are left out unless it is known to be committed, because they would make the store seem newer than the disks.
+    pub(super) fn objects(&self, tenant: &TenantId, partition: PartitionId) -> Vec<(String, Bytes)> {
+        let pointer = &self.pointer;
+        let text = Bytes::from(self.text.clone());
+        if !self.is_committed {
+            return vec![(pointer.key.clone(), text)];
+        }
         let encoded = serde_json::to_vec(pointer).expect("a pointer is plain data");
-        [
+        vec![
             (pointer.key.clone(), text.clone()),
             (copy_key(&pointer.key), text),
             (pointer_key(tenant, partition, pointer.version), encoded.into()),

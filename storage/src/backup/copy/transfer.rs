@@ -84,12 +84,12 @@ impl<'a> Transfer<'a> {
         Ok(())
     }
 
-    /// Writes a manifest, its copy and its pointer, unless the target has all three. The key of a pointer does not
+    /// Writes the objects of a manifest, unless the target has them all. The key of a pointer, which is last, does not
     /// determine its content, so it is compared.
-    pub(super) async fn put_manifest(&self, objects: [(String, Bytes); 3]) -> Result<(), BackupError> {
-        let [.., (pointer_key, pointer)] = &objects;
+    pub(super) async fn put_manifest(&self, objects: Vec<(String, Bytes)>) -> Result<(), BackupError> {
+        let Some((last_key, last)) = objects.last() else { return Ok(()) };
         let has_all = objects.iter().all(|(key, bytes)| self.size_in_target(key) == Some(bytes.len() as u64));
-        if !has_all || self.to.get_optional(pointer_key).await?.as_ref() != Some(pointer) {
+        if !has_all || self.to.get_optional(last_key).await?.as_ref() != Some(last) {
             for (key, bytes) in objects {
                 self.put(&key, bytes).await?;
             }

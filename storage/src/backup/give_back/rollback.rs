@@ -106,9 +106,7 @@ impl Rollback {
     pub(super) async fn run(self, bucket: &Bucket, recorded: Option<&StoredManifest>) -> Result<(), BackupError> {
         let mut objects = Vec::new();
         for manifest in recorded.into_iter().chain(self.repaired.as_ref().map(|(repaired, _)| repaired)) {
-            // A pointer object for a manifest that was never committed would make the store seem newer.
-            let count = if manifest.is_committed { 3 } else { 1 };
-            objects.extend(manifest.objects(&self.tenant, self.partition).into_iter().take(count));
+            objects.extend(manifest.objects(&self.tenant, self.partition));
         }
         for (key, bytes) in objects {
             bucket.put(&key, bytes).await?;

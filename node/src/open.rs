@@ -191,7 +191,7 @@ impl Node {
             tasks.spawn("retention", Need::Optional, retention_coordinator.clone(), RetentionCoordinator::run);
         }
         maintenance.start(&tasks);
-        store_monitor.start(&tasks);
+        store_monitor.start(&tasks, local.clone());
         let eras = Eras {
             local: local.clone(),
             liveness: locator.liveness.clone(),
@@ -305,7 +305,7 @@ fn local_partitions(
     let pointers = Arc::new(MetaPointers(cluster.meta().clone()));
     let grace_ms = i64::try_from(config.object_delete_delay.as_millis()).unwrap_or(i64::MAX);
     let locator = PartitionLocator::of(cluster, member.as_ref());
-    let fallback = config.has_bucket().then(|| Fallback {
+    let fallback = (!config.is_only_alertmanager).then(|| Fallback {
         files: host.files(),
         cache_dir: config.storage_path.join(MANIFESTS_DIR),
         peers: Arc::new(locator.clone()),

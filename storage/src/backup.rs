@@ -3,6 +3,7 @@
 
 mod survey;
 
+mod accepted_loss;
 mod copy;
 mod give_back;
 mod knock;
@@ -13,6 +14,7 @@ mod inventory;
 mod json_object;
 mod stored_manifest;
 
+pub use accepted_loss::AcceptedLoss;
 pub use copy::{CopyError, CopyProgress, copy};
 pub use error::BackupError;
 pub use give_back::{GiveBack, Takeover};

@@ -30,7 +30,7 @@ use crate::datafile::FileIdentity;
 pub use crate::keys::{WriterTerm, data_key, index_key};
 pub(crate) use catalog::CompactionFailure;
 pub(crate) use catalog::{Adoptable, NO_TERM, Origin, VERSION_GAP};
-pub use catalog::{COMMIT_ATTEMPTS_MAX, Catalog, Change, CommitError, ManifestPeers};
+pub use catalog::{COMMIT_ATTEMPTS_MAX, Catalog, Change, CommitError, ManifestPeers, MissingManifest, newer_version};
 pub(crate) use copies::Copies;
 pub use format::ManifestFormat;
 pub use imports::ImportPosition;

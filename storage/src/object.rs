@@ -15,6 +15,7 @@ mod clients;
 mod credentials;
 mod download;
 mod empty_directories;
+mod gate;
 mod gcs;
 mod metrics;
 mod multipart;
@@ -26,7 +27,8 @@ mod url;
 mod url_error;
 mod variables;
 
-pub use claim::{Claim, ClaimError, UnverifiedBucket};
+pub use claim::{Claim, ClaimError};
+pub use gate::{Access, UnverifiedBucket};
 pub use metrics::ObjectMetrics;
 pub use upload::{UPLOAD_PART_BYTES, Upload};
 pub use url_error::UrlError;
@@ -38,7 +40,7 @@ use std::hash::Hash;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -49,6 +51,7 @@ use pharos_fs::FileSystem;
 use pharos_model::causes::with_causes;
 
 use self::availability::Availability;
+use self::gate::Gate;
 use self::multipart::MultipartConfig;
 use crate::read::ReadError;
 use crate::retries::Retries;
@@ -137,11 +140,10 @@ pub struct Bucket {
     local: Option<LocalRoot>,
     /// The configuration for listing multipart uploads, if the store is S3.
     multipart: Option<Arc<MultipartConfig>>,
-    /// False while requests are held back because the store is not known to belong to this cluster.
-    is_verified: Arc<AtomicBool>,
+    gate: Arc<Gate>,
     /// The cluster that must still hold the claim for this handle to delete or commit. `None` skips the check.
     owner: Option<Arc<str>>,
-    /// How often this process has found that another cluster has taken the store over.
+    /// How often this process has found that the store was taken over or changed by someone else.
     takeovers: Arc<AtomicU64>,
     /// The count of give-backs in the claim as this process last read it. It is `u64::MAX` until then.
     given_back: Arc<AtomicU64>,
@@ -177,7 +179,7 @@ impl Bucket {
             prefix: Path::from(prefix),
             local: None,
             multipart: None,
-            is_verified: Arc::new(AtomicBool::new(true)),
+            gate: Gate::new(Access::Full),
             owner: None,
             takeovers: Arc::default(),
             given_back: Arc::new(AtomicU64::new(u64::MAX)),
@@ -208,7 +210,7 @@ impl Bucket {
 
     /// Returns the location of an object. Every request needs one, so this is where unverified stores are held back.
     fn path(&self, key: &str) -> Result<Path, ObjectError> {
-        if !self.is_verified.load(Ordering::Acquire) {
+        if self.gate.access() == Access::Closed {
             return Err(ObjectError::Unverified { key: key.to_owned() });
         }
         Ok(self.prefix.parts().chain(Path::from(key).parts()).collect())
@@ -238,7 +240,7 @@ impl Bucket {
     }
 
     /// Reads a whole object, or returns `None` if it does not exist.
-    pub(crate) async fn get_optional(&self, key: &str) -> Result<Option<Bytes>, ObjectError> {
+    pub async fn get_optional(&self, key: &str) -> Result<Option<Bytes>, ObjectError> {
         match self.get(key).await {
             Err(ObjectError::NotFound { .. }) => Ok(None),
             read => read.map(Some),
@@ -296,7 +298,7 @@ impl Bucket {
 
     async fn put_small(&self, key: &str, bytes: Bytes) -> Result<(), ObjectError> {
         let len = bytes.len();
-        let put = self.writes.put(&self.path(key)?, PutPayload::from_bytes(bytes)).await;
+        let put = self.writes.put(&self.writable_path(key).await?, PutPayload::from_bytes(bytes)).await;
         self.record_result("put", key, put)?;
         self.metrics.written("put", key, len);
         self.sync(key).await
@@ -307,7 +309,7 @@ impl Bucket {
         let (mut pause, mut may_be_ours) = (CONFLICT_PAUSE, false);
         for _ in 0..CONFLICTS_MAX {
             let payload = PutPayload::from_bytes(bytes.clone());
-            let put = self.writes.put_opts(&self.path(key)?, payload, PutMode::Create.into()).await;
+            let put = self.writes.put_opts(&self.writable_path(key).await?, payload, PutMode::Create.into()).await;
             match &put {
                 // S3 also returns this (409) while another client is writing the key, and that write may still fail.
                 Err(object_store::Error::AlreadyExists { .. } | object_store::Error::Precondition { .. }) => {}
@@ -341,7 +343,7 @@ impl Bucket {
     /// Deletes an object. Deleting a missing object succeeds.
     pub async fn delete(&self, key: &str) -> Result<(), ObjectError> {
         self.ensure_owned().await?;
-        match self.store.delete(&self.path(key)?).await {
+        match self.store.delete(&self.writable_path(key).await?).await {
             Err(object_store::Error::NotFound { .. }) => Ok(()),
             other => self.record_result("delete", key, other),
         }

@@ -12,7 +12,8 @@ use futures::{StreamExt, TryStreamExt, stream};
 use pharos_model::{LabelSet, PartitionId, TenantId, partition};
 
 use crate::datafile::Index;
-use crate::keys::{ROOT, folder, version_of};
+use crate::keys::{ROOT, folder};
+pub use crate::manifest::newer_version;
 use crate::manifest::{Catalog, CommitError};
 use crate::object::{Bucket, ObjectError};
 use crate::read::{ReadError, run_blocking};
@@ -37,27 +38,6 @@ pub async fn stored_partitions(bucket: &Bucket) -> Result<Vec<(TenantId, Partiti
         Ok::<Vec<_>, ObjectError>(partitions.map(|number| (tenant.clone(), PartitionId(number))).collect())
     };
     stream::iter(stored_tenants(bucket).await?).map(of_tenant).buffered(LISTINGS_AT_ONCE).try_concat().await
-}
-
-/// Returns the newest version above `known` that the store proves to have been committed, if any.
-pub async fn newer_version(
-    bucket: &Bucket,
-    tenant: &TenantId,
-    partition: PartitionId,
-    known: u64,
-) -> Result<Option<u64>, ObjectError> {
-    let folder = folder(tenant, partition);
-    let newer = |keys: Vec<String>| -> Vec<u64> {
-        keys.iter().filter_map(|key| version_of(key)).filter(|version| *version > known).collect()
-    };
-    let published = newer(bucket.list(&format!("{folder}/pointers")).await?);
-    if published.is_empty() {
-        return Ok(None);
-    }
-    // A pointer whose manifest has been collected as an orphan hides nothing.
-    let mut present = newer(bucket.list(&format!("{folder}/manifests")).await?);
-    present.extend(newer(bucket.list(&format!("{folder}/copies")).await?));
-    Ok(published.into_iter().filter(|version| present.contains(version)).max())
 }
 
 /// Returns the version of the manifest that an adoption would take, or 0 if there is none.

@@ -156,6 +156,14 @@ impl TestNode {
         self.cache = Arc::new(FileCache::new(FILE_CACHE_BYTES_MAX, self.metrics.clone()));
     }
 
+    /// Replaces a manifest that the store lacks, as a node does whose operator accepts the loss.
+    pub(crate) async fn accept_loss(&self) {
+        let pointer = self.pointers.get(&tenant(), &[PARTITION]).await.unwrap().remove(0).unwrap();
+        assert!(!pointer.is_stored(&self.bucket).await.unwrap());
+        let missing = self.catalog.examine_missing(tenant(), pointer).await.unwrap();
+        self.catalog.begin_change(&tenant()).await.replace_missing(missing, 1, GRACE_MS).await.unwrap();
+    }
+
     /// Writes a checkpoint of the partition and opens it again. Call [`Self::restart`] afterwards.
     pub(crate) fn reopen_partition(&mut self) {
         self.partition.checkpoint(&[]).unwrap();

@@ -42,6 +42,7 @@ fn every_alert_has_a_test_and_something_to_do() {
         "PharosNodeMissing",
         "PharosIngestionStalled",
         "PharosMemoryShort",
+        "PharosObjectStoreMismatch",
         "PharosRetentionWillDeleteData",
         "PharosViewSourceDown",
         "RuleGroupNotEvaluated",

@@ -23,6 +23,7 @@ ignore_without openssl tests/regressions/test_oidc.py
 ignore_without openssl tests/regressions/test_tls.py
 ignore_without prometheus tests/regressions/test_usage.py
 ignore_without prometheus tests/regressions/test_views.py
+ignore_without weed tests/regressions/test_store_move.py
 for program in etcd helm kube-apiserver openssl; do
 	ignore_without "$program" tests/regressions/test_real_api_server.py
 done

@@ -92,7 +92,10 @@ def test_a_copy_whose_manifests_are_older_than_its_wal_is_not_restored_silently(
     assert (hole["min_time_ms"], hole["max_time_ms"]) == (START + 2 * MINUTE, START + 4 * MINUTE - 1)
     flag = restore_from(mixed)
     assert "samples from 2023-11-15T10:02:00Z to 2023-11-15T10:03:59Z" in refusal(start(mixed, flag))
-    assert count(start(mixed, flag, ACCEPT_LOSS, "--object-store.restore-force").ready()) == 4
+    restored = start(mixed, flag, ACCEPT_LOSS, "--object-store.restore-force").ready()
+    assert count(restored) == 4
+    assert b"between 2023-11-15T10:02:00Z and 2023-11-15T10:03:59Z" in restored.ask("GET", f"/api/v1/query?query=m&time={START // 1000 + 180}")[1]
+    assert "from 2023-11-15T10:02:00Z to 2023-11-15T10:03:59Z" in output(pharos, "backup", "verify", mixed)
 
 
 def test_a_restore_refuses_the_store_of_a_running_cluster(group, start, live):

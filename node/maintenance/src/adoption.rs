@@ -134,7 +134,7 @@ impl Adopter {
         Ok(())
     }
 
-    fn catalog(&self, partition: PartitionId) -> Catalog {
+    pub(crate) fn catalog(&self, partition: PartitionId) -> Catalog {
         Catalog::new(partition, self.bucket.clone(), Arc::new(MetaPointers(self.cluster.meta().clone())), i64::MAX)
     }
 

@@ -14,8 +14,9 @@ use pharos_model::PartitionId;
 use pharos_model::causes::with_causes;
 use pharos_replica::config::NodeConfig;
 use pharos_replica::stores::SCRATCH_DIR;
-use pharos_storage::backup::{BackupError, Inventory, Knock, Takeover};
+use pharos_storage::backup::{AcceptedLoss, BackupError, Inventory, Knock, Takeover};
 use pharos_storage::object::{Bucket, Claim};
+use pharos_storage::seal::SealError;
 use pharos_storage::shipping::unprotect;
 use tokio::sync::watch;
 use tracing::{info, warn};
@@ -146,6 +147,7 @@ impl Restore<'_> {
                 return Err(error);
             }
         }
+        Box::pin(self.record_accepted_loss()).await?;
         meta.read_documents().await?;
         self.replace_claim(Some(&claim), &Claim::new(&claim.cluster, &claim.mark, Vec::new())).await?;
         info!(from = claim.restoring_from.join(","), manifests, "restored the cluster from the object store");
@@ -169,6 +171,7 @@ impl Restore<'_> {
             return Err(RestoreError::Incomplete { holes: findings.holes });
         }
         findings.holes.iter().for_each(|hole| warn!(%hole, "restoring without data that is missing from the store"));
+        AcceptedLoss::add(bucket, &findings, clock.now_ms()).await?;
         findings.doubts.iter().for_each(|doubt| warn!("{doubt}"));
         findings.notes.iter().for_each(|note| info!("{note}"));
         // The record of an unfinished restore stays, so that the store can go back to the last cluster that used it.
@@ -179,6 +182,19 @@ impl Restore<'_> {
             takeover.write(bucket).await?;
         }
         self.replace_claim(found, claim).await
+    }
+
+    /// Makes queries warn of the holes that the operator has accepted.
+    async fn record_accepted_loss(&self) -> Result<(), RestoreError> {
+        let Adopter { cluster, bucket, clock, .. } = self.adopter;
+        let Some(loss) = AcceptedLoss::read(bucket).await? else { return Ok(()) };
+        for partition in self.adopter.partitions() {
+            let catalog = self.adopter.catalog(partition);
+            loss.record(&catalog, cluster.partitions(), cluster.node_id().0, clock.now_ms())
+                .await
+                .map_err(SealError::from)?;
+        }
+        Ok(AcceptedLoss::remove(bucket).await?)
     }
 
     /// Adds to the record what the previous cluster committed until it lost the claim.

@@ -1,15 +1,19 @@
-//! Opens the object store, verifies that it belongs to this cluster and is not newer than the metadata, and keeps
-//! checking that it works.
+//! Opens the object store, verifies that it belongs to this cluster and matches the metadata, and keeps checking both.
 //!
 //! A member of an existing cluster starts even if its bucket is down, so that ingestion and alerting survive a restart
-//! during an outage. Invariant: nothing else uses the store until it has been verified.
+//! during an outage. Invariant: nothing else reads the store until its claim has been verified, or changes it until the
+//! comparison has succeeded. See `docs/adr/0053-matching-disks-and-store.md`.
 
 mod catch_up;
+mod comparison;
+mod newer_store;
+mod older_store;
+mod twins;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use pharos_cluster::lineage::supersedes;
 use pharos_cluster::member::Phase;
 use pharos_cluster::node::RaftNode;
@@ -17,20 +21,20 @@ use pharos_model::causes::with_causes;
 use pharos_model::supervisor::Need;
 use pharos_replica::config::NodeConfig;
 use pharos_replica::host::Host;
+use pharos_replica::local_partitions::LocalPartitions;
 use pharos_replica::tasks::Tasks;
-use pharos_storage::backup::{Inventory, Takeover};
-use pharos_storage::object::{Bucket, Claim, ClaimError, ObjectError, ObjectMetrics, UnverifiedBucket};
+use pharos_storage::backup::Takeover;
+use pharos_storage::object::{Access, Bucket, Claim, ClaimError, ObjectError, ObjectMetrics, UnverifiedBucket};
 use pharos_watch::Latest;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
-use tracing::{info, warn};
+use tracing::{error, info, warn};
 
-use super::disk_counter::{COUNT_INTERVAL, DiskAge, DiskCounter};
-use crate::adoption::{Adopter, Outdated};
+use super::disk_counter::{DiskAge, DiskCounter};
+use crate::adoption::Adopter;
 use crate::liveness;
 use crate::open_error::OpenError;
 use crate::restore_error::RestoreError;
-use crate::state_backup::{SavedState, forgotten_eras};
 
 /// The default store, below the storage path.
 const OBJECTS_DIR: &str = "objects";
@@ -38,12 +42,8 @@ const OBJECTS_DIR: &str = "objects";
 const CHECK_TIMEOUT: Duration = Duration::from_secs(15);
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const CHECK_INTERVAL_WHILE_FAILING: Duration = Duration::from_secs(3);
-/// Maximum number of manifests that a starting node compares with the store. Each costs one listing.
-const COMPARED_MANIFESTS_MAX: usize = 2_048;
 /// The pause between attempts to reach the metadata quorum.
 const QUORUM_PAUSE: Duration = Duration::from_millis(100);
-/// Maximum time that a starting node waits for the metadata quorum, if the store seems to be newer than its disk.
-const QUORUM_WAIT_MAX: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Debug)]
 pub struct StoreMonitor {
@@ -52,8 +52,7 @@ pub struct StoreMonitor {
     adopter: Adopter,
     /// False for a node that is only an Alertmanager, which has no data files to share.
     is_shared: bool,
-    /// Whether the store is known not to be newer than the metadata.
-    is_compared: Arc<AtomicBool>,
+    state: Arc<Mutex<State>>,
     /// The evidence that the store is newer, if it was found after the node had started.
     evidence: watch::Sender<Option<String>>,
     /// The explanation, while another cluster has the store.
@@ -62,22 +61,42 @@ pub struct StoreMonitor {
     counter: Option<DiskCounter>,
 }
 
+/// The results of the checks.
+#[derive(Debug, Default)]
+struct State {
+    /// Why the last check of the claim has failed.
+    failure: Option<String>,
+    /// Why the last comparison has no result.
+    obstacle: Option<String>,
+    /// How the store differs from the metadata, and what the operator can do.
+    mismatch: Option<String>,
+    /// Whether a cluster with the same ID is running too.
+    has_twin: bool,
+    /// Whether a comparison has succeeded since the claim was verified.
+    has_matched: bool,
+    /// The number of consecutive comparisons that have found manifests missing.
+    incomplete_rounds: u32,
+}
+
 impl StoreMonitor {
     pub async fn open(config: &NodeConfig, adopter: Adopter, phase: &watch::Sender<Phase>) -> Result<Self, OpenError> {
         let cluster = adopter.cluster.clone();
         // A new cluster fails instead of waiting, because a store that has never worked is probably misconfigured.
-        let can_wait = config.has_bucket() && cluster.meta().store().is_some();
+        let is_existing = cluster.meta().store().is_some();
+        let can_wait = config.has_bucket() && is_existing;
+        let process = adopter.host.random_u64()?;
         let monitor = Self {
             store: UnverifiedBucket::new(adopter.bucket.clone(), &cluster.cluster().id),
             is_shared: !config.is_only_alertmanager,
-            is_compared: Arc::default(),
+            state: Arc::default(),
             evidence: watch::Sender::new(None),
             replaced: watch::Sender::new(None),
             counter: (config.object_store.is_some() && !config.is_only_alertmanager)
-                .then(|| DiskCounter::new(&adopter)),
+                .then(|| DiskCounter::new(&adopter, process)),
             cluster,
             adopter,
         };
+        monitor.store.set_defers_cleanup(is_existing && monitor.counter.is_some());
         if config.catches_up(&monitor.cluster.cluster().id) {
             Box::pin(monitor.catch_up(phase)).await?;
         }
@@ -88,12 +107,8 @@ impl StoreMonitor {
             }
             verified => verified?,
         }
-        let suspects = monitor.find_outdated().await?;
-        // A node without a quorum must still start, because it sends notifications.
-        match timeout(QUORUM_WAIT_MAX, monitor.release_unless_outdated(suspects)).await {
-            Ok(released) => released?,
-            Err(_) => monitor.report(Some("waiting for a quorum, to check that the store is not newer".to_owned())),
-        }
+        monitor.admit();
+        Box::pin(monitor.compare_at_start()).await?;
         Ok(monitor)
     }
 
@@ -102,7 +117,7 @@ impl StoreMonitor {
         self.store.guarded()
     }
 
-    /// Waits until a check finds that the store is newer than the metadata. The node must then stop.
+    /// Waits until the first comparison finds that the store is newer than the metadata. The node must then stop.
     pub async fn refusal(&self) -> OpenError {
         let mut evidence = self.evidence.subscribe();
         let found = evidence.wait_for(Option::is_some).await.ok().and_then(|found| found.clone());
@@ -114,60 +129,55 @@ impl StoreMonitor {
         self.replaced.latest()
     }
 
+    /// Returns why this node has stopped writing to the store, if an operator has to act.
+    pub fn mismatch(&self) -> Option<String> {
+        self.state.lock().mismatch.clone()
+    }
+
     /// Checks the store periodically. A shutdown ends the retries of all requests to the store.
-    pub fn start(&self, tasks: &Tasks) {
-        tasks.spawn("object-store", Need::Optional, self.clone(), Self::run);
+    pub fn start(&self, tasks: &Tasks, local: Arc<LocalPartitions>) {
+        tasks.spawn("object-store", Need::Optional, (self.clone(), local), |(monitor, local)| monitor.run(local));
         let bucket = self.bucket().clone();
         tasks.on_shutdown("object-store", async move { bucket.begin_shutdown() });
     }
 
-    async fn run(self) {
-        let checks = async {
-            if !self.store.is_released() {
-                self.report(self.check().await.err());
-            }
-            loop {
-                let is_failing = self.cluster.health().object_store_error.is_some();
-                sleep(if is_failing { CHECK_INTERVAL_WHILE_FAILING } else { CHECK_INTERVAL }).await;
-                self.report(self.check().await.err());
-            }
-        };
-        futures::future::join3(checks, self.count(), self.show_use()).await;
-    }
-
-    /// Keeps the store from being taken over by a restore, or from being overwritten as if it were still a copy.
-    async fn show_use(&self) {
+    async fn run(self, local: Arc<LocalPartitions>) {
         if !self.is_shared {
-            return;
+            return self.keep_checking_claim().await;
         }
-        let remove_inventory = async {
-            while Inventory::remove(self.bucket()).await.is_err() {
-                sleep(CHECK_INTERVAL).await;
-            }
-        };
-        // A node that has not verified the store yet is running too.
+        // This keeps a restore from taking the store over. A node that has not verified the store yet is running too.
         let responses = liveness::respond(&self.adopter.bucket, &self.cluster.cluster().id);
-        futures::future::join(remove_inventory, responses).await;
+        let comparisons = Box::pin(self.keep_comparing(&local.catalogs));
+        futures::future::join4(self.keep_checking_claim(), comparisons, self.keep_counting(), responses).await;
     }
 
-    /// Keeps advancing the counter. It waits for the comparison, whose evidence it would otherwise erase.
-    async fn count(&self) {
-        let Some(counter) = &self.counter else { return };
+    async fn keep_checking_claim(&self) {
+        if self.store.access() == Access::Closed {
+            self.report(self.check_claim().await.err());
+        }
         loop {
-            let may_advance = self.store.is_released() && self.is_compared.load(Ordering::Relaxed);
-            // A full disk and a failing store are reported elsewhere.
-            let is_advanced = may_advance && matches!(timeout(CHECK_TIMEOUT, counter.advance()).await, Ok(Ok(())));
-            sleep(if is_advanced { COUNT_INTERVAL } else { CHECK_INTERVAL_WHILE_FAILING }).await;
+            let is_failing = self.state.lock().failure.is_some();
+            sleep(if is_failing { CHECK_INTERVAL_WHILE_FAILING } else { CHECK_INTERVAL }).await;
+            self.report(self.check_claim().await.err());
         }
     }
 
-    async fn check(&self) -> Result<(), String> {
-        if !self.store.is_released() {
-            self.verify_claim(CHECK_TIMEOUT).await.map_err(|error| with_causes(&error))?;
+    /// Lets the node read the store, whose claim has just been verified.
+    fn admit(&self) {
+        if !self.is_shared {
+            return self.store.release();
         }
-        if !self.store.is_released() || !self.is_compared.load(Ordering::Relaxed) {
-            let suspects = self.find_outdated().await.map_err(|error| with_causes(&error))?;
-            self.release_unless_outdated(suspects).await.map_err(|error| with_causes(&error))?;
+        self.update(|state| {
+            state.has_matched = false;
+            state.obstacle = Some("it has not been compared with the metadata yet, which needs a quorum".to_owned());
+        });
+        self.store.allow_reads();
+    }
+
+    async fn check_claim(&self) -> Result<(), String> {
+        if self.store.access() == Access::Closed {
+            self.verify_claim(CHECK_TIMEOUT).await.map_err(|error| with_causes(&error))?;
+            self.admit();
         }
         let checked = timeout(CHECK_TIMEOUT, self.bucket().for_health_checks().ensure_claimed_and_owned()).await;
         match checked.map_err(|_| format!("no response within {CHECK_TIMEOUT:?}"))? {
@@ -210,83 +220,19 @@ impl StoreMonitor {
             (claimed, _) => claimed?,
         };
         self.replaced.send_replace(None);
-        if self.is_shared {
-            self.compare_with_cluster(mark).await?;
+        if !self.is_shared {
+            return Ok(());
         }
-        Ok(())
+        match self.compare_with_cluster(mark).await {
+            // The comparison with the metadata repeats this once there is a quorum.
+            Err(OpenError::Restore(RestoreError::Meta(_))) => Ok(()),
+            compared => compared,
+        }
     }
 
     async fn disk_age(&self) -> Result<DiskAge, ObjectError> {
         let Some(counter) = &self.counter else { return Ok(DiskAge::Current) };
         counter.compare().await
-    }
-
-    /// Returns the manifests that seem to be newer in the store, or `None` if the store cannot be listed. Fails if
-    /// this node's disk is an old copy.
-    async fn find_outdated(&self) -> Result<Option<Vec<Outdated>>, RestoreError> {
-        // A store that was given back may have a single manifest that must be adopted, so none is left out.
-        if self.adopter.bucket.takeovers() > 0 {
-            return Ok(Some(self.adopter.find_outdated(usize::MAX).await?));
-        }
-        let compare = async {
-            match self.disk_age().await? {
-                DiskAge::Old { evidence } => Ok(Err(self.refuse(evidence.to_owned()))),
-                _ => self.adopter.find_outdated(COMPARED_MANIFESTS_MAX).await.map(Ok),
-            }
-        };
-        let error = match timeout(CHECK_TIMEOUT, compare).await {
-            Ok(Ok(suspects)) => return suspects.map(Some),
-            Ok(Err(error)) => with_causes(&error),
-            Err(_) => format!("no result within {CHECK_TIMEOUT:?}"),
-        };
-        warn!(error, "cannot check that the object store is not newer than --storage.path, retrying");
-        Ok(None)
-    }
-
-    /// Lets the node use the store, unless the metadata has been rolled back. If there are suspects, it waits for a
-    /// quorum for as long as that takes. A store that cannot be listed is used, and compared again at the next check.
-    async fn release_unless_outdated(&self, suspects: Option<Vec<Outdated>>) -> Result<(), RestoreError> {
-        let is_compared = suspects.is_some() && Box::pin(self.compare_eras()).await?;
-        let mut suspects = suspects.unwrap_or_default();
-        while !suspects.is_empty() {
-            let Ok(confirmed) = self.adopter.confirm(suspects.clone()).await else {
-                sleep(QUORUM_PAUSE).await;
-                continue;
-            };
-            suspects = confirmed;
-            if let Some(Outdated { tenant, partition, stored, known }) = suspects.first() {
-                return Err(self.refuse(format!(
-                    "tenant {tenant} has manifest version {stored} in partition {partition}, and the cluster knows only version {known}"
-                )));
-            }
-        }
-        self.is_compared.store(is_compared, Ordering::Relaxed);
-        self.store.release();
-        Ok(())
-    }
-
-    /// Fails if the metadata lacks a change of the partitions. Only a catch-up may add it, because that does not serve
-    /// until the new partitions have their replicas. Returns false if the comparison must be repeated.
-    async fn compare_eras(&self) -> Result<bool, RestoreError> {
-        let saved = match timeout(CHECK_TIMEOUT, SavedState::read(&self.adopter.bucket)).await {
-            Ok(Ok(saved)) => saved,
-            // A backup that cannot be decoded proves nothing.
-            Ok(Err(error)) => return Ok(!error.is_temporary()),
-            Err(_) => return Ok(false),
-        };
-        loop {
-            match forgotten_eras(&self.cluster, &saved).await {
-                Ok(None) => return Ok(true),
-                Ok(Some(evidence)) => return Err(self.refuse(evidence)),
-                Err(_) => sleep(QUORUM_PAUSE).await,
-            }
-        }
-    }
-
-    /// Makes the node stop, and returns the error.
-    fn refuse(&self, evidence: String) -> RestoreError {
-        self.evidence.send_replace(Some(evidence.clone()));
-        self.store_is_newer(evidence)
     }
 
     fn store_is_newer(&self, evidence: String) -> RestoreError {
@@ -297,23 +243,15 @@ impl StoreMonitor {
     async fn compare_with_cluster(&self, mark: String) -> Result<(), OpenError> {
         let meta = self.cluster.meta();
         let agreed = match meta.store() {
-            Some(known) => Ok(known),
-            None => meta.mark_store(mark.clone()).await,
+            Some(known) => known,
+            None => meta.mark_store(mark.clone()).await.map_err(RestoreError::from)?,
         };
-        match agreed {
-            Ok(agreed) if agreed != mark => return Err(OpenError::OtherStore),
-            Ok(_) => {}
-            Err(error) => warn!(
-                error = &error as &dyn std::error::Error,
-                "could not check that all nodes use the same --object-store, the next start checks again"
-            ),
-        }
-        Ok(())
+        if agreed == mark { Ok(()) } else { Err(OpenError::OtherStore) }
     }
 
-    /// Publishes the result of a check in the cluster status, and logs it if it has changed.
+    /// Publishes the result of a check of the claim, and logs it if it has changed.
     fn report(&self, error: Option<String>) {
-        match (self.cluster.health().object_store_error, &error) {
+        match (self.update(|state| std::mem::replace(&mut state.failure, error.clone())), &error) {
             (None, Some(error)) => warn!(
                 error,
                 "cannot use the object store, retrying: ingestion and alerting continue, queries for older samples fail"
@@ -321,7 +259,24 @@ impl StoreMonitor {
             (Some(_), None) => info!("the object store works again"),
             _ => {}
         }
-        self.cluster.set_object_store_error(error);
+    }
+
+    /// Stops all writes to the store, and alerts the operator.
+    fn report_mismatch(&self, mismatch: String) {
+        self.store.stop_writes();
+        self.store.note_foreign_change();
+        if self.update(|state| state.mismatch.replace(mismatch.clone())).as_ref() != Some(&mismatch) {
+            error!(mismatch, "stopped writing to the object store: ingestion and alerting continue");
+        }
+    }
+
+    /// Changes the state, and publishes its most fundamental problem in the cluster status.
+    fn update<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
+        let mut state = self.state.lock();
+        let result = change(&mut state);
+        let problem = state.failure.as_ref().or(state.mismatch.as_ref()).or(state.obstacle.as_ref());
+        self.cluster.set_object_store_error(problem.cloned());
+        result
     }
 }
 

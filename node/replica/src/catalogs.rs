@@ -19,7 +19,7 @@ pub struct Catalogs {
     created: Vec<OnceLock<Arc<Catalog>>>,
 }
 
-/// Where manifests are found while a remote object store is unavailable.
+/// Where manifests are found while the object store is unavailable or lacks them.
 #[derive(Debug)]
 pub struct Fallback {
     pub files: Arc<dyn FileSystem>,

@@ -145,6 +145,7 @@ impl HealthMonitor {
         alerts.extend(built_in::memory_short(node.guard.plan().suspects()));
         alerts.extend(built_in::deletion_announced(node.admin().retention_coordinator.report().change));
         alerts.extend(built_in::sources_failing(self.views.failing_sources()));
+        alerts.extend(built_in::store_mismatch(node.store_monitor.mismatch()));
         self.raise(alerts, previous);
     }
 

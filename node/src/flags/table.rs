@@ -285,7 +285,7 @@ pub(super) const FLAGS: &[Flag] = &[
     ),
     switch(
         "object-store.restore-accept-loss",
-        "Restore even if data is missing from the object store. `pharos backup verify` lists what is lost.",
+        "Restore or continue even if data is missing from the object store at the start, and record the loss. `pharos backup verify` lists what is lost.",
     ),
     switch(
         "object-store.restore-confirmed",

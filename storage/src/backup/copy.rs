@@ -90,6 +90,7 @@ pub async fn copy(from: &Bucket, to: &Bucket, progress: &CopyProgress, now_ms: T
             return Err(BackupError::Damaged { key: key.clone() }.into());
         }
     }
+    Inventory { is_updating: true, ..previous.clone() }.write(to).await?;
     let mut run = Run { transfer, of_source, previous, next, needed: BTreeMap::new(), deleted: Vec::new() };
     let copied = Box::pin(run.copy_all()).await;
     if !before.is_released() {
@@ -107,8 +108,11 @@ pub async fn copy(from: &Bucket, to: &Bucket, progress: &CopyProgress, now_ms: T
     }
     run.transfer.to = after.guarded();
     (run.next.mark, run.next.began_ms) = (claim.mark, began_ms);
-    run.next.write(to).await?;
-    Ok(run.prune().await?)
+    // Nodes that wait for this copy must not write to it while it is pruned.
+    Inventory { is_updating: true, ..run.next.clone() }.write(to).await?;
+    run.prune().await?;
+    after.guarded().ensure_owned().await?;
+    Ok(run.next.write(to).await?)
 }
 
 async fn read_claim(bucket: &Bucket) -> Result<Option<Claim>, BackupError> {

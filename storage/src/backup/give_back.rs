@@ -14,6 +14,7 @@ use pharos_model::{PartitionId, TenantId, TimestampMs};
 use serde::{Deserialize, Serialize};
 
 use self::rollback::{Recorded, Rollback};
+use super::accepted_loss::AcceptedLoss;
 use super::error::BackupError;
 use super::hole::Hole;
 use super::inventory::Inventory;
@@ -180,6 +181,7 @@ impl GiveBack {
         if let Some(state) = &takeover.state {
             StateObjects::list(bucket).await?.add(state.as_bytes()).await?;
         }
+        AcceptedLoss::remove(bucket).await?;
         let mut claim = takeover.previous;
         claim.given_back += 1;
         for (partition, receipt) in receipts {

@@ -21,6 +21,9 @@ pub struct Inventory {
     pub(super) mark: String,
     /// The time at which that run began, or `None` if no run has ended yet.
     pub began_ms: Option<TimestampMs>,
+    /// Whether a later run has begun and not ended. A cluster must not move to the copy then.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_updating: bool,
     /// The keys of the state backup and of the markers of deleted tenants.
     pub(super) objects: BTreeSet<String>,
     pub(super) partitions: BTreeMap<u16, PartitionInventory>,

@@ -61,6 +61,8 @@ pub struct Findings {
     pub doubts: Vec<String>,
     /// What an operator should know, but does not keep a restore from being complete.
     pub notes: Vec<String>,
+    /// Whether the notes name samples that an operator has given up.
+    pub has_accepted_loss: bool,
     /// The time at which the newest object of the WAL was shipped.
     pub shipped_until_ms: Option<TimestampMs>,
     /// The partitions whose shipped WAL has a head.
@@ -73,6 +75,7 @@ impl Findings {
         self.holes.extend(other.holes);
         self.doubts.extend(other.doubts);
         self.notes.extend(other.notes);
+        self.has_accepted_loss |= other.has_accepted_loss;
         self.with_heads.extend(other.with_heads);
         self.shipped_until_ms = self.shipped_until_ms.max(other.shipped_until_ms);
     }
@@ -226,10 +229,11 @@ impl Survey<'_> {
         findings: &mut Findings,
     ) -> Result<(), BackupError> {
         for lost in manifest.lost_in(TimeRange::ALL) {
-            let (from, to) = (rfc3339(lost.min_ts), rfc3339(lost.max_ts));
-            findings
-                .notes
-                .push(format!("a repair gave up {} samples of tenant {tenant} from {from} to {to}", lost.samples));
+            let from = rfc3339(lost.min_ts);
+            let to = rfc3339(lost.max_ts);
+            let count = if lost.samples == 0 { "an unknown number of".to_owned() } else { lost.samples.to_string() };
+            findings.notes.push(format!("a repair gave up {count} samples of tenant {tenant} from {from} to {to}"));
+            findings.has_accepted_loss = true;
         }
         let sizes = self.bucket.sizes(&format!("{}/data", folder(tenant, PartitionId(manifest.partition)))).await?;
         let depth = if self.is_deep { CheckDepth::Data } else { CheckDepth::Index };

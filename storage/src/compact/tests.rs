@@ -304,6 +304,26 @@ async fn two_leaders_join_the_same_files_once() {
 }
 
 #[tokio::test]
+async fn an_accepted_loss_of_a_merged_file_keeps_the_parts_that_an_older_store_has() {
+    let node = TestNode::new();
+    let expected = sealed(&node, 1).await;
+    let older = node.bucket.list("v1").await.unwrap();
+    node.compact(owner(1)).await.unwrap();
+    let merged = node.manifest().await.files[0].clone();
+    for key in node.bucket.list("v1").await.unwrap().iter().filter(|key| !older.contains(key)) {
+        node.bucket.delete(key).await.unwrap();
+    }
+    node.accept_loss().await;
+    node.catalog.begin_change(&tenant()).await.fence_older_leaders(owner(2), 0).await.unwrap();
+    node.catalog.collect_garbage(&tenant(), 9 * GRACE_MS).await.unwrap();
+
+    let manifest = node.manifest().await;
+    let lost: Vec<_> = manifest.lost_in(TimeRange::ALL).map(|lost| (lost.min_ts, lost.max_ts)).collect();
+    assert_eq!(lost, [(merged.min_ts, merged.max_ts)]);
+    assert_eq!(node.dump().await, expected);
+}
+
+#[tokio::test]
 async fn a_rebuilt_manifest_has_the_merged_file_instead_of_its_parts() {
     let mut node = TestNode::new();
     let expected = sealed(&node, 1).await;
@@ -315,6 +335,7 @@ async fn a_rebuilt_manifest_has_the_merged_file_instead_of_its_parts() {
         }
     }
     node.restart();
+    node.accept_loss().await;
     node.sealer().run(&tenant(), owner(2), 0).await.unwrap();
     assert_eq!(levels(&node.manifest().await.files), [1, 0]);
     assert_eq!(node.dump().await, expected);

@@ -242,6 +242,7 @@ async fn a_rebuilt_manifest_has_the_imported_files() {
         }
     }
     node.restart();
+    node.accept_loss().await;
     node.catalog.begin_change(&tenant()).await.fence_older_leaders(owner(2), 0).await.unwrap();
     let files = &node.manifest().await.files;
     assert!(files.iter().all(|file| file.end_ms == file.start_ms + 1 && file.end_ms == file.max_ts + 1), "{files:?}");

@@ -6,6 +6,7 @@ mod compaction;
 mod garbage;
 mod listing;
 mod local_cache;
+mod missing;
 mod orphan_gc;
 mod publish;
 mod rebuild;
@@ -27,8 +28,10 @@ use self::compaction::CompactionState;
 use self::garbage::Garbage;
 pub use self::local_cache::ManifestPeers;
 use self::local_cache::{LocalCache, Slot};
+pub use self::missing::MissingManifest;
 use self::orphan_gc::Leadership;
 use self::publish::Published;
+pub use self::publish::newer_version;
 use super::{Manifest, ManifestError, ManifestFormat, ManifestPointer, PointerError, PointerStore};
 use crate::change_log::{ChangeLog, ChangesSince, Revision};
 use crate::object::{Bucket, ObjectError};
@@ -47,7 +50,7 @@ pub enum CommitError {
         #[source]
         source: ManifestError,
     },
-    #[error("manifest {key} and its copy are lost, the leader of the partition rebuilds it from the data files")]
+    #[error("manifest {key} and its copy are lost: `pharos cluster status` says how to complete the object store")]
     Lost {
         key: String,
         #[source]
@@ -239,6 +242,11 @@ impl Catalog {
         let pointer = pointer.expect("the empty manifest is always in memory");
         let manifest = match self.read(pointer).await {
             Err(CommitError::Object(error)) => Box::pin(self.read_without_store(tenant, pointer)).await.ok_or(error)?,
+            Err(lost @ CommitError::Lost { .. }) => {
+                self.bucket.suspect_mismatch();
+                // Rules keep working, and a query that needs a missing data file fails.
+                Box::pin(self.read_without_store(tenant, pointer)).await.ok_or(lost)?
+            }
             read => read?,
         };
         let manifest = Arc::new(manifest);

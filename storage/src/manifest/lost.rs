@@ -1,6 +1,8 @@
 //! Removes unreadable data files from the manifest on request, and records their samples as lost so that queries over
 //! that time can report it.
 
+use std::collections::HashSet;
+
 use pharos_model::{TimeRange, TimestampMs};
 use serde::{Deserialize, Serialize};
 
@@ -13,13 +15,45 @@ pub struct LostSamples {
     /// The timestamp of the first lost sample. `max_ts` is that of the last.
     pub min_ts: TimestampMs,
     pub max_ts: TimestampMs,
+    /// The number of samples, or 0 if it is not known. The timestamps are then only bounds.
     pub samples: u64,
+}
+
+impl LostSamples {
+    /// Returns the loss of an unknown number of samples. Without `min_ts`, it begins at the Unix epoch.
+    pub(crate) fn uncounted(min_ts: Option<TimestampMs>, max_ts: TimestampMs) -> Self {
+        Self { min_ts: min_ts.unwrap_or_default().min(max_ts), max_ts, samples: 0 }
+    }
 }
 
 impl Manifest {
     /// Returns the losses that overlap `range`.
     pub fn lost_in(&self, range: TimeRange) -> impl Iterator<Item = LostSamples> {
         self.lost.iter().copied().filter(move |lost| TimeRange::new(lost.min_ts, lost.max_ts).overlaps(range))
+    }
+
+    /// Records the `missing` files as lost, and adds the files of their time that `stored` lists. An older store still
+    /// has the inputs of a later compaction, which are now the only copy of their samples.
+    pub(super) fn give_up(&mut self, missing: &[FileEntry], stored: &Self) {
+        let times = |file: &FileEntry| TimeRange::new(file.min_ts, file.max_ts);
+        for gone in missing.iter().filter(|gone| gone.resolution_ms > 0) {
+            if !self.files.iter().any(|raw| gone.is_copy_of(raw)) {
+                self.lost.push(LostSamples::uncounted(Some(gone.min_ts), gone.max_ts));
+            }
+        }
+        let known: HashSet<String> = self.all_files().map(|file| file.key.clone()).collect();
+        self.take_out(&missing.iter().map(|gone| gone.key.clone()).collect::<Vec<_>>());
+        for file in stored.all_files().filter(|file| !known.contains(&file.key)) {
+            if missing.iter().any(|gone| times(gone).overlaps(times(file))) {
+                self.insert(file);
+            }
+        }
+        for tombstone in &stored.tombstones {
+            if !self.tombstones.contains(tombstone) {
+                self.tombstones.push(tombstone.clone());
+            }
+        }
+        self.drop_idle_tombstones();
     }
 
     /// Removes the files with these keys and returns their number. Their objects are kept because they may be partly

@@ -82,6 +82,7 @@ impl Bucket {
         upload: &UnfinishedUpload,
         key: &str,
     ) -> Result<(), ObjectError> {
+        self.writable_path(key).await?;
         match self.record_result("abort_multipart", key, client.abort(upload).await) {
             Ok(()) => info!(key, "removed an unfinished upload"),
             // Another node aborted it first.

@@ -3,10 +3,6 @@
 //! Two clusters that shared a store would overwrite each other's manifests. So would a node that lost its disk and
 //! bootstrapped a new cluster.
 
-use std::sync::Arc;
-use std::sync::atomic::Ordering;
-use std::time::Duration;
-
 use bytes::Bytes;
 use futures::TryStreamExt;
 use pharos_model::causes::with_causes;
@@ -63,41 +59,6 @@ impl ClaimError {
                 ObjectError::Timeout { .. } | ObjectError::Store { source: object_store::Error::Generic { .. }, .. }
             )
         )
-    }
-}
-
-/// A store that may belong to another cluster. Its guarded handles fail every request until it is released.
-#[derive(Clone, Debug)]
-pub struct UnverifiedBucket {
-    direct: Bucket,
-    guarded: Bucket,
-}
-
-impl UnverifiedBucket {
-    /// Guards a store on behalf of the cluster with the id `cluster`.
-    pub fn new(direct: Bucket, cluster: &str) -> Self {
-        let guarded = Bucket { is_verified: Arc::default(), owner: Some(cluster.into()), ..direct.clone() };
-        Self { guarded, direct }
-    }
-
-    /// Returns whether the guarded handles may use the store. This ends if another cluster takes it over.
-    pub fn is_released(&self) -> bool {
-        self.guarded.is_verified.load(Ordering::Acquire)
-    }
-
-    pub fn guarded(&self) -> &Bucket {
-        &self.guarded
-    }
-
-    /// Runs [`Bucket::claim`] with a timeout.
-    pub async fn claim(&self, cluster: &str, fresh_mark: &str, timeout: Duration) -> Result<String, ClaimError> {
-        let claimed = tokio::time::timeout(timeout, self.direct.claim(cluster, fresh_mark)).await;
-        claimed.map_err(|_| ObjectError::Timeout { key: CLAIM_KEY.to_owned(), after: timeout })?
-    }
-
-    /// Lets the guarded handles use the store.
-    pub fn release(&self) {
-        self.guarded.is_verified.store(true, Ordering::Release);
     }
 }
 
@@ -235,6 +196,8 @@ impl Bucket {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use object_store::memory::InMemory;
 
     use super::*;
@@ -294,19 +257,6 @@ mod tests {
             assert!(matches!(bucket.claim("bb", "m").await, Err(ClaimError::UnclaimedData { .. })));
             assert_eq!(bucket.get(CLAIM_KEY).await.unwrap(), "{\"form");
         }
-    }
-
-    #[tokio::test]
-    async fn a_store_is_not_used_until_it_is_released() {
-        let bucket = memory_bucket(Arc::new(InMemory::new()));
-        bucket.put("v1/a", Bytes::new()).await.unwrap();
-        let unverified = UnverifiedBucket::new(bucket, "aa");
-        let guarded = unverified.guarded().clone();
-        assert!(matches!(guarded.get("v1/a").await, Err(ObjectError::Unverified { .. })));
-        assert!(matches!(guarded.delete("v1/a").await, Err(ObjectError::Unverified { .. })));
-        assert!(matches!(guarded.put("v1/b", Bytes::new()).await, Err(ObjectError::Unverified { .. })));
-        unverified.release();
-        assert_eq!(guarded.list("v1").await.unwrap(), ["v1/a"]);
     }
 
     #[tokio::test]

@@ -36,13 +36,13 @@ impl Bucket {
     pub async fn ensure_claimed_and_owned(&self) -> Result<(), ObjectError> {
         match serde_json::from_slice(&self.get(CLAIM_KEY).await?) {
             Ok(Claim { cluster, .. }) if self.owner.as_deref().is_some_and(|ours| cluster != ours) => {
-                self.is_verified.store(false, Ordering::Release);
+                self.gate.close();
                 self.takeovers.fetch_add(1, Ordering::Relaxed);
                 Err(ObjectError::TakenOver { cluster })
             }
             // The store may no longer match the metadata.
             Ok(claim) if self.owner.is_some() && self.note_give_back(&claim) => {
-                self.is_verified.store(false, Ordering::Release);
+                self.gate.close();
                 Err(ObjectError::Unverified { key: CLAIM_KEY.to_owned() })
             }
             _ => Ok(()),
@@ -56,7 +56,7 @@ impl Bucket {
         is_new
     }
 
-    /// Returns a number that changes whenever another cluster is found to have taken the store over.
+    /// Returns a number that changes whenever the store is found to have been taken over or changed by someone else.
     pub fn takeovers(&self) -> u64 {
         self.takeovers.load(Ordering::Relaxed)
     }

@@ -69,7 +69,7 @@ impl Upload {
 
     async fn send(&mut self, part: Bytes) -> Result<(), ObjectError> {
         if self.parts.is_none() {
-            let started = self.bucket.writes.put_multipart(&self.bucket.path(&self.key)?).await;
+            let started = self.bucket.writes.put_multipart(&self.bucket.writable_path(&self.key).await?).await;
             self.parts = Some(self.bucket.record_result("put_multipart", &self.key, started)?);
         }
         let Some(parts) = &mut self.parts else { return Ok(()) };
@@ -98,6 +98,7 @@ impl Upload {
             self.send(rest).await?;
         }
         if let Some(parts) = &mut self.parts {
+            self.bucket.writable_path(&self.key).await?;
             let completed = parts.complete().await;
             self.bucket.record_result("complete_multipart", &self.key, completed)?;
         }

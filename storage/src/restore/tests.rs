@@ -6,6 +6,7 @@ use pharos_model::{Matcher, TimeRange};
 
 use super::*;
 use crate::deletion::Deletion;
+use crate::keys::version_of;
 use crate::manifest::{Catalog, WriterTerm};
 use crate::object::faults::Operation;
 use crate::object::{Claim, ClaimError, UnverifiedBucket};

@@ -190,7 +190,7 @@ async fn failed_deletions_listings_and_publications_block_nothing_and_are_retrie
 }
 
 #[tokio::test]
-async fn a_lost_manifest_is_rebuilt_from_the_files() {
+async fn a_lost_manifest_is_rebuilt_from_the_files_only_on_request_and_with_a_record() {
     let mut node = TestNode::new();
     let expected = fill(&node);
     node.bucket.force_claim().await;
@@ -200,6 +200,9 @@ async fn a_lost_manifest_is_rebuilt_from_the_files() {
     node.restart();
     let refused = node.reader().select(&crate::test_node::request(Vec::new(), TimeRange::ALL)).await.unwrap_err();
     assert!(refused.to_string().contains("its copy are lost"), "{refused}");
+    node.sealer().run(&tenant(), owner(2), 0).await.unwrap_err();
+    node.accept_loss().await;
+    assert_eq!(node.manifest().await.lost_in(TimeRange::new(0, 0)).count(), 1);
     node.sealer().run(&tenant(), owner(2), 0).await.unwrap();
     assert_eq!(entries(&*node.manifest().await), entries(&whole));
     assert_eq!(node.dump().await, expected);
@@ -216,6 +219,7 @@ async fn a_rebuilt_manifest_has_files_whose_index_is_lost() {
     node.bucket.put(&whole[1].index_key(), Bytes::from_static(b"damaged")).await.unwrap();
     lose_lists(&node).await;
     node.restart();
+    node.accept_loss().await;
     node.sealer().run(&tenant(), owner(2), 0).await.unwrap();
     assert_eq!(entries(&*node.manifest().await), whole);
     check_sealed(&node).await;
@@ -225,6 +229,7 @@ async fn a_rebuilt_manifest_has_files_whose_index_is_lost() {
     node.bucket.put(&whole[0].key, Bytes::from_static(b"damaged")).await.unwrap();
     lose_lists(&node).await;
     node.restart();
+    node.accept_loss().await;
     node.sealer().run(&tenant(), owner(3), 0).await.unwrap();
     assert_eq!(entries(&*node.manifest().await), whole[1..], "nothing is left of the other");
     // The next leader deletes the orphans of earlier leaders.
@@ -254,10 +259,24 @@ async fn a_rebuilt_manifest_has_both_parts_of_a_block_continued_from_a_backup() 
     for term in 2..4 {
         lose_lists(&after).await;
         after.restart();
+        after.accept_loss().await;
         after.sealer().run(&tenant(), owner(term), 0).await.unwrap();
         let all: Vec<_> = times.iter().copied().filter(|ts| *ts < 3 * BLOCK_MS).collect();
         assert_eq!(sealed(after.dump().await), all, "in term {term}");
     }
+}
+
+#[tokio::test]
+async fn the_files_of_a_committed_manifest_that_the_metadata_never_had_are_not_orphans() {
+    let original = TestNode::new();
+    let expected = fill(&original);
+    original.sealer().run(&tenant(), owner(1), 0).await.unwrap();
+    let other = original.successor();
+    fill(&other);
+    for term in 2..4 {
+        other.sealer().run(&tenant(), owner(term), 0).await.unwrap();
+    }
+    assert_eq!(original.dump().await, expected);
 }
 
 /// Deletes every manifest version and its copy.

@@ -201,6 +201,11 @@ pub(crate) enum Step {
     TakeSnapshot,
     /// Restores the last snapshot or copy of the store.
     RestoreSnapshot,
+    /// Moves the cluster to a copy of its store. If it `starts_early`, the last run of the copy comes after the start.
+    MoveStore {
+        sender: Sender,
+        starts_early: bool,
+    },
     /// Runs `pharos backup copy` while a block is sealed. A second run may follow, which is interrupted.
     CopyStore {
         sender: Sender,
@@ -437,6 +442,7 @@ impl Planner {
                 let (seconds, deletes) = (pick(random, &[5, 30, 30]), random.bool());
                 vec![Step::TakeAndGiveBack { sender, seconds, deletes, during_tenant_deletion: false }]
             }
+            Kind::StoreCopy if random.u8(..3) == 0 => vec![Step::MoveStore { sender, starts_early: random.bool() }],
             Kind::StoreCopy => {
                 let copy = Step::CopyStore { sender, interrupt_after_ms: random.bool().then(|| random.u64(..800)) };
                 if random.bool() { vec![copy] } else { vec![copy, Step::RestoreSnapshot] }

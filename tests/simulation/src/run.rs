@@ -181,6 +181,7 @@ impl Run {
             Step::Recover { survivor } => self.recover(survivor).await?,
             Step::TakeSnapshot => self.take_snapshot().await?,
             Step::RestoreSnapshot => self.restore_snapshot().await?,
+            Step::MoveStore { sender, starts_early } => Box::pin(self.move_store(sender, starts_early)).await?,
             Step::CopyStore { sender, interrupt_after_ms } => {
                 self.copy_store(sender, interrupt_after_ms.map(Duration::from_millis)).await?;
             }

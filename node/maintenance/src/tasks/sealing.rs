@@ -152,7 +152,7 @@ impl PartitionPass<'_> {
     async fn check(&self, tenant: &TenantId, listed: Listed) -> SealWork {
         let Maintenance { metrics, clock, damage, .. } = self.maintenance;
         let catalog = self.reader.catalog();
-        // A run rebuilds or reports an unreadable manifest.
+        // A run reports an unreadable manifest.
         let Ok(manifest) = catalog.listed(tenant, listed.manifest_version).await else { return SealWork::Due };
         let mut sealer = self.sealer(tenant, listed.extent).await;
         if sealer.may_expire(&manifest) {

@@ -69,6 +69,15 @@ pub(super) fn deletion_announced(change: Option<AnnouncedChange>) -> BuiltInAler
     change.into_iter().filter(|change| !change.is_cancelled).map(|change| (labels(), change.summary)).collect()
 }
 
+/// Returns an alert if there is a mismatch. It names no node, so all nodes raise the same alert.
+pub(super) fn store_mismatch(mismatch: Option<String>) -> BuiltInAlerts {
+    let labels = || LabelSet::from_pairs([("alertname", "PharosObjectStoreMismatch"), ("severity", "critical")]);
+    mismatch
+        .into_iter()
+        .map(|mismatch| (labels(), format!("Nothing is sealed or backed up, because {mismatch}.")))
+        .collect()
+}
+
 /// Returns an alert for each source. It names no node, so all nodes raise the same alert.
 pub(super) fn sources_failing(sources: Vec<FailingSource>) -> BuiltInAlerts {
     let alert = |FailingSource { view, source, problem }: FailingSource| {

@@ -98,6 +98,7 @@ fn as_text(Report { cluster, partitions, copied_at_ms, findings }: &Report, is_c
         let from = cluster.iter().map(|cluster| format!(" --object-store.restore-from={cluster}"));
         let flags: String = from.chain(partitions.map(|count| format!(" --cluster.partitions={count}"))).collect();
         let verdict = match (findings.doubts.is_empty(), is_complete) {
+            (true, _) if findings.has_accepted_loss => "A restore would lack only the samples that were given up.",
             (true, _) => "A restore would be complete.",
             (false, true) => "A restore would be complete, apart from the doubts.",
             (false, false) => "A restore may lack samples: pass --accept-doubts if you expect the doubts above.",

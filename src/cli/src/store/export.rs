@@ -223,8 +223,11 @@ async fn write(
 /// Reports samples that are missing from the blocks because their files are lost or their manifest is unreadable.
 /// Returns whether there are any.
 fn warn_of_missing(opened: &OpenedStore) -> bool {
-    let lost: u64 =
-        opened.manifests().flat_map(|manifest| manifest.lost_in(opened.range)).map(|lost| lost.samples).sum();
+    let losses: Vec<_> = opened.manifests().flat_map(|manifest| manifest.lost_in(opened.range)).collect();
+    if losses.iter().any(|lost| lost.samples == 0) {
+        eprint_line("warning: an unknown number of samples was given up: `pharos backup verify` names their time");
+    }
+    let lost: u64 = losses.iter().map(|lost| lost.samples).sum();
     if lost > 0 {
         eprint_line(format_args!(
             "warning: {lost} samples are missing: their data files were lost and removed from the manifest"
@@ -234,5 +237,5 @@ fn warn_of_missing(opened: &OpenedStore) -> bool {
     if unknown > 0 {
         eprint_line(format_args!("error: the samples of {unknown} partitions are missing, see above"));
     }
-    lost > 0 || unknown > 0
+    !losses.is_empty() || unknown > 0
 }

@@ -27,7 +27,7 @@ impl OpenedStore {
         let opened = Self { bucket, base, contents, range, tenant };
         for lost in opened.unreadable() {
             eprint_line(format_args!(
-                "warning: the data files of tenant {}, partition {} are not known: {}. The partition's leader rebuilds the manifest once it is running",
+                "warning: the data files of tenant {}, partition {} are not known: {}. A running cluster puts the manifest back, or its status says what to do",
                 lost.tenant, lost.partition, lost.reason
             ));
         }

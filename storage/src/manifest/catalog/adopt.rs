@@ -166,7 +166,7 @@ fn candidates(keys: &[String], published: Option<ManifestPointer>) -> Vec<Candid
 
 /// Carries the deletions, import progress and losses that an older version knows over to a manifest that was rebuilt
 /// from the data files.
-fn keep_deletions(rebuilt: &mut Manifest, older: Manifest) {
+pub(super) fn keep_deletions(rebuilt: &mut Manifest, older: Manifest) {
     for files in [&mut rebuilt.files, &mut rebuilt.downsampled] {
         files.retain(|file| older.retired.iter().all(|retired| retired.key != file.key));
         for file in files {

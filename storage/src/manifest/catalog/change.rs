@@ -12,9 +12,11 @@ use bytes::Bytes;
 use pharos_model::{TenantId, TimestampMs};
 use tokio::sync::OwnedMutexGuard;
 
+use super::publish::newer_version;
 use super::{Catalog, CommitError};
-use crate::keys::{copy_key, manifest_key, pointer_key};
+use crate::keys::{copy_key, folder, manifest_key, pointer_key};
 use crate::manifest::{Edit, Manifest, ManifestPointer, PointerError, Retired, SwapOutcome, WriterTerm};
+use crate::object::ObjectError;
 
 /// Number of conflicts after which a commit fails, on the assumption that another node leads the partition.
 pub const COMMIT_ATTEMPTS_MAX: usize = 5;
@@ -54,6 +56,13 @@ impl<'a> Change<'a> {
                 catalog.publish(tenant, now_ms).await;
                 return Ok(current);
             };
+            if catalog.bucket.is_guarded() && !Box::pin(self.is_newest_in_store(pointer.as_ref())).await? {
+                if catalog.pointer(tenant).await? != pointer {
+                    continue;
+                }
+                catalog.bucket.suspect_mismatch();
+                return Err(ObjectError::Unverified { key: folder(tenant, partition) }.into());
+            }
             next.leader = Some(owner);
             let before = pointer
                 .map(|pointer| [copy_key(&pointer.key), pointer.key, pointer_key(tenant, partition, pointer.version)]);
@@ -67,6 +76,22 @@ impl<'a> Change<'a> {
             }
         }
         Err(CommitError::Contended { tenant: tenant.clone(), partition })
+    }
+
+    /// Returns whether the store has this version and no successor. A commit would otherwise hide that the store has
+    /// been rolled back, or that another cluster writes to it.
+    async fn is_newest_in_store(&self, pointer: Option<&ManifestPointer>) -> Result<bool, ObjectError> {
+        let Catalog { bucket, partition, .. } = self.catalog;
+        if let Some(ManifestPointer { key, .. }) = pointer
+            && !bucket.exists(key).await?
+            && !bucket.exists(&copy_key(key)).await?
+        {
+            return Ok(false);
+        }
+        let version = pointer.map_or(0, |pointer| pointer.version).max(self.version_floor);
+        let successor = pointer_key(&self.tenant, *partition, version.saturating_add(1));
+        Ok(!bucket.exists(&successor).await?
+            || newer_version(bucket, &self.tenant, *partition, version).await?.is_none())
     }
 
     /// Installs an existing manifest as the first version in this catalog. Backups are created this way.

@@ -13,12 +13,13 @@ use pharos_model::{TenantId, TimestampMs};
 use tracing::{info, warn};
 
 use super::{Catalog, Change, CommitError};
-use crate::keys::{copy_key, folder, owner_of};
+use crate::keys::{copy_key, folder, owner_of, version_of};
 use crate::manifest::{Edit, Manifest, WriterTerm};
 use crate::object::within;
 use crate::retries::Retries;
 
-/// The directories whose objects have their owner in the key.
+/// The directories whose objects have their owner in the key. `copies` is last, so that it shows the commit of any
+/// file that was committed when it was listed.
 const SWEPT: [&str; 3] = ["data", "manifests", "copies"];
 /// A listing that takes longer counts as failed.
 const LIST_TIMEOUT: Duration = Duration::from_secs(60);
@@ -90,8 +91,14 @@ impl Catalog {
 
     /// Returns whether [`Change::fence_older_leaders`] has work although the manifest names this leader.
     pub(crate) fn has_unfinished_fence(&self, tenant: &TenantId, manifest: &Manifest, now_ms: TimestampMs) -> bool {
-        let writer = self.leadership.get(tenant);
-        writer.in_doubt || (writer.unswept && manifest.version > 0 && self.leadership.unlisted.is_due(tenant, now_ms))
+        self.leadership.get(tenant).in_doubt || self.is_sweep_due(tenant, manifest, now_ms)
+    }
+
+    fn is_sweep_due(&self, tenant: &TenantId, manifest: &Manifest, now_ms: TimestampMs) -> bool {
+        self.leadership.get(tenant).unswept
+            && manifest.version > 0
+            && self.leadership.unlisted.is_due(tenant, now_ms)
+            && !self.bucket.defers_cleanup()
     }
 }
 
@@ -100,19 +107,13 @@ impl Change<'_> {
     /// deletion. Repeated calls are cheap.
     pub async fn fence_older_leaders(&self, owner: WriterTerm, now_ms: TimestampMs) -> Result<(), CommitError> {
         let (leadership, tenant) = (&self.catalog.leadership, &self.tenant);
-        let manifest = match self.catalog.current(tenant).await {
-            Err(lost @ CommitError::Lost { .. }) => {
-                self.rebuild(owner, now_ms, &lost).await?;
-                self.catalog.current(tenant).await?
-            }
-            read => read?,
-        };
+        let manifest = self.catalog.current(tenant).await?;
         let is_new = self.catalog.check_leader(tenant, &manifest, owner);
         let writer = leadership.get(tenant);
         if is_new || writer.in_doubt {
             self.commit(&Edit::Fence, owner, now_ms).await?;
         }
-        if writer.unswept && manifest.version > 0 && leadership.unlisted.is_due(tenant, now_ms) {
+        if self.catalog.is_sweep_due(tenant, &manifest, now_ms) {
             match self.find_leftovers(owner).await {
                 Ok(keys) => {
                     leadership.unlisted.record_success(tenant);
@@ -130,7 +131,8 @@ impl Change<'_> {
         Ok(())
     }
 
-    /// Returns the unreferenced objects of leaders before `owner`.
+    /// Returns the unreferenced objects of leaders before `owner`. Returns none if the folder has a committed manifest
+    /// that the metadata never had, because they may then be the only copy of its samples.
     async fn find_leftovers(&self, owner: WriterTerm) -> Result<Vec<String>, CommitError> {
         let (manifest, pointer) = self.catalog.current_with_pointer(&self.tenant).await?;
         let mut named: HashSet<_> = manifest.data_keys().collect();
@@ -140,6 +142,20 @@ impl Change<'_> {
         for part in SWEPT {
             let folder = format!("{}/{part}", folder(&self.tenant, self.catalog.partition));
             let keys = within(LIST_TIMEOUT, &folder, self.catalog.bucket.list(&folder)).await?;
+            // A copy is written after the commit, and is then current or retired until it has been deleted.
+            let is_foreign = |key: &&String| {
+                !named.contains(*key)
+                    && version_of(key).is_some_and(|version| !self.catalog.is_deleted(&self.tenant, version))
+            };
+            if part == "copies"
+                && let Some(key) = keys.iter().find(is_foreign)
+            {
+                warn!(
+                    key,
+                    "keeping the unreferenced objects beside a committed manifest that this leader does not know"
+                );
+                return Ok(Vec::new());
+            }
             let is_left = |key: &String| owner_of(key).is_some_and(|of| of.precedes(owner)) && !named.contains(key);
             leftovers.extend(keys.into_iter().filter(is_left));
         }

@@ -8,13 +8,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use pharos_model::{TenantId, TimestampMs};
+use pharos_model::{PartitionId, TenantId, TimestampMs};
 use tracing::{error, warn};
 
 use super::{Catalog, CommitError};
-use crate::keys::{copy_key, folder, pointer_key};
+use crate::keys::{copy_key, folder, pointer_key, version_of};
 use crate::manifest::{Manifest, ManifestError, ManifestPointer};
-use crate::object::{ObjectError, PutOutcome};
+use crate::object::{Bucket, ObjectError, PutOutcome};
 use crate::retries::Retries;
 
 /// The version of each manifest whose pointer object and copy are known to exist.
@@ -165,6 +165,27 @@ impl Catalog {
         }
         Ok(None)
     }
+}
+
+/// Returns the newest version above `known` that the store proves to have been committed, if any.
+pub async fn newer_version(
+    bucket: &Bucket,
+    tenant: &TenantId,
+    partition: PartitionId,
+    known: u64,
+) -> Result<Option<u64>, ObjectError> {
+    let folder = folder(tenant, partition);
+    let newer = |keys: Vec<String>| -> Vec<u64> {
+        keys.iter().filter_map(|key| version_of(key)).filter(|version| *version > known).collect()
+    };
+    let published = newer(bucket.list(&format!("{folder}/pointers")).await?);
+    if published.is_empty() {
+        return Ok(None);
+    }
+    // A pointer whose manifest has been collected as an orphan hides nothing.
+    let mut present = newer(bucket.list(&format!("{folder}/manifests")).await?);
+    present.extend(newer(bucket.list(&format!("{folder}/copies")).await?));
+    Ok(published.into_iter().filter(|version| present.contains(version)).max())
 }
 
 /// Returns whether an error means that an object is missing or corrupt. An unreachable store has lost nothing, and an

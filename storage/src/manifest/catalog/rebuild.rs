@@ -1,13 +1,13 @@
 //! Rebuilds a manifest from the data files when both the manifest and its copy are lost.
 //!
-//! Only the leader does this, in place of its first read of the manifest. Tombstones exist only in the manifest and are
-//! lost, so deleted series reappear.
+//! The files cannot show whether others are missing, so the result is committed only if an operator accepts a loss.
+//! Tombstones exist only in the manifest and are lost, so deleted series reappear.
 
 use bytes::Bytes;
-use pharos_model::{BlockSpan, TenantId, TimestampMs};
+use pharos_model::{BlockSpan, TenantId};
 use tracing::error;
 
-use super::{Catalog, Change, CommitError};
+use super::{Catalog, CommitError};
 use crate::datafile::{Index, index_of};
 use crate::keys::{folder, is_imported, owner_of};
 use crate::manifest::imported_span;
@@ -37,34 +37,6 @@ impl Named {
         let (start_ms, end_ms) = (times[..border].parse().ok()?, times[border + 1..].parse().ok()?);
         let span = (start_ms <= end_ms).then_some(BlockSpan { start_ms, end_ms })?;
         Some(Self { span, level: level.parse().ok()?, resolution_ms, owner: owner_of(key)? })
-    }
-}
-
-impl Change<'_> {
-    /// Rebuilds the manifest and commits it. `lost` is the error from reading the current manifest.
-    pub(super) async fn rebuild(
-        &self,
-        owner: WriterTerm,
-        now_ms: TimestampMs,
-        lost: &CommitError,
-    ) -> Result<(), CommitError> {
-        let Self { catalog, tenant, .. } = self;
-        catalog.bucket.check_claim().await?;
-        let Some(pointer) = catalog.pointer(tenant).await? else { return Ok(()) };
-        let rebuilt = catalog.manifest_of_files(tenant, pointer.version).await?;
-        let files = &rebuilt.files;
-        error!(
-            error = lost as &dyn std::error::Error,
-            %tenant,
-            partition = %catalog.partition,
-            files = files.len(),
-            from_ms = files.first().map(|file| file.start_ms),
-            to_ms = files.last().map(|file| file.end_ms),
-            "manifest and its copy are lost, rebuilt it from the data files. No samples are lost, but series that were deleted by request reappear"
-        );
-        let next = Manifest { version: pointer.version + 1, leader: Some(owner), ..rebuilt };
-        // If another writer committed first, its manifest is equally good.
-        self.make_current(pointer.version, next, owner, now_ms).await.map(drop)
     }
 }
 

@@ -1,6 +1,6 @@
 //! Tests of which requests to S3 are retried, and for how long.
 
-use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use pharos_test_server::TestServer;
 use tokio::io::{AsyncWriteExt, BufReader};

@@ -52,6 +52,9 @@ impl Shipper {
 
     /// Deletes some of the garbage, newest first, so that what remains of a chain is still a valid chain.
     pub(super) async fn delete_garbage(&self, work: &mut Work) -> Result<(), ShipError> {
+        if self.catalog.bucket().defers_cleanup() {
+            return Ok(());
+        }
         let kept = work.garbage.len().saturating_sub(DELETES_PER_STEP);
         self.delete(&work.garbage[kept..]).await?;
         work.garbage.truncate(kept);

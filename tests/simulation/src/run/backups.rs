@@ -9,7 +9,7 @@ use pharos_maintenance::backup::{Rehearsal, Report};
 use pharos_model::Clock;
 use pharos_model::causes::with_causes;
 use pharos_replica::host::Host;
-use pharos_storage::backup::{CopyProgress, copy};
+use pharos_storage::backup::{CopyProgress, Inventory, copy};
 use pharos_storage::object::{Bucket, ObjectError, ObjectMetrics};
 use prometheus::Registry;
 use tokio::time::{sleep, timeout};
@@ -24,6 +24,8 @@ use crate::plan::{Pace, Sender};
 const SEAL_TIME_MS: u64 = 5_000;
 /// The states of the store from which another tool takes its objects.
 const MOMENTS: [&str; 3] = ["s3://moment-0", "s3://moment-1", "s3://moment-2"];
+/// The time within which nodes that are ready have compared the store with their metadata.
+const COMPARISON_TIME: Duration = Duration::from_secs(20);
 
 impl Run {
     /// The copy has all that was shipped when it began, and keeps that if a later one is interrupted (D6).
@@ -50,6 +52,40 @@ impl Run {
         model.allow_loss_of_unshipped();
         self.snapshot = Some(Snapshot { url, model });
         Ok(())
+    }
+
+    /// Loses nothing, even if the nodes start on a copy that is outdated (D11).
+    pub(super) async fn move_store(&mut self, sender: Sender, starts_early: bool) -> Result<(), Violation> {
+        self.cluster.heal().await?;
+        self.ship().await?;
+        let next = format!("s3://next-{}", self.cluster.world.draw());
+        self.copy_between(STORE_URL, &next).await?;
+        self.cause_seal(sender, self.cluster.world.draw() % SEAL_TIME_MS).await?;
+        self.cluster.crash_all(false);
+        // The stores change places, so that the nodes keep their URL.
+        let previous = "s3://previous";
+        self.cluster.world.stores.copy(STORE_URL, previous);
+        self.cluster.world.stores.copy(&next, STORE_URL);
+        if starts_early {
+            self.cluster.heal().await?;
+            sleep(COMPARISON_TIME).await;
+        }
+        // The nodes use the copy at once if no manifest has changed since it was made.
+        let inventory = Inventory::read(&self.operators_bucket(STORE_URL)).await;
+        if inventory.map_err(|error| with_causes(&error))?.is_some() {
+            self.copy_between(previous, STORE_URL).await?;
+        }
+        self.cluster.heal().await?;
+        sleep(COMPARISON_TIME).await;
+        self.ship().await?;
+        self.expect_no_hole(STORE_URL).await
+    }
+
+    async fn copy_between(&self, from: &str, to: &str) -> Result<(), Violation> {
+        let [from, to] = [from, to].map(|url| self.operators_bucket(url));
+        let progress = CopyProgress::default();
+        let copying = copy(&from, &to, &progress, self.cluster.world.clock.now_ms());
+        within("a copy", copying).await?.map_err(|error| with_causes(&error))
     }
 
     /// The restore has all that was shipped when the copy began, or refuses and changes nothing (D7).

@@ -16,7 +16,7 @@ use pharos_replica::peers::client::{self, RESPONSE_TIMEOUT};
 use pharos_rpc::peers::CallError;
 use pharos_storage::deletion::{DeleteError, Deletion};
 use pharos_storage::manifest::MatcherText;
-use pharos_storage::seal::HeadLogError;
+use pharos_storage::seal::{HeadLog, HeadLogError};
 use pharos_storage::shipping::{Applied, DeletionMark, LogPosition, record_deletion};
 use pharos_watch::Latest;
 use serde::{Deserialize, Serialize};
@@ -122,9 +122,8 @@ async fn run(
         let message = format!("the deletion in partition {partition} is not in the object store yet, retry: {reason}");
         return Some(Err(HeadLogError(message).into()));
     }
-    // A recovery may start from a replica that has missed the deletion.
-    let Some(extent) = reader.partition().extent(deletion.tenant).filter(|_| local.shippers.interval().is_some())
-    else {
+    // A recovery may start from a replica that has missed the deletion, whether or not the WAL is shipped.
+    let Some(extent) = reader.partition().extent(deletion.tenant).filter(|_| log.can_remove_series()) else {
         return Some(Ok(()));
     };
     Some(match raise_mark(&local.cluster, partition, now_ms).await {

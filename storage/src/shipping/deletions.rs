@@ -2,8 +2,11 @@
 //!
 //! A chain only lacks the deleted samples, and a replay of its samples removes nothing from a replica. The command
 //! itself disappears with the next base. Each deletion therefore has its own object.
+//!
+//! Invariant: a record stays until its tenant is deleted, because a disk of any age may still have the samples.
 
 use bytes::Bytes;
+use futures::{StreamExt, TryStreamExt, stream};
 use pharos_model::{PartitionId, TenantId, TimeRange, TimestampMs};
 
 use super::deletion_mark::DeletionMark;
@@ -15,9 +18,8 @@ use crate::manifest::{Catalog, CommitError};
 use crate::object::{Bucket, ObjectError};
 use crate::record;
 
-/// A record is kept for at least this long, even if its time range is sealed. A replica that is down may
-/// have late samples of sealed blocks, which it would write to data files after a recovery.
-pub(super) const RECORD_AGE_MIN_MS: i64 = 7 * 24 * 3_600_000;
+/// Number of records that are downloaded concurrently.
+const RECORDS_AT_ONCE: usize = 16;
 
 /// How far a replica has applied the Raft log of its partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,8 +51,7 @@ pub struct Applied {
     pub time_ms: TimestampMs,
 }
 
-/// Records a deletion that has been applied and shipped, and deletes the tenant's records that are no longer needed.
-/// `newest_ms` is the newest timestamp of the tenant's head.
+/// Records a deletion that has been applied and shipped. `newest_ms` is the newest timestamp of the tenant's head.
 ///
 /// The record ends at the newest stored time and at `now_ms`, because a replica may already have the deletion and later
 /// samples of the same series.
@@ -67,20 +68,12 @@ pub async fn record_deletion(
         return Ok(());
     };
     let range = TimeRange::new(range.start_ms, range.end_ms.min(newest_ms).min(now_ms));
-    let is_obsolete = |name: RecordName| {
-        Some(name.end_ms) < sealed_until_ms && now_ms.saturating_sub(name.deleted_at_ms) >= RECORD_AGE_MIN_MS
-    };
     let (bucket, folder) = (catalog.bucket(), deletions_of_tenant(catalog.partition(), tenant));
     if !range.is_empty() {
         let command = record::delete_and_remove_series(tenant, matchers, range)?;
         let (crc, LogPosition { cluster, term, index }) = (crc32fast::hash(&command), position);
         let key = format!("{folder}/{}_{time_ms}_{crc:08x}_{cluster}_{term}_{index}{SUFFIX}", range.end_ms);
         bucket.put(&key, encode(&key, |out| out.extend_from_slice(&command))).await.map_err(CommitError::from)?;
-    }
-    for key in bucket.list(&folder).await.map_err(CommitError::from)? {
-        if RecordName::parse(&key).is_some_and(is_obsolete) {
-            bucket.delete(&key).await.map_err(CommitError::from)?;
-        }
     }
     Ok(())
 }
@@ -95,18 +88,18 @@ pub(crate) async fn recorded_deletions(
     applied: Option<LogPosition>,
     has_marks: bool,
 ) -> Result<Vec<Result<Bytes, LoadError>>, ObjectError> {
-    let (mut commands, mut newest_ms) = (Vec::new(), None);
-    for key in bucket.list(&deletions_folder(partition)).await? {
-        let Some(RecordName { deleted_at_ms, position, .. }) = RecordName::parse(&key) else { continue };
-        newest_ms = newest_ms.max(Some(deleted_at_ms));
-        if applied.zip(position).is_some_and(|(applied, at)| applied.includes(at)) {
-            continue;
-        }
-        let guard =
-            |command: Bytes| if has_marks { DeletionMark::unless_reached(deleted_at_ms, &command) } else { command };
-        let command = decode(&key, &bucket.get(&key).await?).map(guard);
-        commands.push(command.map_err(|error| LoadError::DamagedDeletion { key, reason: error.to_string() }));
-    }
+    let keys = bucket.list(&deletions_folder(partition)).await?;
+    let mut records: Vec<_> = keys.into_iter().filter_map(|key| Some((RecordName::parse(&key)?, key))).collect();
+    let newest_ms = records.iter().map(|(name, _)| name.deleted_at_ms).max();
+    records.retain(|(name, _)| !applied.zip(name.position).is_some_and(|(applied, at)| applied.includes(at)));
+    let read = |(name, key): (RecordName, String)| async move {
+        Ok::<_, ObjectError>(match decode(&key, &bucket.get(&key).await?) {
+            Ok(command) if has_marks => Ok(DeletionMark::unless_reached(name.deleted_at_ms, &command)),
+            Ok(command) => Ok(command),
+            Err(error) => Err(LoadError::DamagedDeletion { key, reason: error.to_string() }),
+        })
+    };
+    let mut commands: Vec<_> = stream::iter(records).map(read).buffered(RECORDS_AT_ONCE).try_collect().await?;
     commands.extend(newest_ms.filter(|_| has_marks).map(DeletionMark::raise).map(Ok));
     Ok(commands)
 }
@@ -138,8 +131,6 @@ pub(crate) fn deletions_of_tenant(partition: PartitionId, tenant: &TenantId) -> 
 
 /// The fields in the key of a record.
 pub(super) struct RecordName {
-    /// The end of the deleted time range.
-    pub end_ms: TimestampMs,
     pub deleted_at_ms: TimestampMs,
     /// `None` in a record of version 1.
     pub position: Option<LogPosition>,
@@ -148,12 +139,12 @@ pub(super) struct RecordName {
 impl RecordName {
     pub(super) fn parse(key: &str) -> Option<Self> {
         let mut fields = key.strip_suffix(SUFFIX)?.rsplit('/').next()?.split('_');
-        let (end_ms, deleted_at_ms) = (fields.next()?.parse().ok()?, fields.next()?.parse().ok()?);
+        let deleted_at_ms = fields.nth(1)?.parse().ok()?;
         let mut numbers = fields.skip(1).map(|field| field.parse::<u64>().ok());
         let mut position = || {
             let cluster = numbers.next()??.try_into().ok()?;
             Some(LogPosition { cluster, term: numbers.next()??, index: numbers.next()?? })
         };
-        Some(Self { end_ms, deleted_at_ms, position: position() })
+        Some(Self { deleted_at_ms, position: position() })
     }
 }

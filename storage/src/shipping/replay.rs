@@ -109,8 +109,7 @@ impl Replay {
         self.remove_scratch().await?;
         let replayed = match load(bucket, partition, Arc::clone(&self.files), &self.scratch).await {
             Ok(Loaded { damage: Some(damage), .. }) if !self.skips_damage => Err(damage.into()),
-            Ok(Loaded { intact: Some(loaded), .. }) => self.propose_all(loaded, propose).await,
-            Ok(_) => Ok(Replayed::default()),
+            Ok(Loaded { intact, .. }) => self.propose_all(intact, propose).await,
             Err(error) => Err(error.into()),
         };
         let removed = self.remove_scratch().await;
@@ -120,10 +119,23 @@ impl Replay {
         Ok(replayed)
     }
 
-    async fn propose_all<F>(&self, loaded: Intact, propose: impl Fn(Bytes) -> F) -> Result<Replayed, ReplayError>
+    async fn propose_all<F>(
+        &self,
+        loaded: Option<Intact>,
+        propose: impl Fn(Bytes) -> F,
+    ) -> Result<Replayed, ReplayError>
     where
         F: Future<Output = Result<Bytes, String>>,
     {
+        // The chain has whatever was written into the deleted ranges afterwards, and puts it back.
+        for command in
+            recorded_deletions(self.catalog.bucket(), self.catalog.partition(), self.applied, self.has_marks).await?
+        {
+            if command.is_ok() || !self.skips_damage {
+                propose(command?).await.map_err(ReplayError::Propose)?;
+            }
+        }
+        let Some(loaded) = loaded else { return Ok(Replayed::default()) };
         let mut from_ms = BTreeMap::new();
         for tenant in loaded.heads.tenants() {
             let complete_until_ms = match self.catalog.current(&tenant).await {
@@ -132,14 +144,6 @@ impl Replay {
                 manifest => manifest?.complete_until_ms(),
             };
             from_ms.insert(tenant, complete_until_ms.unwrap_or(TimestampMs::MIN));
-        }
-        // The chain has whatever was written into the deleted ranges afterwards, and puts it back.
-        for command in
-            recorded_deletions(self.catalog.bucket(), self.catalog.partition(), self.applied, self.has_marks).await?
-        {
-            if command.is_ok() || !self.skips_damage {
-                propose(command?).await.map_err(ReplayError::Propose)?;
-            }
         }
         let mut replayed = Replayed { until_ms: Some(loaded.last.until_ms), ..Replayed::default() };
         let (sender, mut receiver) = mpsc::channel(1);

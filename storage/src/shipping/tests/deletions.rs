@@ -5,7 +5,7 @@ use pharos_model::{MatchOp, Matcher};
 use super::*;
 use crate::deletion::Deletion;
 use crate::record::{self, AppendLimits, AppendRecordBuilder};
-use crate::shipping::deletions::{Applied, RECORD_AGE_MIN_MS, RecordName};
+use crate::shipping::deletions::{Applied, RecordName};
 use crate::test_node::{BLOCK_MS, tenant};
 
 /// Deletes all samples of a metric, as a leader does.
@@ -86,22 +86,25 @@ async fn a_deletion_is_repeated_only_on_a_replica_that_may_have_missed_it() {
 
 #[test]
 fn the_names_of_both_versions_are_read() {
-    let position = |name| RecordName::parse(name).map(|name| (name.end_ms, name.deleted_at_ms, name.position));
-    assert_eq!(position("t/10_20_0000abcd.deletion"), Some((10, 20, None)));
-    assert_eq!(position("t/10_20_0000abcd_3904355907_2_7.deletion"), Some((10, 20, Some(LogPosition::new("a", 2, 7)))));
+    let position = |name| RecordName::parse(name).map(|name| (name.deleted_at_ms, name.position));
+    assert_eq!(position("t/10_20_0000abcd.deletion"), Some((20, None)));
+    assert_eq!(position("t/10_20_0000abcd_3904355907_2_7.deletion"), Some((20, Some(LogPosition::new("a", 2, 7)))));
 }
 
 #[tokio::test]
-async fn the_next_deletion_removes_the_old_records_whose_samples_are_sealed() {
-    let leader = Leader::new();
+async fn an_old_replica_loses_the_samples_a_year_after_the_deletion_even_without_a_chain() {
+    let leader = Leader::with(TestNode::new(), 1, Arc::new(ManualClock::at(NOW_MS)), |context| context.interval = None);
     leader.append(1);
-    delete(&leader, "first").await;
-    let first = records(&leader).await;
+    leader.node.append(&series("deleted"), 1, 1.0);
+    let old = leader.successor(9, |_| {}).node;
+    delete(&leader, "deleted").await;
     leader.append(BLOCK_MS + 50_000);
     assert_eq!(leader.node.sealer().run(&tenant(), owner(1), 0).await.unwrap().files, 1);
-    delete_at(&leader, "second", TimeRange::ALL, NOW_MS + RECORD_AGE_MIN_MS).await;
-    let second = records(&leader).await;
-    assert!(first.len() == 1 && second.len() == 1 && first != second, "{first:?} {second:?}");
+    delete_at(&leader, "other", TimeRange::ALL, NOW_MS + 365 * 24 * 3_600_000).await;
+    assert_eq!(leader.kinds().await, ["deletion", "deletion"]);
+
+    replay(&old).await.unwrap();
+    assert_eq!(Vec::from_iter(old.dump().await.into_keys()), [series("up")]);
 }
 
 #[tokio::test]

@@ -252,19 +252,27 @@ fn the_crates_below_node_build_without_the_query_engine() {
     }
 }
 
+/// Returns the source files in these folders that contain `text`, other than tests.
+fn files_with(text: &str, folders: &[&str]) -> Vec<String> {
+    let mut search = std::process::Command::new("grep");
+    search.args(["--recursive", "--files-with-matches", "--exclude=*tests.rs", "--exclude-dir=tests", text]);
+    let found = search.args(folders).current_dir(env!("CARGO_MANIFEST_DIR")).output().unwrap();
+    assert!(matches!(found.status.code(), Some(0 | 1)), "{found:?}");
+    let mut files: Vec<_> = String::from_utf8_lossy(&found.stdout).lines().map(str::to_owned).collect();
+    files.sort();
+    files
+}
+
 #[test]
 fn simulated_crates_leave_blocking_threads_to_pharos_blocking() {
     let crates = ["cluster/src", "storage/src", "node/replica/src", "node/write/src", "node/maintenance/src"];
-    let mut search = std::process::Command::new("grep");
-    search.args([
-        "--recursive",
-        "--files-with-matches",
-        "--exclude=*tests.rs",
-        "--exclude-dir=tests",
-        "spawn_blocking",
-    ]);
-    let found = search.args(crates).current_dir(env!("CARGO_MANIFEST_DIR")).output().unwrap();
-    assert_eq!((String::from_utf8_lossy(&found.stdout).as_ref(), found.status.code()), ("", Some(1)));
+    assert_eq!(files_with("spawn_blocking", &crates), [""; 0]);
+}
+
+#[test]
+fn samples_leave_a_head_only_with_the_proof_of_their_copy() {
+    let found = files_with("without_proof", &["storage", "query", "alerting", "node", "src"]);
+    assert_eq!(found, ["storage/src/record.rs", "storage/src/seal/copied.rs"]);
 }
 
 #[test]

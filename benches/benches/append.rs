@@ -15,7 +15,8 @@ use pharos_benches::versus::data::{Fleet, SERIES_PER_HOST, labels};
 use pharos_fs::Disk;
 use pharos_model::{LabelSet, TenantId, TimestampMs};
 use pharos_storage::partition::{Metrics, Partition, PartitionOptions};
-use pharos_storage::record::{AppendLimits, AppendRecordBuilder, AppendResponse, SeriesRef, drop_covered};
+use pharos_storage::record::without_proof::drop_covered;
+use pharos_storage::record::{AppendLimits, AppendRecordBuilder, AppendResponse, SeriesRef};
 
 const START_MS: TimestampMs = 1_700_000_000_000;
 const INTERVAL_MS: i64 = 15_000;

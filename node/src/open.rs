@@ -108,7 +108,6 @@ impl Node {
             bucket: open_bucket(config, &*host, object_metrics.clone())?,
             log: Arc::new(RaftHeadLog(opened.cluster.clone())),
             clock: clock.clone(),
-            block_ms: config.seal_interval.as_millis() as i64,
             host: host.clone(),
             storage_path: config.storage_path.clone(),
             accepts_loss: config.accepts_loss,

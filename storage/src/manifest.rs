@@ -349,6 +349,11 @@ impl Manifest {
         self.files.iter().any(|file| file.level >= level && covers(file))
     }
 
+    /// Returns whether a block cannot be added as an ordinary file, because another file has its time or its key.
+    pub(crate) fn is_taken(&self, span: BlockSpan, key: &str) -> bool {
+        self.covers(span, 0) || self.files.iter().any(|file| file.key == key)
+    }
+
     /// Returns whether another node has led after `owner`. The same node is never fenced, because an earlier term then
     /// means that its Raft group was recreated.
     pub(crate) fn fences(&self, owner: WriterTerm) -> bool {
@@ -363,7 +368,7 @@ impl Manifest {
         self.all_files().filter(|file| !file.is_imported()).map(end_ms).max()
     }
 
-    /// Returns the time before which data files certainly have all samples of the head. Unlike
+    /// Returns the time before which the writer of the data files had closed its head. Unlike
     /// [`Self::sealed_until_ms`], it leaves out the files of a backup, whose blocks the head may since have added to.
     pub(crate) fn complete_until_ms(&self) -> Option<TimestampMs> {
         // A compacted file needs such a span too, because a release may have narrowed it, or it may be a substitute.
@@ -371,8 +376,8 @@ impl Manifest {
         self.all_files().filter(is_complete).map(|file| file.end_ms).max()
     }
 
-    /// Returns the end of the last compacted file. A sealer takes every block within such a file as stored, whatever
-    /// its seal interval, so a head must be closed up to there.
+    /// Returns the end of the last compacted file. A sealer before protocol version 9 takes every block within such a
+    /// file as stored, whatever its seal interval, so a head must be closed up to there.
     pub(crate) fn compacted_until_ms(&self) -> Option<TimestampMs> {
         // The span of a substitute is too short for any block.
         let has_blocks =

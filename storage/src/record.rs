@@ -9,13 +9,14 @@ mod control;
 mod histograms;
 mod response;
 mod start_timestamps;
+pub mod without_proof;
 
 pub use append::{
     AppendLimits, AppendRecord, AppendRecordBuilder, FreshSeries, RECORD_BODY_BYTES_MAX, RecordTime, SeriesExemplar,
 };
 pub use control::{
     DeleteCommand, MATCHERS_MAX, TooManyMatchers, choose_ended, close_head, delete_and_remove_series, delete_series,
-    drop_covered, drop_late, drop_tenant, freeze_late, read_reference_time, release_ended, seal_floor,
+    drop_tenant, freeze_late, read_reference_time, seal_floor,
 };
 pub use response::{AppendResponse, RejectedSample, decode_delete_response, decode_reference_time};
 pub use start_timestamps::SampleStartTimestamps;
@@ -23,6 +24,8 @@ pub use start_timestamps::SampleStartTimestamps;
 pub use crate::start_timestamps::StartTimestampMode;
 
 pub(crate) use response::{encode_delete_response, encode_malformed_response, encode_reference_time};
+#[cfg(test)]
+pub(crate) use without_proof::{drop_covered, drop_late, release_ended};
 
 use pharos_model::binary::{Malformed, Reader, put_prefixed};
 use pharos_model::{RecordKind, TenantId, TimestampMs};
@@ -72,7 +75,7 @@ pub enum Command {
         tenant: TenantId,
         generation: u64,
     },
-    /// See [`drop_late`].
+    /// See [`without_proof::drop_late`].
     DropLate {
         tenant: TenantId,
         generation: u64,
@@ -83,7 +86,7 @@ pub enum Command {
         generation: u64,
         series: Vec<SeriesRef>,
     },
-    /// See [`release_ended`].
+    /// See [`without_proof::release_ended`].
     ReleaseEnded {
         tenant: TenantId,
         generation: u64,

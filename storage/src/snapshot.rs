@@ -59,11 +59,22 @@ impl DataSnapshot<'_> {
         // `change` blocks deletions, whose tombstones would not apply to the files written from the head.
         let change = self.catalog.begin_change(tenant).await;
         let mut head_files = Vec::new();
+        let before = self.catalog.current(tenant).await?;
         for span in self.head_blocks(tenant).await? {
-            head_files.extend(self.write_block(tenant, target, span).await?);
+            let key = data_key(tenant, self.catalog.partition(), span, 0, self.owner);
+            // After a catch-up, the head can have samples that the file of their time lacks.
+            if before.is_taken(span, &key) {
+                head_files.extend(self.write_overlapping(tenant, target, Flushed::Block(span), before.version).await?);
+            } else {
+                head_files.extend(self.write_block(tenant, target, span, key).await?);
+            }
         }
         if self.with_head {
-            head_files.extend(self.write_late_heads(tenant, target).await?);
+            let (partition, of) = (Arc::clone(self.partition), tenant.clone());
+            for generation in run_blocking(move || Ok(partition.late_generations(&of))).await? {
+                let late = Flushed::Late(generation);
+                head_files.extend(self.write_overlapping(tenant, target, late, before.version).await?);
+            }
         }
         let manifest = self.catalog.current(tenant).await?;
         drop(change);
@@ -98,20 +109,19 @@ impl DataSnapshot<'_> {
         Ok(blocks)
     }
 
-    async fn write_late_heads(&self, tenant: &TenantId, target: &Bucket) -> Result<Vec<FileEntry>, SealError> {
-        let (partition, of) = (Arc::clone(self.partition), tenant.clone());
-        let mut files = Vec::new();
-        for generation in run_blocking(move || Ok(partition.late_generations(&of))).await? {
-            let Self { partition, owner, .. } = *self;
-            let flushed = Flushed::Late(generation);
-            let head = LateFiles { partition, tenant, flushed, owner, version: 0, damage: OnDamage::Fail };
-            // The manifest may have files of the same head, so these get other keys.
-            let name = format!("{generation}_backup");
-            let key_of = |span| late_key(tenant, self.catalog.partition(), span, &name, owner, 0);
-            let blocks = head.blocks(self.block_ms, key_of).await?;
-            files.extend(head.write(&blocks, target).await?);
-        }
-        Ok(files)
+    async fn write_overlapping(
+        &self,
+        tenant: &TenantId,
+        target: &Bucket,
+        flushed: Flushed,
+        version: u64,
+    ) -> Result<Vec<FileEntry>, SealError> {
+        let Self { partition, owner, .. } = *self;
+        let head = LateFiles { partition, tenant, flushed, owner, version, damage: OnDamage::Fail };
+        // The manifest may have files of the same head, so these get other keys.
+        let name = format!("{}_backup", flushed.name());
+        let key_of = |span| late_key(tenant, self.catalog.partition(), span, &name, owner, version);
+        head.write(&head.blocks(self.block_ms, key_of).await?, target).await
     }
 
     async fn write_block(
@@ -119,10 +129,10 @@ impl DataSnapshot<'_> {
         tenant: &TenantId,
         target: &Bucket,
         span: BlockSpan,
+        key: String,
     ) -> Result<Option<FileEntry>, SealError> {
         let (partition, of) = (Arc::clone(self.partition), tenant.clone());
         let series = run_blocking(move || Ok(partition.select_block(&of, span))).await?;
-        let key = data_key(tenant, self.catalog.partition(), span, 0, self.owner);
         let range = TimeRange::new(span.start_ms, span.end_ms - 1);
         let written = BlockFile { key: key.clone(), series, range, damage: OnDamage::Fail };
         let written = written.write(target).await?;

@@ -41,8 +41,6 @@ pub struct Adopter {
     pub bucket: Bucket,
     pub log: Arc<dyn HeadLog>,
     pub clock: Arc<dyn Clock>,
-    /// The width of a sealed block.
-    pub block_ms: i64,
     pub host: Arc<dyn Host>,
     pub storage_path: PathBuf,
     /// Whether the operator accepts the loss of what is missing from the store.
@@ -129,7 +127,8 @@ impl Adopter {
         }
         let catalog = self.catalog(partition);
         let (node, now_ms) = (self.cluster.node_id().0, self.clock.now_ms());
-        let adoption = Adoption { log: &*self.log, node, expected, block_ms: self.block_ms, now_ms };
+        let log = self.host.closes_adopted_blocks().then_some(&*self.log);
+        let adoption = Adoption { log, node, expected, now_ms };
         catalog.begin_change(&tenant).await.adopt(adoption).await?;
         Ok(())
     }

@@ -22,6 +22,12 @@ pub trait Host: fmt::Debug + Send + Sync {
     /// Binds the socket for gossip. Returns `None` if the host has no UDP.
     fn bind_gossip(&self, address: &str) -> io::Result<Option<UdpSocket>>;
     fn random_u64(&self) -> Result<u64, getrandom::Error>;
+
+    /// Returns whether a restore, a catch-up or a recovery closes the heads for the time of the data files that it
+    /// takes over. The simulation turns that off to show that no sample depends on it.
+    fn closes_adopted_blocks(&self) -> bool {
+        true
+    }
 }
 
 /// The real disk, network and object stores.

@@ -32,13 +32,7 @@ pub fn close_head(tenant: &TenantId, until_ms: TimestampMs) -> [Bytes; 2] {
     [AppendRecordBuilder::new(tenant.clone(), limits).finish(), seal_floor(tenant, until_ms)]
 }
 
-/// Encodes a command that drops the tenant's samples before `until_ms` from the head, along with series that become
-/// empty. Data files must hold those samples. It also raises the seal floor, and its response is empty.
-pub fn drop_covered(tenant: &TenantId, until_ms: TimestampMs) -> Bytes {
-    floor(RecordKind::DropCovered, tenant, until_ms)
-}
-
-fn floor(kind: RecordKind, tenant: &TenantId, until_ms: TimestampMs) -> Bytes {
+pub(super) fn floor(kind: RecordKind, tenant: &TenantId, until_ms: TimestampMs) -> Bytes {
     let mut out = begin(kind, tenant);
     put_signed(&mut out, until_ms);
     out.into()
@@ -48,12 +42,6 @@ fn floor(kind: RecordKind, tenant: &TenantId, until_ms: TimestampMs) -> Bytes {
 /// Its response is empty. It needs version 7 of the cluster protocol, as all late samples do.
 pub fn freeze_late(tenant: &TenantId, generation: u64) -> Bytes {
     of_generation(RecordKind::FreezeLate, tenant, generation)
-}
-
-/// Encodes a command that empties the tenant's frozen late head, if it has this generation. Data files must hold its
-/// samples. Its response is empty.
-pub fn drop_late(tenant: &TenantId, generation: u64) -> Bytes {
-    of_generation(RecordKind::DropLate, tenant, generation)
 }
 
 /// Encodes a command that chooses series for a release, if `generation` follows that of the head's previous choice. Its
@@ -77,13 +65,7 @@ pub(super) fn decode_series(reader: &mut Reader<'_>) -> Result<Vec<SeriesRef>, M
     Ok(series)
 }
 
-/// Encodes a command that removes the series of the choice with this generation, except those that have got a sample
-/// since. Data files must hold their samples. Its response is empty.
-pub fn release_ended(tenant: &TenantId, generation: u64) -> Bytes {
-    of_generation(RecordKind::ReleaseEnded, tenant, generation)
-}
-
-fn of_generation(kind: RecordKind, tenant: &TenantId, generation: u64) -> Bytes {
+pub(super) fn of_generation(kind: RecordKind, tenant: &TenantId, generation: u64) -> Bytes {
     let mut out = begin(kind, tenant);
     put_varint(&mut out, generation);
     out.into()

@@ -11,7 +11,7 @@ use crate::manifest::{Catalog, WriterTerm};
 use crate::object::faults::Operation;
 use crate::object::{Claim, ClaimError, UnverifiedBucket};
 use crate::seal::SealError;
-use crate::test_node::{BLOCK_MS, Dump, GRACE_MS, PARTITION, TestNode, labels, memory_bucket, tenant};
+use crate::test_node::{BLOCK_MS, Dump, GRACE_MS, PARTITION, TestNode, labels, memory_bucket, owner, tenant};
 
 /// The leader of the old cluster. Its node id and its term are higher than any in the new cluster.
 const OLD: WriterTerm = WriterTerm { node: 9, term: 50 };
@@ -41,7 +41,7 @@ async fn delete(node: &TestNode) {
 
 async fn adopt(node: &TestNode, expected: u64) -> Result<bool, SealError> {
     let log = node.log();
-    let adoption = Adoption { log: &*log, node: 1, expected, block_ms: BLOCK_MS, now_ms: 0 };
+    let adoption = Adoption { log: Some(&*log), node: 1, expected, now_ms: 0 };
     node.catalog.begin_change(&tenant()).await.adopt(adoption).await
 }
 
@@ -102,12 +102,35 @@ async fn compacted_node() -> TestNode {
 }
 
 #[tokio::test]
-async fn the_head_is_closed_for_a_whole_compacted_file_whatever_the_seal_interval() {
-    for blocks in [1, 5, 20] {
-        let new = compacted_node().await.successor();
-        let adoption = Adoption { log: &*new.log(), node: 1, expected: 0, block_ms: blocks * BLOCK_MS, now_ms: 0 };
-        assert!(new.catalog.begin_change(&tenant()).await.adopt(adoption).await.unwrap());
-        assert_eq!(new.partition.extent(&tenant()).unwrap().sealed_until_ms, 12 * BLOCK_MS, "{blocks} blocks");
+async fn the_head_is_closed_for_a_whole_compacted_file_and_the_sealer_then_drops_that_time() {
+    let new = compacted_node().await.successor();
+    assert!(adopt(&new, 0).await.unwrap());
+    assert_eq!(new.partition.extent(&tenant()).unwrap().sealed_until_ms, 12 * BLOCK_MS);
+    assert_eq!(new.sealer().run(&tenant(), owner(1), 0).await.unwrap().files, 0);
+    assert_eq!(new.partition.extent(&tenant()).unwrap().dropped_until_ms, 12 * BLOCK_MS);
+}
+
+#[tokio::test]
+async fn samples_that_the_adopted_files_of_their_time_lack_survive_seals_that_fail_at_any_step() {
+    for takes_effect in [false, true] {
+        for working in 0..12 {
+            let mut new = old_node().await.successor();
+            append(&new, "backlog", 1..4);
+            let backlog = new.dump().await;
+            assert!(adopt(&new, 0).await.unwrap());
+            let expected = new.dump().await;
+            assert!(expected.len() == 3 && backlog.iter().all(|(labels, samples)| expected[labels] == *samples));
+
+            new.faults.fail_after(working, takes_effect);
+            drop(new.sealer().run(&tenant(), owner(1), 0).await);
+            new.faults.clear();
+            new.sealer().run(&tenant(), owner(1), 0).await.unwrap();
+            new.catalog.collect_garbage(&tenant(), 2 * GRACE_MS).await.unwrap();
+            new.restart();
+            assert_eq!(new.partition.extent(&tenant()).unwrap().dropped_until_ms, 3 * BLOCK_MS);
+            assert_eq!(new.dump().await, expected, "after {working} steps");
+            assert_eq!(new.manifest().await.files.len(), 5, "after {working} steps");
+        }
     }
 }
 

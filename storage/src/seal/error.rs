@@ -22,6 +22,8 @@ pub enum SealError {
     Commit(#[from] CommitError),
     #[error(transparent)]
     Log(#[from] HeadLogError),
+    #[error("the manifest changed while {key} was written, and does not list it")]
+    NotListed { key: String },
     #[error("samples of tenant `{tenant}` in memory are spread over more than {max} data files")]
     TooManyBlocks { tenant: TenantId, max: usize },
 }

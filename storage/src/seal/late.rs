@@ -8,7 +8,8 @@ use std::sync::Arc;
 use pharos_model::{BlockSpan, TenantId, TimeRange, TimestampMs};
 use tracing::info;
 
-use super::{BlockFile, HeadLog, OnDamage, SealError, SealReport, file_entry};
+use super::copied::has_identical_file;
+use super::{BlockFile, Copied, HeadLog, OnDamage, SealError, SealReport, file_entry};
 use crate::keys::{ENDED_HEAD, late_key};
 use crate::manifest::{Catalog, Edit, FileEntry, WriterTerm, imported_span};
 use crate::metrics::StorageMetrics;
@@ -57,8 +58,8 @@ impl LateFlusher {
         if !run_blocking(move || Ok(partition.is_late_head_frozen(&of, generation))).await? {
             return Ok(SealReport::default());
         }
-        let files = self.write_and_commit(tenant, Flushed::Late(generation), owner, now_ms).await?;
-        self.log.propose(id, record::drop_late(tenant, generation)).await?;
+        let (files, copied) = self.write_and_commit(tenant, Flushed::Late(generation), owner, now_ms).await?;
+        self.log.propose(id, copied.into_removal(tenant)).await?;
         let (files, samples) = (files.len(), files.iter().map(|file| file.samples).sum());
         self.metrics.late_files.inc_by(files as u64);
         self.metrics.samples_sealed.inc_by(samples);
@@ -66,29 +67,39 @@ impl LateFlusher {
         Ok(SealReport { files, samples, expired: 0 })
     }
 
+    /// Writes a part of the heads beside the files of its time. Returns the files that the manifest has gained.
     pub(super) async fn write_and_commit(
         &self,
         tenant: &TenantId,
         flushed: Flushed,
         owner: WriterTerm,
         now_ms: TimestampMs,
-    ) -> Result<Vec<FileEntry>, SealError> {
+    ) -> Result<(Vec<FileEntry>, Copied), SealError> {
         // This schedules the leftovers of an earlier attempt for deletion and ensures that the files get other keys.
         self.catalog.begin_compaction(tenant, owner, now_ms).await?;
         let change = self.catalog.begin_change(tenant).await;
-        let (id, version) = (self.catalog.partition(), self.catalog.current(tenant).await?.version);
+        let id = self.catalog.partition();
+        let before = self.catalog.current(tenant).await?;
+        let version = before.version;
         let head = LateFiles { partition: &self.partition, tenant, flushed, owner, version, damage: self.damage };
-        let name = match flushed {
-            Flushed::Late(generation) => generation.to_string(),
-            Flushed::Ended(generation) => format!("{ENDED_HEAD}{generation}"),
-        };
+        let name = flushed.name();
         let key_of = |span| late_key(tenant, id, span, &name, owner, version);
         let blocks = head.blocks(self.block_ms, key_of).await?;
         let committed = async {
             let files = head.write(&blocks, self.catalog.bucket()).await?;
+            // A seal that was interrupted after its commit produces the same file again.
+            if let (Flushed::Block(_), [file]) = (flushed, &files[..])
+                && has_identical_file(&before, file)
+            {
+                // The new version schedules the duplicate for deletion, and gives any later attempt another key.
+                self.catalog.record_uncertain(tenant, [file.key.clone()]);
+                let manifest = change.commit(&Edit::Fence, owner, now_ms).await?;
+                return Ok((Vec::new(), Copied::from_commit(flushed, &files, &manifest)?));
+            }
             let manifest = change.commit(&Edit::AddLateFiles(files.clone()), owner, now_ms).await?;
             self.metrics.observe(tenant, id, manifest.totals());
-            Ok::<_, SealError>(files)
+            let copied = Copied::from_commit(flushed, &files, &manifest)?;
+            Ok::<_, SealError>((files, copied))
         };
         let committed = committed.await;
         drop(change);
@@ -100,15 +111,30 @@ impl LateFlusher {
     }
 }
 
-/// What is written to data files, with its generation.
-#[derive(Clone, Copy, Debug)]
+/// The part of a tenant's heads that is written to data files.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Flushed {
+    /// The oldest block of the head.
+    Block(BlockSpan),
+    /// The late head of this generation.
     Late(u64),
-    /// The series that are chosen for a release.
+    /// The series that are chosen for the release of this generation.
     Ended(u64),
 }
 
-/// Writes a late head or ended series as data files. The caller must hold the tenant's [`Change`](crate::manifest::Change).
+impl Flushed {
+    /// Returns the name that tells the parts apart in the keys of their files.
+    pub(crate) fn name(self) -> String {
+        match self {
+            Self::Block(_) => "head".to_owned(),
+            Self::Late(generation) => generation.to_string(),
+            Self::Ended(generation) => format!("{ENDED_HEAD}{generation}"),
+        }
+    }
+}
+
+/// Writes a part of the heads as data files that may overlap others. The caller must hold the tenant's
+/// [`Change`](crate::manifest::Change).
 #[derive(Debug)]
 pub(crate) struct LateFiles<'a> {
     pub partition: &'a Arc<Partition>,
@@ -129,6 +155,7 @@ impl LateFiles<'_> {
     ) -> Result<Vec<(String, BlockSpan)>, SealError> {
         let (partition, tenant, flushed) = (Arc::clone(self.partition), self.tenant.clone(), self.flushed);
         let list = move || match flushed {
+            Flushed::Block(span) => Ok(vec![span]),
             Flushed::Late(generation) => Ok(partition.late_blocks(&tenant, generation, block_ms)),
             Flushed::Ended(_) => Ok(partition.occupied_blocks(&tenant, block_ms, usize::MAX)),
         };
@@ -147,6 +174,7 @@ impl LateFiles<'_> {
             let (partition, tenant) = (Arc::clone(self.partition), self.tenant.clone());
             let (flushed, span) = (self.flushed, *span);
             let select = move || match flushed {
+                Flushed::Block(_) => Ok(partition.select_block(&tenant, span)),
                 Flushed::Late(generation) => Ok(partition.select_late_block(&tenant, generation, span)),
                 Flushed::Ended(_) => Ok(partition.select_chosen_block(&tenant, span)),
             };

@@ -12,7 +12,6 @@ use super::SealError;
 use super::late::{Flushed, LateFlusher};
 use crate::manifest::WriterTerm;
 use crate::read::run_blocking;
-use crate::record;
 
 impl LateFlusher {
     /// Releases the tenant's ended series. After an error or a crash, another run on any node starts again.
@@ -32,8 +31,8 @@ impl LateFlusher {
         if run_blocking(move || Ok(partition.release_generation(&of))).await? != generation {
             return Ok(());
         }
-        let files = self.write_and_commit(tenant, Flushed::Ended(generation), owner, now_ms).await?;
-        self.log.propose(id, record::release_ended(tenant, generation)).await?;
+        let (files, copied) = self.write_and_commit(tenant, Flushed::Ended(generation), owner, now_ms).await?;
+        self.log.propose(id, copied.into_removal(tenant)).await?;
         let samples = files.iter().map(|file| file.samples).sum();
         self.metrics.samples_sealed.inc_by(samples);
         info!(%tenant, partition = %id, files = files.len(), samples, "moved ended series from the head to data files");

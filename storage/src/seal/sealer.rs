@@ -7,7 +7,7 @@ use bytes::Bytes;
 use pharos_model::{BlockSpan, PartitionId, TenantId, TimeRange, TimestampMs};
 use tracing::info;
 
-use super::{BlockFile, HeadLogError, OnDamage, SealError, SealStep, next_step};
+use super::{BlockFile, Copied, Flushed, HeadLogError, LateFlusher, OnDamage, SealError, SealStep, next_step};
 use crate::datafile::{FileCache, FileSummary};
 use crate::head::sealing::{HeadExtent, SealRule};
 use crate::keys::compacted_key;
@@ -86,25 +86,21 @@ impl Sealer {
         self.catalog.begin_change(tenant).await.fence_older_leaders(owner, now_ms).await?;
         self.catalog.publish(tenant, now_ms).await;
         let mut report = SealReport { expired: self.expire(&run).await?, ..SealReport::default() };
-        let mut empty = Vec::new();
         for _ in 0..STEPS_MAX {
-            let manifest = self.reload(tenant).await?;
+            self.reload(tenant).await?;
             let Some(extent) = self.extent(tenant).await? else { break };
-            let Some(step) = next_step(&extent, &manifest, &self.rule, &empty, now_ms) else { break };
-            match step {
-                SealStep::Close { until_ms } => self.propose(record::seal_floor(tenant, until_ms)).await?,
-                SealStep::Drop { until_ms } => self.propose(record::drop_covered(tenant, until_ms)).await?,
-                SealStep::Write { span } => {
+            let command = match next_step(&extent, &self.rule, now_ms) {
+                None => break,
+                Some(SealStep::Close { until_ms }) => record::seal_floor(tenant, until_ms),
+                Some(SealStep::Drop(empty)) => empty.into_removal(tenant),
+                Some(SealStep::Move { span }) => {
                     let written = self.write(&run, span).await;
-                    match written.inspect_err(|_| self.metrics.compactions_failed.inc())? {
-                        Some(samples) => {
-                            report.files += 1;
-                            report.samples += samples;
-                        }
-                        None => empty.push(span),
-                    }
+                    let (files, copied) = written.inspect_err(|_| self.metrics.compactions_failed.inc())?;
+                    files.iter().for_each(|file| self.count(tenant, file, &mut report));
+                    copied.into_removal(tenant)
                 }
-            }
+            };
+            self.propose(command).await?;
         }
         let manifest = self.catalog.current(tenant).await?;
         self.metrics.observe(tenant, self.catalog.partition(), manifest.totals());
@@ -127,36 +123,56 @@ impl Sealer {
         self.log.propose(self.catalog.partition(), command).await
     }
 
-    /// Writes and commits one block. Returns the number of samples, or `None` if no file was written.
-    async fn write(&self, run: &SealRun<'_>, span: BlockSpan) -> Result<Option<u64>, SealError> {
+    /// Writes and commits one block. Returns the file that the manifest has gained, if any.
+    async fn write(&self, run: &SealRun<'_>, span: BlockSpan) -> Result<(Vec<FileEntry>, Copied), SealError> {
+        let part = Flushed::Block(span);
         let change = self.catalog.begin_change(run.tenant).await;
         let manifest = self.catalog.current(run.tenant).await?;
-        if manifest.covers(span, 0) {
-            // An earlier attempt succeeded but its response was lost. Do not rewrite the file, because it is in use.
-            return Ok(None);
-        }
-        let read_at_version = manifest.version;
-        let (partition, of) = (Arc::clone(&self.partition), run.tenant.clone());
-        let series = run_blocking(move || Ok(partition.select_block(&of, span))).await?;
         let key = match change.version_floor {
             0 => data_key(run.tenant, self.catalog.partition(), span, 0, run.owner),
             // This leader may have sealed the same block for a deleted tenant of the same name, and caches go by key.
             floor => compacted_key(run.tenant, self.catalog.partition(), span, 0, run.owner, floor),
         };
+        if manifest.is_taken(span, &key) {
+            drop(change);
+            return Box::pin(self.flusher().write_and_commit(run.tenant, part, run.owner, run.now_ms)).await;
+        }
+        let (partition, of) = (Arc::clone(&self.partition), run.tenant.clone());
+        let series = run_blocking(move || Ok(partition.select_block(&of, span))).await?;
         let range = TimeRange::new(span.start_ms, span.end_ms - 1);
         let block = BlockFile { key: key.clone(), series, range, damage: self.damage };
-        let Some(summary) = block.write(self.catalog.bucket()).await? else { return Ok(None) };
-        let samples = summary.samples;
-        let entry = file_entry(key.clone(), span, run.owner, read_at_version, &summary);
-        let committed = change.commit(&Edit::AddFile(entry), run.owner, run.now_ms).await;
+        let Some(summary) = block.write(self.catalog.bucket()).await? else {
+            return Ok((Vec::new(), Copied::from_commit(part, &[], &manifest)?));
+        };
+        let entry = file_entry(key.clone(), span, run.owner, manifest.version, &summary);
+        let committed = change.commit(&Edit::AddFile(entry.clone()), run.owner, run.now_ms).await;
         if let Err(CommitError::Deposed { .. }) = &committed {
             self.catalog.delete_if_deposed(run.tenant, &key, run.owner).await;
         }
-        committed?;
+        let files = vec![entry];
+        let copied = Copied::from_commit(part, &files, &*committed?)?;
+        Ok((files, copied))
+    }
+
+    /// Returns the writer of files that overlap others.
+    fn flusher(&self) -> LateFlusher {
+        LateFlusher {
+            partition: Arc::clone(&self.partition),
+            catalog: Arc::clone(&self.catalog),
+            log: Arc::clone(&self.log),
+            metrics: self.metrics.clone(),
+            block_ms: self.rule.block_ms,
+            damage: self.damage,
+        }
+    }
+
+    fn count(&self, tenant: &TenantId, file: &FileEntry, report: &mut SealReport) {
+        let FileEntry { start_ms, samples, .. } = *file;
+        report.files += 1;
+        report.samples += samples;
         self.metrics.compactions.inc();
         self.metrics.samples_sealed.inc_by(samples);
-        info!(tenant = %run.tenant, partition = %self.catalog.partition(), start_ms = span.start_ms, samples, "wrote a data file");
-        Ok(Some(samples))
+        info!(%tenant, partition = %self.catalog.partition(), start_ms, samples, "wrote a data file");
     }
 
     /// Removes the expired data files and returns their number.

@@ -89,12 +89,16 @@ async fn a_crash_at_any_write_loses_nothing_and_doubles_nothing() {
 
 /// Checks that each block is covered once, that its objects exist, and that the head holds only the open block.
 async fn check_sealed(node: &TestNode) {
+    check_sealed_with_files(node, 2).await;
+}
+
+async fn check_sealed_with_files(node: &TestNode, files: usize) {
     let manifest = node.manifest().await;
     // A rebuilt manifest has narrowed spans.
     let spans: BTreeSet<_> =
         manifest.files.iter().map(|file| BlockSpan::aligned(file.start_ms, BLOCK_MS).start_ms).collect();
     assert_eq!(spans, BTreeSet::from([0, BLOCK_MS]));
-    assert_eq!(manifest.files.len(), 2);
+    assert_eq!(manifest.files.len(), files);
     for file in &manifest.files {
         assert_eq!(node.bucket.size(&file.key).await.unwrap(), file.bytes);
         assert_eq!(node.bucket.size(&index_key(&file.key)).await.unwrap(), file.index_bytes);
@@ -145,13 +149,15 @@ async fn an_old_leader_neither_replaces_nor_removes_the_files_of_a_newer_one() {
             let deletion = Deletion { tenant: &tenant, matchers: &matchers, range: TimeRange::ALL };
             deletion.run(&new.reader(), &*new.log(), new_owner, 0).await.unwrap();
             expected.remove(&labels(&[("__name__", "late"), ("job", "b")]));
+            // A file with a tombstone does not prove that it has the head's samples, so its block is written again.
+            let files = 2 + new.manifest().await.files_with_deleted();
             new.sealer().run(&tenant, new_owner, 0).await.unwrap();
             let written = new.manifest().await;
             pause.end();
             // The old leader is either rejected or has nothing left to do.
             let _ = running.await;
             assert_eq!(new.manifest().await, written, "changed by {old_owner:?}, paused at {k}");
-            check_sealed(&new).await;
+            check_sealed_with_files(&new, files).await;
             assert_eq!(new.dump().await, expected, "paused at {k}");
             new.sealer().run(&tenant, new_owner, 2 * GRACE_MS).await.unwrap();
             assert_eq!(new.dump().await, expected, "paused at {k}, without what was retired");
@@ -369,7 +375,7 @@ async fn retired_objects_make_room_when_nothing_can_be_written() {
 }
 
 #[test]
-fn the_next_step_follows_from_the_head_and_the_manifest() {
+fn the_next_step_follows_from_the_head_alone() {
     let extent = |sealed_until_ms, dropped_until_ms| HeadExtent {
         min_ts: Some(10),
         max_ts: Some(3 * BLOCK_MS),
@@ -378,15 +384,13 @@ fn the_next_step_follows_from_the_head_and_the_manifest() {
         series: 1,
         chunks: 1,
     };
-    let manifest = Manifest::empty(&tenant(), PARTITION);
-    let first = BlockSpan::new(0, BLOCK_MS);
-    for (sealed, dropped, empty, expected) in [
-        (i64::MIN, i64::MIN, vec![], Some(SealStep::Close { until_ms: BLOCK_MS })),
-        (BLOCK_MS, i64::MIN, vec![], Some(SealStep::Write { span: first })),
-        (BLOCK_MS, i64::MIN, vec![first], Some(SealStep::Drop { until_ms: BLOCK_MS })),
-        (BLOCK_MS, BLOCK_MS, vec![], Some(SealStep::Close { until_ms: 2 * BLOCK_MS })),
-        (2 * BLOCK_MS, 2 * BLOCK_MS, vec![], None),
+    for (sealed, dropped, expected) in [
+        (i64::MIN, i64::MIN, Some(SealStep::Close { until_ms: BLOCK_MS })),
+        (BLOCK_MS, i64::MIN, Some(SealStep::Move { span: BlockSpan::new(0, BLOCK_MS) })),
+        (BLOCK_MS, BLOCK_MS, Some(SealStep::Close { until_ms: 2 * BLOCK_MS })),
+        (2 * BLOCK_MS, 2 * BLOCK_MS, None),
+        (9 * BLOCK_MS, 2 * BLOCK_MS, None),
     ] {
-        assert_eq!(next_step(&extent(sealed, dropped), &manifest, &rule(), &empty, 0), expected);
+        assert_eq!(next_step(&extent(sealed, dropped), &rule(), 0), expected);
     }
 }

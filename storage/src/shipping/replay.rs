@@ -7,7 +7,6 @@
 
 mod records;
 
-use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -82,7 +81,7 @@ pub async fn unprotect(bucket: &Bucket, partition: PartitionId) -> Result<(), Ob
 /// The replay of one partition. It may run on any node.
 #[derive(Debug)]
 pub struct Replay {
-    /// The catalog of the live partition. Samples that its data files cover are left out.
+    /// The catalog of the live partition.
     pub catalog: Arc<Catalog>,
     pub files: Arc<dyn FileSystem>,
     /// A directory that only this replay uses. It needs space for the partition's heads, and is removed afterwards.
@@ -136,18 +135,9 @@ impl Replay {
             }
         }
         let Some(loaded) = loaded else { return Ok(Replayed::default()) };
-        let mut from_ms = BTreeMap::new();
-        for tenant in loaded.heads.tenants() {
-            let complete_until_ms = match self.catalog.current(&tenant).await {
-                // The manifest will be rebuilt or replaced, and reads merge the samples that are then stored twice.
-                Err(CommitError::Lost { .. }) => None,
-                manifest => manifest?.complete_until_ms(),
-            };
-            from_ms.insert(tenant, complete_until_ms.unwrap_or(TimestampMs::MIN));
-        }
         let mut replayed = Replayed { until_ms: Some(loaded.last.until_ms), ..Replayed::default() };
         let (sender, mut receiver) = mpsc::channel(1);
-        let encoding = run_blocking_with_waits(move |_| records::send_all(&loaded.heads, &from_ms, &sender));
+        let encoding = run_blocking_with_waits(move |_| records::send_all(&loaded.heads, &sender));
         let proposing = async move {
             while let Some(records::Record { tenant, command, samples }) = receiver.recv().await {
                 let response = AppendResponse::decode(&propose(command).await.map_err(ReplayError::Propose)?)?;

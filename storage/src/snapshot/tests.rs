@@ -73,6 +73,20 @@ async fn a_node_restored_from_a_backup_keeps_new_samples_in_the_blocks_of_the_ba
     assert_eq!(other.dump().await, all.dump().await);
 }
 
+#[tokio::test]
+async fn a_backup_has_the_samples_of_the_head_that_the_file_of_their_time_lacks() {
+    let node = TestNode::new();
+    [1, 2 * BLOCK_MS].into_iter().for_each(|ts| node.append(&labels(&[("__name__", "sealed")]), ts, 1.0));
+    node.sealer().run(&tenant(), owner(9), 0).await.unwrap();
+    let old = node.peer();
+    old.append(&labels(&[("__name__", "backlog")]), 2, 1.0);
+
+    let target = memory_bucket(Arc::new(InMemory::new()));
+    snapshot(&old).write(&tenant(), &target).await.unwrap();
+    let restored = node_of_copy(target).await.dump().await;
+    assert_eq!((restored.len(), restored), (2, old.dump().await));
+}
+
 fn snapshot(node: &TestNode) -> DataSnapshot<'_> {
     DataSnapshot {
         partition: &node.partition,

@@ -8,9 +8,10 @@
 
 use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
+use pharos_storage::record::without_proof::{drop_covered, drop_late, release_ended};
 use pharos_storage::record::{
     AppendRecord, AppendRecordBuilder, AppendResponse, Command, choose_ended, decode_delete_response, delete_series,
-    drop_covered, drop_late, drop_tenant, freeze_late, read_reference_time, release_ended, seal_floor,
+    drop_tenant, freeze_late, read_reference_time, seal_floor,
 };
 
 fuzz_target!(|input: &[u8]| {

@@ -13,9 +13,10 @@ use pharos_append::SamplePosition;
 use pharos_fs::Disk;
 use pharos_model::{LabelSet, MatchOp, Matcher, TenantId, TimeRange, TimestampMs};
 use pharos_storage::partition::{Metrics, Partition, PartitionOptions};
+use pharos_storage::record::without_proof::drop_covered;
 use pharos_storage::record::{
     AppendLimits, AppendRecordBuilder, AppendResponse, SeriesRef, StartTimestampMode, decode_delete_response,
-    delete_series, drop_covered, seal_floor,
+    delete_series, seal_floor,
 };
 use pharos_storage::select::{SampleColumns, SelectRequest};
 use tempfile::TempDir;

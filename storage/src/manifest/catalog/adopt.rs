@@ -12,7 +12,7 @@ use tracing::error;
 
 use super::{Catalog, Change, CommitError};
 use crate::keys::{copy_key, folder, owner_of, version_of};
-use crate::manifest::{FileEntry, Manifest, ManifestPointer, MemoryPointers, Retired, WriterTerm};
+use crate::manifest::{Manifest, ManifestPointer, MemoryPointers, Retired, WriterTerm};
 use crate::object::Bucket;
 
 /// The number of versions that an adoption skips. A previous leader that is still running may commit a few more
@@ -39,13 +39,6 @@ pub(crate) enum Origin {
     Lost(String),
     /// It was rebuilt from the data files, and nothing shows that a manifest was ever committed.
     Files,
-}
-
-impl Adoptable {
-    /// Returns the end of the last block that the manifest covers.
-    pub(crate) fn sealed_until_ms(&self, block_ms: i64) -> Option<TimestampMs> {
-        sealed_until_ms(&self.manifest, block_ms)
-    }
 }
 
 impl Change<'_> {
@@ -178,21 +171,4 @@ pub(super) fn keep_deletions(rebuilt: &mut Manifest, older: Manifest) {
     rebuilt.tombstones = older.tombstones;
     rebuilt.retired.extend(older.retired);
     (rebuilt.imports, rebuilt.lost) = (older.imports, older.lost);
-}
-
-/// Returns the end of the last block that a file covers completely. Unlike [`Manifest::sealed_until_ms`], it is at a
-/// block boundary, because the head drops its samples before that time.
-fn sealed_until_ms(manifest: &Manifest, block_ms: i64) -> Option<TimestampMs> {
-    let last_block_end = |file: &FileEntry| {
-        let mut file = file.clone();
-        if manifest.leader.is_none() {
-            file.narrow();
-        }
-        if file.is_partial() {
-            return None;
-        }
-        let end_ms = file.end_ms.saturating_sub(file.end_ms.rem_euclid(block_ms));
-        (end_ms.saturating_sub(block_ms) >= file.start_ms).then_some(end_ms)
-    };
-    manifest.files.iter().filter(|file| !file.is_imported()).filter_map(last_block_end).max()
 }

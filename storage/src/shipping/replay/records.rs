@@ -1,10 +1,8 @@
 //! Encodes the samples of scratch heads as append records that no limit applies to.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use pharos_model::histogram::packed::PackedHistogram;
-use pharos_model::{LabelSet, TenantId, TimeRange, TimestampMs};
+use pharos_model::{LabelSet, TenantId, TimeRange};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
@@ -24,26 +22,20 @@ pub(super) struct Record {
     pub samples: usize,
 }
 
-/// Sends the samples and exemplars of each tenant from the given time on, and then its late samples. Blocks, and fails
-/// if the receiver is dropped.
-pub(super) fn send_all(
-    heads: &Partition,
-    from_ms: &BTreeMap<TenantId, TimestampMs>,
-    sender: &mpsc::Sender<Record>,
-) -> Result<(), ReadError> {
+/// Sends the samples and exemplars of each tenant, and then its late samples. Blocks, and fails if the
+/// receiver is dropped.
+pub(super) fn send_all(heads: &Partition, sender: &mpsc::Sender<Record>) -> Result<(), ReadError> {
     let mut samples = SampleColumns::default();
-    for (tenant, &from_ms) in from_ms {
-        let range = TimeRange::new(from_ms, TimestampMs::MAX);
+    for tenant in &heads.tenants() {
         let mut writer = RecordWriter { tenant, builder: builder(tenant), sender };
-        let windows = heads.occupied_blocks(tenant, WINDOW_MS, usize::MAX);
-        for window in windows.into_iter().filter(|window| window.end_ms > from_ms) {
+        for window in heads.occupied_blocks(tenant, WINDOW_MS, usize::MAX) {
             let selection = heads.select_block(tenant, window);
             for series in 0..selection.len() {
-                selection.read(series, range, &mut samples)?;
+                selection.read(series, TimeRange::ALL, &mut samples)?;
                 writer.push_series(&selection.labels(series), &samples)?;
             }
         }
-        for series in heads.exemplars(tenant, &[Vec::new()], range) {
+        for series in heads.exemplars(tenant, &[Vec::new()], TimeRange::ALL) {
             for exemplar in &series.exemplars {
                 writer.builder.push_exemplar(&series.labels, exemplar);
                 writer.send_if_full()?;
@@ -59,8 +51,8 @@ pub(super) fn send_all(
 fn send_late(heads: &Partition, mut writer: RecordWriter<'_>) -> Result<(), ReadError> {
     let (tenant, mut samples) = (writer.tenant, SampleColumns::default());
     let generations = heads.late_generations(tenant);
-    // A head from an old disk may not have closed their blocks yet. It would take them for ordinary samples, and drop
-    // them when it learns that data files cover these blocks.
+    // A head from an old disk may not have closed their blocks yet. A sealer before protocol version 9 would drop
+    // them from the head unwritten.
     if let Some(extent) = heads.extent(tenant).filter(|_| !generations.is_empty()) {
         for command in record::close_head(tenant, extent.sealed_until_ms.max(extent.dropped_until_ms)) {
             writer.send_command(command, 0)?;

@@ -70,7 +70,7 @@ async fn holes(bucket: &Bucket) -> Vec<Hole> {
 async fn restored(bucket: &Bucket) -> Dump {
     let node = TestNode::new();
     sync(bucket, &node.bucket, "").await;
-    let adoption = crate::restore::Adoption { log: &*node.log(), node: 2, expected: 0, block_ms: BLOCK_MS, now_ms: 0 };
+    let adoption = crate::restore::Adoption { log: Some(&*node.log()), node: 2, expected: 0, now_ms: 0 };
     node.catalog.begin_change(&tenant()).await.adopt(adoption).await.unwrap();
     replay(&node).await.unwrap();
     node.dump().await

@@ -100,13 +100,13 @@ async fn a_replay_that_stopped_halfway_can_be_repeated() {
 }
 
 #[tokio::test]
-async fn samples_that_were_sealed_after_they_were_shipped_are_left_out() {
+async fn samples_that_were_sealed_after_they_were_shipped_come_back_and_are_read_once() {
     let leader = Leader::new();
     [1, BLOCK_MS - 1, BLOCK_MS, BLOCK_MS + 50_000].into_iter().for_each(|ts| leader.append(ts));
     leader.ship().await;
     assert_eq!(leader.node.sealer().run(&tenant(), owner(1), 0).await.unwrap().files, 1);
     let restored = leader.node.peer();
-    assert_eq!(replay(&restored).await.unwrap().samples, 2);
+    assert_eq!(replay(&restored).await.unwrap().samples, 4);
     assert_eq!(restored.dump().await, leader.node.dump().await);
 }
 

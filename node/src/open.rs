@@ -120,6 +120,9 @@ impl Node {
         let bucket = store_monitor.bucket().clone();
         bucket.remove_abandoned_uploads(opened.cluster.node_id().0, clock.now_ms());
         let local = local_partitions(config, &context, &stores, &opened, &bucket)?;
+        if config.object_store.is_some() {
+            Box::pin(pharos_maintenance::shipping::refuse_old_replicas(&local)).await?;
+        }
         let OpenedCluster { cluster, member, formation } = opened;
         if !config.is_query_node() && !config.is_only_alertmanager {
             cluster.set_ships_wal(config.ship_interval.is_some());

@@ -7,15 +7,18 @@
 //!
 //! Invariants:
 //! - A key is never written with two different contents.
-//! - A chain is deleted only after a later base is complete, and only by a node that led after it saw the chain.
+//! - A chain is deleted only after a later base is complete, and only by a leader whose [`ChainLedger`] shows that
+//!   it has the chain's commands.
 
 mod context;
 mod shipper;
 
 mod deletion_mark;
 mod deletions;
+mod ledger;
 mod load;
 mod replay;
+mod stored;
 
 mod encoding;
 mod names;
@@ -26,12 +29,15 @@ pub use deletion_mark::DeletionMark;
 pub use deletions::{Applied, LogPosition, record_deletion};
 pub(crate) use deletions::{delete_records_of, deletions_folder, deletions_of_tenant, recorded_deletions};
 pub(crate) use encoding::decode;
+pub use ledger::{ChainLedger, KnownChains};
 pub use load::LoadError;
 pub(crate) use load::{Intact, Loaded, current_chain, lacks_end, load, recorded_end};
 pub(crate) use names::ObjectName;
-pub use replay::{Replay, ReplayError, Replayed, protect, unprotect};
+pub use replay::{Replay, ReplayError, ReplayTarget, Replayed, protect, unprotect};
 pub(crate) use shipper::delete_chains;
 pub use shipper::{Leadership, ShipError, Shipper, ShippingStatus};
+pub(crate) use stored::give_up_chains;
+pub use stored::{ForeignObject, StoredChains};
 
 #[cfg(test)]
 mod tests;

@@ -14,12 +14,14 @@ use pharos_model::{Clock, PartitionId, TenantId};
 use pharos_replica::deletion_markers;
 use pharos_replica::host::Host;
 use pharos_replica::manifest_pointers::MetaPointers;
+use pharos_replica::stores::SCRATCH_DIR;
 use pharos_storage::manifest::Catalog;
 use pharos_storage::object::{Bucket, ObjectError};
 use pharos_storage::restore::{Adoption, adoptable_version, newer_version, stored_partitions, stored_tenants};
 use pharos_storage::seal::{HeadLog, SealError};
+use pharos_storage::shipping::{Replay, ReplayTarget};
 
-use crate::replay::replay_shipped;
+use crate::replay;
 use crate::restore_error::RestoreError;
 
 /// Maximum number of manifests that are listed or adopted concurrently.
@@ -89,9 +91,17 @@ impl Adopter {
     }
 
     pub(crate) async fn replay_partition(&self, partition: PartitionId) -> Result<(), RestoreError> {
-        let catalog = Arc::new(self.catalog(partition));
-        Box::pin(replay_shipped(&self.cluster, catalog, self.host.files(), &self.storage_path, self.accepts_loss))
-            .await?;
+        let replay = Replay {
+            bucket: self.bucket.clone(),
+            partition,
+            files: self.host.files(),
+            scratch: self.storage_path.join(SCRATCH_DIR).join(partition.0.to_string()),
+            target: ReplayTarget::Group,
+            skips_damage: self.accepts_loss,
+            protocol: self.cluster.protocol(),
+        };
+        let replayed = Box::pin(replay.run(|command| replay::propose(&self.cluster, partition, command))).await?;
+        replay::report(partition, replayed);
         Ok(())
     }
 

@@ -26,6 +26,8 @@ use crate::tasks::RaftHeadLog;
 
 /// Maximum time to search for a partition's leader.
 const LEADER_MAX: Duration = Duration::from_secs(10);
+/// Maximum time to wait until a new leader has adopted the shipped WAL of an earlier release.
+const ADOPTION_TIMEOUT: Duration = Duration::from_secs(8);
 /// Maximum time to wait until a deletion has been shipped. It is below the timeout of a call between nodes.
 const SHIP_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -108,6 +110,13 @@ async fn run(
     now_ms: i64,
 ) -> Option<Result<(), DeleteError>> {
     let (reader, owner) = local.led_partition(partition)?;
+    if reader.partition().extent(deletion.tenant).is_some()
+        && let Err(reason) = local.shippers.wait_for_adoption(partition, ADOPTION_TIMEOUT).await
+    {
+        local.owner(partition).filter(|now| *now == owner)?;
+        let message = format!("partition {partition} has not been compared with the object store yet, retry: {reason}");
+        return Some(Err(HeadLogError(message).into()));
+    }
     let log = RaftHeadLog(local.cluster.clone());
     if let Err(error) = deletion.run(&reader, &log, owner, now_ms).await {
         return Some(Err(error));

@@ -14,9 +14,9 @@ use pharos_replica::stores::Stores;
 use pharos_replica::{deletion_markers, dropped_tenants, fence};
 use pharos_storage::manifest::{Catalog, CommitError};
 use pharos_storage::record;
-use pharos_storage::shipping::{LogPosition, Replay, Replayed};
+use pharos_storage::shipping::{LogPosition, Replay, ReplayTarget};
 use pharos_wal::entry::LogId;
-use tracing::{info, warn};
+use tracing::warn;
 
 /// Interval between checks for partitions to restart.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -40,9 +40,7 @@ pub(crate) async fn restart_loop(local: Arc<LocalPartitions>) {
 
 async fn restart(local: &LocalPartitions, partition: PartitionId) -> Result<(), BoxError> {
     // This comes first, so that the replica is left alone while the object store is down.
-    let (catalog, has_marks) =
-        (Arc::clone(local.catalogs.get(partition)), local.cluster.supports(Feature::DeletionMarks));
-    let catch_up = CatchUp::read(catalog, &local.stores, has_marks).await?;
+    let catch_up = CatchUp::read(local.catalogs.get(partition), &local.stores, local.cluster.protocol()).await?;
     Ok(local
         .cluster
         .restart_replica(partition, |machine, applied| catch_up.apply(machine, &local.cluster.cluster().id, applied))
@@ -58,27 +56,32 @@ pub(crate) struct CatchUp {
 }
 
 impl CatchUp {
-    pub(crate) async fn read(catalog: Arc<Catalog>, stores: &Stores, has_marks: bool) -> Result<Self, CommitError> {
+    pub(crate) async fn read(catalog: &Catalog, stores: &Stores, protocol: u32) -> Result<Self, CommitError> {
         let deletions = deletion_markers::read(catalog.bucket()).await?;
         let deletions = deletions.iter().map(|(tenant, deletion)| dropped_tenants::command(tenant, deletion)).collect();
-        let floors = seal_floors(&catalog).await?;
+        let floors = seal_floors(catalog).await?;
         let scratch = stores.scratch_dir(catalog.partition());
         Ok(Self {
             deletions,
             floors,
             replay: Replay {
-                catalog,
+                bucket: catalog.bucket().clone(),
+                partition: catalog.partition(),
                 files: Arc::clone(stores.files()),
                 scratch,
-                applied: None,
+                target: ReplayTarget::Restarted { applied: None },
                 skips_damage: false,
-                has_marks,
+                protocol,
             },
         })
     }
 
-    /// Closes the sealed blocks and adds the shipped samples. A surviving replica needs them too, because it may have
-    /// lagged, and its first upload as the leader replaces what was shipped.
+    pub(crate) fn without_floors(self) -> Self {
+        Self { floors: Vec::new(), ..self }
+    }
+
+    /// Applies the deletions, adds the shipped samples and closes the sealed blocks. A surviving replica needs all of
+    /// that too, because it may have lagged.
     pub(crate) async fn apply(
         self,
         machine: Arc<dyn StateMachine>,
@@ -86,13 +89,16 @@ impl CatchUp {
         applied: Option<LogId>,
     ) -> Result<(), BoxError> {
         let Self { deletions, floors, mut replay } = self;
-        replay.applied = applied.map(|entry| LogPosition::new(cluster_id, entry.term, entry.index));
-        for command in [deletions, floors, vec![fence::forget_end()]].concat() {
-            apply_command(Arc::clone(&machine), command).await?;
+        let applied = applied.map(|entry| LogPosition::new(cluster_id, entry.term, entry.index));
+        replay.target = ReplayTarget::Restarted { applied };
+        let apply = move |command| apply_command(Arc::clone(&machine), command);
+        for command in deletions.into_iter().chain([fence::forget_end()]) {
+            apply(command).await?;
         }
-        let replayed = Box::pin(replay.run(move |command| apply_command(Arc::clone(&machine), command))).await?;
-        let (partition, Replayed { until_ms, samples, rejected }) = (replay.catalog.partition(), replayed);
-        info!(%partition, samples, rejected, until_ms, "replayed the shipped WAL");
+        crate::replay::report(replay.partition, Box::pin(replay.run(apply.clone())).await?);
+        for command in floors {
+            apply(command).await?;
+        }
         Ok(())
     }
 }
@@ -105,7 +111,7 @@ async fn apply_command(machine: Arc<dyn StateMachine>, command: Bytes) -> Result
 }
 
 /// Returns the commands that close a partition's heads for the time that its data files cover. A head that has missed
-/// a seal would otherwise acknowledge samples in a block that has a file, and later drop them as sealed.
+/// a seal would otherwise accept samples that are too old, and a sealer before protocol version 9 would drop them.
 async fn seal_floors(catalog: &Catalog) -> Result<Vec<Bytes>, CommitError> {
     let mut commands = Vec::new();
     for tenant in catalog.tenants().await? {

@@ -1,5 +1,8 @@
 //! Ships the WAL of the partitions that this node leads, and reports how far the object store is behind.
 
+mod leadership;
+mod startup;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,6 +21,8 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
 use tracing::info;
 
+use self::leadership::RaftLeadership;
+pub use self::startup::refuse_old_replicas;
 use crate::Admin;
 
 /// Interval between checks of the leaderships, and between updates of the gauges.
@@ -112,13 +117,18 @@ async fn ship_all(local: &LocalPartitions) {
 /// Runs a shipper for each leadership of one partition. Never returns.
 async fn ship_while_leading(local: &LocalPartitions, partition: PartitionId) {
     let shippers = &local.shippers;
+    let leadership = Arc::new(RaftLeadership {
+        cluster: local.cluster.clone(),
+        stores: local.stores.clone(),
+        bucket: local.catalogs.bucket().clone(),
+    });
     loop {
         let Some((reader, owner)) = local.led_partition(partition) else {
             sleep(CHECK_INTERVAL).await;
             continue;
         };
         let (store, catalog) = (Arc::clone(reader.partition()), Arc::clone(reader.catalog()));
-        let shipper = Shipper::new(store, catalog, owner, shippers.leadership.clone(), shippers.context.clone());
+        let shipper = Shipper::new(store, catalog, owner, leadership.clone(), shippers.context.clone());
         let shipper = Arc::new(shipper);
         shippers.insert(partition, Arc::clone(&shipper));
         let is_same = || {

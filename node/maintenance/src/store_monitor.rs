@@ -147,7 +147,7 @@ impl StoreMonitor {
         }
         // This keeps a restore from taking the store over. A node that has not verified the store yet is running too.
         let responses = liveness::respond(&self.adopter.bucket, &self.cluster.cluster().id);
-        let comparisons = Box::pin(self.keep_comparing(&local.catalogs));
+        let comparisons = Box::pin(self.keep_comparing(&local));
         futures::future::join4(self.keep_checking_claim(), comparisons, self.keep_counting(), responses).await;
     }
 

@@ -14,6 +14,7 @@ use pharos_remote_write::position::Positions;
 use pharos_rules::snapshot::ReplicatedGroups;
 use pharos_storage::partition::{self, Partition};
 use pharos_storage::record;
+use pharos_storage::shipping::ChainLedger;
 
 use super::dropped_tenants;
 use super::fence::Fence;
@@ -56,6 +57,10 @@ impl PartitionStateMachine {
 
     pub(crate) fn fence(&self) -> &Arc<Fence> {
         &self.auxiliary.fence
+    }
+
+    pub(crate) fn ledger(&self) -> &Arc<ChainLedger> {
+        &self.auxiliary.ledger
     }
 
     /// Drops a tenant when its deletion begins, and again at the end for rule records and elections that came late.
@@ -107,6 +112,7 @@ impl StateMachine for PartitionStateMachine {
             Some(RecordKind::DeletionMark) => {
                 self.auxiliary.deletion_mark.apply(command, |deletion| self.apply_samples(deletion).into())
             }
+            Some(RecordKind::ChainLedger) => self.auxiliary.ledger.apply(command),
             Some(RecordKind::SeriesLabels) => series_labels::apply(command, &self.partition),
             Some(RecordKind::HaElection) => Bytes::from(self.auxiliary.elections.apply(command)),
             Some(RecordKind::PushedMetrics) => Bytes::from(self.auxiliary.pushed.apply(command).encode()),

@@ -15,6 +15,7 @@ use pharos_remote_write::position::Positions;
 use pharos_rules::snapshot::ReplicatedGroups;
 use pharos_storage::copy_budget::CopyBudget;
 use pharos_storage::partition::{self, Partition, PartitionOptions};
+use pharos_storage::shipping::{ChainLedger, KnownChains};
 
 use crate::fence::Fence;
 use crate::state_machine::PartitionStateMachine;
@@ -49,6 +50,7 @@ struct Replica {
     sent: Arc<Positions>,
     pushed: Arc<Groups>,
     fence: Arc<Fence>,
+    ledger: Arc<ChainLedger>,
 }
 
 impl Stores {
@@ -83,6 +85,11 @@ impl Stores {
         self.open.read().get(&partition).map(|replica| Arc::clone(&replica.pushed))
     }
 
+    /// Returns the shipped objects that a partition's replica on this node knows.
+    pub fn ledger(&self, partition: PartitionId) -> KnownChains {
+        self.open.read().get(&partition).map(|replica| replica.ledger.get()).unwrap_or_default()
+    }
+
     /// Returns the highest layout fence of these partitions.
     pub fn fence(&self, partitions: &[PartitionId]) -> u64 {
         let open = self.open.read();
@@ -111,7 +118,8 @@ impl Stores {
             let (rules, sent) = (Arc::clone(machine.rules()), Arc::clone(machine.sent()));
             let pushed = Arc::clone(machine.pushed());
             let fence = Arc::clone(machine.fence());
-            stores.open.write().insert(id, Replica { store, rules, sent, pushed, fence });
+            let ledger = Arc::clone(machine.ledger());
+            stores.open.write().insert(id, Replica { store, rules, sent, pushed, fence, ledger });
             Ok(RestoredStateMachine { machine: Arc::new(machine), raft_state })
         })
     }

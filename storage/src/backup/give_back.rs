@@ -26,7 +26,7 @@ use crate::manifest::{Catalog, CommitError};
 use crate::object::{Bucket, Claim};
 use crate::receipt::PartitionReceipt;
 use crate::restore::{StateObjects, stored_partitions};
-use crate::shipping::{delete_chains, delete_records_of, unprotect};
+use crate::shipping::{delete_chains, delete_records_of, give_up_chains, unprotect};
 use crate::tenant_objects::{self, BEGUN, DELETED_TENANTS, FINISHED};
 
 const KEY: &str = "state/takeover.json";
@@ -174,6 +174,7 @@ impl GiveBack {
             if takeover.with_heads.as_ref().is_some_and(|with_heads| !with_heads.contains(&partition.0)) {
                 delete_chains(bucket, partition).await?;
             }
+            give_up_chains(bucket, partition).await?;
             // A catch-up would repeat them on the heads of the previous cluster.
             delete_records_of(bucket, partition, &takeover.by).await?;
             unprotect(bucket, partition).await?;

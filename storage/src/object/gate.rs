@@ -114,6 +114,11 @@ impl Bucket {
         self.gate.defers_cleanup.load(Ordering::Relaxed)
     }
 
+    /// Fails unless the store is known to match the metadata.
+    pub(crate) async fn ensure_matched(&self) -> Result<(), ObjectError> {
+        self.writable_path(CLAIM_KEY).await.map(drop)
+    }
+
     /// Returns the location of an object that is about to be written or deleted.
     pub(super) async fn writable_path(&self, key: &str) -> Result<Path, ObjectError> {
         if self.gate.access() == Access::Comparing {

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use pharos_model::binary::{Malformed, Reader, put_varint};
 use pharos_model::{PartitionId, TimestampMs};
 
 use crate::keys::{SHIPPED_ROOT, WriterTerm};
@@ -11,6 +12,8 @@ const PROTECTION: &str = "replay.pending";
 /// The name of the object that names the last object of the newest chain. It sorts before the chains, so that a tool
 /// which copies in key order reads it first.
 const END: &str = "chain.end";
+/// The name of the object that lists the chains which the operator has given up.
+const GIVEN_UP: &str = "chains.given-up";
 
 /// Identifies a chain. A later chain has a greater id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -41,6 +44,20 @@ impl ChainId {
 
     pub(super) fn owner(self) -> WriterTerm {
         WriterTerm { node: self.node, term: self.term }
+    }
+
+    pub(super) fn encode(self, out: &mut Vec<u8>) {
+        [u64::from(self.epoch), self.term, self.node, self.serial].into_iter().for_each(|field| put_varint(out, field));
+    }
+
+    pub(super) fn decode(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
+        const FIELD: &str = "ID of a chain";
+        Ok(Self {
+            epoch: reader.varint(FIELD)?.try_into().map_err(|_| Malformed(FIELD))?,
+            term: reader.varint(FIELD)?,
+            node: reader.varint(FIELD)?,
+            serial: reader.varint(FIELD)?,
+        })
     }
 }
 
@@ -113,6 +130,10 @@ pub(super) fn end_key(partition: PartitionId) -> String {
     format!("{}/{END}", folder(partition))
 }
 
+pub(super) fn given_up_key(partition: PartitionId) -> String {
+    format!("{}/{GIVEN_UP}", folder(partition))
+}
+
 /// The contents of a partition's folder. Objects with unknown names are ignored, and so never deleted.
 #[derive(Debug, Default)]
 pub(super) struct Listing {
@@ -143,6 +164,17 @@ impl Listing {
             base.is_some_and(|at| chain[at].number as usize == at)
         });
         complete.or_else(|| self.chains().rfind(|chain| !is_unfinished(chain)))
+    }
+
+    /// Returns the last object of each chain that has more than an unfinished upload.
+    pub(super) fn ends(&self) -> impl Iterator<Item = ObjectName> {
+        self.chains().filter(|chain| !is_unfinished(chain)).filter_map(|chain| chain.last().copied())
+    }
+
+    /// Returns the ends of the chains that no complete base has replaced.
+    pub(super) fn live_ends(&self) -> impl Iterator<Item = ObjectName> {
+        let current = self.current().map(|chain| chain[0].chain);
+        self.ends().filter(move |end| Some(end.chain) >= current)
     }
 
     /// Returns the parts of the chains that `owner` has started and not finished.

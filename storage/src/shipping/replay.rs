@@ -5,6 +5,7 @@
 //! ordinary append records. Samples that were rejected or deleted are therefore not replayed. The
 //! recorded deletions come first, because the partition may have samples from before a deletion that it missed.
 
+mod present;
 mod records;
 
 use std::io;
@@ -14,14 +15,17 @@ use std::sync::Arc;
 use bytes::Bytes;
 use pharos_append::RejectReason;
 use pharos_fs::FileSystem;
-use pharos_model::{PartitionId, TenantId, TimestampMs};
+use pharos_model::{Feature, PartitionId, TenantId, TimestampMs};
 use tokio::sync::mpsc;
+use tracing::warn;
 
 use super::deletions::{LogPosition, recorded_deletions};
+use super::ledger::KnownChains;
 use super::load::{Intact, LoadError, Loaded, load};
 use super::names::protection_key;
-use crate::manifest::{Catalog, CommitError};
+use super::stored::StoredChains;
 use crate::object::{Bucket, ObjectError};
+use crate::partition::Partition;
 use crate::read::{ReadError, run_blocking, run_blocking_with_waits};
 use crate::record::{AppendResponse, RecordError};
 
@@ -33,8 +37,6 @@ pub enum ReplayError {
     #[error(transparent)]
     Object(#[from] ObjectError),
     #[error(transparent)]
-    Manifest(#[from] CommitError),
-    #[error(transparent)]
     Read(#[from] ReadError),
     #[error(transparent)]
     Response(#[from] RecordError),
@@ -42,6 +44,8 @@ pub enum ReplayError {
     Propose(String),
     #[error("the head has no room for the shipped series of tenant {tenant}")]
     NoRoom { tenant: TenantId },
+    #[error("the shipped WAL has samples of tenant {tenant}, which the partition has never had")]
+    UnknownTenant { tenant: TenantId },
     #[error("cannot remove the scratch directory")]
     Scratch(#[source] io::Error),
 }
@@ -49,10 +53,7 @@ pub enum ReplayError {
 impl ReplayError {
     /// Returns whether the replay may succeed later without the help of an operator.
     pub fn is_temporary(&self) -> bool {
-        match self {
-            Self::Manifest(error) => !matches!(error, CommitError::Manifest { .. }),
-            other => matches!(other, Self::Load(LoadError::Object(_)) | Self::Object(_) | Self::Propose(_)),
-        }
+        matches!(self, Self::Load(LoadError::Object(_)) | Self::Object(_) | Self::Propose(_))
     }
 }
 
@@ -63,7 +64,7 @@ pub struct Replayed {
     pub until_ms: Option<TimestampMs>,
     /// Number of samples that the head now has, including those that it had already.
     pub samples: u64,
-    /// Number of samples that the head rejected, because it has sealed their block or has another value for them.
+    /// Number of samples that the head rejected, because it has another value for them.
     pub rejected: u64,
 }
 
@@ -78,66 +79,119 @@ pub async fn unprotect(bucket: &Bucket, partition: PartitionId) -> Result<(), Ob
     bucket.delete(&protection_key(partition)).await
 }
 
-/// The replay of one partition. It may run on any node.
+/// What a chain is replayed into.
+#[derive(Clone, Debug)]
+pub enum ReplayTarget {
+    /// A running Raft group, from any node. Nothing is replayed if its ledger has the chain.
+    Group,
+    /// A replica whose group is being restarted, with what it is known to have applied.
+    Restarted { applied: Option<LogPosition> },
+    /// The heads of a serving leader that has no ledger yet. They get only the series of which they lack samples, and no
+    /// deletion is repeated.
+    Leader(Arc<Partition>),
+}
+
+/// The replay of one partition.
 #[derive(Debug)]
 pub struct Replay {
-    /// The catalog of the live partition.
-    pub catalog: Arc<Catalog>,
+    pub bucket: Bucket,
+    pub partition: PartitionId,
     pub files: Arc<dyn FileSystem>,
     /// A directory that only this replay uses. It needs space for the partition's heads, and is removed afterwards.
     pub scratch: PathBuf,
-    /// What the live partition is known to have applied. With `None`, all recorded deletions are proposed.
-    pub applied: Option<LogPosition>,
+    pub target: ReplayTarget,
     /// Whether damaged objects, and the segments after them, are left out instead of failing the replay.
     pub skips_damage: bool,
-    /// Whether the live partition keeps a [`DeletionMark`](super::DeletionMark).
-    pub has_marks: bool,
+    /// The protocol version whose commands the target can apply.
+    pub protocol: u32,
 }
 
 impl Replay {
     /// Replays all tenants. `propose` commits a command in the live partition and returns its response.
-    ///
-    /// The partition should accept no other samples meanwhile. They could cause a block to be sealed before all of its
-    /// samples are back, and the rest would be rejected.
     pub async fn run<F>(&self, propose: impl Fn(Bytes) -> F) -> Result<Replayed, ReplayError>
     where
         F: Future<Output = Result<Bytes, String>>,
     {
-        let (bucket, partition) = (self.catalog.bucket(), self.catalog.partition());
-        protect(bucket, partition).await?;
-        self.remove_scratch().await?;
-        let replayed = match load(bucket, partition, Arc::clone(&self.files), &self.scratch).await {
-            Ok(Loaded { damage: Some(damage), .. }) if !self.skips_damage => Err(damage.into()),
-            Ok(Loaded { intact, .. }) => self.propose_all(intact, propose).await,
-            Err(error) => Err(error.into()),
-        };
-        let removed = self.remove_scratch().await;
-        let replayed = replayed?;
-        removed?;
-        unprotect(bucket, partition).await?;
+        let Self { bucket, partition, .. } = self;
+        if matches!(self.target, ReplayTarget::Leader(_)) {
+            // The leader is the one that would replace the chain, and it records the adoption itself.
+            return self.load_and_propose(&propose).await;
+        }
+        let stored = StoredChains::read(bucket, *partition).await?;
+        let uses_ledger = Feature::ChainLedger.is_in(self.protocol) && !stored.all().is_empty();
+        if uses_ledger && matches!(self.target, ReplayTarget::Group) {
+            let ledger = propose(KnownChains::default().command()).await.map_err(ReplayError::Propose)?;
+            let ledger = KnownChains::decode(&ledger).map_err(RecordError::from)?;
+            if stored.listing.live_ends().all(|end| ledger.contains(end)) {
+                // An earlier replay may have stopped just before its end.
+                unprotect(bucket, *partition).await?;
+                return Ok(Replayed::default());
+            }
+        }
+        protect(bucket, *partition).await?;
+        let replayed = self.load_and_propose(&propose).await?;
+        if uses_ledger {
+            propose(stored.all().command()).await.map_err(ReplayError::Propose)?;
+        }
+        unprotect(bucket, *partition).await?;
         Ok(replayed)
     }
 
-    async fn propose_all<F>(
-        &self,
-        loaded: Option<Intact>,
-        propose: impl Fn(Bytes) -> F,
-    ) -> Result<Replayed, ReplayError>
+    async fn load_and_propose<F>(&self, propose: &impl Fn(Bytes) -> F) -> Result<Replayed, ReplayError>
     where
         F: Future<Output = Result<Bytes, String>>,
     {
-        // The chain has whatever was written into the deleted ranges afterwards, and puts it back.
-        for command in
-            recorded_deletions(self.catalog.bucket(), self.catalog.partition(), self.applied, self.has_marks).await?
-        {
-            if command.is_ok() || !self.skips_damage {
-                propose(command?).await.map_err(ReplayError::Propose)?;
+        self.remove_scratch().await?;
+        let replaying = async {
+            let Loaded { intact, damage, .. } =
+                load(&self.bucket, self.partition, Arc::clone(&self.files), &self.scratch).await?;
+            match damage {
+                Some(damage) if !self.skips_damage => return Err(damage.into()),
+                Some(LoadError::Damaged { key, reason }) => warn!(key, reason, "the shipped WAL is damaged from here"),
+                _ => {}
+            }
+            // The chain has whatever was written into the deleted ranges afterwards, and puts it back.
+            for command in self.deletions().await? {
+                propose(command).await.map_err(ReplayError::Propose)?;
+            }
+            let Some(intact) = intact else { return Ok(Replayed::default()) };
+            self.propose_samples(intact, propose).await
+        };
+        let replayed = Box::pin(replaying).await;
+        let removed = self.remove_scratch().await;
+        replayed.and_then(|replayed| removed.map(|()| replayed))
+    }
+
+    /// Returns the commands of the recorded deletions that the target may have missed.
+    async fn deletions(&self) -> Result<Vec<Bytes>, LoadError> {
+        let applied = match self.target {
+            // A Raft log that continues from an old disk passes the positions of deletions without having them.
+            ReplayTarget::Group => None,
+            ReplayTarget::Restarted { applied } => applied,
+            // A deletion changes a manifest, and a node that lacks that change does not get to ship.
+            ReplayTarget::Leader(_) => return Ok(Vec::new()),
+        };
+        let has_marks = Feature::DeletionMarks.is_in(self.protocol);
+        let commands = recorded_deletions(&self.bucket, self.partition, applied, has_marks).await?;
+        commands.into_iter().filter(|command| command.is_ok() || !self.skips_damage).collect()
+    }
+
+    async fn propose_samples<F>(&self, loaded: Intact, propose: &impl Fn(Bytes) -> F) -> Result<Replayed, ReplayError>
+    where
+        F: Future<Output = Result<Bytes, String>>,
+    {
+        let live = if let ReplayTarget::Leader(live) = &self.target { Some(Arc::clone(live)) } else { None };
+        if let Some(live) = live.clone() {
+            // The tenant may be missing from the metadata too, which only a catch-up restores.
+            let shipped = loaded.heads.tenants_with_series();
+            let unknown = move || Ok(shipped.into_iter().find(|tenant| live.extent(tenant).is_none()));
+            if let Some(tenant) = run_blocking(unknown).await? {
+                return Err(ReplayError::UnknownTenant { tenant });
             }
         }
-        let Some(loaded) = loaded else { return Ok(Replayed::default()) };
         let mut replayed = Replayed { until_ms: Some(loaded.last.until_ms), ..Replayed::default() };
         let (sender, mut receiver) = mpsc::channel(1);
-        let encoding = run_blocking_with_waits(move |_| records::send_all(&loaded.heads, &sender));
+        let encoding = run_blocking_with_waits(move |_| records::send_all(&loaded.heads, live.as_deref(), &sender));
         let proposing = async move {
             while let Some(records::Record { tenant, command, samples }) = receiver.recv().await {
                 let response = AppendResponse::decode(&propose(command).await.map_err(ReplayError::Propose)?)?;

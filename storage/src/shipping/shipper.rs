@@ -2,6 +2,9 @@
 
 mod base;
 mod cleanup;
+mod error;
+mod leadership;
+mod predecessors;
 mod receipt;
 mod segments;
 
@@ -9,7 +12,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 use pharos_model::causes::with_causes;
@@ -19,11 +21,15 @@ use tokio::sync::{Mutex, Notify, watch};
 use tracing::{info, warn};
 
 pub(crate) use self::cleanup::delete_chains;
+pub use self::error::ShipError;
+pub use self::leadership::Leadership;
 use self::receipt::ReceiptWrites;
 use super::context::ShippingContext;
 use super::encoding::{ManifestVersions, encode};
-use super::names::{ChainId, Listing, ObjectKind, ObjectName, end_key, folder};
+use super::ledger::KnownChains;
+use super::names::{ChainId, ObjectKind, ObjectName, end_key, folder};
 use super::plan::{Backlog, RETRY, is_renewal_due, is_segment_due};
+use super::stored::{ForeignObject, Replaceable, StoredChains};
 use crate::manifest::{Catalog, CommitError, WriterTerm};
 use crate::object::{ObjectError, within};
 use crate::partition::Partition;
@@ -36,38 +42,6 @@ const TICK_WHILE_OFF: Duration = Duration::from_secs(10);
 const LIST_TIMEOUT: Duration = Duration::from_secs(30);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What a shipper needs to know about its Raft group. The node implements it, and so do tests.
-#[async_trait]
-pub trait Leadership: std::fmt::Debug + Send + Sync {
-    /// Confirms with a quorum that `owner` still leads, and waits until this replica has applied all that is committed.
-    async fn confirm(&self, partition: PartitionId, owner: WriterTerm) -> Result<(), String>;
-
-    /// Returns whether every node that may lead next ships too. Otherwise a chain could silently become outdated.
-    fn all_nodes_ship(&self) -> bool;
-
-    /// Returns whether every node can replay objects of format 2, and keeps the end of the chain up to date.
-    fn all_nodes_read_format_2(&self) -> bool;
-}
-
-/// The reason why an attempt to ship failed. The shipper retries.
-#[derive(Debug, thiserror::Error)]
-pub enum ShipError {
-    #[error(transparent)]
-    Object(#[from] ObjectError),
-    #[error(transparent)]
-    Read(#[from] ReadError),
-    #[error("cannot publish a manifest")]
-    Manifest(#[from] CommitError),
-    #[error("cannot confirm that this node leads the partition: {0}")]
-    Leadership(String),
-    #[error("the head is damaged: {0}")]
-    Damaged(String),
-    #[error(
-        "a restore of the partition has not finished: repeat it, or delete {key} to give up the samples that it lacks"
-    )]
-    Protected { key: String },
-}
-
 /// How far the object store is behind a partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ShippingStatus {
@@ -75,6 +49,8 @@ pub struct ShippingStatus {
     pub unshipped_age: Duration,
     /// The reason why the last attempt failed, if it did.
     pub error: Option<String>,
+    /// The evidence that the store is newer than the partition.
+    pub foreign: Option<ForeignObject>,
 }
 
 /// The shipper of one partition under one leader.
@@ -94,13 +70,16 @@ pub struct Shipper {
     wake: Notify,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 struct Progress {
     /// The position before which all changes are in the object store, or `None` if that is not known.
     shipped: Option<u64>,
     /// The monotonic time up to which all changes are in the object store.
     caught_up_ms: i64,
     error: Option<String>,
+    foreign: Option<ForeignObject>,
+    /// Whether the partition is known to have the commands of the chains of earlier leaders.
+    has_predecessors: bool,
 }
 
 #[derive(Debug, Default)]
@@ -111,7 +90,11 @@ struct Work {
     last_started: Option<ChainId>,
     /// Whether the objects of earlier leaders have been examined.
     has_surveyed: bool,
-    garbage: Vec<ObjectName>,
+    /// The objects that this shipper has written or adopted, and that are not in the ledger because there is none yet.
+    unrecorded: KnownChains,
+    /// The monotonic time before which a partition without samples does not list its folder again.
+    next_listing: Duration,
+    garbage: Replaceable,
     failures: u32,
 }
 
@@ -127,7 +110,8 @@ struct Chain {
     has_format_2: bool,
     /// The number of takeovers of the store when the chain was started.
     takeovers: u64,
-    /// A segment whose write has an unknown outcome. It must be repeated with the same contents.
+    /// A segment whose name may be in the ledger, or whose write has an unknown outcome.
+    /// It must be repeated with the same contents.
     unconfirmed: Option<segments::Segment>,
 }
 
@@ -139,8 +123,7 @@ impl Shipper {
         leadership: Arc<dyn Leadership>,
         context: Arc<ShippingContext>,
     ) -> Self {
-        let progress =
-            watch::Sender::new(Progress { shipped: None, caught_up_ms: context.monotonic_ms(), error: None });
+        let progress = watch::Sender::new(Progress { caught_up_ms: context.monotonic_ms(), ..Progress::default() });
         let (work, awaited, wake) = (Mutex::default(), AtomicU64::new(0), Notify::new());
         Self {
             partition,
@@ -188,11 +171,11 @@ impl Shipper {
     }
 
     pub fn status(&self) -> ShippingStatus {
-        let Progress { shipped, caught_up_ms, error } = self.progress.latest();
+        let Progress { shipped, caught_up_ms, error, foreign, .. } = self.progress.latest();
         let is_behind = shipped != Some(self.partition.recorder().end());
         // Zero must mean that all is shipped.
         let age_ms = if is_behind { self.context.monotonic_ms().saturating_sub(caught_up_ms).max(1) } else { 0 };
-        ShippingStatus { unshipped_age: Duration::from_millis(age_ms as u64), error }
+        ShippingStatus { unshipped_age: Duration::from_millis(age_ms as u64), error, foreign }
     }
 
     fn interval(&self) -> Option<Duration> {
@@ -207,9 +190,13 @@ impl Shipper {
             None => self.stand_by(work).await,
         };
         let done = match done {
-            Ok(()) => self.delete_garbage(work).await,
-            failed => failed,
+            Ok(()) if !self.catalog.bucket().defers_cleanup() => self.delete_some(&mut work.garbage).await,
+            done => done,
         };
+        if let Err(ShipError::Foreign(found)) = &done {
+            self.progress.send_modify(|progress| progress.foreign = Some(found.clone()));
+            self.catalog.bucket().suspect_mismatch();
+        }
         // Such an attempt makes no request, and the backup should be current soon after the store is back.
         let is_held_back = matches!(done, Err(ShipError::Object(ObjectError::Unverified { .. })));
         let (error, partition) = (done.err().map(|error| with_causes(&error)), self.id());
@@ -222,7 +209,7 @@ impl Shipper {
         self.context.metrics.failures.inc_by(u64::from(error.is_some()));
         self.progress.send_modify(|progress| progress.error = error);
         match work.failures {
-            0 if self.context.interval.is_none() && work.garbage.is_empty() => TICK_WHILE_OFF,
+            0 if self.context.interval.is_none() && work.garbage.objects().is_empty() => TICK_WHILE_OFF,
             failures if failures == 0 || is_held_back => TICK,
             failures => RETRY.delay(failures),
         }
@@ -240,10 +227,9 @@ impl Shipper {
             self.progress.send_modify(|progress| progress.shipped = None);
         }
         let Some(chain) = &work.chain else {
-            // A partition that has never had a sample may be about to be restored from the chain in the object store.
             if self.look(|partition| partition.tenants().is_empty()).await? {
                 self.record_shipped(end, now_ms);
-                return Ok(());
+                return self.check_while_empty(work).await;
             }
             self.survey(work).await?;
             let _permit = self.context.bases.acquire().await;
@@ -261,6 +247,8 @@ impl Shipper {
         let permit = renews.then(|| self.context.bases.try_acquire().ok()).flatten();
         if chain.position == end {
             self.record_shipped(end, now_ms);
+            // This fills the ledger of an idle partition once protocol version 9 has taken effect.
+            self.record(&mut work.unrecorded, KnownChains::default()).await?;
         } else if permit.is_some() || is_segment_due(backlog, interval) {
             self.ship_segments(work).await?;
         }
@@ -272,7 +260,7 @@ impl Shipper {
         if work.has_surveyed || self.progress.peek(|progress| progress.shipped.is_some()) {
             return Ok(());
         }
-        let listing = self.list().await;
+        let listing = self.list().await.map(|stored| stored.listing);
         let shipped_until_ms = listing.as_ref().ok().and_then(|listing| Some(listing.current()?.last()?.until_ms));
         let since_ms = match shipped_until_ms {
             Some(until_ms) => Some(until_ms),
@@ -287,10 +275,11 @@ impl Shipper {
     async fn stand_by(&self, work: &mut Work) -> Result<(), ShipError> {
         let Some(oldest_ms) = self.look(oldest_sample_ms).await? else {
             self.record_shipped(self.partition.recorder().end(), self.context.monotonic_ms());
-            return Ok(());
+            return self.check_while_empty(work).await;
         };
         self.record_unshipped_since(oldest_ms);
         if self.context.interval.is_none() && !work.has_surveyed {
+            let _permit = self.context.bases.acquire().await;
             self.discard_chains(work).await?;
             work.has_surveyed = true;
         }
@@ -321,9 +310,8 @@ impl Shipper {
         run_blocking(move || Ok(look(&partition))).await
     }
 
-    async fn list(&self) -> Result<Listing, ShipError> {
-        let folder = folder(self.id());
-        Ok(Listing::of(self.id(), &within(LIST_TIMEOUT, &folder, self.catalog.bucket().list(&folder)).await?))
+    async fn list(&self) -> Result<StoredChains, ShipError> {
+        Ok(within(LIST_TIMEOUT, &folder(self.id()), StoredChains::read(self.catalog.bucket(), self.id())).await?)
     }
 
     async fn put(&self, name: ObjectName, object: Bytes) -> Result<(), ShipError> {

@@ -2,41 +2,92 @@
 
 mod backups;
 mod deletions;
+mod old_disks;
 mod replaying;
 mod shipper;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use pharos_fs::Disk;
 use pharos_model::clock::ManualClock;
-use pharos_model::{LabelSet, PartitionId, TenantId, TimeRange, TimestampMs};
+use pharos_model::{Feature, LabelSet, PartitionId, RecordKind, TenantId, TimeRange, TimestampMs};
 use prometheus::Registry;
 
 use super::*;
 use crate::manifest::WriterTerm;
+use crate::object::Bucket;
 use crate::partition::Partition;
 use crate::read::{SampleColumns, SelectRequest};
-use crate::test_node::{TestNode, labels, owner, request};
+use crate::test_node::{PARTITION, TestNode, labels, owner, request};
 
 const INTERVAL: Duration = Duration::from_secs(120);
 const NOW_MS: TimestampMs = 1_000_000_000;
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct TestLeadership {
+    partition: Arc<Partition>,
+    bucket: Bucket,
+    ledger: ChainLedger,
+    adopted_samples: AtomicU64,
     is_deposed: AtomicBool,
     has_old_node: AtomicBool,
     has_format_2: AtomicBool,
+    has_ledger: AtomicBool,
+}
+
+impl TestLeadership {
+    fn new(node: &TestNode) -> Self {
+        Self {
+            partition: node.partition.clone(),
+            bucket: node.bucket.clone(),
+            ledger: ChainLedger::default(),
+            adopted_samples: AtomicU64::new(0),
+            is_deposed: AtomicBool::new(false),
+            has_old_node: AtomicBool::new(false),
+            has_format_2: AtomicBool::new(false),
+            has_ledger: AtomicBool::new(true),
+        }
+    }
+
+    fn apply(&self, command: &Bytes) -> Bytes {
+        match RecordKind::of(command) {
+            Some(RecordKind::ChainLedger) => self.ledger.apply(command),
+            _ => self.partition.apply(command).into(),
+        }
+    }
+
+    async fn replay(&self, target: ReplayTarget) -> Result<Replayed, ReplayError> {
+        replay_into(&self.bucket, target, Feature::ChainLedger.since(), |command| Ok(self.apply(&command))).await
+    }
 }
 
 #[async_trait]
 impl Leadership for TestLeadership {
     async fn confirm(&self, _: PartitionId, _: WriterTerm) -> Result<(), String> {
         if self.is_deposed.load(Ordering::SeqCst) { Err("deposed".to_owned()) } else { Ok(()) }
+    }
+
+    async fn propose(&self, _: PartitionId, command: Bytes) -> Result<Bytes, String> {
+        Ok(self.apply(&command))
+    }
+
+    fn ledger(&self, _: PartitionId) -> KnownChains {
+        self.ledger.get()
+    }
+
+    async fn adopt_chain(&self, _: PartitionId, _: WriterTerm) -> Result<(), ReplayError> {
+        let replayed = self.replay(ReplayTarget::Leader(self.partition.clone())).await?;
+        self.adopted_samples.fetch_add(replayed.samples, Ordering::SeqCst);
+        Ok(())
+    }
+
+    fn all_nodes_keep_ledger(&self) -> bool {
+        self.has_ledger.load(Ordering::SeqCst)
     }
 
     fn all_nodes_ship(&self) -> bool {
@@ -65,7 +116,7 @@ impl Leader {
     fn with(node: TestNode, term: u64, clock: Arc<ManualClock>, adjust: impl FnOnce(&mut ShippingContext)) -> Self {
         let mut context = ShippingContext::new(Some(INTERVAL), 64 << 20, clock.clone(), &Registry::new()).unwrap();
         adjust(&mut context);
-        let (context, leadership) = (Arc::new(context), Arc::new(TestLeadership::default()));
+        let (context, leadership) = (Arc::new(context), Arc::new(TestLeadership::new(&node)));
         let (partition, catalog) = (node.partition.clone(), node.catalog.clone());
         let shipper = Shipper::new(partition, catalog, owner(term), leadership.clone(), context.clone());
         Self { node, clock, leadership, context, shipper }
@@ -78,7 +129,9 @@ impl Leader {
         (0..).map_while(|number| export.piece(number)).for_each(|piece| import.write(&piece).unwrap());
         import.finish().unwrap();
         node.partition.install(import, &[]).unwrap();
-        Self::with(node, term, self.clock.clone(), adjust)
+        let successor = Self::with(node, term, self.clock.clone(), adjust);
+        successor.leadership.apply(&self.leadership.ledger.get().command());
+        successor
     }
 
     fn append(&self, ts: TimestampMs) {
@@ -134,16 +187,20 @@ async fn replay_at(
     applied: Option<LogPosition>,
     apply: impl Fn(Bytes) -> Result<Bytes, String>,
 ) -> Result<Replayed, ReplayError> {
+    replay_into(&node.bucket, ReplayTarget::Restarted { applied }, Feature::WalShipping.since(), apply).await
+}
+
+async fn replay_into(
+    bucket: &Bucket,
+    target: ReplayTarget,
+    protocol: u32,
+    apply: impl Fn(Bytes) -> Result<Bytes, String>,
+) -> Result<Replayed, ReplayError> {
     let dir = tempfile::tempdir().unwrap();
     let scratch = dir.path().join("scratch");
-    let replay = Replay {
-        catalog: node.catalog.clone(),
-        files: Arc::new(Disk),
-        scratch,
-        applied,
-        skips_damage: false,
-        has_marks: false,
-    };
+    let files = Arc::new(Disk);
+    let replay =
+        Replay { bucket: bucket.clone(), partition: PARTITION, files, scratch, target, skips_damage: false, protocol };
     let replayed = replay.run(|command| std::future::ready(apply(command))).await;
     assert!(!replay.scratch.exists());
     replayed

@@ -54,7 +54,7 @@ impl StoreMonitor {
         adopter.create_partitions().await?;
         let mut outdated = adopter.confirm(adopter.find_outdated(usize::MAX).await?).await?;
         // The shipped WAL may be newer even if no manifest is.
-        let mut needs_replay = age != DiskAge::Current;
+        let mut needs_replay = age != DiskAge::Current || cluster.supports(pharos_model::Feature::ChainLedger);
         while std::mem::take(&mut needs_replay) || !outdated.is_empty() {
             info!(manifests = outdated.len(), "taking over data that is newer in the object store than on disk");
             SavedState::restore_layouts(&adopter.bucket, cluster.meta()).await?;

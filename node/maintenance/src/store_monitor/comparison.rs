@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use pharos_model::causes::with_causes;
-use pharos_replica::catalogs::Catalogs;
+use pharos_replica::local_partitions::LocalPartitions;
 use pharos_storage::backup::Inventory;
 use pharos_storage::object::{Access, ClaimError};
 use tokio::time::{sleep, timeout};
@@ -51,7 +51,7 @@ impl StoreMonitor {
         }
     }
 
-    pub(super) async fn keep_comparing(&self, catalogs: &Catalogs) {
+    pub(super) async fn keep_comparing(&self, local: &LocalPartitions) {
         loop {
             let mut pause = self.interval();
             if !self.store.is_released() || self.state.lock().obstacle.is_some() {
@@ -60,7 +60,7 @@ impl StoreMonitor {
             // A suspicion ends the pause.
             let _ = timeout(pause, self.store.wait_for(Access::Comparing)).await;
             if self.store.access() != Access::Closed && !self.state.lock().has_twin {
-                self.compare_once(catalogs).await;
+                self.compare_once(local).await;
             }
             sleep(PAUSE_MIN).await;
         }
@@ -72,10 +72,10 @@ impl StoreMonitor {
         INTERVAL_PER_MANIFEST.saturating_mul(manifests).clamp(INTERVAL_MIN, INTERVAL_MAX)
     }
 
-    async fn compare_once(&self, catalogs: &Catalogs) {
+    async fn compare_once(&self, local: &LocalPartitions) {
         let circumstances = || (self.store.access(), self.bucket().takeovers());
         let before = circumstances();
-        let found = self.find_mismatch(catalogs).await;
+        let found = self.find_mismatch(local).await;
         // The comparison may have missed what has been noticed since it began.
         if circumstances() != before {
             return;
@@ -100,7 +100,7 @@ impl StoreMonitor {
     }
 
     /// Returns the advice for the operator if the store does not match.
-    async fn find_mismatch(&self, catalogs: &Catalogs) -> Result<Option<String>, OpenError> {
+    async fn find_mismatch(&self, local: &LocalPartitions) -> Result<Option<String>, OpenError> {
         if let Some(evidence) = self.find_newer().await? {
             self.bucket().ensure_owned().await.map_err(ClaimError::from)?;
             // A node on an old disk must stop, because its queries lack the newer data.
@@ -114,10 +114,13 @@ impl StoreMonitor {
                 self.cluster.cluster().id
             )));
         }
+        if let Some(foreign) = local.shippers.foreign_object() {
+            return Ok(Some(self.store_is_newer(foreign.to_string()).to_string()));
+        }
         let committed = self.committed_manifests().await;
         let missing = self.find_missing(committed).await?;
         self.compare_mark().await?;
-        Ok(Box::pin(self.complete_store(missing, catalogs)).await?)
+        Ok(Box::pin(self.complete_store(missing, &local.catalogs)).await?)
     }
 
     /// Fails if this is not the cluster's store. Nothing is missing from a directory that is merely not mounted.

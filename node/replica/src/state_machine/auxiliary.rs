@@ -12,7 +12,7 @@ use pharos_ingest::ha::Elections;
 use pharos_pushgateway::Groups;
 use pharos_remote_write::position::Positions;
 use pharos_rules::snapshot::ReplicatedGroups;
-use pharos_storage::shipping::DeletionMark;
+use pharos_storage::shipping::{ChainLedger, DeletionMark};
 
 use crate::dropped_tenants::DroppedTenants;
 use crate::fence::Fence;
@@ -31,6 +31,7 @@ pub(super) struct AuxiliaryState {
     pub(super) fence: Arc<Fence>,
     pub(super) dropped: DroppedTenants,
     pub(super) deletion_mark: DeletionMark,
+    pub(super) ledger: Arc<ChainLedger>,
 }
 
 /// The error for auxiliary state that cannot be decoded.
@@ -61,12 +62,12 @@ macro_rules! impl_part {
     )*};
 }
 
-impl_part!(ReplicatedGroups, Positions, Groups, Elections, Fence, DroppedTenants, DeletionMark);
+impl_part!(ReplicatedGroups, Positions, Groups, Elections, Fence, DroppedTenants, DeletionMark, ChainLedger);
 
 impl AuxiliaryState {
     /// Returns the parts in their stored order, with their magic numbers. Neither a Raft group's state nor a store's
     /// export starts with one of those.
-    fn parts(&self) -> [(&'static [u8; MAGIC_BYTES], &dyn Part); 7] {
+    fn parts(&self) -> [(&'static [u8; MAGIC_BYTES], &dyn Part); 8] {
         [
             (b"PHRULE01", &*self.rules),
             (b"PHSENT01", &*self.sent),
@@ -75,6 +76,7 @@ impl AuxiliaryState {
             (b"PHFENC01", &*self.fence),
             (b"PHDROP01", &self.dropped),
             (b"PHDELM01", &self.deletion_mark),
+            (b"PHLEDG01", &*self.ledger),
         ]
     }
 

@@ -6,6 +6,7 @@ use pharos_model::{LabelSet, TenantId, TimeRange};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
+use super::present::PresentSeries;
 use crate::partition::Partition;
 use crate::read::{ReadError, SampleColumns};
 use crate::record::{self, AppendLimits, AppendRecordBuilder, StartTimestampMode};
@@ -22,20 +23,30 @@ pub(super) struct Record {
     pub samples: usize,
 }
 
-/// Sends the samples and exemplars of each tenant, and then its late samples. Blocks, and fails if the
-/// receiver is dropped.
-pub(super) fn send_all(heads: &Partition, sender: &mpsc::Sender<Record>) -> Result<(), ReadError> {
+/// Sends the samples and exemplars of each tenant, and then its late samples. With `live` heads, it leaves out the series
+/// that they have in full, and the exemplars. Blocks, and fails if the receiver is dropped.
+pub(super) fn send_all(
+    heads: &Partition,
+    live: Option<&Partition>,
+    sender: &mpsc::Sender<Record>,
+) -> Result<(), ReadError> {
     let mut samples = SampleColumns::default();
     for tenant in &heads.tenants() {
         let mut writer = RecordWriter { tenant, builder: builder(tenant), sender };
         for window in heads.occupied_blocks(tenant, WINDOW_MS, usize::MAX) {
             let selection = heads.select_block(tenant, window);
+            let mut present = live.map(|live| PresentSeries::new(live.select_block(tenant, window)));
             for series in 0..selection.len() {
                 selection.read(series, TimeRange::ALL, &mut samples)?;
-                writer.push_series(&selection.labels(series), &samples)?;
+                let labels = selection.labels(series);
+                if !present.as_mut().is_some_and(|present| present.has_all(&labels, &samples)) {
+                    writer.push_series(&labels, &samples)?;
+                }
             }
         }
-        for series in heads.exemplars(tenant, &[Vec::new()], TimeRange::ALL) {
+        let exemplars =
+            if live.is_some() { Vec::new() } else { heads.exemplars(tenant, &[Vec::new()], TimeRange::ALL) };
+        for series in exemplars {
             for exemplar in &series.exemplars {
                 writer.builder.push_exemplar(&series.labels, exemplar);
                 writer.send_if_full()?;

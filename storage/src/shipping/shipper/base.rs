@@ -8,20 +8,25 @@ use super::{Chain, ShipError, Shipper, Work};
 use crate::partition::Export;
 use crate::read::run_blocking;
 use crate::shipping::encoding::{ManifestVersions, PAYLOAD_BYTES_MAX, encode_with};
+use crate::shipping::ledger::KnownChains;
 use crate::shipping::names::{ChainId, ObjectKind, ObjectName};
 
 impl Shipper {
     /// Writes a new chain, which makes all earlier ones garbage.
     pub(super) async fn ship_base(&self, work: &mut Work) -> Result<(), ShipError> {
         let takeovers = self.catalog.bucket().takeovers();
-        let listing = self.list_predecessors().await?;
+        // This precedes the confirmation of the leadership, so it is no chain of a later leader.
+        let newest_known = self.leadership.ledger(self.id()).newest();
+        let predecessors = self.list_predecessors(work).await?;
+        // An attempt that cannot write must neither copy the heads nor fill the ledger.
+        self.catalog.bucket().ensure_matched().await?;
         // Without this, attempts that keep failing halfway would fill the store.
-        let abandoned = listing.abandoned_by(self.owner);
-        self.delete(&abandoned).await.ok();
+        let mut abandoned = predecessors.abandoned_by(self.owner);
+        while !abandoned.objects().is_empty() && self.delete_some(&mut abandoned).await.is_ok() {}
 
         let (started, caught_up_ms) = (self.context.clock.monotonic(), self.context.monotonic_ms());
         let until_ms = self.context.clock.now_ms();
-        let newest = listing.objects.last().map(|object| object.chain).max(work.last_started);
+        let newest = predecessors.newest_chain().max(newest_known).max(work.last_started);
         let chain = ChainId::after(newest, self.owner, until_ms);
         work.last_started = Some(chain);
 
@@ -34,13 +39,14 @@ impl Shipper {
         let has_format_2 = versions.is_some();
         let first = ObjectName { chain, number: 0, until_ms, kind: ObjectKind::Part };
         let (last, object) = self.put_parts(export, first, versions).await?;
+        self.record(&mut work.unrecorded, KnownChains::up_to(last)).await?;
 
         // The write below may take effect even if it fails, and a replay would then ignore the previous chain.
         work.chain = None;
         self.put(last, object).await?;
         work.chain =
             Some(Chain { last, position, started, has_segments: false, has_format_2, takeovers, unconfirmed: None });
-        work.garbage = listing.objects;
+        work.garbage = predecessors;
         self.partition.recorder().discard_before(position);
         self.record_shipped(position, caught_up_ms);
         Ok(())

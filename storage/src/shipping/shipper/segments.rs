@@ -9,6 +9,7 @@ use super::{Chain, ShipError, Shipper, Work};
 use crate::read::run_blocking;
 use crate::record::tenant_of_drop;
 use crate::shipping::encoding::{ManifestVersions, encode_with, put_commands};
+use crate::shipping::ledger::KnownChains;
 use crate::shipping::names::{ObjectKind, ObjectName};
 use crate::shipping::plan::SEGMENT_BYTES_MAX;
 
@@ -40,13 +41,15 @@ impl Shipper {
                 Some(segment) => segment,
                 None => {
                     let versions = self.publish_for_drops(&commands).await?;
-                    Segment { versions, ..self.next_segment(chain, segment_end, caught_up_ms) }
+                    let segment = Segment { versions, ..self.next_segment(chain, segment_end, caught_up_ms) };
+                    chain.unconfirmed = Some(segment.clone());
+                    segment
                 }
             };
             let (key, versions) = (segment.name.key(self.id()), segment.versions.clone());
             let encoding = move || Ok(encode_with(&key, versions.as_ref(), |out| put_commands(out, &commands)));
             let object = run_blocking(encoding).await?;
-            chain.unconfirmed = Some(segment.clone());
+            self.record(&mut work.unrecorded, KnownChains::up_to(segment.name)).await?;
             self.put(segment.name, object).await?;
             *chain =
                 Chain { last: segment.name, position: segment.end, has_segments: true, unconfirmed: None, ..*chain };

@@ -178,7 +178,7 @@ async fn a_recreated_group_replaces_the_chain_only_after_the_replay() {
     new.ship().await;
     assert!(new.shipper.status().error.unwrap().contains("a restore of the partition has not finished"));
 
-    assert_eq!(replay(&new.node).await.unwrap().samples, 1);
+    assert_eq!(new.leadership.replay(ReplayTarget::Group).await.unwrap().samples, 1);
     new.node.faults.reject(Operation::Delete, "wal-v1");
     new.ship().await;
     assert_eq!(heads(&new.restored().await.partition).len(), 2, "the chain of the lower term is the newer one");

@@ -1,7 +1,8 @@
 //! Brings the manifest pointers in the metadata up to date with the object store: all of them for a cluster that is
 //! being restored, and the outdated ones for a cluster that was started from old copies of its disks.
 
-use std::cmp::Reverse;
+mod sequence;
+
 use std::collections::HashMap;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -21,6 +22,7 @@ use pharos_storage::restore::{Adoption, adoptable_version, newer_version, stored
 use pharos_storage::seal::{HeadLog, SealError};
 use pharos_storage::shipping::{Replay, ReplayTarget};
 
+pub(crate) use self::sequence::Occasion;
 use crate::replay;
 use crate::restore_error::RestoreError;
 
@@ -61,7 +63,7 @@ impl Adopter {
     }
 
     /// Applies the deletions of tenants that the store records. This must precede adoptions and replays.
-    pub(crate) async fn apply_deletions(&self) -> Result<(), RestoreError> {
+    async fn apply_deletions(&self) -> Result<(), RestoreError> {
         let stored = deletion_markers::read(&self.bucket).await?;
         for (tenant, deletion) in deletion_markers::newer(&stored, &TenantDeletions::default()) {
             Box::pin(deletion_markers::apply(&self.cluster, &tenant, deletion)).await?;
@@ -70,7 +72,7 @@ impl Adopter {
     }
 
     /// Adopts every manifest in the store that the metadata has no pointer for, and returns how many there were.
-    pub(crate) async fn adopt_missing(&self) -> Result<usize, RestoreError> {
+    async fn adopt_missing(&self) -> Result<usize, RestoreError> {
         let known = Versions::of(self.cluster.meta().manifests().await?);
         let mut missing = stored_partitions(&self.bucket).await?;
         // A copy of a store can have partitions that its backup of the state does not know.
@@ -81,16 +83,7 @@ impl Adopter {
         Ok(count)
     }
 
-    /// Replays the shipped WAL of every partition, one at a time so that only one is in memory twice.
-    pub(crate) async fn replay_shipped(&self) -> Result<(), RestoreError> {
-        self.apply_deletions().await?;
-        for partition in self.partitions() {
-            self.replay_partition(partition).await?;
-        }
-        Ok(())
-    }
-
-    pub(crate) async fn replay_partition(&self, partition: PartitionId) -> Result<(), RestoreError> {
+    async fn replay_partition(&self, partition: PartitionId) -> Result<(), RestoreError> {
         let replay = Replay {
             bucket: self.bucket.clone(),
             partition,
@@ -109,12 +102,15 @@ impl Adopter {
         (0..self.cluster.partitions()).map(PartitionId)
     }
 
-    /// Replays the shipped WAL, and adopts the store's version of each of these manifests unless it has changed since.
-    pub(crate) async fn catch_up(&self, outdated: Vec<Outdated>) -> Result<(), RestoreError> {
-        // The replay comes first, because only outdated manifests make a node repeat this after a crash. The adoption
-        // drops the samples that the newer data files cover.
-        self.replay_shipped().await?;
-        self.adopt_all(outdated.into_iter().map(|of| (of.tenant, of.partition, of.known)).collect()).await
+    /// Adopts the store's version of each of these manifests, and returns how many there were.
+    async fn adopt_outdated(&self, mut outdated: Vec<Outdated>) -> Result<usize, RestoreError> {
+        let count = outdated.len();
+        while !outdated.is_empty() {
+            let manifests = outdated.iter().map(|of| (of.tenant.clone(), of.partition, of.known)).collect();
+            self.adopt_all(manifests).await?;
+            outdated = self.confirm(outdated).await?;
+        }
+        Ok(count)
     }
 
     async fn adopt_all(&self, manifests: Vec<(TenantId, PartitionId, u64)>) -> Result<(), RestoreError> {
@@ -147,14 +143,11 @@ impl Adopter {
         Catalog::new(partition, self.bucket.clone(), Arc::new(MetaPointers(self.cluster.meta().clone())), i64::MAX)
     }
 
-    /// Compares about `manifests_max` manifests with this node's replica of the metadata, which needs no quorum. The
+    /// Compares all manifests with this node's replica of the metadata, which needs no quorum. The
     /// replica may merely lag, so the result must be [confirmed](Self::confirm).
-    pub(crate) async fn find_outdated(&self, manifests_max: usize) -> Result<Vec<Outdated>, ObjectError> {
+    pub(crate) async fn find_outdated(&self) -> Result<Vec<Outdated>, ObjectError> {
         let (known, partitions) = (Versions::of(self.cluster.meta().local_manifests()), self.cluster.partitions());
-        let mut tenants = stored_tenants(&self.bucket).await?;
-        // Tenants that the metadata lacks are the most likely to be outdated, followed by those that change most.
-        tenants.sort_by_cached_key(|tenant| known.changes(tenant).map(Reverse));
-        tenants.truncate(manifests_max.div_ceil(partitions.into()));
+        let tenants = stored_tenants(&self.bucket).await?;
         let mut manifests = Vec::new();
         for tenant in tenants {
             let of = |partition| (tenant.clone(), partition, known.get(&tenant, partition));
@@ -193,9 +186,5 @@ impl Versions {
 
     fn get(&self, tenant: &TenantId, partition: PartitionId) -> u64 {
         self.0.get(tenant.as_str()).and_then(|of| of.get(&partition.0)).copied().unwrap_or_default()
-    }
-
-    fn changes(&self, tenant: &TenantId) -> Option<u64> {
-        self.0.get(tenant.as_str()).map(|of| of.values().sum())
     }
 }

@@ -21,11 +21,10 @@ use pharos_storage::shipping::unprotect;
 use tokio::sync::watch;
 use tracing::{info, warn};
 
-use crate::adoption::Adopter;
+use crate::adoption::{Adopter, Occasion};
 use crate::backup::Rehearsal;
 use crate::liveness;
 use crate::restore_error::RestoreError;
-use crate::state_backup::{SavedState, restore_eras};
 
 /// The pause between attempts, and between the checks of a node that waits for another.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
@@ -122,7 +121,7 @@ impl Restore<'_> {
         if found.as_ref() != Some(&claim) {
             if found.is_some() && !meta.manifests().await?.is_empty() {
                 // The manifests may be those of a former leader that began the restore after `found` was read.
-                self.ensure_claim(found.as_ref()).await?;
+                self.adopter.ensure_claim(found.as_ref()).await?;
                 return Err(RestoreError::NotNew);
             }
             Box::pin(self.take_over(found.as_ref(), &claim)).await?;
@@ -133,20 +132,8 @@ impl Restore<'_> {
             Knock::new(bucket, earlier).clear().await?;
         }
         state.apply(meta, &keys, clock.settled_ms()).await?;
-        restore_eras(cluster, state.eras_of_lost_cluster(None)).await?;
-        self.adopter.create_partitions().await?;
-        SavedState::restore_layouts(bucket, meta).await?;
-        self.adopter.apply_deletions().await?;
-        let manifests = self.adopter.adopt_missing().await?;
-        // The data files are back, and no write has been accepted yet.
-        for partition in self.adopter.partitions() {
-            // After a change of leader, two nodes restore side by side. The slower one stops when the other has ended.
-            self.ensure_claim(Some(&claim)).await?;
-            if let Err(error) = self.adopter.replay_partition(partition).await {
-                unfinished.insert(partition);
-                return Err(error);
-            }
-        }
+        let occasion = Occasion::Restore { claim: &claim, unfinished };
+        let manifests = Box::pin(self.adopter.take_in(state.eras_of_lost_cluster(None), occasion)).await?;
         Box::pin(self.record_accepted_loss()).await?;
         meta.read_documents().await?;
         self.replace_claim(Some(&claim), &Claim::new(&claim.cluster, &claim.mark, Vec::new())).await?;
@@ -166,7 +153,7 @@ impl Restore<'_> {
         let rehearsal = Rehearsal { bucket, is_deep: false, key_file: None, files: host.files(), scratch: &scratch };
         let findings = rehearsal.run().await?.findings;
         // A former leader may have begun to change the store meanwhile.
-        self.ensure_claim(found).await?;
+        self.adopter.ensure_claim(found).await?;
         if !findings.holes.is_empty() && !self.config.accepts_loss {
             return Err(RestoreError::Incomplete { holes: findings.holes });
         }
@@ -215,13 +202,8 @@ impl Restore<'_> {
 
     /// Replaces the claim unless it has changed. The next attempt deals with a change.
     async fn replace_claim(&self, expected: Option<&Claim>, next: &Claim) -> Result<(), RestoreError> {
-        self.ensure_claim(expected).await?;
+        self.adopter.ensure_claim(expected).await?;
         Ok(self.adopter.bucket.replace_claim(next).await?)
-    }
-
-    async fn ensure_claim(&self, expected: Option<&Claim>) -> Result<(), RestoreError> {
-        let found = self.adopter.bucket.read_claim().await?;
-        if found.as_ref() == expected { Ok(()) } else { Err(RestoreError::ClaimChanged) }
     }
 
     /// Publishes the progress at `/-/ready`, and logs it if it has changed.

@@ -1,19 +1,21 @@
 //! Takes over what is newer in the object store than on a node's disk, if the operator asks for it.
 //!
-//! It ends before the node serves, however long the store is down. Until then the node may lack eras, sealed blocks and
-//! deletions, so the samples that it acknowledged could be misplaced, dropped or deleted afterwards.
+//! It ends before the node serves, however long the store is down. Until then the node may lack eras and deletions,
+//! so the samples that it acknowledged could be misplaced, or deleted afterwards.
 
 use pharos_cluster::member::Phase;
+use pharos_model::Feature;
 use pharos_model::causes::with_causes;
 use tokio::sync::watch;
 use tokio::time::sleep;
-use tracing::{info, warn};
+use tracing::warn;
 
 use super::{CHECK_INTERVAL_WHILE_FAILING, CHECK_TIMEOUT, StoreMonitor};
+use crate::adoption::Occasion;
 use crate::disk_counter::DiskAge;
 use crate::open_error::OpenError;
 use crate::restore_error::RestoreError;
-use crate::state_backup::{SavedState, restore_eras};
+use crate::state_backup::SavedState;
 
 impl StoreMonitor {
     pub(super) async fn catch_up(&self, phase: &watch::Sender<Phase>) -> Result<(), OpenError> {
@@ -50,17 +52,9 @@ impl StoreMonitor {
         // A fenced era may have become active after the backup, unless this disk is current and still prepares it.
         let is_preparing = topology.next_era.is_some() && topology.eras.len() == saved.eras.len() && old_disk.is_none();
         let eras = if is_preparing { saved.eras } else { saved.eras_of_lost_cluster(topology.next_era.as_ref()) };
-        restore_eras(cluster, eras).await?;
-        adopter.create_partitions().await?;
-        let mut outdated = adopter.confirm(adopter.find_outdated(usize::MAX).await?).await?;
-        // The shipped WAL may be newer even if no manifest is.
-        let mut needs_replay = age != DiskAge::Current || cluster.supports(pharos_model::Feature::ChainLedger);
-        while std::mem::take(&mut needs_replay) || !outdated.is_empty() {
-            info!(manifests = outdated.len(), "taking over data that is newer in the object store than on disk");
-            SavedState::restore_layouts(&adopter.bucket, cluster.meta()).await?;
-            adopter.catch_up(outdated.clone()).await?;
-            outdated = adopter.confirm(outdated).await?;
-        }
+        // Without ledgers, only the counter can spare a current disk the replay of all chains.
+        let may_skip = age == DiskAge::Current && !cluster.supports(Feature::ChainLedger);
+        Box::pin(adopter.take_in(eras, Occasion::CatchUp { may_skip })).await?;
         if let Some(counter) = old_disk {
             counter.advance().await?;
         }

@@ -27,7 +27,7 @@ impl StoreMonitor {
     }
 
     async fn find_newer_manifest(&self) -> Result<Option<String>, RestoreError> {
-        let suspects = self.adopter.find_outdated(usize::MAX).await?;
+        let suspects = self.adopter.find_outdated().await?;
         if suspects.is_empty() {
             return Ok(None);
         }

@@ -53,7 +53,7 @@ impl Cluster {
     pub(crate) fn new(plan: &Plan) -> Self {
         let machine = |_| Machine { disk: Sim::new(), settings: plan.settings, process: None };
         Self {
-            world: World::new(plan.seed),
+            world: World { lacks_safeguards: plan.lacks_safeguards, ..World::new(plan.seed) },
             machines: (0..plan.machines).map(machine).collect(),
             restore_from: None,
             records_usage: plan.steps.iter().any(|step| matches!(step, Step::ReadMetric { .. })),
@@ -110,12 +110,20 @@ impl Cluster {
         self.machines[machine].process.iter().for_each(|process| process.host.link.send_modify(|it| *it = link));
     }
 
+    /// Returns whether requests to the store may fail.
     pub(crate) fn is_store_down(&self) -> bool {
-        self.world.stores.is_down.load(Ordering::Relaxed)
+        self.world.stores.is_down.load(Ordering::Relaxed) || self.world.stores.is_unreliable.load(Ordering::Relaxed)
     }
 
     pub(crate) fn set_store_down(&self, is_down: bool) {
         self.world.stores.is_down.store(is_down, Ordering::Relaxed);
+        self.world.stores.is_unreliable.store(false, Ordering::Relaxed);
+    }
+
+    /// Lets single requests fail or take long, until the next call of [`Self::set_store_down`].
+    pub(crate) fn make_store_unreliable(&self) {
+        self.set_store_down(false);
+        self.world.stores.is_unreliable.store(true, Ordering::Relaxed);
     }
 
     /// Returns whether a machine is down or isolated.

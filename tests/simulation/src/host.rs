@@ -30,13 +30,14 @@ pub(crate) struct World {
     pub network: Network,
     pub stores: Arc<Stores>,
     pub random: Arc<Mutex<fastrand::Rng>>,
+    pub lacks_safeguards: bool,
 }
 
 impl World {
     pub(crate) fn new(seed: u64) -> Self {
         let clock = Arc::new(SimClock { began: Instant::now(), ahead: Mutex::default(), runtime: Handle::current() });
         let random = Arc::new(Mutex::new(fastrand::Rng::with_seed(seed)));
-        Self { clock, network: Network::default(), stores: Arc::default(), random }
+        Self { clock, network: Network::default(), stores: Arc::default(), random, lacks_safeguards: false }
     }
 
     pub(crate) fn draw(&self) -> u64 {
@@ -121,5 +122,9 @@ impl Host for SimHost {
 
     fn random_u64(&self) -> Result<u64, getrandom::Error> {
         Ok(self.world.draw())
+    }
+
+    fn closes_adopted_blocks(&self) -> bool {
+        !self.world.lacks_safeguards
     }
 }

@@ -18,6 +18,9 @@ pub(crate) struct Plan {
     pub partitions: u16,
     /// Whether samples of any age are accepted. Otherwise the out-of-order window is off.
     pub has_window: bool,
+    /// Whether recoveries leave the heads open, and the store has lost the counters when old disks start.
+    #[serde(default)]
+    pub lacks_safeguards: bool,
     /// Whether writes have many more samples in their time range, so that chunks fill up and move to chunk files.
     #[serde(default)]
     pub is_dense: bool,
@@ -169,6 +172,8 @@ pub(crate) enum Step {
         machine: usize,
     },
     StoreOutage,
+    /// Single requests to the store fail or take long.
+    UnreliableStore,
     /// All clocks are 30 days ahead until the faults end.
     JumpClocks,
     /// Ends all faults.
@@ -236,7 +241,12 @@ pub(crate) enum Step {
     StartFromCopies,
     /// The same while the store is down.
     StartFromCopiesInOutage,
-    /// The same, but one machine follows only when the faults end.
+    /// All nodes start from the copies of their disks without a flag, and the operator asks for the catch-up later. With
+    /// `backlog`, they first accept a repetition of that write while the store is down.
+    StartFromCopiesUnnoticed {
+        backlog: Option<usize>,
+    },
+    /// As [`Step::StartFromCopies`], but one machine follows only when the faults end.
     StartFromCopiesWithout {
         machine: usize,
     },
@@ -320,11 +330,14 @@ impl Plan {
                 steps.insert(random.usize(first..=steps.len()), Step::ReadMetric { machine, then });
             }
         }
+        add_store_faults(seed, &mut steps);
+        let lacks_safeguards = seed.is_multiple_of(3);
         Self {
             seed,
             machines,
             partitions,
             has_window,
+            lacks_safeguards,
             is_dense: seed.is_multiple_of(4),
             long_term,
             small_merges,
@@ -464,6 +477,20 @@ impl Planner {
     fn write(&mut self) -> Step {
         let pace = pick(&mut self.random, &[Pace::Steady, Pace::Steady, Pace::CatchUp, Pace::CatchUp, Pace::Jump]);
         Step::Write { sender: self.sender(), pace, samples: self.random.u8(1..=6) }
+    }
+}
+
+/// Lets old disks start without a flag, and makes the store unreliable around a write.
+fn add_store_faults(seed: u64, steps: &mut Vec<Step>) {
+    let mut random = Rng::with_seed(!seed);
+    for step in steps.iter_mut().filter(|step| matches!(step, Step::StartFromCopies)) {
+        let unnoticed = Step::StartFromCopiesUnnoticed { backlog: random.bool().then(|| random.usize(..4)) };
+        *step = pick(&mut random, &[*step, unnoticed, unnoticed]);
+    }
+    let writes: Vec<usize> = (0..steps.len()).filter(|at| matches!(steps[*at], Step::Write { .. })).collect();
+    if let Some(at) = random.choice(writes).filter(|_| random.u8(..3) == 0) {
+        steps.insert(at + 1, Step::Wait { seconds: 10 });
+        steps.insert(at, Step::UnreliableStore);
     }
 }
 

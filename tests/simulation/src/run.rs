@@ -5,6 +5,7 @@ mod deltas;
 mod disasters;
 mod drops;
 mod long_term;
+mod old_disks;
 mod operations;
 mod reads;
 mod retention;
@@ -22,7 +23,8 @@ use tokio::task::LocalSet;
 use tokio::time::sleep;
 use tracing::info;
 
-use self::disasters::{DiskCopies, Snapshot};
+use self::disasters::Snapshot;
+use self::old_disks::DiskCopies;
 use self::retention::Promise;
 use self::writes::Senders;
 use crate::c_library;
@@ -128,6 +130,7 @@ impl Run {
     }
 
     async fn step(&mut self, step: Step) -> Result<(), Violation> {
+        self.disk_copies.iter_mut().for_each(|copies| copies.note(step));
         match step {
             Step::Write { sender, pace, samples } => self.write_next(sender, pace, samples).await?,
             Step::Rewrite { back, offset_ms } => self.rewrite(back, offset_ms, None).await?,
@@ -166,6 +169,7 @@ impl Run {
                 self.cluster.set_link(machine, Link::Isolated);
             }
             Step::StoreOutage => self.cluster.set_store_down(true),
+            Step::UnreliableStore => self.cluster.make_store_unreliable(),
             Step::JumpClocks => self.cluster.world.clock.set_ahead(CLOCK_JUMP),
             Step::Heal => drop(self.cluster.heal().await?),
             Step::Blackout => {
@@ -195,6 +199,7 @@ impl Run {
             Step::CopyDisks => self.copy_disks().await?,
             Step::StartFromCopies => self.start_from_copies().await?,
             Step::StartFromCopiesInOutage => self.start_from_copies_in_outage().await?,
+            Step::StartFromCopiesUnnoticed { backlog } => Box::pin(self.start_from_copies_unnoticed(backlog)).await?,
             Step::StartFromCopiesWithout { machine } => self.start_from_copies_without(machine).await?,
         }
         Ok(())

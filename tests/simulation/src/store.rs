@@ -23,12 +23,16 @@ use tokio::time::sleep;
 use crate::network::Link;
 
 const LATENCY_MS_MAX: u64 = 8;
+/// While the store is unreliable, one of this many requests or responses is lost, and one is slow.
+const UNRELIABLE_ONE_IN: u8 = 12;
+const SLOW_LATENCY_MS_MAX: u64 = 2_000;
 
 /// All stores, by URL. Snapshots are stores too.
 #[derive(Debug, Default)]
 pub(crate) struct Stores {
     by_url: Mutex<BTreeMap<String, Arc<InMemory>>>,
     pub is_down: AtomicBool,
+    pub is_unreliable: AtomicBool,
 }
 
 impl Stores {
@@ -75,9 +79,12 @@ pub(crate) struct Client {
 impl Client {
     /// Delays a request or a response. A request can take effect although its response is lost.
     async fn transmit(&self) -> Result<()> {
-        let latency = Duration::from_millis(self.random.lock().u64(..=LATENCY_MS_MAX));
+        let is_unreliable = self.stores.is_unreliable.load(Ordering::Relaxed);
+        let is_unlucky = || is_unreliable && self.random.lock().u8(..UNRELIABLE_ONE_IN) == 0;
+        let latency_ms_max = if is_unlucky() { SLOW_LATENCY_MS_MAX } else { LATENCY_MS_MAX };
+        let latency = Duration::from_millis(self.random.lock().u64(..=latency_ms_max));
         sleep(latency).await;
-        if self.link.latest() == Link::Dead || self.stores.is_down.load(Ordering::Relaxed) {
+        if self.link.latest() == Link::Dead || self.stores.is_down.load(Ordering::Relaxed) || is_unlucky() {
             return Err(Error::Generic { store: "simulated", source: "the store cannot be reached".into() });
         }
         Ok(())

@@ -3,7 +3,6 @@
 use std::path::Path;
 use std::time::Duration;
 
-use pharos_fs::sim::Sim;
 use pharos_maintenance::recovery::Recovery;
 use pharos_model::causes::with_causes;
 use pharos_storage::object::{Bucket, ObjectMetrics};
@@ -11,24 +10,16 @@ use prometheus::Registry;
 use tokio::time::sleep;
 
 use super::Run;
-use crate::cluster::{STORAGE_PATH, STORE_URL, Violation, retry, until, within};
+use crate::cluster::{STORAGE_PATH, STORE_URL, Violation, retry, within};
 use crate::host::SimHost;
 use crate::model::Model;
 use crate::network::Link;
 use crate::plan::Crash;
 
-/// Time for a restarted node to record that it has run since its disk was copied.
-const COUNT_WAIT: Duration = Duration::from_secs(4);
-/// Time after which a node that does not wait for its store would be ready.
-const OUTAGE_WAIT: Duration = Duration::from_secs(30);
-
 pub(super) struct Snapshot {
     pub url: String,
     pub model: Model,
 }
-
-/// Copies of all disks. They are of use only as long as the cluster has the same members.
-pub(super) struct DiskCopies(Vec<Sim>);
 
 impl Run {
     /// Loses nothing (W2).
@@ -100,53 +91,7 @@ impl Run {
         self.restore(None).await
     }
 
-    pub(super) async fn copy_disks(&mut self) -> Result<(), Violation> {
-        self.cluster.heal_fully().await?;
-        self.cluster.crash_all(false);
-        self.disk_copies = Some(DiskCopies(self.cluster.machines.iter().map(|machine| machine.disk.kill()).collect()));
-        self.cluster.heal().await?;
-        sleep(COUNT_WAIT).await;
-        Ok(())
-    }
-
-    /// Loses what was not shipped (D4).
-    pub(super) async fn start_from_copies(&mut self) -> Result<(), Violation> {
-        if self.put_copies_back() { self.take_over_store(None).await } else { Ok(()) }
-    }
-
-    pub(super) async fn start_from_copies_in_outage(&mut self) -> Result<(), Violation> {
-        if self.put_copies_back() {
-            self.name_owner_of_store().await?;
-            self.cluster.set_store_down(true);
-            self.cluster.start_all();
-            self.lacks_replicas = true;
-            sleep(OUTAGE_WAIT).await;
-        }
-        Ok(())
-    }
-
-    /// A quorum of old disks is enough to serve.
-    pub(super) async fn start_from_copies_without(&mut self, absent: usize) -> Result<(), Violation> {
-        let machines = self.cluster.machines.len();
-        if machines > 1 && self.put_copies_back() {
-            self.name_owner_of_store().await?;
-            (0..machines).filter(|machine| *machine != absent).for_each(|machine| self.cluster.start(machine));
-            self.lacks_replicas = true;
-            until("the other nodes are ready", async || Ok(self.cluster.servers()?.len() == machines - 1)).await?;
-        }
-        Ok(())
-    }
-
-    /// Stops all machines and gives them the copies of their disks. Returns whether there are any.
-    fn put_copies_back(&mut self) -> bool {
-        let Some(DiskCopies(copies)) = &self.disk_copies else { return false };
-        self.cluster.crash_all(false);
-        self.cluster.machines.iter_mut().zip(copies).for_each(|(machine, copy)| machine.disk = copy.kill());
-        self.lacks_replicas = false;
-        true
-    }
-
-    async fn take_over_store(&mut self, crash_after: Option<Duration>) -> Result<(), Violation> {
+    pub(super) async fn take_over_store(&mut self, crash_after: Option<Duration>) -> Result<(), Violation> {
         self.name_owner_of_store().await?;
         if let Some(delay) = crash_after {
             self.cluster.start_all();
@@ -157,7 +102,7 @@ impl Run {
     }
 
     /// Puts the ID of the store's owner into `--object-store.restore-from`.
-    async fn name_owner_of_store(&mut self) -> Result<(), Violation> {
+    pub(super) async fn name_owner_of_store(&mut self) -> Result<(), Violation> {
         self.model.allow_loss_of_unshipped();
         self.restart_notice();
         self.cluster.set_store_down(false);

@@ -182,3 +182,16 @@ def test_a_definition_can_be_installed_while_the_node_runs(group, pharos, api, c
     create(rule("shop", "web"))
     wait_for(server, web="accepted")
     assert not warnings(server)
+
+
+def test_discovery_follows_more_watches_than_one_connection_can_carry(group, pharos, api, create):
+    """The release queued the requests beyond 100 for minutes, and reported no failure."""
+    selectors = [[{"role": "service", "label": f"watched=yes,other!={number}"}] for number in range(130)]
+    common = {"role": "service", "kubeconfig_file": str(api.kubeconfig), "namespaces": {"names": ["other"]}}
+    job = {"job_name": "j", "kubernetes_sd_configs": [{**common, "selectors": one} for one in selectors], "relabel_configs": DROP}
+    server = group.pharos(pharos, ONE_PARTITION, config=json.dumps({"scrape_configs": [job]})).ready()
+    # The first may be listed, but the second can only come through the watches.
+    for services in (1, 2):
+        create(core("Service", "other", f"watched-{services}", {"watched": "yes"}, spec={"ports": [{"port": 80}]}))
+        wanted = services * len(selectors)
+        eventually("every entry has found the service", lambda wanted=wanted: metric(server, "prometheus_sd_discovered_targets") == wanted, 40)

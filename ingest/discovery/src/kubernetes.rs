@@ -20,6 +20,7 @@ pub(super) mod reader;
 mod store;
 #[cfg(test)]
 mod tests;
+mod watch_clients;
 
 use std::time::Duration;
 

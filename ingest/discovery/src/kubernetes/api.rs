@@ -16,6 +16,7 @@ use super::exec::ExecTokens;
 use super::kind::Kind;
 use super::object::{Page, Parsed};
 use super::plan::Watch;
+use super::watch_clients::WatchClients;
 use crate::DiscoveryOptions;
 
 /// Maximum number of objects per page.
@@ -32,6 +33,8 @@ const EVENT_BYTES_MAX: usize = 16 << 20;
 const ERROR_BYTES_MAX: usize = 64 << 10;
 /// Timeout for fetching one page.
 const PAGE_TIME_MAX: Duration = Duration::from_secs(60);
+/// Timeout for the response headers of a watch.
+const WATCH_START_MAX: Duration = Duration::from_secs(30);
 /// How long a watch may run beyond the timeout that was sent to the server.
 const WATCH_GRACE: Duration = Duration::from_secs(30);
 /// Upper limit on the delay that a server can request with `Retry-After`.
@@ -41,7 +44,9 @@ const RETRY_AFTER_MAX: Duration = Duration::from_secs(60);
 #[derive(Clone, Debug)]
 pub(super) struct Api {
     pub(super) server: Url,
+    /// The client for all requests but watches.
     client: HttpClient,
+    watch_clients: Arc<WatchClients>,
     exec: Option<Arc<ExecTokens>>,
     pub(super) metrics: KubernetesMetrics,
 }
@@ -95,8 +100,9 @@ impl Status {
 impl Api {
     pub(super) fn new(access: Access, options: &DiscoveryOptions) -> Result<Self, ClientError> {
         let exec = access.exec.map(|config| Arc::new(ExecTokens::new(config, options.context.clock.clone())));
+        let watch_clients = Arc::new(WatchClients::new(access.http.clone(), options.context.clone()));
         let client = HttpClient::new(access.http, options.context.clone())?;
-        Ok(Self { server: access.server, client, exec, metrics: options.metrics.kubernetes.clone() })
+        Ok(Self { server: access.server, client, watch_clients, exec, metrics: options.metrics.kubernetes.clone() })
     }
 
     /// Lists all objects for `watch`, and returns them with the resource version to watch from.
@@ -154,9 +160,10 @@ impl Api {
             ],
         );
         let ends = tokio::time::Instant::now() + lasts + WATCH_GRACE;
-        let response = tokio::time::timeout_at(ends, self.get(&url)).await;
-        let response = response.map_err(|_| ApiError::Timeout(lasts + WATCH_GRACE))??;
-        Ok(Stream { kind: watch.kind, response, ends, read: Vec::new(), searched: 0 })
+        let client = self.watch_clients.reserve().map_err(|error| ApiError::Credentials(error.to_string()))?;
+        let response = tokio::time::timeout(WATCH_START_MAX, self.send(&client, Method::GET, &url, Bytes::new())).await;
+        let response = response.map_err(|_| ApiError::Timeout(WATCH_START_MAX))??;
+        Ok(Stream { kind: watch.kind, response, _client: client, ends, read: Vec::new(), searched: 0 })
     }
 
     /// Fetches the JSON at `path`: a single object or one page of a list.
@@ -170,7 +177,9 @@ impl Api {
     /// Adds an object to the collection at `path`.
     pub(super) async fn create(&self, path: &str, object: &serde_json::Value) -> Result<(), ApiError> {
         let url = self.at(path, std::iter::empty());
-        let sent = tokio::time::timeout(PAGE_TIME_MAX, self.send(Method::POST, &url, object.to_string().into())).await;
+        let sent =
+            tokio::time::timeout(PAGE_TIME_MAX, self.send(&self.client, Method::POST, &url, object.to_string().into()))
+                .await;
         sent.map_err(|_| ApiError::Timeout(PAGE_TIME_MAX))?.map(drop)
     }
 
@@ -188,11 +197,11 @@ impl Api {
     }
 
     async fn get(&self, url: &Url) -> Result<Response, ApiError> {
-        self.send(Method::GET, url, Bytes::new()).await
+        self.send(&self.client, Method::GET, url, Bytes::new()).await
     }
 
     /// Sends a request and returns the response if its status is 200 or 201.
-    async fn send(&self, method: Method, url: &Url, content: Bytes) -> Result<Response, ApiError> {
+    async fn send(&self, client: &HttpClient, method: Method, url: &Url, content: Bytes) -> Result<Response, ApiError> {
         let mut headers = HeaderMap::from_iter([(ACCEPT, HeaderValue::from_static("application/json"))]);
         if !content.is_empty() {
             headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
@@ -200,7 +209,7 @@ impl Api {
         if let Some(exec) = &self.exec {
             headers.insert(AUTHORIZATION, exec.header().await.map_err(ApiError::Credentials)?);
         }
-        let reply = self.client.send(method, url, &headers, content).await;
+        let reply = client.send(method, url, &headers, content).await;
         let status = reply.as_ref().map_or("<error>".to_owned(), |response| response.status().as_u16().to_string());
         self.metrics.requests.with_label_values(&[&status]).inc();
         let mut response = reply?;
@@ -238,6 +247,8 @@ async fn body(response: &mut Response, bytes_max: usize) -> Result<Vec<u8>, ApiE
 pub(super) struct Stream {
     kind: Kind,
     response: Response,
+    /// Counts the watch towards the limit of its connection.
+    _client: Arc<HttpClient>,
     ends: tokio::time::Instant,
     /// Received bytes that have not been parsed into events yet.
     read: Vec<u8>,

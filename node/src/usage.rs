@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pharos_model::labels::{METRIC_NAME, USAGE_METRIC};
+use pharos_model::selector::names_of;
 use pharos_model::{MatchOp, Matcher, ReadScope, TenantScope};
 use pharos_query::engine::{ReadObserver, Reader};
 use prometheus::Registry;
@@ -26,6 +27,9 @@ use recorder::Recorder;
 pub use report::{UsageReport, UsageRequest};
 pub use standing_readers::words;
 pub use stored::Stored;
+
+/// Grafana adds a matcher on this label to the previews that it draws of all metrics.
+const IGNORE_USAGE_LABEL: &str = "__ignore_usage__";
 
 /// Sees every read of this node.
 #[derive(Debug)]
@@ -97,6 +101,12 @@ pub fn without_usage_series(scope: ReadScope, view_label: Option<&str>) -> ReadS
         }
     }
     ReadScope::new(parts).expect("the tenants are those of a scope")
+}
+
+/// Returns whether a read only looks around, as a metric browser or the variable of a dashboard does.
+fn is_browsing(reader: Reader, selector: &[Matcher]) -> bool {
+    let is_search = reader == Reader::Lookup && names_of(selector).is_none();
+    is_search || selector.iter().any(|matcher| matcher.name == IGNORE_USAGE_LABEL)
 }
 
 /// Returns whether a matcher says which metrics are meant, unlike `__name__=~".+"` and `__name__!="x"`.

@@ -314,3 +314,14 @@ def test_the_report_measures_the_storage_of_the_last_day_on_all_nodes(group, pha
         return len(sizes) == 2 and reports == 4 * [{"earlier": None, "recent": sizes["recent"], "unsealed": None}]
 
     eventually("each node reports the sealed samples of the last day", agrees_with_the_store)
+
+
+def test_browsing_does_not_count_as_use(group, pharos):
+    """In the release, one variable of a dashboard or one visit to a metric browser left no metric unused."""
+    server = group.pharos(pharos, *RECORDING).ready()
+    write(server, *(series(name, [now()]) for name in ["never_a", "never_b", "named"]))
+    assert total(server, 'avg(never_a{__ignore_usage__=""})') == 1
+    for selector in ['{job=~"j"}', '{__name__=~".*e.*"}', '{__name__=~".+"}', "named"]:
+        assert server.data("/api/v1/label/job/values", **{"match[]": selector}) == ["j"]
+    eventually("the last read is stored", lambda: "named" in readers(server), 15)
+    assert readers(server) == {"named": ["lookup"]}

@@ -67,6 +67,9 @@ impl Recorder {
 
     pub(super) fn record(&self, scope: &ReadScope, reader: Reader, selectors: &[&[Matcher]], now_ms: TimestampMs) {
         for (part, requested) in scope.tenants().iter().flat_map(|part| selectors.iter().map(move |it| (part, it))) {
+            if super::is_browsing(reader, requested) {
+                continue;
+            }
             let Some(stored) = scope.borrowed_matchers(part, requested) else { continue };
             let (tenant, targets) = (&part.tenant, Target::of(&stored));
             let mut pending = self.pending.lock();

@@ -10,6 +10,7 @@ mod report;
 mod series_bound;
 mod standing_readers;
 mod stored;
+mod stored_drops;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -325,3 +325,17 @@ def test_browsing_does_not_count_as_use(group, pharos):
         assert server.data("/api/v1/label/job/values", **{"match[]": selector}) == ["j"]
     eventually("the last read is stored", lambda: "named" in readers(server), 15)
     assert readers(server) == {"named": ["lookup"]}
+
+
+def test_a_drop_by_namespace_conflicts_only_with_the_rules_that_read_its_series(group, pharos, tmp_path):
+    """The release listed ten unaffected rules, and hid the affected one."""
+    rules = tmp_path / "rules.yml"
+    loads = [f"host_load{number}" for number in range(12)]
+    alerts = [*({"alert": f"Host_{name}", "expr": f"{name} > 5"} for name in loads), {"alert": "RunnerStuck", "expr": 'runner_jobs{state="stuck"}'}]
+    rules.write_text(json.dumps({"groups": [{"name": "g", "rules": alerts}]}))
+    server = group.pharos(pharos, ADMIN, ONE_PARTITION, config=f"rule_files: [{rules}]").ready()
+    write(server, *(series(name, [now()]) for name in loads), series("runner_jobs", [now()], namespace="ci"), series("other", [now()], namespace="test"))
+    eventually("the rules are loaded", lambda: server.data("/api/v1/rules")["groups"], 30)
+    refused = push(pharos, server, """drop: [{tenant: anonymous, match: '{namespace="ci"}'}]""")
+    assert refused.returncode == 1 and "RunnerStuck" in refused.stderr and "Host_" not in refused.stderr, refused
+    assert push(pharos, server, """drop: [{tenant: anonymous, match: '{namespace="test"}'}]""").returncode == 0

@@ -7,19 +7,18 @@ use futures::future::BoxFuture;
 use pharos_ingest::drop_rules::{TenantDrops, is_protected};
 use pharos_model::labels::METRIC_NAME;
 use pharos_model::selector::{names_of, selector_text};
-use pharos_model::{Matcher, TenantId, TimeRange};
+use pharos_model::{Matcher, TenantId};
 use pharos_query::QueryError;
 use serde::Serialize;
 
 use super::index::Index;
 use super::standing_readers::{RuleRead, is_forwarded, rule_reads};
+use super::stored_drops::StoredDrops;
 use crate::App;
 use crate::dropping::DropDocument;
 
 /// Maximum number of conflicts that are listed for a tenant.
 const CONFLICTS_MAX: usize = 10;
-/// Long enough to include the series of a weekly job.
-const LATELY_MS: i64 = 8 * 24 * 3_600_000;
 
 #[derive(Debug, Default, Serialize)]
 pub struct DropPreview {
@@ -109,25 +108,12 @@ async fn conflicts(app: &App, tenant: &TenantId, added: &TenantDrops) -> Vec<Str
         };
         found.extend(is_sent.then(|| format!("remote_write forwards {}", selector_text(rule))));
     }
+    let stored = StoredDrops::read(Index::of_active_series(&app.reads, tenant), added).await;
     for RuleRead { rule, selector } in rule_reads(app, tenant).await {
-        if added.may_affect(&selector)
-            && has_affected(Index::of_active_series(&app.reads, tenant), added, &selector).await
-        {
+        if added.may_affect(&selector) && stored.is_affected(&selector).await {
             found.insert(format!("the rule {rule} reads {}", selector_text(&selector)));
         }
     }
     let more = found.len().saturating_sub(CONFLICTS_MAX);
     found.into_iter().take(CONFLICTS_MAX).chain((more > 0).then(|| format!("and {more} more"))).collect()
-}
-
-/// A selector without a metric name could match any metric, so it is judged by those that it has matched lately. It
-/// counts as affected if they cannot be found.
-async fn has_affected(index: Index<'_>, added: &TenantDrops, selector: &[Matcher]) -> bool {
-    if selector.iter().any(super::limits_name) {
-        return true;
-    }
-    let range = TimeRange::new(index.range.start_ms - LATELY_MS, index.range.end_ms);
-    let Ok(names) = (Index { range, ..index }).names(selector.to_vec()).await else { return true };
-    let mut names = names.iter();
-    names.any(|name| added.may_affect(&[selector, &[Matcher::equal(METRIC_NAME, name)]].concat()))
 }

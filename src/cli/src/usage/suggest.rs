@@ -1,14 +1,15 @@
 //! `pharos usage suggest`: writes a `drop.yml` with the largest unused metrics.
 
+mod dashboards;
+
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
-use pharos_model::labels::is_legacy_metric_name;
-use pharos_node::usage::words;
 use serde_json::{Value, json};
 
+use self::dashboards::Dashboards;
 use super::super::fields::{items, text};
 use super::super::output::Output;
 
@@ -36,8 +37,13 @@ pub(super) fn run(matches: &ArgMatches, report: &Value, limit: usize, notes: &[S
         ensure!(dashboards.len() > before, "{} has no files", path.display());
     }
     let tenant = text(&report["tenant"]);
+    let dashboards = Dashboards::from_text(&dashboards);
+    let mut notes = notes.to_vec();
+    if dashboards.may_select_all() {
+        notes.push("No metric is added, because a dashboard can select any, as with $metric{...}.".to_owned());
+    }
     let suggested = suggested(report, &dashboards, limit);
-    let document = document(report, tenant, &suggested, notes);
+    let document = document(report, tenant, &suggested, &notes);
     Ok(Output::of(matches).result(&json!({"metrics": suggested, "document": document}), &document)?)
 }
 
@@ -58,12 +64,10 @@ fn read_all(path: &Path, depth: usize, all: &mut String) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Dashboards are searched for words, because their expressions have variables and cannot be parsed.
-fn suggested<'a>(report: &'a Value, dashboards: &str, limit: usize) -> Vec<&'a Value> {
-    let words = words(dashboards);
-    let is_named =
-        |name: &str| if is_legacy_metric_name(name) { words.contains(name) } else { dashboards.contains(name) };
-    let unused = items(&report["metrics"]).iter().filter(|it| it["state"] == "unused" && !is_named(text(&it["name"])));
+fn suggested<'a>(report: &'a Value, dashboards: &Dashboards<'_>, limit: usize) -> Vec<&'a Value> {
+    let unused = items(&report["metrics"])
+        .iter()
+        .filter(|it| it["state"] == "unused" && !dashboards.may_select(text(&it["name"])));
     unused.take(limit).collect()
 }
 
@@ -96,7 +100,11 @@ mod tests {
         let metrics = ["read", "shown", "my.shown", "show", "over_limit"]
             .map(|name| metric(name, if name == "read" { "used" } else { "unused" }));
         let report = json!({"metrics": metrics, "droppedMetrics": ["old"], "droppedSelectors": ["{job=\"a\"}"]});
-        let suggested = suggested(&report, r#"{"expr": "rate(shown[$__rate_interval]) + {\"my.shown\"}"}"#, 1);
+        let suggested = suggested(
+            &report,
+            &Dashboards::from_text(r#"{"expr": "rate(shown[$__rate_interval]) + {\"my.shown\"}"}"#),
+            1,
+        );
         assert_eq!(suggested, [&metric("show", "unused")]);
         let document = document(&report, "a", &suggested, &["two\nlines".to_owned()]);
         let read = DropDocument::read(&document).unwrap();

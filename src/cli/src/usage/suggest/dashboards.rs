@@ -1,0 +1,111 @@
+//! Finds the metrics that dashboards can select. Their expressions have variables and cannot be parsed, so the text is
+//! searched. In doubt, a metric counts as selected, because dropped samples cannot be recovered.
+
+use std::collections::BTreeSet;
+
+use pharos_model::labels::{METRIC_NAME, is_legacy_metric_name};
+use pharos_model::{MatchOp, Matcher};
+use pharos_node::usage::words;
+
+/// What a variable becomes in a pattern.
+const ANY: &str = ".*";
+/// Minimum number of characters beside its variables that make a word a metric name, unlike `${n}m` or `$host:$port`.
+const LITERALS_MIN: usize = 3;
+
+pub(super) struct Dashboards<'a> {
+    text: &'a str,
+    words: BTreeSet<&'a str>,
+    patterns: Vec<Matcher>,
+}
+
+impl<'a> Dashboards<'a> {
+    pub(super) fn from_text(text: &'a str) -> Self {
+        let plain = with_short_variables(&without_escapes(text));
+        let patterns: BTreeSet<&str> = names_with_variables(&plain).chain(name_matchers(&plain)).collect();
+        let compile = |pattern: &str| Matcher::new(MatchOp::Regex, METRIC_NAME, pattern.replace('$', ANY).as_str());
+        let patterns = patterns.into_iter().flat_map(|pattern| compile(pattern).or_else(|_| compile(ANY))).collect();
+        Self { text, words: words(text), patterns }
+    }
+
+    pub(super) fn may_select(&self, name: &str) -> bool {
+        let is_named = if is_legacy_metric_name(name) { self.words.contains(name) } else { self.text.contains(name) };
+        is_named || self.patterns.iter().any(|pattern| pattern.matches(name))
+    }
+
+    /// Returns whether a whole metric name is a variable, or a pattern that limits nothing.
+    pub(super) fn may_select_all(&self) -> bool {
+        self.patterns.iter().any(|pattern| pattern.matches("?"))
+    }
+}
+
+/// Undoes the escapes of JSON that can stand next to a name or in a pattern.
+fn without_escapes(text: &str) -> String {
+    let spaced =
+        [r"\n", r"\r", r"\t", r"\u003c", r"\u003e"].iter().fold(text.to_owned(), |text, it| text.replace(it, " "));
+    spaced.replace("\\\"", "\"").replace(r"\\", r"\").replace(r"\\", r"\")
+}
+
+/// Replaces each `$name`, `${name}` and `[[name]]` with `$`.
+fn with_short_variables(mut text: &str) -> String {
+    let is_word = |it: char| it.is_ascii_alphanumeric() || it == '_';
+    let is_inner = |it: char| is_word(it) || it == ':' || it == '.';
+    let mut out = String::new();
+    while let Some(first) = text.chars().next() {
+        let enclosed = |open, close| text.strip_prefix(open)?.trim_start_matches(is_inner).strip_prefix(close);
+        let bare = text.strip_prefix('$').map(|rest| rest.trim_start_matches(is_word));
+        let after_variable = enclosed("${", "}").or(enclosed("[[", "]]")).or(bare);
+        out.push(if after_variable.is_some() { '$' } else { first });
+        text = after_variable.unwrap_or(&text[first.len_utf8()..]);
+    }
+    out
+}
+
+fn names_with_variables(text: &str) -> impl Iterator<Item = &str> {
+    let is_separator = |it: char| !it.is_ascii_alphanumeric() && !"_:$".contains(it);
+    text.split_inclusive(is_separator).filter_map(move |with_next| {
+        let word = with_next.trim_end_matches(is_separator);
+        let is_name = with_next.ends_with(['{', '[']) || word.bytes().filter(|it| *it != b'$').count() >= LITERALS_MIN;
+        (is_name && word.contains('$')).then_some(word)
+    })
+}
+
+/// Returns the values of the matchers `__name__=` and `__name__=~`.
+fn name_matchers(text: &str) -> impl Iterator<Item = &str> {
+    text.split(METRIC_NAME).skip(1).filter_map(|rest| {
+        let rest = rest.trim_start().strip_prefix('=')?.trim_start_matches(['~', ' ']);
+        let quote = rest.chars().next().filter(|it| "\"'`".contains(*it))?;
+        rest[1..].split(quote).next()
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn panel(expression: &str) -> String {
+        serde_json::json!({"title": "$host:$port", "expr": expression}).to_string()
+    }
+
+    #[test]
+    fn a_name_with_variables_or_a_pattern_selects_the_metrics_that_fit() {
+        for (expression, name) in [
+            ("rate(relay_refused${suffix}[5m])", "relay_refused_total"),
+            ("sum(\nsafe_read_${mount:raw}_count) > $limit", "safe_read_keys_count"),
+            ("rate([[app]]_requests[${n}m])", "shop_requests"),
+            ("node_$kind", "node_load1"),
+            (r#"{__name__ =~ "cpu\\d+_(user|$mode)",job="$job"}"#, "cpu12_idle"),
+        ] {
+            let text = panel(expression);
+            let dashboards = Dashboards::from_text(&text);
+            assert!(dashboards.may_select(name), "{expression}");
+            assert!(!dashboards.may_select("job:other:rate5m") && !dashboards.may_select_all(), "{expression}");
+        }
+    }
+
+    #[test]
+    fn a_variable_in_place_of_the_name_selects_every_metric() {
+        for expression in [r#"$metric{job="a"}"#, "rate(${metric}[5m])", r#"{__name__="$metric"}"#] {
+            assert!(Dashboards::from_text(&panel(expression)).may_select_all(), "{expression}");
+        }
+    }
+}

@@ -96,7 +96,7 @@ impl Run {
         sleep(COMPARISON_TIME).await;
         let servers = self.cluster.servers().unwrap_or_default();
         if let Some(server) = servers.first()
-            && server.node.cluster_status().await.problems.is_empty()
+            && server.node.cluster_status().await.problems().is_empty()
         {
             self.check(server).await.map_err(|violation| format!("the status has no problem, but {violation}"))?;
         }

@@ -25,7 +25,9 @@ HOURLY_FOR_A_YEAR = "--storage.retention.resolution-1h=1y"
 FLAGS = [ONE_PARTITION, QUICK_SEALS, ADMIN, "--storage.downsampling", HOURLY_FOR_A_YEAR]
 # A tenth of this is less than the twelve blocks of the first level, as with a week and blocks of two hours.
 SHORT_RETENTION = "--storage.tsdb.retention.time=100m"
-MUCH_LATER = START + 20 * 24 * HOUR
+# This allows only the first level, as the default retention does with blocks of two hours.
+RETENTION = "--storage.tsdb.retention.time=8h"
+MUCH_LATER = START + 30 * HOUR
 
 
 def count(server, name="m"):
@@ -50,7 +52,7 @@ def expire(server):
 
 @pytest.mark.parametrize(
     ("samples", "flags"),
-    [(1, FLAGS), (11, [*FLAGS, SHORT_RETENTION]), (11, [ONE_PARTITION, QUICK_SEALS, HOURLY_FOR_A_YEAR])],
+    [(1, [*FLAGS, RETENTION]), (11, [*FLAGS, SHORT_RETENTION]), (11, [ONE_PARTITION, QUICK_SEALS, RETENTION, HOURLY_FOR_A_YEAR])],
     ids=["a lone file", "a short raw retention", "only the retention flag"],
 )
 def test_hourly_data_outlives_the_raw_files(group, pharos, samples, flags):
@@ -70,7 +72,7 @@ def test_hourly_data_outlives_the_retention_of_a_tenant(group, pharos):
 
 
 def test_the_last_files_of_an_idle_partition_are_downsampled(group, pharos):
-    server = group.pharos(pharos, *FLAGS[1:], "--cluster.partitions=4").ready()
+    server = group.pharos(pharos, *FLAGS[1:], RETENTION, "--cluster.partitions=4").ready()
     write(server, *(series("m", minutes(1, 3), instance=str(instance)) for instance in range(8)))
     expire(server)
     assert count(server) == 16
@@ -78,14 +80,14 @@ def test_the_last_files_of_an_idle_partition_are_downsampled(group, pharos):
 
 def test_an_imported_file_is_kept_as_hourly_data(group, pharos, tmp_path):
     output(pharos, "store", "export", sealed_store(group, pharos, "m", minutes(1, 4)), tmp_path / "blocks")
-    server = group.pharos(pharos, *FLAGS).ready()
+    server = group.pharos(pharos, *FLAGS, RETENTION).ready()
     output(pharos, "import", tmp_path / "blocks", f"--url={url(server)}")
     expire(server)
     assert count(server) == 3
 
 
 def test_late_samples_are_kept_after_the_raw_files_of_their_time_are_gone(group, pharos):
-    server = group.pharos(pharos, *FLAGS, config="storage: {tsdb: {out_of_order_time_window: 30d}}").ready()
+    server = group.pharos(pharos, *FLAGS, SHORT_RETENTION, config="storage: {tsdb: {out_of_order_time_window: 30d}}").ready()
     write(server, series("m", minutes(1, 4)))
     expire(server)
     write(server, series("m", minutes(5, 7)), series("other", minutes(1, 4)))
@@ -95,7 +97,7 @@ def test_late_samples_are_kept_after_the_raw_files_of_their_time_are_gone(group,
 
 def test_a_damaged_file_is_a_problem_and_holds_up_no_other(group, pharos):
     """The release downsampled none of the files around it, and said that all was well."""
-    server = group.pharos(pharos, *FLAGS).ready()
+    server = group.pharos(pharos, *FLAGS, RETENTION).ready()
     write(server, series("m", minutes(1, 6)), series("newest", [START + 6 * MINUTE + SEAL_DELAY]))
     eventually("the samples are sealed", lambda: metric(server, "pharos_storage_samples_sealed_total") == 5, 30)
     damaged = sorted((server.folder / "data").rglob("*.parquet"))[2]

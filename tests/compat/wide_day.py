@@ -2,7 +2,8 @@
 """Checks that a day of 500,000 series in one partition is compacted and downsampled on a node of 1 GB.
 
 One target sends a sample of each series in each of twelve blocks. The raw files then expire, and hourly data must still
-represent every sample. Blocks last a minute, so that the node looks for work every second. Needs the package cramjam.
+represent every sample. Blocks last a minute, so that the node looks for work every second. Needs the package cramjam,
+and a release build unless `--series` is small.
 """
 
 import argparse

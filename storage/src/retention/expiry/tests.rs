@@ -117,16 +117,17 @@ async fn maintain(node: &TestNode, cutoff: SeriesCutoff, closed_until_ms: Timest
     while compactor.run(&tenant(), owner(1), closed_until_ms).await.unwrap().is_some() {}
 }
 
-/// Returns how many samples of the first three blocks the hourly data of a series represents.
+/// Returns how many sealed samples the hourly data of a series represents.
 async fn hourly_count(node: &TestNode, name: &str) -> i64 {
     let downsampling = Some(Downsampling { aggregate: Aggregate::Sum, resolution_ms: RESOLUTIONS_MS[1] });
     let all = request(vec![Matcher::equal("__name__", name)], TimeRange::new(0, RESOLUTIONS_MS[1]));
     let mut selection = node.reader().select(&SelectRequest { downsampling, ..all }).await.unwrap();
     assert_eq!(selection.resolution().coarsest_ms, RESOLUTIONS_MS[1]);
+    let sealed_until_ms = node.partition.extent(&tenant()).unwrap().dropped_until_ms;
     let (mut count, mut scratch) = (0, SampleColumns::default());
     while let Some(batch) = selection.next_batch().await.unwrap() {
         let samples = batch.samples(0, &mut scratch).unwrap();
-        let sealed = (0..samples.ts.len()).filter(|at| samples.ts[*at] < 3 * BLOCK_MS);
+        let sealed = (0..samples.ts.len()).filter(|at| samples.ts[*at] < sealed_until_ms);
         count += sealed.map(|at| 1 + samples.left_out.get(at).unwrap_or(&0)).sum::<i64>();
     }
     count
@@ -161,7 +162,8 @@ async fn a_merge_keeps_the_downsampled_data_of_expired_series() {
     node.sealer().run(&tenant(), owner(1), 0).await.unwrap();
     maintain(&node, with_hourly(None, 87 * BLOCK_MS), 84 * BLOCK_MS).await;
     assert_eq!(node.manifest().await.files[0].level, 2);
-    assert_eq!(hourly_count(&node, "more").await, SEALED_SAMPLES);
+    // The fourth block had expired before it was first downsampled.
+    assert_eq!(hourly_count(&node, "more").await, SEALED_SAMPLES / 3 * 4);
 }
 
 #[tokio::test]

@@ -317,15 +317,19 @@ def test_a_store_without_the_last_marker_of_a_tenant_deletion_keeps_the_successo
     assert status == 200 and len(json.loads(body)["data"]["result"]) == 1, body
 
 
-def test_a_copy_keeps_a_tenant_that_the_source_has_lost_unless_it_was_deleted(group, pharos, live):
+def test_a_copy_keeps_a_tenant_that_the_source_has_lost_unless_it_was_deleted(group, pharos, start):
     store, copy = group.folder / "live", group.folder / "copy"
+    live, headers = start(store).ready(), WRITE_HEADERS | {"X-Scope-OrgID": "shop"}
+    assert live.ask("POST", "/api/v1/write", compressed(series("m", [START, START + 67 * MINUTE])), headers)[0] == 204
+    eventually("the tenant has a data file", lambda: metric(live, "pharos_storage_samples_sealed_total"), 30)
+    wait_shipped(live)
     live.kill()
-    markers = store / "deleted-tenants-v1/anonymous"
+    markers = store / "deleted-tenants-v1/shop"
     markers.mkdir(parents=True)
     # This deletion is older than the manifest.
     (markers / "0.finished").touch()
     output(pharos, "backup", "copy", store, copy)
-    shutil.rmtree(store / "v1/anonymous")
+    shutil.rmtree(store / "v1/shop")
     assert run(pharos, "backup", "copy", store, copy).returncode == 1
     assert list(copy.rglob("*.parquet"))
 

@@ -107,7 +107,12 @@ impl Change<'_> {
     /// deletion. Repeated calls are cheap.
     pub async fn fence_older_leaders(&self, owner: WriterTerm, now_ms: TimestampMs) -> Result<(), CommitError> {
         let (leadership, tenant) = (&self.catalog.leadership, &self.tenant);
-        let manifest = self.catalog.current(tenant).await?;
+        let manifest = self.catalog.current(tenant).await;
+        if matches!(manifest, Err(CommitError::Lost { .. })) {
+            // Nothing is lost if the whole store is absent, like a directory that is not mounted.
+            self.catalog.bucket.check_claim().await?;
+        }
+        let manifest = manifest?;
         let is_new = self.catalog.check_leader(tenant, &manifest, owner);
         let writer = leadership.get(tenant);
         if is_new || writer.in_doubt {

@@ -24,8 +24,6 @@ const FORMAT: u32 = 1;
 const DIRECTORY: &str = "state/shipped";
 const VERSIONS_DIRECTORY: &str = "state/receipts";
 const STORE_VERSIONS_DIRECTORY: &str = "state/receipts/store";
-/// Maximum number of versions that are tried. A copy from which nothing is deleted can have many void ones.
-const VERSIONS_READ_MAX: usize = 4;
 /// Stands for a writer that runs while the partition has no leader.
 const NO_LEADER: WriterTerm = WriterTerm { node: 0, term: 0 };
 /// The receipt of the store is in two folders, so that each shows the loss of the other. The first is preferred, because
@@ -194,12 +192,13 @@ async fn read<T: DeserializeOwned + Send>(bucket: &Bucket, key: &str) -> Result<
     Ok(claim.is_none_or(|claim| claim.mark == stored.mark).then_some(stored))
 }
 
-/// Returns the last of these versions that is not void.
+/// Returns the last of these versions that is not void. There are many void ones only in a copy from which nothing is
+/// deleted, and the next write removes them.
 async fn read_newest<T: DeserializeOwned + Send>(
     bucket: &Bucket,
     keys: &[String],
 ) -> Result<Option<Stored<T>>, ObjectError> {
-    for key in keys.iter().rev().take(VERSIONS_READ_MAX) {
+    for key in keys.iter().rev() {
         if let Some(stored) = read::<T>(bucket, key).await? {
             return Ok(Some(stored));
         }
@@ -230,7 +229,24 @@ fn encode(mark: &str, version: &str, content: &impl Serialize) -> Bytes {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
+    use object_store::memory::InMemory;
+
     use super::*;
+    use crate::test_node::{PARTITION, memory_bucket};
+
+    #[tokio::test]
+    async fn a_receipt_is_found_behind_any_number_of_void_versions() {
+        let bucket = memory_bucket(Arc::new(InMemory::new()));
+        let receipt = PartitionReceipt { has_chain: true, ..PartitionReceipt::default() };
+        receipt.write(&bucket, PARTITION).await.unwrap();
+        bucket.put(&PartitionReceipt::key(PARTITION), Bytes::new()).await.unwrap();
+        for number in 2..12 {
+            bucket.put(&format!("{}/{number:020}", versions_folder(PARTITION)), Bytes::new()).await.unwrap();
+        }
+        assert_eq!(PartitionReceipt::read(&bucket, PARTITION).await.unwrap(), Some(receipt));
+    }
 
     #[test]
     fn a_version_follows_what_was_read_and_what_may_be_in_flight() {

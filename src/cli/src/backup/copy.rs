@@ -9,8 +9,8 @@ use anyhow::Context as _;
 use clap::{Arg, ArgMatches, Command};
 use pharos_model::Clock;
 use pharos_model::clock::SystemClock;
-use pharos_storage::backup::{CopyProgress, Findings, copy};
-use pharos_storage::object::override_variables;
+use pharos_storage::backup::{CopyProgress, Findings, Inventory, copy};
+use pharos_storage::object::{Bucket, override_variables};
 use serde_json::json;
 
 use super::super::eprint_line;
@@ -21,6 +21,9 @@ use super::super::table::bytes;
 use super::verify::{accept_doubts_arg, is_complete};
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
+/// Maximum time that a cluster which has taken the copy into use gets to write its receipts.
+const RECEIPTS_WAIT_MAX: Duration = Duration::from_secs(45);
+const RECEIPTS_PAUSE: Duration = Duration::from_secs(1);
 
 pub(super) fn command() -> Command {
     let store = |name: &'static str, help: &'static str| Arg::new(name).required(true).help(help);
@@ -64,7 +67,7 @@ pub(super) async fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     target.remove_abandoned_uploads(0, now_ms);
     target.abort_abandoned_uploads(now_ms).await;
 
-    let findings = rehearse(&target, false, None).await.with_context(|| format!("verify {to}"))?.findings;
+    let findings = Box::pin(verify(&target)).await.with_context(|| format!("verify {to}"))?;
     let is_complete = is_complete(&findings, matches);
     let [objects, size, deleted] = [&progress.objects, &progress.bytes, &progress.deleted].map(count);
     let seconds = began.elapsed().as_secs_f64();
@@ -85,6 +88,19 @@ pub(super) async fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
         ),
     )?;
     Ok(ExitCode::from(u8::from(!is_complete)))
+}
+
+/// A cluster that has waited for the copy removes its inventory at once, and writes receipts in its place a little later.
+async fn verify(target: &Bucket) -> anyhow::Result<Findings> {
+    let began = Instant::now();
+    loop {
+        let is_last = began.elapsed() >= RECEIPTS_WAIT_MAX;
+        let findings = rehearse(target, false, None).await?.findings;
+        if findings.holes.is_empty() || is_last || Inventory::read(target).await?.is_some() {
+            return Ok(findings);
+        }
+        tokio::time::sleep(RECEIPTS_PAUSE).await;
+    }
 }
 
 /// Returns what the copy lacks or may lack, followed by the start of the last line.

@@ -186,12 +186,10 @@ def test_a_definition_can_be_installed_while_the_node_runs(group, pharos, api, c
 
 def test_discovery_follows_more_watches_than_one_connection_can_carry(group, pharos, api, create):
     """The release queued the requests beyond 100 for minutes, and reported no failure."""
-    selectors = [[{"role": "service", "label": f"watched=yes,other!={number}"}] for number in range(130)]
-    common = {"role": "service", "kubeconfig_file": str(api.kubeconfig), "namespaces": {"names": ["other"]}}
-    job = {"job_name": "j", "kubernetes_sd_configs": [{**common, "selectors": one} for one in selectors], "relabel_configs": DROP}
+    namespaces = [f"watched-{number}" for number in range(120)]
+    entry = {"role": "service", "kubeconfig_file": str(api.kubeconfig), "namespaces": {"names": namespaces}}
+    job = {"job_name": "j", "kubernetes_sd_configs": [entry], "relabel_configs": DROP}
     server = group.pharos(pharos, ONE_PARTITION, config=json.dumps({"scrape_configs": [job]})).ready()
-    # The first may be listed, but the second can only come through the watches.
-    for services in (1, 2):
-        create(core("Service", "other", f"watched-{services}", {"watched": "yes"}, spec={"ports": [{"port": 80}]}))
-        wanted = services * len(selectors)
-        eventually("every entry has found the service", lambda wanted=wanted: metric(server, "prometheus_sd_discovered_targets") == wanted, 40)
+    create(*(core("Namespace", "", name) for name in namespaces))
+    create(*(core("Service", name, "web", spec={"clusterIP": "None", "ports": [{"port": 80}]}) for name in namespaces))
+    eventually("all services are found", lambda: metric(server, "prometheus_sd_discovered_targets") == len(namespaces), 40)

@@ -13,19 +13,25 @@
 mod copied;
 mod encode;
 mod error;
+mod head_log;
 mod late;
+mod part;
 mod release;
 mod sealer;
 mod work;
+mod written;
 
 pub use copied::Copied;
 pub use encode::{BlockFile, OnDamage};
 pub use error::{HeadLogError, SealError};
+pub use head_log::HeadLog;
+pub(crate) use late::LateFiles;
 pub use late::LateFlusher;
-pub(crate) use late::{Flushed, LateFiles};
-pub(crate) use sealer::file_entry;
-pub use sealer::{HeadLog, SealReport, Sealer};
+pub(crate) use part::Flushed;
+pub use sealer::Sealer;
 pub use work::SealWork;
+pub use written::SealReport;
+pub(crate) use written::file_entry;
 
 use pharos_model::{BlockSpan, TimestampMs};
 

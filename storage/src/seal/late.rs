@@ -9,8 +9,8 @@ use pharos_model::{BlockSpan, TenantId, TimeRange, TimestampMs};
 use tracing::info;
 
 use super::copied::has_identical_file;
-use super::{BlockFile, Copied, HeadLog, OnDamage, SealError, SealReport, file_entry};
-use crate::keys::{ENDED_HEAD, late_key};
+use super::{BlockFile, Copied, Flushed, HeadLog, OnDamage, SealError, SealReport, file_entry};
+use crate::keys::late_key;
 use crate::manifest::{Catalog, Edit, FileEntry, WriterTerm, imported_span};
 use crate::metrics::StorageMetrics;
 use crate::object::Bucket;
@@ -108,28 +108,6 @@ impl LateFlusher {
             self.catalog.record_uncertain(tenant, blocks.into_iter().map(|(key, _)| key));
         }
         committed
-    }
-}
-
-/// The part of a tenant's heads that is written to data files.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Flushed {
-    /// The oldest block of the head.
-    Block(BlockSpan),
-    /// The late head of this generation.
-    Late(u64),
-    /// The series that are chosen for the release of this generation.
-    Ended(u64),
-}
-
-impl Flushed {
-    /// Returns the name that tells the parts apart in the keys of their files.
-    pub(crate) fn name(self) -> String {
-        match self {
-            Self::Block(_) => "head".to_owned(),
-            Self::Late(generation) => generation.to_string(),
-            Self::Ended(generation) => format!("{ENDED_HEAD}{generation}"),
-        }
     }
 }
 

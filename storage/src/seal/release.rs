@@ -8,8 +8,7 @@ use std::sync::Arc;
 use pharos_model::{TenantId, TimestampMs};
 use tracing::info;
 
-use super::SealError;
-use super::late::{Flushed, LateFlusher};
+use super::{Flushed, LateFlusher, SealError};
 use crate::manifest::WriterTerm;
 use crate::read::run_blocking;
 

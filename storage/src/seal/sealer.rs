@@ -2,13 +2,15 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use bytes::Bytes;
-use pharos_model::{BlockSpan, PartitionId, TenantId, TimeRange, TimestampMs};
+use pharos_model::{BlockSpan, TenantId, TimeRange, TimestampMs};
 use tracing::info;
 
-use super::{BlockFile, Copied, Flushed, HeadLogError, LateFlusher, OnDamage, SealError, SealStep, next_step};
-use crate::datafile::{FileCache, FileSummary};
+use super::{
+    BlockFile, Copied, Flushed, HeadLog, HeadLogError, LateFlusher, OnDamage, SealError, SealReport, SealStep,
+    file_entry, next_step,
+};
+use crate::datafile::FileCache;
 use crate::head::sealing::{HeadExtent, SealRule};
 use crate::keys::compacted_key;
 use crate::manifest::{Catalog, CommitError, Edit, FileEntry, Manifest, WriterTerm, data_key};
@@ -20,28 +22,6 @@ use crate::retention::{Keep, Newest, expired};
 
 /// Maximum number of steps in one run. The next run handles what remains.
 const STEPS_MAX: usize = 256;
-
-/// The interface through which the sealer changes the head on every replica. The node implements it with the
-/// partition's proposer. Tests and tools apply commands to a head directly.
-#[async_trait]
-pub trait HeadLog: std::fmt::Debug + Send + Sync {
-    /// Proposes one command from [`crate::record`] and waits until this replica has applied it.
-    async fn propose(&self, partition: PartitionId, command: Bytes) -> Result<(), HeadLogError>;
-
-    /// Returns whether every replica can apply [`crate::record::delete_and_remove_series`].
-    fn can_remove_series(&self) -> bool {
-        true
-    }
-}
-
-/// The result of one run.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct SealReport {
-    pub files: usize,
-    pub samples: u64,
-    /// Number of data files deleted by retention.
-    pub expired: usize,
-}
 
 /// Seals the blocks of one partition. Only the partition's leader runs one, one run at a time for each tenant.
 #[derive(Debug)]
@@ -190,32 +170,5 @@ impl Sealer {
         self.metrics.files_expired.inc_by(files as u64);
         info!(tenant = %run.tenant, partition = %self.catalog.partition(), files, "deleted data files beyond the retention");
         Ok(files)
-    }
-}
-
-/// Returns the manifest entry of a non-empty file.
-pub(crate) fn file_entry(
-    key: String,
-    span: BlockSpan,
-    owner: WriterTerm,
-    read_at_version: u64,
-    summary: &FileSummary,
-) -> FileEntry {
-    let (min_ts, max_ts) = summary.times.unwrap_or((span.start_ms, span.start_ms));
-    FileEntry {
-        key,
-        start_ms: span.start_ms,
-        end_ms: span.end_ms,
-        min_ts,
-        max_ts,
-        level: 0,
-        rows: summary.rows,
-        samples: summary.samples,
-        bytes: summary.bytes,
-        index_bytes: summary.index.len() as u64,
-        crc: summary.crc,
-        owner,
-        read_at_version,
-        resolution_ms: 0,
     }
 }

@@ -144,4 +144,6 @@ features! {
     DecimalValues = 8,
     /// The Raft log of a partition names the objects of its shipped WAL.
     ChainLedger = 9,
+    /// The Raft log of a partition lists the live series of its scrape targets.
+    SeriesLists = 9,
 }

@@ -71,6 +71,8 @@ kinds! {
         PushedMetrics = 130,
         /// The election of a Prometheus HA pair (`docs/format/ha-elections.md`).
         HaElection = 131,
+        /// A change of the live series of a scrape target (`docs/format/series-lists.md`).
+        SeriesList = 132,
         /// An append with the epoch by which it was routed (`docs/format/tenant-layouts.md`).
         Routed = 140,
         /// Raises the fence and lists the tenants (`docs/format/tenant-layouts.md`).

@@ -3,7 +3,7 @@
 use http::{HeaderMap, Method};
 use pharos_config::HttpClientConfig;
 use pharos_config::remote::RemoteWriteConfig;
-use pharos_config::remote_auth::AzureAdConfig;
+use pharos_config::remote_auth::{AzureAdConfig, GoogleIamConfig, SigV4Config};
 use pharos_http_client::ClientError;
 use pharos_http_client::cloud::CloudError;
 use pharos_http_client::cloud::aws::Signer;
@@ -15,7 +15,8 @@ use crate::clients::Clients;
 
 /// The service name of Amazon Managed Service for Prometheus.
 const AWS_SERVICE: &str = "aps";
-const GOOGLE_SCOPE: &str = "https://www.googleapis.com/auth/monitoring.write";
+const GOOGLE_READ_SCOPE: &str = "https://www.googleapis.com/auth/monitoring.read";
+const GOOGLE_WRITE_SCOPE: &str = "https://www.googleapis.com/auth/monitoring.write";
 
 /// A cloud authentication method. A destination has at most one.
 #[derive(Debug)]
@@ -25,35 +26,67 @@ pub enum CloudCredentials {
     Google(GoogleTokens),
 }
 
+/// The configuration of [`CloudCredentials`].
+#[derive(Clone, Debug)]
+pub enum CloudIdentity {
+    Aws(Box<SigV4Config>),
+    Azure(Box<AzureAdConfig>),
+    Google(GoogleIamConfig),
+}
+
 impl CloudCredentials {
     pub(crate) fn of(entry: &RemoteWriteConfig, clients: &Clients) -> Result<Option<Self>, ClientError> {
-        let Clients { context, clouds } = clients.clone();
-        if let Some(identity) = entry.sigv4.clone() {
-            let signer = Signer::new(identity, AWS_SERVICE, HttpClientConfig::default(), clouds, context)?;
-            return Ok(Some(Self::Aws(Box::new(signer))));
-        }
-        if let Some(config) = &entry.azuread {
-            let (authority, resource) = azure_cloud(config);
-            let tokens = AzureTokens::new(azure_identity(config), authority, resource, clouds, context)?;
-            return Ok(Some(Self::Azure(tokens)));
-        }
-        let google = entry.google_iam.as_ref();
-        let google = google.map(|config| GoogleTokens::new(&config.credentials_file, GOOGLE_SCOPE, clouds, context));
-        Ok(google.transpose()?.map(Self::Google))
+        let aws = entry.sigv4.clone().map(Box::new).map(CloudIdentity::Aws);
+        let azure = entry.azuread.clone().map(Box::new).map(CloudIdentity::Azure);
+        let google = entry.google_iam.clone().map(CloudIdentity::Google);
+        aws.or(azure).or(google).map(|identity| Self::new(identity, GOOGLE_WRITE_SCOPE, clients)).transpose()
     }
 
-    /// Adds the signature or token to the headers of a POST request. It is valid for only a few minutes, so call this
-    /// for each attempt.
-    pub(crate) async fn authorize(&self, url: &Url, headers: &mut HeaderMap, body: &[u8]) -> Result<(), CloudError> {
+    /// Returns credentials for the query API of the same services, which needs tokens of another scope.
+    pub fn for_queries(mut identity: CloudIdentity, clients: &Clients) -> Result<Self, ClientError> {
+        if let CloudIdentity::Azure(config) = &mut identity
+            && config.scope.is_empty()
+        {
+            let (_, resource) = azure_cloud(config);
+            config.scope = format!("{}.default", resource.replace("://", "://prometheus."));
+        }
+        Self::new(identity, GOOGLE_READ_SCOPE, clients)
+    }
+
+    fn new(identity: CloudIdentity, google_scope: &'static str, clients: &Clients) -> Result<Self, ClientError> {
+        let Clients { context, clouds } = clients.clone();
+        Ok(match identity {
+            CloudIdentity::Aws(config) => {
+                Self::Aws(Box::new(Signer::new(*config, AWS_SERVICE, HttpClientConfig::default(), clouds, context)?))
+            }
+            CloudIdentity::Azure(config) => {
+                let (authority, resource) = azure_cloud(&config);
+                Self::Azure(AzureTokens::new(azure_identity(&config), authority, resource, clouds, context)?)
+            }
+            CloudIdentity::Google(config) => {
+                Self::Google(GoogleTokens::new(&config.credentials_file, google_scope, clouds, context)?)
+            }
+        })
+    }
+
+    /// Adds the signature or token to the headers of a request. It is valid for only a few minutes, so call this for
+    /// each attempt.
+    pub async fn authorize(
+        &self,
+        method: &Method,
+        url: &Url,
+        headers: &mut HeaderMap,
+        body: &[u8],
+    ) -> Result<(), CloudError> {
         match self {
-            Self::Aws(signer) => signer.sign(&Method::POST, url, headers, body).await,
+            Self::Aws(signer) => signer.sign(method, url, headers, body).await,
             Self::Azure(tokens) => tokens.authorize(headers).await,
             Self::Google(tokens) => tokens.authorize(headers).await,
         }
     }
 
     /// Discards the cached credentials after they were rejected, so that the next request fetches new ones.
-    pub(crate) async fn forget(&self) {
+    pub async fn forget(&self) {
         match self {
             Self::Aws(signer) => signer.chain().forget_keys().await,
             Self::Azure(tokens) => tokens.forget().await,
@@ -156,13 +189,13 @@ mod tests {
             let config: RemoteWriteConfig = parse(&format!("{{url: 'http://h', {entry}}}")).unwrap().unwrap();
             let credentials = CloudCredentials::of(&config, &clients).unwrap().unwrap();
             let (url, mut headers) = (server.url("/write"), HeaderMap::new());
-            credentials.authorize(&url, &mut headers, b"").await.unwrap();
+            credentials.authorize(&Method::POST, &url, &mut headers, b"").await.unwrap();
             assert_eq!(headers[AUTHORIZATION], format!("Bearer {expected}"), "{entry}");
             let requests = server.requests().len();
-            credentials.authorize(&url, &mut headers, b"").await.unwrap();
+            credentials.authorize(&Method::POST, &url, &mut headers, b"").await.unwrap();
             assert_eq!(server.requests().len(), requests, "a token is kept");
             credentials.forget().await;
-            credentials.authorize(&url, &mut headers, b"").await.unwrap();
+            credentials.authorize(&Method::POST, &url, &mut headers, b"").await.unwrap();
             assert_eq!(server.requests().len(), requests + 1, "one that was refused is not");
         }
     }

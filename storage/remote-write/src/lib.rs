@@ -41,6 +41,7 @@ mod destination;
 mod metrics;
 
 pub use clients::Clients;
+pub use credentials::{CloudCredentials, CloudIdentity};
 pub use destination::{Destination, DestinationError};
 pub use metadata_cache::KnownMetadata;
 pub use metrics::Metrics;

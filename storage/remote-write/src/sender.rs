@@ -260,7 +260,7 @@ impl Sender {
         let Destination { client, url, config, credentials, .. } = &self.destination;
         let reply = async {
             if let Some(credentials) = credentials {
-                let authorized = credentials.authorize(url, &mut headers, &body).await;
+                let authorized = credentials.authorize(&Method::POST, url, &mut headers, &body).await;
                 authorized.map_err(|error| format!("cannot sign the request: {}", with_causes(&error)))?;
             }
             let response = client.send(Method::POST, url, &headers, body).await.map_err(|error| error.to_string())?;

@@ -18,6 +18,7 @@ use pharos_ingest::scrape::ScrapeFeatures;
 use pharos_ingest::scrape::target::ExternalAddress;
 use pharos_maintenance::retention::Retention;
 use pharos_memory::MemoryBudget;
+use pharos_model::fixed_bound::FixedBound;
 use pharos_model::{Clock, Supervisor, TenantId};
 use pharos_query::{Engine, EngineOptions};
 use pharos_remote_read::{Metrics as RemoteReadMetrics, RemoteRead};
@@ -118,6 +119,7 @@ async fn start_parts(
     let config_metrics = config::Metrics::register(&registry)?;
     let retention = Retention::new(&flags.node);
     retention.register(&registry)?;
+    FixedBound::register(&registry)?;
     let query_threads = QueryThreads::start().map_err(StartError::Threads)?;
     let shares = MemoryShares::of(&flags);
     shares.publish(&registry)?;

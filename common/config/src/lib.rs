@@ -118,6 +118,8 @@ impl Config {
         let validation = self.global.metric_name_validation_scheme.unwrap_or(NameValidation::Utf8);
         self.alerting.validate(validation)?;
         self.remote_write.iter().try_for_each(|write| write.validate(validation))?;
+        let too_many = format!("at most {} remote_write entries are supported", remote::WRITE_DESTINATIONS_MAX);
+        error::refuse(self.remote_write.len() > remote::WRITE_DESTINATIONS_MAX, too_many)?;
         unique_names("write", self.remote_write.iter().map(|write| write.name.as_str()))?;
         unique_names("read", self.remote_read.iter().map(|read| read.name.as_str()))?;
         self.check_otlp_names(validation)

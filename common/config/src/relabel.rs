@@ -11,6 +11,7 @@ use std::fmt;
 use std::sync::LazyLock;
 
 use md5::{Digest, Md5};
+use pharos_model::fixed_bound::FixedBound;
 use pharos_model::labels::{LabelSetBuilder, quote};
 use pharos_model::regex::LabelRegex;
 use serde::de::{Deserialize, Deserializer, Error as _};
@@ -259,9 +260,12 @@ fn set_within(labels: &mut LabelSetBuilder, name: &str, value: &str, room: &mut 
 }
 
 /// Applies the rules in order. Returns `false` if a rule drops the set, or if it grows by more than
-/// [`GROWTH_BYTES_MAX`]. The contents of `labels` are then unspecified.
+/// [`GROWTH_BYTES_MAX`], which is logged and counted. The contents of `labels` are then unspecified.
 pub fn process(labels: &mut LabelSetBuilder, rules: &[RelabelConfig], validation: NameValidation) -> bool {
-    try_process(labels, rules, validation).unwrap_or(false)
+    try_process(labels, rules, validation).unwrap_or_else(|| {
+        FixedBound::RelabelGrowth.record_exceeded();
+        false
+    })
 }
 
 /// Like [`process`], but returns `None` for a set that grows too much.

@@ -11,6 +11,9 @@ use super::remote_auth::{AzureAdConfig, GoogleIamConfig, SigV4Config};
 use super::scalar::{AnyUrl, PromDuration, names};
 use crate::relabel::RelabelConfig;
 
+/// The maximum number of `remote_write` entries, which is how many a partition can record the progress of.
+pub const WRITE_DESTINATIONS_MAX: usize = 64;
+
 block! {
     /// A remote-write endpoint, which receives every sample.
     pub struct RemoteWriteConfig {

@@ -24,6 +24,7 @@ pub mod time;
 pub mod backoff;
 pub mod clock;
 pub mod feature;
+pub mod fixed_bound;
 pub mod grouped;
 pub mod layout;
 pub mod metrics;

@@ -9,9 +9,11 @@ use parking_lot::Mutex;
 use prometheus::core::{Collector, Desc};
 use prometheus::proto;
 
+use crate::fixed_bound::FixedBound;
+
 /// The number of recent observations per series from which quantiles are computed.
 const OBSERVATIONS_KEPT: usize = 500;
-/// The maximum number of series in one summary. Observations for further series are dropped.
+/// The maximum number of series in one summary. Observations for further series are dropped and counted.
 const SERIES_MAX: usize = 10_000;
 
 /// A family of summaries with `N` labels. Clones share their observations.
@@ -47,7 +49,7 @@ impl<const N: usize> SummaryVec<N> {
         let is_full = all.len() >= SERIES_MAX;
         let series = match all.entry(values.map(str::to_owned)) {
             Entry::Occupied(known) => known.into_mut(),
-            Entry::Vacant(_) if is_full => return,
+            Entry::Vacant(_) if is_full => return FixedBound::SummarySeries.record_exceeded(),
             Entry::Vacant(fresh) => fresh.insert(Series::default()),
         };
         series.sum += observed;
@@ -111,6 +113,13 @@ impl<const N: usize> Collector for SummaryVec<N> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_series_beyond_the_bound_is_counted() {
+        let summary = SummaryVec::new("x_seconds", "Help.", ["id"], &[]).unwrap();
+        (0..=SERIES_MAX).for_each(|id| summary.observe([&id.to_string()], 1.0));
+        assert_eq!(FixedBound::SummarySeries.times_exceeded(), 1);
+    }
 
     #[test]
     fn a_summary_is_exposed_with_sum_count_and_quantiles() {

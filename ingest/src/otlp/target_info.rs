@@ -5,6 +5,7 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use pharos_model::TimestampMs;
+use pharos_model::fixed_bound::FixedBound;
 use twox_hash::XxHash3_128;
 
 use super::message::to_ms;
@@ -46,6 +47,9 @@ impl Span {
         let interval = u64::try_from(lookback.as_nanos() / 2).unwrap_or(u64::MAX).max(1);
         let steps = (self.latest - self.earliest).div_ceil(interval);
         let skipped = steps.saturating_sub(SAMPLES_MAX);
+        if skipped > 0 {
+            FixedBound::TargetInfoSamples.record_exceeded();
+        }
         let before_last = (skipped..steps).map(|step| to_ms(self.earliest + step * interval));
         before_last.chain([to_ms(self.latest)]).collect()
     }
@@ -88,6 +92,7 @@ mod tests {
     fn a_point_without_time_does_not_make_millions_of_samples() {
         let times = times(&[0, 1_700_000_000]);
         assert_eq!(times.len() as u64, SAMPLES_MAX + 1);
+        assert!(FixedBound::TargetInfoSamples.times_exceeded() > 0);
         assert_eq!(times.last(), Some(&1_700_000_000_000));
     }
 }

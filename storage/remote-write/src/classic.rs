@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
+use pharos_model::fixed_bound::FixedBound;
 use pharos_model::labels::METRIC_NAME;
 use pharos_model::number::format_openmetrics;
 use pharos_model::sample::{is_stale, stale_nan};
@@ -86,6 +87,7 @@ impl ClassicLayouts {
             self.0.remove(&key);
         } else {
             if self.0.len() >= CACHED_SERIES_MAX && !self.0.contains_key(&key) {
+                FixedBound::ConvertedHistograms.record_exceeded();
                 self.0.clear();
             }
             self.0.insert(key, bounds);

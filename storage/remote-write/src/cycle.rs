@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use pharos_model::fixed_bound::FixedBound;
 use pharos_model::{Clock, PartitionId, TenantId, TimeRange, TimestampMs};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -256,6 +257,7 @@ impl Runner {
                     // Another node briefly led the partition and changed the recorded progress first.
                     Verdict::Outdated => {}
                     Verdict::TooManyDestinations => {
+                        FixedBound::RemoteWriteDestinations.record_exceeded();
                         warn!(%partition, "too many remote write destinations for a partition")
                     }
                     Verdict::Malformed => {

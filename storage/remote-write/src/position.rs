@@ -21,6 +21,7 @@ pub use behind::Behind;
 /// The maximum number of destinations per partition. All replicas must apply records identically, so changing this
 /// value requires a new version of the protocol between nodes.
 const DESTINATIONS_MAX: usize = 64;
+const _: () = assert!(pharos_config::remote::WRITE_DESTINATIONS_MAX <= DESTINATIONS_MAX);
 
 /// The key under which sending progress is tracked: a tenant, and a destination ID that is the same on every node.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

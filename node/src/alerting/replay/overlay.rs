@@ -11,7 +11,7 @@ use pharos_query::source::{RemoteMemory, RemoteSelector, SeriesOverlay};
 use pharos_query::{HistogramSample, QueryError, Series};
 use pharos_rules::replay::{MARKER_SHIFT_MS, Overlay};
 
-/// Maximum number of series that [`HiddenSeries`] remembers.
+/// Maximum number of series that [`HiddenSeries`] checks. It remembers one more, which shows that there were others.
 const HIDDEN_SERIES_MAX: usize = 10_000;
 
 #[derive(Debug)]
@@ -61,14 +61,20 @@ impl HiddenSeries {
         let mut all = self.0.lock();
         if let Some(known) = all.get_mut(labels) {
             *known = origin.max(*known);
-        } else if all.len() < HIDDEN_SERIES_MAX {
+        } else if all.len() <= HIDDEN_SERIES_MAX {
             all.insert(labels.clone(), origin);
         }
     }
 
     pub(super) fn warning(&self) -> Option<String> {
         let all = self.0.lock();
-        let example = all.iter().filter(|(_, origin)| **origin == Origin::Storage).map(|(labels, _)| labels).min()?;
+        let example = all.iter().filter(|(_, origin)| **origin == Origin::Storage).map(|(labels, _)| labels).min();
+        let Some(example) = example else {
+            return (all.len() > HIDDEN_SERIES_MAX).then(|| format!(
+                "rules read more than {HIDDEN_SERIES_MAX} series of replayed rules, and only that many were checked: \
+                 stored series with the same names may have been ignored"
+            ));
+        };
         Some(format!(
             "stored series such as {example} were ignored, because they have the name of a replayed rule that does \
              not produce them: the result is incomplete unless an earlier version of that rule wrote them"
@@ -112,4 +118,19 @@ fn as_stored(labels: &LabelSet, samples: &[(TimestampMs, Point)]) -> Series {
         }
     }
     series
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_incomplete_check_is_reported() {
+        let hidden = HiddenSeries::default();
+        let note = |id: usize| hidden.note(&LabelSet::from_pairs([("id", id.to_string().as_str())]), Origin::Rule);
+        (0..HIDDEN_SERIES_MAX).for_each(note);
+        assert_eq!(hidden.warning(), None);
+        note(HIDDEN_SERIES_MAX);
+        assert!(hidden.warning().unwrap().contains("only that many were checked"));
+    }
 }

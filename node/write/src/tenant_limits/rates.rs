@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use pharos_model::TenantId;
+use pharos_model::fixed_bound::FixedBound;
 use serde::{Deserialize, Serialize};
 
 /// The time for which a node collects its usage before it reports it.
@@ -150,6 +151,7 @@ impl Buckets {
 
     fn current(&mut self, tenant: &TenantId, rates: Rates, now: Duration) -> Option<&mut Bucket> {
         if self.0.len() >= TENANTS_MAX && !self.0.contains_key(tenant) {
+            FixedBound::RateLimitedTenants.record_exceeded();
             return None;
         }
         let bucket = self.0.entry(tenant.clone()).or_default();

@@ -110,7 +110,7 @@ pub struct ScrapeFeatures {
 pub enum ScrapeError {
     #[error("target_limit exceeded (number of targets: {targets}, limit: {limit})")]
     TargetLimit { targets: usize, limit: u64 },
-    #[error(transparent)]
+    #[error("{}", .0.as_target_error())]
     Request(#[from] RequestError),
     #[error("server returned HTTP status {0}")]
     Status(http::StatusCode),

@@ -8,6 +8,7 @@ use std::sync::OnceLock;
 
 use chrono::{DateTime, SecondsFormat, Utc};
 use pharos_model::causes::with_causes;
+use pharos_model::redact;
 use serde_json::{Map, Value};
 use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
@@ -174,23 +175,21 @@ impl Fields {
 
 impl Visit for Fields {
     fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
-        if field.name() == "message" {
-            self.message = format!("{value:?}");
-        } else {
-            self.push(field, format!("{value:?}").into());
-        }
+        self.record_str(field, &format!("{value:?}"));
     }
 
     fn record_str(&mut self, field: &Field, value: &str) {
+        // Libraries and the responses of other servers quote URLs too, so a type of ours cannot cover them all.
+        let value = redact::urls_in(value).into_owned();
         if field.name() == "message" {
-            value.clone_into(&mut self.message);
+            self.message = value;
         } else {
             self.push(field, value.into());
         }
     }
 
     fn record_error(&mut self, field: &Field, value: &(dyn std::error::Error + 'static)) {
-        self.push(field, with_causes(value).into());
+        self.record_str(field, &with_causes(value));
     }
 
     fn record_i64(&mut self, field: &Field, value: i64) {

@@ -19,6 +19,7 @@ mod gate;
 mod gcs;
 mod metrics;
 mod multipart;
+mod redacted;
 mod s3;
 mod takeover;
 mod transport;
@@ -53,6 +54,7 @@ use pharos_model::causes::with_causes;
 use self::availability::Availability;
 use self::gate::Gate;
 use self::multipart::MultipartConfig;
+use self::redacted::redacted;
 use crate::read::ReadError;
 use crate::retries::Retries;
 
@@ -397,7 +399,7 @@ impl Bucket {
         self.metrics.count(operation, key, outcome);
         result.map_err(|source| match source {
             object_store::Error::NotFound { .. } => ObjectError::NotFound { key: key.to_owned() },
-            source => ObjectError::Store { key: key.to_owned(), source },
+            source => ObjectError::Store { key: key.to_owned(), source: redacted(source) },
         })
     }
 }

@@ -5,6 +5,7 @@ use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use pharos_model::redact;
 use pharos_yaml::unseen;
 
 /// A validation error. The message is addressed to the author of the configuration file.
@@ -54,7 +55,7 @@ impl ParseError {
             message = format!("{message} ({hint})");
         }
         let excerpt = position.map(|(line, _)| masked_line(text, line)).unwrap_or_default();
-        Self { position, message, excerpt }
+        Self { position, message: redact::urls_in(&message).into_owned(), excerpt }
     }
 }
 
@@ -101,7 +102,7 @@ pub fn is_secret_key(key: &str) -> bool {
     SECRET_KEYS.contains(&key)
 }
 
-/// Returns one line of `text`. Masks the values of secret keys, passwords in URLs, and lines that continue a secret.
+/// Returns one line of `text`. Masks the values of secret keys, credentials in URLs, and lines that continue a secret.
 fn masked_line(text: &str, line: usize) -> String {
     let lines: Vec<&str> = text.lines().take(line).collect();
     let Some(shown) = line.checked_sub(1).and_then(|i| lines.get(i)) else { return String::new() };
@@ -109,8 +110,8 @@ fn masked_line(text: &str, line: usize) -> String {
         return format!("{}{MASK}", " ".repeat(indent_of(shown)));
     }
     match secret_from(shown) {
-        Some(at) => format!("{} {MASK}", &shown[..at]),
-        None => without_url_password(shown),
+        Some(at) => format!("{} {MASK}", redact::urls_in(&shown[..at])),
+        None => without_url_password(&redact::urls_in(shown)),
     }
 }
 
@@ -155,7 +156,13 @@ fn without_url_password(line: &str) -> String {
 /// Returns the offset in the line of a secret key's value, or of a scalar in place of a section that contains a secret.
 fn secret_from(line: &str) -> Option<usize> {
     let is_plain = |at: &usize| !matches!(line[*at..].trim_start().chars().next(), None | Some('{' | '#' | '&' | '*'));
-    value_of(line, is_secret_key).or_else(|| section_from(line).filter(is_plain))
+    value_of(line, is_named_like_secret).or_else(|| section_from(line).filter(is_plain))
+}
+
+/// Also matches the names of headers and parameters, such as `X-Api-Key` and `access_token`.
+fn is_named_like_secret(key: &str) -> bool {
+    let key = key.to_ascii_lowercase();
+    is_secret_key(&key) || ["key", "token", "secret", "password", "cookie"].iter().any(|end| key.ends_with(end))
 }
 
 /// Returns the offset in the line of the value of a section that contains a secret.

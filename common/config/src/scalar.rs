@@ -4,7 +4,7 @@ use std::fmt;
 use std::path::Path;
 use std::time::Duration;
 
-use pharos_model::{byte_size, duration};
+use pharos_model::{byte_size, duration, redact};
 use serde::de::{Deserialize, Deserializer, Error as _};
 use serde::ser::{Serialize, Serializer};
 use url::Url;
@@ -114,7 +114,8 @@ impl Serialize for Secret {
     }
 }
 
-/// A URL that is validated when it is parsed. It is printed as it was written, but with the password masked.
+/// A URL that is validated when it is parsed. `Display` and `Debug` mask its password and its parameters.
+/// `Serialize` writes [`Self::as_configured`].
 #[derive(Clone, PartialEq, Eq)]
 pub struct RedactedUrl {
     url: Url,
@@ -132,6 +133,12 @@ impl RedactedUrl {
     pub fn expose(&self) -> &Url {
         &self.url
     }
+
+    /// Returns the URL as it was written, with only the password masked. This is what Prometheus puts into labels and
+    /// into the configuration that it shows. It must not be used for a log, an error or a status.
+    pub fn as_configured(&self) -> &str {
+        &self.shown
+    }
 }
 
 impl From<Url> for RedactedUrl {
@@ -143,7 +150,9 @@ impl From<Url> for RedactedUrl {
 
 impl fmt::Display for RedactedUrl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.shown)
+        // `shown` hides whether the password is empty, in which case the user is the credential.
+        let has_only_user = self.url.password().is_none() && !self.url.username().is_empty();
+        f.write_str(&redact::url(if has_only_user { self.url.as_str() } else { &self.shown }))
     }
 }
 
@@ -164,7 +173,7 @@ pub fn without_password(url: &str) -> String {
 }
 
 /// Any string that Go accepts as a URL, including an empty one or one without a scheme. Prometheus loads such URLs and
-/// fails only when it uses them.
+/// fails only when it uses them. It is printed and serialized like a [`RedactedUrl`].
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct AnyUrl(pub(crate) String);
 
@@ -177,7 +186,7 @@ impl AnyUrl {
 
 impl fmt::Display for AnyUrl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&without_password(&self.0))
+        f.write_str(&redact::url(&self.0))
     }
 }
 
@@ -197,7 +206,7 @@ impl<'de> Deserialize<'de> for AnyUrl {
 
 impl Serialize for AnyUrl {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_str(self)
+        serializer.serialize_str(&without_password(&self.0))
     }
 }
 
@@ -231,7 +240,7 @@ impl<'de> Deserialize<'de> for RedactedUrl {
 
 impl Serialize for RedactedUrl {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_str(self)
+        serializer.serialize_str(self.as_configured())
     }
 }
 
@@ -311,16 +320,16 @@ mod tests {
     #[test]
     fn secrets_and_passwords_of_urls_are_not_printed() {
         let secret = Secret::new("hunter2");
-        let url = RedactedUrl::parse("http://user:hunter2@proxy:3128/").unwrap();
+        let url = RedactedUrl::parse("http://user:hunter2@proxy:3128/?p=hunter2").unwrap();
         let shown = format!("{secret} {secret:?} {} {url} {url:?}", serde_json::to_string(&secret).unwrap());
         assert!(!shown.contains("hunter2"), "{shown}");
-        assert_eq!(url.to_string(), "http://user:xxxxx@proxy:3128/");
+        assert_eq!(url.to_string(), "http://user:xxxxx@proxy:3128/?p=xxxxx");
     }
 
     #[test]
-    fn urls_are_printed_as_they_were_written() {
+    fn urls_are_serialized_as_they_were_written() {
         for text in ["http://host", "http://Host:80/a%2fb?x=@", "http://user@host/a:b@c"] {
-            assert_eq!(RedactedUrl::parse(text).unwrap().to_string(), text);
+            assert_eq!(serde_json::to_value(RedactedUrl::parse(text).unwrap()).unwrap(), text);
         }
     }
 

@@ -193,9 +193,9 @@ pub enum CloudError {
     Rejected { issuer: &'static str, status: StatusCode, message: String },
     #[error("invalid response from {issuer}: {problem}")]
     Broken { issuer: &'static str, problem: String },
-    #[error("invalid URL {0:?}")]
+    #[error("invalid URL {:?}", pharos_model::redact::url(.0))]
     Url(String),
-    #[error("access to cloud services is disabled, cannot use {0}")]
+    #[error("access to cloud services is disabled, cannot use {}", pharos_model::redact::url(.0))]
     Nowhere(String),
     #[error("{0}")]
     Credentials(String),

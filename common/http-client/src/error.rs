@@ -4,10 +4,9 @@ use std::error::Error as _;
 use std::io;
 
 use hyper_util::client::legacy;
+use pharos_config::RedactedUrl;
 use pharos_model::labels::quote;
 use reqwest::Url;
-
-use super::shown;
 
 /// How rustls reports a server that shares no TLS version or cipher suite with it. Unlike Go, it has no CBC suites.
 const NO_COMMON_TLS: [&str; 3] = ["alert: HandshakeFailure", "alert: InsufficientSecurity", "alert: ProtocolVersion"];
@@ -40,10 +39,9 @@ pub enum ClientError {
 
 /// The error for a request that got no response. It prints as `Get "http://host/path": what happened`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("Get {}: {problem}", quote(url))]
+#[error("Get {}: {problem}", quote(&url.to_string()))]
 pub struct RequestError {
-    /// The requested URL, with its password masked.
-    pub url: String,
+    url: Box<RedactedUrl>,
     pub problem: String,
     /// Whether the server may have received the request. If not, the request is safe to retry.
     pub may_have_arrived: bool,
@@ -63,6 +61,11 @@ impl RequestError {
         Self { url: shown(url), problem: too_many_redirects(), may_have_arrived: true }
     }
 
+    /// Returns the text for the `lastError` of a target, which has the parameters of its URL, as in Prometheus.
+    pub fn as_target_error(&self) -> String {
+        format!("Get {}: {}", quote(self.url.as_configured()), self.problem)
+    }
+
     pub fn is_redirect_loop(&self) -> bool {
         self.problem == too_many_redirects()
     }
@@ -70,6 +73,10 @@ impl RequestError {
     pub(super) fn transport(url: &Url, error: &SendError) -> Self {
         Self { url: shown(url), problem: transport_problem(url, error), may_have_arrived: !error.is_connect() }
     }
+}
+
+fn shown(url: &Url) -> Box<RedactedUrl> {
+    Box::new(url.clone().into())
 }
 
 fn too_many_redirects() -> String {

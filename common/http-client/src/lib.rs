@@ -30,7 +30,7 @@ use http::header::{AUTHORIZATION, USER_AGENT};
 use http::{HeaderMap, HeaderName, HeaderValue, Method};
 use parking_lot::Mutex;
 use pharos_config::http::ProxyConfig;
-use pharos_config::{HttpClientConfig, RedactedUrl, Secret};
+use pharos_config::{HttpClientConfig, Secret};
 use pharos_fs::{ConfigFiles, read_text};
 use pharos_model::Clock;
 use reqwest::{Client, RequestBuilder, Response, Url};
@@ -314,9 +314,4 @@ impl Transport {
         let client = builder.build().map_err(|_| ClientError::Build)?;
         Ok(Connections { client, routes: routes.into(), firewall: self.firewall.clone() })
     }
-}
-
-/// Returns the URL with its password masked, for error messages.
-fn shown(url: &Url) -> String {
-    RedactedUrl::from(url.clone()).to_string()
 }

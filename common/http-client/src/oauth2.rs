@@ -149,7 +149,7 @@ impl TokenSource {
     ) -> Result<(StatusCode, Vec<u8>), ClientError> {
         let issue = Issue::new(self.context.clock.now_ms())?;
         // Use the URL exactly as it was written, because servers compare it as a string.
-        let signed = assertion::sign(&self.config, &self.url.to_string(), key, issue)?;
+        let signed = assertion::sign(&self.config, self.url.as_configured(), key, issue)?;
         let form = Form::from([("grant_type".into(), JWT_BEARER.into()), ("assertion".into(), signed)]);
         let form = self.form(form)?;
         self.request_token(connections, None, &form).await

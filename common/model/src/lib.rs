@@ -19,6 +19,7 @@ pub mod duration;
 pub mod escapes;
 pub mod go_duration;
 pub mod number;
+pub mod redact;
 pub mod time;
 
 pub mod backoff;

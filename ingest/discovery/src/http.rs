@@ -83,8 +83,8 @@ impl HttpDiscovery {
         let text = text::decode(body).map_err(|e| e.to_string())?;
         let mut groups = groups_from_json(&text).map_err(|e| e.to_string())?;
         for (i, group) in groups.iter_mut().enumerate() {
-            group.source = format!("{}:{i}", self.url);
-            group.labels.insert(URL_LABEL.to_owned(), self.url.to_string());
+            group.source = format!("{}:{i}", self.url.as_configured());
+            group.labels.insert(URL_LABEL.to_owned(), self.url.as_configured().to_owned());
         }
         Ok(groups)
     }

@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use pharos_fs::ConfigFiles;
-use pharos_model::TimestampMs;
 use pharos_model::time::rfc3339_millis;
+use pharos_model::{TimestampMs, redact};
 use tracing::warn;
 
 #[derive(serde::Serialize)]
@@ -29,9 +29,9 @@ pub(super) fn write(fs: &dyn ConfigFiles, path: &str, failure: &Failure<'_>) {
     let line = Line {
         time: rfc3339_millis(failure.at),
         level: "ERROR",
-        msg: failure.error,
+        msg: &redact::urls_in(failure.error),
         job_name: failure.job,
-        target: failure.target,
+        target: &redact::url(failure.target),
     };
     let mut text = serde_json::to_vec(&line).expect("strings can be written as JSON");
     text.push(b'\n');

@@ -85,7 +85,7 @@ impl RemoteRead {
     }
 }
 
-/// Returns the URL with its password masked.
+/// Returns the URL with its credentials masked.
 fn shown(entry: &RemoteReadConfig) -> String {
     entry.url.as_ref().map(ToString::to_string).unwrap_or_default()
 }

@@ -35,7 +35,7 @@ pub struct Destination {
     pub id: String,
     /// The name used in metrics and in the process log.
     pub remote_name: String,
-    /// The URL with its password masked.
+    /// The URL with its credentials masked.
     pub shown_url: String,
     pub url: Url,
     pub headers: HeaderMap,
@@ -122,7 +122,7 @@ impl Destination {
     }
 }
 
-/// Returns the URL with its password masked.
+/// Returns the URL with its credentials masked.
 fn shown(entry: &RemoteWriteConfig) -> String {
     entry.url.as_ref().map(ToString::to_string).unwrap_or_default()
 }

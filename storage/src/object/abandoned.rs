@@ -13,6 +13,7 @@ use pharos_model::TimestampMs;
 use tracing::{info, warn};
 
 use super::multipart::{MultipartClient, MultipartConfig, UnfinishedUpload};
+use super::redacted::redacted;
 use super::{Bucket, LocalRoot, ObjectError, within};
 use crate::keys::{ROOT, SHIPPED_ROOT, owner_of};
 
@@ -55,7 +56,8 @@ impl Bucket {
     }
 
     async fn abort_uploads(&self, config: &MultipartConfig, now_ms: TimestampMs) -> Result<(), ObjectError> {
-        let client = config.connect().map_err(|source| ObjectError::Store { key: ROOT.to_owned(), source })?;
+        let client =
+            config.connect().map_err(|source| ObjectError::Store { key: ROOT.to_owned(), source: redacted(source) })?;
         let prefix = format!("{}/", self.path(ROOT)?);
         let mut marker = None;
         for _ in 0..PAGES_MAX {

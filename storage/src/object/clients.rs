@@ -10,6 +10,7 @@ use object_store::{BackoffConfig, ObjectStore, RetryConfig};
 
 use super::availability::{Availability, BRIEF_RETRY_MAX};
 use super::multipart::MultipartConfig;
+use super::redacted::redacted;
 use super::transport::Connector;
 use super::upload::UPLOAD_PART_BYTES;
 use super::url_error::UrlError;
@@ -71,7 +72,7 @@ impl Clients {
                     ca_file: ca_file.map(str::to_owned),
                 },
             });
-            let store = store.map_err(|source| UrlError::Store { url: url.to_owned(), source })?;
+            let store = store.map_err(|source| UrlError::Store { url: url.to_owned(), source: redacted(source) })?;
             Ok::<Arc<dyn ObjectStore>, UrlError>(Arc::new(LimitStore::new(store, CONCURRENCY_MAX)))
         };
         let part = Duration::from_secs((UPLOAD_PART_BYTES / UPLOAD_BYTES_PER_SECOND_MIN) as u64);

@@ -29,11 +29,19 @@ impl Bucket {
             _ => return Err(UrlError::Unknown(url.to_owned())),
         };
         let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
+        // The name of the bucket and the prefix are in the path of every request, which errors quote.
+        if (bucket.contains(':') && rest.contains('@')) || bucket.contains('?') || has_signature(prefix) {
+            return Err(UrlError::HasCredentials(url.to_owned()));
+        }
         let environment = environment.into_iter().filter(|(_, value)| !value.is_empty()).collect();
         let Clients { reads, writes, probes, availability, multipart } = open(url, bucket, &environment)?;
         let multipart = multipart.map(Arc::new);
         Ok(Bucket { writes, probes, availability, multipart, ..Bucket::new(reads, prefix, metrics) })
     }
+}
+
+fn has_signature(prefix: &str) -> bool {
+    prefix.split(['?', '&']).skip(1).any(|parameter| parameter.starts_with("sig="))
 }
 
 fn open_directory(

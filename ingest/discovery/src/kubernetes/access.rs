@@ -8,9 +8,9 @@ use std::path::{Path, PathBuf};
 
 use pharos_config::discovery::KubernetesSdConfig;
 use pharos_config::http::{Authorization, ProxyConfig, TlsConfig};
-use pharos_config::scalar::without_password;
 use pharos_config::{HttpClientConfig, ParseError};
 use pharos_fs::{ConfigFiles, read_text};
+use pharos_model::redact;
 use reqwest::Url;
 
 use super::exec::ExecConfig;
@@ -125,7 +125,7 @@ fn server_url(text: &str, http: &HttpClientConfig) -> Result<Url, AccessError> {
     let scheme = if http.tls_config == TlsConfig::default() { "http" } else { "https" };
     let full = if text.contains("://") { text.to_owned() } else { format!("{scheme}://{text}") };
     let url = Url::parse(&full).ok().filter(|url| url.has_host() && matches!(url.scheme(), "http" | "https"));
-    url.ok_or_else(|| AccessError::Server(without_password(&full)))
+    url.ok_or_else(|| AccessError::Server(redact::url(&full)))
 }
 
 #[cfg(test)]

@@ -144,6 +144,8 @@ features! {
     DecimalValues = 8,
     /// The Raft log of a partition names the objects of its shipped WAL.
     ChainLedger = 9,
+    /// Nodes read the kinds and cloud credentials of sources in `views.yml`, and the conditions of blocked queries.
+    QuerySettings = 9,
     /// Leaders respond to knocks, and nodes exchange the alerts of an emergency evaluation.
     EmergencyEvaluation = 9,
     /// The Raft log of a partition lists the live series of its scrape targets.

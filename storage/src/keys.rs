@@ -36,6 +36,11 @@ pub(crate) fn folder(tenant: &TenantId, partition: PartitionId) -> String {
     format!("{ROOT}/{tenant}/{:05}", partition.0)
 }
 
+/// Returns whether this is the key of the copy of a manifest.
+pub(crate) fn is_copy(key: &str) -> bool {
+    key.rsplit('/').nth(1) == Some("copies")
+}
+
 /// Returns the key of a sealed data file. It is the same for every attempt by one owner and differs between owners.
 pub fn data_key(tenant: &TenantId, partition: PartitionId, span: BlockSpan, level: u8, owner: WriterTerm) -> String {
     let WriterTerm { node, term } = owner;

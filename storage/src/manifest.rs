@@ -12,6 +12,7 @@
 
 mod catalog;
 mod copies;
+mod forks;
 mod format;
 mod imports;
 mod lost;

@@ -7,7 +7,7 @@ use pharos_model::{Matcher, TimeRange};
 use super::*;
 use crate::deletion::Deletion;
 use crate::keys::version_of;
-use crate::manifest::{Catalog, WriterTerm};
+use crate::manifest::{Catalog, PointerStore, WriterTerm};
 use crate::object::faults::Operation;
 use crate::object::{Claim, ClaimError, UnverifiedBucket};
 use crate::seal::SealError;
@@ -252,4 +252,30 @@ async fn a_slow_writer_does_not_replace_newer_state() {
     StateObjects::list(&bucket).await.unwrap().add(b"new").await.unwrap();
     slow.add(b"old").await.unwrap_err();
     assert_eq!(newest(&bucket).await.unwrap().unwrap(), "new");
+}
+
+#[tokio::test]
+async fn an_adoption_keeps_the_files_of_both_clusters_that_have_committed_one_version() {
+    for twin_blocks in [5, 6] {
+        let original = old_node().await;
+        let twin = original.successor();
+        let pointer = original.pointers.get(&tenant(), PARTITION).await.unwrap().unwrap();
+        twin.pointers.compare_and_swap(&tenant(), PARTITION, 0, pointer).await.unwrap();
+        append(&original, "kept", 4..5);
+        original.sealer().run(&tenant(), OLD, 0).await.unwrap();
+        append(&twin, "twin", 3..twin_blocks);
+        twin.sealer().run(&tenant(), WriterTerm { term: OLD.term + 1, ..OLD }, 0).await.unwrap();
+
+        let expected = TestNode::new();
+        for block in 0..4 {
+            append(&expected, "kept", block..block + 1);
+            append(&expected, "deleted", block..block + 1);
+        }
+        append(&expected, "twin", 3..twin_blocks - 1);
+        let new = original.successor();
+        assert!(adopt(&new, 0).await.unwrap());
+        new.sealer().run(&tenant(), owner(99), 0).await.unwrap();
+        new.catalog.collect_garbage(&tenant(), 2 * GRACE_MS).await.unwrap();
+        assert_eq!(new.dump().await, expected.dump().await);
+    }
 }

@@ -8,7 +8,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use pharos_model::{PartitionId, TenantId, TimestampMs};
-use tracing::error;
+use tracing::{error, warn};
 
 use super::{Catalog, Change, CommitError};
 use crate::keys::{copy_key, folder, owner_of, version_of};
@@ -47,8 +47,38 @@ impl Change<'_> {
         (&self.tenant, self.catalog.partition)
     }
 
+    /// Returns the newest manifest, with the files of any other cluster that has committed one of its versions too.
     pub(crate) async fn find_adoptable(&self) -> Result<Option<Adoptable>, CommitError> {
-        self.catalog.find_newest(&self.tenant).await
+        let Some(mut found) = self.catalog.find_newest(&self.tenant).await? else { return Ok(None) };
+        let Origin::Stored(newest) = &found.origin else { return Ok(Some(found)) };
+        let mut others = candidates(&found.keys, None);
+        // The metadata's own version is committed even if its leader was stopped before it wrote the copy.
+        let own = self.catalog.pointer(&self.tenant).await?;
+        others.retain(|other| other.is_committed || Some(&other.pointer) == own.as_ref());
+        for Candidate { pointer, .. } in others {
+            if found.manifest.has_forked_from(&newest.pointer, &pointer) {
+                Box::pin(self.join_fork(&mut found.manifest, &pointer)).await?;
+            }
+        }
+        Ok(Some(found))
+    }
+
+    async fn join_fork(&self, manifest: &mut Manifest, pointer: &ManifestPointer) -> Result<(), CommitError> {
+        let fork = self.catalog.read(pointer).await?;
+        let mut files = Vec::new();
+        for file in manifest.unknown_files(&fork) {
+            // A manifest forgets the files that it has replaced, once they are deleted.
+            if self.catalog.bucket.exists(&file.key).await? {
+                files.push(file);
+            }
+        }
+        warn!(
+            key = pointer.key,
+            files = files.len(),
+            "two clusters have committed this version, keeping the files of both"
+        );
+        manifest.join_fork(&fork, &files);
+        Ok(())
     }
 
     /// Commits `found` as a new version. Returns false if the current version is not `expected`.

@@ -89,3 +89,16 @@ def test_an_old_disk_does_not_bring_deleted_samples_back_if_shipping_is_off(grou
 
     start_with(server, f"--object-store.restore-from={owner_of(store_of(group))}").ready()
     assert (count(server, "kept"), count(server, "deleted")) == (5, 0)
+
+
+def test_a_deletion_just_after_shipping_was_turned_off_survives_a_restore(group, pharos):
+    server = group.pharos(pharos, ONE_PARTITION, ADMIN, store_flag(group), QUICK_SHIPPING).ready()
+    write(server, series("deleted", minutes(0, 5)))
+    wait_until_shipped(server)
+    server.kill()
+    start_with(server, "--object-store.ship-interval=0").ready()
+    assert server.ask("POST", "/api/v1/admin/tsdb/delete_series?match[]=deleted")[0] == 204
+    wipe(server)
+
+    start_with(server, f"--object-store.restore-from={owner_of(store_of(group))}").ready()
+    assert count(server, "deleted") == 0

@@ -49,11 +49,8 @@ impl Shippers {
         self.statuses().into_values().find_map(|status| status.foreign)
     }
 
-    /// Waits until all that a partition has applied is in the object store. This node must be its leader.
+    /// Waits for [`Shipper::flush`]. This node must be the partition's leader.
     pub async fn flush(&self, partition: PartitionId, timeout: Duration) -> Result<(), String> {
-        if self.interval().is_none() {
-            return Ok(());
-        }
         self.within(partition, timeout, async { self.started(partition).await.flush().await }).await
     }
 

@@ -80,6 +80,8 @@ struct Progress {
     foreign: Option<ForeignObject>,
     /// Whether the partition is known to have the commands of the chains of earlier leaders.
     has_predecessors: bool,
+    /// Whether shipping is off, and the chains from before that have been deleted.
+    has_discarded_chains: bool,
 }
 
 #[derive(Debug, Default)]
@@ -152,8 +154,13 @@ impl Shipper {
     }
 
     /// Waits until everything that has been applied is in the object store, and the receipt has the manifests that this
-    /// node has committed. [`Self::run`] must be running. Returns immediately if shipping is off.
+    /// node has committed. [`Self::run`] must be running. If shipping is off, this waits until the store has no chain,
+    /// which would lack the changes.
     pub async fn flush(&self) {
+        if self.context.interval.is_none() && self.look(|it| !it.tenants().is_empty()).await.unwrap_or(true) {
+            self.wake.notify_one();
+            drop(self.progress.subscribe().wait_for(|progress| progress.has_discarded_chains).await);
+        }
         if self.interval().is_none() {
             return;
         }
@@ -207,7 +214,11 @@ impl Shipper {
         }
         work.failures = if error.is_some() { work.failures.saturating_add(1) } else { 0 };
         self.context.metrics.failures.inc_by(u64::from(error.is_some()));
-        self.progress.send_modify(|progress| progress.error = error);
+        self.progress.send_modify(|progress| {
+            progress.error = error;
+            progress.has_discarded_chains =
+                self.context.interval.is_none() && work.has_surveyed && work.garbage.objects().is_empty();
+        });
         match work.failures {
             0 if self.context.interval.is_none() && work.garbage.objects().is_empty() => TICK_WHILE_OFF,
             failures if failures == 0 || is_held_back => TICK,
@@ -273,11 +284,16 @@ impl Shipper {
 
     /// Runs instead of shipping. All of the head then counts as unshipped.
     async fn stand_by(&self, work: &mut Work) -> Result<(), ShipError> {
-        let Some(oldest_ms) = self.look(oldest_sample_ms).await? else {
+        if let Some(oldest_ms) = self.look(oldest_sample_ms).await? {
+            self.record_unshipped_since(oldest_ms);
+        } else {
             self.record_shipped(self.partition.recorder().end(), self.context.monotonic_ms());
-            return self.check_while_empty(work).await;
-        };
-        self.record_unshipped_since(oldest_ms);
+            self.check_while_empty(work).await?;
+            // A head that a deletion has emptied may still have a chain.
+            if self.look(|partition| partition.tenants().is_empty()).await? {
+                return Ok(());
+            }
+        }
         if self.context.interval.is_none() && !work.has_surveyed {
             let _permit = self.context.bases.acquire().await;
             self.discard_chains(work).await?;

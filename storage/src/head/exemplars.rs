@@ -51,6 +51,11 @@ impl ExemplarRing {
         self.ring.len()
     }
 
+    /// Returns the time of the oldest exemplar if the ring is full, so that earlier ones may have been replaced.
+    pub(crate) fn complete_since_ms(&self) -> Option<TimestampMs> {
+        self.ring.front().filter(|_| self.ring.len() == self.max).map(|(_, oldest)| oldest.ts)
+    }
+
     pub(super) fn iter(&self) -> impl Iterator<Item = &(SeriesRef, Exemplar)> {
         self.ring.iter()
     }

@@ -128,6 +128,7 @@ impl Bucket {
         if self.gate.access() == Access::Full {
             self.path(key)
         } else {
+            self.metrics.refused_writes.inc();
             Err(ObjectError::Unverified { key: key.to_owned() })
         }
     }
@@ -202,5 +203,6 @@ mod tests {
         store.stop_writes();
         assert_unchangeable(guarded).await;
         assert_eq!(guarded.list("v1").await.unwrap(), ["v1/a", "v1/c"]);
+        assert!(guarded.metrics.refused_writes.get() >= 9);
     }
 }

@@ -2,7 +2,7 @@
 //! traffic.
 
 use pharos_model::metrics;
-use prometheus::{IntCounterVec, IntGauge, Registry};
+use prometheus::{IntCounter, IntCounterVec, IntGauge, Registry};
 
 use crate::keys::ROOT;
 use crate::tenant_labels::TenantLabels;
@@ -20,6 +20,7 @@ pub struct ObjectMetrics {
     tenants: TenantLabels,
     /// Number of failed background operations that await a retry.
     pub(crate) retries: IntGauge,
+    pub(super) refused_writes: IntCounter,
 }
 
 impl ObjectMetrics {
@@ -33,6 +34,11 @@ impl ObjectMetrics {
         )?;
         Ok(Self {
             retries,
+            refused_writes: metrics::counter(
+                registry,
+                "pharos_object_store_refused_writes_total",
+                "Writes and deletions that were not sent, because the store is not known to match this node's metadata.",
+            )?,
             tenants: TenantLabels::default(),
             operations: counters(
                 "pharos_object_store_operations_total",

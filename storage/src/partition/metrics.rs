@@ -207,6 +207,7 @@ struct HeadGauges {
     min_time_seconds: Gauge,
     max_time_seconds: Gauge,
     exemplars: IntGauge,
+    exemplars_complete_since: Gauge,
     unwritten_bytes: IntGauge,
     damaged_files: IntGauge,
     late_samples: IntGauge,
@@ -227,6 +228,10 @@ impl HeadGauges {
                 "prometheus_tsdb_exemplar_exemplars_in_storage",
                 "Exemplars currently stored in the heads.",
             )?,
+            exemplars_complete_since: Gauge::new(
+                "pharos_storage_exemplars_complete_since_seconds",
+                "Time before which a head at its limit has replaced exemplars with newer ones, or 0 if none is at its limit.",
+            )?,
             unwritten_bytes: IntGauge::new(
                 "pharos_storage_unwritten_chunk_bytes",
                 "Full chunks in memory that wait to be written.",
@@ -246,7 +251,7 @@ impl HeadGauges {
         })
     }
 
-    fn each(&self) -> [&dyn Collector; 11] {
+    fn each(&self) -> [&dyn Collector; 12] {
         [
             &self.series,
             &self.chunks,
@@ -255,6 +260,7 @@ impl HeadGauges {
             &self.min_time_seconds,
             &self.max_time_seconds,
             &self.exemplars,
+            &self.exemplars_complete_since,
             &self.unwritten_bytes,
             &self.damaged_files,
             &self.late_samples,
@@ -266,6 +272,7 @@ impl HeadGauges {
         let (mut series, mut chunks, mut exemplars, mut unwritten, mut damaged) = (0, 0, 0, 0, 0);
         let (mut late_samples, mut late_bytes) = (0, 0);
         let (mut min_ts, mut max_ts) = (None::<i64>, None::<i64>);
+        let mut exemplars_since_ms = None;
         let heads: Vec<_> = self.heads.lock().iter().filter_map(Weak::upgrade).collect();
         for state in heads {
             let state = state.read();
@@ -280,6 +287,7 @@ impl HeadGauges {
                 series += extent.series;
                 chunks += extent.chunks;
                 exemplars += head.exemplars().len();
+                exemplars_since_ms = exemplars_since_ms.max(head.exemplars().complete_since_ms());
                 min_ts = min_ts.into_iter().chain(extent.min_ts).min();
                 max_ts = max_ts.max(extent.max_ts);
             }
@@ -287,6 +295,7 @@ impl HeadGauges {
         self.series.set(series as i64);
         self.chunks.set(chunks as i64);
         self.exemplars.set(exemplars as i64);
+        self.exemplars_complete_since.set(exemplars_since_ms.unwrap_or(0) as f64 / 1e3);
         self.unwritten_bytes.set(unwritten as i64);
         self.damaged_files.set(damaged as i64);
         self.late_samples.set(late_samples as i64);

@@ -123,6 +123,9 @@ impl Node {
         if config.object_store.is_some() {
             Box::pin(pharos_maintenance::shipping::refuse_old_replicas(&local)).await?;
         }
+        if config.catches_up(&opened.cluster.cluster().id) {
+            Box::pin(pharos_maintenance::misplaced::move_misplaced_samples(&local)).await?;
+        }
         let OpenedCluster { cluster, member, formation } = opened;
         if !config.is_query_node() && !config.is_only_alertmanager {
             cluster.set_ships_wal(config.ship_interval.is_some());

@@ -34,6 +34,21 @@ pub struct SelectRequest {
     pub downsampling: Option<Downsampling>,
 }
 
+impl SelectRequest {
+    /// Returns a request for the raw samples with everything that is stored of them.
+    pub fn raw(tenant: TenantId, matchers: Vec<Matcher>, range: TimeRange) -> Self {
+        Self {
+            tenant,
+            matchers,
+            range,
+            newest_only: false,
+            totals_only: false,
+            start_timestamps: true,
+            downsampling: None,
+        }
+    }
+}
+
 /// The requirements of a reader that can use downsampled data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Downsampling {

@@ -33,7 +33,7 @@ pub use ledger::{ChainLedger, KnownChains};
 pub use load::LoadError;
 pub(crate) use load::{Intact, Loaded, current_chain, lacks_end, load, recorded_end};
 pub(crate) use names::ObjectName;
-pub use replay::{Replay, ReplayError, ReplayTarget, Replayed, protect, unprotect};
+pub use replay::{Misplaced, Replay, ReplayError, ReplayTarget, Replayed, protect, unprotect};
 pub(crate) use shipper::delete_chains;
 pub use shipper::{Leadership, ShipError, Shipper, ShippingStatus};
 pub(crate) use stored::give_up_chains;

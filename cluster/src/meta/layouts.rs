@@ -138,6 +138,20 @@ impl TenantLayouts {
         RegistryStatus { epoch: self.epoch, tenants: self.tenants.len(), needs_census: self.census.is_some() }
     }
 
+    /// Returns what to restore from this backup, so that its records replace those of `current`.
+    ///
+    /// A record never changes within an epoch. If the two differ, an old disk has registered the tenant a second time,
+    /// and the stored data follows the backup.
+    #[must_use]
+    pub fn overriding(mut self, mut current: Self) -> Self {
+        let differs = |(tenant, record)| current.tenants.get(tenant).is_some_and(|other| other != record);
+        if self.epoch != current.epoch || !self.tenants.iter().any(differs) {
+            return self;
+        }
+        current.tenants.append(&mut self.tenants);
+        Self { epoch: self.epoch + 1, tenants: current.tenants, ..Self::default() }
+    }
+
     pub fn has_record(&self, tenant: &str) -> bool {
         self.tenants.contains_key(tenant)
     }

@@ -12,6 +12,7 @@ pub mod eras;
 pub mod import;
 pub mod import_part;
 mod liveness;
+pub mod misplaced;
 mod newest_samples;
 pub mod open_error;
 pub mod recovery;

@@ -22,6 +22,7 @@ use tokio::time::{sleep, timeout};
 use tracing::info;
 
 use self::leadership::RaftLeadership;
+pub(crate) use self::leadership::apply_committed;
 pub use self::startup::refuse_old_replicas;
 use crate::Admin;
 

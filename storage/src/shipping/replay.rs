@@ -5,6 +5,7 @@
 //! ordinary append records. Samples that were rejected or deleted are therefore not replayed. The
 //! recorded deletions come first, because the partition may have samples from before a deletion that it missed.
 
+mod misplaced;
 mod present;
 mod records;
 
@@ -19,6 +20,7 @@ use pharos_model::{Feature, PartitionId, TenantId, TimestampMs};
 use tokio::sync::mpsc;
 use tracing::warn;
 
+pub use self::misplaced::Misplaced;
 use super::deletions::{LogPosition, recorded_deletions};
 use super::ledger::KnownChains;
 use super::load::{Intact, LoadError, Loaded, load};
@@ -189,27 +191,10 @@ impl Replay {
                 return Err(ReplayError::UnknownTenant { tenant });
             }
         }
-        let mut replayed = Replayed { until_ms: Some(loaded.last.until_ms), ..Replayed::default() };
-        let (sender, mut receiver) = mpsc::channel(1);
-        let encoding = run_blocking_with_waits(move |_| records::send_all(&loaded.heads, live.as_deref(), &sender));
-        let proposing = async move {
-            while let Some(records::Record { tenant, command, samples }) = receiver.recv().await {
-                let response = AppendResponse::decode(&propose(command).await.map_err(ReplayError::Propose)?)?;
-                if response.deferred > 0
-                    || response.rejected.iter().any(|sample| sample.reason == RejectReason::SeriesLimit)
-                {
-                    return Err(ReplayError::NoRoom { tenant });
-                }
-                replayed.rejected += response.rejected.len() as u64;
-                replayed.samples += samples.saturating_sub(response.rejected.len()) as u64;
-            }
-            Ok(replayed)
-        };
-        // A failed proposal drops the receiver, which stops the encoding, so that error is the cause.
-        let (encoded, replayed) = futures::join!(encoding, proposing);
-        let replayed = replayed?;
-        encoded?;
-        Ok(replayed)
+        let until_ms = Some(loaded.last.until_ms);
+        let replayed =
+            propose_records(move |to| records::send_all(&loaded.heads, live.as_deref(), to), propose).await?;
+        Ok(Replayed { until_ms, ..replayed })
     }
 
     async fn remove_scratch(&self) -> Result<(), ReplayError> {
@@ -219,4 +204,35 @@ impl Replay {
             _ => Ok(()),
         }
     }
+}
+
+/// Commits the records that `encode` sends from a blocking thread, in their order.
+async fn propose_records<F>(
+    encode: impl FnOnce(&mpsc::Sender<records::Record>) -> Result<(), ReadError> + Send + 'static,
+    propose: &impl Fn(Bytes) -> F,
+) -> Result<Replayed, ReplayError>
+where
+    F: Future<Output = Result<Bytes, String>>,
+{
+    let (sender, mut receiver) = mpsc::channel(1);
+    let encoding = run_blocking_with_waits(move |_| encode(&sender));
+    let proposing = async move {
+        let mut replayed = Replayed::default();
+        while let Some(records::Record { tenant, command, samples }) = receiver.recv().await {
+            let response = AppendResponse::decode(&propose(command).await.map_err(ReplayError::Propose)?)?;
+            if response.deferred > 0
+                || response.rejected.iter().any(|sample| sample.reason == RejectReason::SeriesLimit)
+            {
+                return Err(ReplayError::NoRoom { tenant });
+            }
+            replayed.rejected += response.rejected.len() as u64;
+            replayed.samples += samples.saturating_sub(response.rejected.len()) as u64;
+        }
+        Ok(replayed)
+    };
+    // A failed proposal drops the receiver, which stops the encoding, so that error is the cause.
+    let (encoded, replayed) = futures::join!(encoding, proposing);
+    let replayed = replayed?;
+    encoded?;
+    Ok(replayed)
 }

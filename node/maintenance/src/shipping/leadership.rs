@@ -36,7 +36,7 @@ impl RaftLeadership {
 }
 
 /// Waits until this node's replica has applied everything that is committed.
-pub(super) async fn apply_committed(cluster: &RaftNode, partition: PartitionId) -> Result<(), String> {
+pub(crate) async fn apply_committed(cluster: &RaftNode, partition: PartitionId) -> Result<(), String> {
     let group = cluster.replica(partition).ok_or("it has no replica here")?;
     let index = cluster.read_indexes([partition], CONFIRM_TIMEOUT).await.remove(&partition);
     let index = index.ok_or("no leader responded")?.map_err(|error| error.to_string())?;

@@ -136,7 +136,7 @@ impl SavedState {
     pub(crate) async fn restore_layouts(bucket: &Bucket, meta: &MetaClient) -> Result<(), RestoreError> {
         let layouts = Self::read(bucket).await?.tenant_layouts;
         if !layouts.is_off() {
-            for change in LayoutChange::of_backup(layouts) {
+            for change in LayoutChange::of_backup(layouts.overriding(meta.read_layouts().await?)) {
                 meta.change_layouts(change).await?;
             }
         }

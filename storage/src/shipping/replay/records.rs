@@ -13,7 +13,7 @@ use crate::record::{self, AppendLimits, AppendRecordBuilder, StartTimestampMode}
 
 /// Samples are proposed one window at a time, oldest first. A block is sealed only when the head has a sample that is
 /// over an hour past its end, so with windows of this width no block is sealed before it is complete.
-const WINDOW_MS: i64 = 3_600_000;
+pub(super) const WINDOW_MS: i64 = 3_600_000;
 
 /// An encoded command.
 #[derive(Debug)]
@@ -32,7 +32,7 @@ pub(super) fn send_all(
 ) -> Result<(), ReadError> {
     let mut samples = SampleColumns::default();
     for tenant in &heads.tenants() {
-        let mut writer = RecordWriter { tenant, builder: builder(tenant), sender };
+        let mut writer = RecordWriter::new(tenant, sender);
         for window in heads.occupied_blocks(tenant, WINDOW_MS, usize::MAX) {
             let selection = heads.select_block(tenant, window);
             let mut present = live.map(|live| PresentSeries::new(live.select_block(tenant, window)));
@@ -89,15 +89,19 @@ fn builder(tenant: &TenantId) -> AppendRecordBuilder {
     builder
 }
 
-struct RecordWriter<'a> {
+pub(super) struct RecordWriter<'a> {
     tenant: &'a TenantId,
     builder: AppendRecordBuilder,
     sender: &'a mpsc::Sender<Record>,
 }
 
-impl RecordWriter<'_> {
+impl<'a> RecordWriter<'a> {
+    pub(super) fn new(tenant: &'a TenantId, sender: &'a mpsc::Sender<Record>) -> Self {
+        Self { tenant, builder: builder(tenant), sender }
+    }
+
     /// Adds the floats and histograms of a series, merged in time order.
-    fn push_series(&mut self, labels: &LabelSet, samples: &SampleColumns) -> Result<(), ReadError> {
+    pub(super) fn push_series(&mut self, labels: &LabelSet, samples: &SampleColumns) -> Result<(), ReadError> {
         let (mut floats, mut histograms) = (0, 0);
         while floats + histograms < samples.len() {
             let (float_ts, histogram_ts) = (samples.ts.get(floats), samples.histogram_ts.get(histograms));
@@ -124,7 +128,7 @@ impl RecordWriter<'_> {
         if self.builder.is_full() { self.send() } else { Ok(()) }
     }
 
-    fn send(&mut self) -> Result<(), ReadError> {
+    pub(super) fn send(&mut self) -> Result<(), ReadError> {
         let full = std::mem::replace(&mut self.builder, builder(self.tenant));
         if full.is_empty() {
             return Ok(());

@@ -24,16 +24,15 @@ const BACKLOG_OFFSET_MS: i64 = 37;
 /// Copies of all disks. They are of use only as long as the cluster has the same members.
 pub(super) struct DiskCopies {
     disks: Vec<Sim>,
-    /// False once the copies lack a deletion or a layout, which also applies to what they accept before a catch-up (D4).
-    lack_only_samples: bool,
+    /// Whether the copies lack a deletion, which also applies to what they accept before a catch-up (D4).
+    lack_deletion: bool,
 }
 
 impl DiskCopies {
     pub(super) fn note(&mut self, step: Step) {
-        use Step::{Cancel, Delete, DeleteTenant, Grow, GrowAndCancel, SetShardSize, Spread};
-        self.lack_only_samples &= !matches!(
+        self.lack_deletion |= matches!(
             step,
-            Delete { .. } | DeleteTenant | SetShardSize(_) | Grow { .. } | GrowAndCancel { .. } | Spread(_) | Cancel
+            Step::Delete { .. } | Step::DeleteTenant | Step::TakeAndGiveBack { during_tenant_deletion: true, .. }
         );
     }
 }
@@ -43,7 +42,7 @@ impl Run {
         self.cluster.heal_fully().await?;
         self.cluster.crash_all(false);
         let disks = self.cluster.machines.iter().map(|machine| machine.disk.kill()).collect();
-        self.disk_copies = Some(DiskCopies { disks, lack_only_samples: true });
+        self.disk_copies = Some(DiskCopies { disks, lack_deletion: false });
         self.cluster.heal().await?;
         sleep(COUNT_WAIT).await;
         Ok(())
@@ -85,7 +84,7 @@ impl Run {
         self.name_owner_of_store().await?;
         let owner = self.cluster.restore_from.take();
         self.cluster.world.clock.set_ahead(Duration::ZERO);
-        if let Some(back) = backlog.filter(|_| self.disk_copies.as_ref().is_some_and(|it| it.lack_only_samples)) {
+        if let Some(back) = backlog.filter(|_| self.disk_copies.as_ref().is_some_and(|it| !it.lack_deletion)) {
             self.cluster.set_store_down(true);
             self.cluster.start_all();
             until("all nodes are ready", async || Ok(self.cluster.servers()?.len() == self.cluster.machines.len()))

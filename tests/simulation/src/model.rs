@@ -2,7 +2,7 @@
 
 mod hourly;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use pharos_model::TimestampMs;
 
@@ -88,6 +88,19 @@ impl Model {
         self.0.values_mut().for_each(|expected| expected.is_shipped = expected.is_required);
     }
 
+    /// Fails if the store lacks a sample that it had before. Those that it has must survive any disaster from now on.
+    pub(crate) fn compare_store(&mut self, stored: &[(Key, f64)]) -> Result<(), String> {
+        let stored: BTreeSet<(Key, u64)> = stored.iter().map(|(key, value)| (*key, *value as u64)).collect();
+        for (key, expected) in self.0.iter_mut().filter(|(_, expected)| expected.is_required_raw()) {
+            let is_stored = stored.contains(&(*key, expected.value));
+            if expected.is_shipped && !is_stored {
+                return Err(format!("the store has discarded {key:?} without a copy"));
+            }
+            expected.is_shipped = is_stored;
+        }
+        Ok(())
+    }
+
     pub(crate) fn allow_loss_of_unshipped(&mut self) {
         self.0.values_mut().for_each(|expected| expected.is_required = expected.is_shipped);
     }
@@ -140,6 +153,18 @@ mod tests {
         assert_eq!(accepted(&model), [true, false, false]);
         model.send(KEY, 2);
         assert_eq!(accepted(&model), [true, false, true]);
+    }
+
+    #[test]
+    fn a_sample_that_the_store_has_had_must_stay_there_until_its_deletion() {
+        let mut model = Model::default();
+        model.send(KEY, 1);
+        model.acknowledge(KEY);
+        assert!(model.compare_store(&[]).is_ok());
+        assert!(model.compare_store(&[(KEY, 1.0)]).is_ok());
+        assert!(model.compare_store(&[(KEY, 2.0)]).is_err());
+        model.delete(|_| true);
+        assert!(model.compare_store(&[]).is_ok());
     }
 
     #[test]

@@ -3,6 +3,7 @@
 mod backups;
 mod deltas;
 mod disasters;
+mod discards;
 mod drops;
 mod long_term;
 mod old_disks;
@@ -24,6 +25,7 @@ use tokio::time::sleep;
 use tracing::info;
 
 use self::disasters::Snapshot;
+use self::discards::StoreReader;
 use self::old_disks::DiskCopies;
 use self::retention::Promise;
 use self::writes::Senders;
@@ -62,6 +64,7 @@ struct Run {
     lacks_replicas: bool,
     snapshot: Option<Snapshot>,
     disk_copies: Option<DiskCopies>,
+    store_reader: StoreReader,
     metrics_read: u8,
     verified_samples: usize,
     verified_past_raw: usize,
@@ -97,6 +100,7 @@ impl Run {
             lacks_replicas: false,
             snapshot: None,
             disk_copies: None,
+            store_reader: StoreReader::new(),
             metrics_read: 0,
             verified_samples: 0,
             verified_past_raw: 0,
@@ -109,7 +113,8 @@ impl Run {
             info!(number, ?step, "step");
             let checked = async {
                 Box::pin(self.step(*step)).await?;
-                Box::pin(self.check_any()).await
+                Box::pin(self.check_any()).await?;
+                Box::pin(self.check_discards()).await
             };
             checked.await.map_err(|violation| format!("step {number}, {step:?}: {violation}"))?;
         }
@@ -120,6 +125,7 @@ impl Run {
             self.check(&server).await.map_err(|violation| format!("at the end: {violation}"))?;
             Box::pin(self.check_long_term(&server)).await?;
         }
+        Box::pin(self.check_discards()).await.map_err(|violation| format!("at the end: {violation}"))?;
         let world = &self.cluster.world;
         Ok(Summary {
             lasted: world.clock.monotonic(),

@@ -98,7 +98,7 @@ impl Run {
     }
 
     /// Tells the model which samples may have expired by now.
-    pub(super) fn allow_expiry(&mut self, server: &Server) {
+    pub(super) fn allow_expiry_by_time(&mut self) {
         self.end_notice_if_due();
         // A change that deletes nothing needs no notice.
         if !self.model.requires_any_before(BEGAN_MS) {
@@ -108,6 +108,11 @@ impl Run {
         self.model.allow_raw_expiry(until_ms(self.promise.hours));
         let expired_until_ms = until_ms(self.promise.hours.max(self.cluster.long_term.map_or(0, LongTerm::hours)));
         self.model.allow_loss(|key| key.ts < expired_until_ms);
+    }
+
+    /// Does the same, and takes note of the retention that the server reports.
+    pub(super) fn allow_expiry(&mut self, server: &Server) {
+        self.allow_expiry_by_time();
         // A longer retention is promised from the moment at which the status shows it.
         let (configured, report) = (self.configured_hours(), server.node.admin().retention_coordinator.report());
         let raw_in_force = report.in_force.as_deref().and_then(|text| text.split(" (").next());

@@ -144,6 +144,10 @@ features! {
     DecimalValues = 8,
     /// The Raft log of a partition names the objects of its shipped WAL.
     ChainLedger = 9,
+    /// Nodes report the progress of their replicas, and read them without a read index on request.
+    UnconfirmedReads = 9,
+    /// A member may move to an address that is recorded for another one.
+    AddressExchange = 9,
     /// Nodes read the kinds and cloud credentials of sources in `views.yml`, and the conditions of blocked queries.
     QuerySettings = 9,
     /// Leaders respond to knocks, and nodes exchange the alerts of an emergency evaluation.

@@ -2,8 +2,8 @@
 """Checks that a day of 500,000 series in one partition is compacted and downsampled on a node of 1 GB.
 
 One target sends a sample of each series in each of twelve blocks. The raw files then expire, and hourly data must still
-represent every sample. Blocks last a minute, so that the node looks for work every second. Needs the package cramjam,
-and a release build unless `--series` is small.
+represent every sample. Blocks last a minute, so that the node looks for work every second. Needs the package cramjam.
+A debug build takes about a quarter of an hour.
 """
 
 import argparse
@@ -82,7 +82,8 @@ def main() -> None:
         compact(node)
 
         send(node, range(1), [START_MS + 19 * 24 * HOUR_MS])
-        eventually("the raw files have expired", lambda: node.metric("pharos_storage_files") == 0)
+        # The last file has to be downsampled too, and compaction pauses for as long as it has worked.
+        eventually("the raw files have expired", lambda: node.metric("pharos_storage_files") == 0, 1200)
         found = 0
         for number in range(METRICS):
             query = f"sum(count_over_time(kube_metric_{number}[1h]))"

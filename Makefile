@@ -31,7 +31,7 @@
 #   PHAROS_SCRAPES        Recorded scrapes of real exporters.
 #
 # Longer checks
-#   make test-long RELEASED=FILE      Runs test-all with 300 seeds and with Spark, then test-upgrade, test-kubernetes, jepsen-short
+#   make test-long RELEASED=FILE      Runs test-all with 300 seeds and the long tests, then test-upgrade, test-kubernetes, jepsen-short
 #                         and jepsen-disasters. Jepsen uses a release build and the promised time bounds, so the machine must be idle.
 #   make test-upgrade RELEASED=FILE   Upgrades a cluster under load, node by node, from the released binary FILE to this version.
 #   make test-kubernetes RELEASED=FILE   Installs, upgrades, drains and scales the Helm chart on three kubelets in throwaway namespaces,
@@ -126,15 +126,15 @@ test-all:
 	@tests/run.sh test verify test-rest
 
 test-long: peers-long
-	@SEEDS=$(or $(SEEDS),300) LONG_TESTS= AT_ONCE=1 PHAROS_RELEASED=$(abspath $(RELEASED)) \
+	@SEEDS=$(or $(SEEDS),300) PHAROS_LONG_TESTS=1 AT_ONCE=1 PHAROS_RELEASED=$(abspath $(RELEASED)) \
 		tests/run.sh test-all test-upgrade test-kubernetes jepsen-short jepsen-disasters
 
 # No test runs `versus` or the other examples, so only the lints check them.
 test-build:
 	$(CARGO) build --workspace --tests --bin pharos --bin jepsen --example kubernetes
 
-# Only test-long runs these tests. DuckDB and pandas read the same files as Spark in every run.
-LONG_TESTS ?= manual::readers::spark
+# Only test-long sets PHAROS_LONG_TESTS. It adds these tests and the regressions that are marked `long`, and gives some tests more seeds.
+LONG_TESTS = $(if $(PHAROS_LONG_TESTS),,$(shell grep '^[a-z]' tests/long-tests.txt))
 # test-rest runs the unit tests that have one of these words in their names, because they are exhaustive.
 SLOW_UNIT_TESTS = _at_any_byte_
 FEATURE_NODE_TESTS = $(shell grep '^[a-z_]*::' tests/main-features.txt)
@@ -144,10 +144,10 @@ integration_tests = $(patsubst $(1)tests/%.rs,%,$(subst /main.rs,.rs,$(wildcard 
 INTEGRATION_TESTS = $(sort $(foreach folder,$(dir $(wildcard Cargo.toml */Cargo.toml */*/Cargo.toml)),$(call integration_tests,$(folder))))
 VERIFY_TESTS = arrows docs
 WORKSPACE_TEST = PHAROS_SIM_SEEDS=$(or $(SEEDS),10) tests/cargo-test.sh --workspace
-REGRESSIONS = PHAROS=$(or $(PHAROS),$(DEBUG_PHAROS)) tests/regressions/run.sh
+REGRESSIONS = PHAROS=$(or $(PHAROS),$(DEBUG_PHAROS)) tests/regressions/run.sh $(if $(PHAROS_LONG_TESTS),,-m 'not long')
 
 test-unit:
-	$(WORKSPACE_TEST) --lib -- $(SLOW_UNIT_TESTS:%=--skip %)
+	@$(WORKSPACE_TEST) --lib -- $(patsubst %,--skip %,$(SLOW_UNIT_TESTS) $(LONG_TESTS))
 
 test-features:
 	@tests/run.sh test-features-node test-features-regressions
@@ -162,7 +162,7 @@ test-rest:
 	@tests/run.sh test-rest-unit test-rest-integration test-rest-regressions
 
 test-rest-unit:
-	$(WORKSPACE_TEST) --lib -- $(SLOW_UNIT_TESTS)
+	@$(WORKSPACE_TEST) --lib -- $(SLOW_UNIT_TESTS) $(LONG_TESTS:%=--skip %)
 
 test-rest-integration:
 	@$(WORKSPACE_TEST) --bins $(patsubst %,--test %,$(filter-out $(VERIFY_TESTS) upgrade,$(INTEGRATION_TESTS))) \

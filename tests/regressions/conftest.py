@@ -12,6 +12,10 @@ import pytest
 sys.path[:0] = [str(Path(__file__).parent.parent / folder) for folder in ["compat", "kubernetes"]]
 
 
+def pytest_configure(config):
+    config.addinivalue_line("markers", "long: only `make test-long` runs this test")
+
+
 @pytest.fixture(scope="session")
 def pharos():
     """The absolute path of the binary under test."""

@@ -28,6 +28,10 @@ for program in etcd helm kube-apiserver openssl; do
 	ignore_without "$program" tests/regressions/test_real_api_server.py
 done
 
+# Each worker would otherwise compile all imported packages again.
+unset PYTHONDONTWRITEBYTECODE
+export PYTHONPYCACHEPREFIX="${PEERS:-$PWD/target/peers}/pycache"
+
 # The tests spend most of their time waiting for nodes, so more of them run at once than there are cores.
-exec "$python" -B -m pytest -p no:cacheprovider --quiet --durations=10 --numprocesses=$(($(nproc) + 2)) --dist=loadgroup \
+exec "$python" -m pytest -p no:cacheprovider --quiet --durations=10 --numprocesses=$(($(nproc) + 2)) --dist=loadgroup \
 	"${ignored[@]}" tests/regressions "$@"

@@ -51,7 +51,7 @@ const KEPT_NATIVE: &str = include_str!("native_seeds.txt");
 /// The number of regression seeds that are also run against Prometheus. Each needs its own Prometheus process.
 const PROMETHEUS_SEEDS: usize = 5;
 /// The number of fixed seeds for clusters that have grown.
-const ERA_SEEDS: u64 = 24;
+const ERA_SEEDS: usize = 24;
 /// The number of seeds for views.
 const VIEW_SEEDS: u64 = 12;
 /// The stack size of the test threads. Deep expressions produce deep plans, and unoptimised stack frames are large.
@@ -167,6 +167,11 @@ fn seeds(given: impl IntoIterator<Item = u64>) -> impl Iterator<Item = u64> {
     only.into_iter().chain(given.into_iter().filter(move |_| only.is_none())).chain(new)
 }
 
+/// Returns how many of these seeds to use. Only `make test-long` uses all.
+fn share_of(seeds: usize) -> usize {
+    if from_environment("PHAROS_LONG_TESTS").is_some() { seeds } else { seeds / 3 }
+}
+
 fn new_seed() -> u64 {
     Rng::new().u64(..1 << 32)
 }
@@ -216,7 +221,8 @@ fn engine_and_results_cache_agree() {
         let mut tally = Tally::default();
         let new = new_seed();
         println!("new seed {new}");
-        for seed in seeds(parse_seeds(KEPT).into_iter().chain([new])) {
+        let kept = parse_seeds(KEPT);
+        for seed in seeds(kept.iter().copied().take(share_of(kept.len())).chain([new])) {
             let compared = cached::run(seed).await;
             assert!(compared.cached_steps > 0, "seed {seed} asks for nothing twice");
             tally.same += compared.same;
@@ -236,7 +242,7 @@ fn a_cluster_that_has_grown_agrees_with_one_that_has_not() {
         let mut tally = Tally::default();
         let new = new_seed();
         println!("new seed {new}");
-        for seed in seeds((0..ERA_SEEDS).chain([new])) {
+        for seed in seeds((0..share_of(ERA_SEEDS) as u64).chain([new])) {
             for (data, outcomes) in eras::run(seed).await {
                 tally.take_outcomes(seed, &data, outcomes);
             }

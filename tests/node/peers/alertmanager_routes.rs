@@ -12,7 +12,8 @@ use super::Peer;
 use crate::command_line::text;
 use crate::harness::{NO_SCRAPES, Node, binary, eventually, free_port, send};
 
-const TREES: u64 = 25;
+const TREES: u64 = 6;
+const TREES_IN_LONG_RUN: u64 = 25;
 const LABEL_SETS: usize = 1000;
 /// The number of label sets per tree that are also checked on the command line.
 const BY_COMMAND: usize = 3;
@@ -131,7 +132,8 @@ fn a_node_routes_as_an_alertmanager() {
         let (status, response) = send("POST /api/v2/alerts HTTP/1.1", address, &headers, alerts.as_bytes()).unwrap();
         assert_eq!(status, 200, "{response}");
     }
-    for tree in 0..TREES {
+    let trees = if std::env::var_os("PHAROS_LONG_TESTS").is_some() { TREES_IN_LONG_RUN } else { TREES };
+    for tree in 0..trees {
         std::fs::write(&config, Rng(tree).config()).unwrap();
         for address in [&real.address, &node.address] {
             let (status, response) = send("POST /-/reload HTTP/1.1", address, &[], b"").unwrap();

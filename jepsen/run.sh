@@ -1,12 +1,13 @@
 #!/usr/bin/env bash
-# Runs of the harness. Everything is in the folder OUT. The long runs and the disasters stop at the first that finds something.
-#   run.sh short   fixed seeds, AT_ONCE (2) at a time if each run can have its own namespaces. `run.sh short NAME` repeats one run
-#   run.sh long    about 90 minutes, new seeds
-#   run.sh disasters  runs each disaster once, and the faults that need an S3 bucket or a memory limit
-#   run.sh alerts  each trouble, or those in TROUBLES, AT_ONCE (3) at a time: the alerts on Pharos itself have to fire and end. Goes through all
-# PHAROS and JEPSEN are the two programs, RATE is how many writes a second there are. NODES is how many nodes a cluster has; with 1 there is
-# no cluster. PHAROS_RELEASED is the program of an older release, if nodes are to be upgraded from it. TIME_BOUNDS=lenient is for machines
-# that others use too. Summaries are kept in OUT/results, `jepsen sum` adds them up.
+# Runs the harness, and writes everything to the folder OUT. The long runs and the disasters stop at the first violation.
+#   run.sh short      Runs fixed seeds, AT_ONCE (2) at a time if each can have its own namespaces. SHORT_RUNS selects among them.
+#   run.sh short NAME Repeats one of those runs.
+#   run.sh long       Runs new seeds for about 90 minutes.
+#   run.sh disasters  Runs each disaster once, and the faults that need an S3 bucket or a memory limit.
+#   run.sh alerts     Causes each trouble, or those in TROUBLES, AT_ONCE (3) at a time. The alerts on Pharos itself must fire and resolve.
+# PHAROS and JEPSEN are the two programs, RATE is the number of writes per second, and NODES is the size of the cluster.
+# PHAROS_RELEASED is the binary of an earlier release to upgrade from. TIME_BOUNDS=lenient is for shared machines.
+# Summaries are kept in OUT/results, and `jepsen sum` adds them up.
 # A fault that this machine cannot inject is skipped as tests/skip.sh describes.
 set -euo pipefail
 . "$(dirname "$0")/../tests/skip.sh"
@@ -112,7 +113,7 @@ short_runs() {
 	if [ "${#isolated[@]}" -gt 0 ]; then at_once="${AT_ONCE:-2}"; fi
 	# shellcheck disable=SC2016 # The inner shell expands the variables.
 	xargs -n1 -P"$at_once" bash -c 'output="$(bash "$0" short "$1" 2>&1)" && echo "$output" && exit
-		printf "%s\n== %s FAILED\n" "$output" "$1" && exit 1' "$0" <<<"deaths links accidents sick growth alone members sealing upgrade"
+		printf "%s\n== %s FAILED\n" "$output" "$1" && exit 1' "$0" <<<"${SHORT_RUNS:-deaths links accidents sick growth alone members sealing upgrade}"
 }
 
 disasters() {

@@ -100,6 +100,7 @@ use query_threads::QueryThreads;
 pub use read::index::{IndexRequest, Newest, NewestValue};
 pub use read::label_counts::LabelCounts;
 pub use read::lookup::{LookupGate, parse_patterns};
+pub use read::partial::Completeness;
 use read::query_log::QueryLogs;
 pub use read::remote_read::RemoteReadClients;
 pub use read::sql::SqlCaller;
@@ -127,6 +128,7 @@ pub struct Node {
     dropping: dropping::Dropping,
     usage: UsageSource,
     source: Arc<dyn SeriesSource>,
+    partial_reads: read::partial::PartialReads,
     worker: Worker,
     stall: parking_lot::Mutex<alerting::health::Stall>,
     alert_budget: pharos_alerting::budget::AlertBudget,

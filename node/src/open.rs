@@ -58,6 +58,7 @@ use crate::peers::formation::{is_empty, wait_after_catch_up};
 use crate::peers::load;
 use crate::peers::membership::{ClusterOpener, OpenedCluster};
 use crate::read::all_partitions::ClusterPartitions;
+use crate::read::partial::PartialReads;
 use crate::read::peer_handlers::{serve_lookups, serve_worker};
 
 /// A query node keeps its metadata apart, because that is deleted at each start.
@@ -140,6 +141,7 @@ impl Node {
         let fetched_bytes_max = config.query_store_bytes_max.unwrap_or(u64::MAX);
         let locator = local.locator.clone();
         let all = ClusterPartitions::new(local.clone(), locator.clone(), config.is_query_node(), &context.registry)?;
+        let partial_reads = PartialReads::new(all.clone(), &context.registry)?;
         let source = Local::new(local.clone()).with_all_partitions(Arc::new(all));
         let source: Arc<dyn SeriesSource> = Arc::new(source.with_fetched_bytes_max(fetched_bytes_max));
         let worker = worker(&source, &cluster, &context)?;
@@ -238,6 +240,7 @@ impl Node {
             handlers,
             router,
             source,
+            partial_reads,
             worker,
             supervisor,
             clock,

@@ -125,7 +125,14 @@ impl ClusterViews {
                 continue;
             }
             let (tenant, memory) = (name.clone(), Arc::new(memory.account(MemoryKind::Metadata)));
-            let request = IndexRequest { tenant, matcher_sets: Vec::new(), range: TimeRange::ALL, limit: 1, memory };
+            let request = IndexRequest {
+                tenant,
+                matcher_sets: Vec::new(),
+                range: TimeRange::ALL,
+                limit: 1,
+                memory,
+                outage: None,
+            };
             let labels = Box::pin(self.node.label_names(request)).await.map_err(|error| error.to_string())?;
             if !labels.is_empty() || configs.tenants.contains_key(name.as_str()) {
                 return Err(format!("view {name} would hide the tenant of that name: choose another name"));

@@ -156,6 +156,9 @@ pub struct QueryOptions {
     pub is_unobserved: bool,
     /// Whether the query of a view warns, instead of failing, if a source fails.
     pub partial_response: bool,
+    /// Replaces the engine's source. The query then runs wholly on this node, and neither uses the results cache nor
+    /// shares scans.
+    pub source: Option<Arc<dyn SeriesSource>>,
     /// Series that the query sees in place of stored ones.
     pub overlay: Option<Arc<dyn SeriesOverlay>>,
     /// The series that the query reads, instead of all series of the tenant in whose queue it waits.

@@ -38,7 +38,7 @@ pub use imports::ImportPosition;
 pub(crate) use imports::imported_span;
 pub use lost::LostSamples;
 pub(crate) use overlap::overlapping_groups;
-pub use pointer::{ManifestPointer, MemoryPointers, PointerError, PointerStore, SwapOutcome};
+pub use pointer::{Freshness, ManifestPointer, MemoryPointers, PointerError, PointerStore, SwapOutcome};
 
 /// One version of the list of data files.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

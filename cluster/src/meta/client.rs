@@ -361,7 +361,12 @@ impl MetaClient {
         partitions: &[PartitionId],
     ) -> Result<Vec<Option<ManifestPointer>>, MetaError> {
         self.read_barrier().await?;
-        Ok(self.machine.manifests_of(tenant.as_str(), partitions))
+        Ok(self.local_manifests_of(tenant, partitions))
+    }
+
+    /// Returns a tenant's locally applied manifest pointers. Not linearizable, and does not need a quorum.
+    pub fn local_manifests_of(&self, tenant: &TenantId, partitions: &[PartitionId]) -> Vec<Option<ManifestPointer>> {
+        self.machine.manifests_of(tenant.as_str(), partitions)
     }
 
     /// Returns the sorted tenants that have a manifest in the partition, each with its current version.

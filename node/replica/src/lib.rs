@@ -1,6 +1,7 @@
 //! The replicas that this node holds: their state machines and stores, and which of them the node leads.
 //!
-//! A replica is read only after it has applied the Raft log up to its leader's read index.
+//! A replica is read only after it has applied the Raft log up to its leader's read index. The exception is a
+//! read that accepts a partial result during an [`outage`].
 
 pub mod catalogs;
 pub mod deletion_markers;
@@ -8,6 +9,7 @@ pub mod dropped_tenants;
 pub mod fence;
 pub mod local_partitions;
 pub mod manifest_pointers;
+pub mod outage;
 pub mod ownership;
 pub mod series_labels;
 pub mod shippers;

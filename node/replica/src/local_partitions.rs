@@ -14,10 +14,11 @@ use pharos_cluster::read_error::ReadError as ReadIndexError;
 use pharos_model::causes::with_causes;
 use pharos_model::{Layouts, PartitionId, Schedule, TenantId};
 use pharos_storage::datafile::FileCache;
-use pharos_storage::manifest::{Catalog, CommitError, Manifest, PointerError, WriterTerm};
+use pharos_storage::manifest::{Catalog, CommitError, Freshness, Manifest, PointerError, WriterTerm};
 use pharos_storage::metrics::StorageMetrics;
 use pharos_storage::partition::Partition;
 use pharos_storage::select::{PartitionReader, ReadError, Readers};
+use serde::{Deserialize, Serialize};
 
 use crate::catalogs::Catalogs;
 use crate::peers::partition_locator::PartitionLocator;
@@ -44,6 +45,23 @@ pub struct LayoutVersion {
 /// Partitions were chosen by layouts that no longer hold.
 #[derive(Clone, Copy, Debug)]
 pub struct OutdatedLayout;
+
+/// The groups that a partial read takes as they are, without a read index.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Unconfirmed {
+    pub partitions: BTreeSet<u16>,
+    pub metadata: bool,
+}
+
+impl Unconfirmed {
+    pub fn is_empty(&self) -> bool {
+        self.partitions.is_empty() && !self.metadata
+    }
+
+    pub fn freshness(&self) -> Freshness {
+        if self.metadata { Freshness::LastKnown } else { Freshness::Current }
+    }
+}
 
 /// This node's partitions.
 #[derive(Debug)]
@@ -79,6 +97,21 @@ impl LocalPartitions {
     /// Returns readers of all local partitions in their current state, without waiting for a read index.
     pub fn all(&self) -> Vec<PartitionReader> {
         self.stores.all().into_iter().map(|(id, store)| self.reader(id, store)).collect()
+    }
+
+    /// Like [`Readers::readers`], but does not wait for the groups in `unconfirmed`.
+    pub async fn readers_despite(
+        &self,
+        unconfirmed: &Unconfirmed,
+        partitions: &[PartitionId],
+    ) -> Result<Vec<PartitionReader>, ReadError> {
+        let is_confirmed = |partition: &PartitionId| !unconfirmed.partitions.contains(&partition.0);
+        let (confirmed, others): (Vec<_>, Vec<_>) = partitions.iter().copied().partition(is_confirmed);
+        let mut confirmed = self.readers(&confirmed).await?.into_iter();
+        let mut others = self.current_readers(&others)?.into_iter();
+        let in_order =
+            partitions.iter().filter_map(|id| if is_confirmed(id) { confirmed.next() } else { others.next() });
+        Ok(in_order.map(|reader| reader.with_freshness(unconfirmed.freshness())).collect())
     }
 
     /// Returns the tenants that have data files in any partition.

@@ -17,10 +17,15 @@ impl PointerStore for MetaPointers {
         tenant: &TenantId,
         partitions: &[PartitionId],
     ) -> Result<Vec<Option<ManifestPointer>>, PointerError> {
-        let stored = self.0.manifests_of(tenant, partitions).await.map_err(pointer_error)?;
-        let pointers =
-            stored.into_iter().map(|stored| stored.map(|stored| read(stored.version, &stored.object)).transpose());
-        pointers.collect()
+        read_all(self.0.manifests_of(tenant, partitions).await.map_err(pointer_error)?)
+    }
+
+    async fn last_known(
+        &self,
+        tenant: &TenantId,
+        partitions: &[PartitionId],
+    ) -> Result<Vec<Option<ManifestPointer>>, PointerError> {
+        read_all(self.0.local_manifests_of(tenant, partitions))
     }
 
     async fn versions(&self, partition: PartitionId) -> Result<Vec<(TenantId, u64)>, PointerError> {
@@ -57,6 +62,10 @@ impl PointerStore for MetaPointers {
     fn manifest_format(&self) -> ManifestFormat {
         ManifestFormat::of_protocol(self.0.topology().latest().protocol())
     }
+}
+
+fn read_all(stored: Vec<Option<meta::ManifestPointer>>) -> Result<Vec<Option<ManifestPointer>>, PointerError> {
+    stored.into_iter().map(|stored| stored.map(|stored| read(stored.version, &stored.object)).transpose()).collect()
 }
 
 fn pointer_error(error: impl std::error::Error + 'static) -> PointerError {

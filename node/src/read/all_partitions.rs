@@ -9,14 +9,15 @@ use pharos_model::partition::NoReplica;
 use pharos_model::{Matcher, NodeId, PartitionId, SeriesFilter, TenantId, TimeRange};
 use pharos_query::QueryError;
 use pharos_query::read_plan::{ReadKind, ReadPlan};
-use pharos_query::source::{AllPartitions, ReadError, Readers, SelectRequest};
-use pharos_replica::local_partitions::LocalPartitions;
+use pharos_query::source::{AllPartitions, ReadError, SelectRequest};
+use pharos_replica::local_partitions::{LocalPartitions, Unconfirmed};
+use pharos_replica::outage::{HeadAccess, Outage};
 use pharos_replica::peer_request;
 use pharos_replica::peers::partition_locator::PartitionLocator;
 use pharos_replica::peers::{Raw, client, rejected};
 use pharos_rpc::peers::CallError;
 use pharos_storage::datafile::FileCache;
-use pharos_storage::manifest::{Catalog, MatcherText};
+use pharos_storage::manifest::{Catalog, Freshness, MatcherText};
 use pharos_storage::select::{HEAD_COPY_BYTES_MAX, HeadCopy};
 use pharos_watch::Latest;
 use prometheus::{IntCounter, Registry};
@@ -24,12 +25,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::read::workers::worker_of;
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct ClusterPartitions {
     local: Arc<LocalPartitions>,
     locator: PartitionLocator,
     is_query_node: bool,
     copied_bytes: IntCounter,
+    /// Set for a read that accepts a partial result.
+    outage: Option<Arc<Outage>>,
 }
 
 /// A request for the matching samples in the head of a partition.
@@ -43,6 +46,8 @@ pub(crate) struct CopyRequest {
     newest_only: bool,
     start_timestamps: bool,
     filter: Option<SeriesFilter>,
+    #[serde(default, skip_serializing_if = "Unconfirmed::is_empty")]
+    unconfirmed: Unconfirmed,
 }
 peer_request!(CopyRequest: Download(CopyHead) -> Raw);
 
@@ -58,7 +63,11 @@ impl ClusterPartitions {
             "pharos_query_remote_head_bytes_total",
             "Bytes of recent samples that queries on this node have fetched from the heads of other nodes.",
         )?;
-        Ok(Self { local, locator, is_query_node, copied_bytes })
+        Ok(Self { local, locator, is_query_node, copied_bytes, outage: None })
+    }
+
+    pub(crate) fn during(&self, outage: Arc<Outage>) -> Self {
+        Self { outage: Some(outage), ..self.clone() }
     }
 
     async fn download(&self, node: NodeId, request: &CopyRequest) -> Result<HeadCopy, CallError> {
@@ -73,6 +82,9 @@ impl AllPartitions for ClusterPartitions {
     /// In a cluster that has never changed, a storage node leaves a missing replica to another worker. The nodes may
     /// then be of a release that cannot copy heads.
     fn reads_in_place(&self, partition: PartitionId) -> bool {
+        if let Some(outage) = &self.outage {
+            return outage.is_local(partition);
+        }
         let has_one_era = || self.locator.topology.latest().eras.is_empty();
         !self.is_query_node && (has_one_era() || self.local.stores.get(partition).is_some())
     }
@@ -83,7 +95,15 @@ impl AllPartitions for ClusterPartitions {
         request: &SelectRequest,
         filter: Option<&SeriesFilter>,
     ) -> Result<HeadCopy, ReadError> {
-        let replicas = self.locator.replicas_by_preference(partition);
+        let mut unconfirmed = Unconfirmed::default();
+        let replicas = match self.outage.as_ref().map(|outage| outage.begin_read(partition)) {
+            None | Some(HeadAccess::Confirmed) => self.locator.replicas_by_preference(partition),
+            Some(HeadAccess::Unconfirmed(node)) => {
+                unconfirmed.partitions.insert(partition.0);
+                vec![node]
+            }
+            Some(HeadAccess::Unreachable) => return Ok(HeadCopy::empty()),
+        };
         let choose = |plan: &ReadPlan| {
             let node = replicas.iter().find(|node| !plan.has_lost(&worker_of(**node)));
             node.copied().ok_or(NoReplica { partition: partition.0.into() })
@@ -92,9 +112,11 @@ impl AllPartitions for ClusterPartitions {
         let mut next = choose(&plan).ok();
         while let Some(node) = next {
             let copied = if node == self.locator.own {
-                copy_local(&self.local, partition, request, filter).await.map_err(|error| error.to_string())
+                copy_local(&self.local, &unconfirmed, partition, request, filter)
+                    .await
+                    .map_err(|error| error.to_string())
             } else {
-                let request = CopyRequest::new(partition, request, filter);
+                let request = CopyRequest::new(partition, request, filter, unconfirmed.clone());
                 self.download(node, &request).await.map_err(|error| error.to_string())
             };
             let reason = match copied {
@@ -118,10 +140,19 @@ impl AllPartitions for ClusterPartitions {
     fn file_cache(&self) -> Arc<FileCache> {
         Arc::clone(&self.local.cache)
     }
+
+    fn freshness(&self) -> Freshness {
+        self.outage.as_ref().map_or(Freshness::Current, |outage| outage.unconfirmed().freshness())
+    }
 }
 
 impl CopyRequest {
-    fn new(partition: PartitionId, request: &SelectRequest, filter: Option<&SeriesFilter>) -> Self {
+    fn new(
+        partition: PartitionId,
+        request: &SelectRequest,
+        filter: Option<&SeriesFilter>,
+        unconfirmed: Unconfirmed,
+    ) -> Self {
         Self {
             partition: partition.0,
             tenant: request.tenant.to_string(),
@@ -131,6 +162,7 @@ impl CopyRequest {
             newest_only: request.newest_only,
             start_timestamps: request.start_timestamps,
             filter: filter.cloned(),
+            unconfirmed,
         }
     }
 
@@ -146,16 +178,18 @@ impl CopyRequest {
             start_timestamps: self.start_timestamps,
             downsampling: None,
         };
-        let copy = copy_local(local, PartitionId(self.partition), &request, self.filter.as_ref()).await;
+        let copy =
+            copy_local(local, &self.unconfirmed, PartitionId(self.partition), &request, self.filter.as_ref()).await;
         copy.map(|copy| copy.0).map_err(|error| rejected(error.to_string()))
     }
 }
 
 async fn copy_local(
     local: &LocalPartitions,
+    unconfirmed: &Unconfirmed,
     partition: PartitionId,
     request: &SelectRequest,
     filter: Option<&SeriesFilter>,
 ) -> Result<HeadCopy, ReadError> {
-    local.readers(&[partition]).await?[0].copy_head(request, filter).await
+    local.readers_despite(unconfirmed, &[partition]).await?[0].copy_head(request, filter).await
 }

@@ -12,12 +12,16 @@ use pharos_query::placement::WorkerPartitions;
 use pharos_query::read_plan::{ReadKind, ReadPlan};
 use pharos_query::source::{ReadError, Readers};
 use pharos_replica::local_partitions::LayoutVersion;
+use pharos_replica::outage::HeadAccess;
 use pharos_replica::peers::client::{self, DownloadError};
+use pharos_storage::select::FilesReader;
 
 use crate::Node;
 pub(crate) use crate::read::head_stats::HeadStats;
 use crate::read::head_stats::HeadStatsTotals;
-use crate::read::index_query::{IndexQuery, IndexResult, WireRequest, newest_across_eras, run_index_query};
+use crate::read::index_query::{
+    IndexQuery, IndexResult, WireRequest, newest_across_eras, run_index_query, run_on_files,
+};
 pub use crate::read::index_query::{IndexRequest, Newest, NewestValue};
 use crate::read::label_counts::LabelCounts;
 use crate::read::workers::{WorkerPlacement, node_of, worker_of};
@@ -29,6 +33,8 @@ const PARTITION_COUNTS_MIN: usize = 1_000;
 /// The nodes of one attempt, and the layouts by which their partitions were chosen.
 struct Assignment {
     shares: Vec<WorkerPartitions>,
+    /// The partitions without a reachable replica.
+    files_only: Vec<FilesReader>,
     version: LayoutVersion,
 }
 
@@ -165,17 +171,38 @@ impl Node {
     /// Chooses the partitions to request from each node, without those that cannot match.
     fn assign(&self, plan: &ReadPlan, request: &IndexRequest) -> Result<Assignment, NoReplica> {
         let newest = LayoutVersion { epoch: u64::MAX, era: usize::MAX };
-        let version = if plan.is_refreshed() { newest } else { self.local.layout_version() };
-        let partitions: Vec<PartitionId> = match self.local.layouts(&request.tenant) {
+        // The survey of an outage has refreshed the layouts if that was possible.
+        let version =
+            if plan.is_refreshed() || request.outage.is_some() { newest } else { self.local.layout_version() };
+        let mut partitions: Vec<PartitionId> = match self.local.layouts(&request.tenant) {
             Some(layouts) => request.partitions(&layouts).into_iter().collect(),
             None => self.local.partitions().collect(),
         };
-        let shares = match plan.assign(&partitions)? {
+        let mut on_best_replicas = BTreeMap::<_, Vec<_>>::new();
+        let mut files_only = Vec::new();
+        if let Some(outage) = &request.outage {
+            for partition in std::mem::take(&mut partitions) {
+                match outage.begin_read(partition) {
+                    HeadAccess::Confirmed => partitions.push(partition),
+                    HeadAccess::Unconfirmed(node) => {
+                        on_best_replicas.entry(worker_of(node)).or_default().push(partition)
+                    }
+                    HeadAccess::Unreachable => files_only.push(FilesReader {
+                        catalog: Arc::clone(self.local.catalogs.get(partition)),
+                        cache: Arc::clone(&self.local.cache),
+                        freshness: outage.unconfirmed().freshness(),
+                    }),
+                }
+            }
+        }
+        let mut shares = match plan.assign(&partitions)? {
             Some(snapshot) => snapshot.shares().to_vec(),
             None if partitions.is_empty() => Vec::new(),
             None => vec![WorkerPartitions::new(worker_of(self.id()), partitions)],
         };
-        Ok(Assignment { shares, version })
+        shares
+            .extend(on_best_replicas.into_iter().map(|(worker, partitions)| WorkerPartitions::new(worker, partitions)));
+        Ok(Assignment { shares, files_only, version })
     }
 
     async fn find_once(
@@ -194,7 +221,13 @@ impl Node {
                 Err(error) => failed = Some(error),
             }
         }
-        failed.map_or(Ok(all), Err)
+        if let Some(error) = failed {
+            return Err(error);
+        }
+        for files in &assignment.files_only {
+            all.extend(Box::pin(run_on_files(files, what, request)).await?);
+        }
+        Ok(all)
     }
 
     async fn find_at(
@@ -206,7 +239,8 @@ impl Node {
     ) -> Result<Vec<IndexResult>, QueryError> {
         let (node, partitions) = (node_of(&share.worker).expect("the placement names nodes"), &share.partitions);
         if node == self.id() {
-            let found = run_index_query(&self.local, what, request, partitions).await?;
+            let unconfirmed = request.outage.as_ref().map(|outage| outage.unconfirmed().clone()).unwrap_or_default();
+            let found = run_index_query(&self.local, what, request, partitions, &unconfirmed).await?;
             self.local.check_layouts(version, partitions).map_err(|_| QueryError::OutdatedLayout { worker: None })?;
             return Ok(found);
         }

@@ -9,12 +9,14 @@ use std::sync::Arc;
 
 use futures::{StreamExt, TryStreamExt, stream};
 use pharos_memory::Account;
+use pharos_model::partition::NoReplica;
 use pharos_model::{Exemplar, LabelSet, Layouts, Matcher, PartitionId, StringList, TenantId, TimeRange};
 use pharos_query::QueryError;
 use pharos_query::source::{Readers, SeriesSource};
-use pharos_replica::local_partitions::LocalPartitions;
+use pharos_replica::local_partitions::{LocalPartitions, Unconfirmed};
 use pharos_replica::off_thread;
-use pharos_storage::select::{PartitionReader, ReadError, SelectRequest};
+use pharos_replica::outage::Outage;
+use pharos_storage::select::{FilesReader, PartitionReader, ReadError, SelectRequest};
 use serde::{Deserialize, Serialize};
 
 pub use self::newest::{Newest, NewestValue};
@@ -67,6 +69,8 @@ pub struct IndexRequest {
     pub limit: usize,
     /// The account that the results are charged to.
     pub memory: Arc<Account>,
+    /// The outage to work around, if the result may be partial.
+    pub outage: Option<Arc<Outage>>,
 }
 
 /// Exemplars of one series.
@@ -130,11 +134,15 @@ pub(crate) async fn run_index_query(
     what: &IndexQuery,
     request: &IndexRequest,
     partitions: &[PartitionId],
+    unconfirmed: &Unconfirmed,
 ) -> Result<Vec<IndexResult>, QueryError> {
     let readers = match what {
         // These read no data files, so they also work while no manifest can be loaded.
-        IndexQuery::Exemplars | IndexQuery::HeadStats | IndexQuery::LabelCounts(_) => local.readers(partitions).await?,
-        _ => local.readers_for(&request.tenant, partitions).await?,
+        IndexQuery::Exemplars | IndexQuery::HeadStats | IndexQuery::LabelCounts(_) => {
+            local.readers_despite(unconfirmed, partitions).await?
+        }
+        _ if unconfirmed.is_empty() => local.readers_for(&request.tenant, partitions).await?,
+        _ => local.readers_despite(unconfirmed, partitions).await?,
     };
     let texts = |texts: Vec<StringList>| texts.into_iter().map(IndexResult::Texts).collect();
     let found: Vec<IndexResult> = match what {
@@ -157,7 +165,16 @@ pub(crate) async fn run_index_query(
             }
             vec![IndexResult::StoredBytes(by_metric)]
         }
-        IndexQuery::Series => return series(&readers, request).await,
+        IndexQuery::Series => {
+            let groups = readers.len().div_ceil(GROUP_PARTITIONS) * request.matcher_sets.len().max(1);
+            let read_up_to = |limit| {
+                let read = move |readers, select: SelectRequest| async move {
+                    PartitionReader::series(readers, &select, limit).await
+                };
+                of_groups(&readers, request, read)
+            };
+            return series(groups, request, read_up_to).await;
+        }
         IndexQuery::Exemplars => {
             readers.iter().map(|reader| IndexResult::Exemplars(exemplars(reader, request))).collect()
         }
@@ -183,19 +200,47 @@ pub(crate) async fn run_index_query(
     Ok(found)
 }
 
+/// Runs an index query on the data files of a partition whose head cannot be reached.
+pub(crate) async fn run_on_files(
+    files: &FilesReader,
+    what: &IndexQuery,
+    request: &IndexRequest,
+) -> Result<Vec<IndexResult>, QueryError> {
+    let mut found = Vec::new();
+    for select in &request.selects(false) {
+        let texts = match what {
+            IndexQuery::LabelNames => files.label_names(select).await?,
+            IndexQuery::LabelValues(name) => files.label_values(name, select).await?,
+            IndexQuery::Series => {
+                let read_up_to = |limit| async move { Ok(vec![files.series(select, limit).await?]) };
+                found.extend(series(1, request, read_up_to).await?);
+                continue;
+            }
+            IndexQuery::Exemplars | IndexQuery::HeadStats | IndexQuery::LabelCounts(_) => break,
+            IndexQuery::Newest | IndexQuery::StoredBytes => {
+                return Err(NoReplica { partition: files.catalog.partition().0.into() }.into());
+            }
+        };
+        request.memory.try_grow(texts.memory_bytes())?;
+        found.push(IndexResult::Texts(texts));
+    }
+    Ok(found)
+}
+
 /// Returns the label sets of the matching series. They may not fit in memory, so this starts with a small limit and
-/// repeats the read with a larger one while there are more.
-async fn series(readers: &[PartitionReader], request: &IndexRequest) -> Result<Vec<IndexResult>, QueryError> {
-    let groups = readers.len().div_ceil(GROUP_PARTITIONS) * request.matcher_sets.len().max(1);
+/// repeats the read with a larger one while there are more. `read_up_to` returns a list for each of `groups`.
+async fn series<F: Future<Output = Result<Vec<BTreeSet<LabelSet>>, ReadError>>>(
+    groups: usize,
+    request: &IndexRequest,
+    read_up_to: impl Fn(usize) -> F,
+) -> Result<Vec<IndexResult>, QueryError> {
     // A larger reservation would be rejected even if there are only a few series.
     let affordable = (request.memory.limit() / SERIES_BYTES / groups.max(1)).max(1);
     let mut limit = SERIES_FIRST.min(affordable).min(request.limit);
     loop {
         let estimated = limit.saturating_mul(groups).saturating_mul(SERIES_BYTES);
         request.memory.try_grow(estimated)?;
-        let read =
-            |readers, select: SelectRequest| async move { PartitionReader::series(readers, &select, limit).await };
-        let lists = of_groups(readers, request, read).await?;
+        let lists = read_up_to(limit).await?;
         if limit == request.limit || lists.iter().all(|list| list.len() < limit) {
             let found: Vec<_> = lists.into_iter().map(|list| IndexResult::Series(list.into_iter().collect())).collect();
             let bytes: usize = found.iter().map(IndexResult::memory_bytes).sum();

@@ -14,6 +14,7 @@ use pharos_query::source::{
 use pharos_query::value::Series;
 use pharos_query::{HistogramSample, QueryError};
 use pharos_remote_read::{Memory, ReadError, RemoteRead, Store, StoreQuery};
+use pharos_storage::manifest::{Catalog, CommitError, Freshness};
 
 use crate::Node;
 
@@ -133,7 +134,13 @@ impl RemoteReadClients {
 
     /// Returns the time from which all data is stored locally.
     async fn stored_from(&self, tenant: &TenantId) -> Result<TimestampMs, QueryError> {
-        let manifests = self.node.manifests(tenant).await;
+        // The oldest file rarely changes, so a read need not fail here for lack of a quorum.
+        let manifests = match self.node.manifests(tenant).await {
+            Err(CommitError::Pointer(_)) => {
+                Catalog::manifests_of(&self.node.local.all_catalogs(), tenant, Freshness::LastKnown).await
+            }
+            manifests => manifests,
+        };
         let manifests = manifests.map_err(|error| SourceError::ObjectStore(error.to_string()))?;
         let oldest = manifests.iter().filter_map(|manifest| manifest.files.first()).map(|file| file.start_ms).min();
         Ok(oldest.unwrap_or_else(|| self.clock.now_ms()).saturating_add(START_MARGIN.as_millis() as i64))

@@ -152,7 +152,14 @@ impl ScopedIndex<'_> {
             let matcher_sets: Vec<_> = sets.iter().filter_map(|set| self.scope.matchers(part, set)).collect();
             let range = self.scope.range(&part.tenant, request.range).filter(|_| !matcher_sets.is_empty())?;
             let (tenant, memory) = (part.tenant.clone(), request.memory.clone());
-            Some(IndexRequest { tenant, matcher_sets, range, limit: request.limit, memory })
+            Some(IndexRequest {
+                tenant,
+                matcher_sets,
+                range,
+                limit: request.limit,
+                memory,
+                outage: request.outage.clone(),
+            })
         });
         requests.collect()
     }

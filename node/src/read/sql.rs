@@ -65,7 +65,14 @@ impl SqlCaller {
     }
 
     fn lookup(&self, matcher_sets: Vec<Vec<Matcher>>, memory: Arc<Account>) -> IndexRequest {
-        IndexRequest { tenant: self.scope.first().clone(), matcher_sets, range: self.range, limit: usize::MAX, memory }
+        IndexRequest {
+            tenant: self.scope.first().clone(),
+            matcher_sets,
+            range: self.range,
+            limit: usize::MAX,
+            memory,
+            outage: None,
+        }
     }
 }
 

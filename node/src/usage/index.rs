@@ -83,6 +83,6 @@ impl<'a> Index<'a> {
 
     fn request(self, selector: &[Matcher], memory: Arc<Account>) -> IndexRequest {
         let (tenant, matcher_sets) = (self.tenant.clone(), vec![selector.to_vec()]);
-        IndexRequest { tenant, matcher_sets, range: self.range, limit: usize::MAX, memory }
+        IndexRequest { tenant, matcher_sets, range: self.range, limit: usize::MAX, memory, outage: None }
     }
 }

@@ -13,6 +13,7 @@ use pharos_query::QueryError;
 use pharos_query::engine::Reader;
 use pharos_query::view::{Backend, SourceError, SourceScope, View, Views};
 use pharos_replica::off_thread;
+use pharos_replica::outage::Outage;
 use tokio::time::Instant;
 
 use super::OpenView;
@@ -42,6 +43,8 @@ pub struct ViewLookup<'a> {
     /// The limit for each source, so the union may be longer.
     pub limit: Option<usize>,
     pub allows_partial: bool,
+    /// The outage that the lookups in local tenants work around.
+    pub outage: Option<&'a Arc<Outage>>,
     pub read_path: &'a str,
 }
 
@@ -107,7 +110,9 @@ impl<'a> ViewLookup<'a> {
         let (kind, limit) = if is_own_label { (LookupKind::Names, Some(1)) } else { (self.kind, self.limit) };
         let asked = Asked { kind, matcher_sets, range, limit, read_path, memory };
         let outcome = match &source.backend {
-            Backend::Tenant(tenant) => Box::pin(asked.of_tenant(app, tenant)).await.map_err(SourceError::from),
+            Backend::Tenant(tenant) => {
+                Box::pin(asked.of_tenant(app, tenant, self.outage)).await.map_err(SourceError::from)
+            }
             Backend::Remote(_) => asked.of_remote(&open.remotes[&source.name], app).await,
         };
         let mut found = match outcome {
@@ -144,12 +149,12 @@ impl<'a> ViewLookup<'a> {
 }
 
 impl Asked<'_> {
-    async fn of_tenant(&self, app: &App, tenant: &TenantId) -> Result<Found, QueryError> {
+    async fn of_tenant(&self, app: &App, tenant: &TenantId, outage: Option<&Arc<Outage>>) -> Result<Found, QueryError> {
         let scope = app.node.limit_reads(ReadScope::of(tenant.clone()));
         let (index, range, limit) = (app.node.scoped(&scope), self.range, self.limit.unwrap_or(usize::MAX));
         let request = |memory: Arc<Account>| {
             let (tenant, matcher_sets) = (tenant.clone(), self.matcher_sets.clone());
-            IndexRequest { tenant, matcher_sets, range, limit, memory }
+            IndexRequest { tenant, matcher_sets, range, limit, memory, outage: outage.cloned() }
         };
         let (strings, series) = match self.kind {
             LookupKind::Names => {

@@ -15,14 +15,18 @@ use crate::error::QueryError;
 use crate::exec::context::PHASE_QUEUE;
 
 impl Engine {
-    /// Registers a query. Also returns its options, with the resolution adjusted to the query's step.
+    /// Registers a query. Also returns its options, adjusted to its step and its source.
     pub(super) fn begin(
         &self,
         tenant: &TenantId,
         text: &str,
         times: Times,
-        options: QueryOptions,
+        mut options: QueryOptions,
     ) -> (RegisteredQuery, QueryOptions) {
+        if options.source.is_some() {
+            options.bypass_cache = true;
+            options.shared_scans = None;
+        }
         let timeout = options.timeout.map_or(self.options.timeout, |own| own.min(self.options.timeout));
         let started = self.clock.monotonic();
         let ends = tokio::time::Instant::now() + timeout;

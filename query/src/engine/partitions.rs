@@ -106,6 +106,9 @@ impl QueryRun<'_> {
     }
 
     pub(super) fn read_plan(&self, query: &Query) -> ReadPlan {
+        if self.options.source.is_some() {
+            return ReadPlan::new(ReadKind::Query, None);
+        }
         let Engine { workers, source, metrics, clock, .. } = self.engine;
         let plan = ReadPlan::new(ReadKind::Query, workers.as_ref().map(|workers| Arc::clone(&workers.placement)));
         let plan = plan.with_layouts(Arc::clone(source)).with_retry_counter(metrics.retries.clone());

@@ -99,8 +99,12 @@ impl QueryRun<'_> {
         let selector = Selector { matchers: selector.matchers.clone(), shift: TimeShift::default() };
         let query = Query::Raw { selector, range, span: Span { start: 0, end: 0 } };
         let lowered = Lowered { query, annotations: Vec::new() };
-        let options =
-            QueryOptions { max_samples: Some(u64::MAX), scope: self.options.scope.clone(), ..QueryOptions::default() };
+        let options = QueryOptions {
+            max_samples: Some(u64::MAX),
+            scope: self.options.scope.clone(),
+            source: self.options.source.clone(),
+            ..QueryOptions::default()
+        };
         let run = QueryRun {
             engine: self.engine,
             tenant: self.tenant,

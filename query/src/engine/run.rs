@@ -141,8 +141,11 @@ impl QueryRun<'_> {
             memory_bytes_max: engine.options.memory_limit,
             deadline: self.begun.deadline,
         };
-        let source =
-            self.options.shared_scans.as_ref().map_or_else(|| engine.view(), |shared| Arc::clone(&shared.source));
+        let source = match (&self.options.source, &self.options.shared_scans) {
+            (Some(source), _) => source.view().unwrap_or_else(|| Arc::clone(source)),
+            (None, Some(shared)) => Arc::clone(&shared.source),
+            (None, None) => engine.view(),
+        };
         let clock = Arc::clone(&engine.clock);
         let mut query = QueryContext::new(source, self.tenant.clone(), limits, clock, Arc::clone(&self.memory));
         if let Some(scope) = self.scope() {

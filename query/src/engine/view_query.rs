@@ -211,6 +211,7 @@ impl QueryRun<'_> {
         let options = QueryOptions {
             timeout: Some(request.ends.saturating_duration_since(Instant::now())),
             lookback: Some(request.lookback),
+            source: self.options.source.clone(),
             bypass_cache: self.options.bypass_cache,
             resolution: self.options.resolution,
             origin: self.options.origin.clone(),

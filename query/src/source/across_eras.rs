@@ -10,7 +10,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use pharos_model::schedule::PartitionRead;
 use pharos_model::{Layouts, Matcher, PartitionId, SeriesFilter};
 use pharos_storage::datafile::FileCache;
-use pharos_storage::manifest::Catalog;
+use pharos_storage::manifest::{Catalog, Freshness};
 use pharos_storage::select::{HeadCopy, MergedPart, MergedReader, Selection};
 
 use super::{ReadError, ReadUnit, Readers, SelectRequest};
@@ -36,6 +36,11 @@ pub trait AllPartitions: fmt::Debug + Send + Sync {
     fn catalog(&self, partition: PartitionId) -> Arc<Catalog>;
 
     fn file_cache(&self) -> Arc<FileCache>;
+
+    /// Returns how new the manifests must be.
+    fn freshness(&self) -> Freshness {
+        Freshness::Current
+    }
 }
 
 /// Returns a selection for each of the first few units.
@@ -72,7 +77,7 @@ async fn select_unit(
     let copies: Vec<_> = reads.into_iter().map(|read| read_head(all, read, request, filter.as_ref())).collect();
     let parts = stream::iter(copies).buffered(HEADS_AT_ONCE).try_collect().await?;
     let bucket = all.catalog(home).bucket().clone();
-    MergedReader { bucket, cache: all.file_cache(), parts, filter }.select(request).await
+    MergedReader { bucket, cache: all.file_cache(), parts, filter, freshness: all.freshness() }.select(request).await
 }
 
 async fn read_head(

@@ -18,6 +18,7 @@ pub(crate) mod import;
 mod kubernetes;
 pub(crate) mod metric_usage;
 mod notifications;
+mod partial;
 pub(crate) mod query;
 pub(crate) mod relabel_steps;
 mod restart;

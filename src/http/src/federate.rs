@@ -51,7 +51,7 @@ async fn exposed(
         .lookups
         .run(scope.first(), |memory| {
             let (tenant, matcher_sets) = (scope.first().clone(), matcher_sets.clone());
-            let requested = IndexRequest { tenant, matcher_sets, range, limit: usize::MAX, memory };
+            let requested = IndexRequest { tenant, matcher_sets, range, limit: usize::MAX, memory, outage: None };
             async move {
                 if requested.matcher_sets.is_empty() { Ok(BTreeMap::new()) } else { index.newest(requested).await }
             }

@@ -125,6 +125,7 @@ async fn select(app: &App, scope: &ReadScope, read_path: &str, selection: Select
             range,
             limit: usize::MAX,
             memory,
+            outage: None,
         };
         let (found, memory) =
             app.lookups.run(scope.first(), |memory| app.node.scoped(scope).series(requested(memory))).await?;

@@ -32,7 +32,7 @@ pub use self::missing::MissingManifest;
 use self::orphan_gc::Leadership;
 use self::publish::Published;
 pub use self::publish::newer_version;
-use super::{Manifest, ManifestError, ManifestFormat, ManifestPointer, PointerError, PointerStore};
+use super::{Freshness, Manifest, ManifestError, ManifestFormat, ManifestPointer, PointerError, PointerStore};
 use crate::change_log::{ChangeLog, ChangesSince, Revision};
 use crate::object::{Bucket, ObjectError};
 use crate::read::ReadError;
@@ -215,13 +215,25 @@ impl Catalog {
     /// Returns the current manifests of several partitions with one pointer lookup. The catalogs must share a pointer
     /// store.
     pub async fn current_of(catalogs: &[&Arc<Self>], tenant: &TenantId) -> Result<Vec<Arc<Manifest>>, CommitError> {
+        Self::manifests_of(catalogs, tenant, Freshness::Current).await
+    }
+
+    /// Like [`Self::current_of`], for a read that may accept outdated manifests.
+    pub async fn manifests_of(
+        catalogs: &[&Arc<Self>],
+        tenant: &TenantId,
+        freshness: Freshness,
+    ) -> Result<Vec<Arc<Manifest>>, CommitError> {
         let Some(first) = catalogs.first() else { return Ok(Vec::new()) };
         assert!(
             catalogs.iter().all(|catalog| Arc::ptr_eq(&catalog.pointers, &first.pointers)),
             "catalogs of one store"
         );
         let partitions: Vec<_> = catalogs.iter().map(|catalog| catalog.partition).collect();
-        let pointers = first.pointers.get(tenant, &partitions).await?;
+        let pointers = match freshness {
+            Freshness::Current => first.pointers.get(tenant, &partitions).await?,
+            Freshness::LastKnown => first.pointers.last_known(tenant, &partitions).await?,
+        };
         let wanted = || catalogs.iter().zip(pointers.iter().map(Option::as_ref));
         // Nearly every query finds all manifests in memory, and then needs no future for each.
         match wanted().map(|(catalog, pointer)| catalog.in_memory(tenant, pointer)).collect() {

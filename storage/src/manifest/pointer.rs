@@ -42,6 +42,15 @@ pub enum SwapOutcome {
     Conflict,
 }
 
+/// How new the manifests of a read must be.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Freshness {
+    /// They include every change that was acknowledged before the read.
+    Current,
+    /// They are the newest that this node knows of, which needs no quorum.
+    LastKnown,
+}
+
 /// A linearizable store for the current pointer of each tenant and partition. The node implements it on the metadata
 /// group, and [`MemoryPointers`] implements it for tests and backups.
 #[async_trait]
@@ -53,6 +62,15 @@ pub trait PointerStore: fmt::Debug + Send + Sync {
         tenant: &TenantId,
         partitions: &[PartitionId],
     ) -> Result<Vec<Option<ManifestPointer>>, PointerError>;
+
+    /// Like [`Self::get`], but asks no other node, so the pointers may be outdated.
+    async fn last_known(
+        &self,
+        tenant: &TenantId,
+        partitions: &[PartitionId],
+    ) -> Result<Vec<Option<ManifestPointer>>, PointerError> {
+        self.get(tenant, partitions).await
+    }
 
     /// Returns the sorted tenants that have a pointer in the partition, each with its current version.
     async fn versions(&self, partition: PartitionId) -> Result<Vec<(TenantId, u64)>, PointerError>;

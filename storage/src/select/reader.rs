@@ -2,6 +2,7 @@
 
 mod bounds;
 mod file_labels;
+mod files_only;
 mod known_manifest;
 mod labels;
 mod merged;
@@ -13,6 +14,7 @@ use futures::future::try_join_all;
 
 use pharos_model::{TenantId, TimeRange, TimestampMs};
 
+pub use self::files_only::FilesReader;
 use self::known_manifest::KnownManifest;
 pub use self::merged::{MergedPart, MergedReader};
 pub use self::selection::{BATCH_SAMPLES_MAX, BATCH_SERIES_MAX, Selection};
@@ -20,7 +22,7 @@ use super::files::OpenedFiles;
 use crate::change_log::Revision;
 use crate::datafile::FileCache;
 use crate::head::HeadSelection;
-use crate::manifest::{Catalog, FileEntry, Manifest};
+use crate::manifest::{Catalog, FileEntry, Freshness, Manifest};
 use crate::partition::{Partition, QuickBudget};
 use crate::read::{CancelCheck, run_blocking_cancellable};
 use crate::read::{Downsampling, Projection, ReadError, SelectRequest};
@@ -42,6 +44,7 @@ pub struct PartitionReader {
     catalog: Arc<Catalog>,
     cache: Arc<FileCache>,
     known: Option<Arc<KnownManifest>>,
+    freshness: Freshness,
 }
 
 /// The revisions of a partition that a reader depends on. They are meaningful only within the process that returned
@@ -67,7 +70,13 @@ pub struct FileStats {
 
 impl PartitionReader {
     pub fn new(partition: Arc<Partition>, catalog: Arc<Catalog>, cache: Arc<FileCache>) -> Self {
-        Self { partition, catalog, cache, known: None }
+        Self { partition, catalog, cache, known: None, freshness: Freshness::Current }
+    }
+
+    /// Sets how new the manifests must be. Readers that are used together must agree on it.
+    #[must_use]
+    pub fn with_freshness(self, freshness: Freshness) -> Self {
+        Self { freshness, ..self }
     }
 
     pub fn catalog(&self) -> &Arc<Catalog> {

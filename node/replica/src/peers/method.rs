@@ -45,6 +45,7 @@ methods! {
     CopyHead = 336,
     SentBefore = 337,
     Manifest = 338,
+    ReplicaProgress = 339,
 }
 
 impl PeerMethod {

@@ -102,7 +102,14 @@ impl Store for ClusterStore {
         Box::pin(async move {
             let memory = Arc::new(self.memory.account(MemoryKind::Metadata));
             let matcher_sets = vec![matchers];
-            let request = IndexRequest { tenant: self.tenant.clone(), matcher_sets, range, limit: usize::MAX, memory };
+            let request = IndexRequest {
+                tenant: self.tenant.clone(),
+                matcher_sets,
+                range,
+                limit: usize::MAX,
+                memory,
+                outage: None,
+            };
             let found = self.node.newest(request).await.map_err(|error| error.to_string())?;
             let sample = |(labels, newest): (LabelSet, Newest)| NewSample {
                 labels,
@@ -166,6 +173,7 @@ impl ClusterStore {
                 range: TimeRange::new(at.saturating_sub(reach_ms.min(RECENT_MS)), at),
                 limit: usize::MAX,
                 memory: Arc::new(self.memory.account(MemoryKind::Metadata)),
+                outage: None,
             };
             if self.node.scoped(&scope).newest(request).await.map_err(|error| error.to_string())?.is_empty() {
                 return Err(error);

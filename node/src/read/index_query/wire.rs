@@ -10,7 +10,7 @@ use pharos_model::histogram::{CounterResetHint, Span};
 use pharos_model::{Exemplar, Feature, FloatHistogram, LabelSet, Matcher, PartitionId, TenantId, TimeRange};
 use pharos_query::QueryError;
 use pharos_query::distributed::WorkerId;
-use pharos_replica::local_partitions::{LayoutVersion, LocalPartitions};
+use pharos_replica::local_partitions::{LayoutVersion, LocalPartitions, Unconfirmed};
 use pharos_replica::peer_request;
 use pharos_storage::index::stats::{DistinctValues, IndexStats, LabelValues};
 use pharos_storage::manifest::MatcherText;
@@ -37,6 +37,8 @@ pub(crate) struct WireRequest {
     /// The newest era that was known then.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     era: Option<NonZeroUsize>,
+    #[serde(default, skip_serializing_if = "Unconfirmed::is_empty")]
+    unconfirmed: Unconfirmed,
 }
 peer_request!(WireRequest: Download(Find) -> FindResponse);
 
@@ -133,6 +135,7 @@ impl WireRequest {
             partitions: partitions.iter().map(|partition| partition.0).collect(),
             layout_epoch: None,
             era: None,
+            unconfirmed: request.outage.as_ref().map(|outage| outage.unconfirmed_for_peers()).unwrap_or_default(),
         }
     }
 
@@ -149,6 +152,7 @@ impl WireRequest {
             range: TimeRange::new(self.start_ms, self.end_ms),
             limit: self.limit,
             memory,
+            outage: None,
         };
         Ok((self.what, request, self.partitions.into_iter().map(PartitionId).collect()))
     }
@@ -158,12 +162,13 @@ impl WireRequest {
 pub(crate) async fn respond(local: &LocalPartitions, wire: WireRequest, memory: Arc<Account>) -> FindResponse {
     let epoch = wire.layout_epoch.map_or(0, NonZeroU64::get);
     let version = LayoutVersion { epoch, era: wire.era.map_or(0, NonZeroUsize::get) };
+    let unconfirmed = wire.unconfirmed.clone();
     let (what, request, partitions) = wire.read(memory).map_err(FindFailure::Words)?;
     let count = local.cluster.meta().topology().latest().placement.len();
     if let Some(unknown) = partitions.iter().find(|partition| usize::from(partition.0) >= count) {
         return Err(FindFailure::Words(format!("there is no partition {unknown}")));
     }
-    let found = run_index_query(local, &what, &request, &partitions).await;
+    let found = run_index_query(local, &what, &request, &partitions, &unconfirmed).await;
     let found = found.and_then(|found| {
         local
             .check_layouts(version, &partitions)
@@ -395,6 +400,7 @@ mod tests {
             range: TimeRange::new(-5, i64::MAX),
             limit: usize::MAX,
             memory: memory(),
+            outage: None,
         };
         let what = IndexQuery::LabelValues("x".into());
         let sent = serde_json::to_string(&WireRequest::new(&what, &request, &[PartitionId(7)])).unwrap();

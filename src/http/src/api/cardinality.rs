@@ -86,6 +86,7 @@ fn request(scope: &ReadScope, matchers: &[Matcher], range: TimeRange, memory: Ar
         range,
         limit: usize::MAX,
         memory,
+        outage: None,
     }
 }
 

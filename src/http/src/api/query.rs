@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use axum::extract::State;
 use axum::response::Response;
+use futures::FutureExt;
 use http::{HeaderMap, header};
 use pharos_model::LabelSet;
 use pharos_node::json::StatsDetail;
@@ -14,6 +15,7 @@ use pharos_query::engine::{QueryRange, Reader};
 use pharos_query::resolution::{Resolution, UnknownResolution};
 use pharos_query::{QueryOptions, QueryOutcome, Value};
 use pharos_remote_read::PATH_HEADER;
+use pharos_replica::outage::Outage;
 
 use super::super::error::ApiError;
 use super::super::guarded_body::until_sent;
@@ -21,6 +23,7 @@ use super::super::json;
 use super::super::params::Params;
 use super::super::patterns::parse_params;
 use super::super::request_origin::RequestOrigin;
+use super::partial::{allows_partial, completeness, evaluate, uncached_if_partial};
 use super::tenants::{annotated, empty_tenant_annotation};
 use super::{json_response, success};
 use crate::read_scope::{Scope, ScopeOrView, lookback_warnings};
@@ -46,8 +49,9 @@ pub(crate) async fn instant(
         ..options
     };
     app.node.limits().check_scoped_query(&scope, query, 0)?;
-    let outcome = app.engine.instant(scope.first(), query, ts, options).await.map_err(|it| app.node.counted(it))?;
-    Ok(respond(annotated(&app, &scope, limited(outcome, limit)), stats, &params))
+    let run = |options| app.engine.instant(scope.first(), query, ts, options).boxed();
+    let (outcome, gaps) = evaluate(&app, &params, options, run).await?;
+    Ok(respond(annotated(&app, &scope, limited(outcome, limit)), &gaps, stats, &params))
 }
 
 pub(crate) async fn range(
@@ -68,19 +72,16 @@ pub(crate) async fn range(
         ..options
     };
     app.node.limits().check_scoped_query(&scope, query, range.end_ms.saturating_sub(range.start_ms))?;
-    let outcome = app.engine.range(scope.first(), query, range, options).await.map_err(|it| app.node.counted(it))?;
-    Ok(respond(annotated(&app, &scope, limited(outcome, limit)), stats, &params))
+    let run = |options| app.engine.range(scope.first(), query, range, options).boxed();
+    let (outcome, gaps) = evaluate(&app, &params, options, run).await?;
+    Ok(respond(annotated(&app, &scope, limited(outcome, limit)), &gaps, stats, &params))
 }
 
-fn respond(outcome: QueryOutcome, stats: StatsDetail, params: &Params) -> Response {
+fn respond(mut outcome: QueryOutcome, gaps: &[String], stats: StatsDetail, params: &Params) -> Response {
     let is_exact = params.get("exact_histograms") == Some("true");
     let writer: json::HistogramWriter = if is_exact { json::write_exact_histogram } else { json::write_histogram };
-    json_response(json::query_response(outcome, stats, writer))
-}
-
-/// Returns whether a view may leave out a source. Other tenants ignore the parameter, so an invalid value is no error.
-pub(super) fn allows_partial(params: &Params) -> bool {
-    params.flag("partial_response").unwrap_or(false)
+    outcome.warnings.extend_from_slice(gaps);
+    uncached_if_partial(json_response(json::query_response(outcome, stats, writer)), gaps)
 }
 
 /// Returns the views that have passed the request on.
@@ -195,17 +196,22 @@ pub(crate) async fn exemplars(
     let mut selectors = Vec::new();
     let (tree, _patterns) = parse_params(&app, &params, parsed).await?;
     collect_selectors(&tree, &mut selectors);
-    let requested = |memory| {
+    let requested = |memory, outage| {
         let (tenant, matcher_sets) = (scope.first().clone(), selectors.clone());
-        IndexRequest { tenant, matcher_sets, range, limit: usize::MAX, memory }
+        IndexRequest { tenant, matcher_sets, range, limit: usize::MAX, memory, outage }
     };
-    let (found, memory) =
-        app.lookups.run(scope.first(), |memory| app.node.scoped(&scope).exemplars(requested(memory))).await?;
+    let index = app.node.scoped(&scope);
+    let read = |outage: Option<Arc<Outage>>| {
+        app.lookups.run(scope.first(), move |memory| index.exemplars(requested(memory, outage.clone()))).boxed()
+    };
+    let ((found, memory), gaps) = app.node.read_with(completeness(&params, app.flags.query_timeout), read).await?;
     let annotation = if found.is_empty() { empty_tenant_annotation(&app, &scope) } else { None };
     let infos: Vec<String> = annotation.into_iter().collect();
     let mut warnings = lookback_warnings(&scope, &selectors, range.start_ms);
     warnings.extend(app.observe_read(&scope, Reader::Exemplars, &selectors));
-    Ok(until_sent(json_response(json::exemplars_body(&found, &warnings, &infos)), memory))
+    warnings.extend_from_slice(&gaps);
+    let response = json_response(json::exemplars_body(&found, &warnings, &infos));
+    Ok(until_sent(uncached_if_partial(response, &gaps), memory))
 }
 
 fn collect_selectors(expr: &Expr, out: &mut Vec<Vec<pharos_model::Matcher>>) {

@@ -4,22 +4,26 @@ use std::sync::Arc;
 
 use axum::extract::{Path, State};
 use axum::response::Response;
+use futures::FutureExt;
+use futures::future::BoxFuture;
 use http::HeaderMap;
 use pharos_memory::Account;
 use pharos_model::labels::quote;
 use pharos_model::{LabelSet, Matcher, ReadScope, StringList, TimeRange};
 use pharos_node::views::{Found, LookupKind, ViewLookup};
-use pharos_node::{App, IndexRequest};
+use pharos_node::{App, Completeness, IndexRequest};
 use pharos_query::QueryError;
 use pharos_query::engine::Reader;
 use pharos_query::source::RemoteSelector;
+use pharos_replica::outage::Outage;
 
 use super::super::error::ApiError;
 use super::super::guarded_body::until_sent;
 use super::super::json::{self, List};
 use super::super::params::Params;
 use super::super::patterns::{PatternMemory, parse_params};
-use super::query::{allows_partial, read_path};
+use super::partial::{allows_partial, completeness, uncached_if_partial};
+use super::query::read_path;
 use super::tenants::empty_tenant_annotation;
 use super::{json_response, truncate};
 use crate::read_scope::{ScopeOrView, lookback_warnings};
@@ -37,13 +41,11 @@ pub(crate) async fn labels(
     if let Some(response) = request.in_view(&app, LookupKind::Names, &params, &headers).await? {
         return Ok(response);
     }
-    let (mut names, memory) = app
-        .lookups
-        .run(request.scope.first(), |memory| app.node.scoped(&request.scope).label_names(request.paid_by(memory)))
-        .await?;
+    let (mut names, read) =
+        request.look_up(&app, |lookup| app.node.scoped(&request.scope).label_names(lookup).boxed()).await?;
     let mut warnings = truncate(names.len(), request.limit, |limit| names.truncate(limit));
     warnings.extend(request.labels_elsewhere(&app).await?);
-    Ok(request.respond(&app, names, warnings, memory))
+    Ok(request.respond(&app, names, warnings, read))
 }
 
 pub(crate) async fn label_values(
@@ -61,15 +63,11 @@ pub(crate) async fn label_values(
     if let Some(response) = request.in_view(&app, LookupKind::Values(&name), &params, &headers).await? {
         return Ok(response);
     }
-    let (mut values, memory) = app
-        .lookups
-        .run(request.scope.first(), |memory| {
-            app.node.scoped(&request.scope).label_values(&name, request.paid_by(memory))
-        })
-        .await?;
+    let (mut values, read) =
+        request.look_up(&app, |lookup| app.node.scoped(&request.scope).label_values(&name, lookup).boxed()).await?;
     let mut warnings = truncate(values.len(), request.limit, |limit| values.truncate(limit));
     warnings.extend(request.labels_elsewhere(&app).await?);
-    Ok(request.respond(&app, values, warnings, memory))
+    Ok(request.respond(&app, values, warnings, read))
 }
 
 pub(crate) async fn series(
@@ -85,11 +83,10 @@ pub(crate) async fn series(
     if let Some(response) = request.in_view(&app, LookupKind::Series, &params, &headers).await? {
         return Ok(response);
     }
-    let ((mut found, elsewhere), memory) =
-        app.lookups.run(request.scope.first(), |memory| request.series(&app, memory)).await?;
+    let ((mut found, elsewhere), read) = request.look_up(&app, |lookup| request.series(&app, lookup).boxed()).await?;
     let mut warnings = truncate(found.len(), request.limit, |limit| found.truncate(limit));
     warnings.extend(elsewhere);
-    Ok(request.respond(&app, found, warnings, memory))
+    Ok(request.respond(&app, found, warnings, read))
 }
 
 /// The parameters that the three endpoints share.
@@ -98,7 +95,15 @@ struct SeriesRequest {
     matcher_sets: Vec<Vec<Matcher>>,
     range: TimeRange,
     limit: Option<usize>,
+    completeness: Completeness,
     _patterns: PatternMemory,
+}
+
+/// What a lookup returns beside its result.
+struct FinishedRead {
+    memory: Arc<Account>,
+    /// The warnings about an outage.
+    gaps: Vec<String>,
 }
 
 impl SeriesRequest {
@@ -106,7 +111,21 @@ impl SeriesRequest {
         let (limit, range) = (params.limit()?, params.range()?);
         let (matcher_sets, _patterns) =
             parse_params(app, params, |app, params| params.selective_matcher_sets(&app.parser_options)).await?;
-        Ok(Self { scope, matcher_sets, range, limit, _patterns })
+        let completeness = completeness(params, app.flags.query_timeout);
+        Ok(Self { scope, matcher_sets, range, limit, completeness, _patterns })
+    }
+
+    async fn look_up<'a, T: Send>(
+        &self,
+        app: &App,
+        find: impl Fn(IndexRequest) -> BoxFuture<'a, Result<T, QueryError>> + Sync,
+    ) -> Result<(T, FinishedRead), QueryError> {
+        let find = &find;
+        let read = |outage: Option<Arc<Outage>>| {
+            app.lookups.run(self.scope.first(), move |memory| find(self.index_request(memory, outage.clone()))).boxed()
+        };
+        let ((found, memory), gaps) = app.node.read_with(self.completeness, read).await?;
+        Ok((found, FinishedRead { memory, gaps }))
     }
 
     /// Returns the response if the tenant is a view.
@@ -117,6 +136,9 @@ impl SeriesRequest {
         params: &Params,
         headers: &HeaderMap,
     ) -> Result<Option<Response>, ApiError> {
+        if !self.scope.tenants().iter().any(|part| app.views.contains(part.tenant.as_str())) {
+            return Ok(None);
+        }
         let lookup = ViewLookup {
             kind,
             scope: &self.scope,
@@ -125,26 +147,31 @@ impl SeriesRequest {
             // Fetch one more than the limit, to detect truncation.
             limit: self.limit.map(|limit| limit.saturating_add(1)),
             allows_partial: allows_partial(params),
+            outage: None,
             read_path: read_path(headers),
         };
-        let Some((found, memory)) = lookup.run(app).await? else { return Ok(None) };
+        let run = |outage: Option<Arc<Outage>>| {
+            async move { ViewLookup { outage: outage.as_ref(), ..lookup }.run(app).await }.boxed()
+        };
+        let (Some((found, memory)), gaps) = app.node.read_with(self.completeness, run).await? else { return Ok(None) };
+        let read = FinishedRead { memory, gaps };
         let Found { mut strings, mut series, mut warnings } = found;
         if matches!(kind, LookupKind::Series) {
             warnings.extend(truncate(series.len(), self.limit, |limit| series.truncate(limit)));
-            return Ok(Some(self.respond(app, series, warnings, memory)));
+            return Ok(Some(self.respond(app, series, warnings, read)));
         }
         warnings.extend(truncate(strings.len(), self.limit, |limit| strings.truncate(limit)));
         let strings: StringList = strings.iter().map(String::as_str).collect();
-        Ok(Some(self.respond(app, strings, warnings, memory)))
+        Ok(Some(self.respond(app, strings, warnings, read)))
     }
 
     /// Returns the matching series of this cluster and of the remote read endpoints, with the warnings of those
     /// endpoints.
-    async fn series(&self, app: &App, memory: Arc<Account>) -> Result<(Vec<LabelSet>, Vec<String>), QueryError> {
+    async fn series(&self, app: &App, lookup: IndexRequest) -> Result<(Vec<LabelSet>, Vec<String>), QueryError> {
         let selector = |matchers: &Vec<Matcher>| RemoteSelector { matchers: matchers.clone(), range: self.range };
         let selectors: Vec<_> = self.matcher_sets.iter().map(selector).collect();
-        let (more, warnings) = app.remote_read_clients.series(&self.scope, &selectors, &memory).await?;
-        let mut found = app.node.scoped(&self.scope).series(self.paid_by(memory)).await?;
+        let (more, warnings) = app.remote_read_clients.series(&self.scope, &selectors, &lookup.memory).await?;
+        let mut found = app.node.scoped(&self.scope).series(lookup).await?;
         if !more.is_empty() {
             found.extend(more);
             found.sort_unstable();
@@ -160,19 +187,21 @@ impl SeriesRequest {
         Ok(may_be.then(|| "the result does not include labels from remote_read endpoints".to_owned()))
     }
 
-    /// Builds the response, which stays charged to `memory` until it is sent.
-    fn respond(&self, app: &App, list: impl List, mut warnings: Vec<String>, memory: Arc<Account>) -> Response {
+    /// Builds the response, which stays charged to the memory of the read until it is sent.
+    fn respond(&self, app: &App, list: impl List, mut warnings: Vec<String>, read: FinishedRead) -> Response {
+        warnings.extend_from_slice(&read.gaps);
         warnings.extend(lookback_warnings(&self.scope, &self.matcher_sets, self.range.start_ms));
         warnings.extend(app.observe_read(&self.scope, Reader::Lookup, &self.matcher_sets));
         let annotation = if list.len() == 0 { empty_tenant_annotation(app, &self.scope) } else { None };
-        until_sent(json_response(json::list_response(list, warnings, annotation.into_iter().collect())), memory)
+        let response = json_response(json::list_response(list, warnings, annotation.into_iter().collect()));
+        until_sent(uncached_if_partial(response, &read.gaps), read.memory)
     }
 
-    fn paid_by(&self, memory: Arc<Account>) -> IndexRequest {
+    fn index_request(&self, memory: Arc<Account>, outage: Option<Arc<Outage>>) -> IndexRequest {
         let (tenant, matcher_sets) = (self.scope.first().clone(), self.matcher_sets.clone());
         // Fetch one more than the limit, to detect truncation.
         let limit = self.limit.map_or(usize::MAX, |limit| limit.saturating_add(1));
-        IndexRequest { tenant, matcher_sets, range: self.range, limit, memory }
+        IndexRequest { tenant, matcher_sets, range: self.range, limit, memory, outage }
     }
 }
 

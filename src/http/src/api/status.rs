@@ -99,7 +99,7 @@ pub(crate) async fn tsdb(
     let tenant = authorized.tenant()?;
     let requested = |memory| {
         let (tenant, matcher_sets) = (tenant.clone(), Vec::new());
-        IndexRequest { tenant, matcher_sets, range: TimeRange::ALL, limit, memory }
+        IndexRequest { tenant, matcher_sets, range: TimeRange::ALL, limit, memory, outage: None }
     };
     let (stats, _memory) = app.lookups.run(&tenant, |memory| app.node.head_stats(requested(memory))).await?;
     let entries = |list: &[NamedCount]| -> Vec<Value> {

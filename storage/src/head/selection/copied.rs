@@ -34,6 +34,13 @@ pub(super) struct CopiedSeries {
 }
 
 impl HeadCopy {
+    /// Returns a copy without series.
+    pub fn empty() -> Self {
+        let mut out = Vec::new();
+        put_signed(&mut out, TimestampMs::MIN);
+        Self(out.into())
+    }
+
     /// Returns a lower bound on the timestamps in the head, or `None` if the copy has no series.
     pub(crate) fn min_ts(&self) -> Option<TimestampMs> {
         let mut reader = Reader::new(&self.0);

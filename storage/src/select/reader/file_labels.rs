@@ -11,6 +11,9 @@ use crate::partition::QuickBudget;
 use crate::read::{Aggregate, CancelCheck, Downsampling, ReadError, SelectRequest, run_blocking_cancellable};
 use crate::select::files::{ROWS_PER_CHECK, SelectedFile};
 
+/// Series whose raw samples have expired may still exist in downsampled files.
+pub(super) const ANY_RESOLUTION: Downsampling = Downsampling { aggregate: Aggregate::Last, resolution_ms: 0 };
+
 /// What a lookup collects: [`Names`], [`Values`] or [`Series`].
 pub(super) trait Collector: Send + 'static {
     fn add_rows(&mut self, index: &Index, rows: &[u32]);
@@ -25,23 +28,29 @@ pub(super) trait Collector: Send + 'static {
 }
 
 impl PartitionReader {
-    /// Gives the matching rows of every file to `collector`. One blocking task does that, unless they are few.
+    /// Gives the matching rows of every file to `collector`.
     pub(super) async fn of_files<C: Collector>(
         readers: &[Self],
         request: &SelectRequest,
-        mut collector: C,
+        collector: C,
     ) -> Result<C, ReadError> {
-        // Series whose raw samples have expired may still exist in downsampled files.
-        let any = Downsampling { aggregate: Aggregate::Last, resolution_ms: 0 };
-        let opened = Self::open_many(readers, request, Some(any), false).await?;
-        let files: Vec<SelectedFile> = opened.into_iter().flat_map(|opened| opened.files).collect();
-        if QuickBudget::default().covers(files.iter().map(|file| cost(file, request, &collector))) {
-            return collect(&files, request, &mut collector, &CancelCheck::default()).map(|()| collector);
-        }
-        let request = request.clone();
-        run_blocking_cancellable(move |caller| collect(&files, &request, &mut collector, caller).map(|()| collector))
-            .await
+        let opened = Self::open_many(readers, request, Some(ANY_RESOLUTION), false).await?;
+        let files = opened.into_iter().flat_map(|opened| opened.files).collect();
+        collect_from(files, request, collector).await
     }
+}
+
+/// Gives the matching rows of `files` to `collector`. One blocking task does that, unless they are few.
+pub(super) async fn collect_from<C: Collector>(
+    files: Vec<SelectedFile>,
+    request: &SelectRequest,
+    mut collector: C,
+) -> Result<C, ReadError> {
+    if QuickBudget::default().covers(files.iter().map(|file| cost(file, request, &collector))) {
+        return collect(&files, request, &mut collector, &CancelCheck::default()).map(|()| collector);
+    }
+    let request = request.clone();
+    run_blocking_cancellable(move |caller| collect(&files, &request, &mut collector, caller).map(|()| collector)).await
 }
 
 fn is_whole(selected: &SelectedFile, request: &SelectRequest) -> bool {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use pharos_model::TenantId;
 
 use super::PartitionReader;
-use crate::manifest::{Catalog, Manifest};
+use crate::manifest::{Catalog, Freshness, Manifest};
 use crate::read::ReadError;
 
 /// The result of an earlier lookup.
@@ -54,6 +54,7 @@ impl PartitionReader {
 
     async fn look_up_manifests(readers: &[Self], tenant: &TenantId) -> Result<Vec<Arc<Manifest>>, ReadError> {
         let catalogs: Vec<_> = readers.iter().map(|reader| &reader.catalog).collect();
-        Ok(Catalog::current_of(&catalogs, tenant).await?)
+        let freshness = readers.first().map_or(Freshness::Current, |reader| reader.freshness);
+        Ok(Catalog::manifests_of(&catalogs, tenant, freshness).await?)
     }
 }

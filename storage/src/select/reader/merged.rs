@@ -13,7 +13,7 @@ use super::{PartitionReader, Selection};
 use crate::datafile::FileCache;
 use crate::head::HeadSelection;
 use crate::head::selection::HeadCopy;
-use crate::manifest::Catalog;
+use crate::manifest::{Catalog, Freshness};
 use crate::object::Bucket;
 use crate::read::{CancelCheck, ReadError, SelectRequest, run_blocking_cancellable};
 use crate::select::files::{OpenedFiles, ROWS_PER_CHECK, SelectedFile};
@@ -28,6 +28,7 @@ pub struct MergedReader {
     pub parts: Vec<MergedPart>,
     /// The filter that the copies of the heads were made with. It also applies to the data files.
     pub filter: Option<SeriesFilter>,
+    pub freshness: Freshness,
 }
 
 /// One partition of a [`MergedReader`].
@@ -69,7 +70,7 @@ impl MergedReader {
     /// Returns `None` if raw files are needed, which are opened only if `with_originals` is set.
     async fn try_select(&self, request: &SelectRequest, with_originals: bool) -> Result<Option<Selection>, ReadError> {
         let catalogs: Vec<_> = self.parts.iter().map(|part| &part.catalog).collect();
-        let manifests = Catalog::current_of(&catalogs, &request.tenant).await?;
+        let manifests = Catalog::manifests_of(&catalogs, &request.tenant, self.freshness).await?;
         let opens = self.parts.iter().zip(&manifests).map(|(part, manifest)| {
             let (range, downsampling) = (part.request.range, request.downsampling);
             OpenedFiles::open(&self.bucket, &self.cache, manifest, range, downsampling, with_originals)

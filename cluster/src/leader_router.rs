@@ -71,6 +71,8 @@ pub(crate) struct Routes {
     pub replicas: Replicas,
     /// Looks up the current generation of a partition.
     pub generation: Box<dyn Fn(PartitionId) -> Generation + Send + Sync>,
+    /// Names a node in an error.
+    pub describe: Box<dyn Fn(NodeId) -> String + Send + Sync>,
     /// A node that has been silent for this long is not called, and calls to it that are in flight are abandoned.
     pub silence_max: Duration,
 }
@@ -171,11 +173,12 @@ impl LeaderRouter {
     /// replica and from the placement. Either may be outdated, so both must lack a quorum.
     fn check_quorum(&self, group: GroupId) -> Result<(), NoQuorum> {
         let voters = self.groups.get(group).map(|group| group.status().voters).unwrap_or_default();
-        let by_replica = self.quorum.check(group, &voters);
+        let by_replica = self.quorum.check(group, &voters, &self.routes.describe);
         if group == META_GROUP {
             return by_replica;
         }
-        let by_placement = self.quorum.check(group, &[(self.routes.replicas)(group).into_iter().collect()]);
+        let by_placement =
+            self.quorum.check(group, &[(self.routes.replicas)(group).into_iter().collect()], &self.routes.describe);
         if voters.is_empty() { by_placement } else { by_placement.or(by_replica) }
     }
 

@@ -25,11 +25,11 @@ const CONFIRMED_AFTER: Duration = Duration::from_millis(250);
 #[error("no quorum for {group}: {} cannot be reached, see `pharos cluster status`", node_list(unreachable))]
 pub struct NoQuorum {
     pub group: GroupId,
-    pub unreachable: Vec<NodeId>,
+    /// Each node with its id and its address.
+    pub unreachable: Vec<String>,
 }
 
-fn node_list(nodes: &[NodeId]) -> String {
-    let names: Vec<String> = nodes.iter().map(NodeId::to_string).collect();
+fn node_list(names: &[String]) -> String {
     format!("{} {}", if names.len() == 1 { "node" } else { "nodes" }, names.join(", "))
 }
 
@@ -54,13 +54,18 @@ impl QuorumWatch {
     }
 
     /// Fails if the reachable nodes are no quorum of the voter sets. Succeeds if the voters are unknown.
-    pub(crate) fn check(&self, group: GroupId, voters: &[BTreeSet<NodeId>]) -> Result<(), NoQuorum> {
+    pub(crate) fn check(
+        &self,
+        group: GroupId,
+        voters: &[BTreeSet<NodeId>],
+        describe: &dyn Fn(NodeId) -> String,
+    ) -> Result<(), NoQuorum> {
         let all: BTreeSet<NodeId> = voters.iter().flatten().copied().collect();
         let unreachable: Vec<NodeId> = all.into_iter().filter(|node| self.is_unreachable(*node)).collect();
         if unreachable.is_empty() || has_quorum(voters, |node| !unreachable.contains(&node)) {
             return Ok(());
         }
-        Err(NoQuorum { group, unreachable })
+        Err(NoQuorum { group, unreachable: unreachable.into_iter().map(describe).collect() })
     }
 
     fn is_unreachable(&self, node: NodeId) -> bool {

@@ -196,6 +196,14 @@ impl Topology {
         self.members.get(&node).map(|member| member.state)
     }
 
+    /// Returns the id of a node for a message, followed by its address if it has one.
+    pub fn describe(&self, node: NodeId) -> String {
+        match self.members.get(&node).filter(|member| !member.spec.peer.is_empty()) {
+            Some(member) => format!("{node} ({})", member.spec.peer),
+            None => node.to_string(),
+        }
+    }
+
     /// Returns whether two members are in the same zone. Nodes without a zone are all in one.
     pub fn share_zone(&self, one: NodeId, other: NodeId) -> bool {
         let zone = |node| self.members.get(&node).map(|member| &member.spec.zone);

@@ -46,6 +46,7 @@ impl RaftNode {
         let context = context(node_id, Arc::new(log), dir.had_other_members(), &options);
         let groups = Arc::new(Groups::default());
         let topology = options.cluster.topology.clone();
+        let members = topology.clone();
         let routes = Routes {
             peers: Arc::clone(&options.cluster.peers),
             links: Arc::clone(&context.links),
@@ -53,6 +54,7 @@ impl RaftNode {
             generation: Box::new(move |partition| {
                 topology.get().map(|it| it.generation(partition)).unwrap_or_default()
             }),
+            describe: Box::new(move |node| members.get().map_or_else(|| node.to_string(), |it| it.describe(node))),
             silence_max: ElectionGateTimes::of(options.cluster.times).silence_max,
         };
         let router = Arc::new(LeaderRouter::new(node_id, Arc::clone(&groups), routes, options.metrics.raft.clone()));

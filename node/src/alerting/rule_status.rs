@@ -10,11 +10,11 @@ use pharos_replica::peer_request;
 use pharos_rules::configured_group::ConfiguredGroup;
 use pharos_rules::manager::{EvaluatedGroup, RuleManager};
 use pharos_rules::status::{GroupStatus, RuleStatus};
+use pharos_watch::Latest;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
 use crate::Node;
-use crate::read::workers::worker_of;
 
 /// Maximum time to wait for some node to evaluate a group that has no leader. An election takes 1 to 3 s.
 const LEADER_WAIT_MAX: Duration = Duration::from_secs(5);
@@ -122,7 +122,9 @@ impl Node {
         for (node, response) in responses {
             match response {
                 Ok(groups) => evaluated.extend(groups),
-                Err(reason) => silent.push(format!("node {} did not respond: {reason}", worker_of(node))),
+                Err(reason) => {
+                    silent.push(format!("node {} did not respond: {reason}", locator.topology.latest().describe(node)))
+                }
             }
         }
         (evaluated, silent)

@@ -10,11 +10,13 @@ use pharos_query::QueryError;
 use pharos_query::exec::context::PHASE_EVALUATION;
 use pharos_query::source::{Local, ReadError, SeriesSource};
 use pharos_replica::outage::Outage;
+use pharos_watch::Latest;
 use prometheus::{IntCounter, Registry};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::Node;
 use crate::read::all_partitions::ClusterPartitions;
+use crate::read::workers::with_address;
 
 /// An ordinary read that takes longer than this may be waiting for a leader, so the groups are surveyed meanwhile.
 const SURVEY_AFTER: Duration = Duration::from_secs(2);
@@ -66,12 +68,13 @@ impl Node {
         completeness: Completeness,
         read: impl Fn(Option<Arc<Outage>>) -> BoxFuture<'a, Result<T, QueryError>>,
     ) -> Result<(T, Vec<String>), QueryError> {
-        match completeness {
+        let result = match completeness {
             Completeness::Optional { timeout } if self.local.is_clustered => {
                 Box::pin(self.read_reachable(Instant::now() + timeout, read)).await
             }
-            _ => Ok((read(None).await?, Vec::new())),
-        }
+            _ => read(None).await.map(|found| (found, Vec::new())),
+        };
+        result.map_err(|error| with_address(error, &self.local.locator.topology.latest()))
     }
 
     /// The ordinary attempt applies its timeout itself, and a view may still respond without a source when that expires.

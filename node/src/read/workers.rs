@@ -6,10 +6,11 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt};
-use pharos_cluster::meta::NodeSpec;
+use pharos_cluster::meta::{NodeSpec, Topology};
 use pharos_cluster::node::RaftNode;
 use pharos_model::partition::NoReplica;
 use pharos_model::{Feature, NodeId, PartitionId, TenantId};
+use pharos_query::QueryError;
 use pharos_query::distributed::{
     ByteStream, Channels, InProcess, LocalAndRemote, Placement, PlacementSnapshot, Remote, Transport, Worker, WorkerId,
     WorkerPartitions,
@@ -27,6 +28,17 @@ use crate::query_threads;
 /// Returns the query worker id of a node.
 pub(crate) fn worker_of(node: NodeId) -> WorkerId {
     WorkerId::new(&node.to_string()).expect("hexadecimal digits")
+}
+
+/// Adds the address of a worker that has failed to its error, because people do not know nodes by their ids.
+pub(super) fn with_address(mut error: QueryError, topology: &Topology) -> QueryError {
+    if let QueryError::Worker { worker, reason } = &mut error
+        && let Some(member) = node_of(worker).and_then(|node| topology.members.get(&node))
+        && !reason.contains(&member.spec.peer)
+    {
+        *reason = format!("at {}: {reason}", member.spec.peer);
+    }
+    error
 }
 
 pub(super) fn node_of(worker: &WorkerId) -> Option<NodeId> {

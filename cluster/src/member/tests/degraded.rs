@@ -276,7 +276,9 @@ async fn requests_survive_an_election_but_fail_within_three_seconds_without_a_qu
     // Now that the loss is known, nothing is written, not even to a partition that this node leads.
     let sending = SendOptions { linger: Duration::ZERO, timeout: SOON, repeat: OnUnknownOutcome::Report };
     for partition in (0..3).map(PartitionId) {
-        let lost = crate::quorum::NoQuorum { group: group_of(partition), unreachable: ids.into() };
+        let topology = node.meta().topology().latest();
+        let unreachable = ids.iter().map(|id| topology.describe(*id)).collect();
+        let lost = crate::quorum::NoQuorum { group: group_of(partition), unreachable };
         assert_eq!(node.propose(partition, Bytes::new(), sending).await, Err(ProposeError::NoQuorum(lost)));
     }
     sleep(SECOND).await;

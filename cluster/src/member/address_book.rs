@@ -24,6 +24,8 @@ pub(super) struct AddressBook {
     /// The members that have responded from another address than the recorded one. Recording an address needs a quorum,
     /// so nodes that have moved together must find each other before that.
     moves: parking_lot::Mutex<BTreeMap<NodeId, Move>>,
+    /// The unexpected addresses with which members have probed this node. One is used once the member responds there.
+    claims: parking_lot::Mutex<BTreeMap<NodeId, String>>,
 }
 
 /// A new address, which applies as long as `from` is the recorded one.
@@ -88,13 +90,26 @@ impl AddressBook {
         };
     }
 
-    /// Forgets the moves that have been recorded, and returns whether any others are left.
-    pub(super) fn prune_moves(&self) -> bool {
+    /// Notes the address with which a member has introduced itself, unless it is the one in use.
+    pub(super) fn add_claim(&self, node: NodeId, claimed: String) {
+        if matches!(self.status(node), PeerMembership::Member { address } if address != claimed) {
+            self.claims.lock().insert(node, claimed);
+        }
+    }
+
+    /// Returns the new address of a member whose move is not recorded yet.
+    pub(super) fn moved_to(&self, node: NodeId) -> Option<String> {
+        self.moves.lock().get(&node).map(|moved| moved.to.clone())
+    }
+
+    /// Forgets the claims and the moves that have been recorded. Returns the addresses of the claims and the other moves.
+    pub(super) fn take_unrecorded(&self) -> Vec<String> {
+        let claims = std::mem::take(&mut *self.claims.lock());
         let mut moves = self.moves.lock();
         moves.retain(|node, moved| {
             self.recorded_status(*node) == PeerMembership::Member { address: moved.from.clone() }
         });
-        !moves.is_empty()
+        moves.values().map(|moved| moved.to.clone()).chain(claims.into_values()).collect()
     }
 
     fn status(&self, node: NodeId) -> PeerMembership {

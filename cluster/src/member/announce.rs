@@ -1,5 +1,5 @@
-//! Publishes this node's addresses to the cluster, and refreshes the addresses of other nodes while no leader is in
-//! contact.
+//! Publishes this node's addresses to the cluster, and refreshes the addresses of other nodes while they may have
+//! changed.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,7 +8,8 @@ use futures::StreamExt;
 use futures::stream;
 use pharos_model::Clock;
 use pharos_rpc::Network;
-use pharos_watch::TakeLatest;
+use pharos_rpc::peers::Peers;
+use pharos_watch::{Latest, TakeLatest};
 use tracing::{info, warn};
 
 use super::address_book::AddressBook;
@@ -16,6 +17,7 @@ use super::peer_service::{introduction_of, known_members};
 use super::start::jittered;
 use crate::bootstrap::{BootstrapFlags, addresses};
 use crate::lineage::supersedes;
+use crate::majority::has_quorum;
 use crate::meta::{MemberChange, MemberState};
 use crate::node::{NodeAddresses, RaftNode};
 
@@ -60,7 +62,7 @@ pub(super) async fn announce(node: Arc<RaftNode>, addresses: NodeAddresses, cloc
     }
 }
 
-/// Probes the known nodes while no metadata leader is in contact, because their addresses may have changed.
+/// Probes the known nodes while no metadata leader is in contact, or while the move of any node is not recorded.
 pub(super) struct AddressRefresher {
     pub(super) node: Arc<RaftNode>,
     pub(super) network: Arc<Network>,
@@ -73,21 +75,35 @@ impl AddressRefresher {
     pub(super) async fn run(self: Arc<Self>, pause: Duration, mut random: fastrand::Rng) {
         loop {
             tokio::time::sleep(jittered(pause, &mut random)).await;
-            let meta = self.node.meta_group();
-            let led = meta.status().is_leader
-                || meta.since_leader_contact().is_some_and(|silence| silence < self.silence_max);
             // A node that has moved may move back before its address is recorded.
-            if self.book.prune_moves() || !led {
-                self.probe_members(&mut random).await;
+            let unrecorded = self.book.take_unrecorded();
+            if !unrecorded.is_empty() || self.has_moved() || !self.is_led() {
+                self.probe_members(unrecorded, &mut random).await;
             }
         }
     }
 
-    async fn probe_members(&self, random: &mut fastrand::Rng) {
+    /// Returns whether another address is recorded for this node. Its probes then tell the others where it is.
+    fn has_moved(&self) -> bool {
+        let topology = self.node.meta().topology().latest();
+        topology.members.get(&self.node.node_id()).is_some_and(|own| own.spec.peer != self.flags.address)
+    }
+
+    /// A leader that has restarted keeps its role until it hears from the others, so the role alone proves nothing.
+    fn is_led(&self) -> bool {
+        let meta = self.node.meta_group();
+        let status = meta.status();
+        let is_reachable = |node| node == self.node.node_id() || self.network.is_reachable(node, self.silence_max);
+        status.is_leader && has_quorum(&status.voters, is_reachable)
+            || meta.since_leader_contact().is_some_and(|silence| silence < self.silence_max)
+    }
+
+    /// Probes `queried`, the addresses in the flags, and the recorded ones.
+    async fn probe_members(&self, mut queried: Vec<String>, random: &mut fastrand::Rng) {
         let own = &self.flags.address;
         let known = self.book.known();
-        let mut queried: Vec<String> = addresses(&self.flags).into_iter().map(str::to_owned).collect();
-        queried.extend(known.members.into_values());
+        queried.extend(addresses(&self.flags).into_iter().map(str::to_owned));
+        queried.extend(known.members.values().cloned());
         queried.sort_unstable();
         queried.dedup();
         queried.retain(|address| address != own);
@@ -98,10 +114,14 @@ impl AddressRefresher {
         queried.truncate(PROBED_NODES_MAX);
         let responses = queried.into_iter().map(|address| async move { self.network.probe(&address, me).await });
         let responses: Vec<_> = stream::iter(responses).buffer_unordered(CONCURRENT_REQUESTS_MAX).collect().await;
-        for response in responses.into_iter().flatten() {
+        let mut responses: Vec<_> = responses.into_iter().flatten().collect();
+        // The last response of a node counts. One that is still at its recorded address wins over a copy of its disk.
+        responses.sort_by_key(|response| known.members.get(&response.node) == Some(&response.address));
+        for response in responses {
             match response.cluster.clone() {
                 Some(id) if id == cluster.id => {
-                    let (node, address) = (response.node, response.address.clone());
+                    let node = response.node;
+                    let address = response.address.clone();
                     self.book.update(known_members(response));
                     self.book.set_reported_address(node, address);
                 }

@@ -61,6 +61,8 @@ impl JoinHandler for PeerService {
         // A fresh caller comes by itself. One from another cluster may be waiting for this node to move.
         if caller.name == self.flags.name && caller.cluster.is_some() && caller.cluster.as_ref() != self.cluster.get() {
             self.book.add_caller(caller.address);
+        } else if caller.cluster.is_some() && caller.cluster.as_ref() == self.cluster.get() && caller.node != self.own {
+            self.book.add_claim(caller.node, caller.address);
         }
     }
 
@@ -76,6 +78,13 @@ impl JoinHandler for PeerService {
                 MemberChange::PutQuery { node: spec(http, zone), replaces }
             }
         };
+        if let MemberChange::Put { replaces: Some(old), .. } = &change
+            && let Some(address) = self.book.moved_to(*old)
+        {
+            return Err(rejected(format!(
+                "node {old} has moved from this address to {address}, which is not recorded yet"
+            )));
+        }
         let node = self.node()?;
         node.meta().change_members(change, self.clock.now_ms()).await.map_err(|error| rejected(with_causes(&error)))?;
         let topology = node.meta().read_topology().await.map_err(|error| rejected(with_causes(&error)))?;
@@ -139,7 +148,8 @@ pub(super) fn known_members(introduction: Introduction) -> KnownMembers {
     let Introduction { node, address, revision, members, removed, .. } = introduction;
     let mut known_members =
         KnownMembers { revision, members: members.into_iter().collect(), removed: BTreeSet::from_iter(removed) };
-    // The address that a node reports for itself overrides the one in its member list.
-    known_members.members.insert(node, address);
+    // A node that has been standalone has no recorded address yet. Any other difference is a move, which is kept apart
+    // so that the list of the next node does not undo it.
+    known_members.members.entry(node).or_insert(address);
     known_members
 }

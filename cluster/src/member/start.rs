@@ -327,6 +327,7 @@ impl MemberStarter<'_> {
                 Ok(introduction) => {
                     if cluster.is_some() && introduction.cluster == cluster {
                         self.book.update(known_members(introduction.clone()));
+                        self.book.set_reported_address(introduction.node, introduction.address.clone());
                     }
                     Some(introduction.into())
                 }

@@ -124,7 +124,7 @@ pub enum PlacementChange {
 /// A membership change. Repeating a successful change succeeds.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MemberChange {
-    /// Adds a node, or updates its addresses and zone. A node may use another member's address only if it `replaces`
+    /// Adds a node, or updates its addresses and zone. A new node may use another member's address only if it `replaces`
     /// that member, which is then removed, by force if that is necessary and `force` is set.
     Put { node: NodeSpec, replaces: Option<NodeId>, force: bool },
     /// Like `Put` for a query node. It requires protocol version 7.

@@ -1,6 +1,6 @@
 //! Membership changes. Each returns the same result when it is repeated.
 
-use pharos_model::NodeId;
+use pharos_model::{Feature, NodeId};
 
 use super::member::{MEMBERS_MAX, Member, MemberState, NodeSpec, TOMBSTONES_MAX};
 use super::topology::{PartitionPlacement, Topology};
@@ -21,7 +21,7 @@ impl Topology {
         self.members.insert(spec.id, Member { spec, state: MemberState::Active, since_ms: at_ms });
     }
 
-    /// Adds a node, or updates its addresses and zone. A node may use another member's address only if it `replaces`
+    /// Adds a node, or updates its addresses and zone. A new node may use another member's address only if it `replaces`
     /// that member, which is then removed as by [`Topology::remove`].
     pub(crate) fn put_member(
         &mut self,
@@ -78,7 +78,10 @@ impl Topology {
             ))
         };
         let taken = taken(&spec.peer, |spec| &spec.peer).or_else(|| taken(&spec.http, |spec| &spec.http));
-        if let Some(reason) = taken {
+        // Members that have exchanged their addresses would each wait for the other. Requests name the node that they
+        // are for, so an outdated record of an address misleads no one.
+        let may_share = known.is_some() && Feature::AddressExchange.is_in(self.protocol());
+        if let Some(reason) = taken.filter(|_| !may_share) {
             return Err(reason);
         }
         if known.is_some_and(|member| member.spec == spec) && replaces.is_none_or(|old| self.is_tombstone(old)) {

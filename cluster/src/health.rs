@@ -32,6 +32,9 @@ pub struct NodeHealth {
     /// Why the node's last check of the object store failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub object_store_error: Option<String>,
+    /// Why the node could not connect to the others if it restarted with its current certificate files.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub certificate_error: Option<String>,
     /// The background work on stored data that cannot proceed, each kind as the predicate of a sentence.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub stalled_work: Vec<String>,

@@ -19,6 +19,7 @@
 
 mod address_book;
 mod announce;
+mod certificate_check;
 mod clocks;
 mod controller_loop;
 mod handover;
@@ -38,6 +39,7 @@ mod zone_traffic;
 
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -61,6 +63,7 @@ use crate::meta::{MemberChange, MemberState, MetaError, Topology};
 use crate::node::{DirError, NodeError, OpenPartition, RaftNode};
 use crate::status::ClusterStatus;
 use address_book::{AddressBook, addresses};
+use certificate_check::CertificateCheck;
 use clocks::ClockPoller;
 use handover::Handover;
 use link_monitor::LinkMonitor;
@@ -104,6 +107,7 @@ pub struct Member {
     is_query_node: bool,
     gatherer: Arc<ReportCollector>,
     stop_leases: Arc<StopLeases>,
+    certificates: Arc<CertificateCheck>,
     gossip: Option<Arc<Gossip>>,
     limits: ControllerLimits,
     clock: Arc<AgreedClock>,
@@ -158,6 +162,13 @@ impl Member {
             process: options.flags.process,
             first_seen: parking_lot::Mutex::default(),
         });
+        let certificates = Arc::new(CertificateCheck {
+            node: Arc::clone(&node),
+            network: Arc::clone(&network),
+            book: Arc::clone(&book),
+            flags: options.flags.clone(),
+            accepted: AtomicU64::new(0),
+        });
         let member = Self {
             node,
             network,
@@ -166,6 +177,7 @@ impl Member {
             is_query_node: options.is_query_node,
             gatherer,
             stop_leases,
+            certificates,
             gossip,
             limits: options.limits.clone(),
             clock,
@@ -232,6 +244,10 @@ impl Member {
         }));
         let leases = Arc::clone(&self.stop_leases);
         self.spawn(supervisor.run("stop-leases", Need::Optional, move || Arc::clone(&leases).run(times.round)));
+        if options.certificates.is_some() {
+            let certificates = Arc::clone(&self.certificates);
+            self.spawn(supervisor.run("certificate-check", Need::Optional, move || Arc::clone(&certificates).run()));
+        }
 
         if let Some(gossip) = &self.gossip {
             let (watching, speaking, gossip) = (Arc::clone(gossip), Arc::clone(node), Arc::clone(gossip));
@@ -353,6 +369,9 @@ impl Member {
     /// lease backs it, or the reason why the node must wait. There is no lease while the cluster has nodes of an older
     /// release, if the node belongs to no group that has a quorum, or if it is too broken to get one.
     pub async fn request_stop(&self, duration: Duration) -> Result<bool, String> {
+        // A rollout may have replaced the files just before it asks.
+        self.network.reload_certificates().await;
+        Box::pin(self.certificates.check()).await;
         self.stop_leases.request(duration).await
     }
 

@@ -459,6 +459,10 @@ impl RaftNode {
         self.reported_health.lock().object_store_error = error;
     }
 
+    pub(crate) fn set_certificate_error(&self, error: Option<String>) {
+        self.reported_health.lock().certificate_error = error;
+    }
+
     pub fn set_stalled_work(&self, work: Vec<String>) {
         self.reported_health.lock().stalled_work = work;
     }

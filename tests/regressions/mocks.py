@@ -197,11 +197,12 @@ class Certificate:
     Like any result of `openssl req -x509`, a self-signed one is marked as an authority.
     """
 
-    def __init__(self, folder, name, issuer=None):
+    def __init__(self, folder, name, issuer=None, names="IP:127.0.0.1,DNS:svc.example", usage=None):
         self.file, self.key = str(folder / f"{name}.pem"), str(folder / f"{name}.key")
         command = ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "2"]
-        command += ["-subj", f"/CN={name}", "-addext", "subjectAltName=IP:127.0.0.1,DNS:svc.example", "-out", self.file]
+        command += ["-subj", f"/CN={name}", "-addext", f"subjectAltName={names}", "-out", self.file]
         command += ["-keyout", self.key, "-addext", f"basicConstraints=critical,CA:{'FALSE' if issuer else 'TRUE'}"]
+        command += ["-addext", f"extendedKeyUsage={usage}"] if usage else []
         subprocess.run(command + (["-CA", issuer.file, "-CAkey", issuer.key] if issuer else []), check=True, capture_output=True)
 
     def context(self):

@@ -1,10 +1,14 @@
-"""TLS towards buckets, targets, API servers and mail servers."""
+"""TLS between nodes, and towards buckets, targets, API servers and mail servers."""
 
 import json
+import shutil
 import ssl
 
 import pytest
+from alerts import addresses
 from mocks import CLAIM, ONE_PARTITION, STATIC_KEYS, Certificate, Response, Store, environment, mock_fixture, notify, starts  # noqa: F401
+from nodes import status, store_flag
+from samples import ADMIN
 from servers import eventually
 
 
@@ -132,3 +136,42 @@ def test_the_error_of_a_mail_relay_with_only_cbc_suites_names_the_supported_ones
 
     eventually("the failure is logged", errors, 30)
     assert "AES-GCM" in errors()[0]
+
+
+def test_certificates_that_would_lock_a_node_out_are_refused(group, pharos, authority):
+    """The release loaded them, showed no problem, and let the node stop."""
+    good = Certificate(group.folder, "good", authority)
+    other_authority = Certificate(group.folder, "other")
+    foreign = Certificate(group.folder, "foreign", other_authority)
+    listed = addresses(2)
+    names = ["cert", "key", "ca"]
+    secret = group.folder / "gossip.secret"
+    secret.write_text("0123456789abcdef" * 4)
+
+    def install(address, certificate, trusted):
+        for name, source in zip(names, [certificate.file, certificate.key, trusted.file]):
+            shutil.copy(source, group.folder / f"{address}.{name}")
+
+    def start(address):
+        install(address, good, authority)
+        files = [f"--cluster.tls-{name}-file={group.folder}/{address}.{name}" for name in names]
+        member = ["--cluster.name=test", f"--cluster.listen-address={address}", f"--cluster.initial-nodes={','.join(listed)}"]
+        return group.pharos(pharos, ADMIN, ONE_PARTITION, store_flag(group), f"--cluster.gossip-secret-file={secret}", *member, *files)
+
+    node, peer = [server.ready() for server in [start(address) for address in listed]]
+    eventually("the cluster is at rest", lambda: not status(node)["problems"])
+    for certificate, trusted, reason, is_loaded in [
+        (foreign, authority, "no authority", False),
+        (good, other_authority, "no authority", False),
+        (Certificate(group.folder, "host", authority, names="DNS:svc.example"), authority, "not valid for name", False),
+        (Certificate(group.folder, "usage", authority, usage="serverAuth"), authority, "client authentication", False),
+        (foreign, other_authority, "new connections fail", True),
+    ]:
+        install(listed[0], certificate, trusted)
+        code, body = node.ask("POST", "/api/v1/cluster/stop_lease?duration=1m")
+        assert code == 409 and reason in body.decode(), body
+        assert node.metric("pharos_rpc_certificates_last_reload_successful") == is_loaded
+        assert reason in " ".join(status(peer)["problems"])
+    install(listed[0], good, authority)
+    eventually("the node may stop", lambda: node.ask("POST", "/api/v1/cluster/stop_lease?duration=1m")[0] == 200, 30)
+    assert node.metric("pharos_rpc_certificate_authority_expiry_timestamp_seconds") > 0

@@ -10,8 +10,8 @@ use pharos_model::TimestampMs;
 use tokio::task::spawn_blocking;
 use tracing::{error, info, warn};
 
-use super::Shared;
 use super::tls::{TlsOptions, Validity};
+use super::{Network, Shared};
 
 /// Interval at which the files are read, and thus the longest delay before a renewed certificate is used.
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
@@ -28,18 +28,27 @@ pub type ReadTls = Arc<dyn Fn() -> Result<TlsOptions, String> + Send + Sync>;
 pub(super) struct Files {
     read: ReadTls,
     seen: Mutex<LoadedFiles>,
+    /// Has its own lock, because `seen` is held while the files are read.
+    state: Mutex<CertificateState>,
 }
 
-#[derive(Default)]
+/// The outcome of the last check of the certificate files.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct CertificateState {
+    /// The number of times that new certificates have been loaded.
+    pub reloads: u64,
+    /// Why the node could not connect to others if it started with these files.
+    pub error: Option<String>,
+}
+
 struct LoadedFiles {
-    /// The result of the last attempt to read the files.
-    content: Option<Result<TlsOptions, String>>,
+    in_use: TlsOptions,
     warned_at: Option<Duration>,
 }
 
 impl Files {
     pub(super) fn new(read: ReadTls, in_use: TlsOptions) -> Self {
-        Self { read, seen: Mutex::new(LoadedFiles { content: Some(Ok(in_use)), warned_at: None }) }
+        Self { read, seen: Mutex::new(LoadedFiles { in_use, warned_at: None }), state: Mutex::default() }
     }
 
     /// Polls the files until the network is closed.
@@ -56,31 +65,59 @@ impl Files {
     }
 }
 
+impl Network {
+    /// Returns `None` if the node has no certificate files.
+    pub fn certificate_state(&self) -> Option<CertificateState> {
+        Some(self.shared.certificates.as_ref()?.state.lock().clone())
+    }
+
+    /// Checks the certificate files now, instead of at the next poll.
+    pub async fn reload_certificates(&self) {
+        if self.shared.certificates.is_some() {
+            let shared = Arc::clone(&self.shared);
+            spawn_blocking(move || shared.renew_certificates()).await.expect("checking certificates does not panic");
+        }
+    }
+}
+
 impl Shared {
-    /// Reads the certificates and applies them if they have changed. Blocks.
+    /// Reads the certificates and applies them if they have changed. Refused files are tried again, because they may
+    /// become valid with time. Blocks.
     pub(super) fn renew_certificates(&self) {
         let Some(files) = &self.certificates else { return };
-        let content = (files.read)();
         let mut seen = files.seen.lock();
-        if seen.content.as_ref() != Some(&content) {
-            let taken = content.as_ref().map_err(Clone::clone);
-            let taken = taken.and_then(|options| self.guard.replace(options).map_err(|error| error.to_string()));
-            match &taken {
-                Ok(()) => info!("cluster certificates reloaded, new connections use them"),
-                Err(reason) => {
-                    error!(
-                        reason,
-                        "cannot use the new cluster certificates, keeping the old ones. Correct the files, they are reloaded automatically"
-                    )
-                }
+        let address = &self.identity.address;
+        let reloaded = (files.read)().and_then(|content| {
+            if content != seen.in_use {
+                self.guard.replace(&content, address).map_err(|error| error.to_string())?;
+                info!("cluster certificates reloaded, new connections use them");
+                *seen = LoadedFiles { in_use: content, warned_at: None };
+                files.state.lock().reloads += 1;
             }
-            self.metrics.certificates_reloaded.set(i64::from(taken.is_ok()));
-            (seen.content, seen.warned_at) = (Some(content), None);
+            Ok(())
+        });
+        let is_refused = reloaded.is_err();
+        self.metrics.certificates_reloaded.set(i64::from(!is_refused));
+        let error = reloaded.and_then(|()| self.guard.verify(address).map_err(|error| error.to_string())).err();
+        let previous = std::mem::replace(&mut files.state.lock().error, error.clone());
+        match error.filter(|error| previous.as_ref() != Some(error)) {
+            Some(reason) if is_refused => error!(
+                reason,
+                "cannot use the new cluster certificates, keeping the old ones. Correct the files, they are reloaded automatically"
+            ),
+            Some(reason) => error!(
+                reason,
+                "the cluster certificates in use are invalid. Correct the files, they are reloaded automatically"
+            ),
+            None => {}
         }
         self.show_expiry(&mut seen);
     }
 
     fn show_expiry(&self, seen: &mut LoadedFiles) {
+        if let Some(expiry_ms) = self.guard.authority_expiry_ms() {
+            self.metrics.authority_expiry.with_label_values::<&str>(&[]).set(expiry_ms / 1000);
+        }
         let Some(validity) = self.guard.validity() else { return };
         self.metrics.certificate_expiry.with_label_values::<&str>(&[]).set(validity.until_ms / 1000);
         let now = self.clock.monotonic();

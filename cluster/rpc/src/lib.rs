@@ -60,7 +60,7 @@ use rate_limiter::RateLimiter;
 use tls::{ConnectionSecurity, Security, TlsError, TlsOptions};
 use transport::Transport;
 
-pub use certificates::ReadTls;
+pub use certificates::{CertificateState, ReadTls};
 pub use probe::ProbeError;
 
 /// The configuration and dependencies of a network.
@@ -220,7 +220,7 @@ impl Network {
 
     /// Replaces the certificate and the certificate authorities for new connections. Open connections are not affected.
     pub fn replace_tls(&self, options: &TlsOptions) -> Result<(), TlsError> {
-        self.shared.guard.replace(options)
+        self.shared.guard.replace(options, &self.shared.identity.address)
     }
 
     /// Cancels all calls, closes all connections and waits for all tasks of the network to finish. A call that a

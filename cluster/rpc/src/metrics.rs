@@ -25,6 +25,7 @@ pub struct RpcMetrics {
     pub(super) throttled_seconds: prometheus::Counter,
     /// Has no series if the node has no certificate.
     pub(super) certificate_expiry: IntGaugeVec,
+    pub(super) authority_expiry: IntGaugeVec,
     pub(super) certificates_reloaded: IntGauge,
     pub(super) zone_sent_bytes: IntCounterVec,
     sent_bytes: IntCounterVec,
@@ -180,6 +181,12 @@ impl RpcMetrics {
                 registry,
                 "pharos_rpc_certificate_expiry_timestamp_seconds",
                 "Expiry time of the certificate that this node presents to other nodes.",
+                &[],
+            )?,
+            authority_expiry: gauges(
+                registry,
+                "pharos_rpc_certificate_authority_expiry_timestamp_seconds",
+                "Earliest expiry time among the authorities that have signed the certificate of this node.",
                 &[],
             )?,
             certificates_reloaded: {

@@ -14,12 +14,13 @@ use std::io;
 use std::sync::Arc;
 
 use parking_lot::RwLock;
-use rustls::client::verify_server_name;
+use pharos_model::TimestampMs;
+use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
-use rustls::{ClientConfig, RootCertStore, ServerConfig};
+use rustls::{CertificateError, ClientConfig, RootCertStore, ServerConfig};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use super::transport::{Io, host_of, is_loopback};
@@ -61,6 +62,8 @@ pub enum TlsError {
          authority, or allow plain connections explicitly"
     )]
     PlainOverNetwork { address: String },
+    #[error("other nodes would reject the certificate: {reason}")]
+    Untrusted { reason: String },
     #[error("this node was started without TLS: restart it to change that")]
     StartedPlain,
 }
@@ -74,6 +77,9 @@ pub(super) enum ConnectionSecurity {
 
 pub(super) struct Configs {
     validity: Option<Validity>,
+    authority_expiry_ms: Option<TimestampMs>,
+    chain: Vec<CertificateDer<'static>>,
+    roots: Arc<RootCertStore>,
     client: Arc<ClientConfig>,
     server: Arc<ServerConfig>,
 }
@@ -97,12 +103,25 @@ impl ConnectionSecurity {
         })
     }
 
-    /// Uses `options` for new connections. Open connections are not affected.
-    pub(super) fn replace(&self, options: &TlsOptions) -> Result<(), TlsError> {
+    /// Uses `options` for new connections, unless they would lock out the node at `address`. Open connections are not
+    /// affected.
+    pub(super) fn replace(&self, options: &TlsOptions, address: &str) -> Result<(), TlsError> {
         let Self::Mutual(configs) = self else { return Err(TlsError::StartedPlain) };
         let fresh = Arc::new(Configs::new(options)?);
+        fresh.verify(address)?;
         *configs.write() = fresh;
         Ok(())
+    }
+
+    /// Fails if a node with the same authorities would now reject the certificate in use from the node at `address`.
+    pub(super) fn verify(&self, address: &str) -> Result<(), TlsError> {
+        let Self::Mutual(configs) = self else { return Ok(()) };
+        configs.read().verify(address)
+    }
+
+    pub(super) fn authority_expiry_ms(&self) -> Option<TimestampMs> {
+        let Self::Mutual(configs) = self else { return None };
+        configs.read().authority_expiry_ms
     }
 
     /// Returns the validity period of this node's certificate, or `None` if it has none.
@@ -159,16 +178,56 @@ impl Configs {
         let key = PrivateKeyDer::from_pem_slice(&options.key)
             .map_err(|error| TlsError::Pem { what: "key", reason: error.to_string() })?;
         let mut roots = RootCertStore::empty();
-        for authority in certificates("authority", &options.ca)? {
+        let authorities = certificates("authority", &options.ca)?;
+        let authority_expiry_ms = validity::authority_expiry_ms(&chain, &authorities);
+        for authority in authorities {
             roots.add(authority).map_err(|error| TlsError::Pem { what: "authority", reason: error.to_string() })?;
         }
         let roots = Arc::new(roots);
         Ok(Self {
             validity: chain.first().and_then(validity::validity),
             client: Arc::new(client(&provider, &roots, chain.clone(), key.clone_key())?),
-            server: Arc::new(server(&provider, roots, chain, key)?),
+            server: Arc::new(server(&provider, Arc::clone(&roots), chain.clone(), key)?),
+            authority_expiry_ms,
+            chain,
+            roots,
         })
     }
+
+    /// Runs the checks of both sides of a handshake on this node's own certificate.
+    fn verify(&self, address: &str) -> Result<(), TlsError> {
+        let provider = Arc::new(ring::default_provider());
+        let (own, intermediates) = self.chain.split_first().expect("an empty chain is not loaded");
+        let parsed = ParsedCertificate::try_from(own).map_err(untrusted)?;
+        // Handshakes use the system's clock too.
+        let now = UnixTime::now();
+        let algorithms = provider.signature_verification_algorithms.all;
+        verify_server_cert_signed_by_trust_anchor(&parsed, &self.roots, intermediates, now, algorithms)
+            .map_err(untrusted)?;
+        let host = ServerName::try_from(host_of(address)).map_err(config_error)?;
+        verify_server_name(&parsed, &host).map_err(untrusted)?;
+        let of_clients = WebPkiClientVerifier::builder_with_provider(Arc::clone(&self.roots), provider).build();
+        of_clients.map_err(config_error)?.verify_client_cert(own, intermediates, now).map_err(untrusted)?;
+        Ok(())
+    }
+}
+
+/// The reason does not contain the current time, so that a lasting fault is logged once.
+fn untrusted(error: rustls::Error) -> TlsError {
+    let reason = match error {
+        rustls::Error::InvalidCertificate(error) => match error {
+            CertificateError::UnknownIssuer | CertificateError::BadSignature => {
+                "no authority in --cluster.tls-ca-file has signed it".to_owned()
+            }
+            CertificateError::Expired | CertificateError::ExpiredContext { .. } => "it has expired".to_owned(),
+            CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
+                "it is not valid yet".to_owned()
+            }
+            other => other.to_string(),
+        },
+        other => other.to_string(),
+    };
+    TlsError::Untrusted { reason }
 }
 
 fn client(

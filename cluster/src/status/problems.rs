@@ -85,6 +85,7 @@ fn node_problems(node: &NodeStatus) -> Vec<String> {
         replicas(node.replicas_stalled, "making no progress"),
         replicas(node.replicas_catching_up, "catching up"),
         health.object_store_error.as_ref().map(|error| format!("cannot use the object store: {error}")),
+        health.certificate_error.as_ref().map(|error| format!("has unusable certificate files: {error}")),
         health.refuses_new_series.then(|| "refuses new series, because the heads are short of memory".to_owned()),
         health.sheds_queries.then(|| "sheds queries, because its process is near the memory limit".to_owned()),
     ];

@@ -19,6 +19,9 @@ impl ClusterStatus {
     /// or have permission to stop.
     pub fn stop_obstacle(&self, node: &NodeName) -> Option<String> {
         let own = self.nodes.iter().find(|member| member.id == *node).filter(|own| !own.health.stopping)?;
+        if let Some(error) = own.health.certificate_error.as_ref().filter(|_| self.needs_stop_lease(node)) {
+            return Some(format!("this node could not rejoin with its certificate files: {error}"));
+        }
         let needs =
             |partition: &&PartitionStatus| self.voter_sets(partition).iter().any(|voters| group_needs(voters, node));
         let mut groups = match self.partitions.iter().filter(needs).count() {

@@ -17,6 +17,18 @@ pub(super) fn validity(certificate: &CertificateDer<'_>) -> Option<Validity> {
     Some(Validity { from_ms: period.not_before.timestamp() * 1000, until_ms: period.not_after.timestamp() * 1000 })
 }
 
+/// Returns when the first of the authorities behind a certificate chain expires. Of several versions of its root, the one
+/// that is valid the longest counts.
+pub(super) fn authority_expiry_ms(chain: &[CertificateDer<'_>], roots: &[CertificateDer<'_>]) -> Option<TimestampMs> {
+    let (_, last) = x509_parser::parse_x509_certificate(chain.last()?).ok()?;
+    let is_issuer = |root: &&CertificateDer<'_>| {
+        x509_parser::parse_x509_certificate(root)
+            .is_ok_and(|(_, root)| root.subject().as_raw() == last.issuer().as_raw())
+    };
+    let of_root = roots.iter().filter(is_issuer).filter_map(validity).map(|period| period.until_ms).max();
+    chain[1..].iter().filter_map(validity).map(|period| period.until_ms).chain(of_root).min()
+}
+
 #[cfg(test)]
 mod tests {
     use rcgen::{CertificateParams, KeyPair, date_time_ymd};

@@ -6,15 +6,18 @@ use std::time::Duration;
 
 use pharos_memory::Account;
 use pharos_model::{Feature, TenantId};
+use pharos_replica::outage::Outage;
 use pharos_replica::peer_request;
+use pharos_replica::peers::broadcast::ClusterResponse;
 use pharos_rules::configured_group::ConfiguredGroup;
 use pharos_rules::manager::{EvaluatedGroup, RuleManager};
+use pharos_rules::state::GroupState;
 use pharos_rules::status::{GroupStatus, RuleStatus};
 use pharos_watch::Latest;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
-use crate::Node;
+use crate::{Completeness, Node};
 
 /// Maximum time to wait for some node to evaluate a group that has no leader. An election takes 1 to 3 s.
 const LEADER_WAIT_MAX: Duration = Duration::from_secs(5);
@@ -72,29 +75,31 @@ impl Node {
     }
 
     /// Returns the groups of `rules` as reported by the nodes that evaluate them, sorted by file and name. Fails if any
-    /// group is missing, because clients would take its alerts to be resolved. `tenant` is `None` for rule files.
+    /// group is missing, because clients would take its alerts to be resolved. A partial response instead lists such a
+    /// group as never evaluated, with a warning. `tenant` is `None` for rule files.
     pub async fn rule_groups(
         &self,
         rules: &RuleManager,
         tenant: Option<&TenantId>,
         lists: AlertLists,
+        completeness: Completeness,
         memory: &Account,
-    ) -> Result<Vec<GroupStatus>, UnreportedGroup> {
+    ) -> Result<ClusterResponse<Vec<GroupStatus>>, UnreportedGroup> {
         let until = Instant::now() + LEADER_WAIT_MAX;
+        let allows_partial = completeness != Completeness::Required;
         loop {
             let (evaluated, silent) = self.request_rules(rules, tenant, lists, memory).await;
-            match merge(&rules.configured(), evaluated) {
-                Ok(groups) => return Ok(groups),
-                Err(unreported) if Instant::now() > until => {
-                    let silent = silent.into_iter().map(|reason| format!("; {reason}")).collect();
-                    return Err(UnreportedGroup {
-                        group: unreported.group.name.clone(),
-                        file: unreported.file.clone(),
-                        silent,
-                    });
-                }
-                Err(_) => sleep(RETRY_PAUSE).await,
+            let (merged, unreported) = merge(&rules.configured(), evaluated);
+            let Some(unreported) = unreported else { return Ok(ClusterResponse { merged, warnings: Vec::new() }) };
+            if Instant::now() > until || allows_partial && Outage::is_suspected(&self.local) {
+                let silent = silent.into_iter().map(|reason| format!("; {reason}")).collect();
+                let error =
+                    UnreportedGroup { group: unreported.group.name.clone(), file: unreported.file.clone(), silent };
+                let warnings =
+                    vec![format!("partial response: the state and the alerts of some rules are unknown: {error}")];
+                return if allows_partial { Ok(ClusterResponse { merged, warnings }) } else { Err(error) };
             }
+            sleep(RETRY_PAUSE).await;
         }
     }
 
@@ -131,11 +136,11 @@ impl Node {
     }
 }
 
-/// Returns the latest evaluation of each configured group, or a group that no node evaluates as the error.
+/// Returns the latest evaluation of each configured group, and the first group that no node evaluates.
 fn merge(
     configured: &[Arc<ConfiguredGroup>],
     evaluated: Vec<EvaluatedGroup>,
-) -> Result<Vec<GroupStatus>, Arc<ConfiguredGroup>> {
+) -> (Vec<GroupStatus>, Option<Arc<ConfiguredGroup>>) {
     let mut newest: BTreeMap<(String, String), GroupStatus> = BTreeMap::new();
     for EvaluatedGroup { file_key, status } in evaluated {
         let key = (file_key, status.name.clone());
@@ -144,20 +149,23 @@ fn merge(
             newest.insert(key, status);
         }
     }
+    let mut unreported = None;
     let status_of = |group: &Arc<ConfiguredGroup>| {
-        let status = newest.remove(&(group.file_key.clone(), group.group.name.clone()));
+        let status = newest.remove(&(group.file_key.clone(), group.group.name.clone())).unwrap_or_else(|| {
+            unreported.get_or_insert_with(|| Arc::clone(group));
+            GroupStatus::new(group, &GroupState::new(&group.group))
+        });
         // Nodes may have the same file in different directories.
-        status.map(|status| GroupStatus { file: group.file.clone(), ..status }).ok_or_else(|| Arc::clone(group))
+        GroupStatus { file: group.file.clone(), ..status }
     };
-    let mut merged: Vec<GroupStatus> = configured.iter().map(status_of).collect::<Result<_, _>>()?;
+    let mut merged: Vec<GroupStatus> = configured.iter().map(status_of).collect();
     merged.sort_by(|one, other| (&one.file, &one.name).cmp(&(&other.file, &other.name)));
-    Ok(merged)
+    (merged, unreported)
 }
 
 #[cfg(test)]
 mod tests {
     use pharos_rules::group::Group;
-    use pharos_rules::state::GroupState;
 
     use super::*;
 
@@ -186,10 +194,11 @@ mod tests {
         let configured = [group("b", "x"), group("a", "y")];
         let evaluated =
             vec![seen("b", "x", None), seen("b", "x", Some(2000)), seen("b", "x", Some(1000)), seen("a", "y", None)];
-        let merged = merge(&configured, evaluated).unwrap();
+        let (merged, unreported) = merge(&configured, evaluated);
+        assert!(unreported.is_none());
         let shown: Vec<_> = merged.iter().map(|group| (group.file.as_str(), group.last_evaluation.as_str())).collect();
         assert_eq!(shown, [("/here/a", "0001-01-01T00:00:00Z"), ("/here/b", "1970-01-01T00:00:02.000Z")]);
-        assert_eq!(merge(&configured, vec![seen("b", "x", None)]).unwrap_err().file, "/here/a");
+        assert_eq!(merge(&configured, vec![seen("b", "x", None)]).1.unwrap().file, "/here/a");
     }
 
     #[test]

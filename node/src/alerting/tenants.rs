@@ -17,6 +17,7 @@ use pharos_cluster::meta::TenantConfig;
 use pharos_memory::Account;
 use pharos_model::{Feature, LabelSet, NodeId, TenantId};
 use pharos_replica::ownership::OwnedPartitions;
+use pharos_replica::peers::broadcast::ClusterResponse;
 use pharos_replica::peers::rejected;
 use pharos_rpc::peers::CallError;
 use pharos_rules::configured_group::ConfiguredGroup;
@@ -38,8 +39,8 @@ use super::instance::AlertmanagerInstance;
 use super::objects::ObjectsByTenant;
 use super::rule_status::AlertLists;
 use super::rules::{ClusterStore, Rules};
-use crate::Node;
 use crate::flags::ServerFlags;
+use crate::{Completeness, Node};
 
 /// The interval of a group that sets none. It is Mimir's, and does not depend on a node's configuration file.
 pub const INTERVAL_MS_DEFAULT: i64 = 60_000;
@@ -108,16 +109,19 @@ impl Tenants {
         &self,
         tenant: &TenantId,
         lists: AlertLists,
+        completeness: Completeness,
         memory: &Account,
-    ) -> Result<Vec<GroupStatus>, String> {
-        let Some(ruler) = self.rulers.current(tenant).await? else { return Ok(Vec::new()) };
-        let groups =
-            self.node.rule_groups(&ruler.manager, Some(tenant), lists, memory).await.map_err(|it| it.to_string())?;
+    ) -> Result<ClusterResponse<Vec<GroupStatus>>, String> {
+        let Some(ruler) = self.rulers.current(tenant).await? else {
+            return Ok(ClusterResponse { merged: Vec::new(), warnings: Vec::new() });
+        };
+        let groups = self.node.rule_groups(&ruler.manager, Some(tenant), lists, completeness, memory).await;
+        let mut groups = groups.map_err(|error| error.to_string())?;
         let prefix_bytes = group_names::file(tenant, "").len();
-        Ok(groups
-            .into_iter()
-            .map(|group| GroupStatus { file: group.file[prefix_bytes..].to_owned(), ..group })
-            .collect())
+        for group in &mut groups.merged {
+            group.file.replace_range(..prefix_bytes, "");
+        }
+        Ok(groups)
     }
 
     pub(super) async fn configured_groups(&self, tenant: &TenantId) -> Result<Vec<Arc<ConfiguredGroup>>, String> {

@@ -12,9 +12,10 @@ use pharos_model::matcher::all_match;
 use pharos_model::scope::TENANT_LABEL;
 use pharos_model::tenant::ANONYMOUS;
 use pharos_model::{LabelSet, Matcher, ReadScope, TenantId};
-use pharos_node::{AlertLists, App};
+use pharos_node::{AlertLists, App, Completeness};
 use pharos_promql::ParserOptions;
 use pharos_replica::off_thread;
+use pharos_replica::peers::broadcast::ClusterResponse;
 use pharos_rules::status::{AlertStatus, GroupStatus, RuleStatus};
 use serde::Serialize;
 use serde_json::json;
@@ -23,7 +24,8 @@ use super::super::error::ApiError;
 use super::super::guarded_body::until_sent;
 use super::super::params::{Params, UrlParams};
 use super::super::patterns::parse_params;
-use super::success;
+use super::partial::{completeness, uncached_if_partial};
+use super::{success, warned};
 use crate::alerting_tenant::{AlertingTenants, BelowMimir};
 
 pub(crate) async fn rules(
@@ -38,8 +40,11 @@ pub(crate) async fn rules(
         choice.add_filters_of_mimir(&params);
     }
     let lists = if choice.exclude_alerts { AlertLists::Excluded } else { AlertLists::Included };
-    let (groups, memory) = groups(&app, &scope, lists).await?;
-    let page = off_thread(move || choice.page(groups).map(|page| success(&page))).await?;
+    let (groups, memory) = groups(&app, &scope, lists, completeness(&params, app.flags.query_timeout)).await?;
+    let ClusterResponse { merged, warnings } = groups;
+    let page =
+        off_thread(move || choice.page(merged).map(|page| uncached_if_partial(warned(&page, &warnings), &warnings)))
+            .await?;
     Ok(until_sent(page, memory))
 }
 
@@ -54,8 +59,8 @@ pub(crate) async fn alerts(
     State(app): State<Arc<App>>,
     AlertingTenants(scope): AlertingTenants,
 ) -> Result<Response, ApiError> {
-    let (groups, memory) = groups(&app, &scope, AlertLists::Included).await?;
-    let alerts = groups.into_iter().flat_map(|group| group.rules).filter_map(|rule| match rule {
+    let (groups, memory) = groups(&app, &scope, AlertLists::Included, Completeness::Required).await?;
+    let alerts = groups.merged.into_iter().flat_map(|group| group.rules).filter_map(|rule| match rule {
         RuleStatus::Alerting(rule) => rule.alerts,
         RuleStatus::Recording(_) => None,
     });
@@ -71,25 +76,39 @@ pub(crate) async fn alertmanagers(State(app): State<Arc<App>>) -> Response {
 }
 
 /// Returns all rule groups, and the memory account that they are charged to.
-async fn groups(app: &App, scope: &ReadScope, lists: AlertLists) -> Result<(Vec<GroupStatus>, Arc<Account>), ApiError> {
-    let look = |memory: Arc<Account>| async move { Ok(gather(app, scope, lists, &memory).await) };
+async fn groups(
+    app: &App,
+    scope: &ReadScope,
+    lists: AlertLists,
+    completeness: Completeness,
+) -> Result<(ClusterResponse<Vec<GroupStatus>>, Arc<Account>), ApiError> {
+    let look = |memory: Arc<Account>| async move { Ok(gather(app, scope, lists, completeness, &memory).await) };
     let (gathered, memory) = app.lookups.run(scope.first(), look).await?;
     Ok((gathered.map_err(ApiError::temporary)?, memory))
 }
 
-async fn gather(app: &App, scope: &ReadScope, lists: AlertLists, memory: &Account) -> Result<Vec<GroupStatus>, String> {
-    let mut all = Vec::new();
+async fn gather(
+    app: &App,
+    scope: &ReadScope,
+    lists: AlertLists,
+    completeness: Completeness,
+    memory: &Account,
+) -> Result<ClusterResponse<Vec<GroupStatus>>, String> {
+    let mut all = ClusterResponse { merged: Vec::new(), warnings: Vec::new() };
     for part in scope.tenants() {
         let mut groups = match part.tenant.as_str() {
-            ANONYMOUS => {
-                app.node.rule_groups(app.rules.manager(), None, lists, memory).await.map_err(|it| it.to_string())?
-            }
-            _ => app.tenants.rule_groups(&part.tenant, lists, memory).await?,
+            ANONYMOUS => app
+                .node
+                .rule_groups(app.rules.manager(), None, lists, completeness, memory)
+                .await
+                .map_err(|it| it.to_string())?,
+            _ => app.tenants.rule_groups(&part.tenant, lists, completeness, memory).await?,
         };
         if scope.is_cross_tenant() {
-            groups.iter_mut().for_each(|group| name_tenant(group, scope, &part.tenant));
+            groups.merged.iter_mut().for_each(|group| name_tenant(group, scope, &part.tenant));
         }
-        all.append(&mut groups);
+        all.merged.append(&mut groups.merged);
+        all.warnings.append(&mut groups.warnings);
     }
     Ok(all)
 }

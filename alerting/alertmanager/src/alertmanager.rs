@@ -43,10 +43,11 @@ use crate::mute::silence::Silences;
 pub use crate::send::Senders;
 use crate::send::metrics::Metrics;
 
+pub use crate::alerts::labels::AlertLabels;
 pub use counts::Counts;
 pub use dry_run::DryRun;
 use journal::Journal;
-pub use notify::{AlertLabels, forward};
+pub use notify::forward;
 use outbox::Outbox;
 use saving::WriteFailure;
 pub use sending::AttemptObserver;

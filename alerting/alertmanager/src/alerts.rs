@@ -2,6 +2,7 @@
 //! notified of them.
 
 mod changes;
+pub(crate) mod labels;
 mod limits;
 pub mod merge;
 pub mod store;

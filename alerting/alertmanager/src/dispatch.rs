@@ -28,6 +28,7 @@ use std::time::Duration;
 
 use pharos_model::{LabelSet, TimestampMs};
 
+use crate::alerts::labels::AlertLabels;
 use crate::alerts::store::{Limits, Store};
 use crate::alerts::{Alert, AsOf};
 use crate::deliver::NodeId;
@@ -122,6 +123,7 @@ pub struct Dispatcher {
     /// Alerts about rule groups that are not being evaluated, by group name.
     unevaluated: BTreeMap<Arc<str>, Arc<Alert>>,
     stale_rules: StaleRules,
+    alert_labels: AlertLabels,
     last_now: TimestampMs,
     gossiped_at: Option<Duration>,
     settling: Settling,
@@ -157,6 +159,7 @@ impl Dispatcher {
             rule_groups: BTreeMap::new(),
             unevaluated: BTreeMap::new(),
             stale_rules: StaleRules::default(),
+            alert_labels: AlertLabels::default(),
             routed: HashMap::new(),
             flushes: BTreeSet::new(),
             timers: BTreeSet::new(),

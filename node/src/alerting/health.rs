@@ -129,6 +129,7 @@ impl HealthMonitor {
         let is_quorum_lost = previous.quorum_lost_at.is_some_and(|at| now >= at + QUORUM_LOST_FOR);
         let stale = StaleRules {
             all: is_quorum_lost || failed_for >= Some(APPENDS_FAIL_FOR),
+            are_nodes_missing: is_quorum_lost && !built_in::missing_nodes(&topology, &alive).is_empty(),
             by_group: reports.into_iter().flat_map(|(_, report)| report.stale_rules).collect(),
         };
         self.tenants.set_stale_rules(&stale);

@@ -1,97 +1,23 @@
 //! Intake of alerts from the cluster's own rules. They arrive by a function call instead of over the network, and are
 //! forwarded to every node.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::join_all;
-use pharos_alerting::notifier::{self, AlertBatch, Notifier};
-use pharos_alerting::remote_alertmanagers::labelled;
-use pharos_config::relabel::{self, RelabelConfig};
-use pharos_config::{self as prometheus, NameValidation};
-use pharos_model::{LabelSet, TimestampMs};
+use pharos_alerting::notifier::{AlertBatch, Notifier};
+use pharos_model::TimestampMs;
 
 use super::{Alertmanager, Peers};
+use crate::alerts::labels::{AlertLabels, Origins};
 use crate::alerts::merge::PostedAlert;
 use crate::alerts::store::AsOfEvaluation;
-use crate::alerts::{Alert, End, RuleLabels, digest};
+use crate::alerts::{Alert, digest};
 use crate::dispatch::{Dispatcher, PeerMessage, StaleRules};
-
-/// The settings of `prometheus.yml` that change the labels of alerts: external labels and relabeling.
-#[derive(Clone, Debug)]
-pub struct AlertLabels {
-    external_labels: LabelSet,
-    relabel: Vec<RelabelConfig>,
-    validation: NameValidation,
-}
-
-impl Default for AlertLabels {
-    fn default() -> Self {
-        Self { external_labels: LabelSet::empty(), relabel: Vec::new(), validation: NameValidation::Utf8 }
-    }
-}
-
-impl AlertLabels {
-    pub fn new(config: &prometheus::Config) -> Self {
-        Self {
-            external_labels: LabelSet::from_pairs(config.global.external_labels.iter()),
-            relabel: config.alerting.alert_relabel_configs.clone(),
-            validation: config.global.metric_name_validation_scheme.unwrap_or(NameValidation::Utf8),
-        }
-    }
-
-    pub(super) fn alerts(&self, batch: &AlertBatch, now: TimestampMs) -> Arc<[Arc<Alert>]> {
-        self.convert(batch, now, Origins::Dropped)
-    }
-
-    fn convert(&self, batch: &AlertBatch, now: TimestampMs, origins: Origins) -> Arc<[Arc<Alert>]> {
-        let relabel = |labels: &mut _| relabel::process(labels, &self.relabel, self.validation);
-        let mut of_rules: BTreeMap<LabelSet, Vec<&notifier::Alert>> = BTreeMap::new();
-        let each = labelled::each(batch, &self.external_labels, relabel).inspect(|(labels, alert)| {
-            if origins == Origins::Kept {
-                of_rules.entry(labels.clone()).or_default().push(*alert);
-            }
-        });
-        let labelled = labelled::merged(each);
-        let alert = |(labels, alert): (LabelSet, &notifier::Alert)| {
-            let rule_labels = of_rules.get(&labels).and_then(|all| rule_labels(&labels, alert, all));
-            Arc::new(Alert {
-                labels,
-                annotations: alert.annotations.clone(),
-                starts_at: alert.starts_at,
-                // An alert without an end never expires. Only its rule can resolve it.
-                end: alert
-                    .ends_at
-                    .map_or(End::Open, |at| if at > now { End::ExpiresAt(at) } else { End::Resolved(at) }),
-                generator_url: alert.generator_url.clone(),
-                updated_at: batch.slot,
-                offsets: Default::default(),
-                rule_labels,
-            })
-        };
-        labelled.into_iter().map(alert).collect()
-    }
-}
-
-/// Whether alerts keep the labels that they have in their rules.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Origins {
-    Kept,
-    Dropped,
-}
-
-/// Returns the labels of those of the `merged` alerts that a notification of `sent` is about, or `None` if that is one
-/// alert which is sent with its own labels.
-fn rule_labels(labels: &LabelSet, sent: &notifier::Alert, merged: &[&notifier::Alert]) -> Option<Arc<[RuleLabels]>> {
-    // The merged alert is resolved with the last of them.
-    let end = sent.ends_at.and_then(|_| merged.iter().filter_map(|alert| alert.ends_at).max());
-    let own: BTreeSet<_> = merged.iter().filter(|alert| alert.ends_at == end).map(|alert| &alert.labels).collect();
-    own.iter().any(|own| *own != labels).then(|| own.into_iter().cloned().map(RuleLabels).collect())
-}
 
 impl Alertmanager {
     pub fn set_alert_labels(&self, alert_labels: AlertLabels) {
+        self.0.dispatcher.lock().set_alert_labels(alert_labels.clone());
         *self.0.alert_labels.write() = alert_labels;
     }
 

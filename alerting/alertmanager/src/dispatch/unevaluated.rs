@@ -8,6 +8,7 @@ use std::time::Duration;
 use pharos_model::{LabelSet, TimestampMs};
 
 use super::{Context, Dispatcher};
+use crate::alerts::labels::AlertLabels;
 use crate::alerts::store::{AsOfEvaluation, RuleGroupAlerts};
 use crate::alerts::{Alert, AsOf, End};
 
@@ -22,6 +23,8 @@ const EVALUATION_GRACE: Duration = Duration::from_secs(60);
 pub struct StaleRules {
     /// Whether this applies to all rules, because the cluster cannot store samples.
     pub all: bool,
+    /// Whether this Alertmanager gets `PharosNodeMissing`, which explains why groups are not evaluated.
+    pub are_nodes_missing: bool,
     /// The names of the alerting rules that keep failing, by group.
     pub by_group: BTreeMap<String, BTreeSet<String>>,
 }
@@ -33,11 +36,15 @@ pub(super) struct RuleGroupHealth {
     /// The monotonic time at which the group's alerts last arrived or, if none have, at which the group was configured.
     last_contact: Duration,
     slot: Option<TimestampMs>,
+    /// Whether the last check found the group overdue, with or without an alert about that.
+    is_overdue: bool,
+    /// The monotonic time of the last check at which nodes were missing.
+    excused_at: Option<Duration>,
 }
 
 impl RuleGroupHealth {
     pub(super) fn new(interval: Duration, since: Duration) -> Self {
-        Self { interval, last_contact: since, slot: None }
+        Self { interval, last_contact: since, slot: None, is_overdue: false, excused_at: None }
     }
 
     pub(super) fn with(self, interval: Duration) -> Self {
@@ -56,18 +63,28 @@ impl RuleGroupHealth {
     pub(super) fn timeout(&self) -> Duration {
         2 * self.interval + EVALUATION_GRACE
     }
+
+    /// After an outage, the group gets its whole timeout again, so that the recovery raises no alerts either.
+    fn is_excused(&self, now: Duration) -> bool {
+        self.excused_at.is_some_and(|at| now <= at + self.timeout())
+    }
 }
 
 impl Dispatcher {
+    /// Sets the labeling of the alerts that are raised here from now on.
+    pub(crate) fn set_alert_labels(&mut self, alert_labels: AlertLabels) {
+        self.alert_labels = alert_labels;
+    }
+
     pub fn set_stale_rules(&mut self, stale_rules: StaleRules) {
         self.stale_rules = stale_rules;
     }
 
     /// Returns whether an alert fires only because rules that cannot be evaluated have last reported it.
     pub(super) fn is_stale(&self, labels: &LabelSet, as_of: AsOf) -> bool {
-        let StaleRules { all, by_group } = &self.stale_rules;
+        let StaleRules { all, by_group, .. } = &self.stale_rules;
         let is_stale = |group: &Arc<str>| {
-            let is_overdue = self.unevaluated.get(group).is_some_and(|alert| alert.end == End::Open);
+            let is_overdue = self.rule_groups.get(group).is_some_and(|health| health.is_overdue);
             let fails = by_group.get(&**group).is_some_and(|rules| rules.contains(labels.get_or_empty("alertname")));
             **group != *GROUP && (*all || is_overdue || fails)
         };
@@ -76,11 +93,19 @@ impl Dispatcher {
         groups.peek().is_some() && groups.all(is_stale) && !is_posted()
     }
 
-    /// Raises an alert for each overdue rule group, and resolves it once the group is evaluated again.
+    /// Raises an alert for each overdue rule group, unless missing nodes explain that, and resolves it once the group is
+    /// evaluated again.
     pub(super) fn check_unevaluated(&mut self, ctx: &Context) {
-        let is_overdue = |it: &RuleGroupHealth| ctx.monotonic > it.last_contact + it.timeout();
-        let overdue: Vec<_> =
-            self.rule_groups.iter().filter(|(_, it)| is_overdue(it)).map(|(name, it)| (name.clone(), *it)).collect();
+        let mut overdue = Vec::new();
+        for (name, group) in &mut self.rule_groups {
+            group.is_overdue = ctx.monotonic > group.last_contact + group.timeout();
+            if self.stale_rules.are_nodes_missing {
+                group.excused_at = Some(ctx.monotonic);
+            }
+            if group.is_overdue {
+                overdue.push((name.clone(), *group));
+            }
+        }
         let was = std::mem::take(&mut self.unevaluated);
         if overdue.is_empty() && was.is_empty() {
             return;
@@ -88,9 +113,14 @@ impl Dispatcher {
         for (name, group) in overdue {
             let labels =
                 LabelSet::from_pairs([("alertname", ALERT_NAME), ("rule_group", &*name), ("severity", "critical")]);
-            let alert = was.get(&name).filter(|alert| alert.end == End::Open).cloned();
-            let alert = alert.unwrap_or_else(|| Arc::new(self.unevaluated(&name, labels, group, ctx)));
-            self.unevaluated.insert(name, alert);
+            if let Some(firing) = was.get(&name).filter(|alert| alert.end == End::Open) {
+                self.unevaluated.insert(name, Arc::clone(firing));
+            } else if !group.is_excused(ctx.monotonic)
+                && let Some(labels) = self.alert_labels.apply(&labels)
+            {
+                let alert = self.unevaluated(&name, labels, group, ctx);
+                self.unevaluated.insert(name, Arc::new(alert));
+            }
         }
         for (name, alert) in was {
             if self.rule_groups.contains_key(&name) {
@@ -100,7 +130,11 @@ impl Dispatcher {
                 });
             }
         }
-        let alerts: Arc<[_]> = self.unevaluated.values().cloned().collect();
+        // Relabeling may give the alerts of several groups the same labels. A firing one then stands for them all.
+        let mut alerts: Vec<_> = self.unevaluated.values().cloned().collect();
+        alerts.sort_by_key(|alert| (alert.labels.clone(), alert.end != End::Open));
+        alerts.dedup_by_key(|alert| alert.labels.clone());
+        let alerts: Arc<[_]> = alerts.into();
         let as_of = AsOfEvaluation { record: 0, slot: ctx.now };
         let group_alerts = RuleGroupAlerts { as_of, digest: None, alerts: alerts.clone() };
         let _ = self.alerts.replace_rule_group(GROUP, &group_alerts);

@@ -112,7 +112,8 @@ impl TenantAlertmanager {
         let prefix = group_names::file(&self.tenant, "");
         let own = stale.by_group.range(prefix.clone()..).take_while(|(group, _)| group.starts_with(&prefix));
         let by_group = own.map(|(group, rules)| (group.clone(), rules.clone())).collect();
-        instance.alertmanager.set_stale_rules(StaleRules { all: stale.all, by_group });
+        // A tenant does not get `PharosNodeMissing`, so only the alerts about its groups tell it of an outage.
+        instance.alertmanager.set_stale_rules(StaleRules { all: stale.all, are_nodes_missing: false, by_group });
     }
 
     /// Reconfigures the running Alertmanager, or opens one.

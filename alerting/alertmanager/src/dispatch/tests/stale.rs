@@ -50,7 +50,8 @@ fn the_alerts_of_a_group_that_is_not_evaluated_are_neither_repeated_nor_resolved
 
 #[test]
 fn the_alerts_of_stale_rules_are_sent_once_but_not_repeated() {
-    let failing = |name: &str| StaleRules { all: false, by_group: [(GROUP.into(), [name.into()].into())].into() };
+    let failing =
+        |name: &str| StaleRules { by_group: [(GROUP.into(), [name.into()].into())].into(), ..StaleRules::default() };
     for (stale_rules, count) in
         [(StaleRules { all: true, ..StaleRules::default() }, 1), (failing("R"), 1), (failing("Other"), 10)]
     {
@@ -67,4 +68,14 @@ fn a_repeat_for_another_alert_leaves_the_stale_one_out_and_does_not_resolve_it()
     report_until(&mut node, 20);
     node.dispatcher.set_stale_rules(StaleRules { all: true, ..StaleRules::default() });
     assert_eq!(node.notified_until(40), ["30 all/webhook: posted firing,  resolved (repeat interval elapsed)"]);
+}
+
+#[test]
+fn a_group_raises_no_alert_while_nodes_are_missing_or_just_after_they_return() {
+    let mut node = node();
+    node.dispatcher.set_stale_rules(StaleRules { are_nodes_missing: true, ..StaleRules::default() });
+    assert_eq!(node.notified_until(300), Vec::<String>::new());
+    node.dispatcher.set_stale_rules(StaleRules::default());
+    assert_eq!(node.notified_until(360), Vec::<String>::new());
+    assert_eq!(node.notified_until(395).len(), 1);
 }

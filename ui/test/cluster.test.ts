@@ -46,6 +46,7 @@ test("the banner names each problem, and the cluster page lists it too", () => {
     [status([{ replicas_stalled: 3 }]), "warning: 1 node has replicas that make no progress."],
     [status([{ replicas_catching_up: 3 }]), "warning: 1 node is catching up."],
     [status([{ object_store_error: "timeout" }]), "warning: 1 node cannot reach the object store."],
+    [status([{ certificate_error: "it has expired" }]), "warning: 1 node has unusable certificate files."],
     [status([{}], ["degraded"]), "warning: 1 partition is degraded."],
     [status([], [], { ...NO_LEADER, cluster: null }), "warning: The cluster has not been bootstrapped yet."],
   ];
@@ -71,14 +72,11 @@ test("the cluster page shows details for each node, errors first", () => {
   const down = { alive: false, silence_ms: 42_000, clock_ahead_ms: -6000 };
   const failing = { id: "77aa00112233bbcc", peer: "b:9095", http: "b:9090", disk_error: "no space left", object_store_error: "timeout" };
   assert.deepEqual(problems(status([down, failing], ["degraded"], NO_LEADER)).map(line), [
-    "error: The metadata group has no quorum.",
+    "error: The metadata group has no quorum. 1 node is down. 1 partition is degraded. Members, configuration and silences cannot be changed. \n"
+      + "Node a is not responding. Restart it. \nIf too many disks are lost for a quorum, stop all nodes and run this on one of them: pharos cluster recover",
     "error: 1 node has a full or unwritable disk.",
-    "error: Membership and cluster-wide configuration cannot be changed until the metadata group has a leader.",
     "error: Disk error on node b: no space left",
-    "warning: 1 node is down.",
     "warning: 1 node cannot reach the object store.",
-    "warning: 1 partition is degraded.",
-    "warning: Node a is not responding. Restart it. If its disk is lost, and too few nodes are left for a quorum, stop all nodes and run this on one of them: pharos cluster recover",
     "warning: Object store error on node b: timeout",
     "warning: The clock of node a is 6 s behind. The node uses the time of the other nodes until you correct it.",
   ]);

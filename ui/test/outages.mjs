@@ -11,23 +11,24 @@ import { eventually, startCluster } from "./three_nodes.mjs";
 const TIMEOUT_MS = Number(process.env.TIMEOUT_MS ?? 120_000);
 const TABS = 4;
 const NO_QUORUM = /no quorum.* cannot be reached/;
-const UNEVALUATED = /no node evaluates|did not respond/;
+/** Matches a page that shows `text` and the warning of a partial response, in any order. */
+const partial = (text) => new RegExp(`^(?=[^]*partial response)[^]*${text}`);
 /** Statements that would be false without a quorum. */
 const NOTHING = /No (alerts|alerting rules|rules|targets|jobs|metrics|series|data files|backfills|tenant|matching)|No alert would|(firing|pending) 0|only \(0\)|0 targets|disks\s+none|need to move/;
 
 /** For each page: its parameters, what it shows while the cluster has a quorum, and what it shows without one. */
 const PAGES = {
-  "query?g0.expr=count(up)": ["1 series", NO_QUORUM],
+  "query?g0.expr=count(up)": ["1 series", partial("1 series")],
   "sql?query=SELECT DISTINCT job FROM up": ["1 row", NO_QUORUM],
-  "explore?metric=up": ["3 series", NO_QUORUM],
+  "explore?metric=up": ["3 series", partial("3 series")],
   "tsdb-status": ["Metrics with the most series", NO_QUORUM],
   usage: ["--query.record-usage", NO_QUORUM],
   tenants: ["1 tenant", "no usage from node 127.0.0.1:"],
   alerts: [/Lagging[^]*failed: pager/, /firing ≥ \d+\s+pending \?[^]*Lagging/],
-  rules: ["2 rules", UNEVALUATED],
+  rules: ["2 rules", partial("2 rules")],
   "rules?view=backfills": ["No backfills", NO_QUORUM],
   notifications: ["status code 500", "status code 500"],
-  silences: ["New silence", "New silence"],
+  silences: ["New silence", /Silences cannot be changed[^]*New silence/],
   "alert-history": [/Noisiest alerts[^]*Busy/, NO_QUORUM],
   "backtest?expr=up&since=10m": ["Time firing", NO_QUORUM],
   runbooks: ["PharosDown", "PharosDown"],
@@ -152,6 +153,11 @@ await eventually("the quorum is lost", async () => {
 await onEveryPage("no page shows zero or none without a quorum", async (page, { withoutQuorum }) => {
   for (const text of ["The metadata group has no quorum", withoutQuorum]) await shows(page, text);
   if (!/(runbooks|docs)$/.test(page.url())) assert.doesNotMatch(await page.innerText("main"), NOTHING);
+});
+await inTab("no alert can be silenced without a quorum", "alerts", (page) => page.getByRole("button", { name: "Silence", disabled: true }).first().waitFor());
+await inTab("a lost quorum is one message", "cluster", async (page) => {
+  await shows(page, "is not responding");
+  assert.equal(await page.locator(".note", { hasText: /quorum|down|not responding/ }).count(), 1);
 });
 
 await browser.close();

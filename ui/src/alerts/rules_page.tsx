@@ -1,6 +1,7 @@
 /** The rules page: every rule group, with the time and outcome of each rule's last evaluation. */
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
+import { get } from "../api/client";
 import { usePolled } from "../api/polled";
 import { Backfills } from "../backfill/backfills";
 import { BacktestLink } from "../backtest/backtest_link";
@@ -13,12 +14,12 @@ import { ago } from "../lib/time";
 import { Choice } from "../parts/choice";
 import { ExpressionLink, queryAddress } from "../parts/expression_link";
 import { useFirst } from "../parts/more";
-import { Empty, Note } from "../parts/notes";
+import { Empty, Note, Warnings } from "../parts/notes";
 import { Filter, PageHead, Toggle } from "../parts/page";
 import { Pill, type Tone } from "../parts/pill";
 import { LabelBoxes } from "../parts/series";
 import { Annotations } from "./annotations";
-import { rules, type Group, type Rule } from "./api";
+import type { Group, Rule } from "./api";
 import { NoRules } from "./no_rules";
 import { useUnmatched } from "./unmatched";
 import { waits } from "./waits";
@@ -37,30 +38,37 @@ export function RulesPage() {
 }
 
 function Rules({ views }: { views: ComponentChildren }) {
-  const polled = usePolled(() => rules({ exclude_alerts: "true" }));
+  const polled = usePolled(() => get<{ groups: Group[] }>("rules", { exclude_alerts: "true", partial_response: "true" }));
+  const all = polled.data?.data.groups;
+  const isComplete = all !== undefined && !polled.error && !polled.data?.warnings?.length;
   const [filter, setFilter] = useSetting("filter");
   const [failing, setFailing] = useSetting("failing");
   const parsed = parseFilter(filter);
   const wanted = (group: Group) => (rule: Rule) =>
     (!failing || rule.health === "err") && parsed.accepts({ ...rule.labels, [rule.type === "alerting" ? "alertname" : "__name__"]: rule.name }, rule.query, group.name, group.file);
-  const groups = polled.data?.map((group) => ({ ...group, rules: group.rules.filter(wanted(group)) })).filter((group) => group.rules.length);
-  const broken = polled.data?.flatMap((group) => group.rules).filter((rule) => rule.health === "err").length ?? 0;
+  const groups = all?.map((group) => ({ ...group, rules: group.rules.filter(wanted(group)) })).filter((group) => group.rules.length);
+  const broken = all?.flatMap((group) => group.rules).filter((rule) => rule.health === "err").length ?? 0;
   const [shown, more] = useFirst(groups ?? [], GROUPS);
   const isShort = shown.flatMap((group) => group.rules).length <= OPEN_MAX;
   return <>
     <PageHead title="Rules" polled={polled}>
       {views}
-      <Toggle label={`failing only (${atLeast(broken, polled.data !== undefined && !polled.error)})`} isOn={failing === "1"} onChange={(isOn) => setFailing(isOn ? "1" : "")} />
+      <Toggle label={`failing only (${atLeast(broken, isComplete)})`} isOn={failing === "1"} onChange={(isOn) => setFailing(isOn ? "1" : "")} />
       <Filter value={filter} onChange={setFilter} placeholder="severity=critical, or any text" />
     </PageHead>
     {parsed.error && <Note kind="warning">{parsed.error}</Note>}
+    <Warnings warnings={polled.data?.warnings} />
     {shown.map((group) => <GroupCard key={`${group.file};${group.name}`} group={group} isShort={isShort} />)}
     {more}
-    {polled.data && !polled.error && !groups?.length && (polled.data.length
+    {isComplete && !groups?.length && (all.length
       ? <Empty title="No matching rules" />
       : <NoRules title="No rules" />)}
   </>;
 }
+
+/** A group that no node reports has no time of evaluation either. */
+const lastEvaluation = (group: Group) =>
+  (group.lastEvaluation.startsWith("0001") ? "no evaluation is known" : `evaluated ${ago(group.lastEvaluation)} in ${formatElapsed(group.evaluationTime)}`);
 
 function GroupCard({ group, isShort }: { group: Group; isShort: boolean }) {
   const isSlow = group.evaluationTime > group.interval;
@@ -77,7 +85,7 @@ function GroupCard({ group, isShort }: { group: Group; isShort: boolean }) {
       <h2>{group.name}</h2> <span>{many(group.rules.length, "rule")}</span>
       {failing > 0 && <Pill tone="bad">{failing} failing</Pill>} {firing > 0 && <Pill tone="warn">{firing} firing</Pill>}
       <span class="soft grow place">{group.file}</span>
-      <span class="soft place">every {formatDuration(group.interval)}, evaluated {ago(group.lastEvaluation)} in {formatElapsed(group.evaluationTime)}</span>
+      <span class="soft place">every {formatDuration(group.interval)}, {lastEvaluation(group)}</span>
     </summary>
     {isSlow && <Note kind="warning">This group takes longer to evaluate than its interval, so evaluations are skipped. Split the group or increase the interval.</Note>}
     {isOpen && <table class="stacked rules">

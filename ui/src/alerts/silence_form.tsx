@@ -1,5 +1,5 @@
 /** A form that creates or edits a silence and previews the alerts that it would mute. */
-import { useEffect, useRef, useState } from "preact/hooks";
+import { useContext, useEffect, useRef, useState } from "preact/hooks";
 import { session } from "../access/session";
 import { alertmanager } from "../api/client";
 import { many } from "../lib/numbers";
@@ -10,6 +10,7 @@ import { Note } from "../parts/notes";
 import { LabelBoxes } from "../parts/series";
 import { matcherText, parseMatchers, type Matcher } from "./matchers";
 import { parseSchedule, type Schedule } from "./schedule";
+import { SilenceObstacle } from "./silence_obstacle";
 
 export interface Draft extends Schedule {
   /** The ID of the silence that is being edited. */
@@ -61,6 +62,7 @@ export function SilenceForm({ draft, onSaved }: { draft: Draft; onSaved: (messag
   const [error, setError] = useState<string>();
   const [isSaving, setSaving] = useState(false);
   const card = useRef<HTMLDetailsElement>(null);
+  const obstacle = useContext(SilenceObstacle);
   const preview = usePreview(text);
 
   useEffect(() => {
@@ -99,7 +101,7 @@ export function SilenceForm({ draft, onSaved }: { draft: Draft; onSaved: (messag
       <datalist id="lengths">{LENGTHS.map((one) => <option key={one} value={one}>{one}</option>)}</datalist>
       <label>Creator <input type="text" required placeholder="your name" value={author} size={14} onInput={(event) => setAuthor(event.currentTarget.value)} /></label>
       <label class="grow">Comment <input type="text" required placeholder="reason" value={comment} onInput={(event) => setComment(event.currentTarget.value)} /></label>
-      <button type="submit" class="main" disabled={isSaving}>{draft.id ? "Save" : "Silence"}</button>
+      <button type="submit" class="main" disabled={isSaving || obstacle !== undefined} title={obstacle}>{draft.id ? "Save" : "Silence"}</button>
     </form>
     {error && <Note kind="error">{error}</Note>}
   </details>;

@@ -18,6 +18,7 @@ import { matcherText, type Matcher } from "./matchers";
 import { AlertOverview, isCurrent } from "./overview";
 import { NEW_SCHEDULE, scheduleOf } from "./schedule";
 import { SilenceForm, type Draft } from "./silence_form";
+import { SilenceObstacle } from "./silence_obstacle";
 
 type State = "active" | "pending" | "expired";
 
@@ -50,6 +51,7 @@ export function SilencesPage() {
   const [prefilled, setPrefilled] = useSetting("filter");
   const [draft, setDraft] = useState<Draft & { key: number }>({ ...NEW_DRAFT, matchers: prefilled, isOpen: prefilled !== "", key: 0 });
   const [saved, setSaved] = useState<string>();
+  const obstacle = useContext(SilenceObstacle);
   const linked = location.hash.slice(1);
   const isUnavailable = state.data?.isConfigured === false;
   const isThere = polled.data !== undefined && !isUnavailable;
@@ -88,6 +90,7 @@ export function SilencesPage() {
       <Filter value={search} onChange={setSearch} placeholder="job=api, creator or comment" />
     </PageHead>
     {wanted.error && <Note kind="warning">{wanted.error}</Note>}
+    {obstacle && may("admin") && <Note kind="info">{obstacle}</Note>}
     {saved && !draft.isOpen && <Note kind="info">{saved}</Note>}
     {isUnavailable ? <Empty title="Silences require an Alertmanager">{polled.error ?? "This tenant has no Alertmanager configuration."}</Empty> : may("admin") && <SilenceForm key={draft.key} draft={draft} onSaved={onSaved} />}
     {isThere && !may("admin") && <Note kind="info">Creating and changing silences needs the role admin.</Note>}
@@ -110,6 +113,7 @@ interface CardProperties {
 function SilenceCard({ silence, muted, isLinked, onEdit, onChanged }: CardProperties) {
   const { state } = silence.status;
   const [error, setError] = useState<string>();
+  const obstacle = useContext(SilenceObstacle);
   const expire = () => alertmanager(`silence/${silence.id}`, "DELETE").then(onChanged, (reason: Error) => setError(reason.message));
   const when = { active: `ends ${until(silence.endsAt)}`, pending: `starts ${until(silence.startsAt)}, at ${shownTime(Date.parse(silence.startsAt) / 1000)}`, expired: `ended ${ago(silence.endsAt)}` }[state];
   return <section class={`card ${isLinked ? "linked" : ""}`} id={silence.id} aria-label={silence.matchers.map(matcherText).join(", ")}>
@@ -117,8 +121,8 @@ function SilenceCard({ silence, muted, isLinked, onEdit, onChanged }: CardProper
       <Pill tone={TONES[state]}>{state}</Pill>
       <span class="grow">{silence.matchers.map((matcher) => <span key={matcherText(matcher)} class="label mono">{matcherText(matcher)}</span>)}</span>
       <span class="soft" title={`${silence.startsAt} to ${silence.endsAt}`}>{when}</span>
-      {may("admin") && <button type="button" onClick={onEdit}>{state === "expired" ? "Recreate" : "Edit"}</button>}
-      {may("admin") && state !== "expired" && <button type="button" onClick={expire}>Expire</button>}
+      {may("admin") && <button type="button" disabled={obstacle !== undefined} title={obstacle} onClick={onEdit}>{state === "expired" ? "Recreate" : "Edit"}</button>}
+      {may("admin") && state !== "expired" && <button type="button" disabled={obstacle !== undefined} title={obstacle} onClick={expire}>Expire</button>}
     </div>
     <div><span class="soft">{silence.createdBy}:</span> {silence.comment}</div>
     {state === "active" && muted && <MutedAlerts alerts={muted} />}

@@ -41,6 +41,7 @@ export interface Node {
   replicas_stalled?: number;
   replicas_damaged?: number;
   /** Set while the node cannot reach the object store. */
+  certificate_error?: string | null;
   object_store_error?: string | null;
   config?: Config | null;
   gossip?: { heard_ms: number | null; refused?: string | null; version?: string; config?: string; load?: { cpu: number; samples: number; series: number; free_bytes?: number } };

@@ -7,6 +7,8 @@ import type { Problem } from "./problems";
 /** A full disk also delays writes, but it is reported as full. */
 export const hasSlowDisk = (node: Node) => Boolean(node.disk_slow) && !node.disk_error;
 
+export const ofOutage = (problem: Problem): Problem => ({ ...problem, isOfOutage: true });
+
 /** Returns one sentence per condition that affects availability or stored data, most severe first. The list is empty if the cluster is healthy. */
 export function healthProblems({ cluster, metadata, nodes, partitions, retention_problems = [] }: Cluster): Problem[] {
   if (!cluster) return [{ kind: "warning", text: "The cluster has not been bootstrapped yet." }];
@@ -17,11 +19,11 @@ export function healthProblems({ cluster, metadata, nodes, partitions, retention
     (count ? [{ kind, text: `${many(count, noun)} ${count === 1 ? singular : plural}.` }] : []);
   return [
     ...sentence("error", inState("lost"), "partition", "has permanently lost its quorum", "have permanently lost their quorum"),
-    ...sentence("error", inState("no_leader"), "partition", "has no quorum and cannot accept writes", "have no quorum and cannot accept writes"),
-    ...(metadata.leader ? [] : [{ kind: "error", text: "The metadata group has no quorum." } as const]),
+    ...sentence("error", inState("no_leader"), "partition", "has no quorum and cannot accept writes", "have no quorum and cannot accept writes").map(ofOutage),
+    ...(metadata.leader ? [] : [ofOutage({ kind: "error", text: "The metadata group has no quorum." })]),
     ...sentence("error", nodesWhere((node) => node.disk_error), "node", "has a full or unwritable disk", "have a full or unwritable disk"),
     ...retention_problems.map((text): Problem => ({ kind: "warning", text })),
-    ...sentence("warning", nodesWhere((node) => !node.alive), "node", "is down", "are down"),
+    ...sentence("warning", nodesWhere((node) => !node.alive), "node", "is down", "are down").map(ofOutage),
     ...sentence("warning", liveNodesWhere((node) => node.unresponsive), "node", "does not report its status", "do not report their status"),
     ...sentence("warning", nodesWhere(hasSlowDisk), "node", "has a slow disk", "have a slow disk"),
     ...sentence("warning", liveNodesWhere((node) => node.network_slow), "node", "has a slow or lossy network", "have a slow or lossy network"),
@@ -29,7 +31,8 @@ export function healthProblems({ cluster, metadata, nodes, partitions, retention
     ...sentence("warning", liveNodesWhere((node) => node.replicas_stalled), "node", "has replicas that make no progress", "have replicas that make no progress"),
     ...sentence("warning", liveNodesWhere((node) => node.replicas_catching_up), "node", "is catching up", "are catching up"),
     ...sentence("warning", nodesWhere((node) => node.object_store_error), "node", "cannot reach the object store"),
-    ...sentence("warning", inState("degraded"), "partition", "is degraded", "are degraded"),
+    ...sentence("warning", nodesWhere((node) => node.certificate_error), "node", "has unusable certificate files", "have unusable certificate files"),
+    ...sentence("warning", inState("degraded"), "partition", "is degraded", "are degraded").map(ofOutage),
   ];
 }
 

@@ -8,7 +8,8 @@ type Named = Pick<Node, "id" | "http" | "peer" | "host">;
 /** The nodes of the cluster. The list is empty until it has loaded, and for users who may not read the cluster status. */
 export const KnownNodes = createContext<Named[]>([]);
 
-const ID = /\b[0-9a-f]{16}\b/g;
+/** An ID, and the address that errors add to it. */
+const ID = /\b([0-9a-f]{16})\b(?: \(\S+:\d+\))?/g;
 
 /** Shortens a node ID to eight digits, or to as many as make it unique. Commands accept this form. */
 export function shortId(nodes: Pick<Node, "id">[], id: string): string {
@@ -32,6 +33,6 @@ export function nodeNames(nodes: Named[]): (id: string) => string {
 }
 
 /** Replaces the IDs of known nodes in a message. */
-export const withNodeNames = (text: string, nodes: Named[]) => text.replace(ID, (id) => (nodes.some((node) => node.id === id) ? nodeNames(nodes)(id) : id));
+export const withNodeNames = (text: string, nodes: Named[]) => text.replace(ID, (whole, id: string) => (nodes.some((node) => node.id === id) ? nodeNames(nodes)(id) : whole));
 
 export const useNodeNames = () => nodeNames(useContext(KnownNodes));

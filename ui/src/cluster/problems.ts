@@ -1,12 +1,14 @@
 /** The messages at the top of the cluster page. */
 import { many } from "../lib/numbers";
-import type { Cluster, Config } from "./api";
-import { hasSlowDisk, healthProblems } from "./health";
+import type { Cluster, Config, Node } from "./api";
+import { hasSlowDisk, healthProblems, ofOutage } from "./health";
 import { nodeNames, shortId } from "./names";
 
 export interface Problem {
   kind: "error" | "warning";
   text: string;
+  /** Whether the problem is a symptom of nodes that are down. */
+  isOfOutage?: boolean;
 }
 
 const CLOCK_OFF_MS = 5000;
@@ -23,16 +25,17 @@ export function problems(status: Cluster): Problem[] {
   const warning = (text: string): Problem => ({ kind: "warning", text });
   const all = [
     ...healthProblems(status),
-    ...(status.cluster && !status.metadata.leader ? [error("Membership and cluster-wide configuration cannot be changed until the metadata group has a leader.")] : []),
+    ...(status.cluster && !status.metadata.leader ? [ofOutage(error("Members, configuration and silences cannot be changed."))] : []),
     ...(status.partitions.some(({ state }) => state === "lost") ? [error("Restart the lost partitions: pharos cluster restart-partitions")] : []),
     ...status.nodes.filter((node) => node.disk_error).map((node) => error(`Disk error on node ${nameOf(node.id)}: ${node.disk_error}`)),
-    ...downNodes(status, nameOf).map(warning),
+    ...downNodes(status, nameOf).map(warning).map(ofOutage),
     ...status.nodes.filter(hasSlowDisk).map((node) => warning(`Slow disk on node ${nameOf(node.id)}: recent writes took up to ${node.disk_latency_ms} ms.`)),
     ...status.nodes.filter((node) => node.alive && node.network_slow).map((node) =>
       warning(`Node ${nameOf(node.id)} has a slow or lossy network, and leads nothing until it has recovered.`)),
     ...status.nodes.filter((node) => node.alive && node.replicas_stalled).map((node) =>
       warning(`Node ${nameOf(node.id)} makes no progress in ${many(node.replicas_stalled ?? 0, "replica")}. Check its disk and its network link.`)),
     ...status.nodes.filter((node) => node.object_store_error).map((node) => warning(`Object store error on node ${nameOf(node.id)}: ${node.object_store_error}`)),
+    ...status.nodes.filter((node) => node.certificate_error).map((node) => warning(`Certificate error on node ${nameOf(node.id)}: ${node.certificate_error}`)),
     ...status.nodes.filter((node) => node.starting).map((node) => warning(`Node ${nameOf(node.id)} is starting.`)),
     ...status.nodes.filter((node) => node.stopping).map((node) => warning(`Node ${nameOf(node.id)} is shutting down.`)),
     ...status.nodes.filter((node) => node.stop_lease_ms).map((node) => warning(`Node ${nameOf(node.id)} has permission to stop.`)),
@@ -41,7 +44,15 @@ export function problems(status: Cluster): Problem[] {
     ...status.nodes.filter((node) => node.gossip?.refused).map((node) => warning(`Gossip from node ${nameOf(node.id)} is rejected: ${node.gossip?.refused}`)),
     ...wrongClocks(status, nameOf).map(warning),
   ];
-  return ["error", "warning"].flatMap((kind) => all.filter((problem) => problem.kind === kind));
+  const merged = status.nodes.some((node) => !node.alive && node.silence_ms) ? withOneOutage(all) : all;
+  return ["error", "warning"].flatMap((kind) => merged.filter((problem) => problem.kind === kind));
+}
+
+/** Joins the symptoms of an outage into one message, which takes the place of the most severe. */
+function withOneOutage(all: Problem[]): Problem[] {
+  const symptoms = all.filter(({ isOfOutage }) => isOfOutage);
+  const text = symptoms.map((symptom) => symptom.text).join(" ");
+  return all.flatMap((problem) => (problem === symptoms[0] ? [{ kind: problem.kind, text }] : problem.isOfOutage ? [] : [problem]));
 }
 
 /** The message for a cluster without problems. A partition's state only covers its current replicas, and a growing cluster adds more. */
@@ -55,16 +66,17 @@ function criticalZones({ nodes, critical_zones = [] }: Cluster): string[] {
   return zones.size > 1 ? critical_zones.map(({ zone }) => `Losing zone ${zone} would cost a quorum.`) : [];
 }
 
-/** Skips nodes that have never been in contact, because they are still starting. */
+/** Each text starts a line of the message about the outage. Skips nodes that have never been in contact, because they are still starting. */
 function downNodes(status: Cluster, nameOf: (id: string) => string): string[] {
-  return status.nodes.filter((node) => !node.alive && node.silence_ms).map(({ id, zone }) =>
-    `Node ${nameOf(id)}${zone && ` in zone ${zone}`} is not responding. Restart it. If its disk is lost, ${lostDiskAdvice(status, id)}`);
+  const down = status.nodes.filter((node) => !node.alive && node.silence_ms);
+  const silent = ({ id, zone }: Node) => `\nNode ${nameOf(id)}${zone && ` in zone ${zone}`} is not responding. Restart it.`;
+  if (status.metadata.leader || !down.length) return down.map((node) => `${silent(node)} If its disk is lost, ${lostDiskAdvice(status, node.id)}`);
+  return [...down.map(silent), "\nIf too many disks are lost for a quorum, stop all nodes and run this on one of them: pharos cluster recover"];
 }
 
 /** A node can only be replaced while its Raft groups have a quorum without it. */
-function lostDiskAdvice({ metadata, nodes, partitions }: Cluster, id: string): string {
+function lostDiskAdvice({ nodes, partitions }: Cluster, id: string): string {
   const name = shortId(nodes, id);
-  if (!metadata.leader) return "and too few nodes are left for a quorum, stop all nodes and run this on one of them: pharos cluster recover";
   const isNeeded = partitions.some(({ state, replicas }) => (state === "no_leader" || state === "lost") && replicas.some(({ node }) => node === id));
   return isNeeded ? `run pharos cluster remove --force ${name}, and then pharos cluster restart-partitions`
     : `start an empty node at the same address, or remove it: pharos cluster remove ${name}`;

@@ -1,6 +1,7 @@
 /** Metric names and the metadata that targets report for them. */
 import { canRead } from "../access/session";
 import { get } from "../api/client";
+import { getOrPartial } from "../api/partial";
 import type { Labels } from "../lib/series";
 
 export interface Metadata {
@@ -14,7 +15,7 @@ export type AllMetadata = Record<string, Metadata[]>;
 /** `match` selects the series whose names are wanted, or is "" for all. */
 export async function allMetrics(match: string, signal: AbortSignal) {
   const [names, metadata] = await Promise.all([
-    get<string[]>("label/__name__/values", { "match[]": match }, signal),
+    getOrPartial<string[]>("label/__name__/values", { "match[]": match }, signal),
     canRead("tenant") ? get<AllMetadata>("metadata", {}, signal) : undefined,
   ]);
   return { names: names.data, metadata: metadata?.data ?? {}, warnings: [...names.warnings ?? [], ...metadata?.warnings ?? []] };

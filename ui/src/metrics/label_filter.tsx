@@ -1,7 +1,7 @@
 /** Builds label matchers from menus of the names and values that exist. */
 import { useMemo, useState } from "preact/hooks";
 import { matcherText, type Matcher } from "../alerts/matchers";
-import { get } from "../api/client";
+import { getOrPartial } from "../api/partial";
 import { useRequested } from "../api/requested";
 
 const VALUES_MAX = 1000;
@@ -15,7 +15,7 @@ interface Properties {
 
 /** Lists the values of a label, or the names of the labels if `label` is empty. */
 async function offered({ label, match }: { label: string; match: string }, signal: AbortSignal) {
-  const { data } = await get<string[]>(label ? `label/${encodeURIComponent(label)}/values` : "labels", { "match[]": match, limit: VALUES_MAX }, signal);
+  const { data } = await getOrPartial<string[]>(label ? `label/${encodeURIComponent(label)}/values` : "labels", { "match[]": match, limit: VALUES_MAX }, signal);
   return data.filter((name) => name !== "__name__");
 }
 

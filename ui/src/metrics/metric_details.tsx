@@ -4,6 +4,7 @@ import { canRead } from "../access/session";
 import { rules } from "../alerts/api";
 import type { Matcher } from "../alerts/matchers";
 import { get } from "../api/client";
+import { getOrPartial } from "../api/partial";
 import { usePolled } from "../api/polled";
 import { useRequested } from "../api/requested";
 import type { Span } from "../chart/gestures";
@@ -26,7 +27,7 @@ export function uses(expr: string, metric: string): boolean {
   return expr.split(/[^\w:.]+/).includes(metric);
 }
 
-const matchingSeries = (match: string, signal: AbortSignal) => get<Labels[]>("series", { "match[]": match, limit: SERIES_MAX }, signal);
+const matchingSeries = (match: string, signal: AbortSignal) => getOrPartial<Labels[]>("series", { "match[]": match, limit: SERIES_MAX }, signal);
 
 interface Properties {
   name: string;

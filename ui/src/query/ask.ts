@@ -1,6 +1,7 @@
 /** Runs the query of a panel, and runs it again when the panel changes. */
 import { useEffect, useState } from "preact/hooks";
 import { post, type Answer } from "../api/client";
+import { postOrPartial } from "../api/partial";
 import type { Grid, RangeSeries } from "../chart/data";
 import { highest, type Exemplar, type SeriesExemplars } from "../chart/exemplars";
 import type { Labels, Histogram } from "../lib/series";
@@ -69,11 +70,11 @@ async function drawable(expr: string): Promise<string | undefined> {
 
 async function ask(panel: Question, signal: AbortSignal): Promise<Result> {
   const query = panel.expr;
-  if (panel.tab === "table") return { tab: "table", answer: await post("query", { query, time: panel.end }, signal) };
+  if (panel.tab === "table") return { tab: "table", answer: await postOrPartial("query", { query, time: panel.end }, signal) };
   const grid = { ...spanOf(panel), step: stepOf(panel) };
   if (panel.tab === "plan") return { tab: "plan", answer: await post("explain", { query, ...grid, analyze: "true" }, signal) };
   const instead = await drawable(query);
-  return { tab: "graph", grid, instead, answer: await post("query_range", { query: instead ?? query, ...grid }, signal) };
+  return { tab: "graph", grid, instead, answer: await postOrPartial("query_range", { query: instead ?? query, ...grid }, signal) };
 }
 
 /**
@@ -111,7 +112,7 @@ export function useExemplars({ expr, hasExemplars }: Panel, grid: Grid): { exemp
     setFound({ exemplars: NONE });
     if (!hasExemplars) return undefined;
     const stop = new AbortController();
-    post<SeriesExemplars[]>("query_exemplars", { query: expr, start: grid.start, end: grid.end }, stop.signal).then(
+    postOrPartial<SeriesExemplars[]>("query_exemplars", { query: expr, start: grid.start, end: grid.end }, stop.signal).then(
       ({ data }) => setFound({ exemplars: highest(data, grid) }),
       (error: Error) => {
         if (!stop.signal.aborted) setFound({ exemplars: NONE, error: `Exemplars: ${error.message}` });

@@ -1,6 +1,7 @@
 /** The expression input. It uses the editor once its script has loaded, and a plain text area if loading fails. */
 import { useEffect, useRef, useState } from "preact/hooks";
-import { get, url } from "../api/client";
+import { url } from "../api/client";
+import { getOrPartial } from "../api/partial";
 import { useLatest } from "../lib/latest";
 import { usePreferences } from "../lib/preferences";
 import type * as EditorScript from "../editor";
@@ -15,7 +16,7 @@ export function loadEditor(): Promise<Script> {
   // The URL is computed at run time, so the bundler leaves this script separate.
   const address = url("assets/editor.js").href;
   script ??= import(address).then(({ createEditor, partsOf, selectorsOf, withoutRange, thresholdOf, about, Names }: typeof EditorScript) =>
-    ({ createEditor, partsOf, selectorsOf, withoutRange, thresholdOf, about, names: new Names(get) }));
+    ({ createEditor, partsOf, selectorsOf, withoutRange, thresholdOf, about, names: new Names(getOrPartial) }));
   return script;
 }
 

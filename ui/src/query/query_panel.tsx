@@ -1,6 +1,7 @@
 /** One query panel: the expression, and its result as a table, graph or plan. */
 import { useEffect, useRef, useState } from "preact/hooks";
 import { post } from "../api/client";
+import { isAboutPartialResponse } from "../api/partial";
 import { backtestAddress } from "../backtest/api";
 import { many } from "../lib/numbers";
 import { usePreferences } from "../lib/preferences";
@@ -109,7 +110,7 @@ function Shown({ panel, asked, onChange, onAdd }: { asked: Asked } & Pick<Proper
   // Keep the graph when the user pans to a time without samples, so that they can pan back.
   const isMoved = result.tab === "graph" && panel.end !== undefined;
   return <>
-    <Warnings warnings={warns ? result.answer.warnings : []} infos={notes ? result.answer.infos : []} />
+    <Warnings warnings={result.answer.warnings?.filter((warning) => warns || isAboutPartialResponse(warning))} infos={notes ? result.answer.infos : []} />
     {result.tab === "graph" && result.instead && <Note kind="info">A graph needs one value per step, so it shows <code>{result.instead}</code>. The table shows all samples in the range.</Note>}
     {isEmpty(result) && !isMoved && <NoSeries onExplain={() => onChange({ tab: "plan" })} />}
     {result.tab === "table" && !isEmpty(result) && <InstantTable data={result.answer.data} expr={panel.expr} />}

@@ -1,6 +1,6 @@
 /** Runs a range query and draws it, for the pages that compose the expression themselves. */
 import { useMemo } from "preact/hooks";
-import { post } from "../api/client";
+import { postOrPartial } from "../api/partial";
 import { useRequested } from "../api/requested";
 import type { RangeSeries } from "../chart/data";
 import type { Span } from "../chart/gestures";
@@ -13,7 +13,7 @@ const SERIES_MAX = 200;
 
 export async function queryRange({ query, span, density }: { query: string; span: Span; density?: Density }, signal: AbortSignal) {
   const grid = { ...span, step: stepOf({ range: span.end - span.start, step: density }) };
-  const { data, warnings } = await post<{ result: RangeSeries[] }>("query_range", { query, ...grid, limit: SERIES_MAX }, signal);
+  const { data, warnings } = await postOrPartial<{ result: RangeSeries[] }>("query_range", { query, ...grid, limit: SERIES_MAX }, signal);
   return { series: data.result, grid, warnings };
 }
 

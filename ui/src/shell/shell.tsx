@@ -5,6 +5,7 @@ import { LoginForm } from "../access/login_form";
 import { session } from "../access/session";
 import { Unavailable } from "../access/unavailable";
 import { AlertOverview, firingBadge, useOverview } from "../alerts/overview";
+import { SilenceObstacle } from "../alerts/silence_obstacle";
 import { severityTone } from "../alerts/severity";
 import { KnownNodes } from "../cluster/names";
 import { PAGES, type Page } from "../pages";
@@ -64,7 +65,7 @@ export function Shell({ title }: { title: string }) {
     {siblings.length > 1 && <nav class="subpages" aria-label={here.section}>
       {siblings.map((page) => <a key={page.path} href={page.path} aria-current={page === here ? "page" : undefined}>{page.title}</a>)}
     </nav>}
-    <KnownNodes.Provider value={health.nodes}><AlertOverview.Provider value={overview}>
+    <KnownNodes.Provider value={health.nodes}><AlertOverview.Provider value={overview}><SilenceObstacle.Provider value={health.silenceObstacle}>
       <main id="page" tabindex={-1}>
         {/* The cluster page lists the same problems in detail and polls more often, so a banner there could contradict it. */}
         {here.path !== "cluster" && health.banner && <HealthBanner {...health.banner} />}
@@ -72,7 +73,7 @@ export function Shell({ title }: { title: string }) {
         <Notices />
         {blocked ? <><PageHead title={here.title} /><Unavailable obstacle={blocked} /></> : <here.component />}
       </main>
-    </AlertOverview.Provider></KnownNodes.Provider>
+    </SilenceObstacle.Provider></AlertOverview.Provider></KnownNodes.Provider>
   </>;
 }
 

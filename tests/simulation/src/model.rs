@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use pharos_model::TimestampMs;
 
 pub(crate) use self::hourly::{HOUR_MS, Totals, hour_end_ms};
-use crate::plan::Sender;
+use crate::plan::{Sender, TENANTS};
 
 /// Maximum number of differences that a failed comparison lists.
 const LISTED_MAX: usize = 4;
@@ -91,7 +91,9 @@ impl Model {
     /// Fails if the store lacks a sample that it had before. Those that it has must survive any disaster from now on.
     pub(crate) fn compare_store(&mut self, stored: &[(Key, f64)]) -> Result<(), String> {
         let stored: BTreeSet<(Key, u64)> = stored.iter().map(|(key, value)| (*key, *value as u64)).collect();
-        for (key, expected) in self.0.iter_mut().filter(|(_, expected)| expected.is_required_raw()) {
+        // The recorded reads are not written by a sender, and only queries check them.
+        let of_senders = self.0.iter_mut().filter(|(key, _)| key.sender.tenant < TENANTS.len());
+        for (key, expected) in of_senders.filter(|(_, expected)| expected.is_required_raw()) {
             let is_stored = stored.contains(&(*key, expected.value));
             if expected.is_shipped && !is_stored {
                 return Err(format!("the store has discarded {key:?} without a copy"));

@@ -173,13 +173,20 @@ impl SourceResponse {
 
     /// Fails on any warning that is not known to be harmless, because that is how stores report missing data.
     pub fn if_complete(self) -> Result<Self, SourceError> {
-        // Series that an operator drops on purpose are not missing.
-        let is_harmless = |warning: &str| warning.starts_with("PromQL ") || warning.contains("drop.yml");
+        // Samples that an operator drops or hides on purpose are not missing, and no retry would return them.
+        let is_harmless = |warning: &str| {
+            warning.starts_with("PromQL ") || warning.contains("drop.yml") || is_about_lookback(warning)
+        };
         match self.warnings.iter().find(|warning| !is_harmless(warning)) {
             Some(warning) => Err(SourceError::Unavailable(format!("its result may lack data: {warning}"))),
             None => Ok(self),
         }
     }
+}
+
+/// Recognizes the warnings of [`ReadScope::lookback_warnings`]. The query API carries nothing but their text.
+pub(crate) fn is_about_lookback(warning: &str) -> bool {
+    warning.starts_with("the result leaves out the samples of tenant ") && warning.contains("its max_query_lookback")
 }
 
 fn series_of(VectorElement { labels, ts, point }: VectorElement) -> Series {

@@ -23,7 +23,7 @@ use crate::source::RemoteMemory;
 use crate::value::{QueryOutcome, QueryStats, Value};
 use crate::view::{
     Backend, Part, Request, SourceError, SourceRequest, SourceResponse, SourceScope, Sums, View, ViewPlan, combine,
-    series_bytes,
+    is_about_lookback, series_bytes,
 };
 
 /// Maximum number of concurrent requests from one query to one source.
@@ -87,7 +87,8 @@ impl QueryRun<'_> {
             exec_total_secs: total.as_secs_f64(),
             ..QueryStats::default()
         };
-        Ok(QueryOutcome { value, warnings, lookback_warning: None, infos, stats, memory: context.take_result_memory() })
+        let lookback_warning = warnings.iter().find(|warning| is_about_lookback(warning)).cloned();
+        Ok(QueryOutcome { value, warnings, lookback_warning, infos, stats, memory: context.take_result_memory() })
     }
 
     /// Plans the query and sends its requests. If a partial sum cannot be used, it does so again and sums here.

@@ -8,13 +8,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures::future::{BoxFuture, try_join_all};
-use pharos_model::{ReadScope, TenantId};
+use pharos_model::{ReadScope, TenantId, TimestampMs};
 use tokio::time::Instant;
 
 use super::admission::over_time;
 use super::run::{PlannedQuery, QueryRun};
 use super::task::on_task;
-use super::{Expression, QueryOptions, QueryOrigin, Times};
+use super::{Expression, QueryOptions, QueryOrigin, Reader, Times};
 use crate::error::QueryError;
 use crate::exec::QueryContext;
 use crate::exec::context::PHASE_EVALUATION;
@@ -70,7 +70,16 @@ impl QueryRun<'_> {
     }
 
     async fn view_outcome(&self, view: &Arc<View>) -> Result<QueryOutcome, QueryError> {
-        let Gathered { plan, parts, mut warnings, mut infos, memory: _memory } = self.gather(view).await?;
+        let (times, gathered) = self.gather(view).await?;
+        self.at_times(times).outcome_of(view, gathered).await
+    }
+
+    pub(super) fn at_times(&self, times: Times) -> Self {
+        Self { times, memory: Arc::clone(&self.memory), ..*self }
+    }
+
+    async fn outcome_of(&self, view: &Arc<View>, gathered: Gathered) -> Result<QueryOutcome, QueryError> {
+        let Gathered { plan, parts, mut warnings, mut infos, memory: _memory } = gathered;
         let turn = self.engine.turn(self.begun, self.tenant, self.options).await?;
         let (context, prepared) = self.prepare_view(view, &plan, parts).await?;
         let _waiting = context.cancel_on_drop();
@@ -91,8 +100,25 @@ impl QueryRun<'_> {
         Ok(QueryOutcome { value, warnings, lookback_warning, infos, stats, memory: context.take_result_memory() })
     }
 
+    /// Returns the responses, and the times at which to evaluate them. If a source aligns steps, as the query frontend
+    /// of Thanos does by default, all sources are asked again at those steps.
+    pub(super) async fn gather(&self, view: &Arc<View>) -> Result<(Times, Gathered), QueryError> {
+        let gathered = self.gather_usable(view).await?;
+        let moved = gathered.parts.iter().find(|part| part.has_moved_steps(&gathered.plan)).map(|part| part.source);
+        // The steps of a replay are the slots of a rule, which cannot move.
+        let step_ms = self.times.step_ms.filter(|_| self.options.reader != Reader::Replay);
+        let Some((source, step_ms)) = moved.zip(step_ms) else { return Ok((self.times, gathered)) };
+        drop(gathered);
+        let aligned = |ts: TimestampMs| ts.saturating_sub(ts.rem_euclid(step_ms));
+        let times = Times { start_ms: aligned(self.times.start_ms), end_ms: aligned(self.times.end_ms), ..self.times };
+        let mut gathered = self.at_times(times).gather_usable(view).await?;
+        let name = &view.sources[source].name;
+        gathered.infos.push(format!("the steps were moved to multiples of their interval, as source {name} requires"));
+        Ok((times, gathered))
+    }
+
     /// Plans the query and sends its requests. If a partial sum cannot be used, it does so again and sums here.
-    pub(super) async fn gather(&self, view: &Arc<View>) -> Result<Gathered, QueryError> {
+    async fn gather_usable(&self, view: &Arc<View>) -> Result<Gathered, QueryError> {
         let mut sums = Sums::AtSources;
         loop {
             let mut gathered = self.plan_view(view, sums).await?;

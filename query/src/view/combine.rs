@@ -29,6 +29,17 @@ pub(crate) struct Part {
 }
 
 impl Part {
+    /// Returns whether the source has moved the requested steps to multiples of their interval.
+    pub(crate) fn has_moved_steps(&self, plan: &ViewPlan) -> bool {
+        let grid = plan.fetches[self.fetch].grid;
+        let is_multiple = |ts: TimestampMs| ts % grid.step_ms == 0;
+        let is_moved = |series: &Series| {
+            let first = series.samples.first().map(|it| it.ts).or(series.histograms.first().map(|it| it.ts));
+            first.is_some_and(is_multiple)
+        };
+        grid.n > 1 && !is_multiple(grid.start_ms) && self.response.series.iter().any(is_moved)
+    }
+
     /// Returns whether the second stage of an aggregation would get the right result from this response.
     pub(crate) fn is_usable(&self, plan: &ViewPlan) -> bool {
         let SourceResponse { series, warnings, .. } = &self.response;

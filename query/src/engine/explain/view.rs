@@ -21,14 +21,18 @@ impl QueryRun<'_> {
         analyze: bool,
     ) -> BoxFuture<'_, Result<Explanation, QueryError>> {
         Box::pin(async move {
-            let gathered =
-                if analyze { self.gather(&view).await? } else { self.plan_view(&view, Sums::AtSources).await? };
+            let (times, gathered) = if analyze {
+                self.gather(&view).await?
+            } else {
+                (self.times, self.plan_view(&view, Sums::AtSources).await?)
+            };
+            let run = self.at_times(times);
             let Gathered { plan, parts, mut warnings, mut infos, memory: _memory } = gathered;
             let _turn = self.engine.turn(self.begun, self.tenant, self.options).await?;
-            let (context, prepared) = self.prepare_view(&view, &plan, parts).await?;
+            let (context, prepared) = run.prepare_view(&view, &plan, parts).await?;
             let _waiting = context.cancel_on_drop();
             if analyze {
-                self.view_value(&prepared, &context).await?;
+                run.view_value(&prepared, &context).await?;
             }
             let sources = sources(&view, &plan);
             let plan = match &prepared {

@@ -7,6 +7,8 @@ mod histogram;
 
 mod listed_buckets;
 
+mod decoded_size;
+
 mod response;
 
 mod remote;

@@ -17,6 +17,7 @@ use pharos_replica::outage::Outage;
 use tokio::time::Instant;
 
 use super::OpenView;
+use super::decoded_size::{LISTED_STRING_BYTES, OBJECT_BYTES};
 use super::remote::{Call, HttpSource, seconds};
 use super::response;
 use crate::{App, IndexRequest};
@@ -168,7 +169,8 @@ impl Asked<'_> {
             }
         };
         let label_bytes: usize = series.iter().map(|labels| labels.as_bytes().len()).sum();
-        self.memory.try_grow(2 * (strings.memory_bytes() + label_bytes))?;
+        let structure = strings.len() * LISTED_STRING_BYTES + series.len() * OBJECT_BYTES;
+        self.memory.try_grow(2 * (strings.memory_bytes() + label_bytes) + structure)?;
         let all: &[Matcher] = &[];
         let mut warnings = scope.lookback_warnings([(all, range.start_ms)]);
         warnings.extend(app.observe_read(&scope, Reader::Lookup, &self.matcher_sets));

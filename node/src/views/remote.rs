@@ -22,6 +22,7 @@ use prometheus::{IntCounter, IntCounterVec, Registry};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 
+use super::decoded_size::structure_bytes;
 use super::document::SourceConfig;
 use super::response;
 
@@ -169,7 +170,7 @@ impl HttpSource {
             for step in piece.chunks(STEP_BYTES) {
                 let before = collector.decompressed_bytes();
                 collector.push(step).map_err(corrupt)?;
-                // The decoded result takes about as much again.
+                // Decoding copies the text once.
                 (call.charge)(2 * (collector.decompressed_bytes() - before)).map_err(SourceError::Memory)?;
                 if encoding == Encoding::Gzip && piece.len() > STEP_BYTES {
                     tokio::task::yield_now().await;
@@ -177,6 +178,8 @@ impl HttpSource {
             }
         }
         let body = collector.finish().map_err(corrupt)?;
+        let (structure, body) = off_thread(move || (structure_bytes(&body), body)).await;
+        (call.charge)(structure).map_err(SourceError::Memory)?;
         let status = received.status().as_u16();
         off_thread(move || if status == 200 { decode(&body) } else { Err(response::failure(status, &body)) }).await
     }

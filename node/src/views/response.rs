@@ -32,7 +32,18 @@ struct Envelope<T> {
 struct QueryData {
     #[serde(rename = "resultType")]
     result_type: String,
-    result: Option<Vec<Element>>,
+    result: Option<Vec<Converted>>,
+}
+
+/// A series, or the reason why it cannot be used. It is converted at once, because an [`Element`] is much larger.
+#[derive(Deserialize)]
+#[serde(from = "Element")]
+struct Converted(Result<Series, String>);
+
+impl From<Element> for Converted {
+    fn from(element: Element) -> Self {
+        Self(series_of(element))
+    }
 }
 
 /// An element of a vector, or a series of a matrix. Times are in seconds.
@@ -75,7 +86,8 @@ pub(super) fn query(body: &[u8]) -> Result<SourceResponse, SourceError> {
     let Some(data) = data.filter(|data| matches!(data.result_type.as_str(), "vector" | "matrix")) else {
         return Err(SourceError::Unavailable("its response has no vector or matrix".to_owned()));
     };
-    let series = data.result.into_iter().flatten().map(series_of).collect::<Result<Vec<_>, _>>()?;
+    let series = data.result.unwrap_or_default().into_iter().map(|it| it.0).collect::<Result<Vec<_>, _>>();
+    let series = series.map_err(SourceError::Refused)?;
     SourceResponse { series, warnings: warnings.unwrap_or_default(), infos: infos.unwrap_or_default() }.if_complete()
 }
 
@@ -88,7 +100,8 @@ pub(super) fn list<T: DeserializeOwned>(body: &[u8]) -> Result<(Vec<T>, Vec<Stri
 /// Returns the error for a response whose status is not 200.
 pub(super) fn failure(status: u16, body: &[u8]) -> SourceError {
     let error = serde_json::from_slice::<Envelope<serde::de::IgnoredAny>>(body).ok().and_then(|it| it.error);
-    let text = error.unwrap_or_else(|| String::from_utf8_lossy(body).into_owned());
+    let start = &body[..body.len().min(size_of::<char>() * ERROR_CHARS_MAX)];
+    let text = error.unwrap_or_else(|| String::from_utf8_lossy(start).into_owned());
     let text: String = text.trim().chars().take(ERROR_CHARS_MAX).collect();
     match status {
         400 | 422 => SourceError::Refused(text),
@@ -108,7 +121,7 @@ fn envelope<T: DeserializeOwned>(body: &[u8]) -> Result<Envelope<T>, SourceError
     Ok(envelope)
 }
 
-fn series_of(element: Element) -> Result<Series, SourceError> {
+fn series_of(element: Element) -> Result<Series, String> {
     let ms = |seconds: f64| (seconds * 1000.0).round() as TimestampMs;
     let labels = element.metric.0;
     let floats = element.value.into_iter().chain(element.values.unwrap_or_default());
@@ -116,17 +129,17 @@ fn series_of(element: Element) -> Result<Series, SourceError> {
     let mut histograms = Vec::new();
     for (at, histogram) in element.histogram.into_iter().chain(element.histograms.unwrap_or_default()) {
         let decoded = match histogram {
-            Histogram { exact: Some(exact), .. } => Some(exact.decode().map_err(SourceError::Refused)?),
+            Histogram { exact: Some(exact), .. } => Some(exact.decode()?),
             Histogram { count: Some(count), sum: Some(sum), buckets, .. } => {
                 reconstruct(count.0, sum.0, &buckets.unwrap_or_default())
             }
             _ => None,
         };
         let Some(histogram) = decoded else {
-            return Err(SourceError::Refused(format!(
+            return Err(format!(
                 "it returns {labels} as a native histogram whose buckets do not show an exponential schema: \
                  keep the view's label until a function has turned the histogram into a float"
-            )));
+            ));
         };
         histograms.push(HistogramSample { ts: ms(at), histogram: Arc::new(histogram) });
     }

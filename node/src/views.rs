@@ -11,6 +11,8 @@ mod decoded_size;
 
 mod response;
 
+mod client;
+
 mod remote;
 
 mod lookup;
@@ -21,19 +23,22 @@ use std::sync::Arc;
 
 use parking_lot::RwLock;
 use pharos_cluster::meta::{Document, Documents};
-use pharos_http_client::{ClientContext, HttpClient};
+use pharos_http_client::ClientContext;
 use pharos_memory::{MemoryBudget, MemoryKind};
 use pharos_model::{Feature, ReadScope, TenantId, TimeRange};
 use pharos_query::view::{Backend, RemoteSource, View, ViewSource, Views};
+use pharos_remote_write::Clients;
 use pharos_watch::Latest;
 use prometheus::Registry;
 use tokio::sync::watch;
 use tracing::error;
 
+use self::client::SourceClient;
 use self::document::ViewConfig;
 pub use self::histogram::ExactHistogram;
 pub use self::lookup::{Found, LookupKind, ViewLookup};
 use self::remote::{HttpSource, Metrics};
+use crate::write::scraping::clouds;
 use crate::{IndexRequest, Node};
 
 pub const VIEWS_DOCUMENT: &str = "views.yml";
@@ -50,7 +55,7 @@ pub struct ClusterViews {
     documents: watch::Receiver<Arc<Documents>>,
     /// The directory against which relative paths are resolved.
     dir: PathBuf,
-    context: ClientContext,
+    clients: Clients,
     metrics: Metrics,
     /// The version of the document, and its views by name.
     current: RwLock<(u64, Arc<OpenViews>)>,
@@ -90,7 +95,8 @@ impl Views for ClusterViews {
 impl ClusterViews {
     pub fn new(node: Arc<Node>, dir: PathBuf, context: ClientContext, registry: &Registry) -> prometheus::Result<Self> {
         let documents = node.meta().documents();
-        Ok(Self { node, documents, dir, context, metrics: Metrics::register(registry)?, current: RwLock::default() })
+        let clients = Clients { context, clouds: clouds() };
+        Ok(Self { node, documents, dir, clients, metrics: Metrics::register(registry)?, current: RwLock::default() })
     }
 
     /// Reads the newest version of the document, so that the router refuses samples for its views.
@@ -111,7 +117,10 @@ impl ClusterViews {
         }
         for (name, view) in &views {
             for (source, config) in view.sources.iter().filter(|(_, config)| !config.urls.is_empty()) {
-                let client = HttpClient::new(config.http.clone(), self.context.clone());
+                if config.has_service_settings() && !self.node.cluster.supports(Feature::QuerySettings) {
+                    return Err("upgrade all nodes before you give a source a kind or cloud credentials".to_owned());
+                }
+                let client = SourceClient::new(config, &self.clients);
                 client.map_err(|error| format!("source {source} of view {name}: {error}"))?;
             }
         }
@@ -192,7 +201,7 @@ impl ClusterViews {
                 Some(tenant) => Backend::Tenant(tenant),
                 None => {
                     let metrics = self.metrics.of(name.as_str(), &source);
-                    let remote = Arc::new(HttpSource::new(config, self.context.clone(), metrics));
+                    let remote = Arc::new(HttpSource::new(config, self.clients.clone(), metrics));
                     remotes.insert(source.clone(), Arc::clone(&remote));
                     Backend::Remote(remote as Arc<dyn RemoteSource>)
                 }

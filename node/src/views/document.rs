@@ -8,9 +8,11 @@ use std::time::Duration;
 use pharos_cluster::tenant_ids;
 use pharos_config::block::{ConfigSection, Validate};
 use pharos_config::load::parse;
+use pharos_config::scalar::join_dir;
 use pharos_config::{HttpClientConfig, PromDuration, RedactedUrl};
 use pharos_model::TenantId;
 use pharos_model::labels::is_legacy_label_name;
+use pharos_remote_write::CloudIdentity;
 use serde::de::{Error as _, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 
@@ -41,6 +43,18 @@ pub(super) struct SourceConfig {
     /// The time that one URL has for a response.
     pub timeout: Duration,
     pub http: HttpClientConfig,
+    pub cloud: Option<CloudIdentity>,
+    kind: Option<SourceKind>,
+}
+
+/// Selects the parameters that a source is sent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum SourceKind {
+    /// A server that ignores the parameters that it does not know.
+    Generic,
+    /// A cloud service, which may reject all but the query, the selectors and the times.
+    Managed,
 }
 
 /// Relative paths are resolved against `dir`.
@@ -54,7 +68,7 @@ pub(super) fn read(text: &str, dir: &Path) -> Result<BTreeMap<TenantId, ViewConf
     for (name, mut view) in views {
         let tenant = view_name(&name)?;
         view.validate(&names).map_err(|problem| format!("view {name}: {problem}"))?;
-        view.sources.values_mut().for_each(|source| source.http.set_directory(dir));
+        view.sources.values_mut().for_each(|source| source.set_directory(dir));
         valid.insert(tenant, view);
     }
     Ok(valid)
@@ -85,6 +99,22 @@ impl ViewConfig {
 }
 
 impl SourceConfig {
+    pub(super) fn kind(&self) -> SourceKind {
+        self.kind.unwrap_or(if self.cloud.is_some() { SourceKind::Managed } else { SourceKind::Generic })
+    }
+
+    /// Returns whether it has keys that nodes without `Feature::QuerySettings` reject.
+    pub(super) fn has_service_settings(&self) -> bool {
+        self.kind.is_some() || self.cloud.is_some()
+    }
+
+    fn set_directory(&mut self, dir: &Path) {
+        self.http.set_directory(dir);
+        if let Some(CloudIdentity::Google(google)) = &mut self.cloud {
+            join_dir(dir, &mut google.credentials_file);
+        }
+    }
+
     pub(super) fn local_tenant(&self) -> Option<&TenantId> {
         self.tenant.as_ref().filter(|_| self.urls.is_empty())
     }
@@ -103,8 +133,8 @@ impl SourceConfig {
         if views.iter().any(|view| view == tenant.as_str()) {
             return Err("its tenant is a view: list the sources of that view instead");
         }
-        if self.http != HttpClientConfig::default() || self.timeout != TIMEOUT_DEFAULT {
-            return Err("`timeout` and the settings of the HTTP client need `urls`");
+        if self.http != HttpClientConfig::default() || self.timeout != TIMEOUT_DEFAULT || self.has_service_settings() {
+            return Err("`timeout`, `kind`, credentials and the settings of the HTTP client need `urls`");
         }
         Ok(())
     }
@@ -128,7 +158,9 @@ impl<'de> Visitor<'de> for SourceVisitor {
 
     fn visit_map<M: MapAccess<'de>>(self, mut map: M) -> Result<SourceConfig, M::Error> {
         let http = HttpClientConfig::default();
-        let mut source = SourceConfig { tenant: None, urls: Vec::new(), timeout: TIMEOUT_DEFAULT, http };
+        let mut source =
+            SourceConfig { tenant: None, urls: Vec::new(), timeout: TIMEOUT_DEFAULT, http, cloud: None, kind: None };
+        let mut clouds = Vec::new();
         while let Some(key) = map.next_key::<String>()? {
             match key.as_str() {
                 "tenant" => {
@@ -137,6 +169,10 @@ impl<'de> Visitor<'de> for SourceVisitor {
                 }
                 "urls" => source.urls = map.next_value()?,
                 "timeout" => source.timeout = map.next_value::<PromDuration>()?.as_std(),
+                "kind" => source.kind = Some(map.next_value()?),
+                "sigv4" => clouds.push(CloudIdentity::Aws(map.next_value()?)),
+                "azuread" => clouds.push(CloudIdentity::Azure(map.next_value()?)),
+                "google_iam" => clouds.push(CloudIdentity::Google(map.next_value()?)),
                 other => {
                     if !source.http.set(other, &mut map)? {
                         return Err(M::Error::unknown_field(other, &[]));
@@ -145,7 +181,14 @@ impl<'de> Visitor<'de> for SourceVisitor {
             }
         }
         source.http.check().map_err(M::Error::custom)?;
-        Ok(source)
+        let http = &source.http;
+        let has_credentials = http.basic_auth.is_some() || http.authorization.is_some() || http.oauth2.is_some();
+        if clouds.len() + usize::from(has_credentials) > 1 {
+            return Err(M::Error::custom(
+                "at most one of basic_auth, authorization, oauth2, sigv4, azuread or google_iam must be configured",
+            ));
+        }
+        Ok(SourceConfig { cloud: clouds.pop(), ..source })
     }
 }
 
@@ -175,6 +218,9 @@ mod tests {
             "{urls: ['http://a/api/v1/']}",
             "{url: 'http://a'}",
             "{tenant: a, timeout: 1s}",
+            "{tenant: a, kind: managed}",
+            "{urls: ['http://a'], kind: other}",
+            "{urls: ['http://a'], google_iam: {}, basic_auth: {username: u}}",
         ] {
             assert!(with_source(source).is_err(), "{source}");
         }

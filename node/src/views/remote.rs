@@ -1,5 +1,6 @@
 //! A source behind the Prometheus query API. Its URLs are alternatives, and one response is used whole.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
@@ -9,7 +10,7 @@ use http::header::{ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue, Method};
 use parking_lot::Mutex;
 use pharos_config::RedactedUrl;
-use pharos_http_client::{ClientContext, HttpClient, body_problem};
+use pharos_http_client::body_problem;
 use pharos_ingest::compression::{BodyCollector, BodyError, BodyLimits, Encoding};
 use pharos_model::duration::format_ms;
 use pharos_model::{TimestampMs, metrics};
@@ -17,13 +18,15 @@ use pharos_query::QueryError;
 use pharos_query::source::RemoteMemory;
 use pharos_query::view::{RemoteSource, SourceError, SourceRequest, SourceResponse};
 use pharos_remote_read::PATH_HEADER;
+use pharos_remote_write::Clients;
 use pharos_replica::off_thread;
 use prometheus::{IntCounter, IntCounterVec, Registry};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 
+use super::client::SourceClient;
 use super::decoded_size::structure_bytes;
-use super::document::SourceConfig;
+use super::document::{SourceConfig, SourceKind};
 use super::response;
 
 /// Maximum number of a node's concurrent requests to one source. Others wait within their timeout.
@@ -35,13 +38,15 @@ const OUTAGE_FORGOTTEN_AFTER: Duration = Duration::from_secs(300);
 const STEP_BYTES: usize = 4 << 10;
 /// The caller's memory limit bounds a response.
 const BODY_LIMITS: BodyLimits = BodyLimits { compressed_bytes_max: usize::MAX, decompressed_bytes_max: usize::MAX };
+/// The only parameters that a source of the kind `managed` is sent.
+const BASIC_PARAMS: [&str; 6] = ["query", "time", "start", "end", "step", "match[]"];
 
 #[derive(Debug)]
 pub(super) struct HttpSource {
     config: SourceConfig,
-    context: ClientContext,
+    clients: Clients,
     /// Built on first use, so that a missing certificate fails only requests, and only until it is there.
-    client: Mutex<Option<HttpClient>>,
+    client: Mutex<Option<Arc<SourceClient>>>,
     /// The position of the URL that responded last. It is tried first, so that one which hangs is not waited for again.
     preferred: AtomicUsize,
     in_flight: Semaphore,
@@ -105,14 +110,14 @@ pub(super) fn seconds(ms: TimestampMs) -> String {
 }
 
 impl HttpSource {
-    pub(super) fn new(config: SourceConfig, context: ClientContext, metrics: SourceMetrics) -> Self {
+    pub(super) fn new(config: SourceConfig, clients: Clients, metrics: SourceMetrics) -> Self {
         let (preferred, in_flight) = (AtomicUsize::new(0), Semaphore::new(IN_FLIGHT_MAX));
-        Self { config, context, client: Mutex::default(), preferred, in_flight, failures: Mutex::default(), metrics }
+        Self { config, clients, client: Mutex::default(), preferred, in_flight, failures: Mutex::default(), metrics }
     }
 
     /// Returns the newest error, if the requests keep failing.
     pub(super) fn outage(&self) -> Option<String> {
-        let (now, failures) = (self.context.clock.monotonic(), self.failures.lock());
+        let (now, failures) = (self.clients.context.clock.monotonic(), self.failures.lock());
         let lasts = |it: &&Failures| it.last >= it.first + OUTAGE_AFTER && now < it.last + OUTAGE_FORGOTTEN_AFTER;
         failures.as_ref().filter(lasts).map(|it| it.problem.clone())
     }
@@ -147,7 +152,7 @@ impl HttpSource {
     }
 
     fn note_failure(&self, problem: String) {
-        let (last, mut failures) = (self.context.clock.monotonic(), self.failures.lock());
+        let (last, mut failures) = (self.clients.context.clock.monotonic(), self.failures.lock());
         let first = failures.as_ref().map_or(last, |it| it.first);
         *failures = Some(Failures { first, last, problem });
     }
@@ -160,9 +165,18 @@ impl HttpSource {
         decode: Decode<T>,
     ) -> Result<T, SourceError> {
         let _turn = self.in_flight.acquire().await.expect("the semaphore is never closed");
-        let (client, headers, (url, form)) = (self.client()?, self.headers(call), encode(base, call, limit));
-        let sent = client.send(call.method.clone(), url.expose(), &headers, form).await;
+        let client = self.client()?;
+        let mut headers = self.headers(call);
+        let (url, form) = encode(base, self.config.kind(), call, limit);
+        if let Some(cloud) = &client.cloud {
+            let authorized = cloud.authorize(&call.method, url.expose(), &mut headers, &form).await;
+            authorized.map_err(|error| SourceError::Unavailable(error.to_string()))?;
+        }
+        let sent = client.http.send(call.method.clone(), url.expose(), &headers, form).await;
         let mut received = sent.map_err(|error| SourceError::Unavailable(error.problem))?;
+        if let (Some(cloud), 401 | 403) = (&client.cloud, received.status().as_u16()) {
+            cloud.forget().await;
+        }
         let encoding = Encoding::from_header(received.headers().get(CONTENT_ENCODING).and_then(|it| it.to_str().ok()));
         let mut collector = BodyCollector::new(encoding, BODY_LIMITS, Vec::new());
         while let Some(piece) = received.chunk().await.map_err(|it| SourceError::Unavailable(body_problem(&it)))? {
@@ -184,12 +198,12 @@ impl HttpSource {
         off_thread(move || if status == 200 { decode(&body) } else { Err(response::failure(status, &body)) }).await
     }
 
-    fn client(&self) -> Result<HttpClient, SourceError> {
+    fn client(&self) -> Result<Arc<SourceClient>, SourceError> {
         let mut built = self.client.lock();
         if let Some(client) = &*built {
             return Ok(client.clone());
         }
-        let client = HttpClient::new(self.config.http.clone(), self.context.clone());
+        let client = SourceClient::new(&self.config, &self.clients).map(Arc::new);
         let client = client.map_err(|error| SourceError::Unavailable(error.to_string()))?;
         *built = Some(client.clone());
         Ok(client)
@@ -214,7 +228,7 @@ fn corrupt(error: BodyError) -> SourceError {
 }
 
 /// Returns the URL and the body of a request. Parameters in the configured URL are kept.
-fn encode(base: &RedactedUrl, call: &Call<'_>, limit: Duration) -> (RedactedUrl, Bytes) {
+fn encode(base: &RedactedUrl, kind: SourceKind, call: &Call<'_>, limit: Duration) -> (RedactedUrl, Bytes) {
     let mut url = base.expose().clone();
     url.path_segments_mut().expect("an HTTP URL has a path").pop_if_empty().push("api").push("v1").extend(&call.path);
     let mut with_params = url.clone();
@@ -222,18 +236,23 @@ fn encode(base: &RedactedUrl, call: &Call<'_>, limit: Duration) -> (RedactedUrl,
     if is_form {
         with_params.set_query(None);
     }
-    for (name, value) in &call.params {
-        with_params.query_pairs_mut().append_pair(name, value);
+    let common = [
+        // Thanos and VictoriaMetrics would otherwise leave out their own stores that are down.
+        ("partial_response", "false".to_owned()),
+        ("deny_partial_response", "1".to_owned()),
+        ("timeout", format!("{}ms", limit.as_millis().max(1))),
+    ];
+    for (name, value) in call.params.iter().chain(&common) {
+        if kind == SourceKind::Generic || BASIC_PARAMS.contains(name) {
+            with_params.query_pairs_mut().append_pair(name, value);
+        }
     }
-    // Thanos and VictoriaMetrics would otherwise leave out their own stores that are down.
-    with_params
-        .query_pairs_mut()
-        .append_pair("partial_response", "false")
-        .append_pair("deny_partial_response", "1")
-        .append_pair("timeout", &format!("{}ms", limit.as_millis().max(1)));
     if is_form {
         (RedactedUrl::from(url), Bytes::from(with_params.query().unwrap_or_default().to_owned()))
     } else {
+        // An AWS signature covers a space as `%20`, and services disagree on the meaning of `+`.
+        let query = with_params.query().map(|query| query.replace('+', "%20"));
+        with_params.set_query(query.as_deref());
         (RedactedUrl::from(with_params), Bytes::new())
     }
 }

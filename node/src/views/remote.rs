@@ -10,10 +10,11 @@ use http::header::{ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue, Method};
 use parking_lot::Mutex;
 use pharos_config::RedactedUrl;
+use pharos_config::error::MASK;
 use pharos_http_client::body_problem;
 use pharos_ingest::compression::{BodyCollector, BodyError, BodyLimits, Encoding};
 use pharos_model::duration::format_ms;
-use pharos_model::{TimestampMs, metrics};
+use pharos_model::{TimestampMs, metrics, redact};
 use pharos_query::QueryError;
 use pharos_query::source::RemoteMemory;
 use pharos_query::view::{RemoteSource, SourceError, SourceRequest, SourceResponse};
@@ -23,6 +24,7 @@ use pharos_replica::off_thread;
 use prometheus::{IntCounter, IntCounterVec, Registry};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
+use tracing::warn;
 
 use super::client::SourceClient;
 use super::decoded_size::structure_bytes;
@@ -140,11 +142,14 @@ impl HttpSource {
                     self.metrics.responded.inc();
                     self.preferred.store(at, Ordering::Relaxed);
                     *self.failures.lock() = None;
-                    return outcome;
+                    return outcome.map_err(|error| match error {
+                        SourceError::Refused(problem) => SourceError::Refused(without_echo(&problem, &urls[at])),
+                        error => error,
+                    });
                 }
             };
             counter.inc();
-            problems.push(format!("{}: {problem}", urls[at]));
+            problems.push(without_echo(&problem, &urls[at]));
         }
         let problem = problems.join("; ");
         self.note_failure(problem.clone());
@@ -153,6 +158,10 @@ impl HttpSource {
 
     fn note_failure(&self, problem: String) {
         let (last, mut failures) = (self.clients.context.clock.monotonic(), self.failures.lock());
+        // Readers of the view get only the name of the source.
+        if failures.as_ref().is_none_or(|it| last >= it.last + OUTAGE_FORGOTTEN_AFTER) {
+            warn!(urls = ?self.config.urls, problem, "the source of a view is failing");
+        }
         let first = failures.as_ref().map_or(last, |it| it.first);
         *failures = Some(Failures { first, last, problem });
     }
@@ -221,6 +230,12 @@ impl HttpSource {
         }
         headers
     }
+}
+
+/// Masks the parameters of the configured URL, which the error page of a proxy may repeat without the host.
+fn without_echo(problem: &str, url: &RedactedUrl) -> String {
+    let params = url.expose().query().unwrap_or_default().split('&').filter(|param| !param.is_empty());
+    params.fold(redact::urls_in(problem).into_owned(), |text, param| text.replace(param, MASK))
 }
 
 fn corrupt(error: BodyError) -> SourceError {

@@ -72,6 +72,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "ingest",
             "memory",
             "model",
+            "promql",
             "pushgateway",
             "remote-write",
             "replica",

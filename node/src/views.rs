@@ -25,10 +25,11 @@ use parking_lot::RwLock;
 use pharos_cluster::meta::{Document, Documents};
 use pharos_http_client::ClientContext;
 use pharos_memory::{MemoryBudget, MemoryKind};
-use pharos_model::{Feature, ReadScope, TenantId, TimeRange};
-use pharos_query::view::{Backend, RemoteSource, View, ViewSource, Views};
+use pharos_model::{Feature, ReadScope, TenantId, TimeRange, regex};
+use pharos_query::view::{Backend, RemoteSource, SourceRequest, View, ViewSource, Views};
 use pharos_remote_write::Clients;
 use pharos_watch::Latest;
+use pharos_write::tenant_limits::{CheckedQuery, spellings};
 use prometheus::Registry;
 use tokio::sync::watch;
 use tracing::error;
@@ -87,8 +88,14 @@ impl Views for ClusterViews {
         self.node.limit_reads(scope)
     }
 
-    fn check_query(&self, tenant: &TenantId, text: &str) -> Result<(), String> {
-        self.node.limits().check_query(tenant, text, 0).map_err(|error| error.to_string())
+    fn check_query(&self, tenant: &TenantId, request: SourceRequest<'_>) -> Result<(), String> {
+        let SourceRequest { text, grid, .. } = request;
+        let limits = self.node.limits();
+        // The text comes from the printer, so it need not be parsed again if that would hold up this thread.
+        let parsed = limits.has_blocked_queries(tenant).then(|| regex::if_quick([text], || spellings(text)));
+        let (spellings, _) = parsed.flatten().unwrap_or_default();
+        let query = CheckedQuery::from_steps(text, grid.start_ms, grid.range().end_ms, grid.step_ms);
+        limits.check_query(tenant, CheckedQuery { spellings: &spellings, ..query }).map_err(|error| error.to_string())
     }
 }
 

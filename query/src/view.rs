@@ -39,8 +39,8 @@ pub trait Views: fmt::Debug + Send + Sync {
     /// Adds the limits of a tenant that is a source.
     fn limit_reads(&self, scope: ReadScope) -> ReadScope;
 
-    /// Fails if the limits of a tenant that is a source forbid the text of a query.
-    fn check_query(&self, tenant: &TenantId, text: &str) -> Result<(), String>;
+    /// Fails if the limits of a tenant that is a source forbid a request.
+    fn check_query(&self, tenant: &TenantId, request: SourceRequest<'_>) -> Result<(), String>;
 
     /// Returns the view that a scope names. Fails if the scope also has other tenants.
     fn of_scope(&self, scope: &ReadScope) -> Result<Option<Arc<View>>, QueryError> {

@@ -11,7 +11,7 @@ use pharos_model::tenant::ANONYMOUS;
 use pharos_model::{LabelSet, TenantId};
 use pharos_replica::off_thread;
 use pharos_rules::replay::{Context, Plan, ReplayError};
-use pharos_write::tenant_limits::LimitError;
+use pharos_write::tenant_limits::{CheckedQuery, LimitError, spellings};
 use tokio::runtime::Handle;
 
 pub use self::error::ReplayRefused;
@@ -40,5 +40,10 @@ pub(super) fn context<'a>(app: &'a App, tenant: &TenantId, history: &'a ClusterH
 /// Checks each rule as if it were one range query.
 pub(super) fn check_limits(app: &App, tenant: &TenantId, plan: &Plan) -> Result<(), LimitError> {
     let length_ms = plan.range.end_ms - plan.range.start_ms;
-    plan.rules.iter().try_for_each(|planned| app.node.limits().check_query(tenant, planned.rule().source(), length_ms))
+    let limits = app.node.limits();
+    plan.rules.iter().try_for_each(|planned| {
+        let text = planned.rule().source();
+        let spellings = if limits.has_blocked_queries(tenant) { spellings(text) } else { Vec::new() };
+        limits.check_query(tenant, CheckedQuery { spellings: &spellings, ..CheckedQuery::from_length(text, length_ms) })
+    })
 }

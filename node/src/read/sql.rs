@@ -10,6 +10,7 @@ use pharos_model::{Matcher, ReadScope, StringList, TimeRange};
 use pharos_query::engine::{Reader, SqlRequest};
 use pharos_query::sql::{Catalog, Format, Output, SqlRows};
 use pharos_query::{QueryError, QueryOptions};
+use pharos_write::tenant_limits::CheckedQuery;
 
 use crate::App;
 use crate::read::index_query::IndexRequest;
@@ -60,7 +61,8 @@ impl SqlCaller {
     }
 
     fn check(&self, text: &str, length_ms: i64) -> Result<(), QueryError> {
-        let checked = self.app.node.limits().check_scoped_query(&self.scope, text, length_ms);
+        let checked =
+            self.app.node.limits().check_scoped_query(&self.scope, CheckedQuery::from_length(text, length_ms));
         checked.map_err(|error| QueryError::Parse(error.to_string()))
     }
 

@@ -2,6 +2,7 @@
 
 mod alerting;
 mod blocked;
+mod checked_query;
 mod document;
 mod otlp;
 mod rates;
@@ -28,6 +29,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, watch};
 use tracing::{error, info};
 
+pub use self::checked_query::{CheckedQuery, spellings};
 pub use self::document::{Keys, Limits};
 use self::rates::{Buckets, Exceeded, REPORT_INTERVAL, Rates, Report};
 use crate::router::WriteRouter;
@@ -122,14 +124,20 @@ impl TenantLimits {
         self.with_buckets(tenant, |buckets, rates, now| buckets.add_unconfirmed(tenant, rates, samples as u64, now));
     }
 
-    /// Checks an expression, and the time from the first to the last step of its query.
-    pub fn check_query(&self, tenant: &TenantId, text: &str, length_ms: i64) -> Result<(), LimitError> {
+    pub fn has_blocked_queries(&self, tenant: &TenantId) -> bool {
+        self.of(tenant).blocked_queries.is_some_and(|list| !list.is_empty())
+    }
+
+    /// Checks the expression and the times of a query.
+    pub fn check_query(&self, tenant: &TenantId, query: CheckedQuery<'_>) -> Result<(), LimitError> {
+        let CheckedQuery { text, length_ms, .. } = query;
         let keys = self.of(tenant);
         if let Some(max) = keys.max_query_expression_size_bytes.filter(|max| (1..text.len()).contains(max)) {
             let detail = format!("it allows {max} bytes, and the expression has {}", text.len());
             return Err(self.refuse(tenant, QUERY_SIZE, detail, None));
         }
-        if let Some(detail) = keys.blocked_queries.as_deref().unwrap_or_default().iter().find_map(|it| it.refusal(text))
+        if let Some(detail) =
+            keys.blocked_queries.as_deref().unwrap_or_default().iter().find_map(|it| it.refusal(&query))
         {
             return Err(self.refuse(tenant, blocked::KEY, detail, None));
         }
@@ -208,6 +216,11 @@ pub fn check(text: &str, protocol: u32) -> Result<(), String> {
     if limits.has_new_keys && !Feature::ExtendedLimits.is_in(protocol) {
         return Err("nodes of an older release know only tenants and series_limit: upgrade all nodes first".to_owned());
     }
+    if limits.has_blocking_conditions() && !Feature::QuerySettings.is_in(protocol) {
+        return Err(
+            "nodes of an older release know no conditions in blocked_queries: upgrade all nodes first".to_owned()
+        );
+    }
     if limits.has_mimir_settings() && !Feature::MimirSettings.is_in(protocol) {
         return Err("it has keys that nodes of an older release do not know: upgrade all nodes first".to_owned());
     }
@@ -248,6 +261,8 @@ mod tests {
 
     #[test]
     fn new_keys_are_rejected_during_an_upgrade() {
+        let condition = "default: {blocked_queries: [{time_range_longer_than: 1d}]}";
+        assert!(check(condition, Feature::QuerySettings.since() - 1).unwrap_err().contains("upgrade all nodes"));
         let delay = "tenants: {a: {ruler_evaluation_delay_duration: 0s}}";
         assert!(check(delay, Feature::MimirSettings.since() - 1).unwrap_err().contains("upgrade all nodes"));
         assert_eq!(check(delay, Feature::MimirSettings.since()), Ok(()));

@@ -217,7 +217,7 @@ impl QueryRun<'_> {
                 // As in any tenant, the text of a rule is not checked. That of a probe is not the caller's.
                 let is_http = matches!(self.options.origin.as_deref(), Some(QueryOrigin::HttpRequest { .. }));
                 if let Some(views) = self.engine.views.as_ref().filter(|_| is_http && request.fetch.is_some()) {
-                    views.check_query(tenant, &request.text).map_err(SourceError::Refused)?;
+                    views.check_query(tenant, sent).map_err(SourceError::Refused)?;
                 }
                 SourceResponse::of_outcome(self.ask_tenant(tenant, sent).await?, memory)?
             }

@@ -108,7 +108,7 @@ impl Views for OneView {
         scope
     }
 
-    fn check_query(&self, _: &TenantId, _: &str) -> Result<(), String> {
+    fn check_query(&self, _: &TenantId, _: SourceRequest<'_>) -> Result<(), String> {
         Ok(())
     }
 }

@@ -231,6 +231,11 @@ impl Limits {
         self.tenants.get(tenant).unwrap_or(&self.default).clone()
     }
 
+    pub(super) fn has_blocking_conditions(&self) -> bool {
+        let mut lists = self.tenants.values().chain([&self.default]).filter_map(|keys| keys.blocked_queries.as_deref());
+        lists.any(|list| list.iter().any(BlockedQuery::has_conditions))
+    }
+
     pub(super) fn limits_rule_alerts(&self) -> bool {
         self.tenants.values().chain([&self.default]).any(|keys| keys.ruler_max_alerts_size_bytes.is_some())
     }

@@ -4,7 +4,7 @@
 use pharos_model::ReadScope;
 use pharos_model::scope::FetchLimit;
 
-use super::{LimitError, TenantLimits};
+use super::{CheckedQuery, LimitError, TenantLimits};
 
 pub(super) const KEYS: [&str; 2] = [FetchLimit::Series.key(), FetchLimit::ChunkBytes.key()];
 
@@ -26,8 +26,8 @@ impl TenantLimits {
     }
 
     /// Runs [`Self::check_query`] for each tenant of a scope.
-    pub fn check_scoped_query(&self, scope: &ReadScope, text: &str, length_ms: i64) -> Result<(), LimitError> {
-        scope.tenants().iter().try_for_each(|part| self.check_query(&part.tenant, text, length_ms))
+    pub fn check_scoped_query(&self, scope: &ReadScope, query: CheckedQuery<'_>) -> Result<(), LimitError> {
+        scope.tenants().iter().try_for_each(|part| self.check_query(&part.tenant, query))
     }
 
     /// Counts a query that exceeded a limit.

@@ -15,6 +15,7 @@ use pharos_query::alert_history::summary::{Timeline, noisiest};
 use pharos_query::alert_history::{ALERTS, History, NOTIFICATIONS, SILENCES};
 use pharos_query::{QueryError, QueryOptions};
 use pharos_replica::off_thread;
+use pharos_write::tenant_limits::CheckedQuery;
 use serde_json::{Value as Json, json};
 
 use super::warned;
@@ -38,7 +39,7 @@ pub(super) async fn alert_history(
 ) -> Result<Response, ApiError> {
     let now_ms = app.clock.now_ms();
     let (range, limit) = (range(&params, now_ms)?, params.limit()?.unwrap_or(LIMIT_DEFAULT));
-    app.node.limits().check_scoped_query(&scope, "", range.end_ms - range.start_ms)?;
+    app.node.limits().check_scoped_query(&scope, CheckedQuery::from_length("", range.end_ms - range.start_ms))?;
     let (matchers, _patterns) = parse_params(&app, &params, matchers).await?;
     let options = QueryOptions { origin: Some(origin), scope: Some(scope.clone()), ..QueryOptions::default() };
     let mut reader = Reader { app: &app, scope, options, history: History::new(app.memory.account(MemoryKind::Query)) };

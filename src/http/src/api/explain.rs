@@ -19,7 +19,7 @@ use super::super::error::ApiError;
 use super::super::json::data_body;
 use super::super::params::Params;
 use super::json_response;
-use super::query::{options, resolution, steps};
+use super::query::{check_limits, options, resolution, steps};
 use crate::read_scope::ScopeOrView;
 
 pub(crate) async fn explain(
@@ -36,12 +36,12 @@ pub(crate) async fn explain(
     let analyze = params.flag("analyze")?;
     let (options, _) = options(&params, &headers)?;
     let options = QueryOptions { scope: Some(scope.clone()), resolution: resolution(&app, &params)?, ..options };
-    let length_ms = match &times {
-        ExplainTimes::Range(range) => range.end_ms.saturating_sub(range.start_ms),
-        ExplainTimes::Instant(_) => 0,
+    let range = match &times {
+        ExplainTimes::Range(range) => Some(*range),
+        ExplainTimes::Instant(_) => None,
     };
     let request = ExplainRequest { text: params.get("query").unwrap_or_default(), times, analyze };
-    app.node.limits().check_scoped_query(&scope, request.text, length_ms)?;
+    check_limits(&app, &scope, &params, range).await?;
     let explanation = app.engine.explain(scope.first(), request, options).await.map_err(|it| app.node.counted(it))?;
     let plan = tree(&explanation.plan, &app.node.id().0.to_string());
     Ok(json_response(data_body(&plan, &explanation.warnings, &explanation.infos)))

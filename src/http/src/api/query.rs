@@ -7,7 +7,7 @@ use axum::extract::State;
 use axum::response::Response;
 use futures::FutureExt;
 use http::{HeaderMap, header};
-use pharos_model::LabelSet;
+use pharos_model::{LabelSet, ReadScope};
 use pharos_node::json::StatsDetail;
 use pharos_node::{App, IndexRequest};
 use pharos_promql::ast::Expr;
@@ -16,6 +16,7 @@ use pharos_query::resolution::{Resolution, UnknownResolution};
 use pharos_query::{QueryOptions, QueryOutcome, Value};
 use pharos_remote_read::PATH_HEADER;
 use pharos_replica::outage::Outage;
+use pharos_write::tenant_limits::{CheckedQuery, spellings};
 
 use super::super::error::ApiError;
 use super::super::guarded_body::until_sent;
@@ -48,7 +49,7 @@ pub(crate) async fn instant(
         resolution: resolution(&app, &params)?,
         ..options
     };
-    app.node.limits().check_scoped_query(&scope, query, 0)?;
+    check_limits(&app, &scope, &params, None).await?;
     let run = |options| app.engine.instant(scope.first(), query, ts, options).boxed();
     let (outcome, gaps) = evaluate(&app, &params, options, run).await?;
     Ok(respond(annotated(&app, &scope, limited(outcome, limit)), &gaps, stats, &params))
@@ -71,10 +72,33 @@ pub(crate) async fn range(
         resolution: resolution(&app, &params)?,
         ..options
     };
-    app.node.limits().check_scoped_query(&scope, query, range.end_ms.saturating_sub(range.start_ms))?;
+    check_limits(&app, &scope, &params, Some(range)).await?;
     let run = |options| app.engine.range(scope.first(), query, range, options).boxed();
     let (outcome, gaps) = evaluate(&app, &params, options, run).await?;
     Ok(respond(annotated(&app, &scope, limited(outcome, limit)), &gaps, stats, &params))
+}
+
+/// Applies the limits of the scope's tenants to the parameter `query`. An instant query has no `range`.
+pub(super) async fn check_limits(
+    app: &Arc<App>,
+    scope: &ReadScope,
+    params: &Params,
+    range: Option<QueryRange>,
+) -> Result<(), ApiError> {
+    let text = params.get("query").unwrap_or_default();
+    let query = match range {
+        Some(range) => CheckedQuery::from_steps(text, range.start_ms, range.end_ms, range.step.as_millis() as i64),
+        None => CheckedQuery::from_length(text, 0),
+    };
+    let limits = app.node.limits();
+    // A query that its text already rules out is not parsed.
+    limits.check_scoped_query(scope, query)?;
+    if scope.tenants().iter().any(|part| limits.has_blocked_queries(&part.tenant)) {
+        let read = |_: &App, params: &Params| Ok::<_, ApiError>(spellings(params.get("query").unwrap_or_default()));
+        let (spellings, _patterns) = parse_params(app, params, read).await?;
+        limits.check_scoped_query(scope, CheckedQuery { spellings: &spellings, ..query })?;
+    }
+    Ok(())
 }
 
 fn respond(mut outcome: QueryOutcome, gaps: &[String], stats: StatsDetail, params: &Params) -> Response {

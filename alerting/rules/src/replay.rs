@@ -12,6 +12,7 @@ mod history;
 mod output;
 mod plan;
 mod rule;
+mod unrecorded;
 
 use std::mem::take;
 use std::sync::Arc;
@@ -27,6 +28,7 @@ pub use self::output::{Output, OutputSeries, Overlay};
 pub use self::plan::{Plan, PlannedRule, Request};
 pub use self::rule::RuleCounts;
 use self::rule::{Evaluated, Evaluator, RuleState, SliceMemory};
+pub use self::unrecorded::Unrecorded;
 
 /// The length of the first slice and of the longest one, in slots of the group with the shortest interval.
 const SLICE_SLOTS_FIRST: i64 = 64;
@@ -175,7 +177,8 @@ impl<'a> Replay<'a> {
     fn forget_outputs(&mut self) {
         for (rule, outputs) in self.plan.rules.iter().zip(&mut self.outputs) {
             let read_from_ms = rule.read_for_ms.map_or(TimestampMs::MAX, |ms| self.next_ms.saturating_sub(ms));
-            outputs.retain(|output| output.range.end_ms >= read_from_ms);
+            // A result stands in for the stored samples of the interval after it.
+            outputs.retain(|output| output.range.end_ms + rule.group.interval_ms > read_from_ms);
         }
     }
 }

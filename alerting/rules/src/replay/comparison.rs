@@ -1,7 +1,7 @@
 //! Compares the output of a rule with what is stored. A backfill removes no sample, and a series keeps the first one
 //! that it got for a timestamp, so the two differ where the live rule has run on incomplete data.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use pharos_model::labels::METRIC_NAME;
@@ -36,7 +36,6 @@ impl Comparison {
         let interval_ms = planned.group.interval_ms;
         let count = ((output.range.end_ms - output.range.start_ms) / interval_ms) as usize + 2;
         let steps = Steps { start_ms: output.range.start_ms - interval_ms, interval_ms, count };
-        let indexes: HashMap<&LabelSet, usize> = output.series.iter().map(|series| &series.labels).zip(0..).collect();
         let selector = selector_text(&[Matcher::equal(METRIC_NAME, planned.rule().name())]);
         let (mut comparison, mut cursors) = (Self::default(), vec![Cursor::default(); output.series.len()]);
         let mut parts = Parts::new(steps, usize::MAX);
@@ -49,7 +48,8 @@ impl Comparison {
                     continue;
                 }
             };
-            let own: Vec<Option<usize>> = result.series.iter().map(|labels| indexes.get(labels).copied()).collect();
+            let own: Vec<Option<usize>> =
+                result.series.iter().map(|labels| output.indexes.get(labels).copied()).collect();
             for (step, elements) in part.zip(&result.steps) {
                 let mut stored = vec![None; output.series.len()];
                 for (at, point) in elements {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use pharos_model::labels::METRIC_NAME;
 use pharos_model::matcher::all_match;
-use pharos_model::sample::stale_nan;
+use pharos_model::sample::{is_stale, stale_nan};
 use pharos_model::vector::Point;
 use pharos_model::{LabelSet, Matcher, TimeRange, TimestampMs};
 
@@ -15,16 +15,18 @@ use crate::configured_group::ConfiguredGroup;
 use crate::group::Rule;
 
 /// The samples and staleness markers of consecutive evaluations of one rule.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Output {
     pub series: Vec<OutputSeries>,
+    /// The position of each label set in `series`.
+    pub(super) indexes: HashMap<LabelSet, usize>,
     /// The rule's index in the plan.
     pub(super) rule: usize,
     pub(super) range: TimeRange,
     pub(super) bytes: usize,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct OutputSeries {
     pub labels: LabelSet,
     /// Sorted by time.
@@ -57,6 +59,20 @@ impl Overlay {
             may_write(&layer.group.group.rules[layer.position], |name, value| labels.get_or_empty(name) == value)
         };
         self.0.iter().filter(writes).map(|layer| layer.range).reduce(TimeRange::union)
+    }
+
+    /// Returns whether a stored sample lies between a computed one and the next slot, so that both stand for one period.
+    pub fn replaces(&self, labels: &LabelSet, ts: TimestampMs) -> bool {
+        self.0.iter().any(|layer| {
+            let begun = &layer.outputs[..layer.outputs.partition_point(|output| output.range.start_ms <= ts)];
+            let Some(output) = begun.last() else { return false };
+            let slot = ts - (ts - output.range.start_ms) % layer.group.interval_ms;
+            let is_computed = |at: &usize| {
+                let samples = &output.series[*at].samples;
+                samples.binary_search_by_key(&slot, |(ts, _)| *ts).is_ok_and(|at| !is_stale(samples[at].1.float()))
+            };
+            slot != ts && slot <= layer.range.end_ms && output.indexes.get(labels).is_some_and(is_computed)
+        })
     }
 
     /// Returns the matching samples. A series may be returned in several parts.
@@ -109,7 +125,7 @@ impl OutputBuilder {
 
     pub(super) fn index_of(&mut self, labels: LabelSet) -> usize {
         *self.indexes.entry(labels).or_insert_with_key(|labels| {
-            self.bytes += size_of::<OutputSeries>() + labels.as_bytes().len();
+            self.bytes += size_of::<OutputSeries>() + size_of::<(LabelSet, usize)>() + labels.as_bytes().len();
             self.series.push(OutputSeries { labels: labels.clone(), samples: Vec::new() });
             self.returned_at.push(None);
             self.series.len() - 1
@@ -145,6 +161,6 @@ impl OutputBuilder {
     pub(super) fn finish(mut self, rule: usize, range: TimeRange) -> (Output, Vec<LabelSet>) {
         let open = self.open.iter().map(|at| self.series[*at].labels.clone()).collect();
         self.series.iter_mut().for_each(|series| series.samples.shrink_to_fit());
-        (Output { series: self.series, rule, range, bytes: self.bytes }, open)
+        (Output { series: self.series, indexes: self.indexes, rule, range, bytes: self.bytes }, open)
     }
 }

@@ -111,7 +111,8 @@ impl<'a> Evaluator<'a> {
     fn overlay(self, slots: Steps) -> Overlay {
         let layer = |(read, reach_ms): (&usize, &i64)| {
             let (writer, outputs) = (&self.plan.rules[*read], &self.outputs[*read]);
-            let first = outputs.partition_point(|it| it.range.end_ms < slots.start_ms.saturating_sub(*reach_ms));
+            let read_from_ms = slots.start_ms.saturating_sub(*reach_ms);
+            let first = outputs.partition_point(|it| it.range.end_ms + writer.group.interval_ms <= read_from_ms);
             let end_ms = slots.end_ms() - writer.delay_ms(self.planned());
             Layer {
                 group: Arc::clone(&writer.group),

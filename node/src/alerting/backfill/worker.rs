@@ -13,7 +13,7 @@ use pharos_model::{LabelSet, ReadScope, TenantId, TimeRange, TimestampMs, metric
 use pharos_query::QueryOptions;
 use pharos_replica::ownership::OwnedPartitions;
 use pharos_rules::manager::Leadership;
-use pharos_rules::replay::{Comparison, Replay, ReplayError};
+use pharos_rules::replay::{Comparison, Replay, ReplayError, Unrecorded};
 use pharos_watch::Latest;
 use prometheus::{IntCounter, IntGauge};
 use tokio::time::Instant;
@@ -28,7 +28,9 @@ const TURN: Duration = Duration::from_secs(60);
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
 /// Maximum length of an error in the metadata.
 const ERROR_CHARS_MAX: usize = 500;
-/// Any other warning replaces this one.
+/// Any other warning replaces this one and the next.
+const RECORDED_WARNING: &str = "warning: periods that were already recorded at other timestamps were left as they are; \
+                                to replace them, delete their samples and repeat the backfill";
 const DISPLACED_WARNING: &str = "warning: where a live rule had written a staleness marker, the sample is stored 1 ms \
                                  later, so a query at exactly the time of the marker does not return it";
 
@@ -129,9 +131,11 @@ impl Worker {
         while let Some(slice) = replay.next_slice().await? {
             let range = TimeRange::new(progress.next_ms, slice.end_ms);
             let mut warning = warning_of(&Comparison::of_surplus(&plan, range, &slice.outputs, &history).await?);
-            let series = slice.outputs.iter().flat_map(|output| &output.series);
+            let unrecorded = Unrecorded::from_outputs(&plan, &slice.outputs, &history).await?;
+            warning = warning.or(unrecorded.unreadable.map(|(ts, error)| unreadable_warning(ts, &error)));
+            let series = unrecorded.outputs.iter().flat_map(|output| &output.series);
             let (mut samples, mut has_displaced) = (write::store(app.node.router(), &tenant, series).await?, false);
-            for output in &slice.outputs {
+            for output in &unrecorded.outputs {
                 let comparison = Comparison::new(&plan, output, &history).await?;
                 samples += write::store(app.node.router(), &tenant, &comparison.displaced).await?;
                 has_displaced |= !comparison.displaced.is_empty();
@@ -145,9 +149,10 @@ impl Worker {
                 progress.failed_evaluations += counts.failures;
                 progress.rule_error = shortened(&format!("{}: {error}", planned.rule().name()));
             }
-            if progress.rule_error.is_empty() || progress.rule_error == DISPLACED_WARNING {
+            if ["", RECORDED_WARNING, DISPLACED_WARNING].contains(&progress.rule_error.as_str()) {
                 match warning.or(history.warnings().pop_first()) {
                     Some(warning) => progress.rule_error = shortened(&format!("warning: {warning}")),
+                    None if unrecorded.has_left_out => RECORDED_WARNING.clone_into(&mut progress.rule_error),
                     None if has_displaced => DISPLACED_WARNING.clone_into(&mut progress.rule_error),
                     None => {}
                 }
@@ -191,7 +196,7 @@ fn conflict_warning(labels: &LabelSet, ts: TimestampMs) -> String {
 }
 
 fn unreadable_warning(ts: TimestampMs, error: &ReplayError) -> String {
-    format!("samples that were already stored may differ or leave gaps, and cannot be read at {}: {error}", rfc3339(ts))
+    format!("stored samples may differ, be doubled or leave gaps, and cannot be read at {}: {error}", rfc3339(ts))
 }
 
 fn shortened(error: &str) -> String {

@@ -35,6 +35,8 @@ impl SeriesOverlay for RuleOverlay {
         let Some(range) = self.outputs.range_of(&stored.labels) else { return };
         let Some(hidden) = &self.hidden else {
             restore_displaced(stored);
+            stored.samples.retain(|sample| !self.outputs.replaces(&stored.labels, sample.ts));
+            stored.histograms.retain(|sample| !self.outputs.replaces(&stored.labels, sample.ts));
             // A rule that reads itself must not see what an earlier run has stored for the current slot.
             return keep_until(stored, range.end_ms);
         };

@@ -14,7 +14,7 @@ use pharos_model::labels::METRIC_NAME;
 use pharos_model::sample::is_stale;
 use pharos_model::{LabelSet, Matcher, Sample, TimestampMs};
 
-use self::events::{Notification, SilenceVersion};
+use self::events::{Notification, STATE_LABEL, SilenceVersion, is_notification_label};
 use self::periods::{Period, Periods};
 use crate::error::QueryError;
 use crate::value::Value;
@@ -47,9 +47,10 @@ impl History {
     /// of their series must be added again.
     pub fn restart_if_partial(&mut self, matchers: &[Matcher]) -> Option<Vec<Matcher>> {
         let notified = self.notifications.iter().map(|notification| &notification.alert);
-        let alerts: BTreeSet<LabelSet> = self.periods.keys().chain(notified).cloned().collect();
+        let mut alerts: BTreeSet<LabelSet> = self.periods.keys().chain(notified).cloned().collect();
         let selects_whole = |matcher: &&Matcher| {
-            alerts.iter().all(|alert| alert.get(&matcher.name).is_some_and(|value| matcher.matches(value)))
+            !is_notification_label(&matcher.name)
+                && alerts.iter().all(|alert| alert.get(&matcher.name).is_some_and(|value| matcher.matches(value)))
         };
         let mut whole: Vec<Matcher> = matchers.iter().filter(selects_whole).cloned().collect();
         if whole.len() == matchers.len() {
@@ -58,8 +59,24 @@ impl History {
         let names: BTreeSet<String> = alerts.iter().map(|alert| alert.get_or_empty("alertname").to_owned()).collect();
         // This only saves reading, so it does not matter if the pattern is too large.
         whole.extend(Matcher::any_of("alertname", &names).ok());
+        let as_notified: Vec<LabelSet> = alerts.iter().map(|alert| Notification::labels_of(alert).0).collect();
+        alerts.extend(as_notified);
         (self.periods, self.notifications, self.only) = (BTreeMap::new(), Vec::new(), Some(alerts));
         Some(whole)
+    }
+
+    /// Ties notifications to the alerts of rules on `ALERTS_NOTIFICATIONS`, whose labels they have overwritten. One that
+    /// fits several alerts stays apart.
+    pub fn restore_overwritten_labels(&mut self) {
+        let mut candidates: BTreeMap<LabelSet, Vec<&LabelSet>> = BTreeMap::new();
+        for alert in self.periods.keys().filter(|alert| alert.iter().any(|label| is_notification_label(label.name))) {
+            candidates.entry(Notification::labels_of(alert).0).or_default().push(alert);
+        }
+        for notification in self.notifications.iter_mut().filter(|it| !self.periods.contains_key(&it.alert)) {
+            if let Some([alert]) = candidates.get(&notification.alert).map(Vec::as_slice) {
+                notification.alert = LabelSet::clone(alert);
+            }
+        }
     }
 
     fn includes(&self, alert: &LabelSet) -> bool {
@@ -75,9 +92,9 @@ impl History {
     fn add(&mut self, series: &LabelSet, samples: &[Sample]) -> Result<(), MemoryError> {
         let entry_bytes = ENTRY_BYTES + series.as_bytes().len();
         let events = samples.iter().copied().filter(|sample| !is_stale(sample.value));
-        match (series.metric_name(), series.get("alertstate")) {
+        match (series.metric_name(), series.get(STATE_LABEL)) {
             (Some(ALERTS), Some(state @ ("pending" | "firing"))) => {
-                let alert = series.filter(|name| name != METRIC_NAME && name != "alertstate");
+                let alert = series.filter(|name| name != METRIC_NAME && name != STATE_LABEL);
                 if self.includes(&alert) {
                     let begun = self.periods.entry(alert).or_default().add(state == "firing", samples);
                     self.memory.try_grow(begun * entry_bytes)?;

@@ -9,6 +9,8 @@ const NOTIFICATION_LABELS: [&str; 5] =
     ["__notified_receiver", "__notified_integration", "__notified_group", "__notified_node", "__notified_status"];
 /// Lists the names of [`Notification::added`] as a JSON array.
 const ADDED_LABEL: &str = "__notified_added";
+/// `ALERTS` overwrites this label of an alert, so it cannot identify one.
+pub(super) const STATE_LABEL: &str = "alertstate";
 const SILENCE_LABELS: [&str; 5] = ["id", "matchers", "created_by", "comment", "starts_at_ms"];
 
 /// One alert in one attempt to notify a receiver.
@@ -17,7 +19,7 @@ pub struct Notification {
     pub ts: TimestampMs,
     /// The labels that identify the alert. Those of a rule's alert are the same as in `ALERTS`.
     pub alert: LabelSet,
-    /// The other labels with which it was sent, which come from external labels or relabeling.
+    /// The other labels with which it was sent, which come from external labels or relabeling, and `alertstate`.
     pub added: LabelSet,
     pub receiver: String,
     /// For example `webhook[0]`.
@@ -71,10 +73,14 @@ impl Notification {
     pub(super) fn labels_of(series: &LabelSet) -> (LabelSet, LabelSet) {
         let added: Vec<String> =
             series.get(ADDED_LABEL).and_then(|it| serde_json::from_str(it).ok()).unwrap_or_default();
-        let is_added = |name: &str| added.iter().any(|added| added == name);
-        let is_own = |name: &str| name != METRIC_NAME && name != ADDED_LABEL && !NOTIFICATION_LABELS.contains(&name);
+        let is_added = |name: &str| name == STATE_LABEL || added.iter().any(|added| added == name);
+        let is_own = |name: &str| name != METRIC_NAME && !is_notification_label(name);
         (series.filter(|name| is_own(name) && !is_added(name)), series.filter(is_added))
     }
+}
+
+pub(super) fn is_notification_label(name: &str) -> bool {
+    name == ADDED_LABEL || NOTIFICATION_LABELS.contains(&name)
 }
 
 impl SilenceVersion {

@@ -56,6 +56,7 @@ pub(super) async fn alert_history(
         if *scope.first() == TenantId::anonymous() {
             history.remove_external_labels(&app.external_labels());
         }
+        history.restore_overwritten_labels();
         let mut data = render(&history, range, read, limit);
         data["recording"] = app.flags.alertmanager.records_history.into();
         warned(&data, &warnings)

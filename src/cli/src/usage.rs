@@ -79,7 +79,7 @@ async fn dispatch(all: &ArgMatches) -> anyhow::Result<()> {
     let (summary, problems) = (summary(report), problems(report));
     problems.iter().for_each(|problem| eprint_line(format_args!("warning: {problem}")));
     if command == "suggest" {
-        return suggest::run(matches, report, limit, &[summary, problems].concat());
+        return suggest::run(&client, matches, report, limit, &[summary, problems].concat()).await;
     }
     let table = by.map_or_else(|| metrics_table(report, limit), |label| values_table(report, label, limit));
     Ok(Output::of(matches).result(report, format_args!("{table}\n{}", summary.join("\n")))?)

@@ -1,6 +1,7 @@
 //! `pharos usage suggest`: writes a `drop.yml` with the largest unused metrics.
 
 mod dashboards;
+mod nameless;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -10,6 +11,7 @@ use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use serde_json::{Value, json};
 
 use self::dashboards::Dashboards;
+use super::super::client::Client;
 use super::super::fields::{items, text};
 use super::super::output::Output;
 
@@ -21,7 +23,9 @@ pub(super) fn command() -> Command {
     Command::new("suggest")
         .about("Print a drop.yml with the tenant's current rules and its largest unused metrics")
         .arg(
-            dashboards.value_parser(value_parser!(PathBuf)).help("A file or folder. No metric that it names is added."),
+            dashboards
+                .value_parser(value_parser!(PathBuf))
+                .help("A file or folder. No metric that it can select is added."),
         )
         .after_help(
             "The output covers one tenant. If drop.yml has rules of others, merge it with them before you push it.",
@@ -29,7 +33,13 @@ pub(super) fn command() -> Command {
 }
 
 /// `notes` become comments at the top of the document.
-pub(super) fn run(matches: &ArgMatches, report: &Value, limit: usize, notes: &[String]) -> anyhow::Result<()> {
+pub(super) async fn run(
+    client: &Client,
+    matches: &ArgMatches,
+    report: &Value,
+    limit: usize,
+    notes: &[String],
+) -> anyhow::Result<()> {
     let mut dashboards = String::new();
     for path in matches.get_many::<PathBuf>("dashboards").into_iter().flatten() {
         let before = dashboards.len();
@@ -37,14 +47,32 @@ pub(super) fn run(matches: &ArgMatches, report: &Value, limit: usize, notes: &[S
         ensure!(dashboards.len() > before, "{} has no files", path.display());
     }
     let tenant = text(&report["tenant"]);
-    let dashboards = Dashboards::from_text(&dashboards);
+    let mut dashboards = Dashboards::from_text(&dashboards);
     let mut notes = notes.to_vec();
     if dashboards.may_select_all() {
-        notes.push("No metric is added, because a dashboard can select any, as with $metric{...}.".to_owned());
+        notes.push(
+            "No metric is added, because a dashboard can select any, as with $metric{...} or {job=\"$job\"}."
+                .to_owned(),
+        );
+    } else {
+        for matchers in &dashboards.nameless {
+            let names = metrics_of(client, matchers).await.with_context(|| format!("look up {{{matchers}}}"))?;
+            dashboards.selected.extend(names);
+        }
     }
     let suggested = suggested(report, &dashboards, limit);
     let document = document(report, tenant, &suggested, &notes);
     Ok(Output::of(matches).result(&json!({"metrics": suggested, "document": document}), &document)?)
+}
+
+/// Returns the metrics that have a matching series. A lookup that names no metric does not count as use.
+async fn metrics_of(client: &Client, matchers: &str) -> anyhow::Result<Vec<String>> {
+    let selector = format!("{{{matchers},__name__!=\"\"}}");
+    let query = form_urlencoded::Serializer::new(String::new()).append_pair("match[]", &selector).finish();
+    let response = client.get(&format!("label/__name__/values?{query}")).await?;
+    let is_truncated = items(&response["warnings"]).iter().any(|warning| text(warning).contains("truncated"));
+    ensure!(!is_truncated, "a limit has truncated the list of its metrics");
+    Ok(items(&response["data"]).iter().map(|name| text(name).to_owned()).collect())
 }
 
 /// Appends the text of all files below a path, except for hidden ones.

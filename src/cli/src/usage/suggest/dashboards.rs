@@ -7,32 +7,42 @@ use pharos_model::labels::{METRIC_NAME, is_legacy_metric_name};
 use pharos_model::{MatchOp, Matcher};
 use pharos_node::usage::words;
 
+use super::nameless;
+
 /// What a variable becomes in a pattern.
 const ANY: &str = ".*";
 /// Minimum number of characters beside its variables that make a word a metric name, unlike `${n}m` or `$host:$port`.
 const LITERALS_MIN: usize = 3;
+const AGGREGATIONS: [&str; 11] =
+    ["sum", "avg", "min", "max", "count", "group", "stddev", "stdvar", "topk", "bottomk", "quantile"];
 
 pub(super) struct Dashboards<'a> {
     text: &'a str,
     words: BTreeSet<&'a str>,
     patterns: Vec<Matcher>,
+    /// The matchers of each selector that names no metric.
+    pub nameless: BTreeSet<String>,
+    /// The metrics that those select, which the caller looks up.
+    pub selected: BTreeSet<String>,
 }
 
 impl<'a> Dashboards<'a> {
     pub(super) fn from_text(text: &'a str) -> Self {
         let plain = with_short_variables(&without_escapes(text));
-        let patterns: BTreeSet<&str> = names_with_variables(&plain).chain(name_matchers(&plain)).collect();
+        let nameless = nameless::selectors(&plain);
+        let any = (nameless.contains("") || has_variable_operand(&plain)).then_some(ANY);
+        let patterns: BTreeSet<&str> = names_with_variables(&plain).chain(name_matchers(&plain)).chain(any).collect();
         let compile = |pattern: &str| Matcher::new(MatchOp::Regex, METRIC_NAME, pattern.replace('$', ANY).as_str());
         let patterns = patterns.into_iter().flat_map(|pattern| compile(pattern).or_else(|_| compile(ANY))).collect();
-        Self { text, words: words(text), patterns }
+        Self { text, words: words(text), patterns, nameless, selected: BTreeSet::new() }
     }
 
     pub(super) fn may_select(&self, name: &str) -> bool {
         let is_named = if is_legacy_metric_name(name) { self.words.contains(name) } else { self.text.contains(name) };
-        is_named || self.patterns.iter().any(|pattern| pattern.matches(name))
+        is_named || self.selected.contains(name) || self.patterns.iter().any(|pattern| pattern.matches(name))
     }
 
-    /// Returns whether a whole metric name is a variable, or a pattern that limits nothing.
+    /// Returns whether a whole metric name is a variable, or a pattern or a selector limits nothing.
     pub(super) fn may_select_all(&self) -> bool {
         self.patterns.iter().any(|pattern| pattern.matches("?"))
     }
@@ -69,6 +79,18 @@ fn names_with_variables(text: &str) -> impl Iterator<Item = &str> {
     })
 }
 
+/// Returns whether a variable is a whole expression, or the whole operand of an aggregation.
+fn has_variable_operand(text: &str) -> bool {
+    let is_aggregated = |(at, _): (usize, &str)| {
+        let Some((callee, arguments)) = text[..at].rsplit_once('(') else { return false };
+        let callee = callee.trim_end();
+        let word = callee.rsplit(|it: char| !it.is_ascii_alphanumeric() && it != '_').next().unwrap_or_default();
+        let is_whole = !arguments.contains(')') && arguments.rsplit(',').next().is_some_and(|it| it.trim().is_empty());
+        is_whole && (callee.ends_with(')') || AGGREGATIONS.contains(&word))
+    };
+    text.contains(r#""expr": "$""#) || text.contains(r#""expr":"$""#) || text.match_indices("$)").any(is_aggregated)
+}
+
 /// Returns the values of the matchers `__name__=` and `__name__=~`.
 fn name_matchers(text: &str) -> impl Iterator<Item = &str> {
     text.split(METRIC_NAME).skip(1).filter_map(|rest| {
@@ -92,7 +114,7 @@ mod tests {
             ("rate(relay_refused${suffix}[5m])", "relay_refused_total"),
             ("sum(\nsafe_read_${mount:raw}_count) > $limit", "safe_read_keys_count"),
             ("rate([[app]]_requests[${n}m])", "shop_requests"),
-            ("node_$kind", "node_load1"),
+            ("sum by ($label) (node_$kind)", "node_load1"),
             (r#"{__name__ =~ "cpu\\d+_(user|$mode)",job="$job"}"#, "cpu12_idle"),
         ] {
             let text = panel(expression);
@@ -104,7 +126,14 @@ mod tests {
 
     #[test]
     fn a_variable_in_place_of_the_name_selects_every_metric() {
-        for expression in [r#"$metric{job="a"}"#, "rate(${metric}[5m])", r#"{__name__="$metric"}"#] {
+        for expression in [
+            r#"$metric{job="a"}"#,
+            "rate(${metric}[5m])",
+            "$metric",
+            "topk(5, $metric)",
+            "sum by (job) ($metric)",
+            r#"{__name__="$metric"}"#,
+        ] {
             assert!(Dashboards::from_text(&panel(expression)).may_select_all(), "{expression}");
         }
     }

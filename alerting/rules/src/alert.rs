@@ -21,7 +21,7 @@ const TEXT_COPIES: usize = 3;
 pub(crate) const ALERTS: &str = "ALERTS";
 pub(crate) const ALERTS_FOR_STATE: &str = "ALERTS_FOR_STATE";
 pub(crate) const ALERT_NAME: &str = "alertname";
-const ALERT_STATE: &str = "alertstate";
+pub(crate) const ALERT_STATE: &str = "alertstate";
 /// The label that marks a summary of omitted alerts.
 pub(crate) const SUMMARY_MARKER: &str = "alerts_omitted";
 

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use parking_lot::RwLock;
 use pharos_model::{LabelSet, TimestampMs};
 
-use super::alert::{ALERT_NAME, Alert, identity_of_series};
+use super::alert::{ALERT_NAME, ALERT_STATE, Alert, identity_of_series};
 use super::configured_group::ConfiguredGroup;
 use super::group::Rule;
 use super::state::GroupState;
@@ -64,7 +64,7 @@ impl AlertingRules {
     /// Keeps the series of moved alerts from being marked stale, because the new group reads and continues them.
     pub(crate) fn release_series(&self, group: &str, state: &mut GroupState) {
         let moved = state.orphans.iter().filter(|(key, alert)| self.handover_end(group, key, alert).is_some());
-        let moved: BTreeSet<&LabelSet> = moved.map(|((_, labels), _)| labels).collect();
+        let moved: BTreeSet<LabelSet> = moved.map(|((_, labels), _)| labels.without(ALERT_STATE)).collect();
         state
             .stale_series
             .retain(|series| identity_of_series(series).is_none_or(|(labels, _)| !moved.contains(&labels)));

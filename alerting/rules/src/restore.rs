@@ -157,7 +157,9 @@ impl Restorer<'_> {
             .collect();
         let mut alerts = vec![Alerts::new(); group.rules.len()];
         for sample in samples.iter().filter(|sample| sample.labels.metric_name() == Some(ALERTS_FOR_STATE)) {
-            let (Some((labels, _)), Point::Float(since)) = (of_series(sample), &sample.point) else { continue };
+            let (Some((identity, _)), Point::Float(since)) = (of_series(sample), &sample.point) else { continue };
+            // Unlike `ALERTS`, this series keeps an alert's own label `alertstate`.
+            let labels = sample.labels.without(METRIC_NAME);
             let (down_at, goes_on) = (self.slot_of(sample), self.goes_on(sample));
             // Another group, from which the rule has moved, has other slots.
             let active_at =
@@ -166,7 +168,7 @@ impl Restorer<'_> {
             for &at in &writers {
                 let Rule::Alerting(rule) = &group.rules[at] else { continue };
                 if goes_on && writers.len() == 1 {
-                    alerts[at].insert(labels.clone(), self.alert(rule, active_at, firing.contains(&labels)));
+                    alerts[at].insert(labels.clone(), self.alert(rule, active_at, firing.contains(&identity)));
                     continue;
                 }
                 let active_at = if self.now - down_at <= self.pause_max() {

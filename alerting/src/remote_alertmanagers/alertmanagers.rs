@@ -7,6 +7,7 @@ use pharos_config::Config;
 use pharos_discovery::{Discovery, DiscoveryOptions, TargetSets};
 use pharos_http_client::{ClientContext, ClientError};
 use pharos_model::Supervisor;
+use pharos_model::redact;
 use pharos_watch::Latest;
 use prometheus::Registry;
 use tokio::sync::{Mutex, watch};
@@ -38,7 +39,7 @@ struct Shared {
     urls: RwLock<Arc<Urls>>,
 }
 
-/// The URLs of the discovered Alertmanagers.
+/// The URLs of the discovered Alertmanagers, with their credentials masked.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Urls {
     pub active: Vec<String>,
@@ -111,7 +112,8 @@ impl Shared {
         let targets = self.targets.latest();
         let (recipients, dropped) = configured.recipients(&targets);
         let Recipients { sets, .. } = &recipients;
-        let mut active: Vec<String> = sets.iter().flat_map(|set| set.urls.iter().cloned()).collect();
+        let mut active: Vec<String> = sets.iter().flat_map(|set| &set.urls).map(|url| redact::url(url)).collect();
+        let dropped = dropped.iter().map(|url| redact::url(url)).collect();
         active.sort();
         active.dedup();
         self.manager.apply(recipients);

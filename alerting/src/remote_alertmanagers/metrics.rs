@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use pharos_model::metrics;
+use pharos_model::redact;
 use pharos_model::summary::SummaryVec;
 use prometheus::{HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry};
 
@@ -90,6 +91,7 @@ impl Metrics {
     }
 
     pub(super) fn of(&self, url: &str) -> AlertmanagerMetrics {
+        let url = &*redact::url(url);
         let families = self.of_alertmanagers.clone();
         let mut users = families.users.lock();
         *users.entry(url.to_owned()).or_default() += 1;

@@ -6,6 +6,7 @@ use std::time::Duration;
 use pharos_config::TargetGroup;
 use pharos_http_client::ClientError;
 use pharos_http_client::cloud::CloudError;
+use pharos_model::redact;
 use tokio::sync::mpsc;
 use tokio::time::MissedTickBehavior;
 use tracing::error;
@@ -85,7 +86,7 @@ pub(super) enum DiscovererError {
     /// A mechanism-specific error.
     #[error(transparent)]
     Access(Box<dyn std::error::Error + Send + Sync>),
-    #[error("invalid server {0:?}: {1}")]
+    #[error("invalid server {:?}: {}", redact::url(.0), .1)]
     Server(String, &'static str),
 }
 

@@ -26,6 +26,7 @@ use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use pharos_alertmanager::config::Config;
 use pharos_alertmanager::matcher::Grammar;
 use pharos_fs::{Disk, read_text};
+use pharos_model::redact;
 
 use self::session::{Session, wait_for};
 use super::client::{URL_DEFAULT, url_from_environment};
@@ -50,7 +51,7 @@ pub(crate) const PHAROS: Caller = Caller { name: "pharos", usage: EXIT_USAGE, is
 /// Runs the command in `args`. The first argument is the program name.
 pub(crate) fn run(args: Vec<OsString>, caller: Caller) -> ExitCode {
     let fail = |error: &anyhow::Error| {
-        eprint_line(format_args!("{}: error: {error:#}", caller.name));
+        eprint_line(redact::urls_in(&format!("{}: error: {error:#}", caller.name)));
         ExitCode::FAILURE
     };
     let mut settings = match arguments::settings(&arguments::files()) {

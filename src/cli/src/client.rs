@@ -10,6 +10,7 @@ use bytes::Bytes;
 use clap::ArgMatches;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
 use pharos_http::TENANT_HEADER;
+use pharos_model::redact;
 use serde_json::Value;
 
 pub(crate) use self::arguments::{
@@ -30,13 +31,14 @@ pub(crate) struct Client {
 /// The reason why a request failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ClientError {
-    #[error("cannot reach {url}")]
+    #[error("cannot reach {}", redact::url(url))]
     Unreachable { url: String, source: NoResponse },
     #[error(
-        "{url} returned 401 Unauthorized: pass --{CONFIG_FILE}=FILE with a user and password in basic_auth, as in a scrape job, or --{TOKEN_FILE}=FILE with a token"
+        "{} returned 401 Unauthorized: pass --{CONFIG_FILE}=FILE with a user and password in basic_auth, as in a scrape job, or --{TOKEN_FILE}=FILE with a token",
+        redact::url(url)
     )]
     Unauthorized { url: String },
-    #[error("{url} did not return JSON: {status} {text}")]
+    #[error("{} did not return JSON: {status} {text}", redact::url(url))]
     NotJson { url: String, status: StatusCode, text: String },
     #[error("{kind}: {text}")]
     Refused { status: StatusCode, kind: String, text: String },

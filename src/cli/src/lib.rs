@@ -46,6 +46,7 @@ use std::time::Duration;
 use anyhow::bail;
 use clap::error::ErrorKind;
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
+use pharos_model::redact;
 use pharos_node::build_info;
 pub use pharos_query::sql::MeteredAllocator;
 use pharos_query::sql::{CHILD_ARGUMENT, run_child};
@@ -87,7 +88,7 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
             if let Some(usage) = error.downcast_ref::<clap::Error>() {
                 return report_usage(usage, &program, EXIT_USAGE);
             }
-            eprint_line(format_args!("error: {error:#}"));
+            eprint_line(redact::urls_in(&format!("error: {error:#}")));
             ExitCode::FAILURE
         }
     }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use clap::{ArgMatches, Command};
 use http::{HeaderMap, Method, StatusCode};
+use pharos_model::redact;
 
 use super::super::client::{NoResponse, Transport, base, connection_args, url};
 use super::super::eprint_line;
@@ -34,6 +35,7 @@ pub(super) fn run(name: &str, matches: &ArgMatches) -> anyhow::Result<ExitCode> 
         Ok((status, text)) => Err(format!("{url} returned {status}: {}", text.trim_end())),
         Err(error) => Err(format!("{url}: {:#}", anyhow::Error::new(error))),
     };
+    let outcome = outcome.map_err(|problem| redact::urls_in(&problem).into_owned());
     match (&outcome, Output::of(matches)) {
         (Ok(text), Output::Json) => Output::Json.success(text)?,
         (Err(text), Output::Json) => Output::Json.failure(text)?,

@@ -1,0 +1,222 @@
+"""Plants a secret in the settings that take one, makes each fail, and searches all output.
+
+Every address is a mock or a closed port on loopback. Services whose address cannot be set are only checked, never run.
+"""
+
+import json
+import re
+from pathlib import Path
+from urllib.parse import urlencode
+
+from mocks import Response, Store, environment, mock_fixture  # noqa: F401
+from nodes import log_of, start_with, wait_until_shipped
+from samples import ADMIN, LIFECYCLE, ONE_PARTITION, now, push_document, run, series, write
+from servers import eventually, free_port
+
+# Some keys accept only a UUID.
+SECRET = "5ec2e75e-c2e7-45ec-8e75-ec2e75ec2e75"
+ID = "00000000-0000-0000-0000-000000000001"
+AWS = {"region": "r", "access_key": "a", "secret_key": SECRET}
+
+
+def secret_url(address):
+    return f"http://user:{SECRET}@{address}/path?p={SECRET}"
+
+
+def clients(address):
+    """The settings of an HTTP client that take a secret."""
+    oauth2 = {"client_id": "c", "token_url": secret_url(address)}
+    return [
+        {"basic_auth": {"username": "u", "password": SECRET}},
+        {"authorization": {"credentials": SECRET}},
+        {"bearer_token": SECRET},
+        {"oauth2": oauth2 | {"client_secret": SECRET, "endpoint_params": {"p": SECRET}}},
+        {"oauth2": oauth2 | {"grant_type": "urn:ietf:params:oauth:grant-type:jwt-bearer", "client_certificate_key": SECRET}},
+        {"http_headers": {"X-Own": {"secrets": [SECRET]}}},
+        {"proxy_url": f"http://user:{SECRET}@{address}", "proxy_connect_header": {"X-Own": [SECRET]}},
+    ]
+
+
+def remotes(address):
+    """Pairs of a URL and the other settings, for remote write, remote read and views."""
+    return [(secret_url(address), {}), (f"http://{SECRET}@{address}", {}), *((f"http://{address}", it) for it in clients(address))]
+
+
+def clouds():
+    return [{"sigv4": AWS}, {"azuread": {"oauth": {"client_id": ID, "tenant_id": "t", "client_secret": SECRET}}}]
+
+
+def discoveries(address):
+    url = f"http://user:{SECRET}@{address}"
+    return {
+        "http": {"url": secret_url(address)},
+        "consul": {"server": address, "token": SECRET, "username": "u", "password": SECRET},
+        "kubernetes": {"role": "pod", "api_server": secret_url(address)},
+        "docker": {"host": url},
+        "marathon": {"servers": [url], "auth_token": SECRET},
+        "puppetdb": {"url": url, "query": "q"},
+        "uyuni": {"server": url, "username": "u", "password": SECRET},
+        "openstack": {"identity_endpoint": url, "role": "instance", "region": "r", "userid": "u", "password": SECRET},
+        "ovhcloud": {"endpoint": url, "service": "vps", "application_key": "a", "application_secret": SECRET, "consumer_key": SECRET},
+        "scaleway": {"api_url": url, "role": "instance", "project_id": ID, "access_key": "SCW" + 17 * "X", "secret_key": SECRET},
+        **{name: {"server": url} for name in ["eureka", "kuma", "nomad"]},
+        **{name: AWS | {"endpoint": url} for name in ["ec2", "ecs", "lightsail", "outscale"]},
+    }
+
+
+def receivers(address):
+    url, hook = secret_url(address), f"http://{address}/{SECRET}"
+    return {
+        "webhook": {"url": hook},
+        "slack": {"api_url": hook},
+        "email": {"to": "a@b", "from": "c@d", "smarthost": address, "auth_username": "u", "auth_password": SECRET, "auth_secret": SECRET},
+        "pagerduty": {"url": url, "routing_key": SECRET},
+        "opsgenie": {"api_url": url, "api_key": SECRET},
+        "wechat": {"api_url": url, "api_secret": SECRET, "corp_id": "c"},
+        "victorops": {"api_url": url, "api_key": SECRET, "routing_key": "r"},
+        "sns": {"api_url": url, "topic_arn": "arn:aws:sns:r:1:t", "sigv4": AWS},
+        "telegram": {"api_url": url, "bot_token": SECRET, "chat_id": 1},
+        "webex": {"api_url": url, "room_id": "r", "http_config": {"authorization": {"credentials": SECRET}}},
+        "jira": {"api_url": url, "project": "p", "issue_type": "t"},
+        "rocketchat": {"api_url": url, "token": SECRET, "token_id": SECRET},
+        "incidentio": {"url": url, "alert_source_token": SECRET},
+        **{name: {"webhook_url": hook} for name in ["discord", "mattermost", "msteams", "msteamsv2"]},
+    }
+
+
+def configuration(folder, addresses):
+    jobs, writes, reads = [], [], []
+    for address in addresses:
+        jobs += [{"static_configs": [{"targets": [address]}], **it} for it in clients(address)]
+        jobs += [{"static_configs": [{"targets": [f"user:{SECRET}@{address}"]}], "params": {"p": [SECRET]}}]
+        jobs += [{f"{name}_sd_configs": [it]} for name, it in discoveries(address).items()]
+        reads += [{"url": url, "headers": {"X-Own": SECRET}, **it} for url, it in remotes(address)]
+        writes += [{"url": f"http://{address}", **it} for it in clouds()]
+    queue = {"batch_send_deadline": "100ms", "min_backoff": "5s"}
+    return {
+        "global": {"scrape_interval": "1s", "evaluation_interval": "1s", "scrape_failure_log_file": f"{folder}/failures"},
+        "rule_files": [f"{folder}/rules.yml"],
+        "alerting": {"alertmanagers": [{"static_configs": [{"targets": [f"user:{SECRET}@{it}" for it in addresses]}]}]},
+        "scrape_configs": [{"job_name": f"job{at}", **it} for at, it in enumerate(jobs)],
+        "remote_write": [{"name": f"write{at}", "queue_config": queue, **it} for at, it in enumerate(writes + reads)],
+        "remote_read": [{"name": f"read{at}", "read_recent": True, **it} for at, it in enumerate(reads)],
+    }
+
+
+def output_of_a_node(group, pharos, addresses, variables):
+    folder, config = group.folder, configuration(group.folder, addresses)
+    # An HTTP mock would never greet an SMTP client.
+    integrations = [(name, it) for address in addresses for name, it in receivers(address).items() if name != "email" or address == addresses[0]]
+    named = [{"name": f"receiver{at}", f"{name}_configs": [it]} for at, (name, it) in enumerate(integrations)]
+    route = {"receiver": "receiver0", "group_wait": "0s", "routes": [{"receiver": it["name"], "continue": True} for it in named]}
+    (folder / "alertmanager.yml").write_text(json.dumps({"route": route, "receivers": named}))
+    (folder / "rules.yml").write_text("groups: [{name: g, rules: [{alert: Always, expr: vector(1)}, {record: copy, expr: x}]}]")
+    flags = [ADMIN, LIFECYCLE, ONE_PARTITION, "--log.level=debug", f"--alertmanager.config.file={folder}/alertmanager.yml"]
+    server = group.pharos(pharos, *flags, config=json.dumps(config), environment=variables).ready()
+    sources = [{"urls": [url], **it} for address in addresses for url, it in remotes(address)]
+    push_document(server, "views.yml", json.dumps({"views": {"global": {"label": "region", "sources": dict(enumerate(sources))}}}))
+    write(server, series("x", [now()]))
+
+    def get(path, **headers):
+        return server.ask("GET", path, headers=headers)[1].decode()
+
+    def has_failed(name):
+        lines = "".join(re.findall(r"level=(?:WARN|ERROR).*\n", log_of(server))) + (folder / "failures").read_text()
+        return re.search(rf"\b{name}\b", lines)
+
+    eventually("a scrape fails", (folder / "failures").exists, 60)
+    # Jobs share the watches of Consul and Kubernetes, so their errors name no job.
+    jobs = [it["job_name"] for it in config["scrape_configs"] if not it.keys() & {"consul_sd_configs", "kubernetes_sd_configs"}]
+    for name in [*(it["name"] for it in named + config["remote_write"]), *jobs, "Consul", "list and watch", "sending alerts"]:
+        eventually(f"{name} fails", lambda: has_failed(name), 60)
+    for at in range(len(sources)):
+        parameters = urlencode(dict.fromkeys(["query", "match[]"], f'x{{region="{at}"}}'))
+        for path in ["query", "labels"]:
+            error = get(f"/api/v1/{path}?{parameters}", **{"X-Scope-OrgID": "global"})
+            assert f"source {at} of view global" in error
+            yield "view", error
+    yield "remote read", get("/api/v1/query?query=x")
+    # The configuration and the targets are shown as Prometheus shows them.
+    routes = (Path(__file__).parents[2] / "docs/manual/http-api.md").read_text()
+    statuses = set(re.findall(r"`(/api/v1/status/[\w/]+)`", routes)) - {"/api/v1/status/config"}
+    for path in [*statuses, "/metrics", "/api/v1/rules", "/api/v1/alertmanagers", "/api/v1/notifications", "/api/v2/alerts"]:
+        yield path, get(path)
+    assert f"/metrics?p={SECRET}" in "".join(it["lastError"] for it in server.data("/api/v1/targets")["activeTargets"])
+    (server.folder / "config").write_text(f"remote_write: [{{url: '{secret_url(addresses[0])}', headers: {{X-Api-Key: {SECRET}}}, typo: 1}}]")
+    yield "reload", server.ask("POST", "/-/reload")[1].decode()
+    server.kill()
+    yield from [("log", log_of(server)), ("scrape failures", (folder / "failures").read_text())]
+
+
+def azure(address):
+    return {"AZURE_STORAGE_ACCOUNT": "a", "AZURE_STORAGE_ENDPOINT": f"http://{address}", "AZURE_STORAGE_SAS_TOKEN": f"sv=1&sig={SECRET}"}
+
+
+def output_of_stores(group, pharos, address, variables):
+    aws = {"AWS_ACCESS_KEY_ID": "a", "AWS_SECRET_ACCESS_KEY": SECRET, "AWS_SESSION_TOKEN": SECRET, "AWS_ENDPOINT_URL": f"http://u:{SECRET}@{address}"}
+    for store in ["az://c/p", f"az://c/p?sig={SECRET}", "s3://b/p", f"s3://a:{SECRET}@b/p"]:
+        server = group.pharos(pharos, ONE_PARTITION, f"--object-store={store}", environment=variables | azure(address) | aws)
+        assert server.process.wait(60) != 0
+        yield "start", log_of(server)
+
+
+def output_of_a_refused_deletion(group, pharos, mock, variables):
+    """Azure's batch request is the one whose URL the library does not mark as sensitive."""
+
+    def respond(request):
+        if request.query.get("comp") != "list":
+            return Response(403) if request.query.get("comp") == "batch" else store(request)
+        sizes = {path.removeprefix("/c/"): len(content) for path, content in store.objects.copy().items()}
+        details = f"<Last-Modified>{Store.HEADERS['Last-Modified']}</Last-Modified><Content-Type>x</Content-Type>"
+        blobs = [
+            f"<Blob><Name>{name}</Name><Properties>{details}<Content-Length>{size}</Content-Length></Properties></Blob>"
+            for name, size in sorted(sizes.items())
+            if name.startswith(request.query["prefix"])
+        ]
+        return Response(200, f"<EnumerationResults><Blobs>{''.join(blobs)}</Blobs></EnumerationResults>")
+
+    store = Store()
+    server = group.pharos(pharos, ADMIN, ONE_PARTITION, "--object-store=az://c/p", "--object-store.ship-interval=1s", environment=variables | azure(mock(respond).address))
+    write(server.ready(), series("x", [now()]))
+    wait_until_shipped(server)
+    server.kill()
+    # A node that does not ship its WAL deletes what it has shipped.
+    start_with(server, "--object-store.ship-interval=0s").ready()
+    eventually("the refusal is logged", lambda: "sig=" in log_of(server), 20)
+    yield from [("log of a deletion", log_of(server)), ("shipping", server.ask("GET", "/api/v1/status/shipping")[1].decode())]
+    server.kill()
+
+
+def output_of_commands(folder, pharos, addresses):
+    commands = [[*words, f"--url=http://u:{SECRET}@{it}"] for it in addresses for words in [["cluster", "status"], ["check", "ready"]]]
+    jobs = [
+        {"static_configs": [{"targets": [secret_url(addresses[0])]}]},
+        {"tls_config": {"cert": "c", "key": SECRET}},
+        *({f"{name}_sd_configs": [{key: SECRET, "typo": 1}]} for name, key in [("azure", "client_secret"), ("oci", "key_passphrase"), ("stackit", "private_key")]),
+    ]
+    files = [("config", {"scrape_configs": [{"job_name": "j", **it}]}) for it in jobs]
+    files += [("views", {"views": {"v": {"label": "l", "sources": {"s": {"urls": [secret_url(addresses[0])], "typo": 1}}}}})]
+    for receiver in [{"pushover_configs": [{"user_key": SECRET, "token": SECRET, "typo": 1}]}, {"slack_configs": [{"api_url": f"htp://h/{SECRET}"}]}]:
+        files += [("alertmanager", {"route": {"receiver": "r"}, "receivers": [{"name": "r", **receiver}]})]
+    for at, (kind, content) in enumerate(files):
+        (folder / f"{at}.yml").write_text(json.dumps(content))
+        commands.append(["check", kind, folder / f"{at}.yml"])
+    for command in commands:
+        done = run(pharos, *command)
+        assert done.returncode == 1, done
+        yield " ".join(command[:2]), done.stdout + done.stderr
+
+
+def test_no_secret_reaches_a_log_an_error_or_a_status(group, pharos, mock):
+    """The release masked only the passwords of URLs, and not everywhere."""
+    refusing = mock(lambda _: Response(403, "denied"))
+    addresses = [f"127.0.0.1:{free_port()}", refusing.address]
+    variables = environment(group.folder, refusing, AZURE_AUTHORITY_HOST=refusing.url)
+    outputs = [
+        *output_of_commands(group.folder, pharos, addresses),
+        *output_of_stores(group, pharos, refusing.address, variables),
+        *output_of_a_node(group, pharos, addresses, variables),
+        *output_of_a_refused_deletion(group, pharos, mock, variables),
+    ]
+    leaks = [f"{source}: {text[max(0, at - 200) : at + 8]}" for source, text in outputs if (at := text.find(SECRET[:8])) >= 0]
+    assert not leaks, "\n".join(leaks)

@@ -104,3 +104,21 @@ def test_a_backfill_says_that_it_could_not_compare_its_results_with_the_stored_s
     write(server, series("orders", times), *(series("copy", times, shop=str(shop)) for shop in range(200)))
 
     assert "cannot be read" in backfill(server, rule_file("g", {"record": "copy", "expr": "orders"}), times[1], end)["ruleError"]
+
+
+def test_a_backfill_fills_only_the_gaps_of_history_with_other_timestamps(group, pharos):
+    """The release doubled that history, also for the rules that read it."""
+    server, end = group.pharos(pharos, "--cluster.partitions=1", config=json.dumps(WINDOW)).ready(), now() - 10 * MINUTE
+    # The range is longer than the first slice of a replay.
+    start, shifts = end - 80 * MINUTE, [12_345, -12_345, 30_000, -1]
+    write(server, *(series("orders", range(start - 10 * MINUTE, end, MINUTE), shift=str(shift)) for shift in [*shifts, "new"]))
+    backfill(server, rule_file("g", {"record": "slots", "expr": "orders"}), start, end)
+    slots = [round(at * 1000) for at, _ in query(server, "slots[2h]")[0]["values"]]
+    write(server, *(series("copy", [at + shift for at in slots[:20] + slots[30:]], shift=str(shift)) for shift in shifts))
+
+    rules = rule_file("g", {"record": "copy", "expr": "orders"}, {"record": "seen", "expr": "count_over_time(copy[150s])"})
+    for _ in range(2):
+        job = backfill(server, rules, start, end)
+        assert [len(it["values"]) for it in query(server, "copy[2h]")] == 5 * [len(slots)]
+        assert {value for it in query(server, "seen[2h]") for _, value in it["values"]} == {"3"}
+        assert "already recorded" in job["ruleError"]

@@ -146,3 +146,28 @@ def test_a_query_offset_records_nothing_for_a_time_whose_samples_may_be_lost(gro
         assert times[0] < ready - 1000
     else:
         assert times[0] > started
+
+
+def test_an_alert_keeps_its_identity_if_it_has_labels_that_the_history_uses(group, pharos):
+    """The release listed its periods and its notifications as two alerts, and began it again when its rule moved."""
+
+    def history():
+        return sorted((it["labels"]["alertname"], bool(it["periods"]), bool(it["notifications"])) for it in server.data("/api/v1/alert_history")["alerts"])
+
+    def active_since():
+        return [alert["activeAt"] for rule in rules_of(server) for alert in rule["alerts"]]
+
+    rules = {"A": "vector(1)", "B": 'ALERTS{alertname="A"}', "C": 'ALERTS_NOTIFICATIONS{alertname="A"}'}
+    set_rules(group, *({"alert": name, "expr": expression} for name, expression in rules.items()))
+    with serving(Receiver()) as receiver:
+        server = start(group, pharos, "--alerts.history", receiver=receiver)
+        eventually("all are recorded", lambda: len(query(server, "group by (alertname) (ALERTS and on (alertname) ALERTS_NOTIFICATIONS)")) == 3, PATIENCE)
+        assert history() == [(name, True, True) for name in rules]
+
+        before, file = active_since(), group.folder / "rules.yml"
+        wait_for_evaluations(server, 2)
+        file.write_text(file.read_text().replace('"g"', '"moved"'))
+        assert server.ask("POST", "/-/reload")[0] == 200
+        wait_for_evaluations(server, 3)
+        # The stored start of an alert has whole seconds.
+        assert [it[:19] for it in active_since()] == [it[:19] for it in before]

@@ -339,3 +339,38 @@ def test_a_drop_by_namespace_conflicts_only_with_the_rules_that_read_its_series(
     refused = push(pharos, server, """drop: [{tenant: anonymous, match: '{namespace="ci"}'}]""")
     assert refused.returncode == 1 and "RunnerStuck" in refused.stderr and "Host_" not in refused.stderr, refused
     assert push(pharos, server, """drop: [{tenant: anonymous, match: '{namespace="test"}'}]""").returncode == 0
+
+
+def test_a_query_is_blocked_by_its_expression_and_its_times(group, pharos):
+    """The release compared texts, and knew none of Mimir's conditions."""
+
+    def status(text, **steps):
+        return server.ask("GET", f"/api/v1/query{'_range' if steps else ''}?{urlencode({'query': text, **steps})}")[0]
+
+    server = group.pharos(pharos, ADMIN, ONE_PARTITION).ready()
+    entries = [{"pattern": "sum(rate(big[60s])) by (pod, job)"}, {"pattern": '.*env="prod".*', "regex": True}]
+    push_document(server, "limits.yml", json.dumps({"default": {"blocked_queries": entries}}))
+    eventually("the limits apply", lambda: status('up{env="prod"}') == 400, 10)
+    for text in ["sum by (pod, job) (rate(big{}[1m])) # why", '(SUM by (job, pod) ((rate({__name__="big"}[1m]))))', "up{env='prod'}", 'up{env = "prod", a=~"\\\\w"}']:
+        assert status(text) == 400 and status(text.replace("big", "small").replace("prod", "test")) == 200, text
+
+    entries = [{"time_range_longer_than": "1h"}, {"pattern": "fine", "step_size_shorter_than": "1m", "unaligned_range_queries": True}]
+    assert server.ask("PUT", "/api/v1/config/documents/limits.yml?expected=1", json.dumps({"default": {"blocked_queries": entries}}).encode())[0] == 200
+    eventually("the conditions apply", lambda: status("up", start=0, end=3601, step=60) == 400, 10)
+    assert [status("fine", start=start, end=3600, step=step) for start, step in [(1, 30), (0, 30), (1, 60)]] == [400, 200, 200]
+    assert status("fine") == 200
+
+
+def test_suggest_keeps_what_a_selector_without_a_name_selects(group, pharos, tmp_path):
+    """The release proposed those metrics."""
+
+    def suggested(expression):
+        (tmp_path / "board.json").write_text(json.dumps({"panels": [{"expr": expression}], "query": 'label_values({job=~"$job"}, pod)'}))
+        done = run(pharos, "usage", "suggest", f"--dashboards={tmp_path}", f"--url={url(server)}", "-o", "json")
+        return sorted(it["name"] for it in json.loads(done.stdout or '{"metrics": []}')["metrics"])
+
+    server = group.pharos(pharos, *RECORDING).ready()
+    write(server, *(series(f"of_{job}", [now() - 120_000, now()], job=job) for job in ["db", "shop"]))
+    eventually("both are unused", lambda: suggested("up") == ["of_db", "of_shop"], 30)
+    assert suggested('topk(5, {job="shop", instance=~"$instance"})') == ["of_db"]
+    assert suggested('{job="$job"}') == []

@@ -14,7 +14,7 @@ from pathlib import Path
 from urllib.parse import urlencode
 
 import pytest
-from mocks import Response, as_json, mock_fixture  # noqa: F401
+from mocks import Response, as_json, environment, mock_fixture  # noqa: F401
 from nodes import owner_of, start_with, store_flag, store_of, wipe
 from samples import ADMIN, MINUTE, ONE_PARTITION, compressed, label_fields, now, push_document, run, series, url, write
 from servers import WRITE_HEADERS, eventually, free_port
@@ -326,3 +326,69 @@ def test_the_example_of_the_manual_runs_against_the_demo(pharos, tmp_path):
             assert "us: sum(up)" in run(*explain).stdout
         finally:
             demo.terminate()
+
+
+def test_a_view_follows_aligned_steps_and_passes_on_a_lookback_limit(group, pharos, mock):
+    """The release failed over the query frontend of Thanos, and took the limit for an outage."""
+
+    def frontend(request):
+        form = request.form
+        form |= {name: float(form[name]) // 60 * 60 for name in ["start", "end"] if name in form}
+        return Response(*server.ask("GET", f"{request.path}?{urlencode(form)}"))
+
+    server, end = group.pharos(pharos, ADMIN, ONE_PARTITION).ready(), now() // MINUTE * MINUTE - MINUTE
+    write(server, *requests(range(end - 20 * MINUTE, end, 15_000), 1.0))
+    define(server, eu={"tenant": "anonymous"}, us={"urls": [mock(frontend).url]})
+    aligned = {"start": end / 1000 - 600, "end": end / 1000, "step": 60}
+    unaligned = aligned | {"start": aligned["start"] + 47.5, "end": aligned["end"] + 47.5}
+    status, response = get(server, "query_range", query="sum(requests)", **unaligned)
+    assert status == 200 and "source us requires" in response["infos"][0], response
+    assert response["data"] == data(server, "query_range", {}, query="2 * sum(requests)", **aligned)
+    assert data(server, "explain", query="sum(requests)", analyze="true", **unaligned)
+    assert data(server, "query_range", query='requests{region="eu"}', **unaligned)["result"][0]["values"][0][0] == unaligned["start"]
+
+    push_document(server, "limits.yml", "tenants: {anonymous: {max_query_lookback: 1h}}")
+    longer = {"query": "count(requests)", **aligned, "start": aligned["end"] - 7200}
+    eventually("the limit applies", lambda: "warnings" in get(server, "query_range", {}, **longer)[1], 10)
+    status, response = get(server, "query_range", **longer)
+    assert status == 200 and set(points(response["data"]).values()) == {8}, response
+    assert [it.partition("older than its ")[2] for it in response["warnings"]] == [f"max_query_lookback (source {it})" for it in ["eu", "us"]]
+
+
+def test_the_managed_services_of_clouds_can_be_sources(group, pharos, mock):
+    """The release had no cloud credentials for them, and sent parameters that Google rejects."""
+
+    def service(request):
+        if request.path.endswith("/token"):
+            return as_json({"access_token": request.query.get("scopes") or request.form["scope"], "expires_in": 3600})
+        if (request.query | request.form).keys() - {"query", "time", "start", "end", "step", "match[]"}:
+            return Response(400, "Cannot bind query parameter")
+        return Region()(request) if "query" in request.form else as_json({"status": "success", "data": ["api"]})
+
+    cloud = mock(service)
+    server = group.pharos(pharos, ADMIN, ONE_PARTITION, environment=environment(group.folder, cloud, AZURE_AUTHORITY_HOST=cloud.url)).ready()
+    azure = {"oauth": {"client_id": "00000000-0000-0000-0000-000000000001", "tenant_id": "t", "client_secret": "s"}}
+    sources = {
+        "amazon": ({"sigv4": {"region": "r", "access_key": "a", "secret_key": "s"}}, "/r/aps/aws4_request"),
+        "azure": ({"azuread": azure}, "Bearer https://prometheus.monitor.azure.com/.default"),
+        "google": ({"google_iam": {}}, "Bearer https://www.googleapis.com/auth/monitoring.read"),
+        "proxied": ({"kind": "managed"}, "none"),
+    }
+    define(server, **{name: {"urls": [f"{cloud.url}/{name}"], **keys} for name, (keys, _) in sources.items()})
+    assert values(get(server, "query", query="sum(temperature)")[1]) == ["360"]
+    assert data(server, "label/job/values", limit=5, **{"match[]": "temperature"}) == ["api"]
+    for name, (_, expected) in sources.items():
+        assert {expected in it.headers.get("Authorization", "none") for it in cloud.requests if it.path.startswith(f"/{name}/")} == {True}, name
+
+
+def test_a_response_that_decodes_to_more_than_the_budget_is_refused(group, pharos, mock):
+    """The release charged twice the JSON, and could be killed by what that became."""
+    bodies = {"values": {"data": ["a"] * 400_000}, "series": {"data": [{}] * 400_000}, "query": {"data": {"resultType": "vector", "result": [{"metric": {}}] * 100_000}}}
+    source = mock(lambda request: as_json({"status": "success", **bodies[request.path.rpartition("/")[2]]}))
+    server = group.pharos(pharos, ADMIN, ONE_PARTITION, "--query.max-total-memory=32MB").ready()
+    define(server, us={"urls": [source.url]})
+    for path in ["label/job/values", "series", "query"]:
+        status, response = get(server, path, query="x", **{"match[]": "x"})
+        assert status == 422 and "memory" in response["error"], (path, response)
+    bodies["values"]["data"] = ["a"] * 50_000
+    assert data(server, "label/job/values") == ["a"]

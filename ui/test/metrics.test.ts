@@ -46,3 +46,7 @@ test("the graph of a metric depends on its type, the filter and the breakdown", 
 test("a small graph leaves a gap where there are no values", () => {
   assert.equal(sparkline(Float64Array.of(0, 2, Number.NaN, Number.NaN, 1)), "M0.0 100.0h0L25.0 0.0M100.0 50.0h0");
 });
+
+test("the graph of a metric does not count as a use of it", () => {
+  assert.equal(overviewQuery({ name: "a", type: "gauge" }, { matchers: [], range: 3600 }).query, 'avg({__name__=~"(?:a)", __ignore_usage__=""})');
+});

@@ -16,7 +16,7 @@ import { allMetrics, metadataOf } from "./api";
 import { LabelFilter } from "./label_filter";
 import { MetricDetails } from "./metric_details";
 import { MetricTile } from "./metric_tile";
-import { selectorOf } from "./overview_query";
+import { uncountedSelector } from "./overview_query";
 import { byPrefix } from "./prefixes";
 
 const TILES = 12;
@@ -32,7 +32,7 @@ export function ExplorePage() {
   const span = useSpan(range, refresh);
   const { matchers } = parseFilter(labels);
   const setMatchers = (next: Matcher[]) => setLabels(next.map(matcherText).join(", "));
-  const match = matchers.length ? selectorOf([{ name: "__name__", value: ".+", isRegex: true }, ...matchers]) : "";
+  const match = matchers.length ? uncountedSelector([{ name: "__name__", value: ".+", isRegex: true }, ...matchers]) : "";
   const loaded = useRequested(allMetrics, match, { keepsData: true });
   const { names = [], metadata = {}, warnings } = loaded.data ?? {};
   // Each tile runs a query, so the tiles wait for a pause in the typing.
@@ -56,7 +56,7 @@ export function ExplorePage() {
     </PageHead>
     <div class="row tools explore-tools">
       {metric && <button type="button" onClick={() => setMetric("")}>‹ All metrics</button>}
-      <LabelFilter matchers={matchers} match={metric ? selectorOf([{ name: "__name__", value: metric, isRegex: false }, ...matchers]) : match} onChange={setMatchers} />
+      <LabelFilter matchers={matchers} match={metric ? uncountedSelector([{ name: "__name__", value: metric, isRegex: false }, ...matchers]) : match} onChange={setMatchers} />
       <RangeControls panel={range} onChange={setRange} />
       {refreshMenu}
     </div>

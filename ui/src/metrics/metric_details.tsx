@@ -16,7 +16,7 @@ import { Note } from "../parts/notes";
 import { RangeGraph } from "../query/range_graph";
 import { labelUses, type LabelUse, type Metadata } from "./api";
 import { Clients, type Client } from "./clients";
-import { overviewQuery, selectorOf, type View } from "./overview_query";
+import { overviewQuery, uncountedSelector, type View } from "./overview_query";
 import { suggestions } from "./suggestions";
 
 const EVERY_MS = 60_000;
@@ -40,7 +40,7 @@ interface Properties {
 
 export function MetricDetails({ name, about, view, span, onSpan, onMatchers }: Properties) {
   const [chosen, setBy] = useSetting("by");
-  const series = useRequested(matchingSeries, selectorOf([{ name: "__name__", value: name, isRegex: false }, ...view.matchers]), { keepsData: true });
+  const series = useRequested(matchingSeries, uncountedSelector([{ name: "__name__", value: name, isRegex: false }, ...view.matchers]), { keepsData: true });
   const labels = useMemo(() => labelUses(series.data?.data ?? []), [series.data]);
   // The choice stays in the URL when another metric is selected, which may lack the label.
   const by = !series.data || labels.some((label) => label.name === chosen) ? chosen : "";

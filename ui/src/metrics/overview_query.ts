@@ -23,7 +23,10 @@ const STEPS = 100;
 
 export const selectorOf = (matchers: Matcher[]) => `{${matchers.map(matcherText).join(", ")}}`;
 
-/** Selects the metric by a regular expression. The node does not count that as a use of the metric, so browsing leaves unused metrics unused. */
+/** A selector that the usage report does not count, so that browsing leaves unused metrics unused. */
+export const uncountedSelector = (matchers: Matcher[]) => selectorOf([...matchers, { name: "__ignore_usage__", value: "", isRegex: false }]);
+
+/** Selects the metric by a regular expression, so that the browser is not listed among its clients. */
 const browsing = (name: string): Matcher => ({ name: "__name__", value: `(?:${name.replaceAll(/[^\w:]/g, "\\$&")})`, isRegex: true });
 
 function compose({ name, type }: Metric, { range, by }: View, series: string): { about: string; expr: string } {
@@ -44,5 +47,5 @@ export function overviewQuery(metric: Metric, view: View) {
   const { name } = metric;
   const named = bareName({ __name__: name }) ? name + (view.matchers.length ? selectorOf(view.matchers) : "") : selectorOf([{ name: "__name__", value: name, isRegex: false }, ...view.matchers]);
   const { about, expr } = compose(metric, view, named);
-  return { about, expr, unit: unitOf(expr), query: compose(metric, view, selectorOf([browsing(name), ...view.matchers])).expr };
+  return { about, expr, unit: unitOf(expr), query: compose(metric, view, uncountedSelector([browsing(name), ...view.matchers])).expr };
 }

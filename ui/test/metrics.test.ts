@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { unitOf, withUnit } from "../src/lib/units";
 import { sparkline } from "../src/metrics/metric_tile";
+import { gridOf } from "../src/chart/data";
 import { overviewQuery } from "../src/metrics/overview_query";
 import { byPrefix } from "../src/metrics/prefixes";
 
@@ -49,4 +50,9 @@ test("a small graph leaves a gap where there are no values", () => {
 
 test("the graph of a metric does not count as a use of it", () => {
   assert.equal(overviewQuery({ name: "a", type: "gauge" }, { matchers: [], range: 3600 }).query, 'avg({__name__=~"(?:a)", __ignore_usage__=""})');
+});
+
+test("a graph follows the steps that a view has moved", () => {
+  const startOf = (at: number) => gridOf({ start: 107.5, end: 407.5, step: 60 }, [{ metric: {}, values: [[at, "1"]] }]).start;
+  assert.deepEqual([167.5, 120].map(startOf), [107.5, 60]);
 });

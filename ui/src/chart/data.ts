@@ -20,6 +20,15 @@ export function times({ start, end, step }: Grid): number[] {
   return Array.from({ length: Math.floor((end - start) / step + 1e-6) + 1 }, (_, index) => start + index * step);
 }
 
+/** Returns the grid that a result is on. A view moves the steps to multiples of their interval if a source does so. */
+export function gridOf(requested: Grid, series: RangeSeries[]): Grid {
+  const at = (series[0]?.values ?? series[0]?.histograms)?.[0]?.[0];
+  const stepMs = Math.round(requested.step * 1000);
+  const startMs = Math.round(requested.start * 1000);
+  if (at === undefined || Math.round(at * 1000) % stepMs !== 0) return requested;
+  return { ...requested, start: Math.floor(startMs / stepMs) * stepMs / 1000 };
+}
+
 export const indexOf = (at: number, { start, step }: Grid) => Math.round((at - start) / step);
 
 export function column(series: RangeSeries, grid: Grid, length: number): Column {

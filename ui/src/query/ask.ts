@@ -2,7 +2,7 @@
 import { useEffect, useState } from "preact/hooks";
 import { post, type Answer } from "../api/client";
 import { postOrPartial } from "../api/partial";
-import type { Grid, RangeSeries } from "../chart/data";
+import { gridOf, type Grid, type RangeSeries } from "../chart/data";
 import { highest, type Exemplar, type SeriesExemplars } from "../chart/exemplars";
 import type { Labels, Histogram } from "../lib/series";
 import { loadEditor } from "./expression";
@@ -74,7 +74,8 @@ async function ask(panel: Question, signal: AbortSignal): Promise<Result> {
   const grid = { ...spanOf(panel), step: stepOf(panel) };
   if (panel.tab === "plan") return { tab: "plan", answer: await post("explain", { query, ...grid, analyze: "true" }, signal) };
   const instead = await drawable(query);
-  return { tab: "graph", grid, instead, answer: await postOrPartial("query_range", { query: instead ?? query, ...grid }, signal) };
+  const answer = await postOrPartial<{ result: RangeSeries[] }>("query_range", { query: instead ?? query, ...grid }, signal);
+  return { tab: "graph", grid: gridOf(grid, answer.data.result), instead, answer };
 }
 
 /**

@@ -2,7 +2,7 @@
 import { useMemo } from "preact/hooks";
 import { postOrPartial } from "../api/partial";
 import { useRequested } from "../api/requested";
-import type { RangeSeries } from "../chart/data";
+import { gridOf, type RangeSeries } from "../chart/data";
 import type { Span } from "../chart/gestures";
 import type { LinesSpec } from "../chart/lines";
 import { Note, Warnings } from "../parts/notes";
@@ -14,7 +14,7 @@ const SERIES_MAX = 200;
 export async function queryRange({ query, span, density }: { query: string; span: Span; density?: Density }, signal: AbortSignal) {
   const grid = { ...span, step: stepOf({ range: span.end - span.start, step: density }) };
   const { data, warnings } = await postOrPartial<{ result: RangeSeries[] }>("query_range", { query, ...grid, limit: SERIES_MAX }, signal);
-  return { series: data.result, grid, warnings };
+  return { series: data.result, grid: gridOf(grid, data.result), warnings };
 }
 
 export function RangeGraph({ query, span, ...drawing }: Pick<LinesSpec, "unit" | "overlay" | "onSpan"> & { query: string; span: Span }) {

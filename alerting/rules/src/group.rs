@@ -67,6 +67,10 @@ impl Group {
         GROUP_BYTES + self.rules.iter().map(Rule::estimated_bytes).sum::<usize>()
     }
 
+    pub(crate) fn has_recording_rules(&self) -> bool {
+        self.rules.iter().any(|rule| matches!(rule, Rule::Recording(_)))
+    }
+
     /// Returns the timestamp at which the evaluation at `slot` reads and writes samples.
     pub fn samples_at(&self, slot: TimestampMs) -> TimestampMs {
         slot - self.query_offset_ms.unwrap_or(0)

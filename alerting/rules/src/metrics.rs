@@ -76,7 +76,7 @@ impl RuleMetrics {
             )?,
             missed: counter(
                 "group_iterations_missed",
-                "The total number of rule group evaluations missed because an earlier evaluation was still running.",
+                "The total number of rule group evaluations missed because an earlier one was still running or the group had no leader.",
             )?,
             interval: gauge("interval_seconds", "The interval of a rule group.")?,
             rules: gauge("rules", "The number of rules.")?,

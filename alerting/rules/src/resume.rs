@@ -35,6 +35,7 @@ pub(crate) fn resume(
     let state = GroupState {
         rules: replicated.rules.iter().map(|rule| rule_state(rule, now, until)).collect(),
         slot: (slot - now <= AHEAD_MAX_MS.max(configured.interval_ms)).then_some(slot),
+        maybe_evaluated_until: Some(slot + SLOT_WRITTEN_EACH_MS - 1),
         record_id: Some(replicated.record_id),
         stale_series: replicated.stale_series.clone(),
         orphans: replicated.orphans.iter().map(|(key, alert)| (key.clone(), not_after(alert, now))).collect(),

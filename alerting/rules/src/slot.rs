@@ -64,6 +64,11 @@ impl Slots {
         (slot > last).then(|| Due { slot, missed: ((slot - last - 1) / self.interval_ms).unsigned_abs() })
     }
 
+    /// Returns the number of slots after `after`, up to and including `until`.
+    pub fn count(&self, after: TimestampMs, until: TimestampMs) -> u64 {
+        self.due(after, until).map_or(0, |due| due.missed + 1)
+    }
+
     /// Returns the last `max` slots strictly between `last` and `next`, oldest first.
     pub fn between(&self, last: TimestampMs, next: TimestampMs, max: usize) -> Vec<TimestampMs> {
         let back = (1..=max as i64).rev().map(|back| next - back * self.interval_ms);

@@ -17,6 +17,9 @@ pub struct GroupState {
     pub rules: Vec<RuleState>,
     /// The newest slot that was evaluated.
     pub slot: Option<TimestampMs>,
+    /// The time up to which the previous leader may have evaluated the group, if only the Raft log shows that. Its slot
+    /// lags, because an evaluation without changes writes no record.
+    pub(crate) maybe_evaluated_until: Option<TimestampMs>,
     /// When the evaluation of that slot began.
     pub evaluated_at: Option<TimestampMs>,
     pub took: Duration,
@@ -89,6 +92,7 @@ impl GroupState {
 
     /// Adds the series and the newest slot from `other`, a state that was restored from the series of the same rules.
     pub(crate) fn add_series(&mut self, other: Self) {
+        self.maybe_evaluated_until.take_if(|_| other.slot.is_some());
         self.slot = self.slot.max(other.slot);
         for (rule, other) in self.rules.iter_mut().zip(other.rules) {
             Arc::make_mut(&mut rule.written).extend(other.written.iter().cloned());

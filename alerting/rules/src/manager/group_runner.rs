@@ -184,15 +184,18 @@ impl GroupRunner {
                 let Some(mut state) = self.restored(changes).await else { return };
                 metrics.restored(self.ports.clock.monotonic().saturating_sub(begun));
                 let before = Mutex::new(NotifiedState::of(&state));
-                self.while_notifying(&before, self.catch_up(&mut state)).await;
+                let evaluated_until = state.maybe_evaluated_until.take().or(state.slot);
+                let filled = self.while_notifying(&before, self.catch_up(&mut state)).await;
+                if let Some(until) = evaluated_until {
+                    let filled = filled.iter().filter(|slot| **slot > until).count() as u64;
+                    metrics.missed(self.slots.count(until, self.last_slot(&state)).saturating_sub(filled));
+                }
                 self.remember(&state, true);
                 state
             }
         };
         self.take_over_moved_rules(&mut state).await;
-        // If the group has never been evaluated, its first evaluation is at the next slot.
-        let last = state.slot.unwrap_or_else(|| self.slots.newest(self.now()));
-        let mut last = last.max(self.last_slot_before_recovery());
+        let mut last = self.last_slot(&state);
         let mut warned_of_clock = false;
         let ahead_max = AHEAD_MAX_MS.max(*interval_ms);
         while !self.stop.is_cancelled() {
@@ -234,6 +237,12 @@ impl GroupRunner {
                 self.wait(until(self.slots.next(now), now), changes).await;
             }
         }
+    }
+
+    /// Returns the slot after which the regular evaluations continue. A group that has never been evaluated starts at
+    /// the next slot.
+    fn last_slot(&self, state: &GroupState) -> TimestampMs {
+        state.slot.unwrap_or_else(|| self.slots.newest(self.now())).max(self.last_slot_before_recovery())
     }
 
     /// Restores the state that the group had on its previous leader, or on this node before a restart. Returns `None`
@@ -306,22 +315,22 @@ impl GroupRunner {
             // The next evaluation marks these series as stale.
             Err(_) => ended,
         };
-        let has_recording_rules = group.rules.iter().any(|rule| matches!(rule, Rule::Recording(_)));
-        let needs_series = has_recording_rules && *interval_ms < SLOT_WRITTEN_EACH_MS;
+        let needs_series = group.has_recording_rules() && *interval_ms < SLOT_WRITTEN_EACH_MS;
         let is_unlisted = replicated.rules.iter().any(|rule| rule.is_unlisted);
         state.stale_series.extend(unfinished);
         Some((state, needs_series || is_unlisted))
     }
 
     /// Evaluates the recording rules at missed slots, so that their series have no gap. The last evaluated slot is
-    /// repeated too, because its samples may not have been written.
-    async fn catch_up(&self, state: &mut GroupState) {
-        let Some(last) = state.slot else { return };
+    /// repeated too, because its samples may not have been written. Returns the slots at which rules were evaluated.
+    async fn catch_up(&self, state: &mut GroupState) -> Vec<TimestampMs> {
+        let Some(last) = state.slot else { return Vec::new() };
         let newest = self.slots.newest(self.now());
         // If the newest slot has not been evaluated, it is left to the regular evaluation of the whole group.
         let end = if newest == last { newest + self.configured.interval_ms } else { newest };
-        let missed = self.slots.between((last - 1).max(self.last_slot_before_recovery()), end, CATCH_UP_MAX);
-        for slot in missed.into_iter().filter(|slot| !self.may_read_lost_samples(*slot)) {
+        let mut missed = self.slots.between((last - 1).max(self.last_slot_before_recovery()), end, CATCH_UP_MAX);
+        missed.retain(|slot| !self.may_read_lost_samples(*slot));
+        for &slot in &missed {
             let before = state.rules.clone();
             self.ports
                 .context(&self.settings, &self.configured, &self.batches)
@@ -337,6 +346,7 @@ impl GroupRunner {
             }
             state.slot = Some(slot);
         }
+        if self.configured.group.has_recording_rules() { missed } else { Vec::new() }
     }
 
     /// Evaluates a slot, and sends the alerts once they are committed. Returns false if another node has evaluated the

@@ -338,3 +338,25 @@ async fn an_offset_that_reaches_back_before_a_recovery_holds_up_only_recording_r
         assert_eq!(bench.samples("r"), if has_recovered { 1 } else { 4 });
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn evaluations_that_a_new_leader_does_not_fill_count_as_missed() {
+    // Without a recent sample, up to five evaluations after the last record cannot be told from missed ones.
+    for (rule, seconds, expected) in [
+        ("{record: r, expr: up}", 50, 0.0..=0.0),
+        ("{record: r, expr: up}", 200, 9.0..=9.0),
+        ("{record: r, expr: up}", 600, 55.0..=60.0),
+        ("{alert: A, expr: missing}", 1, 0.0..=0.0),
+        ("{alert: A, expr: missing}", 200, 14.0..=19.0),
+    ] {
+        let bench = Bench::with(Some(Arc::new(InMemoryLog::default())));
+        bench.apply(rule).await;
+        bench.pass(50).await;
+        bench.set_leader(false);
+        bench.pass(seconds).await;
+        bench.set_leader(true);
+        bench.pass(20).await;
+        let missed = bench.metric("prometheus_rule_group_iterations_missed_total").unwrap();
+        assert!(expected.contains(&missed), "{rule} after {seconds} s: {missed}");
+    }
+}

@@ -131,9 +131,14 @@ fn has_short_labels(series: &LabelSet) -> bool {
     series.as_bytes().len() <= LISTED_LABELS_BYTES_MAX
 }
 
+/// Returns whether the Raft log has room for all of these series of removed rules.
+pub(crate) fn are_all_listed(stale_series: &BTreeSet<LabelSet>) -> bool {
+    stale_series.len() <= LISTED_SERIES_MAX && stale_series.iter().all(has_short_labels)
+}
+
 /// Returns the series of removed rules that are listed in the Raft log. The selection is deterministic.
 fn listed(stale_series: &BTreeSet<LabelSet>) -> Cow<'_, BTreeSet<LabelSet>> {
-    if stale_series.len() <= LISTED_SERIES_MAX && stale_series.iter().all(has_short_labels) {
+    if are_all_listed(stale_series) {
         return Cow::Borrowed(stale_series);
     }
     let short = stale_series.iter().filter(|series| has_short_labels(series));

@@ -89,6 +89,9 @@ impl EvaluationContext<'_> {
             Err(LogError::Overtaken) => return None,
             Err(LogError::Failed(reason) | LogError::DiskFull { reason, .. }) => Some(RuleError::Log(reason)),
         };
+        if self.log.is_some() && unreadable.is_none() {
+            self.end_unlisted_series(EvaluationSlot { group, slot }, state).await;
+        }
         let singly: Vec<Vec<usize>> = (0..group.rules.len()).map(|at| vec![at]).collect();
         // A group without rules still needs one batch, because it may have alerts of removed rules.
         let no_rules = [Vec::new()];

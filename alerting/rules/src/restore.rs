@@ -12,7 +12,8 @@ use super::alert::{
     ALERT_NAME, ALERTS, ALERTS_FOR_STATE, Alert, AlertState, Alerts, RestoredAlert, identity_of_series,
 };
 use super::configured_group::ConfiguredGroup;
-use super::group::{AlertingRule, Group, Rule};
+use super::group::{AlertingRule, Group, RecordingRule, Rule};
+use super::record::{ReplicatedGroup, RuleIdentity};
 use super::slot::Slots;
 use super::state::GroupState;
 use super::store::{NewSample, Store};
@@ -78,6 +79,24 @@ pub(crate) async fn restore_added_rules(
         state.rules[at].restored_alerts.extend(active.chain(restored.restored_alerts));
     }
     Ok(())
+}
+
+/// Looks up the series that the Raft log does not list, of the rules that were removed since its last record.
+pub(crate) async fn series_of_removed_rules(
+    configured: &ConfiguredGroup,
+    replicated: &ReplicatedGroup,
+    store: &dyn Store,
+    now: TimestampMs,
+    outage: OutageOptions,
+) -> Result<BTreeSet<LabelSet>, String> {
+    let current = RuleIdentity::of(&configured.group);
+    let unlisted = replicated.rules.iter().filter(|rule| rule.is_unlisted).map(|rule| &rule.identity);
+    let removed = unlisted.filter(|rule| !current.iter().any(|other| other.is_same(rule))).cloned();
+    let rules = removed.map(|RuleIdentity { name, expression, labels, .. }| {
+        Rule::Recording(RecordingRule { name, query: expression.clone(), source: expression, labels })
+    });
+    let group = Group { rules: rules.collect(), ..configured.group.clone() };
+    Ok(restore(&ConfiguredGroup { group, ..configured.clone() }, store, now, outage).await?.open_series())
 }
 
 struct Restorer<'a> {

@@ -12,6 +12,7 @@ use tokio::sync::Semaphore;
 use tracing::warn;
 
 use super::super::RuleError;
+use super::super::changes::are_all_listed;
 use super::super::restore::writers;
 use super::super::state::{GroupState, RuleState};
 use super::super::store::{NewSample, RejectedSample};
@@ -115,6 +116,24 @@ impl EvaluationContext<'_> {
 
     async fn end_some(&self, series: Vec<LabelSet>, ts: TimestampMs) -> Result<(), String> {
         if series.is_empty() { Ok(()) } else { self.store.end(series, ts).await }
+    }
+
+    /// Marks the series of removed rules as stale before the removal is committed, if the Raft log cannot list them all.
+    /// The next leader would know neither the rules nor their series. Those that another rule may write have to wait.
+    pub(super) async fn end_unlisted_series(&self, now: EvaluationSlot<'_>, state: &mut GroupState) {
+        if are_all_listed(&state.stale_series) {
+            return;
+        }
+        let may_go_on = |series: &LabelSet| writers(now.group, series).next().is_some();
+        let ended = state.stale_series.iter().filter(|series| !may_go_on(series)).cloned().collect();
+        match self.end_some(ended, now.samples()).await {
+            Ok(()) => state.stale_series.retain(may_go_on),
+            Err(err) => warn!(
+                group = now.group.name,
+                err,
+                "Series of removed rules could not be marked stale yet, and a new leader would not know all of them"
+            ),
+        }
     }
 
     /// Marks the series of removed rules as stale, unless another rule writes them. A series that a failed rule might

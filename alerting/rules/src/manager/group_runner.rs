@@ -18,7 +18,7 @@ use super::super::moved::AlertingRules;
 use super::super::notify::BatchTime;
 use super::super::order::{Batches, concurrent, only_alerting, sequential};
 use super::super::record::ReplicatedGroup;
-use super::super::restore::{restore, restore_added_rules};
+use super::super::restore::{restore, restore_added_rules, series_of_removed_rules};
 use super::super::resume::{AHEAD_MAX_MS, resume};
 use super::super::slot::{Due, Slots};
 use super::super::state::GroupState;
@@ -265,7 +265,15 @@ impl GroupRunner {
         let before = NotifiedState::of(&state);
         self.notify(&before, true);
         if needs_series {
-            state.add_series(self.while_notifying(&Mutex::new(before), self.series(changes)).await?);
+            let before = Mutex::new(before);
+            state.add_series(self.while_notifying(&before, self.series(changes)).await?);
+            let store = &*self.ports.store;
+            let removed =
+                series_of_removed_rules(&self.configured, &replicated, store, self.now(), self.settings.outage);
+            match self.while_notifying(&before, removed).await {
+                Ok(series) => state.stale_series.extend(series),
+                Err(err) => warn!(group = self.configured.group.name, err, "Series of removed rules cannot be found"),
+            }
         }
         Some(state)
     }

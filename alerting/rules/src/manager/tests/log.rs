@@ -360,3 +360,17 @@ async fn evaluations_that_a_new_leader_does_not_fill_count_as_missed() {
         assert!(expected.contains(&missed), "{rule} after {seconds} s: {missed}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_new_leader_ends_the_unlisted_series_of_a_removed_rule() {
+    let bench = Bench::with(Some(Arc::new(InMemoryLog::default())));
+    let too_long = "x".repeat(2000);
+    bench.apply(&format!("{{record: r, expr: up, labels: {{l: {too_long}}}}}, {{record: s, expr: up}}")).await;
+    bench.pass(20).await;
+    bench.set_leader(false);
+    bench.pass(1).await;
+    bench.apply("{record: s, expr: up}").await;
+    bench.set_leader(true);
+    bench.pass(20).await;
+    assert!(bench.store.written("r")[0].ends_with("stale"));
+}

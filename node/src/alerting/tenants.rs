@@ -5,6 +5,7 @@ mod alertmanager;
 mod group_names;
 mod ruler;
 mod services;
+mod stale_rules;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -48,8 +49,6 @@ pub const INTERVAL_MS_DEFAULT: i64 = 60_000;
 pub const DELAY_MS_DEFAULT: i64 = 60_000;
 /// The keys of a group that need `Feature::MimirSettings`.
 pub const MIMIR_GROUP_KEYS: &str = "evaluation_delay and align_evaluation_time_on_interval";
-/// Maximum size of the names of tenants' stale rules in a health report, which must fit into one response.
-const STALE_NAMES_BYTES_MAX: usize = 128 << 10;
 
 #[derive(Debug, thiserror::Error)]
 pub enum TenantsError {
@@ -216,18 +215,8 @@ impl Tenants {
 
     /// Returns the alerting rules that this node has long been unable to evaluate, by group.
     pub(crate) fn stale_rules(&self) -> BTreeMap<String, BTreeSet<String>> {
-        let mut by_tenant: Vec<_> = self.rulers.all().iter().map(|ruler| ruler.manager.stale_rules()).collect();
-        let bytes_of =
-            |group: &String, rules: &BTreeSet<String>| group.len() + rules.iter().map(String::len).sum::<usize>();
-        // The limit cuts off the tenants with the most failures first.
-        by_tenant
-            .sort_by_cached_key(|groups| groups.iter().map(|(group, rules)| bytes_of(group, rules)).sum::<usize>());
-        let mut bytes = 0;
-        let fitting = by_tenant.into_iter().flatten().take_while(|(group, rules)| {
-            bytes += bytes_of(group, rules);
-            bytes <= STALE_NAMES_BYTES_MAX
-        });
-        fitting.collect()
+        let rulers = self.rulers.all();
+        stale_rules::report(rulers.iter().map(|ruler| (ruler.tenant.clone(), ruler.manager.stale_rules())).collect())
     }
 
     pub(crate) fn set_stale_rules(&self, stale: &StaleRules) {

@@ -21,8 +21,8 @@ use pharos_write::tenant_limits::Keys;
 use tokio::runtime::Handle;
 use tokio::task::block_in_place;
 
-use super::group_names;
 use super::services::Service;
+use super::{group_names, stale_rules};
 use crate::alerting::host::{Host, HostContext};
 use crate::alerting::instance::AlertmanagerInstance;
 use crate::alerting::objects::{AlertingObjects, NOBODY, Routing, merge};
@@ -109,11 +109,7 @@ impl TenantAlertmanager {
     /// Passes on the tenant's part of the stale rules of the cluster.
     pub(super) fn set_stale_rules(&self, stale: &StaleRules) {
         let Some(instance) = self.instance() else { return };
-        let prefix = group_names::file(&self.tenant, "");
-        let own = stale.by_group.range(prefix.clone()..).take_while(|(group, _)| group.starts_with(&prefix));
-        let by_group = own.map(|(group, rules)| (group.clone(), rules.clone())).collect();
-        // A tenant does not get `PharosNodeMissing`, so only the alerts about its groups tell it of an outage.
-        instance.alertmanager.set_stale_rules(StaleRules { all: stale.all, are_nodes_missing: false, by_group });
+        instance.alertmanager.set_stale_rules(stale_rules::of_tenant(&self.tenant, stale));
     }
 
     /// Reconfigures the running Alertmanager, or opens one.

@@ -22,6 +22,7 @@ pub mod recording;
 pub mod state;
 pub mod store;
 
+pub mod adopt;
 mod changes;
 pub mod record;
 mod resume;

@@ -261,6 +261,21 @@ impl RuleManager {
         self.running.lock().values().map(|running| Arc::clone(&running.runner.configured)).collect()
     }
 
+    /// Returns the state of each group that this node evaluates.
+    pub fn states(&self) -> Vec<(Arc<ConfiguredGroup>, GroupState)> {
+        let state = |running: &Arc<Running>| Some((Arc::clone(&running.runner.configured), running.runner.state()?));
+        self.running.lock().values().filter_map(state).collect()
+    }
+
+    /// Returns the settings in effect, or `None` if there are no groups.
+    pub fn settings(&self) -> Option<Arc<Settings>> {
+        self.running.lock().values().next().map(|running| Arc::clone(&running.runner.settings))
+    }
+
+    pub fn ports(&self) -> &Ports {
+        &self.ports
+    }
+
     /// Stops all groups and waits for evaluations in progress. Series are not marked stale, because another node
     /// continues them. The groups keep their last state, because the node still serves requests and missing alerts
     /// would be treated as resolved.

@@ -28,6 +28,8 @@ pub struct GroupState {
     pub(crate) lacks_alerts: bool,
     /// The newest record in the Raft log on which this state is based, or `None` if the group has no records.
     pub(crate) record_id: Option<RecordId>,
+    /// The slot of the emergency evaluation whose pending alerts were last adopted.
+    pub(crate) adopted_slot: Option<TimestampMs>,
     /// Series that no rule writes any more and that have not been marked stale yet.
     pub(crate) stale_series: BTreeSet<LabelSet>,
     /// Alerts of removed rules, keyed by expression and labels. All of them are resolved.

@@ -9,6 +9,7 @@ use pharos_model::sample::stale_nan;
 use pharos_model::vector::{Element, Point};
 use pharos_model::{LabelSet, Matcher, TimeRange, TimestampMs};
 
+use super::adopt::EmergencyAlerts;
 use super::group::Group;
 
 /// The result of a rule's expression, or of a query in one of its templates.
@@ -51,6 +52,11 @@ pub trait Store: fmt::Debug + Send + Sync {
     /// query that does not return a firing alert then proves nothing.
     fn lacks_recent_samples(&self) -> bool {
         false
+    }
+
+    /// Returns the alerts that an emergency evaluation has raised for the group with this key, which it must adopt.
+    fn emergency_alerts(&self, _group: Arc<str>) -> BoxFuture<'_, Option<Arc<EmergencyAlerts>>> {
+        Box::pin(async { None })
     }
 
     /// Returns the account to which a group's alerts are charged, if this is the view of a group and there is a budget.

@@ -260,6 +260,7 @@ impl GroupRunner {
             let state = self.series(changes).await?;
             return Some(GroupState { record_id: Some(replicated.record_id), ..state });
         };
+        self.adopt_emergency_alerts(&mut state).await;
         // Send the previous leader's alerts immediately, because the next evaluation may be far off.
         self.remember(&state, false);
         let before = NotifiedState::of(&state);
@@ -276,6 +277,12 @@ impl GroupRunner {
             }
         }
         Some(state)
+    }
+
+    async fn adopt_emergency_alerts(&self, state: &mut GroupState) {
+        if let Some(alerts) = self.ports.store.emergency_alerts(self.configured.key()).await {
+            alerts.adopt(&self.configured, state, self.now());
+        }
     }
 
     /// Leaves the series of rules that have moved away to their new groups, and resumes the alerts of rules that may
@@ -360,6 +367,7 @@ impl GroupRunner {
     /// Evaluates a slot, and sends the alerts once they are committed. Returns false if another node has evaluated the
     /// group in the meantime.
     async fn evaluate(&self, state: &mut GroupState, slot: TimestampMs, metrics: &GroupMetrics) -> bool {
+        self.adopt_emergency_alerts(state).await;
         let newest = Mutex::new(NotifiedState { slot: None, ..NotifiedState::of(state) });
         let notify = |state: &GroupState, is_newest| {
             let notified = NotifiedState { state: state.clone(), slot: Some(slot) };

@@ -1,0 +1,89 @@
+//! Taking over the alerts that an emergency evaluation raised while the cluster had no quorum.
+
+use std::sync::Arc;
+
+use pharos_alerting::annotations::Annotations;
+use pharos_model::labels::METRIC_NAME;
+use pharos_model::{LabelSet, TimestampMs};
+use serde::{Deserialize, Serialize};
+
+use super::alert::{ALERTS, Alert, AlertState, RestoredAlert};
+use super::configured_group::ConfiguredGroup;
+use super::restore::{RESUME_INTERVALS, pause_max, writers};
+use super::state::{GroupState, RuleState};
+
+/// A pending alert can be resumed for at least this long, because its target must be scraped again.
+const RESUME_MIN_MS: i64 = 60_000;
+
+/// The alerts of one group. Nodes exchange them as `docs/format/emergency.md` describes.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct EmergencyAlerts {
+    /// The slot at which the pending alerts were last confirmed.
+    pub slot: TimestampMs,
+    pub alerts: Vec<EmergencyAlert>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct EmergencyAlert {
+    /// The canonical expression of the alert's rule.
+    pub expression: Arc<str>,
+    #[serde(with = "pharos_alerting::labels_json")]
+    pub labels: LabelSet,
+    pub annotations: Annotations,
+    pub active_at: TimestampMs,
+    /// `None` while the alert is pending.
+    pub fired_at: Option<TimestampMs>,
+}
+
+impl EmergencyAlerts {
+    /// Adds the alerts to a group's state. The firing ones are not resolved by the next evaluation.
+    pub(crate) fn adopt(&self, configured: &ConfiguredGroup, state: &mut GroupState, now: TimestampMs) {
+        let group = &configured.group;
+        // A timer is taken over only once, or an alert that has ended since would resume it.
+        let has_new_timers =
+            state.adopted_slot < Some(self.slot) && now - self.slot <= pause_max(configured.interval_ms);
+        let until = now + (RESUME_INTERVALS * configured.interval_ms).max(RESUME_MIN_MS);
+        for alert in &self.alerts {
+            let series = alert.labels.with(METRIC_NAME, ALERTS);
+            let rule = writers(group, &series).find(|at| group.rules[*at].query() == &*alert.expression);
+            match (rule, alert.fired_at) {
+                (Some(at), Some(fired_at)) => alert.adopt_firing(&mut state.rules[at], fired_at, now),
+                (Some(at), None) if has_new_timers => {
+                    alert.adopt_pending(&mut state.rules[at], until);
+                    state.adopted_slot = Some(self.slot);
+                }
+                _ => {}
+            }
+        }
+    }
+}
+
+impl EmergencyAlert {
+    fn adopt_firing(&self, rule: &mut RuleState, fired_at: TimestampMs, now: TimestampMs) {
+        let known = rule.alerts.get(&self.labels);
+        if known.is_some_and(|known| known.resolved_at >= Some(fired_at)) {
+            return;
+        }
+        // A later start would make receivers take it for a new alert.
+        if !known.is_some_and(|known| known.state == AlertState::Firing && known.fired_at <= Some(fired_at)) {
+            let alert = Alert {
+                state: AlertState::Firing,
+                annotations: self.annotations.clone(),
+                fired_at: Some(fired_at),
+                ..Alert::pending_since(self.active_at)
+            };
+            Arc::make_mut(&mut rule.alerts).insert(self.labels.clone(), alert);
+        }
+        rule.restored_alerts.insert(self.labels.clone(), RestoredAlert { active_at: self.active_at, until: now + 1 });
+    }
+
+    /// The timer replaces one from before the outage, because the alert may have been interrupted since.
+    fn adopt_pending(&self, rule: &mut RuleState, until: TimestampMs) {
+        let known = rule.alerts.get(&self.labels);
+        if known.is_some_and(|known| known.state == AlertState::Firing || known.resolved_at >= Some(self.active_at)) {
+            return;
+        }
+        Arc::make_mut(&mut rule.alerts).insert(self.labels.clone(), Alert::pending_since(self.active_at));
+        rule.restored_alerts.insert(self.labels.clone(), RestoredAlert { active_at: self.active_at, until });
+    }
+}

@@ -5,6 +5,7 @@ pub mod backfill;
 pub mod backtest;
 pub(crate) mod budget;
 pub mod cluster_move;
+pub(crate) mod emergency;
 pub(crate) mod health;
 mod history;
 mod host;

@@ -132,6 +132,7 @@ pub struct Node {
     worker: Worker,
     stall: parking_lot::Mutex<alerting::health::Stall>,
     alert_budget: pharos_alerting::budget::AlertBudget,
+    emergency: Arc<pharos_emergency::Exchange>,
     /// The tasks that run until the node closes.
     tasks: Tasks,
     eras: Eras,

@@ -233,6 +233,7 @@ impl Node {
             is_restored,
             dropping: crate::dropping::Dropping::default(),
             stall: Mutex::default(),
+            emergency: crate::alerting::emergency::open_exchange(local.clone(), clock.clone(), &handlers),
             alert_budget: crate::alerting::budget::open(&shares, cluster.clone(), local.locator.clone()),
             cluster,
             member,

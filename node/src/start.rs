@@ -39,6 +39,7 @@ use crate::alerting::alertmanager::{Checked, OwnAlertmanager};
 use crate::alerting::backfill;
 use crate::alerting::backtest::BacktestGate;
 use crate::alerting::budget::BudgetMonitor;
+use crate::alerting::emergency;
 use crate::alerting::health::HealthMonitor;
 use crate::alerting::peer_handlers;
 use crate::alerting::rules::{self, ClusterStore, RuleFiles, Rules};
@@ -210,6 +211,7 @@ async fn start_parts(
         origin: None,
         parsed: Arc::default(),
         alert_account: None,
+        outage_reads: None,
     };
     let (finding, supervisor) = (scraping.alertmanager_discovery(), node.supervisor().clone());
     let alertmanagers = Alertmanagers::start(flags.notifications, finding, supervisor, &registry)?;
@@ -252,7 +254,7 @@ async fn start_parts(
     let rules = Rules::new(store.clone(), led.clone(), notifiers, &flags, external_url.clone(), &registry)?;
     rules.apply(rule_files, &own_objects.groups, loaded).await;
     let tenants =
-        Tenants::start(store, led.clone(), &rules, &alertmanager, objects.alerting.clone(), &flags, &registry)?;
+        Tenants::start(store.clone(), led.clone(), &rules, &alertmanager, objects.alerting.clone(), &flags, &registry)?;
     peer_handlers::serve_tenants(&node.handlers, &tenants);
     let health_monitor = HealthMonitor {
         node: node.clone(),
@@ -278,6 +280,7 @@ async fn start_parts(
     deletions.start(&tasks, &registry)?;
     config_metrics.show(&config);
     config::publish(&config, &node);
+    let scrape_setup = scraping.setup();
     let app = App::new(Services {
         backtests: BacktestGate::register(&registry)?,
         parser_options: parser_options(|name| flags.feature(name)),
@@ -321,6 +324,7 @@ async fn start_parts(
     });
     kubernetes::start(&app);
     backfill::start(&app, led)?;
+    emergency::start(&app, store, scrape_setup)?;
     MemoryWatch::start(&app)?;
     app.reads.start_recording(&app.tasks);
     Box::pin(readiness::start(&app)).await;

@@ -24,6 +24,10 @@ ignore_without openssl tests/regressions/test_tls.py
 ignore_without prometheus tests/regressions/test_usage.py
 ignore_without prometheus tests/regressions/test_views.py
 ignore_without weed tests/regressions/test_store_move.py
+if [[ -z "${PHAROS_KUBE_PROMETHEUS:-}" || -z "${PHAROS_SCRAPES:-}" ]]; then
+	record_skip tests/regressions/test_emergency_kube_prometheus.py "it needs PHAROS_KUBE_PROMETHEUS and PHAROS_SCRAPES"
+	ignored+=(--ignore=tests/regressions/test_emergency_kube_prometheus.py)
+fi
 for program in etcd helm kube-apiserver openssl; do
 	ignore_without "$program" tests/regressions/test_real_api_server.py
 done

@@ -117,6 +117,8 @@ def test_no_value_is_recorded_for_a_time_before_the_node_started(group, pharos):
     eventually("the rule is evaluated again", lambda: query(server, f"evaluated_at > {down_until / 1000}"), PATIENCE)
     [recorded] = query(server, "evaluated_at[1h]")
     assert [at for at, _ in recorded["values"] if down_from < at * 1000 < down_until] == []
+    times = [at for at, _ in recorded["values"]]
+    assert server.metric("prometheus_rule_group_iterations_missed_total") >= round((times[-1] - times[0]) / 3) + 1 - len(times) > 0
 
 
 @pytest.mark.parametrize("event", ["restore", "recovery", "restart"])

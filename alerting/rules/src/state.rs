@@ -43,7 +43,7 @@ pub struct RuleState {
     /// The reason why the last evaluation failed or some of its samples were rejected.
     pub error: Option<String>,
     /// When the first of the failed evaluations began, if the last evaluation failed.
-    pub(crate) failing_since: Option<TimestampMs>,
+    pub failing_since: Option<TimestampMs>,
     /// The error of a template that failed in the last evaluation, and was replaced by an error text.
     pub template_error: Option<String>,
     /// The warning that the last evaluation could not read all samples that the expression or a template selects.

@@ -117,6 +117,16 @@ impl StoreMonitor {
         self.store.guarded()
     }
 
+    /// Returns the store without its guard, for the signs of life that nodes exchange even if they have no quorum.
+    pub fn unguarded_bucket(&self) -> &Bucket {
+        &self.adopter.bucket
+    }
+
+    /// Returns whether the last check has found that the store belongs to this cluster.
+    pub fn is_claim_verified(&self) -> bool {
+        self.store.access() != Access::Closed && self.state.lock().failure.is_none()
+    }
+
     /// Waits until the first comparison finds that the store is newer than the metadata. The node must then stop.
     pub async fn refusal(&self) -> OpenError {
         let mut evidence = self.evidence.subscribe();

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pharos_memory::Account;
+use pharos_model::tenant::ANONYMOUS;
 use pharos_model::{Feature, TenantId};
 use pharos_replica::outage::Outage;
 use pharos_replica::peer_request;
@@ -69,9 +70,12 @@ pub struct UnreportedGroup {
 impl Node {
     /// Starts serving the status of this node's rules to its peers.
     pub fn serve_rules(&self, rules: Arc<RuleManager>) {
-        self.handlers.serve_download(&rules, |rules, RulesRequest(lists)| async move {
-            Ok(lists.unwrap_or(AlertLists::Included).apply(rules.evaluated_here()))
-        });
+        self.handlers.serve_download(
+            &(rules, self.emergency.clone()),
+            |(rules, emergency), RulesRequest(lists)| async move {
+                Ok(lists.unwrap_or(AlertLists::Included).apply(emergency.evaluated_here(ANONYMOUS, &rules)))
+            },
+        );
     }
 
     /// Returns the groups of `rules` as reported by the nodes that evaluate them, sorted by file and name. Fails if any
@@ -111,7 +115,8 @@ impl Node {
         lists: AlertLists,
         memory: &Account,
     ) -> (Vec<EvaluatedGroup>, Vec<String>) {
-        let (mut evaluated, mut silent) = (rules.evaluated_here(), Vec::new());
+        let mut evaluated = self.emergency.evaluated_here(tenant.map_or(ANONYMOUS, TenantId::as_str), rules);
+        let mut silent = Vec::new();
         let locator = &self.local.locator;
         let lists = self.cluster.supports(Feature::AlertMemory).then_some(lists);
         let responses = match tenant.map(TenantId::to_string) {

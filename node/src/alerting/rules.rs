@@ -1,5 +1,6 @@
 //! Loads the server's rule files and evaluates the rules over the cluster's data.
 
+mod outage_reads;
 mod store;
 
 #[cfg(test)]
@@ -24,6 +25,7 @@ use tokio::sync::Semaphore;
 use tracing::{info, warn};
 
 use crate::flags::ServerFlags;
+pub(crate) use outage_reads::OutageReads;
 pub(crate) use store::ClusterStore;
 pub use store::elements;
 

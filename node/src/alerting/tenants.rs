@@ -23,7 +23,7 @@ use pharos_replica::peers::rejected;
 use pharos_rpc::peers::CallError;
 use pharos_rules::configured_group::ConfiguredGroup;
 use pharos_rules::group::Group;
-use pharos_rules::manager::{EvaluatedGroup, Settings};
+use pharos_rules::manager::{EvaluatedGroup, RuleManager, Settings};
 use pharos_rules::status::GroupStatus;
 use pharos_watch::Latest;
 use prometheus::Registry;
@@ -132,6 +132,10 @@ impl Tenants {
         self.rulers.all().iter().map(|ruler| (ruler.tenant.clone(), ruler.manager.configured())).collect()
     }
 
+    pub(super) fn rule_managers(&self) -> Vec<(TenantId, Arc<RuleManager>)> {
+        self.rulers.all().iter().map(|ruler| (ruler.tenant.clone(), ruler.manager.clone())).collect()
+    }
+
     /// Returns a tenant's Alertmanager, or `None` if it has no configuration.
     pub async fn alertmanager(&self, tenant: &TenantId) -> Result<Option<AlertmanagerInstance>, String> {
         Ok(self.alertmanagers.current(tenant).await?.and_then(|service| service.instance()))
@@ -183,7 +187,10 @@ impl Tenants {
     }
 
     pub(crate) fn evaluated_here(&self, tenant: &str) -> Vec<EvaluatedGroup> {
-        self.rulers.get(tenant).map(|ruler| ruler.manager.evaluated_here()).unwrap_or_default()
+        self.rulers
+            .get(tenant)
+            .map(|ruler| self.node.emergency.evaluated_here(tenant, &ruler.manager))
+            .unwrap_or_default()
     }
 
     /// Handles the messages of a peer, whose first line is the tenant.

@@ -538,6 +538,13 @@ pub(super) const FLAGS: &[Flag] = &[
         "10m",
         "Minimum time that an alert stays pending after an outage. A pending alert with a shorter `for` restarts its `for` period.",
     ),
+    Flag {
+        default: "true",
+        ..switch(
+            "rules.emergency-evaluation",
+            "While partitions have no quorum, scrape their targets and evaluate alerting rules in memory. Set it alike on all nodes. On unless the --no- form is given.",
+        )
+    },
     text(
         "rules.max-concurrent-evals",
         "N",

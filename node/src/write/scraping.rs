@@ -8,6 +8,7 @@ use http::HeaderValue;
 use pharos_append::Sink;
 use pharos_config::{Loaded, ScrapeConfig};
 use pharos_discovery::{Discovery, DiscoveryMetrics, DiscoveryOptions, ServiceAccount, TargetSets, system_resolver};
+use pharos_emergency::ScrapeSetup;
 use pharos_fs::Disk;
 use pharos_http_client::cloud::Clouds;
 use pharos_http_client::{ClientContext, EnvironmentProxies, check_clients};
@@ -33,6 +34,7 @@ pub(crate) struct Scraping {
     options: DiscoveryOptions,
     discovery: Discovery,
     manager: ScrapeManager,
+    scrape_options: ScrapeOptions,
     /// Declared after the manager, so that no loop outlives its runtime.
     _threads: ScrapeThreads,
 }
@@ -117,8 +119,8 @@ impl Scraping {
             drop_rules: context.drop_rules,
             bodies_bytes_max: context.bodies_bytes_max,
         };
-        let manager = ScrapeManager::start(options, discovery.targets());
-        Ok(Self { options: discovery_options, discovery, manager, _threads: context.threads })
+        let manager = ScrapeManager::start(options.clone(), discovery.targets());
+        Ok(Self { options: discovery_options, discovery, manager, scrape_options: options, _threads: context.threads })
     }
 
     /// Returns the options for discovering Alertmanagers, which are those for targets with separate metrics.
@@ -161,6 +163,11 @@ impl Scraping {
         let Self { manager, _threads: threads, .. } = self;
         manager.finish(FINISH_MAX).await;
         drop(threads);
+    }
+
+    /// Returns what another scrape manager needs to scrape the same targets.
+    pub(crate) fn setup(&self) -> ScrapeSetup {
+        ScrapeSetup { options: self.scrape_options.clone(), targets: self.discovery.targets(), status: self.status() }
     }
 
     pub(crate) fn status(&self) -> ScrapeStatus {

@@ -46,6 +46,7 @@ methods! {
     SentBefore = 337,
     Manifest = 338,
     ReplicaProgress = 339,
+    Emergency = 345,
 }
 
 impl PeerMethod {

@@ -35,7 +35,7 @@ pub(super) fn missing_nodes(topology: &Topology, alive: &BTreeSet<NodeId>) -> Bu
     let alert = |spec: &NodeSpec| {
         let summary = format!(
             "Node {} at {} cannot be reached from {present}. There, {affected} of {partitions} partitions have no \
-             quorum, so samples are not stored and rules are not evaluated.",
+             quorum, so samples are not stored and not all rules are evaluated.",
             spec.id, spec.peer
         );
         (labels("PharosNodeMissing", spec), summary)

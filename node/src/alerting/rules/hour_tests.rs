@@ -188,6 +188,7 @@ impl Bench {
             origin: None,
             parsed: Arc::default(),
             alert_account: None,
+            outage_reads: None,
         };
         Self { clock, node, store, _threads: threads, _folder: folder }
     }

@@ -15,9 +15,12 @@ use pharos_model::{LabelSet, Matcher, ReadScope, Sample, TenantId, TimeRange, Ti
 use pharos_promql::{Expr, parse_expr};
 use pharos_query::engine::{QueryOrigin, Reader};
 use pharos_query::{Engine, QueryOptions, SharedScans, Value, VectorElement};
+use pharos_replica::outage::Outage;
+use pharos_rules::adopt::EmergencyAlerts;
 use pharos_rules::group::{Group, Rule};
 use pharos_rules::store::{NewSample, RejectedSample, RuleInput, Store, markers};
 
+use super::outage_reads::OutageReads;
 use crate::{IndexRequest, Newest, NewestValue, Node, dropping};
 
 /// Maximum size of the texts that a rule of a tenant expands for one alert, and for all alerts that it omits.
@@ -45,13 +48,18 @@ pub struct ClusterStore {
     pub parsed: Arc<HashMap<String, (String, Expr)>>,
     /// The memory of the group's alerts.
     pub alert_account: Option<Arc<Account>>,
+    /// Set in an emergency evaluation, whose reads need no quorum.
+    pub outage_reads: Option<Arc<OutageReads>>,
 }
 
 impl Store for ClusterStore {
     fn query<'a>(&'a self, expression: &'a str, at: TimestampMs) -> BoxFuture<'a, Result<RuleInput, String>> {
         Box::pin(async move {
             let (shared_scans, origin) = (self.shared_scans.clone(), self.origin.clone());
+            let source = self.outage().await?.map(|outage| self.node.source_during(&outage));
             let options = QueryOptions {
+                source,
+                overlay: self.outage_reads.as_ref().map(|reads| reads.overlay.clone()),
                 shared_scans,
                 origin,
                 reader: Reader::Rule,
@@ -108,7 +116,7 @@ impl Store for ClusterStore {
                 range,
                 limit: usize::MAX,
                 memory,
-                outage: None,
+                outage: self.outage().await?,
             };
             let found = self.node.newest(request).await.map_err(|error| error.to_string())?;
             let sample = |(labels, newest): (LabelSet, Newest)| NewSample {
@@ -121,6 +129,10 @@ impl Store for ClusterStore {
             };
             Ok(found.into_iter().map(sample).collect())
         })
+    }
+
+    fn emergency_alerts(&self, group: Arc<str>) -> BoxFuture<'_, Option<Arc<EmergencyAlerts>>> {
+        Box::pin(async move { self.node.emergency.alerts_to_adopt(&self.tenant, &group).await })
     }
 
     fn alert_account(&self) -> Option<&Account> {
@@ -156,6 +168,11 @@ impl ClusterStore {
         self.has_uploaded_rules().then(|| self.node.limit_reads(scope()))
     }
 
+    async fn outage(&self) -> Result<Option<Arc<Outage>>, String> {
+        let Some(reads) = &self.outage_reads else { return Ok(None) };
+        reads.survey(&self.node).await.map(Some)
+    }
+
     fn has_uploaded_rules(&self) -> bool {
         self.tenant.as_str() != ANONYMOUS
     }
@@ -173,7 +190,7 @@ impl ClusterStore {
                 range: TimeRange::new(at.saturating_sub(reach_ms.min(RECENT_MS)), at),
                 limit: usize::MAX,
                 memory: Arc::new(self.memory.account(MemoryKind::Metadata)),
-                outage: None,
+                outage: self.outage().await?,
             };
             if self.node.scoped(&scope).newest(request).await.map_err(|error| error.to_string())?.is_empty() {
                 return Err(error);

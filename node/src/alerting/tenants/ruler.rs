@@ -34,7 +34,7 @@ pub(super) struct Context {
 }
 
 pub(super) struct TenantRuler {
-    pub manager: RuleManager,
+    pub manager: Arc<RuleManager>,
     pub tenant: TenantId,
     context: Arc<Context>,
     /// The configuration and the limits in effect, whose groups need not be parsed again. It is empty after a failure.
@@ -69,7 +69,7 @@ impl Service for TenantRuler {
             permits: None,
         });
         let config_memory = node.alert_budget.account(tenant.as_str(), Use::Configs);
-        Self { manager, tenant, context, applied: Mutex::default(), config_memory }
+        Self { manager: Arc::new(manager), tenant, context, applied: Mutex::default(), config_memory }
     }
 
     fn apply(

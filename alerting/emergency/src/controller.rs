@@ -1,0 +1,161 @@
+//! Starts and stops the evaluation on this node, and sends the alerts of the ledger.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::{BoxFuture, join_all, join4};
+use parking_lot::Mutex;
+use tokio::time::sleep;
+use tokio_util::task::AbortOnDropHandle;
+use tracing::{error, info, warn};
+
+use crate::context::Context;
+use crate::exchange::Role;
+use crate::session;
+use crate::targets::OutageStart;
+use crate::witness::{ClusterView, RELEASE_AFTER, Witness};
+
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+const ASK_INTERVAL: Duration = Duration::from_secs(1);
+const RESPOND_INTERVAL: Duration = Duration::from_secs(3);
+/// For how long an outage must be confirmed before scraping starts. A live node holds an election and responds in it.
+const START_AFTER: Duration = Duration::from_secs(8);
+const RESEND_INTERVAL: Duration = Duration::from_secs(15);
+
+/// Runs for as long as the node does.
+pub fn run(context: Arc<Context>) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let witness = Arc::<Mutex<Witness>>::default();
+        let controller = Controller {
+            context: context.clone(),
+            witness: witness.clone(),
+            outage: None,
+            has_seen_quorum: false,
+            session: None,
+            sent: None,
+        };
+        join4(respond(&context), ask(&context, &witness), context.exchange.run(), controller.run()).await;
+    })
+}
+
+async fn respond(context: &Context) {
+    loop {
+        let view = context.exchange.view();
+        if view.members > 1 {
+            context.knocks.respond(view.own, context.host.leads_partition(), context.clock.now_ms()).await;
+        }
+        sleep(RESPOND_INTERVAL).await;
+    }
+}
+
+/// Collects the evidence about an outage.
+async fn ask(context: &Context, witness: &Mutex<Witness>) {
+    loop {
+        sleep(ASK_INTERVAL).await;
+        let view = context.exchange.view();
+        let has_rules = || context.host.rule_managers().iter().any(|(_, manager)| manager.settings().is_some());
+        if view.affected.is_empty() || !context.is_enabled || !has_rules() {
+            *witness.lock() = Witness::default();
+            continue;
+        }
+        let asked = view.missing.iter().copied().filter(|_| context.host.owns_bucket());
+        let requests: Vec<_> = asked.map(|node| async move { Some((node, context.knocks.ask(node).await?)) }).collect();
+        let responses = join_all(requests).await.into_iter().flatten().collect();
+        let agreeing = context.exchange.roles().values().filter(|role| **role != Role::Normal).count();
+        witness.lock().observe(&view, responses, agreeing, context.clock.monotonic());
+    }
+}
+
+struct Controller {
+    context: Arc<Context>,
+    witness: Arc<Mutex<Witness>>,
+    outage: Option<OutageStart>,
+    has_seen_quorum: bool,
+    session: Option<AbortOnDropHandle<()>>,
+    /// The version of the ledger that was last sent, and when.
+    sent: Option<(u64, Duration)>,
+}
+
+impl Controller {
+    async fn run(mut self) {
+        loop {
+            let view = self.context.exchange.view();
+            let noticed = OutageStart { noticed_at: self.context.clock.now_ms(), is_exact: self.has_seen_quorum };
+            self.outage = (!view.affected.is_empty()).then(|| self.outage.unwrap_or(noticed));
+            self.has_seen_quorum |= view.members > 0 && view.affected.is_empty();
+            let confirmed_for = self.witness.lock().confirmed_for(self.context.clock.monotonic());
+            let role = self.role(&view, confirmed_for);
+            self.context.exchange.set_role(role);
+            self.start_or_stop(role);
+            self.send_alerts(role);
+            sleep(CHECK_INTERVAL).await;
+        }
+    }
+
+    fn role(&self, view: &ClusterView, confirmed_for: Option<Duration>) -> Role {
+        let has_started = self.session.is_some();
+        let is_left_to_peer = self.context.exchange.roles().into_iter().any(|(peer, role)| match role {
+            Role::Normal | Role::Unconfirmed => false,
+            Role::Candidate => peer < view.own && !has_started,
+            Role::Preparing | Role::Evaluating => peer < view.own || !has_started,
+        });
+        match confirmed_for {
+            _ if view.affected.is_empty() => Role::Normal,
+            None => Role::Unconfirmed,
+            Some(time) if is_left_to_peer || time < START_AFTER => Role::Candidate,
+            Some(time) if time < RELEASE_AFTER => Role::Preparing,
+            Some(_) => Role::Evaluating,
+        }
+    }
+
+    fn start_or_stop(&mut self, role: Role) {
+        let Context { host, metrics, .. } = &*self.context;
+        metrics.active.set(i64::from(role == Role::Evaluating));
+        let Some(outage) = self.outage.filter(|_| matches!(role, Role::Preparing | Role::Evaluating)) else {
+            if self.session.take().is_some() {
+                info!("stopped the emergency evaluation");
+            }
+            return metrics.unevaluated_rules.set(0);
+        };
+        if self.session.as_ref().is_some_and(|session| !session.is_finished()) {
+            return;
+        }
+        match host.runtime() {
+            Ok(runtime) => {
+                warn!(
+                    "starting an emergency evaluation: partitions have no leader, so this node scrapes their targets"
+                );
+                let session = session::run(self.context.clone(), outage, self.witness.clone());
+                self.session = Some(AbortOnDropHandle::new(runtime.spawn(session)));
+            }
+            Err(error) => error!(%error, "cannot start the threads for an emergency evaluation"),
+        }
+    }
+
+    /// Sends the alerts when they change and before they expire. While a peer evaluates, that is left to it.
+    fn send_alerts(&mut self, role: Role) {
+        let Context { exchange, clock, host, metrics, .. } = &*self.context;
+        let ledger = {
+            let mut ledger = exchange.ledger.lock();
+            match role {
+                Role::Normal => ledger.expire(clock.now_ms()),
+                _ => ledger.extend_validity(clock.now_ms()),
+            }
+            ledger.clone()
+        };
+        metrics.alerts.set(ledger.alert_count() as i64);
+        let now = clock.monotonic();
+        let is_sent = self.sent.is_some_and(|(version, at)| version == ledger.version && now < at + RESEND_INTERVAL);
+        let is_left_to_peer = role != Role::Evaluating && exchange.roles().values().any(|it| *it == Role::Evaluating);
+        if is_sent || is_left_to_peer || ledger.alert_count() == 0 {
+            return;
+        }
+        self.sent = Some((ledger.version, now));
+        for (tenant, manager) in host.rule_managers() {
+            let Some(settings) = manager.settings() else { continue };
+            for batch in ledger.batches(&tenant, &settings.external_url, clock.now_ms()).into_iter().map(Arc::new) {
+                manager.ports().notifiers.iter().for_each(|notifier| notifier.notify(batch.clone()));
+            }
+        }
+    }
+}

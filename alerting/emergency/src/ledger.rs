@@ -1,0 +1,160 @@
+//! The alerts that emergency evaluations have raised. Merging never removes a firing alert or makes its start later.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use pharos_alerting::notifier::{Alert, AlertBatch};
+use pharos_model::{TenantId, TimestampMs};
+use pharos_rules::adopt::{EmergencyAlert, EmergencyAlerts};
+use pharos_template::table_link;
+use serde::{Deserialize, Serialize};
+
+/// After an outage, a group's alerts are kept for two of its intervals plus this time. Its leader adopts them in that
+/// time, and the targets are scraped again.
+const HANDOVER_MS: i64 = 60_000;
+/// An Alertmanager resolves an alert that nobody has sent for this long. It is the default of Prometheus.
+const ALERT_VALIDITY_MS: i64 = 240_000;
+/// The slot of unchanged alerts advances only this often, because each change is copied to all nodes.
+const SLOT_PRECISION_MS: i64 = 60_000;
+
+/// Clones share the alerts.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Ledger {
+    /// Changes whenever the alerts do.
+    pub version: u64,
+    /// The entries by tenant and by the key of their group.
+    tenants: BTreeMap<String, BTreeMap<String, Entry>>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Entry {
+    pub interval_ms: i64,
+    /// When the outage was last seen.
+    pub outage_at: TimestampMs,
+    pub state: Arc<EmergencyAlerts>,
+}
+
+impl Ledger {
+    /// Creates an empty ledger whose versions differ from those of earlier processes.
+    pub(crate) fn new(now: TimestampMs) -> Self {
+        Self { version: now.unsigned_abs() * 1000, ..Self::default() }
+    }
+
+    pub(crate) fn get(&self, tenant: &TenantId, group: &str) -> Option<Arc<EmergencyAlerts>> {
+        Some(self.tenants.get(tenant.as_str())?.get(group)?.state.clone())
+    }
+
+    pub(crate) fn alert_count(&self) -> usize {
+        self.tenants.values().flat_map(BTreeMap::values).map(|entry| entry.state.alerts.len()).sum()
+    }
+
+    pub(crate) fn merge(&mut self, other: Self, now: TimestampMs) {
+        for (tenant, groups) in other.tenants {
+            for (group, entry) in groups.into_iter().filter(|(_, entry)| entry.is_valid(now)) {
+                self.add(&tenant, &group, entry);
+            }
+        }
+    }
+
+    pub(crate) fn add(&mut self, tenant: &str, group: &str, entry: Entry) {
+        let groups = self.tenants.entry(tenant.to_owned()).or_default();
+        if entry.state.alerts.is_empty() && !groups.contains_key(group) {
+            return;
+        }
+        let known = groups.entry(group.to_owned()).or_insert_with(|| Entry { state: Arc::default(), ..entry });
+        known.outage_at = known.outage_at.max(entry.outage_at);
+        let state = merged(&known.state, &entry.state);
+        if state.alerts != known.state.alerts || state.slot >= known.state.slot + SLOT_PRECISION_MS {
+            known.state = Arc::new(state);
+            self.version += 1;
+        }
+    }
+
+    /// Records that the outage continues.
+    pub(crate) fn extend_validity(&mut self, now: TimestampMs) {
+        self.tenants.values_mut().flat_map(BTreeMap::values_mut).for_each(|entry| entry.outage_at = now);
+    }
+
+    /// Drops the alerts that the leaders have had time to adopt.
+    pub(crate) fn expire(&mut self, now: TimestampMs) {
+        self.tenants.values_mut().for_each(|groups| groups.retain(|_, entry| entry.is_valid(now)));
+        self.tenants.retain(|_, groups| !groups.is_empty());
+    }
+
+    /// Returns the firing alerts of a tenant. Their groups have names of their own, because a batch replaces the
+    /// previous alerts of its group.
+    pub(crate) fn batches(&self, tenant: &TenantId, external_url: &str, now: TimestampMs) -> Vec<AlertBatch> {
+        let firing = |alert: &EmergencyAlert| {
+            Some(Alert {
+                starts_at: alert.fired_at?,
+                ends_at: Some(now + ALERT_VALIDITY_MS),
+                labels: alert.labels.clone(),
+                annotations: alert.annotations.clone(),
+                generator_url: format!("{external_url}{}", table_link(&alert.expression)).into(),
+            })
+        };
+        let batches = self.tenants.get(tenant.as_str()).into_iter().flatten().map(|(group, entry)| AlertBatch {
+            group: format!("pharos;emergency;{group}").into(),
+            record: 0,
+            slot: now,
+            interval_ms: entry.interval_ms,
+            is_newest: true,
+            alerts: entry.state.alerts.iter().filter_map(firing).collect(),
+        });
+        batches.filter(|batch| !batch.alerts.is_empty()).collect()
+    }
+}
+
+impl Entry {
+    fn is_valid(&self, now: TimestampMs) -> bool {
+        now <= self.outage_at + 2 * self.interval_ms + HANDOVER_MS
+    }
+}
+
+/// Returns the firing alerts of both, and the pending alerts of the newer one.
+fn merged(known: &EmergencyAlerts, other: &EmergencyAlerts) -> EmergencyAlerts {
+    let newer = if other.slot > known.slot { other } else { known };
+    let firing = known.alerts.iter().chain(&other.alerts).filter(|alert| alert.fired_at.is_some());
+    let mut alerts: Vec<&EmergencyAlert> = firing.chain(&newer.alerts).collect();
+    // The sort is stable, so a known alert keeps its annotations, which could otherwise change with every evaluation.
+    alerts.sort_by_key(|&alert| (&alert.labels, &alert.expression, alert.fired_at.unwrap_or(TimestampMs::MAX)));
+    alerts.dedup_by_key(|&mut alert| (&alert.labels, &alert.expression));
+    EmergencyAlerts { slot: newer.slot, alerts: alerts.into_iter().cloned().collect() }
+}
+
+#[cfg(test)]
+mod tests {
+    use pharos_model::LabelSet;
+
+    use super::*;
+
+    fn entry(slot: TimestampMs, alerts: &[(&str, Option<TimestampMs>)]) -> Entry {
+        let alerts = alerts.iter().map(|&(name, fired_at)| EmergencyAlert {
+            expression: "up".into(),
+            labels: LabelSet::from_pairs([("alertname", name)]),
+            annotations: Default::default(),
+            active_at: 0,
+            fired_at,
+        });
+        Entry { interval_ms: 0, outage_at: slot, state: Arc::new(EmergencyAlerts { slot, alerts: alerts.collect() }) }
+    }
+
+    #[test]
+    fn firing_alerts_stay_with_their_first_start_and_pending_ones_follow_the_newest_evaluation() {
+        let older = entry(1, &[("a", Some(1)), ("b", Some(1)), ("c", None)]).state;
+        let newer = entry(2, &[("b", Some(2)), ("d", None)]).state;
+        let expected = entry(2, &[("a", Some(1)), ("b", Some(1)), ("d", None)]).state;
+        assert_eq!(merged(&older, &newer), *expected);
+        assert_eq!(merged(&newer, &older), *expected);
+    }
+
+    #[test]
+    fn a_peer_does_not_bring_expired_alerts_back() {
+        let mut ledger = Ledger::default();
+        ledger.add("t", "g", entry(1, &[("a", Some(1))]));
+        let of_peer = ledger.clone();
+        ledger.expire(HANDOVER_MS + 2);
+        ledger.merge(of_peer, HANDOVER_MS + 2);
+        assert_eq!(ledger.alert_count(), 0);
+    }
+}

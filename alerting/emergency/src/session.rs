@@ -1,0 +1,237 @@
+//! One emergency evaluation: a scrape manager and the rule managers of all tenants, around one temporary head.
+
+use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use pharos_alerting::annotations::Annotations;
+use pharos_ingest::scrape::{ScrapeManager, ScrapeMetrics, ScrapeOptions};
+use pharos_model::time::rfc3339;
+use pharos_model::{TenantId, TimestampMs};
+use pharos_rules::adopt::{EmergencyAlert, EmergencyAlerts};
+use pharos_rules::configured_group::ConfiguredGroup;
+use pharos_rules::group::Rule;
+use pharos_rules::manager::{Leadership, Ports, RuleManager, Settings};
+use pharos_rules::metrics::RuleMetrics;
+use pharos_rules::state::GroupState;
+use prometheus::Registry;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
+
+use crate::context::Context;
+use crate::head::{Head, TenantHead};
+use crate::ledger::Entry;
+use crate::plan::Plan;
+use crate::store::{Auditor, EmergencyStore};
+use crate::targets::{AffectedTargets, OutageStart, Surveyor, up_selector};
+use crate::witness::Witness;
+
+const INTERVAL: Duration = Duration::from_millis(500);
+/// Changed rules end a session only after this time, because the next one starts with an empty head.
+const RESTART_AFTER_MIN: Duration = Duration::from_secs(60);
+/// Alerts are released only if the outage is still confirmed this long after their evaluation. A node that is being cut
+/// off sees its targets fail before it misses its witness.
+const HOLD_BACK: Duration = Duration::from_secs(5);
+/// The timers of a rule that has not been evaluated for this long are not handed over.
+const TIMER_VALIDITY_MS: i64 = 120_000;
+/// The annotation that marks the alerts of an emergency evaluation.
+const ANNOTATION: &str = "pharos_outage";
+const EMPTY_REGISTRY: &str = "a new registry has no metrics that could collide";
+
+/// The rules of one tenant.
+struct Ruler {
+    tenant: TenantId,
+    regular: Arc<RuleManager>,
+    manager: Arc<RuleManager>,
+    /// The newest slot of each group whose alerts have been collected.
+    collected: HashMap<Arc<str>, TimestampMs>,
+    /// The results that are not in the ledger yet, oldest first. The session ends if they are not confirmed soon.
+    held: VecDeque<HeldAlerts>,
+}
+
+struct HeldAlerts {
+    /// The monotonic time at which the outage must still be confirmed.
+    until: Duration,
+    group: Arc<str>,
+    entry: Entry,
+}
+
+/// Runs until the rules change. Dropping the future stops all scrapes and evaluations.
+pub(crate) async fn run(context: Arc<Context>, outage: OutageStart, witness: Arc<Mutex<Witness>>) {
+    let started = Instant::now();
+    let groups = all_groups(&context);
+    let regular = context.host.rule_managers();
+    let head = Arc::new(Head::new(context.memory.loan(), context.head_bytes_max, context.metrics.clone()));
+    let targets =
+        Arc::new(AffectedTargets::new(context.host.clone(), regular.iter().map(|(tenant, _)| tenant.clone())));
+    targets.set_partitions(&context.exchange.view().affected);
+    let scraper = start_scraper(&context, &head, &targets);
+    let mut prepared = Vec::new();
+    for (tenant, regular) in regular {
+        let head = TenantHead { head: head.clone(), tenant };
+        let surveyor =
+            Surveyor { targets: targets.clone(), scrapes: scraper.status(), outage, lookback_ms: context.lookback_ms };
+        prepared.push((prepare(&context, &regular, head, surveyor), regular));
+    }
+    // The head must know what to keep before the first scrape, and the targets must be known before the first evaluation.
+    follow_jobs(&context, &scraper).await;
+    let mut rulers = Vec::new();
+    for (auditor, regular) in prepared {
+        rulers.extend(Ruler::start(&context, auditor, regular, outage).await);
+    }
+    while started.elapsed() < RESTART_AFTER_MIN || all_groups(&context) == groups {
+        sleep(INTERVAL).await;
+        targets.set_partitions(&context.exchange.view().affected);
+        follow_jobs(&context, &scraper).await;
+        rulers.iter_mut().for_each(|ruler| ruler.collect_alerts(&context, outage));
+        let confirmed_at = witness.lock().releasable_until(context.clock.monotonic());
+        if let Some(confirmed_at) = confirmed_at {
+            rulers.iter_mut().for_each(|ruler| ruler.release_alerts(&context, confirmed_at));
+            context.metrics.unevaluated_rules.set(rulers.iter().map(Ruler::unevaluated_rules).sum::<usize>() as i64);
+        }
+    }
+}
+
+fn all_groups(context: &Context) -> Vec<Arc<ConfiguredGroup>> {
+    context.host.rule_managers().iter().flat_map(|(_, manager)| manager.configured()).collect()
+}
+
+fn start_scraper(context: &Context, head: &Arc<Head>, targets: &Arc<AffectedTargets>) -> ScrapeManager {
+    let options = ScrapeOptions {
+        sink: head.clone(),
+        ownership: targets.clone(),
+        metrics: ScrapeMetrics::new(&Registry::new()).expect(EMPTY_REGISTRY),
+        ..context.scraping.options.clone()
+    };
+    ScrapeManager::start(options, context.scraping.targets.clone())
+}
+
+/// Gives `scraper` the jobs of the regular scrape manager. One that fails is logged, and its series remain in doubt.
+async fn follow_jobs(context: &Context, scraper: &ScrapeManager) {
+    let jobs: Vec<_> = context.scraping.status.pools().values().map(|pool| pool.config.clone()).collect();
+    let is_applied = scraper.status().pools().values().map(|pool| &pool.config).eq(&jobs);
+    if !is_applied {
+        scraper.apply(&jobs).await;
+    }
+}
+
+fn prepare(context: &Context, regular: &RuleManager, head: TenantHead, surveyor: Surveyor) -> Arc<Auditor> {
+    let plan = Plan::new(regular.configured());
+    head.keep(&up_selector(), 0);
+    for (input, reach_ms) in plan.reaches() {
+        head.keep(&input.matchers, reach_ms.saturating_add(context.lookback_ms));
+    }
+    let replicas = context.host.replicas(&head.tenant, Arc::new(head.clone()));
+    Arc::new(Auditor::new(plan, head, replicas, surveyor, context.clock.clone()))
+}
+
+impl Ruler {
+    /// Returns `None` if the tenant has no groups.
+    async fn start(
+        context: &Context,
+        auditor: Arc<Auditor>,
+        regular: Arc<RuleManager>,
+        outage: OutageStart,
+    ) -> Option<Self> {
+        let mut settings = Settings::clone(&*regular.settings()?);
+        // An alert from before the outage must not be taken for a new one, even if this evaluation starts late.
+        settings.outage.tolerance_ms = settings.outage.tolerance_ms.max(context.clock.now_ms() - outage.earliest());
+        let tenant = auditor.head.tenant.clone();
+        let groups = auditor.plan.groups.iter().map(|group| ConfiguredGroup::clone(group)).collect();
+        let manager = Arc::new(RuleManager::new(Ports {
+            store: Arc::new(EmergencyStore::new(auditor, context.exchange.clone())),
+            log: None,
+            leadership: Arc::new(LeadsAll),
+            notifiers: Vec::new(),
+            metrics: RuleMetrics::register(&Registry::new()).expect(EMPTY_REGISTRY),
+            permits: None,
+            ..regular.ports().clone()
+        }));
+        manager.apply(groups, &settings).await;
+        context.exchange.managers.lock().insert(tenant.to_string(), Arc::downgrade(&manager));
+        Some(Self { tenant, regular, manager, collected: HashMap::new(), held: VecDeque::new() })
+    }
+
+    /// Takes the results of new evaluations, unless their groups have changed meanwhile.
+    fn collect_alerts(&mut self, context: &Context, outage: OutageStart) {
+        let current = self.regular.configured();
+        for (configured, state) in self.manager.states() {
+            let Some(slot) = state.evaluated_at.and(state.slot) else { continue };
+            if self.collected.insert(configured.key(), slot) != Some(slot) && current.contains(&configured) {
+                let state = Arc::new(EmergencyAlerts { slot, alerts: new_alerts(&configured, &state, outage) });
+                let entry = Entry { interval_ms: configured.interval_ms, outage_at: context.clock.now_ms(), state };
+                let until = context.clock.monotonic() + HOLD_BACK;
+                self.held.push_back(HeldAlerts { until, group: configured.key(), entry });
+            }
+        }
+    }
+
+    fn release_alerts(&mut self, context: &Context, confirmed_at: Duration) {
+        while let Some(held) = self.held.pop_front_if(|held| held.until <= confirmed_at) {
+            context.exchange.ledger.lock().add(self.tenant.as_str(), &held.group, held.entry);
+        }
+    }
+
+    fn unevaluated_rules(&self) -> usize {
+        let states = self.manager.states();
+        let evaluated = states.iter().flat_map(|(configured, state)| configured.group.rules.iter().zip(&state.rules));
+        let complete = evaluated.filter(|(_, state)| {
+            state.evaluated_at.is_some() && state.error.is_none() && state.lookback_warning.is_none()
+        });
+        let is_alerting = |rule: &&Rule| matches!(rule, Rule::Alerting(_));
+        let all = self.manager.configured().iter().flat_map(|it| &it.group.rules).filter(is_alerting).count();
+        all - complete.map(|(rule, _)| rule).filter(is_alerting).count()
+    }
+}
+
+/// Returns the pending alerts, and those that have started to fire during the outage.
+fn new_alerts(configured: &ConfiguredGroup, state: &GroupState, outage: OutageStart) -> Vec<EmergencyAlert> {
+    let note = format!(
+        "Pharos has had no quorum since {}. This alert is based on samples that are not stored, and is not resolved \
+         before the quorum is back.",
+        rfc3339(outage.noticed_at)
+    );
+    let confirmed_after = state.evaluated_at.map(|at| at - TIMER_VALIDITY_MS);
+    let mut alerts = Vec::new();
+    for (rule, state) in configured.group.rules.iter().zip(&state.rules) {
+        let expression: Arc<str> = rule.query().into();
+        for (labels, alert) in state.alerts.iter().filter(|(_, alert)| alert.is_active()) {
+            let annotations = match alert.fired_at {
+                None if state.failing_since.is_some() && state.failing_since < confirmed_after => continue,
+                None => Annotations::default(),
+                Some(at) if at < outage.noticed_at => continue,
+                Some(_) => {
+                    let mut annotations = alert.annotations.to_map();
+                    annotations.insert(ANNOTATION.to_owned(), note.clone());
+                    Annotations::from(&annotations)
+                }
+            };
+            alerts.push(EmergencyAlert {
+                expression: expression.clone(),
+                labels: labels.clone(),
+                annotations,
+                active_at: alert.active_at,
+                fired_at: alert.fired_at,
+            });
+        }
+    }
+    alerts
+}
+
+#[derive(Debug)]
+struct LeadsAll;
+
+impl Leadership for LeadsAll {
+    fn is_leader(&self, _: &str, _: &str) -> bool {
+        true
+    }
+
+    fn changes(&self) -> watch::Receiver<u64> {
+        watch::channel(0).1
+    }
+
+    fn recovered_at(&self) -> Option<Duration> {
+        None
+    }
+}

@@ -1,0 +1,241 @@
+//! Accounts for every series that a rule read when the outage began: it is current, has ended, or is in doubt.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use pharos_model::labels::METRIC_NAME;
+use pharos_model::vector::Element;
+use pharos_model::{Clock, LabelSet, TimeRange, TimestampMs};
+use pharos_rules::store::{NewSample, Store, markers};
+
+use crate::coverage::{Doubt, Doubts, Gap};
+use crate::head::TenantHead;
+use crate::plan::{Plan, PlannedInput, RuleId};
+use crate::targets::{Scraper, Survey, Surveyor, TargetState};
+
+/// For how long the rules of a tenant share one survey of its targets.
+const SURVEY_VALIDITY: Duration = Duration::from_secs(1);
+/// A recording rule is current for two of its intervals plus this time.
+const RECORDING_GRACE_MS: i64 = 5_000;
+/// How far the timestamps that a target exposes may lag behind its scrapes.
+const TIMESTAMP_LAG_MAX_MS: i64 = 60_000;
+
+/// The state that all rule groups of a tenant share.
+#[derive(Debug)]
+pub(crate) struct Auditor {
+    pub plan: Plan,
+    pub head: TenantHead,
+    pub replicas: Arc<dyn Store>,
+    surveyor: Surveyor,
+    clock: Arc<dyn Clock>,
+    /// The last survey, and when it was taken.
+    survey: tokio::sync::Mutex<Option<(Arc<Survey>, Duration)>>,
+    recordings: Mutex<BTreeMap<RuleId, Recording>>,
+}
+
+/// An unbroken run of evaluations of a recording rule.
+#[derive(Clone, Debug)]
+struct Recording {
+    since: TimestampMs,
+    current_until: TimestampMs,
+    /// The doubts about the last results.
+    doubts: Arc<Doubts>,
+}
+
+/// What is known about the series of one input.
+struct Evidence<'a> {
+    survey: &'a Survey,
+    /// The producers of the input, each with the start of its run.
+    recordings: Vec<(RuleId, TimestampMs)>,
+    first_times: HashMap<LabelSet, TimestampMs>,
+    /// The [`family`] of each series in the temporary head.
+    scraped_families: HashSet<LabelSet>,
+    /// The time of the newest stored sample of each family.
+    stored_families: HashMap<LabelSet, TimestampMs>,
+}
+
+enum Finding {
+    /// A leader still stores the series.
+    Stored,
+    /// The source of the series runs on this node since `since`. The series has ended unless the temporary head has it.
+    Refreshed {
+        since: TimestampMs,
+        interval_ms: i64,
+    },
+    Unknown {
+        is_temporary: bool,
+    },
+}
+
+/// Identifies the series of one metric and one target.
+fn family(series: &LabelSet) -> LabelSet {
+    series.filter(|name| matches!(name, METRIC_NAME | "job" | "instance"))
+}
+
+impl Auditor {
+    pub(crate) fn new(
+        plan: Plan,
+        head: TenantHead,
+        replicas: Arc<dyn Store>,
+        surveyor: Surveyor,
+        clock: Arc<dyn Clock>,
+    ) -> Self {
+        Self { plan, head, replicas, surveyor, clock, survey: Default::default(), recordings: Mutex::default() }
+    }
+
+    /// Returns the results that are in doubt at `at`, and marks the series that have ended as stale in the temporary
+    /// head. Fails if the whole rule has to wait.
+    pub(super) async fn doubts(&self, inputs: &[PlannedInput], at: TimestampMs) -> Result<Doubts, String> {
+        let survey = self.survey().await?;
+        let mut doubts = Doubts::default();
+        for planned in inputs {
+            let window = planned.input.window(at);
+            if window.end_ms <= survey.complete_until {
+                continue;
+            }
+            let recordings = self.check_producers(planned, window.end_ms, &mut doubts)?;
+            // A series that nothing refreshes soon leaves the window, but must remain in doubt.
+            let from = window.start_ms.min(survey.complete_until).saturating_sub(self.surveyor.lookback_ms);
+            let range = TimeRange::new(from, self.clock.now_ms());
+            let stored = self.replicas.newest(planned.input.matchers.clone(), range).await?;
+            let first_times = self.head.first_times(&planned.input.matchers)?;
+            if planned.input.is_tested_for_absence && stored.is_empty() && first_times.is_empty() {
+                return Err("the series that are absent may be waiting at a sender".to_owned());
+            }
+            let evidence = Evidence::new(&survey, recordings, first_times, &stored);
+            stored.into_iter().try_for_each(|newest| self.account_for(newest, planned, &evidence, at, &mut doubts))?;
+        }
+        Ok(doubts)
+    }
+
+    /// Publishes the results of a recording rule. The rule manager writes them too, but other groups must never find the
+    /// rule evaluated before its series are there.
+    pub(super) fn record(&self, id: RuleId, series: Vec<Element>, doubts: Arc<Doubts>, ts: TimestampMs) {
+        self.head.write(series.into_iter().map(|Element { labels, point }| NewSample { labels, ts, point }));
+        let current_until = ts + 2 * self.plan.groups[id.group].interval_ms + RECORDING_GRACE_MS;
+        let mut recordings = self.recordings.lock();
+        let since = recordings.get(&id).filter(|run| ts <= run.current_until).map_or(ts, |run| run.since);
+        recordings.insert(id, Recording { since, current_until, doubts });
+    }
+
+    async fn survey(&self) -> Result<Arc<Survey>, String> {
+        let mut last = self.survey.lock().await;
+        if let Some((survey, at)) = &*last
+            && self.clock.monotonic() < *at + SURVEY_VALIDITY
+        {
+            return Ok(survey.clone());
+        }
+        let previous = last.as_ref().map(|(survey, _)| &**survey);
+        let survey = Arc::new(self.surveyor.survey(&self.head, &*self.replicas, previous, self.clock.now_ms()).await?);
+        *last = Some((survey.clone(), self.clock.monotonic()));
+        Ok(survey)
+    }
+
+    /// Fails unless all recording rules that an input reads are current at `at`. Returns since when they are.
+    fn check_producers(
+        &self,
+        planned: &PlannedInput,
+        at: TimestampMs,
+        doubts: &mut Doubts,
+    ) -> Result<Vec<(RuleId, TimestampMs)>, String> {
+        let mut starts = Vec::new();
+        for &id in &planned.producers {
+            let rule = self.plan.recording_rule(id).expect("only recording rules are producers");
+            let expected_at = self.plan.groups[id.group].group.samples_at(at);
+            let run = self.recordings.lock().get(&id).cloned();
+            let run = run.filter(|run| run.since <= at && expected_at <= run.current_until);
+            let run = run.ok_or_else(|| format!("the recording rule {} has no current result", rule.name))?;
+            doubts.inherit(&planned.input, &run.doubts, &rule.labels);
+            starts.push((id, run.since));
+        }
+        Ok(starts)
+    }
+
+    /// Handles one stored series, of which `newest` is the last sample.
+    fn account_for(
+        &self,
+        newest: NewSample,
+        PlannedInput { input, .. }: &PlannedInput,
+        evidence: &Evidence<'_>,
+        at: TimestampMs,
+        doubts: &mut Doubts,
+    ) -> Result<(), String> {
+        match self.of_recording(&newest, evidence).unwrap_or_else(|| self.of_target(&newest, evidence)) {
+            Finding::Stored => {}
+            Finding::Unknown { is_temporary } => doubts.add(input, Doubt { series: newest.labels, is_temporary }),
+            Finding::Refreshed { since, interval_ms } => {
+                if (Gap { last_stored: newest.ts, resumed_at: since, interval_ms }).distorts(input, at) {
+                    return Err(format!("it reads the gap in the samples of {}", newest.labels));
+                }
+                if newest.ts < since && !evidence.first_times.contains_key(&newest.labels) {
+                    self.head.write(markers(vec![newest.labels], since));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns `None` unless a recording rule wrote the sample. A sender may use the same name, but not the same slots.
+    fn of_recording(&self, newest: &NewSample, evidence: &Evidence<'_>) -> Option<Finding> {
+        evidence.recordings.iter().find_map(|&(id, since)| {
+            let configured = &self.plan.groups[id.group];
+            let slot = newest.ts + configured.group.query_offset_ms.unwrap_or(0);
+            let has_name = newest.labels.metric_name() == Some(self.plan.rule(id).name());
+            let since = evidence.first_times.get(&newest.labels).map_or(since, |first| since.max(*first));
+            (has_name && configured.slots().newest(slot) == slot)
+                .then_some(Finding::Refreshed { since, interval_ms: configured.interval_ms })
+        })
+    }
+
+    fn of_target(&self, newest: &NewSample, evidence: &Evidence<'_>) -> Finding {
+        let no_target = TargetState::default();
+        let target = evidence.survey.target_of(&newest.labels);
+        let TargetState { scraper, last_stored } = target.unwrap_or(&no_target);
+        // A sender may use the job and the instance of a target. The series is the target's if it has the timestamp of a
+        // scrape, or if the target still exposes its metric.
+        let was_scraped = last_stored.contains(&newest.ts);
+        let family = family(&newest.labels);
+        match (*scraper, evidence.first_times.get(&newest.labels).copied()) {
+            (Scraper::ThisNode { interval_ms, .. }, Some(since)) => Finding::Refreshed { since, interval_ms },
+            (_, Some(since)) => Finding::Refreshed { since, interval_ms: 0 },
+            (Scraper::ThisNode { since, interval_ms }, None)
+                if was_scraped || evidence.scraped_families.contains(&family) =>
+            {
+                Finding::Refreshed { since, interval_ms }
+            }
+            (Scraper::Leader, None) if evidence.survey.has_quorum(&self.head.tenant, &newest.labels) => {
+                let stored_at = evidence.stored_families[&family];
+                let keeps_up = last_stored.iter().any(|scraped_at| stored_at >= scraped_at - TIMESTAMP_LAG_MAX_MS);
+                if was_scraped || keeps_up && stored_at > self.surveyor.outage.noticed_at {
+                    Finding::Stored
+                } else {
+                    Finding::Unknown { is_temporary: false }
+                }
+            }
+            (scraper, None) => Finding::Unknown {
+                is_temporary: target.is_some() && matches!(scraper, Scraper::Nobody | Scraper::Awaited),
+            },
+        }
+    }
+}
+
+impl<'a> Evidence<'a> {
+    fn new(
+        survey: &'a Survey,
+        recordings: Vec<(RuleId, TimestampMs)>,
+        first_times: HashMap<LabelSet, TimestampMs>,
+        stored: &[NewSample],
+    ) -> Self {
+        let mut stored_families = HashMap::new();
+        for newest in stored {
+            stored_families
+                .entry(family(&newest.labels))
+                .and_modify(|ts| *ts = newest.ts.max(*ts))
+                .or_insert(newest.ts);
+        }
+        let scraped_families = first_times.keys().map(family).collect();
+        Self { survey, recordings, first_times, scraped_families, stored_families }
+    }
+}

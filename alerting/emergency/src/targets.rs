@@ -1,0 +1,182 @@
+//! Which targets the emergency evaluation scrapes, and how current the series of each target are.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use pharos_ingest::scrape::{Ownership, ScrapeStatus};
+use pharos_model::labels::METRIC_NAME;
+use pharos_model::{LabelSet, Layout, Matcher, PartitionId, TenantId, TimeRange, TimestampMs};
+use pharos_rules::store::Store;
+use tokio::sync::watch;
+
+use crate::context::Host;
+use crate::head::TenantHead;
+
+/// The failure detector notices an outage within this time.
+const DETECTION_MS: i64 = 10_000;
+/// How far back the last scrapes are looked for, in case the surviving replica had fallen behind.
+const REPLICA_LAG_MAX_MS: i64 = 3_600_000;
+/// How far back a node looks for the start of an outage that began before it did.
+const OUTAGE_AGE_MAX_MS: i64 = 24 * 3_600_000;
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct OutageStart {
+    pub noticed_at: TimestampMs,
+    /// False if this node has started during the outage.
+    pub is_exact: bool,
+}
+
+impl OutageStart {
+    /// Returns how far back the last stored samples are looked for.
+    pub(crate) fn earliest(self) -> TimestampMs {
+        self.noticed_at - if self.is_exact { REPLICA_LAG_MAX_MS } else { OUTAGE_AGE_MAX_MS }
+    }
+}
+
+/// Assigns the targets of the affected partitions to this node.
+#[derive(Debug)]
+pub(crate) struct AffectedTargets {
+    host: Arc<dyn Host>,
+    partitions: Mutex<BTreeSet<PartitionId>>,
+    /// The [`key`] of each discovered target, for the tenants that have rules.
+    discovered: Mutex<HashMap<TenantId, HashSet<LabelSet>>>,
+    changes: watch::Sender<u64>,
+}
+
+/// The state of one tenant's targets at one moment.
+#[derive(Debug)]
+pub(crate) struct Survey {
+    /// The stored samples are complete up to this time.
+    pub complete_until: TimestampMs,
+    targets: HashMap<LabelSet, TargetState>,
+    layout: Layout,
+    affected: BTreeSet<PartitionId>,
+}
+
+/// The state of the targets that have one job and instance.
+#[derive(Debug, Default)]
+pub(crate) struct TargetState {
+    pub scraper: Scraper,
+    /// The time of the last stored scrape of each.
+    pub last_stored: Vec<TimestampMs>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) enum Scraper {
+    /// No node is known to have scraped the target during the outage.
+    #[default]
+    Nobody,
+    Leader,
+    /// This node is about to scrape the target.
+    Awaited,
+    ThisNode {
+        since: TimestampMs,
+        interval_ms: i64,
+    },
+}
+
+/// Returns the labels that a series shares with its target, even if `honor_labels` has changed others.
+fn key(labels: &LabelSet) -> LabelSet {
+    labels.filter(|name| matches!(name, "job" | "instance"))
+}
+
+pub(crate) fn up_selector() -> Vec<Matcher> {
+    vec![Matcher::equal(METRIC_NAME, "up")]
+}
+
+impl Ownership for AffectedTargets {
+    fn owns(&self, tenant: &TenantId, labels: &LabelSet) -> bool {
+        let has_rules = self.discovered.lock().get_mut(tenant).map(|targets| targets.insert(key(labels))).is_some();
+        has_rules && self.partitions.lock().contains(&self.host.layout(tenant).of_scrape_target(tenant, labels))
+    }
+
+    fn changes(&self) -> watch::Receiver<u64> {
+        self.changes.subscribe()
+    }
+}
+
+impl AffectedTargets {
+    pub(crate) fn new(host: Arc<dyn Host>, tenants: impl Iterator<Item = TenantId>) -> Self {
+        let discovered = Mutex::new(tenants.map(|tenant| (tenant, HashSet::new())).collect());
+        Self { host, partitions: Mutex::default(), discovered, changes: watch::Sender::new(0) }
+    }
+
+    pub(crate) fn set_partitions(&self, partitions: &BTreeSet<PartitionId>) {
+        if std::mem::replace(&mut *self.partitions.lock(), partitions.clone()) != *partitions {
+            self.changes.send_modify(|count| *count += 1);
+        }
+    }
+}
+
+/// Takes the surveys of one tenant.
+#[derive(Debug)]
+pub(crate) struct Surveyor {
+    pub targets: Arc<AffectedTargets>,
+    pub scrapes: ScrapeStatus,
+    pub outage: OutageStart,
+    pub lookback_ms: i64,
+}
+
+impl Surveyor {
+    pub(crate) async fn survey(
+        &self,
+        head: &TenantHead,
+        replicas: &dyn Store,
+        previous: Option<&Survey>,
+        now: TimestampMs,
+    ) -> Result<Survey, String> {
+        let tenant = &head.tenant;
+        let OutageStart { noticed_at, is_exact } = self.outage;
+        let earliest = self.outage.earliest();
+        let from = previous.map_or(earliest, |previous| previous.complete_until - self.lookback_ms);
+        let stored = replicas.newest(up_selector(), TimeRange::new(from, now)).await?;
+        let discovered = self.targets.discovered.lock().get(tenant).cloned().unwrap_or_default();
+        let mut targets: HashMap<_, _> = discovered.into_iter().map(|key| (key, TargetState::default())).collect();
+        self.add_own_scrapes(head, &mut targets)?;
+        let layout = self.targets.host.layout(tenant);
+        let affected = self.targets.partitions.lock().clone();
+        let mut last_scrapes = BTreeMap::new();
+        for up in stored {
+            let partition = layout.of_scrape_target(tenant, &up.labels);
+            let Some(target) = targets.get_mut(&key(&up.labels)) else { continue };
+            target.last_stored.push(up.ts);
+            if affected.contains(&partition) {
+                last_scrapes.entry(partition).and_modify(|ts| *ts = up.ts.max(*ts)).or_insert(up.ts);
+            } else if up.ts > noticed_at {
+                target.scraper = Scraper::Leader;
+            }
+        }
+        let stopped_at = last_scrapes.into_values().min().unwrap_or(if is_exact { noticed_at } else { earliest });
+        let complete_until = previous.map_or(stopped_at.min(noticed_at - DETECTION_MS), |it| it.complete_until);
+        Ok(Survey { complete_until, targets, layout, affected })
+    }
+
+    fn add_own_scrapes(&self, head: &TenantHead, targets: &mut HashMap<LabelSet, TargetState>) -> Result<(), String> {
+        let first_scrapes = head.first_times(&up_selector())?;
+        let pools = self.scrapes.pools();
+        let active = pools.values().flat_map(|pool| &pool.active).map(|status| &status.target);
+        for target in active.filter(|target| target.tenant == head.tenant) {
+            let scraper = &mut targets.entry(key(&target.labels)).or_default().scraper;
+            let own_interval_ms = target.interval.as_millis() as i64;
+            *scraper = match (*scraper, first_scrapes.get(&target.labels.with(METRIC_NAME, "up"))) {
+                (Scraper::Awaited, _) | (_, None) => Scraper::Awaited,
+                (Scraper::ThisNode { since, interval_ms }, Some(first)) => {
+                    Scraper::ThisNode { since: since.max(*first), interval_ms: interval_ms.min(own_interval_ms) }
+                }
+                (_, Some(first)) => Scraper::ThisNode { since: *first, interval_ms: own_interval_ms },
+            };
+        }
+        Ok(())
+    }
+}
+
+impl Survey {
+    pub(crate) fn target_of(&self, series: &LabelSet) -> Option<&TargetState> {
+        self.targets.get(&key(series))
+    }
+
+    pub(crate) fn has_quorum(&self, tenant: &TenantId, series: &LabelSet) -> bool {
+        !self.affected.contains(&self.layout.of_series(tenant, series))
+    }
+}

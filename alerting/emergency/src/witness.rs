@@ -1,0 +1,118 @@
+//! Decides whether partitions really have no leader, or this node is only cut off from them. It reads no clock and does
+//! no I/O. All times are monotonic.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use pharos_model::{NodeId, PartitionId};
+
+use crate::knocks::Response;
+
+/// For how long an outage must be confirmed before alerts are released.
+pub(crate) const RELEASE_AFTER: Duration = Duration::from_secs(20);
+/// What the bucket or the peers have shown counts for this long, so that one failed request does not end an evaluation.
+const EVIDENCE_VALIDITY: Duration = Duration::from_secs(10);
+
+/// The storage nodes as this node's failure detector sees them.
+#[derive(Clone, Debug, Default)]
+pub struct ClusterView {
+    pub own: NodeId,
+    pub members: usize,
+    pub reachable_peers: BTreeSet<NodeId>,
+    /// The partitions that have no quorum among the reachable nodes.
+    pub affected: BTreeSet<PartitionId>,
+    /// The unreachable replicas of those partitions.
+    pub missing: BTreeSet<NodeId>,
+}
+
+/// The evidence about one outage.
+#[derive(Debug, Default)]
+pub(crate) struct Witness {
+    responses: BTreeMap<NodeId, Response>,
+    /// The period in which the bucket or a majority has shown the outage, and no node has objected.
+    confirmed: Option<Period>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Period {
+    since: Duration,
+    until: Duration,
+}
+
+impl Witness {
+    /// Takes the `responses` of the missing nodes that could be read, and the number of peers that see an outage too.
+    pub(crate) fn observe(
+        &mut self,
+        view: &ClusterView,
+        responses: BTreeMap<NodeId, Response>,
+        agreeing_peers: usize,
+        now: Duration,
+    ) {
+        let has_bucket = view.missing.iter().all(|node| responses.contains_key(node));
+        let has_majority = 2 * (agreeing_peers + 1) > view.members;
+        // Of several nodes that are cut off from each other and lead nothing, the one with the lowest ID evaluates.
+        let is_contradicted = responses.iter().any(|(node, response)| {
+            let is_new = self.responses.get(node).is_some_and(|known| known != response);
+            is_new && (response.may_lead() || *node < view.own && !has_majority)
+        });
+        // This node may just have been cut off from the other survivors, which need time to respond.
+        let has_lost_more = !has_majority && responses.keys().any(|node| !self.responses.contains_key(node));
+        self.responses.retain(|node, _| view.missing.contains(node));
+        self.responses.extend(responses);
+        if is_contradicted || has_lost_more || self.confirmed_for(now).is_none() {
+            self.confirmed = None;
+        }
+        if !is_contradicted && (has_bucket || has_majority) {
+            self.confirmed.get_or_insert(Period { since: now, until: now }).until = now;
+        }
+    }
+
+    /// Returns when the outage was last confirmed, once it has lasted long enough for alerts to be released.
+    pub(crate) fn releasable_until(&self, now: Duration) -> Option<Duration> {
+        self.confirmed.filter(|_| self.confirmed_for(now) >= Some(RELEASE_AFTER)).map(|period| period.until)
+    }
+
+    /// Returns for how long the outage has been confirmed, or `None` if there is no current evidence.
+    pub(crate) fn confirmed_for(&self, now: Duration) -> Option<Duration> {
+        let current = self.confirmed.filter(|period| now <= period.until + EVIDENCE_VALIDITY);
+        current.map(|period| period.until - period.since)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the seconds for which node 2 has an outage confirmed, after it has missed node `other` for 30 seconds.
+    fn confirmed(other: u64, agreeing_peers: usize, response_at: impl Fn(u64) -> Option<String>) -> Option<u64> {
+        let view = ClusterView { own: NodeId(2), members: 6, missing: [NodeId(other)].into(), ..Default::default() };
+        let mut witness = Witness::default();
+        for second in 0..=30 {
+            let responses = response_at(second).map(|text| (NodeId(other), Response(text.into())));
+            witness.observe(&view, responses.into_iter().collect(), agreeing_peers, Duration::from_secs(second));
+        }
+        witness.confirmed_for(Duration::from_secs(30)).map(|time| time.as_secs())
+    }
+
+    #[test]
+    fn an_old_response_is_no_sign_of_life() {
+        assert_eq!(confirmed(1, 0, |_| Some("leads 0".to_owned())), Some(30));
+    }
+
+    #[test]
+    fn a_live_leader_overrules_even_a_majority() {
+        assert_eq!(confirmed(3, 3, |second| Some(format!("leads {}", second / 3))), None);
+    }
+
+    #[test]
+    fn without_the_bucket_only_a_majority_is_a_witness() {
+        assert_eq!([2, 3].map(|peers| confirmed(1, peers, |_| None)), [None, Some(30)]);
+        assert_eq!(confirmed(1, 0, |second| (second < 15).then(String::new)), None);
+    }
+
+    #[test]
+    fn of_isolated_nodes_the_one_with_the_lowest_id_evaluates() {
+        let follows = |second: u64| Some(format!("follows {second}"));
+        assert_eq!([1, 3].map(|other| confirmed(other, 0, follows)), [None, Some(30)]);
+    }
+}

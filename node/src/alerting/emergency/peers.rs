@@ -1,0 +1,63 @@
+//! Tells emergency evaluation which nodes are reachable, and carries its reports between them.
+
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use pharos_cluster::majority::is_majority;
+use pharos_emergency::{ClusterView, Exchange, Peers, Report};
+use pharos_model::{Clock, Feature, NodeId, PartitionId};
+use pharos_replica::local_partitions::LocalPartitions;
+use pharos_replica::peer_request;
+use pharos_replica::peers::{Handlers, client};
+use pharos_watch::Latest;
+use serde::{Deserialize, Serialize};
+
+/// Maximum size of a report. It is that of a batch of messages between Alertmanagers, which has the same alerts.
+const REPORT_BYTES_MAX: usize = 256 << 20;
+
+#[derive(Serialize, Deserialize)]
+struct ReportRequest {
+    known_version: Option<u64>,
+}
+peer_request!(ReportRequest: Download(Emergency) -> Report);
+
+#[derive(Debug)]
+struct StorageNodes(Arc<LocalPartitions>);
+
+pub(crate) fn open_exchange(local: Arc<LocalPartitions>, clock: Arc<dyn Clock>, handlers: &Handlers) -> Arc<Exchange> {
+    let exchange = Arc::new(Exchange::new(Box::new(StorageNodes(local)), clock));
+    handlers.serve_download(&exchange, |exchange, ReportRequest { known_version }| async move {
+        Ok(exchange.report(known_version))
+    });
+    exchange
+}
+
+impl Peers for StorageNodes {
+    fn view(&self) -> ClusterView {
+        if !self.0.cluster.supports(Feature::EmergencyEvaluation) {
+            return ClusterView::default();
+        }
+        let locator = &self.0.locator;
+        let own = locator.own;
+        let topology = locator.topology.latest();
+        let others = topology.storage_members().map(|member| member.spec.id).filter(|node| *node != own);
+        let reachable_peers = locator.liveness.filter_alive(others);
+        let members = topology.storage_members().count();
+        let mut view = ClusterView { own, members, reachable_peers, ..ClusterView::default() };
+        let is_reachable = |node: NodeId| node == own || view.reachable_peers.contains(&node);
+        for (partition, placed) in (0..topology.partitions_in_use()).zip(&topology.placement) {
+            if !placed.replicas.is_empty() && !is_majority(&placed.replicas, is_reachable) {
+                view.affected.insert(PartitionId(partition));
+                view.missing.extend(placed.replicas.iter().filter(|node| !is_reachable(**node)));
+            }
+        }
+        view
+    }
+
+    fn request(&self, peer: NodeId, known_version: Option<u64>) -> BoxFuture<'_, Option<Report>> {
+        Box::pin(async move {
+            let request = ReportRequest { known_version };
+            client::download_up_to(&**self.0.locator.peers(), peer, &request, REPORT_BYTES_MAX).await.ok()
+        })
+    }
+}

@@ -1,0 +1,41 @@
+//! How the rules of an emergency evaluation read: from the best reachable replicas, and from a temporary head.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use pharos_model::Layout;
+use pharos_query::source::SeriesOverlay;
+use pharos_replica::outage::{HeadAccess, Outage};
+use tokio::sync::Mutex;
+use tokio::time::Instant;
+
+use crate::Node;
+
+/// For how long the reads of a tenant share one choice of replicas.
+const SURVEY_VALIDITY: Duration = Duration::from_secs(1);
+
+#[derive(Debug)]
+pub struct OutageReads {
+    pub(super) overlay: Arc<dyn SeriesOverlay>,
+    layout: Layout,
+    last_survey: Mutex<Option<(Arc<Outage>, Instant)>>,
+}
+
+impl OutageReads {
+    pub(crate) fn new(overlay: Arc<dyn SeriesOverlay>, layout: Layout) -> Self {
+        Self { overlay, layout, last_survey: Mutex::default() }
+    }
+
+    /// Fails if a partition of the tenant has no reachable replica, because it is then unknown which series exist.
+    pub(super) async fn survey(&self, node: &Node) -> Result<Arc<Outage>, String> {
+        let mut last = self.last_survey.lock().await;
+        let outage = match &*last {
+            Some((outage, at)) if at.elapsed() < SURVEY_VALIDITY => outage.clone(),
+            _ => last.insert((Box::pin(node.survey_outage()).await, Instant::now())).0.clone(),
+        };
+        match self.layout.partitions().find(|partition| outage.head(*partition) == HeadAccess::Unreachable) {
+            Some(partition) => Err(format!("no replica of partition {partition} can be reached")),
+            None => Ok(outage),
+        }
+    }
+}

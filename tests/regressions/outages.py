@@ -1,0 +1,123 @@
+"""Runs a cluster that scrapes mock targets and notifies a webhook, and takes its quorum away."""
+
+import json
+import os
+import select
+import socket
+import socketserver
+from contextlib import suppress
+from pathlib import Path
+
+from alerts import webhook
+from mocks import Response
+from nodes import store_flag
+from samples import now
+from servers import eventually, free_port
+
+# The longest wait for something that takes half a minute on an idle machine.
+PATIENCE = 120
+ANNOTATION = "pharos_outage"
+ACTIVE = "pharos_emergency_evaluation_active"
+
+
+def exposition(text):
+    return Response(200, text, {"Content-Type": "text/plain; version=0.0.4"})
+
+
+def job(name, exporter, count):
+    """A job whose targets have their numbers as instances and as paths."""
+    targets = [{"targets": [exporter.address], "labels": {"instance": str(at), "__metrics_path__": f"/{at}"}} for at in range(count)]
+    return {"job_name": name, "static_configs": targets}
+
+
+def start(group, pharos, receiver, jobs, rule_file, *, size=3, partitions=3, interval="2s", advertise=lambda address: address):
+    (group.folder / "rules.yml").write_text(rule_file)
+    (group.folder / "alertmanager.yml").write_text(webhook(receiver, group_by=["..."]))
+    timing = {"scrape_interval": interval, "evaluation_interval": interval}
+    config = json.dumps({"global": timing, "scrape_configs": jobs, "rule_files": [f"{group.folder}/rules.yml"]})
+    addresses = {address: advertise(address) for address in (f"127.0.0.1:{free_port()}" for _ in range(size))}
+    common = [store_flag(group), "--cluster.name=test", f"--cluster.initial-nodes={','.join(addresses.values())}"]
+    common += [f"--cluster.partitions={partitions}", f"--alertmanager.config.file={group.folder}/alertmanager.yml"]
+    nodes = [
+        group.pharos(pharos, *common, f"--cluster.listen-address={own}", f"--cluster.advertise-address={advertised}", config=config)
+        for own, advertised in addresses.items()
+    ]
+    return [node.ready() for node in nodes]
+
+
+def rules_of(server):
+    """The status of each rule by its name, or nothing while a group is not evaluated."""
+    status, body = server.ask("GET", "/api/v1/rules")
+    return {rule["name"]: rule for group in json.loads(body)["data"]["groups"] for rule in group["rules"]} if status == 200 else {}
+
+
+def wait_for_evaluations(server, name, count):
+    seen = {None}
+    eventually(
+        f"{name} is evaluated", lambda: seen.add(rules_of(server).get(name, {}).get("lastEvaluation")) or len(seen) > count + 1, PATIENCE
+    )
+
+
+def notifications(receiver):
+    """The alerts of all notifications, without the built-in ones."""
+    alerts = [alert for request in list(receiver.requests) for alert in request.json()["alerts"]]
+    return [alert for alert in alerts if not alert["labels"]["alertname"].startswith(("Pharos", "RuleGroup"))]
+
+
+def kill(nodes):
+    for node in nodes:
+        node.process.kill()
+    for node in nodes:
+        node.process.wait()
+    return now()
+
+
+def revive(nodes):
+    for node in nodes:
+        node.start()
+    for node in nodes:
+        node.ready()
+
+
+class Relay(socketserver.ThreadingTCPServer):
+    """Forwards connections to a node, except for those of the nodes in `blocked`."""
+
+    daemon_threads = True
+
+    def __init__(self, to):
+        super().__init__(("127.0.0.1", free_port()), _RelayHandler)
+        self.to_port = int(to.rpartition(":")[2])
+        self.address = f"127.0.0.1:{self.server_address[1]}"
+        self.blocked = []
+
+
+class _RelayHandler(socketserver.BaseRequestHandler):
+    server: Relay
+
+    def handle(self):
+        checked = None
+        with suppress(OSError), socket.create_connection(("127.0.0.1", self.server.to_port)) as node:
+            other = {self.request: node, node: self.request}
+            for end in other:
+                end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            while True:
+                source = select.select(list(other), [], [])[0][0]
+                if checked is not self.server.blocked:
+                    checked = self.server.blocked
+                    if any(has_port(blocked, self.client_address[1]) for blocked in checked):
+                        return
+                if not (data := source.recv(1 << 16)):
+                    return
+                other[source].sendall(data)
+
+
+def has_port(server, port):
+    """Whether the server has a TCP socket with this local port. On loopback, nothing else tells the nodes apart."""
+    process = Path(f"/proc/{server.process.pid}")
+    rows = [line.split() for line in (process / "net/tcp").read_text().splitlines()]
+    sockets = {f"socket:[{row[9]}]" for row in rows if row[1].endswith(f":{port:04X}")}
+    for descriptor in (process / "fd").iterdir():
+        with suppress(FileNotFoundError):
+            if os.readlink(descriptor) in sockets:
+                return True
+    return False

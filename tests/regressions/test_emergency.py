@@ -1,0 +1,154 @@
+"""Without a quorum, no rule over all targets fired any more."""
+
+import json
+from contextlib import ExitStack
+
+import pytest
+from alerts import Receiver, serving
+from mocks import Response, mock_fixture  # noqa: F401
+from nodes import log_of, status, store_of
+from outages import ACTIVE, ANNOTATION, PATIENCE, Relay, exposition, job, kill, notifications, revive, rules_of, start, wait_for_evaluations
+from samples import compressed, now, query, series, total, write
+from servers import eventually
+
+TARGETS = 12
+RECORDED = [{"record": "job:fault:sum", "expr": "sum by (job) (fault)"}]
+ALERTS = [
+    {"alert": "Heartbeat", "expr": "count(up{job='app'}) > 0"},
+    {"alert": "Fault", "expr": "fault == 1", "annotations": {"summary": "{{ $labels.instance }} is broken"}},
+    {"alert": "AllBroken", "expr": f"job:fault:sum == {TARGETS}", "for": "2s"},
+    {"alert": "Slow", "expr": "max(fault) == 1", "for": "1h"},
+    # This also matches a pushed series, which must not keep the scraped one from firing.
+    {"alert": "Down", "expr": "up{job!='app'} == 0"},
+]
+EXPECTED = ["AllBroken", "Down", *["Fault"] * TARGETS, "Heartbeat"]
+# The fault arms these rules, and missing data would then make each of them fire.
+TRAPS = {
+    "TooFewTargets": f"count(up{{job='app'}}) < {TARGETS}",
+    "TooFewWithAgents": f"count(last_over_time(up[10s])) < {TARGETS + 2}",
+    "NoTargets": "absent(up{job='app'})",
+    "NothingPushed": "absent_over_time(pushed[10s])",
+    "NeverPushed": "absent(first_pushed_in_the_outage)",
+    "PushIsLate": "time() - timestamp(pushed) > 10",
+    "Vanished": "only_while_healthy and armed == 1",
+}
+
+
+class Scenario:
+    def __init__(self, group, pharos, mock, receiver, **cluster):
+        self.receiver = receiver
+        self.fault = self.armed = 0
+        traps = [{"alert": name, "expr": f"({expression}) and on () max(armed) == 1"} for name, expression in TRAPS.items()]
+        groups = [{"name": name, "rules": rules} for name, rules in [("recorded", RECORDED), ("alerts", ALERTS), ("traps", traps)]]
+        jobs = [job("app", mock(self.respond), TARGETS), job("other", mock(lambda _: Response(503 if self.fault else 200)), 1)]
+        self.nodes = start(group, pharos, receiver, jobs, json.dumps({"groups": groups}), **cluster)
+        eventually("all targets are scraped", lambda: total(self.nodes[0], "count(fault) + count(job:fault:sum)") == TARGETS + 1, PATIENCE)
+        eventually("the heartbeat is notified", lambda: receiver.notified("Heartbeat", "firing"), PATIENCE)
+        write(self.nodes[0], series("pushed", [now()]), series("up", [now()], job="agent"))
+        wait_for_evaluations(self.nodes[0], "Heartbeat", 1)
+
+    def respond(self, _):
+        return exposition(f"fault {self.fault}\narmed {self.armed}\n" + ("" if self.fault else "only_while_healthy 1\n"))
+
+    def notified(self, state):
+        return sorted(alert["labels"]["alertname"] for alert in notifications(self.receiver) if alert["status"] == state)
+
+    def break_targets(self):
+        self.fault = 1
+        self.armed = 1
+
+    def wait_for_alerts(self):
+        eventually("the fault is notified", lambda: len(self.notified("firing")) >= len(EXPECTED), PATIENCE)
+        assert self.notified("firing") == EXPECTED
+
+    def end_outage(self, dead):
+        """The traps are disarmed first, because no sender catches up in these tests."""
+        survivor = next(node for node in self.nodes if node not in dead)
+        self.armed = 0
+        wait_for_evaluations(survivor, "Fault", 2)
+        revive(dead)
+        eventually("the leaders have the alerts", lambda: total(survivor, "ALERTS{alertstate='firing'}") == len(EXPECTED), PATIENCE)
+        wait_for_evaluations(survivor, "Fault", 2)
+        assert (self.notified("firing"), self.notified("resolved")) == (EXPECTED, [])
+
+
+@pytest.fixture
+def receiver():
+    with serving(Receiver()) as started:
+        yield started
+
+
+def test_the_last_of_three_nodes_notifies_a_new_fault_and_nothing_else(group, pharos, mock, receiver):
+    scenario = Scenario(group, pharos, mock, receiver)
+    survivor, *dead = scenario.nodes
+    killed_at = kill(dead)
+    scenario.break_targets()
+    scenario.wait_for_alerts()
+    notified_at = now()
+    print(f"notified after {notified_at - killed_at} ms")
+    alert = receiver.notified("Fault", "firing")[0]
+    assert set(alert["labels"]) == {"alertname", "job", "instance"}
+    assert set(alert["annotations"]) == {"summary", ANNOTATION}
+    assert survivor.write(compressed(series("first_pushed_in_the_outage", [now()])))[0] == 503
+
+    rules = rules_of(survivor)
+    reported = {name for name, rule in rules.items() if "not evaluated" in rule.get("lastError", "")}
+    assert reported == {"TooFewWithAgents", "NothingPushed", "NeverPushed", "PushIsLate", "Down"}
+    assert survivor.metric("pharos_emergency_unevaluated_rules") == len(reported)
+
+    scenario.end_outage(dead)
+    assert rules_of(survivor)["Slow"]["alerts"][0]["activeAt"] == rules["Slow"]["alerts"][0]["activeAt"]
+    assert query(survivor, "fault[5s]", notified_at) == [], "nothing is written back"
+    assert survivor.metric(ACTIVE) == 0
+
+
+@pytest.mark.long
+def test_four_of_six_nodes_notify_a_new_fault_without_the_bucket(group, pharos, mock, receiver):
+    scenario = Scenario(group, pharos, mock, receiver, size=6, partitions=8)
+    cluster = status(scenario.nodes[0])
+    by_id = {
+        it["id"]: node for it in cluster["nodes"] for node in scenario.nodes if f"--cluster.advertise-address={it['peer']}" in node.command
+    }
+    dead = [by_id[replica["node"]] for replica in cluster["partitions"][0]["replicas"][:2]]
+    store = store_of(group)
+    hidden = store.rename(store.with_name("hidden"))
+    store.touch()
+    killed_at = kill(dead)
+    scenario.break_targets()
+    scenario.wait_for_alerts()
+    print(f"notified after {now() - killed_at} ms")
+    assert sum(node.metric(ACTIVE) for node in scenario.nodes) == 1
+
+    store.unlink()
+    hidden.rename(store)
+    scenario.end_outage(dead)
+    eventually("the handover is over", lambda: not any(node.metric("pharos_emergency_alerts") for node in scenario.nodes), PATIENCE)
+    wait_for_evaluations(dead[0], "Fault", 2)
+    assert scenario.notified("resolved") == []
+    scenario.fault = 0
+    eventually("the alerts are resolved", lambda: scenario.notified("resolved") == [it for it in EXPECTED if it != "Heartbeat"], PATIENCE)
+    assert scenario.notified("firing") == EXPECTED
+
+
+@pytest.mark.long
+def test_a_node_that_is_cut_off_evaluates_only_once_the_others_are_dead(group, pharos, mock, receiver):
+    with ExitStack() as stack:
+        relays = []
+
+        def advertise(address):
+            relays.append(stack.enter_context(serving(Relay(address))))
+            return relays[-1].address
+
+        scenario = Scenario(group, pharos, mock, receiver, advertise=advertise)
+        alone, *others = scenario.nodes
+        for relay, blocked in zip(relays, [others, [alone], [alone]]):
+            relay.blocked = blocked
+        # That alert takes 20 seconds, and an evaluation would start after 8.
+        eventually("the nodes are missed", lambda: receiver.notified("PharosNodeMissing", "firing"), PATIENCE)
+        wait_for_evaluations(others[0], "Fault", 5)
+        assert "starting an emergency evaluation" not in log_of(alone)
+        assert scenario.notified("firing") == ["Heartbeat"]
+
+        kill(others)
+        scenario.break_targets()
+        scenario.wait_for_alerts()

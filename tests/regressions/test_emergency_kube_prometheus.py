@@ -1,0 +1,46 @@
+"""The rules of kube-prometheus during an emergency evaluation. `PHAROS_KUBE_PROMETHEUS` names the folder of its manifests."""
+
+import os
+import re
+import tarfile
+import time
+from pathlib import Path
+
+import pytest
+from alerts import Receiver, serving
+from mocks import Response, mock_fixture  # noqa: F401
+from outages import ANNOTATION, PATIENCE, exposition, job, kill, notifications, revive, rules_of, start, wait_for_evaluations
+from servers import eventually
+
+
+def rule_file():
+    """Without their `for`, one false evaluation is notified."""
+    files = sorted(Path(os.environ["PHAROS_KUBE_PROMETHEUS"]).glob("*-prometheusRule.yaml"))
+    groups = "".join(file.read_text().partition("\n  groups:\n")[2] for file in files)
+    return "groups:\n" + re.sub(r"(?m)^ +for: \w+\n", "", groups)
+
+
+@pytest.mark.long
+def test_the_rules_of_kube_prometheus_notify_only_the_real_fault(group, pharos, mock):
+    with tarfile.open(Path(os.environ["PHAROS_SCRAPES"]) / "node_exporter-240x2s.tar.xz") as archive:
+        recorded = archive.extractfile("./s_0013.txt").read()
+    down = set()
+    jobs = [job("node-exporter", mock(lambda _: exposition(recorded)), 3)]
+    for name in ["apiserver", "kube-scheduler", "kube-controller-manager", "kube-proxy"]:
+        jobs.append(job(name, mock(lambda _, name=name: Response(503 if name in down else 200)), 2))
+    with serving(Receiver()) as receiver:
+        survivor, *dead = start(group, pharos, receiver, jobs, rule_file(), interval="15s")
+        wait_for_evaluations(survivor, "TargetDown", 4)
+        before = len(notifications(receiver))
+        kill(dead)
+        killed_at = time.monotonic()
+        down.add("kube-scheduler")
+        eventually("the fault is notified", lambda: receiver.notified("TargetDown", "firing"), PATIENCE)
+        print(f"notified after {time.monotonic() - killed_at:.0f} s")
+        wait_for_evaluations(survivor, "TargetDown", 3)
+        print({name: rule["lastError"] for name, rule in rules_of(survivor).items() if rule["health"] == "err"})
+        revive(dead)
+        wait_for_evaluations(survivor, "TargetDown", 3)
+        new = notifications(receiver)[before:]
+        assert [(it["labels"]["alertname"], it["status"]) for it in new if it["labels"].get("job") != "kube-scheduler"] == []
+        assert all(it["status"] == "firing" and ANNOTATION in it["annotations"] for it in new)

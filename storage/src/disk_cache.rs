@@ -68,6 +68,28 @@ impl DiskCache {
         self.policy.lock().touch(piece).is_some()
     }
 
+    /// Protects the pieces of exactly these files from eviction by others.
+    pub(crate) fn pin(&self, files: &HashSet<FileId>) {
+        self.policy.lock().pin(files);
+    }
+
+    /// Returns whether a pinned file has passed [`Self::check_complete`] and has lost no piece since.
+    pub(crate) fn is_complete(&self, file: FileId) -> bool {
+        self.policy.lock().is_complete(file)
+    }
+
+    /// Records whether `pieces`, which are all those of a pinned file, are cached.
+    pub(crate) fn check_complete(&self, file: FileId, pieces: &[Piece]) {
+        let mut policy = self.policy.lock();
+        let is_complete = pieces.iter().all(|piece| policy.touch(*piece).is_some());
+        policy.set_complete(file, is_complete);
+    }
+
+    /// Publishes how many of the files of unsealed blocks still need the bucket.
+    pub(crate) fn observe_unsealed(&self, files: impl Iterator<Item = FileId>) {
+        self.metrics.missing_files.set(files.filter(|file| !self.is_complete(*file)).count() as i64);
+    }
+
     /// Returns the unverified contents of each piece, or `None` if it is not cached.
     pub(crate) async fn get(self: &Arc<Self>, pieces: &[Piece]) -> Vec<Option<Bytes>> {
         let known: Vec<_> = {
@@ -139,7 +161,7 @@ impl DiskCache {
         self.evict(|policy| policy.remove(piece).into_iter().collect());
     }
 
-    /// Evicts the pieces of all files that are not in `files`. Blocks on disk I/O.
+    /// Evicts the pieces of all files that are neither pinned nor in `files`. Blocks on disk I/O.
     pub(crate) fn retain(&self, files: &HashSet<FileId>) {
         self.evict(|policy| policy.retain(files));
     }

@@ -138,6 +138,7 @@ impl Maintenance {
         tasks.spawn("uploads", Need::Optional, maintenance, abort_uploads_loop);
         tasks.spawn("restart", Need::Optional, local.clone(), restart_loop);
         tasks.spawn("cache", Need::Optional, local.clone(), move |local| disk_cache::follow_loop(local, pause));
+        tasks.spawn("pin", Need::Optional, local.clone(), disk_cache::pin_loop);
         tasks.spawn("ship", Need::Optional, local.clone(), ship_loop);
         tasks.on_shutdown("ship", ship_remainder(local));
         tasks.spawn("time", Need::Optional, clock_file.clone(), ClockFile::run);

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pharos_fs::FileSystem;
+use pharos_model::{PartitionId, TenantId};
 use pharos_storage::disk_cache::{DiskCache, DiskCacheMetrics};
 use pharos_storage::manifest::CommitError;
 use pharos_storage::select::ReadError;
@@ -19,6 +20,9 @@ const CACHE_DIR: &str = "cache";
 /// `DEFAULT_BYTES_MAX`.
 const DEFAULT_PARTS: u64 = 10;
 const DEFAULT_BYTES_MAX: u64 = 10 << 30;
+/// The shortest and the longest pause between two passes over the files of unsealed blocks.
+const PIN_PAUSE_MIN: Duration = Duration::from_millis(100);
+const PIN_PAUSE_MAX: Duration = Duration::from_secs(10);
 
 /// Opens the cache. Returns `None` if the data files are in a directory, or if the cache cannot be opened, in which
 /// case the node runs without it.
@@ -61,6 +65,43 @@ async fn follow(local: &LocalPartitions) -> Result<(), ReadError> {
     // A node that has just started may not have opened its replicas yet, and would empty the cache.
     let Some(reader) = readers.first() else { return Ok(()) };
     local.cache.follow_manifests(reader.catalog().bucket(), &manifests).await
+}
+
+/// Keeps the files of unsealed blocks in the disk cache. The bucket can fail at any time, so a file is copied as soon as
+/// the metadata has its manifest.
+pub async fn pin_loop(local: Arc<LocalPartitions>) {
+    let mut has_failed = false;
+    while local.cache.has_disk() {
+        let mut metadata = local.cluster.meta_group().applied();
+        metadata.mark_unchanged();
+        let pinned = pin(&local).await;
+        if let Err(error) = &pinned
+            && !has_failed
+        {
+            warn!(%error, "cannot copy the files of unsealed blocks to disk, retrying: recent queries need the bucket");
+        }
+        has_failed = pinned.is_err();
+        tokio::time::sleep(local.pass_pause(PIN_PAUSE_MIN)).await;
+        let _ = tokio::time::timeout(PIN_PAUSE_MAX, metadata.changed()).await;
+    }
+}
+
+/// An unreadable manifest does not keep the files of the others from being copied.
+async fn pin(local: &LocalPartitions) -> Result<(), ReadError> {
+    let mut manifests = Vec::new();
+    let mut outcome = Ok(());
+    for row in local.cluster.meta().local_manifests() {
+        let partition = PartitionId(row.partition);
+        if local.stores.get(partition).is_some()
+            && let Ok(tenant) = TenantId::new(&row.tenant)
+        {
+            match local.catalogs.get(partition).listed(&tenant, row.pointer.version).await {
+                Ok(manifest) => manifests.push(manifest),
+                Err(error) => outcome = Err(error.into()),
+            }
+        }
+    }
+    local.cache.pin_unsealed(local.catalogs.get(PartitionId(0)).bucket(), &manifests).await.and(outcome)
 }
 
 #[cfg(test)]

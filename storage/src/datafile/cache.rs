@@ -7,6 +7,7 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
+use futures::{FutureExt, StreamExt, stream};
 use parking_lot::Mutex;
 use pharos_model::TenantId;
 use tracing::warn;
@@ -15,6 +16,7 @@ use super::identity::FileIdentity;
 use super::index::SharedTables;
 use super::page_cache::PageCache;
 use super::reader::{DataFile, IndexOrigin};
+use super::schema::SampleColumn;
 use crate::disk_cache::{DiskCache, allocated};
 use crate::keys::ROOT;
 use crate::lru::Lru;
@@ -24,6 +26,8 @@ use crate::read::{ReadError, run_blocking};
 
 /// Default memory limit of the cache, in bytes.
 pub const FILE_CACHE_BYTES_MAX: usize = 256 << 20;
+/// Maximum number of files that are copied to the disk cache at the same time.
+const COPIES_AT_ONCE: usize = 4;
 
 /// The open data files of all partitions of a node.
 #[derive(Debug)]
@@ -72,7 +76,7 @@ impl FileCache {
     }
 
     /// Prefetches the indexes of `files` into the disk cache, in order, up to half its size. Evicts the data of all
-    /// other files from it.
+    /// other files from it, unless they are pinned.
     pub(crate) async fn keep_on_disk(&self, bucket: &Bucket, files: &[(FileIdentity, u64)]) -> Result<(), ReadError> {
         let Some(disk) = self.disk.clone() else { return Ok(()) };
         let named: HashSet<_> = files.iter().map(|(file, _)| file.index_piece().file).collect();
@@ -86,15 +90,42 @@ impl FileCache {
         for (file, index_bytes) in files {
             let Some(rest) = left.checked_sub(allocated(*index_bytes)) else { break };
             left = rest;
-            if !disk.touch(file.index_piece()) {
-                match bucket.get(&file.index_key).await {
-                    Ok(bytes) => disk.put(file.index_piece(), bytes).await,
-                    // A missing index is rebuilt when the file is opened.
-                    Err(ObjectError::NotFound { .. }) => {}
-                    Err(error) => return Err(error.into()),
-                }
+            copy_index(bucket, &disk, file).await?;
+        }
+        Ok(())
+    }
+
+    /// Pins whole files in the disk cache, in order, up to half its size, and unpins all others. Each file comes with the
+    /// size of its index.
+    pub(crate) async fn pin_on_disk(&self, bucket: &Bucket, files: &[(FileIdentity, u64)]) -> Result<(), ReadError> {
+        let Some(disk) = &self.disk else { return Ok(()) };
+        let mut left = disk.bytes_max() / 2;
+        let mut pinned = HashSet::new();
+        let mut copies = Vec::new();
+        for (file, index_bytes) in files {
+            // Each page is rounded up to a block of the disk, which matters for the one page per column of a small file.
+            let bytes = allocated(*index_bytes) + file.bytes + allocated(1) * SampleColumn::ALL.len() as u64;
+            let Some(rest) = left.checked_sub(bytes) else { continue };
+            left = rest;
+            let id = file.index_piece().file;
+            pinned.insert(id);
+            if !disk.is_complete(id) {
+                copies.push(self.copy_file(bucket, disk, file).boxed());
             }
         }
+        disk.pin(&pinned);
+        let observe = || disk.observe_unsealed(files.iter().map(|(file, _)| file.index_piece().file));
+        observe();
+        let copied: Vec<_> = stream::iter(copies).buffer_unordered(COPIES_AT_ONCE).collect().await;
+        observe();
+        copied.into_iter().collect()
+    }
+
+    async fn copy_file(&self, bucket: &Bucket, disk: &Arc<DiskCache>, file: &FileIdentity) -> Result<(), ReadError> {
+        copy_index(bucket, disk, file).await?;
+        let mut pieces = self.open_uncached(bucket, file).await?.copy_pages(bucket, disk).await?;
+        pieces.push(file.index_piece());
+        disk.check_complete(file.index_piece().file, &pieces);
         Ok(())
     }
 
@@ -153,6 +184,18 @@ impl FileCache {
         self.unreadable.lock().retain(|key, _| !keys.contains(key));
         self.metrics.index_cache_bytes.set(state.bytes() as i64);
     }
+}
+
+async fn copy_index(bucket: &Bucket, disk: &Arc<DiskCache>, file: &FileIdentity) -> Result<(), ReadError> {
+    if !disk.touch(file.index_piece()) {
+        match bucket.get(&file.index_key).await {
+            Ok(bytes) => disk.put(file.index_piece(), bytes).await,
+            // A missing index is rebuilt when the file is opened.
+            Err(ObjectError::NotFound { .. }) => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(())
 }
 
 impl CacheState {

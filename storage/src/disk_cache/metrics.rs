@@ -9,6 +9,7 @@ use super::Piece;
 pub struct DiskCacheMetrics {
     pub(super) bytes: IntGauge,
     pub(super) bytes_max: IntGauge,
+    pub(super) missing_files: IntGauge,
     pub(super) damaged: IntCounter,
     pub(super) skipped: IntCounter,
     requests: IntCounterVec,
@@ -32,6 +33,10 @@ impl DiskCacheMetrics {
             bytes_max: gauge(
                 "pharos_storage_disk_cache_max_bytes",
                 "Size limit of the disk cache, set by --storage.cache.size.",
+            )?,
+            missing_files: gauge(
+                "pharos_storage_disk_cache_missing_files",
+                "Data files of unsealed blocks that are not wholly in the disk cache, so that recent queries need the object store.",
             )?,
             damaged: counter(
                 "pharos_storage_disk_cache_damaged_total",

@@ -1,6 +1,6 @@
 //! The admission and eviction policy of the disk cache, which the cache of decompressed pages also uses. Does no I/O.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 use twox_hash::XxHash3_128;
 
@@ -54,8 +54,12 @@ pub(crate) fn allocated(len: u64) -> u64 {
 #[derive(Debug, Default)]
 pub(crate) struct Policy {
     bytes_max: u64,
-    /// The length of each piece.
+    /// The length of each piece of the files that are not pinned.
     pieces: Lru<Piece, u64>,
+    /// The same for pinned files. These pieces are evicted only if they alone exceed the limit.
+    pinned_pieces: Lru<Piece, u64>,
+    /// The pinned files, each with whether all of its pieces are known to be cached.
+    pinned: HashMap<FileId, bool>,
     rejected: HashSet<Piece>,
 }
 
@@ -65,7 +69,7 @@ impl Policy {
     }
 
     pub(crate) fn bytes(&self) -> u64 {
-        self.pieces.bytes()
+        self.pieces.bytes() + self.pinned_pieces.bytes()
     }
 
     pub(super) fn bytes_max(&self) -> u64 {
@@ -74,7 +78,30 @@ impl Policy {
 
     /// Marks a piece as recently used and returns its length, if it is cached.
     pub(crate) fn touch(&mut self, piece: Piece) -> Option<u64> {
-        self.pieces.get(&piece).copied()
+        self.pieces_of(piece.file).get(&piece).copied()
+    }
+
+    fn pieces_of(&mut self, file: FileId) -> &mut Lru<Piece, u64> {
+        if self.pinned.contains_key(&file) { &mut self.pinned_pieces } else { &mut self.pieces }
+    }
+
+    /// Replaces the set of pinned files.
+    pub(super) fn pin(&mut self, files: &HashSet<FileId>) {
+        if files.len() == self.pinned.len() && files.iter().all(|file| self.pinned.contains_key(file)) {
+            return;
+        }
+        self.pinned = files.iter().map(|file| (*file, self.is_complete(*file))).collect();
+        transfer(&mut self.pieces, &mut self.pinned_pieces, |file| files.contains(&file));
+        transfer(&mut self.pinned_pieces, &mut self.pieces, |file| !files.contains(&file));
+    }
+
+    pub(super) fn is_complete(&self, file: FileId) -> bool {
+        self.pinned.get(&file) == Some(&true)
+    }
+
+    /// Does nothing unless the file is pinned.
+    pub(super) fn set_complete(&mut self, file: FileId, is_complete: bool) {
+        self.pinned.entry(file).and_modify(|known| *known = is_complete);
     }
 
     /// Returns whether to cache a piece. A full cache admits a page only on its second read, so that one full scan does
@@ -93,23 +120,38 @@ impl Policy {
     /// Inserts a piece and returns the evicted pieces.
     pub(crate) fn insert(&mut self, piece: Piece, len: u64) -> Vec<(Piece, u64)> {
         let mut gone: Vec<_> = self.remove(piece).filter(|(_, before)| *before != len).into_iter().collect();
-        let Some(others_max) = self.bytes_max.checked_sub(allocated(len)) else {
+        let reserved = if self.pinned.contains_key(&piece.file) { 0 } else { self.pinned_pieces.bytes() };
+        let Some(others_max) = self.bytes_max.checked_sub(allocated(len)).filter(|left| *left >= reserved) else {
             gone.push((piece, len));
             return gone;
         };
-        gone.extend(std::iter::from_fn(|| self.pieces.evict_above(others_max)));
-        self.pieces.insert(piece, len, allocated(len));
+        while let Some((evicted, len)) = self.pinned_pieces.evict_above(others_max) {
+            self.set_complete(evicted.file, false);
+            gone.push((evicted, len));
+        }
+        let unpinned_max = others_max - self.pinned_pieces.bytes();
+        gone.extend(std::iter::from_fn(|| self.pieces.evict_above(unpinned_max)));
+        self.pieces_of(piece.file).insert(piece, len, allocated(len));
         gone
     }
 
     pub(super) fn remove(&mut self, piece: Piece) -> Option<(Piece, u64)> {
-        Some((piece, self.pieces.remove(&piece)?))
+        self.set_complete(piece.file, false);
+        Some((piece, self.pieces_of(piece.file).remove(&piece)?))
     }
 
-    /// Removes and returns the pieces of all files that are not in `files`.
+    /// Removes and returns the pieces of all files that are neither pinned nor in `files`.
     pub(super) fn retain(&mut self, files: &HashSet<FileId>) -> Vec<(Piece, u64)> {
         let others: Vec<_> = self.pieces.keys().filter(|piece| !files.contains(&piece.file)).copied().collect();
         others.into_iter().filter_map(|piece| self.remove(piece)).collect()
+    }
+}
+
+fn transfer(from: &mut Lru<Piece, u64>, to: &mut Lru<Piece, u64>, is_moved: impl Fn(FileId) -> bool) {
+    let moved: Vec<Piece> = from.keys().filter(|piece| is_moved(piece.file)).copied().collect();
+    for piece in moved {
+        let len = from.remove(&piece).expect("the piece was listed");
+        to.insert(piece, len, allocated(len));
     }
 }
 
@@ -129,6 +171,21 @@ mod tests {
         assert_eq!(policy.insert(page(3), BLOCK_BYTES + 1), [(page(1), 1), (page(2), 1)]);
         assert_eq!(policy.insert(page(4), 4 * BLOCK_BYTES), [(page(4), 4 * BLOCK_BYTES)], "it would never fit");
         assert_eq!(policy.bytes(), 3 * BLOCK_BYTES);
+    }
+
+    #[test]
+    fn other_files_cannot_evict_a_pinned_one_until_it_is_unpinned() {
+        let other = |offset| Piece { file: FileId::new("b", 1), ..page(offset) };
+        let mut policy = Policy::new(2 * BLOCK_BYTES);
+        policy.insert(page(0), 1);
+        policy.pin(&[page(0).file].into());
+        policy.insert(other(0), 1);
+        assert_eq!(policy.insert(other(1), 1), [(other(0), 1)]);
+        assert_eq!(policy.insert(page(1), 1), [(other(1), 1)]);
+        assert_eq!(policy.insert(other(2), 1), [(other(2), 1)]);
+        assert_eq!(policy.insert(page(2), 1), [(page(0), 1)], "the limit holds for pinned files too");
+        policy.pin(&HashSet::new());
+        assert_eq!(policy.insert(other(2), 1), [(page(1), 1)]);
     }
 
     #[test]

@@ -2,14 +2,19 @@
 //!
 //! Invariant: every returned page matches the length and checksum in the index.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 
 use super::super::page::PageMetadata;
 use super::super::schema::SampleColumn;
 use super::DataFile;
-use crate::disk_cache::Piece;
+use crate::disk_cache::{DiskCache, Piece};
 use crate::object::{Bucket, GAP_BYTES_MAX};
 use crate::read::ReadError;
+
+/// The number of pages that are in memory while a file is copied to the disk cache.
+const COPIED_PAGES_MAX: usize = 32;
 
 impl DataFile {
     /// Returns the key of a page in the caches.
@@ -72,6 +77,30 @@ impl DataFile {
         disk.offer(fetched.iter().map(|(column, page, bytes)| (piece(*column, *page), bytes.clone())).collect());
         pages.extend(fetched);
         Ok(pages)
+    }
+
+    /// Writes all pages to the disk cache, unless it has them intact. Returns their keys.
+    pub(crate) async fn copy_pages(&self, bucket: &Bucket, disk: &Arc<DiskCache>) -> Result<Vec<Piece>, ReadError> {
+        let mut pages = Vec::new();
+        for column in SampleColumn::ALL {
+            let stored = self.index.pages(column).iter().enumerate().filter(|(_, mark)| mark.len > 0);
+            pages.extend(stored.map(|(page, _)| (column, page)));
+        }
+        // Neighbouring pages share a request.
+        pages.sort_by_key(|(column, page)| self.index.pages(*column)[*page].offset);
+        let pieces: Vec<Piece> = pages.iter().map(|(column, page)| self.piece(*column, *page)).collect();
+        for (pages, pieces) in pages.chunks(COPIED_PAGES_MAX).zip(pieces.chunks(COPIED_PAGES_MAX)) {
+            let mut missing = Vec::new();
+            for (cached, &(column, page)) in disk.get(pieces).await.into_iter().zip(pages) {
+                if !cached.is_some_and(|bytes| is_intact(&bytes, self.index.pages(column)[page])) {
+                    missing.push((column, page));
+                }
+            }
+            for (column, page, bytes) in self.fetch(bucket, missing).await? {
+                disk.put(self.piece(column, page), bytes).await;
+            }
+        }
+        Ok(pieces)
     }
 }
 

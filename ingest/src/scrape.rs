@@ -12,13 +12,16 @@
 //! - A loop writes to one tenant. A target whose tenant changes is a new target.
 //! - A loop has at most one scrape in flight.
 //! - When a target is removed, its series get staleness markers. They get none when the process shuts down or the
-//!   target moves to another node, because scraping will continue.
+//!   target moves to another node, because scraping will continue. In a cluster, the next owner learns of them from
+//!   [`series_lists`], and [`orphans`] ends them if there is no next owner.
 
 pub mod check;
 pub mod manager;
 pub mod metadata;
 pub mod metrics;
+pub mod orphans;
 pub mod ownership;
+pub mod series_lists;
 pub mod status;
 pub mod target;
 pub mod target_report;

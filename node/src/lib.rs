@@ -70,6 +70,7 @@ use pharos_replica::applied_version::AppliedVersion;
 use pharos_replica::local_partitions::LocalPartitions;
 use pharos_replica::ownership::OwnedPartitions;
 use pharos_replica::peers::Handlers;
+use pharos_replica::scrape_ownership::ScrapeOwnership;
 use pharos_replica::tasks::Tasks;
 use pharos_storage::manifest::{CommitError, Manifest};
 use pharos_watch::Latest;
@@ -225,7 +226,7 @@ impl Node {
     /// Returns the filter for the targets that this node scrapes. A standalone node scrapes all of them.
     pub fn ownership(&self, led: &Arc<OwnedPartitions>) -> Arc<dyn Ownership> {
         match &self.member {
-            Some(_) => led.clone(),
+            Some(_) => Arc::new(ScrapeOwnership { led: led.clone(), local: self.local.clone() }),
             None => Arc::new(OwnsAll),
         }
     }

@@ -278,6 +278,7 @@ async fn start_parts(
     };
     let tasks = Tasks::new(node.supervisor().clone());
     deletions.start(&tasks, &registry)?;
+    scraping.start_sweeping(&tasks);
     config_metrics.show(&config);
     config::publish(&config, &node);
     let scrape_setup = scraping.setup();

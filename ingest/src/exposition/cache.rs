@@ -218,13 +218,16 @@ impl LineCache {
         handles
     }
 
-    /// Completes the current scrape, which becomes the baseline for the next one.
-    pub fn commit(&mut self) {
+    /// Completes the current scrape, which becomes the baseline for the next one. Returns whether it tracks other
+    /// series texts than the scrape before it.
+    pub fn commit(&mut self) -> bool {
+        let mut has_changed = false;
         let mut missed = 0;
         for entry in &mut self.entries {
             entry.missed_scrapes = if entry.seen_now { 0 } else { entry.missed_scrapes.saturating_add(1) };
             missed += usize::from(!entry.seen_now);
             entry.is_new &= !entry.seen_now;
+            has_changed |= entry.tracked_before != entry.tracked_now;
             entry.tracked_before = entry.tracked_now;
             (entry.tracked_now, entry.seen_now) = (false, false);
         }
@@ -235,6 +238,7 @@ impl LineCache {
         } else if missed > 0 {
             self.keep(|entry| entry.missed_scrapes <= MISSED_SCRAPES_MAX);
         }
+        has_changed
     }
 
     /// Undoes the lookups since the last [`Self::commit`], as if the current scrape had exposed nothing.

@@ -22,6 +22,7 @@ pub(super) use dropped_samples::DuplicateScraper;
 use super::metrics::ScrapeMetrics;
 use super::parse_body::{Body, ParsedBody, SampleRules};
 use super::report::{TargetSeries, Values};
+use super::series_lists::{ListKey, ListLog, ListTracker};
 use super::target::Target;
 use crate::exposition::cache::{LineCache, Slot};
 
@@ -41,9 +42,12 @@ pub(super) struct Appender {
     pub(super) cache: LineCache,
     pub(super) report: TargetSeries,
     /// Series that get a staleness marker with the next stored scrape, unless it exposes them again. These are the
-    /// series produced under replaced rules, and those whose markers could not be appended.
+    /// series produced under replaced rules, those of the previous owner, and those whose markers could not be appended.
     pub(super) ending: Vec<SeriesHandle>,
     pub(super) rival: DuplicateScraper,
+    pub(super) list: ListTracker,
+    /// Whether the series may have changed since they were passed to `list`.
+    pub(super) has_changed: bool,
 }
 
 /// The result of one scrape. If the scrape failed, `body` is `None` and `reading` holds no samples.
@@ -62,15 +66,27 @@ pub(super) struct Scrape<'a> {
 impl Appender {
     /// Stores a scrape. If the store accepts nothing before the deadline, the next scrape is compared with the last one
     /// that was stored.
-    pub(super) async fn append(&mut self, scrape: Scrape<'_>) -> Result<(), AppendError> {
-        let (at, deadline) = (scrape.at, scrape.deadline);
+    pub(super) async fn append(&mut self, scrape: Scrape<'_>, log: Option<&dyn ListLog>) -> Result<(), AppendError> {
+        let Scrape { target, pool, at, deadline, .. } = scrape;
         if scrape.body.is_none() {
             self.cache.abort();
         }
         self.append_samples(scrape).await.inspect_err(|_| self.cache.abort())?;
         self.ending.append(&mut self.cache.disappeared());
-        self.cache.commit();
-        self.mark_disappeared_stale(at, deadline).await
+        self.has_changed |= self.cache.commit();
+        let Some(log) = log else { return self.mark_disappeared_stale(at, deadline).await };
+        let former = self.list.follow(ListKey::new(pool, target));
+        // The list is read after the append, by which a new leader has applied all records of the previous one.
+        self.ending.extend(self.list.inherit(log, target));
+        let marked = self.mark_disappeared_stale(at, deadline).await;
+        if std::mem::take(&mut self.has_changed) {
+            self.list.set_series(self.unmarked_series());
+        }
+        self.list.save(log, target).await;
+        if let Some(former) = former {
+            former.remove(log, target).await;
+        }
+        marked
     }
 
     async fn append_samples(&mut self, scrape: Scrape<'_>) -> Result<(), AppendError> {
@@ -107,6 +123,7 @@ impl Appender {
     }
 
     fn take_handles(&mut self, slots: &[Slot], outcome: &AppendOutcome) {
+        self.has_changed |= !outcome.handles.is_empty();
         for (slot, handle) in slots.iter().zip(&outcome.handles) {
             if let Some(handle) = handle {
                 self.cache.insert(*slot, *handle);
@@ -150,6 +167,7 @@ impl Appender {
         if self.ending.is_empty() {
             return Ok(());
         }
+        self.has_changed = true;
         let mut alive = self.cache.current();
         alive.extend(self.report.handles());
         alive.sort_unstable_by_key(|handle| handle.0);
@@ -162,12 +180,16 @@ impl Appender {
 
     /// Appends staleness markers for every series of the target.
     pub(super) async fn mark_all_stale(&mut self, at: TimestampMs, deadline: Instant) -> Result<(), AppendError> {
+        self.send_markers(&self.unmarked_series(), at, deadline).await?;
+        self.ending.clear();
+        Ok(())
+    }
+
+    fn unmarked_series(&self) -> Vec<SeriesHandle> {
         let mut all = self.cache.current();
         all.extend(&self.ending);
         all.extend(self.report.handles());
-        self.send_markers(&all, at, deadline).await?;
-        self.ending.clear();
-        Ok(())
+        all
     }
 
     /// Resets the series after the rules that produce them have changed. All existing series came from the old rules
@@ -190,14 +212,7 @@ impl Appender {
         if handles.is_empty() {
             return Ok(());
         }
-        let markers = handles.iter().map(|series| KnownSample { series: *series, ts, value: stale_nan() });
-        let batch = SampleBatch {
-            tenant: self.tenant.clone(),
-            known: markers.collect(),
-            in_order_only: true,
-            ..SampleBatch::default()
-        };
-        self.send(batch, deadline).await.map(drop)
+        self.send(markers(self.tenant.clone(), handles, ts), deadline).await.map(drop)
     }
 
     /// Appends the batch, retrying until the store accepts it or the deadline would pass. Retrying is always safe.
@@ -225,6 +240,12 @@ impl Appender {
             tokio::time::sleep(wait).await;
         }
     }
+}
+
+/// Returns a batch that ends the series at `ts`, except those that have continued.
+pub(super) fn markers(tenant: TenantId, handles: &[SeriesHandle], ts: TimestampMs) -> SampleBatch {
+    let known = handles.iter().map(|series| KnownSample { series: *series, ts, value: stale_nan() }).collect();
+    SampleBatch { tenant, known, in_order_only: true, ..SampleBatch::default() }
 }
 
 /// Returns how long a scrape may wait to share its commit with others. Only the target's next scrape waits for the

@@ -46,6 +46,7 @@ pub struct ScrapeMetrics {
     pub(super) loops_restarted: IntCounter,
     /// Loops that were stopped because their target moved to another node.
     pub(super) loops_handed_over: IntCounter,
+    pub(super) list_changes_failed: IntCounter,
     /// Memory used by the bodies that are currently held.
     pub(super) body_bytes: IntGauge,
     pub(super) metadata_entries: IntGaugeVec,
@@ -183,6 +184,10 @@ impl ScrapeMetrics {
             loops_restarted: counter(
                 "pharos_target_scrape_loops_restarted_total",
                 "Scrape loops that panicked and were restarted.",
+            )?,
+            list_changes_failed: counter(
+                "pharos_target_series_list_failures_total",
+                "Failed attempts to replicate which series of a target are live. They are retried.",
             )?,
             loops_handed_over: counter(
                 "pharos_target_scrape_loops_handed_over_total",

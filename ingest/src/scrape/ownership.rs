@@ -4,14 +4,14 @@
 //! target that moves between nodes continues with the same series and the same phase (all nodes share
 //! [`offset_seed`](super::ScrapeOptions::offset_seed)), and without staleness markers.
 //!
-//! No state moves with the target, just as none survives a Prometheus restart. A series therefore gets no marker if it
-//! is missing from the new owner's first scrape, or if the old owner had yet to mark it. It ends when the lookback
-//! expires.
+//! The only state that moves with a target is the [list of its series](super::series_lists).
 
 use std::fmt;
 
 use pharos_model::{LabelSet, TenantId};
 use tokio::sync::watch;
+
+use super::series_lists::ListLog;
 
 /// Decides which targets a node scrapes. It is implemented by [`OwnsAll`], and by a cluster node, which owns the
 /// targets of the partitions that it leads.
@@ -28,6 +28,11 @@ pub trait Ownership: fmt::Debug + Send + Sync {
     /// Each notification causes every target to be checked, so related changes should be announced together. Once the
     /// sender is dropped, ownership is assumed to be fixed.
     fn changes(&self) -> watch::Receiver<u64>;
+
+    /// Returns where the series of targets are listed for their next owners, if anywhere.
+    fn list_log(&self) -> Option<&dyn ListLog> {
+        None
+    }
 }
 
 /// The ownership of a standalone node, which scrapes all targets.

@@ -306,7 +306,9 @@ impl ScrapePool {
             (&a.url_text, &a.labels).cmp(&(&b.url_text, &b.labels))
         });
         let mut tenants: BTreeMap<_, usize> = BTreeMap::new();
-        for target in active.iter().map(|status| &status.target).chain(&self.elsewhere) {
+        let all = active.iter().map(|status| &status.target).chain(&self.elsewhere);
+        let shared = all.clone().filter(|target| !target.is_local).cloned().collect();
+        for target in all {
             *tenants.entry(target.tenant.clone()).or_default() += 1;
         }
         let (config, dropped) = (self.config.clone(), self.dropped.as_slice().into());
@@ -315,6 +317,7 @@ impl ScrapePool {
             tenants,
             active,
             elsewhere: self.elsewhere.len(),
+            shared,
             dropped,
             dropped_count: self.dropped_count,
         }

@@ -4,7 +4,7 @@
 //! The task owns all state of the target. It receives commands through a channel that holds only the latest one, and
 //! applies them between scrapes. When the target is removed, the loop waits a little over two intervals before it
 //! writes staleness markers, and simply continues if the target comes back. When the target moves to another node, the
-//! loop exits immediately and leaves the series as they are.
+//! loop exits immediately and leaves the series to the next owner.
 
 mod observe;
 
@@ -27,6 +27,7 @@ use super::fetch::{Fetched, Request};
 use super::metadata::MetadataCache;
 use super::parse_body::{Body, ParsedBody, SampleRules};
 use super::report::TargetSeries;
+use super::series_lists::{ListKey, ListTracker};
 use super::status::TargetState;
 use super::target::Target;
 use super::{SAMPLES_MAX_DEFAULT, ScrapeError, ScrapeFeatures, ScrapeOptions, TIMESTAMP_TOLERANCE};
@@ -124,6 +125,8 @@ impl ScrapeLoop {
             report: TargetSeries::new(&spec.target.labels),
             ending: Vec::new(),
             rival: DuplicateScraper::default(),
+            list: ListTracker::new(ListKey::new(&spec.config.job_name, &spec.target), options.metrics.clone()),
+            has_changed: false,
         };
         let next_tick = Instant::now();
         let (last_started, last_slot) = (None, None);
@@ -255,6 +258,8 @@ impl ScrapeLoop {
         let stale_at = stale_at.unwrap_or_else(|| self.options.context.clock.now_ms());
         if let Err(error) = self.appender.mark_all_stale(stale_at, Instant::now() + every).await {
             warn!(target = self.spec.target.url_text, %error, "stale append failed");
+        } else if let Some(log) = self.options.ownership.list_log() {
+            self.appender.list.remove(log, &self.spec.target).await;
         }
         self.leave()
     }
@@ -357,7 +362,9 @@ impl ScrapeLoop {
             at,
             deadline,
         };
-        if let Err(error) = self.appender.append(scrape).await {
+        // Other nodes would take a target that only this node can discover for a removed one.
+        let log = self.options.ownership.list_log().filter(|_| !spec.target.is_local);
+        if let Err(error) = self.appender.append(scrape, log).await {
             warn!(target = spec.target.url_text, %error, "scrape commit failed");
         }
     }

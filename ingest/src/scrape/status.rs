@@ -91,6 +91,8 @@ pub struct PoolStatus {
     pub active: Vec<TargetStatus>,
     /// The number of targets that other nodes scrape.
     pub elsewhere: usize,
+    /// The targets of all tenants that every node should discover, whichever node scrapes them.
+    pub shared: Arc<[Arc<Target>]>,
     /// The dropped targets, up to the `keep_dropped_targets` limit.
     pub dropped: Arc<[DroppedTarget]>,
     /// The total number of dropped targets.
@@ -110,7 +112,8 @@ impl PoolStatus {
         let count = self.tenants.get(tenant).copied();
         let tenants = count.map(|count| (tenant.clone(), count)).into_iter().collect();
         let elsewhere = count.unwrap_or(0) - active.len();
-        Some(Self { config: Arc::clone(&self.config), tenants, active, elsewhere, dropped, dropped_count })
+        let shared = Arc::clone(&self.shared);
+        Some(Self { config: Arc::clone(&self.config), tenants, active, elsewhere, shared, dropped, dropped_count })
     }
 }
 

@@ -269,9 +269,7 @@ impl Target {
     /// Returns the time until the next scrape. The phase within the interval depends only on the target and the seed,
     /// so it survives restarts.
     pub fn offset(&self, now: TimestampMs, seed: u64) -> Duration {
-        let interval = self.interval.as_millis() as i64;
-        let phase = ((self.identity() ^ seed) % self.interval.as_millis() as u64) as i64;
-        Duration::from_millis((phase - now).rem_euclid(interval) as u64)
+        offset_of(self.identity(), self.interval.as_millis() as i64, now, seed)
     }
 
     /// Returns the URL for users on other hosts. `localhost` and the loopback addresses are replaced with the node's
@@ -289,6 +287,12 @@ impl Target {
         let own = external.host.rsplit_once(':').map_or(external.host.as_str(), |(host, _)| host);
         format!("{scheme}://{own}:{port}{path}")
     }
+}
+
+/// Returns [`Target::offset`] for the target with this identity and interval.
+pub(super) fn offset_of(identity: u64, interval_ms: i64, now: TimestampMs, seed: u64) -> Duration {
+    let phase = ((identity ^ seed) % interval_ms as u64) as i64;
+    Duration::from_millis((phase - now).rem_euclid(interval_ms) as u64)
 }
 
 /// A target that relabelling dropped.

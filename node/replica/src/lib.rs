@@ -11,6 +11,7 @@ pub mod local_partitions;
 pub mod manifest_pointers;
 pub mod outage;
 pub mod ownership;
+pub mod scrape_ownership;
 pub mod series_labels;
 pub mod shippers;
 pub mod state_machine;

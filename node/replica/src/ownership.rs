@@ -101,6 +101,14 @@ impl OwnedPartitions {
     pub fn of_tenant(&self, tenant: TenantId) -> Self {
         Self { tenant, ..self.clone() }
     }
+
+    /// Returns the partition whose leader scrapes the tenant's target with these labels.
+    pub fn partition_of_target(&self, tenant: &TenantId, labels: &LabelSet) -> PartitionId {
+        let era = self.led.load().era;
+        // The first scrape of a new tenant registers it.
+        let layouts = self.meta.layouts_of(tenant).unwrap_or_else(|| self.meta.schedule().of_wide_tenant(tenant));
+        layouts.in_era(era).of_scrape_target(tenant, labels)
+    }
 }
 
 /// Returns whether a partition has been restarted and has not got further replicas yet. Only the first `partitions`
@@ -131,10 +139,7 @@ async fn keep(
 
 impl Ownership for OwnedPartitions {
     fn owns(&self, tenant: &TenantId, labels: &LabelSet) -> bool {
-        // The first scrape of a new tenant registers it.
-        let led = self.led.load();
-        let layouts = self.meta.layouts_of(tenant).unwrap_or_else(|| self.meta.schedule().of_wide_tenant(tenant));
-        led.scrapes(tenant, layouts.in_era(led.era).of_scrape_target(tenant, labels))
+        self.led.load().scrapes(tenant, self.partition_of_target(tenant, labels))
     }
 
     fn changes(&self) -> watch::Receiver<u64> {

@@ -1,6 +1,6 @@
 //! The state machine of a partition's Raft group. It replicates the samples, the state of the partition's rule groups,
-//! the positions of remote write destinations, the elections of HA pairs and, in one partition, the metrics that batch
-//! jobs have pushed.
+//! the positions of remote write destinations, the elections of HA pairs, the series lists of scrape targets and, in one
+//! partition, the metrics that batch jobs have pushed.
 
 mod auxiliary;
 
@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use pharos_cluster::{CheckpointError, Export, FinishCheckpoint, Import, StateMachine};
+use pharos_ingest::scrape::series_lists::SeriesLists;
 use pharos_model::RecordKind;
 use pharos_pushgateway::Groups;
 use pharos_remote_write::position::Positions;
@@ -63,12 +64,17 @@ impl PartitionStateMachine {
         &self.auxiliary.ledger
     }
 
+    pub(crate) fn series_lists(&self) -> &Arc<SeriesLists> {
+        &self.auxiliary.series_lists
+    }
+
     /// Drops a tenant when its deletion begins, and again at the end for rule records and elections that came late.
     fn apply_deletion(&self, command: &Bytes) -> Bytes {
         if let Some(tenant) = self.auxiliary.dropped.apply(command) {
             self.partition.apply(&record::drop_tenant(&tenant));
             self.auxiliary.rules.drop_tenant(tenant.as_str());
             self.auxiliary.elections.drop_tenant(&tenant);
+            self.auxiliary.series_lists.drop_tenant(&tenant);
         }
         Bytes::new()
     }
@@ -113,6 +119,7 @@ impl StateMachine for PartitionStateMachine {
                 self.auxiliary.deletion_mark.apply(command, |deletion| self.apply_samples(deletion).into())
             }
             Some(RecordKind::ChainLedger) => self.auxiliary.ledger.apply(command),
+            Some(RecordKind::SeriesList) => self.auxiliary.series_lists.apply(command),
             Some(RecordKind::SeriesLabels) => series_labels::apply(command, &self.partition),
             Some(RecordKind::HaElection) => Bytes::from(self.auxiliary.elections.apply(command)),
             Some(RecordKind::PushedMetrics) => Bytes::from(self.auxiliary.pushed.apply(command).encode()),

@@ -9,6 +9,7 @@ use parking_lot::RwLock;
 use pharos_cluster::group::RestoredStateMachine;
 use pharos_cluster::node::{OpenPartition, RemovePartition};
 use pharos_fs::FileSystem;
+use pharos_ingest::scrape::series_lists::SeriesLists;
 use pharos_model::{PartitionId, TimestampMs};
 use pharos_pushgateway::Groups;
 use pharos_remote_write::position::Positions;
@@ -51,6 +52,7 @@ struct Replica {
     pushed: Arc<Groups>,
     fence: Arc<Fence>,
     ledger: Arc<ChainLedger>,
+    series_lists: Arc<SeriesLists>,
 }
 
 impl Stores {
@@ -90,6 +92,11 @@ impl Stores {
         self.open.read().get(&partition).map(|replica| replica.ledger.get()).unwrap_or_default()
     }
 
+    /// Returns the live series of a partition's targets, as applied on this node.
+    pub fn series_lists(&self, partition: PartitionId) -> Option<Arc<SeriesLists>> {
+        self.open.read().get(&partition).map(|replica| Arc::clone(&replica.series_lists))
+    }
+
     /// Returns the highest layout fence of these partitions.
     pub fn fence(&self, partitions: &[PartitionId]) -> u64 {
         let open = self.open.read();
@@ -119,7 +126,8 @@ impl Stores {
             let pushed = Arc::clone(machine.pushed());
             let fence = Arc::clone(machine.fence());
             let ledger = Arc::clone(machine.ledger());
-            stores.open.write().insert(id, Replica { store, rules, sent, pushed, fence, ledger });
+            let series_lists = Arc::clone(machine.series_lists());
+            stores.open.write().insert(id, Replica { store, rules, sent, pushed, fence, ledger, series_lists });
             Ok(RestoredStateMachine { machine: Arc::new(machine), raft_state })
         })
     }

@@ -13,11 +13,14 @@ use pharos_fs::Disk;
 use pharos_http_client::cloud::Clouds;
 use pharos_http_client::{ClientContext, EnvironmentProxies, check_clients};
 use pharos_ingest::drop_rules::DropRules;
+use pharos_ingest::scrape::orphans::OrphanSweeper;
 use pharos_ingest::scrape::{
     Ownership, PoolError, SYNC_PAUSE_DEFAULT, ScrapeFeatures, ScrapeManager, ScrapeMetrics, ScrapeOptions, ScrapeStatus,
 };
 use pharos_ingest::series_hash::SeriesHasher;
 use pharos_model::Clock;
+use pharos_model::supervisor::Need;
+use pharos_replica::tasks::Tasks;
 use pharos_watch::Latest;
 use prometheus::Registry;
 use tokio::sync::watch;
@@ -121,6 +124,13 @@ impl Scraping {
         };
         let manager = ScrapeManager::start(options.clone(), discovery.targets());
         Ok(Self { options: discovery_options, discovery, manager, scrape_options: options, _threads: context.threads })
+    }
+
+    /// Starts ending the series of targets that no job has. All jobs must have been applied.
+    pub(crate) fn start_sweeping(&self, tasks: &Tasks) {
+        let options = self.scrape_options.clone();
+        let sweeper = OrphanSweeper { options, status: self.status(), pending: self.discovery.pending() };
+        tasks.spawn("orphaned-series", Need::Optional, sweeper, OrphanSweeper::run);
     }
 
     /// Returns the options for discovering Alertmanagers, which are those for targets with separate metrics.

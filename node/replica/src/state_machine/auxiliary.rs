@@ -9,6 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use pharos_cluster::CheckpointError;
 use pharos_ingest::ha::Elections;
+use pharos_ingest::scrape::series_lists::SeriesLists;
 use pharos_pushgateway::Groups;
 use pharos_remote_write::position::Positions;
 use pharos_rules::snapshot::ReplicatedGroups;
@@ -32,6 +33,7 @@ pub(super) struct AuxiliaryState {
     pub(super) dropped: DroppedTenants,
     pub(super) deletion_mark: DeletionMark,
     pub(super) ledger: Arc<ChainLedger>,
+    pub(super) series_lists: Arc<SeriesLists>,
 }
 
 /// The error for auxiliary state that cannot be decoded.
@@ -62,12 +64,22 @@ macro_rules! impl_part {
     )*};
 }
 
-impl_part!(ReplicatedGroups, Positions, Groups, Elections, Fence, DroppedTenants, DeletionMark, ChainLedger);
+impl_part!(
+    ReplicatedGroups,
+    Positions,
+    Groups,
+    Elections,
+    Fence,
+    DroppedTenants,
+    DeletionMark,
+    ChainLedger,
+    SeriesLists
+);
 
 impl AuxiliaryState {
     /// Returns the parts in their stored order, with their magic numbers. Neither a Raft group's state nor a store's
     /// export starts with one of those.
-    fn parts(&self) -> [(&'static [u8; MAGIC_BYTES], &dyn Part); 8] {
+    fn parts(&self) -> [(&'static [u8; MAGIC_BYTES], &dyn Part); 9] {
         [
             (b"PHRULE01", &*self.rules),
             (b"PHSENT01", &*self.sent),
@@ -77,6 +89,7 @@ impl AuxiliaryState {
             (b"PHDROP01", &self.dropped),
             (b"PHDELM01", &self.deletion_mark),
             (b"PHLEDG01", &*self.ledger),
+            (b"PHLIST01", &*self.series_lists),
         ]
     }
 

@@ -1,0 +1,144 @@
+//! Ends the series of targets that have left discovery, if the node that scraped them does not.
+//!
+//! The leader of a partition looks for series lists without a target. It first records when their series end, so that a
+//! further failover does not postpone that. It then waits as a scrape loop does, because another target may continue
+//! the series.
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use futures::{FutureExt, StreamExt, stream};
+use pharos_model::{PartitionId, TenantId, TimestampMs};
+use pharos_watch::Latest;
+use tokio::sync::watch;
+use tokio::time::Instant;
+use tracing::debug;
+
+use super::ScrapeOptions;
+use super::append::markers;
+use super::series_lists::{Change, ListKey, ListLog, SeriesList, commit};
+use super::status::{Pools, ScrapeStatus};
+use super::target::{Target, offset_of};
+
+const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
+/// The head start of a scrape loop that still runs, so that markers are seldom sent twice.
+const HEAD_START_MS: i64 = 500;
+/// Maximum number of lists that are handled at the same time.
+const LISTS_AT_ONCE: usize = 32;
+
+/// The task that ends orphaned series. It may start only once the scrape manager has all jobs.
+#[derive(Clone, Debug)]
+pub struct OrphanSweeper {
+    pub options: ScrapeOptions,
+    pub status: ScrapeStatus,
+    /// The jobs whose discovery has not reported yet.
+    pub pending: watch::Receiver<BTreeSet<String>>,
+}
+
+/// What to do with a list that has no target.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Step {
+    SetEnd(TimestampMs),
+    MarkStale(TimestampMs),
+}
+
+/// The targets that this node has discovered, whoever scrapes them.
+#[derive(Default)]
+struct Known {
+    pools: Arc<Pools>,
+    targets: HashMap<ListKey, Arc<Target>>,
+    /// The jobs that may have further targets, each with the time at which its discovery was last incomplete.
+    incomplete: HashMap<String, Instant>,
+}
+
+impl OrphanSweeper {
+    pub fn run(self) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let incomplete = self.status.pools().keys().map(|job| (job.to_string(), Instant::now())).collect();
+            let mut known = Known { incomplete, ..Known::default() };
+            loop {
+                if let Some(log) = self.options.ownership.list_log() {
+                    self.update(&mut known);
+                    self.sweep(log, &known).await;
+                }
+                tokio::time::sleep(SWEEP_INTERVAL).await;
+            }
+        })
+    }
+
+    fn update(&self, known: &mut Known) {
+        // The pools follow discovery only after a pause.
+        known.incomplete.retain(|_, at| at.elapsed() <= self.options.sync_pause + 2 * SWEEP_INTERVAL);
+        known.incomplete.extend(self.pending.latest().into_iter().map(|job| (job, Instant::now())));
+        let pools = self.status.pools();
+        if !Arc::ptr_eq(&pools, &known.pools) {
+            known.targets.clear();
+            for (job, pool) in pools.iter() {
+                known.targets.extend(pool.shared.iter().map(|target| (ListKey::new(job, target), Arc::clone(target))));
+            }
+            known.pools = pools;
+        }
+    }
+
+    async fn sweep(&self, log: &dyn ListLog, known: &Known) {
+        let now = self.options.context.clock.now_ms();
+        let mut steps = Vec::new();
+        for partition in log.led_partitions() {
+            let Some(lists) = log.lists(partition) else { continue };
+            for (key, list) in lists.all() {
+                // A target that has moved to another partition has a new list there.
+                let has_target = known.targets.get(&key).is_some_and(|target| log.partition_of(target) == partition);
+                let may_have_target = list.ends_at.is_none() && known.incomplete.contains_key(&key.job);
+                if !(has_target || may_have_target)
+                    && let Some(step) = next_step(&key, &list, now, self.options.offset_seed)
+                {
+                    steps.push(self.carry_out(step, log, partition, key, list).boxed());
+                }
+            }
+        }
+        stream::iter(steps).buffer_unordered(LISTS_AT_ONCE).collect::<()>().await;
+    }
+
+    async fn carry_out(&self, step: Step, log: &dyn ListLog, partition: PartitionId, key: ListKey, list: SeriesList) {
+        let ScrapeOptions { sink, metrics, .. } = &self.options;
+        let at = match step {
+            Step::SetEnd(at) => return commit(log, partition, &key, Change::End(at), metrics).await,
+            Step::MarkStale(at) => at,
+        };
+        if let Ok(tenant) = TenantId::new(&key.tenant)
+            && sink.check_tenant(&tenant).is_ok()
+            && let Err(error) = sink.append(Arc::new(markers(tenant, &list.series(), at))).await
+        {
+            debug!(job = key.job, %error, "cannot end the series of a removed target, retrying");
+            return;
+        }
+        commit(log, partition, &key, Change::Remove(()), metrics).await;
+    }
+}
+
+/// As in Prometheus, series end at the first scrape that is left out, and are marked a little after the second.
+fn next_step(key: &ListKey, list: &SeriesList, now: TimestampMs, seed: u64) -> Option<Step> {
+    let interval_ms = list.interval_ms.max(1);
+    let Some(at) = list.ends_at else {
+        return Some(Step::SetEnd(now + offset_of(key.identity, interval_ms, now, seed).as_millis() as i64));
+    };
+    (now - at >= interval_ms + interval_ms / 10 + HEAD_START_MS).then_some(Step::MarkStale(at))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn series_end_in_the_phase_of_their_target_and_are_marked_an_interval_later() {
+        let key = ListKey { identity: 3_000, ..ListKey::default() };
+        let step = |ends_at, now| {
+            next_step(&key, &SeriesList { interval_ms: 10_000, ends_at, ..SeriesList::default() }, now, 0)
+        };
+        assert_eq!(step(None, 14_000), Some(Step::SetEnd(23_000)));
+        assert_eq!(step(Some(23_000), 34_000), None);
+        assert_eq!(step(Some(23_000), 35_000), Some(Step::MarkStale(23_000)));
+    }
+}

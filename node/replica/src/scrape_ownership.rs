@@ -1,0 +1,60 @@
+//! What scraping needs from a cluster: which targets this node owns, and the lists of their series.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use pharos_cluster::leader_router::{OnUnknownOutcome, SendOptions};
+use pharos_ingest::scrape::series_lists::{ListLog, SeriesLists};
+use pharos_ingest::scrape::{Ownership, Target};
+use pharos_model::{Feature, LabelSet, PartitionId, TenantId};
+use tokio::sync::watch;
+
+use crate::local_partitions::LocalPartitions;
+use crate::ownership::OwnedPartitions;
+
+/// The linger is short because new series are in no list until the commit, and the timeout because the target's next
+/// scrape waits for it.
+const SENDING: SendOptions =
+    SendOptions { linger: Duration::from_millis(10), timeout: Duration::from_secs(2), repeat: OnUnknownOutcome::Retry };
+
+#[derive(Debug)]
+pub struct ScrapeOwnership {
+    pub led: Arc<OwnedPartitions>,
+    pub local: Arc<LocalPartitions>,
+}
+
+impl Ownership for ScrapeOwnership {
+    fn owns(&self, tenant: &TenantId, labels: &LabelSet) -> bool {
+        self.led.owns(tenant, labels)
+    }
+
+    fn changes(&self) -> watch::Receiver<u64> {
+        self.led.changes()
+    }
+
+    fn list_log(&self) -> Option<&dyn ListLog> {
+        if self.local.cluster.supports(Feature::SeriesLists) { Some(self) } else { None }
+    }
+}
+
+impl ListLog for ScrapeOwnership {
+    fn partition_of(&self, target: &Target) -> PartitionId {
+        self.led.partition_of_target(&target.tenant, &target.labels)
+    }
+
+    fn led_partitions(&self) -> Vec<PartitionId> {
+        self.local.cluster.led_partitions().into_iter().collect()
+    }
+
+    fn lists(&self, partition: PartitionId) -> Option<Arc<SeriesLists>> {
+        self.local.stores.series_lists(partition)
+    }
+
+    fn propose(&self, partition: PartitionId, record: Bytes) -> BoxFuture<'_, Result<Bytes, String>> {
+        Box::pin(async move {
+            self.local.cluster.propose(partition, record, SENDING).await.map_err(|error| error.to_string())
+        })
+    }
+}

@@ -68,6 +68,9 @@ pub struct ClusterStatus {
     /// An announced deletion, and nodes that disagree about the retention. The storage layer fills it in.
     #[serde(default)]
     pub retention_problems: Vec<String>,
+    /// The files and targets that have differed between nodes for a minute. The node fills it in.
+    #[serde(default)]
+    pub input_problems: Vec<String>,
 }
 
 /// The status of the metadata group.
@@ -249,6 +252,7 @@ impl ClusterStatus {
             next_era: topology.next_era.clone(),
             recommended_partitions: recommended_partitions(planned.into(), topology.active().count()),
             retention_problems: Vec::new(),
+            input_problems: Vec::new(),
         }
     }
 

@@ -39,7 +39,8 @@ impl Node {
     /// Returns the current cluster status. A standalone node is reported as the leader of all partitions.
     pub async fn cluster_status(&self) -> ClusterStatus {
         let status = self.status_of_groups().await;
-        ClusterStatus { retention_problems: self.admin.retention_coordinator.report().problems, ..status }
+        let retention_problems = self.admin.retention_coordinator.report().problems;
+        ClusterStatus { retention_problems, input_problems: self.input_differences.lock().problems(), ..status }
     }
 
     async fn status_of_groups(&self) -> ClusterStatus {

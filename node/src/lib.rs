@@ -15,6 +15,7 @@ pub mod log;
 // Startup, configuration and shutdown.
 mod cluster_status;
 pub mod config;
+mod inputs;
 mod lifecycle;
 mod open;
 mod readiness;
@@ -132,6 +133,7 @@ pub struct Node {
     partial_reads: read::partial::PartialReads,
     worker: Worker,
     stall: parking_lot::Mutex<alerting::health::Stall>,
+    input_differences: parking_lot::Mutex<inputs::Differences>,
     alert_budget: pharos_alerting::budget::AlertBudget,
     emergency: Arc<pharos_emergency::Exchange>,
     /// The tasks that run until the node closes.

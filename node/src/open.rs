@@ -234,6 +234,7 @@ impl Node {
             dropping: crate::dropping::Dropping::default(),
             stall: Mutex::default(),
             emergency: crate::alerting::emergency::open_exchange(local.clone(), clock.clone(), &handlers),
+            input_differences: Mutex::default(),
             alert_budget: crate::alerting::budget::open(&shares, cluster.clone(), local.locator.clone()),
             cluster,
             member,

@@ -326,6 +326,7 @@ async fn start_parts(
     kubernetes::start(&app);
     backfill::start(&app, led)?;
     emergency::start(&app, store, scrape_setup)?;
+    crate::inputs::start(&app)?;
     MemoryWatch::start(&app)?;
     app.reads.start_recording(&app.tasks);
     Box::pin(readiness::start(&app)).await;

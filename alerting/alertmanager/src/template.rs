@@ -73,6 +73,11 @@ impl Templates {
     /// Reads the template files that match any of `patterns`. A pattern without matches is not an error, because its
     /// files may be added later.
     pub fn read(fs: &dyn ConfigFiles, patterns: &[String]) -> Result<Self, String> {
+        Self::new(&Self::read_files(fs, patterns)?)
+    }
+
+    /// Returns the name and the content of each file that matches one of the patterns.
+    pub fn read_files(fs: &dyn ConfigFiles, patterns: &[String]) -> Result<Vec<(String, String)>, String> {
         let mut files = Vec::new();
         for pattern in patterns {
             for path in fs.glob(pattern).map_err(|error| format!("{pattern}: {error}"))? {
@@ -80,7 +85,7 @@ impl Templates {
                 files.push((path.file_name().unwrap_or_default().to_string_lossy().into_owned(), text));
             }
         }
-        Self::new(&files)
+        Ok(files)
     }
 
     /// Parses template files, each given as name and content, on top of the defaults. An error includes the file and

@@ -25,6 +25,7 @@ impl ClusterStatus {
         problems.extend(partitions(PartitionState::NoLeader, &singular, &plural));
         problems.extend(self.metadata.leader.is_none().then(|| format!("The metadata group has {leaderless}.")));
         problems.extend(self.retention_problems.iter().cloned());
+        problems.extend(self.input_problems.iter().cloned());
         let any_ships = self.nodes.iter().any(|node| node.health.ships_wal == Some(true));
         for node in &self.nodes {
             let name = self.short_name(&node.id);

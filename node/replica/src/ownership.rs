@@ -104,11 +104,15 @@ impl OwnedPartitions {
 
     /// Returns the partition whose leader scrapes the tenant's target with these labels.
     pub fn partition_of_target(&self, tenant: &TenantId, labels: &LabelSet) -> PartitionId {
-        let era = self.led.load().era;
-        // The first scrape of a new tenant registers it.
-        let layouts = self.meta.layouts_of(tenant).unwrap_or_else(|| self.meta.schedule().of_wide_tenant(tenant));
-        layouts.in_era(era).of_scrape_target(tenant, labels)
+        partition_of_target(&self.meta, self.led.load().era, tenant, labels)
     }
+}
+
+/// Returns the partition of the tenant's target with these labels in an era.
+pub fn partition_of_target(meta: &MetaClient, era: usize, tenant: &TenantId, labels: &LabelSet) -> PartitionId {
+    // The first scrape of a new tenant registers it.
+    let layouts = meta.layouts_of(tenant).unwrap_or_else(|| meta.schedule().of_wide_tenant(tenant));
+    layouts.in_era(era).of_scrape_target(tenant, labels)
 }
 
 /// Returns whether a partition has been restarted and has not got further replicas yet. Only the first `partitions`

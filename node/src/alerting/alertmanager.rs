@@ -53,6 +53,8 @@ struct Source {
 #[derive(Clone, Debug)]
 pub(crate) struct Checked {
     source: Source,
+    /// The name and the text of each template file.
+    template_files: Vec<(String, String)>,
     loaded: Loaded,
 }
 
@@ -125,6 +127,13 @@ impl OwnAlertmanager {
         self.instance().map(|instance| instance.alertmanager)
     }
 
+    /// Returns the text of the configuration in effect and its template files, unless it was removed.
+    pub(crate) fn loaded_texts(&self) -> Option<(String, Vec<(String, String)>)> {
+        let parts = self.parts.lock();
+        let checked = parts.0.as_ref().filter(|checked| checked.source.version != u64::MAX)?;
+        Some((checked.source.text.clone(), checked.template_files.clone()))
+    }
+
     /// Reads and validates the configuration that should be in effect, if there is one.
     pub(crate) fn read(&self, documents: &Documents) -> Result<Option<Checked>, AlertmanagerConfigError> {
         self.source(documents)?.map(|source| self.check(source)).transpose()
@@ -159,9 +168,10 @@ impl OwnAlertmanager {
         let mut config = config.map_err(|error| failed(error.to_string()))?;
         config.warnings.extend(config.unreadable_files(&Disk));
         config.warnings.iter().for_each(|warning| warn!(file = source.name, "{warning}"));
-        let templates = Arc::new(Templates::read(&Disk, &config.templates).map_err(&failed)?);
+        let template_files = Templates::read_files(&Disk, &config.templates).map_err(&failed)?;
+        let templates = Arc::new(Templates::new(&template_files).map_err(&failed)?);
         let senders = send::senders(&config, &templates, &self.host.context.sending).map_err(&failed)?;
-        Ok(Checked { source, loaded: Loaded { config, templates, senders, bytes: 0 } })
+        Ok(Checked { source, template_files, loaded: Loaded { config, templates, senders, bytes: 0 } })
     }
 
     /// Validates the text of a document. Returns its warnings, or the error.

@@ -4,6 +4,7 @@
 
 mod built_in;
 mod stall;
+mod undone_work;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -147,6 +148,7 @@ impl HealthMonitor {
         alerts.extend(built_in::deletion_announced(node.admin().retention_coordinator.report().change));
         alerts.extend(built_in::sources_failing(self.views.failing_sources()));
         alerts.extend(built_in::store_mismatch(node.store_monitor.mismatch()));
+        alerts.extend(undone_work::alert(&node.input_differences.lock().overdue()));
         self.raise(alerts, previous);
     }
 

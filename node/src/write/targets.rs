@@ -141,7 +141,11 @@ impl App {
             TargetResponse::Targets(pools) => Some(pools),
             _ => None,
         });
-        ClusterResponse { merged: target_report::merge(pools), warnings: gathered.warnings }
+        let merged = target_report::merge(pools);
+        let mut warnings = gathered.warnings;
+        let differences = self.node.input_differences.lock();
+        warnings.extend(merged.keys().filter_map(|job| differences.unscraped(job)));
+        ClusterResponse { merged, warnings }
     }
 
     /// Returns the metadata of the targets whose labels match, for one metric family or for all, up to `families_max`

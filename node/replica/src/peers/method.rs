@@ -32,6 +32,7 @@ methods! {
     Repair = 267,
     MemoryReport = 268,
     SeriesLookup = 269,
+    Inputs = 270,
     Shipping = 272,
     Alerting = 276,
     Rates = 277,

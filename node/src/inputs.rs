@@ -1,0 +1,119 @@
+//! Checks the assumption on which work is divided: that all storage nodes have the same inputs.
+//!
+//! Each node describes its inputs as hashed items (`gather`), asks its live peers for the items that differ from its own
+//! (`items`), and reports the differences that last (`comparison`). This needs no quorum.
+
+mod comparison;
+mod gather;
+mod items;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use futures::{FutureExt, StreamExt, stream};
+use pharos_model::supervisor::Need;
+use pharos_model::{Feature, NodeId, metrics};
+use pharos_replica::peers::client;
+use pharos_replica::{off_thread, peer_request};
+use pharos_watch::Latest;
+use prometheus::{IntCounter, IntGauge};
+use serde::{Deserialize, Serialize};
+use tracing::{debug, warn};
+
+use crate::App;
+pub(crate) use comparison::Differences;
+use comparison::{Comparison, NodeInputs};
+use items::Items;
+
+/// The interval between comparisons, and the timeout for a peer's response.
+const INTERVAL: Duration = Duration::from_secs(5);
+/// Maximum size of a response, which is enough for about 500,000 targets that all differ.
+const RESPONSE_BYTES_MAX: usize = 64 << 20;
+const REQUESTS_AT_ONCE: usize = 8;
+/// The protocol version that added the request.
+const PROTOCOL_MIN: u32 = Feature::SeriesLists.since();
+
+#[derive(Serialize, Deserialize)]
+struct InputsRequest {
+    digests: Vec<u64>,
+}
+peer_request!(InputsRequest: Download(Inputs) -> NodeInputs);
+
+#[derive(Clone)]
+struct Monitor {
+    app: Arc<App>,
+    differing: IntGauge,
+    failures: IntCounter,
+}
+
+pub(crate) fn start(app: &Arc<App>) -> prometheus::Result<()> {
+    let help = "Inputs, such as rule files and the targets of jobs, that have differed between nodes for a minute.";
+    let differing = metrics::gauge(&app.registry, "pharos_inputs_differing", help)?;
+    let help = "Requests for the inputs of another node that failed, timed out or had too large a response.";
+    let failures = metrics::counter(&app.registry, "pharos_inputs_request_failures_total", help)?;
+    if app.node.member.is_some() && !app.flags.node.is_query_node() {
+        app.tasks.spawn("inputs", Need::Optional, Monitor { app: Arc::clone(app), differing, failures }, Monitor::run);
+    }
+    Ok(())
+}
+
+impl Monitor {
+    fn run(self) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let mut comparison = Comparison::default();
+            loop {
+                if self.app.node.cluster.protocol() >= PROTOCOL_MIN {
+                    comparison = self.compare(comparison).await;
+                }
+                tokio::time::sleep(INTERVAL).await;
+            }
+        })
+    }
+
+    async fn compare(&self, mut comparison: Comparison) -> Comparison {
+        let node = &self.app.node;
+        let app = Arc::clone(&self.app);
+        let own = Arc::new(off_thread(move || gather::inputs_of(&app)).await);
+        let led: BTreeSet<u16> = node.cluster.led_partitions().iter().map(|partition| partition.0).collect();
+        let served = (Arc::clone(&own), led.clone());
+        node.handlers.serve_download(&served, |(own, led), InputsRequest { digests }| async move {
+            Ok(NodeInputs { led, buckets: off_thread(move || own.differing_from(&digests)).await })
+        });
+        let mut nodes = self.inputs_of_peers(&own).await;
+        nodes.push((node.id(), NodeInputs { led, ..NodeInputs::default() }));
+        let now = node.clock().monotonic();
+        let (found, comparison) = off_thread(move || (comparison.update(&own, &nodes, now), comparison)).await;
+        if found.count() as i64 > self.differing.get() {
+            warn!(problems = found.problems().join(" "), "nodes have different inputs");
+        }
+        self.differing.set(found.count() as i64);
+        *node.input_differences.lock() = found;
+        comparison
+    }
+
+    /// Leaves out the peers that do not respond, which the status reports anyway.
+    async fn inputs_of_peers(&self, own: &Items) -> Vec<(NodeId, NodeInputs)> {
+        let node = &self.app.node;
+        let topology = node.meta().topology().latest();
+        let others = topology.storage_members().map(|member| member.spec.id).filter(|id| *id != node.id());
+        let alive = node.local.locator.liveness.filter_alive(others);
+        let request = InputsRequest { digests: own.digests() };
+        let requests: Vec<_> = alive.into_iter().map(|peer| self.request(peer, &request).boxed()).collect();
+        stream::iter(requests).buffer_unordered(REQUESTS_AT_ONCE).filter_map(std::future::ready).collect().await
+    }
+
+    async fn request(&self, peer: NodeId, request: &InputsRequest) -> Option<(NodeId, NodeInputs)> {
+        let peers = &**self.app.node.local.locator.peers();
+        let download = client::download_up_to(peers, peer, request, RESPONSE_BYTES_MAX);
+        let error = match tokio::time::timeout(INTERVAL, download).await {
+            Ok(Ok(inputs)) => return Some((peer, inputs)),
+            Ok(Err(error)) => error.to_string(),
+            Err(timeout) => timeout.to_string(),
+        };
+        self.failures.inc();
+        debug!(%peer, error, "cannot compare inputs with another node");
+        None
+    }
+}

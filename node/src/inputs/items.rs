@@ -1,0 +1,107 @@
+//! A node's inputs as hashed items. They are spread over buckets, so that nodes exchange only the buckets that differ.
+//! The hashes are part of the protocol: see `docs/format/wire.md`.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use twox_hash::XxHash3_64;
+
+const BUCKETS: usize = 64;
+
+/// Something that each node reads or discovers by itself.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Input {
+    /// The targets of this job.
+    Targets(Arc<str>),
+    /// The rules of this file.
+    Rules(Arc<str>),
+    RemoteWrite,
+    Configuration,
+    ExternalLabels,
+    TimeZone,
+    AlertmanagerConfiguration,
+    Templates,
+    ExternalAlertmanagers,
+}
+
+/// The nodes that must have an item for its work to be done.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Owner {
+    /// The item is only a setting.
+    Nobody,
+    LeaderOf(u16),
+    EveryLeader,
+}
+
+/// A target, a rule, a destination or a setting.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Item {
+    pub input: Input,
+    pub owner: Owner,
+    pub content: u64,
+}
+
+/// Items by the hash of their input and name.
+pub(super) type Bucket = BTreeMap<u64, Item>;
+
+#[derive(Debug)]
+pub(super) struct Items {
+    buckets: Vec<Bucket>,
+    digests: Vec<u64>,
+}
+
+impl Default for Items {
+    fn default() -> Self {
+        Self { buckets: vec![Bucket::new(); BUCKETS], digests: vec![0; BUCKETS] }
+    }
+}
+
+impl Items {
+    /// Adds an item. Items with the same name become one, whatever their order.
+    pub(super) fn add(&mut self, input: Input, owner: Owner, name: impl Serialize, content: impl Serialize) {
+        let id = hash((&input, name));
+        let content = hash((id, content));
+        let bucket = (id % BUCKETS as u64) as usize;
+        let item = self.buckets[bucket].entry(id).or_insert(Item { input, owner, content: 0 });
+        item.content = item.content.wrapping_add(content);
+        self.digests[bucket] = self.digests[bucket].wrapping_add(content);
+    }
+
+    pub(super) fn buckets(&self) -> &[Bucket] {
+        &self.buckets
+    }
+
+    pub(super) fn digests(&self) -> Vec<u64> {
+        self.digests.clone()
+    }
+
+    /// Returns the buckets whose digests differ from those of another node, by their number.
+    pub(super) fn differing_from(&self, digests: &[u64]) -> BTreeMap<usize, Bucket> {
+        let differing = (0..BUCKETS).filter(|bucket| digests.get(*bucket) != self.digests.get(*bucket));
+        differing.map(|bucket| (bucket, self.buckets[bucket].clone())).collect()
+    }
+}
+
+fn hash(value: impl Serialize) -> u64 {
+    XxHash3_64::oneshot(&serde_json::to_vec(&value).expect("texts, numbers and lists of them always have a JSON form"))
+}
+
+impl fmt::Display for Input {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Targets(job) => return write!(f, "the targets of job {job}"),
+            Self::Rules(file) => return write!(f, "the rule file {file}"),
+            Self::RemoteWrite => "the remote write destinations",
+            Self::Configuration => "the configuration",
+            Self::ExternalLabels => "the external labels",
+            Self::TimeZone => "the time zone",
+            Self::AlertmanagerConfiguration => "the Alertmanager configuration",
+            Self::Templates => "the notification templates",
+            Self::ExternalAlertmanagers => "the external Alertmanagers",
+        })
+    }
+}

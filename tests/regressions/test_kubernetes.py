@@ -282,6 +282,22 @@ def test_an_untrusted_object_stays_in_its_tenant_and_reaches_no_file_or_private_
     assert json.loads(ask("web", ROUTE))["data"]["objects"] == []
 
 
+def test_a_lost_machine_is_a_kubelet_target_only_until_its_address_is_reused(group, pharos, api, target):
+    """The release scraped the new machine under both names."""
+    spec = {"selector": {"matchLabels": {"k8s-app": "kubelet"}}, "namespaceSelector": {"matchNames": ["kube-system"]}}
+    api.put("ServiceMonitor", "own", "kubelet", spec={**spec, "endpoints": [{"port": "https-metrics"}]})
+    endpoints = {"kubeletEndpoint": {"Port": target.server_port}}
+    machine = {"addresses": [{"type": "InternalIP", "address": "127.0.0.1"}], "daemonEndpoints": endpoints}
+    server = start(group, pharos, api)
+
+    def machines():
+        return [found["labels"]["node"] for found in server.data("/api/v1/targets")["activeTargets"]]
+
+    for name, ready in [("lost", "Unknown"), ("new", "False")]:
+        api.put("Node", "", name, status={**machine, "conditions": [{"type": "Ready", "status": ready}]})
+        eventually(f"{name} is the only target", lambda: machines() == [name], 20)
+
+
 def test_the_adopted_settings_and_the_kubelet_targets_outlive_the_operator(group, pharos, api, target):
     spec = {"selector": {"matchLabels": {"k8s-app": "kubelet"}}, "namespaceSelector": {"matchNames": ["kube-system"]}}
     api.put("ServiceMonitor", "own", "kubelet", spec={**spec, "jobLabel": "k8s-app", "endpoints": [{"port": "https-metrics"}]})

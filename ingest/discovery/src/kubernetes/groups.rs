@@ -4,7 +4,7 @@
 pub(super) mod endpoints;
 mod endpointslice;
 mod ingress;
-mod node;
+pub(super) mod node;
 mod pod;
 mod service;
 

@@ -14,7 +14,7 @@ use pharos_config::discovery::AttachMetadata;
 use tracing::warn;
 
 use super::cache::{ObjectId, Objects};
-use super::groups::{Reader, endpoints};
+use super::groups::{Reader, endpoints, node};
 use super::kind::Kind;
 use super::object::Object;
 use super::plan::Watch;
@@ -210,6 +210,11 @@ impl Store {
 
     /// Returns the groups that have targets.
     pub(super) fn groups(&self) -> Vec<Arc<TargetGroup>> {
-        self.groups.values().map(|made| &made.group).filter(|group| !group.targets.is_empty()).cloned().collect()
+        let all = self.groups.values().map(|made| &made.group);
+        let mut groups: Vec<_> = all.filter(|group| !group.targets.is_empty()).cloned().collect();
+        if self.kind == Kind::Node {
+            node::mark_replaced(&mut groups);
+        }
+        groups
     }
 }

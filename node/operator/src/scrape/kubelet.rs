@@ -41,6 +41,8 @@ pub(super) fn steps(
     let of_service = [meta_label("service", "label", "k8s-app"), kind.clone()];
     let mut steps = vec![
         json!({"action": "drop", "source_labels": of_service, "regex": "kubelet;Node"}),
+        // The machine that has taken over the address of a lost one would be scraped under both names.
+        json!({"action": "drop", "source_labels": ["__meta_kubernetes_node_replaced"], "regex": "true"}),
         json!({"source_labels": [NAMESPACE, "__address__"], "regex": ";(.+):([0-9]+)", "target_label": "__address__", "replacement": address}),
     ];
     // Only the targets of the role `node` lack a namespace, so it is set last.

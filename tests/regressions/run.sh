@@ -19,6 +19,8 @@ ignore_without() {
 }
 ignore_without faketime tests/regressions/test_clocks.py
 ignore_without helm tests/regressions/test_chart.py
+ignore_without node tests/regressions/test_consul.py
+ignore_without openssl tests/regressions/test_consul.py
 ignore_without openssl tests/regressions/test_oidc.py
 ignore_without openssl tests/regressions/test_tls.py
 ignore_without prometheus tests/regressions/test_usage.py

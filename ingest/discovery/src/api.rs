@@ -41,6 +41,8 @@ pub(super) struct ApiClient {
 pub(super) enum ApiError {
     #[error(transparent)]
     Request(#[from] RequestError),
+    #[error(transparent)]
+    Client(#[from] ClientError),
     #[error("server returned HTTP status {status}: {message}")]
     Rejected { status: StatusCode, message: String },
     #[error("invalid response from {at}: {problem}")]
@@ -85,6 +87,11 @@ impl ApiClient {
     /// Makes the client send its requests to a Unix domain socket.
     pub(super) fn over_socket(self, socket: &Path) -> Self {
         Self { client: self.client.over_socket(socket), ..self }
+    }
+
+    /// Returns a client with the same timeout that uses the connections of `client`.
+    pub(super) fn through(&self, client: &HttpClient) -> Self {
+        Self { client: client.clone(), time_max: self.time_max }
     }
 
     pub(super) async fn get(&self, url: &Url, headers: &HeaderMap) -> Result<ApiResponse, ApiError> {

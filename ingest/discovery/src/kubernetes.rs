@@ -20,7 +20,6 @@ pub(super) mod reader;
 mod store;
 #[cfg(test)]
 mod tests;
-mod watch_clients;
 
 use std::time::Duration;
 

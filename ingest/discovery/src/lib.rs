@@ -19,6 +19,7 @@ mod inventory;
 mod labels;
 mod mechanism;
 mod state;
+mod watch_clients;
 mod xml;
 mod zookeeper;
 

@@ -1,6 +1,7 @@
 //! Queries to a Consul agent.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -13,9 +14,10 @@ use tokio::time::{Interval, MissedTickBehavior};
 use tracing::error;
 
 use super::super::DiscoveryOptions;
-use super::super::api::{ApiClient, ApiError};
+use super::super::api::{ApiClient, ApiError, ApiResponse};
 use super::super::discoverer::DiscovererError;
 use super::super::fields::fields;
+use super::super::watch_clients::WatchClients;
 use super::{ConsulMetrics, Watches};
 
 /// How long the agent holds a blocking query when nothing changes. The agent adds up to 1/16 of this as jitter.
@@ -32,6 +34,8 @@ const INDEX: HeaderName = HeaderName::from_static("x-consul-index");
 #[derive(Clone)]
 pub(super) struct Agent {
     client: ApiClient,
+    /// The clients for blocking queries. A Unix domain socket needs none, because it has a connection for each request.
+    watch_clients: Option<Arc<WatchClients>>,
     /// The agent's base URL, including the path prefix.
     server: Url,
     /// Headers that are sent with every query.
@@ -55,6 +59,8 @@ impl Agent {
             Some(socket) => client.over_socket(socket),
             None => client,
         };
+        let watch_clients =
+            socket.is_none().then(|| Arc::new(WatchClients::new(config.http.clone(), options.context.clone())));
         let mut headers = HeaderMap::new();
         if !config.token.is_empty() {
             let mut token = HeaderValue::try_from(config.token.expose()).map_err(|_| ClientError::Credentials)?;
@@ -67,7 +73,16 @@ impl Agent {
         parameters.extend(config.allow_stale.then(|| ("stale", String::new())));
         parameters.extend(config.node_meta.iter().map(|(key, value)| ("node-meta", format!("{key}:{value}"))));
         let (refresh_interval, metrics) = (config.refresh_interval.as_std(), options.metrics.consul.clone());
-        Ok(Self { client, server, headers, parameters, refresh_interval, watches: Watches::default(), metrics })
+        Ok(Self {
+            client,
+            watch_clients,
+            server,
+            headers,
+            parameters,
+            refresh_interval,
+            watches: Watches::default(),
+            metrics,
+        })
     }
 
     /// Returns the name of the agent's datacenter.
@@ -76,6 +91,13 @@ impl Agent {
         let response = response.inspect_err(|_| self.metrics.failures.inc())?;
         let name = response.json::<AgentSelf>()?.config.datacenter;
         if name.is_empty() { Err(response.broken("it has no Config.Datacenter")) } else { Ok(name) }
+    }
+
+    /// Sends a query that the agent may hold for minutes.
+    async fn get_blocking(&self, url: &Url) -> Result<ApiResponse, ApiError> {
+        let Some(clients) = &self.watch_clients else { return self.client.get(url, &self.headers).await };
+        let reserved = clients.reserve()?;
+        self.client.through(&reserved).get(url, &self.headers).await
     }
 
     fn url(&self, path: &[&str]) -> Url {
@@ -151,12 +173,16 @@ impl<'a> Watch<'a> {
     /// Sends one query. Returns `None` if nothing has changed.
     async fn request<T: DeserializeOwned>(&mut self) -> Result<Option<T>, ApiError> {
         let mut url = self.url.clone();
-        if self.index > 0 && self.agent.watches.load(Ordering::Relaxed) <= WAITING_MAX {
+        let is_blocking = self.index > 0 && self.agent.watches.load(Ordering::Relaxed) <= WAITING_MAX;
+        if is_blocking {
             let (index, wait) = (self.index.to_string(), format!("{}ms", WAIT.as_millis()));
             url.query_pairs_mut().append_pair("index", &index).append_pair("wait", &wait);
         }
         let started = tokio::time::Instant::now();
-        let response = self.agent.client.get(&url, &self.agent.headers).await;
+        let response = match is_blocking {
+            true => self.agent.get_blocking(&url).await,
+            false => self.agent.client.get(&url, &self.agent.headers).await,
+        };
         self.agent.metrics.duration.observe(["catalog", self.call], started.elapsed().as_secs_f64());
         let response = response?;
         let index = response.headers.get(INDEX).and_then(|value| value.to_str().ok()?.parse().ok()).unwrap_or(0);

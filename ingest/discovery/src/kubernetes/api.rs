@@ -16,8 +16,8 @@ use super::exec::ExecTokens;
 use super::kind::Kind;
 use super::object::{Page, Parsed};
 use super::plan::Watch;
-use super::watch_clients::WatchClients;
 use crate::DiscoveryOptions;
+use crate::watch_clients::WatchClients;
 
 /// Maximum number of objects per page.
 pub(super) const PAGE_OBJECTS_MAX: &str = "500";

@@ -1,4 +1,4 @@
-//! Spreads watches over several HTTP clients.
+//! Spreads watches and other long polls over several HTTP clients.
 //!
 //! A client has one HTTP/2 connection to a server, and queues the requests beyond the server's limit of streams. A watch
 //! holds its stream for minutes, so the requests behind it would wait that long.
@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use pharos_config::HttpClientConfig;
 use pharos_http_client::{ClientContext, ClientError, HttpClient};
 
-/// Maximum number of watches on one connection. The API server allows 100 streams by default.
+/// Maximum number of watches on one connection. The Kubernetes API server and many proxies allow 100 streams.
 const WATCHES_PER_CLIENT_MAX: usize = 50;
 
 #[derive(Debug)]

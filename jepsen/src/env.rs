@@ -47,7 +47,7 @@ pub struct EnvironmentOptions {
 /// The alerting rules and the notification configuration of the nodes.
 #[derive(Clone, Debug)]
 pub struct Alerting {
-    /// The content of `alertmanager.yml`. `NODE` is replaced by the node's name.
+    /// The content of `alertmanager.yml`.
     pub alertmanager: String,
     /// The path of a rule file that `prometheus.yml` names and all nodes share. `rules` is its content.
     pub rule_file: PathBuf,
@@ -171,7 +171,7 @@ impl Environment {
         self.endpoints.send_replace(self.nodes.iter().map(endpoint).collect());
     }
 
-    /// Sets the configuration file for nodes that are started later. `NODE` is replaced by the node's name.
+    /// Sets the configuration file for nodes that are started later.
     pub fn configure(&mut self, config: &str) {
         config.clone_into(&mut self.options.node.config);
     }

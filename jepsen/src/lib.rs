@@ -16,6 +16,7 @@ pub mod history;
 
 pub mod check;
 
+pub mod caller;
 pub mod client;
 pub mod env;
 pub mod nemesis;

@@ -17,6 +17,7 @@ use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
+use crate::caller;
 use crate::history::{Action, EventDetails, Kind, Notice, Recorder};
 
 /// The range from which the duration of a mode is drawn.
@@ -48,10 +49,10 @@ pub struct Receiver {
     mood: Mutex<(ReceiverMode, fastrand::Rng)>,
 }
 
-/// Returns an `alertmanager.yml` that groups alerts by the label `group` and routes them to `receiver`. `NODE` must be
-/// replaced by the node's name.
+/// Returns an `alertmanager.yml` that groups alerts by the label `group` and routes them to `receiver`.
 pub fn config(address: SocketAddr, receiver: &str) -> String {
-    let webhook = |name| format!("{{name: {name}, webhook_configs: [{{url: 'http://{address}/{name}/NODE'}}]}}");
+    let http = format!("http_config: {{{}}}", caller::setting());
+    let webhook = |name| format!("{{name: {name}, webhook_configs: [{{url: 'http://{address}/{name}', {http}}}]}}");
     format!(
         "route: {{receiver: {receiver}, group_by: [group], group_wait: 1s, group_interval: 5s, repeat_interval: 1d}}\n\
          receivers: [{}]\n",
@@ -117,8 +118,8 @@ impl Receiver {
     /// Handles one notification. Returning an error closes the connection.
     async fn respond(&self, request: Request<Incoming>) -> Result<Response<Full<Bytes>>, Broken> {
         let key = request.headers().get("idempotency-key").and_then(|key| key.to_str().ok()).unwrap_or("").to_owned();
-        let mut path = request.uri().path().split('/').skip(1).map(str::to_owned);
-        let (receiver, node) = (path.next().unwrap_or_default(), path.next().unwrap_or_default());
+        let receiver = request.uri().path().trim_start_matches('/').to_owned();
+        let node = caller::name(request.headers()).to_owned();
         let Ok(body) = request.into_body().collect().await else { return Err(Broken) };
         let body: Value = serde_json::from_slice(&body.to_bytes()).unwrap_or_default();
         let (mood, wait) = {

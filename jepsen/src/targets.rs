@@ -16,15 +16,16 @@ use hyper_util::rt::TokioIo;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
+use crate::caller;
 use crate::history::{Action, EventDetails, Kind, Recorder, Scrape};
 
-/// Returns the scrape configuration for the targets. Each node sends its name as a URL parameter, because on loopback
-/// all nodes have the same address.
+/// Returns the scrape configuration for the targets.
 pub fn scrape_config(addresses: &[SocketAddr], interval_seconds: u64) -> String {
     let targets = addresses.iter().map(|address| format!("'{address}'")).collect::<Vec<_>>().join(", ");
+    let sends_name = caller::setting();
     format!(
         "scrape_configs:\n- job_name: jepsen-targets\n  scrape_interval: {interval_seconds}s\n  scrape_timeout: \
-         {interval_seconds}s\n  params: {{node: [NODE]}}\n  static_configs: [{{targets: [{targets}]}}]\n"
+         {interval_seconds}s\n  {sends_name}\n  static_configs: [{{targets: [{targets}]}}]\n"
     )
 }
 
@@ -67,8 +68,7 @@ async fn accept(listener: TcpListener, target: Arc<Target>) {
 
 impl Target {
     fn respond(&self, request: &Request<Incoming>) -> Response<Full<Bytes>> {
-        let query = request.uri().query().unwrap_or_default();
-        let node = query.split('&').find_map(|pair| pair.strip_prefix("node=")).unwrap_or("?");
+        let node = caller::name(request.headers());
         let action = Action::Scrape(Scrape { target: self.name.clone() });
         self.recorder.record(0, Kind::Ok, action, EventDetails::node(node));
         let scrapes = self.scrapes.fetch_add(1, Ordering::Relaxed) + 1;

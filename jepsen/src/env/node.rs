@@ -19,6 +19,7 @@ use super::certificates::{Authority, Validity, name_files};
 use super::disk::{Disk, DiskKind};
 use super::net::{NodeAddress, node_name};
 use super::{command, throttle};
+use crate::caller::NAME_FILE;
 use crate::client::Client;
 use crate::history::ShutdownReport;
 
@@ -41,9 +42,9 @@ pub struct NodeOptions {
     pub program: PathBuf,
     /// The binary of the older release that the initial nodes start with.
     pub released: Option<PathBuf>,
-    /// The content of `prometheus.yml`. `NODE` is replaced by the node's name.
+    /// The content of `prometheus.yml`.
     pub config: String,
-    /// The content of `alertmanager.yml`, if nodes are to send notifications. `NODE` is replaced by the node's name.
+    /// The content of `alertmanager.yml`, if nodes are to send notifications.
     pub alertmanager: Option<String>,
     /// Flags in addition to those that set the node's paths and addresses.
     pub flags: Vec<String>,
@@ -156,9 +157,10 @@ impl Node {
     }
 
     fn write_configuration(&self, options: &NodeOptions) -> Result<()> {
-        fs::write(self.config(), options.config.replace("NODE", &self.name))?;
+        fs::write(self.home.join(NAME_FILE), &self.name)?;
+        fs::write(self.config(), &options.config)?;
         if let Some(text) = &options.alertmanager {
-            fs::write(self.alertmanager_config(), text.replace("NODE", &self.name))?;
+            fs::write(self.alertmanager_config(), text)?;
         }
         Ok(())
     }

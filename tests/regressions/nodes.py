@@ -20,10 +20,10 @@ def owner_of(store: Path) -> str:
     return str(json.loads((store / "v1/cluster.json").read_text())["cluster"])
 
 
-def cluster(group: Servers, pharos: str, size: int, *flags: str) -> list[Server]:
+def cluster(group: Servers, pharos: str, size: int, *flags: str, config: str = "") -> list[Server]:
     addresses = [f"127.0.0.1:{free_port()}" for _ in range(size)]
     common = [ADMIN, store_flag(group), "--cluster.name=test", f"--cluster.initial-nodes={','.join(addresses)}", *flags]
-    nodes = [group.pharos(pharos, *common, f"--cluster.listen-address={address}") for address in addresses]
+    nodes = [group.pharos(pharos, *common, f"--cluster.listen-address={address}", config=config) for address in addresses]
     return [node.ready() for node in nodes]
 
 

@@ -23,6 +23,8 @@ ignore_without node tests/regressions/test_consul.py
 ignore_without openssl tests/regressions/test_consul.py
 ignore_without openssl tests/regressions/test_oidc.py
 ignore_without openssl tests/regressions/test_tls.py
+ignore_without prometheus tests/regressions/test_failover.py
+ignore_without prometheus-alertmanager tests/regressions/test_failover.py
 ignore_without prometheus tests/regressions/test_usage.py
 ignore_without prometheus tests/regressions/test_views.py
 ignore_without weed tests/regressions/test_store_move.py

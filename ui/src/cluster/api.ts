@@ -87,6 +87,7 @@ export interface Cluster {
   next_era?: { era: Era } | null;
   recommended_partitions?: number | null;
   retention_problems?: string[];
+  input_problems?: string[];
   /** The zones whose loss would cost a quorum. */
   critical_zones?: { zone: string }[];
   config_differences?: (Config & { nodes: string[] })[];

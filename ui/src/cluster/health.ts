@@ -10,7 +10,7 @@ export const hasSlowDisk = (node: Node) => Boolean(node.disk_slow) && !node.disk
 export const ofOutage = (problem: Problem): Problem => ({ ...problem, isOfOutage: true });
 
 /** Returns one sentence per condition that affects availability or stored data, most severe first. The list is empty if the cluster is healthy. */
-export function healthProblems({ cluster, metadata, nodes, partitions, retention_problems = [] }: Cluster): Problem[] {
+export function healthProblems({ cluster, metadata, nodes, partitions, retention_problems = [], input_problems = [] }: Cluster): Problem[] {
   if (!cluster) return [{ kind: "warning", text: "The cluster has not been bootstrapped yet." }];
   const inState = (state: PartitionState) => partitions.filter((partition) => partition.state === state).length;
   const nodesWhere = (test: (node: Node) => unknown) => nodes.filter(test).length;
@@ -23,6 +23,7 @@ export function healthProblems({ cluster, metadata, nodes, partitions, retention
     ...(metadata.leader ? [] : [ofOutage({ kind: "error", text: "The metadata group has no quorum." })]),
     ...sentence("error", nodesWhere((node) => node.disk_error), "node", "has a full or unwritable disk", "have a full or unwritable disk"),
     ...retention_problems.map((text): Problem => ({ kind: "warning", text })),
+    ...(input_problems.length ? [{ kind: "warning", text: "Nodes have different settings, rules or targets." } as const] : []),
     ...sentence("warning", nodesWhere((node) => !node.alive), "node", "is down", "are down").map(ofOutage),
     ...sentence("warning", liveNodesWhere((node) => node.unresponsive), "node", "does not report its status", "do not report their status"),
     ...sentence("warning", nodesWhere(hasSlowDisk), "node", "has a slow disk", "have a slow disk"),

@@ -40,6 +40,7 @@ export function problems(status: Cluster): Problem[] {
     ...status.nodes.filter((node) => node.stopping).map((node) => warning(`Node ${nameOf(node.id)} is shutting down.`)),
     ...status.nodes.filter((node) => node.stop_lease_ms).map((node) => warning(`Node ${nameOf(node.id)} has permission to stop.`)),
     ...criticalZones(status).map(warning),
+    ...(status.input_problems ?? []).map(warning),
     ...differences(status, nameOf).map(warning),
     ...status.nodes.filter((node) => node.gossip?.refused).map((node) => warning(`Gossip from node ${nameOf(node.id)} is rejected: ${node.gossip?.refused}`)),
     ...wrongClocks(status, nameOf).map(warning),

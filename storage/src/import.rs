@@ -44,7 +44,7 @@ pub enum ImportError {
     )]
     Busy { objects: usize },
     #[error(
-        "this part does not start at the current import position of block {block}: another client is importing the same block"
+        "this part does not start at the current import position of block {block}: another client is importing the same block, or samples of its time were just deleted"
     )]
     Elsewhere { block: String },
 }

@@ -34,8 +34,8 @@ pub(crate) use catalog::{Adoptable, NO_TERM, Origin, VERSION_GAP};
 pub use catalog::{COMMIT_ATTEMPTS_MAX, Catalog, Change, CommitError, ManifestPeers, MissingManifest, newer_version};
 pub(crate) use copies::Copies;
 pub use format::ManifestFormat;
-pub use imports::ImportPosition;
 pub(crate) use imports::imported_span;
+pub use imports::{ImportPosition, ProgressName};
 pub use lost::LostSamples;
 pub(crate) use overlap::overlapping_groups;
 pub use pointer::{Freshness, ManifestPointer, MemoryPointers, PointerError, PointerStore, SwapOutcome};
@@ -279,6 +279,7 @@ impl Manifest {
             }
             Edit::Fence => {}
         }
+        next.forget_imports(&self.files, edit);
         next.drop_idle_tombstones();
         Some(next)
     }

@@ -43,6 +43,7 @@ impl Manifest {
         }
         let known: HashSet<String> = self.all_files().map(|file| file.key.clone()).collect();
         self.take_out(&missing.iter().map(|gone| gone.key.clone()).collect::<Vec<_>>());
+        self.forget_imports_of(missing);
         for file in stored.all_files().filter(|file| !known.contains(&file.key)) {
             if missing.iter().any(|gone| times(gone).overlaps(times(file))) {
                 self.insert(file);

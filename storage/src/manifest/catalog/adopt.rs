@@ -200,5 +200,8 @@ pub(super) fn keep_deletions(rebuilt: &mut Manifest, older: Manifest) {
     }
     rebuilt.tombstones = older.tombstones;
     rebuilt.retired.extend(older.retired);
-    (rebuilt.imports, rebuilt.lost) = (older.imports, older.lost);
+    rebuilt.lost = older.lost;
+    rebuilt.imports = older.imports;
+    // The files of a span may be among those that are missing.
+    rebuilt.imports.retain(|name, _| crate::manifest::ProgressName::decode(name).is_none());
 }

@@ -1,5 +1,6 @@
 //! Imports TSDB blocks. Each part is written by the leader of its partition, regardless of which node received it.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -32,6 +33,12 @@ pub struct ImportState {
     /// The position in each partition, in partition order.
     #[serde(rename = "places")]
     pub positions: Vec<Option<ResumePosition>>,
+    /// For each partition, the positions of all names that begin with the requested one. Earlier releases omit it.
+    #[serde(default)]
+    pub progress: Option<Vec<BTreeMap<String, ResumePosition>>>,
+    /// Before this time, only the series with a retention rule of their own are kept.
+    #[serde(default)]
+    pub keep_default_from_ms: Option<TimestampMs>,
     /// Samples before this time are past the retention, which `retention` describes.
     pub keep_from_ms: Option<TimestampMs>,
     pub retention: String,
@@ -108,9 +115,14 @@ impl Admin {
         let manifests = self.local.manifests(tenant).await.map_err(|error| temporary(with_causes(&error)))?;
         let positions =
             manifests.iter().map(|manifest| manifest.import_position(block).map(ResumePosition::from)).collect();
-        let keep_from_ms = self.kept_from(tenant, &manifests, newest_ms, bytes).await;
-        let keep_from_ms = keep_from_ms.map_err(|error| temporary(with_causes(&error)))?;
-        Ok(ImportState { positions, keep_from_ms, retention: self.retention.text(), shard, schedule })
+        let progress_in = |manifest: &Arc<Manifest>| {
+            manifest.import_positions(block).map(|(name, position)| (name.to_owned(), position.into())).collect()
+        };
+        let progress = Some(manifests.iter().map(progress_in).collect());
+        let kept = self.kept_from(tenant, &manifests, newest_ms, bytes).await;
+        let [keep_from_ms, keep_default_from_ms] = kept.map_err(|error| temporary(with_causes(&error)))?;
+        let retention = self.retention.text();
+        Ok(ImportState { positions, progress, keep_default_from_ms, keep_from_ms, retention, shard, schedule })
     }
 
     /// Checks that all live peers support imports. Older releases would keep serving cached results that lack the
@@ -136,26 +148,28 @@ impl Admin {
         Ok(())
     }
 
-    /// Returns the time from which samples are retained. Retention would delete older samples at its next check.
+    /// Returns the times from which samples are retained by the longest rule and by default.
+    /// Retention would delete older samples at its next check.
     async fn kept_from(
         &self,
         tenant: &TenantId,
         manifests: &[Arc<Manifest>],
         newest_ms: TimestampMs,
         bytes: u64,
-    ) -> Result<Option<TimestampMs>, CommitError> {
+    ) -> Result<[Option<TimestampMs>; 2], CommitError> {
         let policy = self.retention.expected();
         let rule = policy.rule();
         let in_files = manifests.iter().flat_map(|manifest| &manifest.files).map(|file| file.max_ts);
         let stores = self.local.stores.all();
         let in_heads = stores.iter().filter_map(|(_, store)| store.extent(tenant)?.max_ts);
         let newest_ms = in_files.chain(in_heads).fold(newest_ms, TimestampMs::max).min(self.clock.settled_ms());
-        let time_ms = policy.of_tenant(tenant).longest_ms();
-        let by_time = time_ms.map(|time_ms| newest_ms.saturating_sub(time_ms));
+        let rules = policy.of_tenant(tenant);
+        let by_time = [rules.longest_ms(), rules.default_ms].map(|time_ms| Some(newest_ms.saturating_sub(time_ms?)));
         let Some(bytes_max) = rule.bytes else { return Ok(by_time) };
         let sizes = file_sizes::collect(&self.local, Some(&self.local.locator.liveness)).await?;
         let excess = sizes.excess(bytes_max, self.local.bytes().saturating_add(bytes));
-        Ok(by_time.max(excess.map(|excess| excess.until_ms)))
+        let by_size = excess.map(|excess| excess.until_ms);
+        Ok(by_time.map(|from_ms| from_ms.max(by_size)))
     }
 
     /// Imports a part. Returns its number of samples, or 0 if it had already been imported.

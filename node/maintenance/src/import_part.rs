@@ -26,7 +26,7 @@ const CHECKSUM_BYTES: usize = 8;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartHeader {
     format: u32,
-    /// See [`block_name`].
+    /// An encoded [`pharos_storage::manifest::ProgressName`].
     pub block: String,
     pub partition: u16,
     /// The import position before this part. `to` is the position after it.
@@ -73,7 +73,7 @@ impl PartHeader {
     }
 }
 
-/// Returns whether `name` has the form that [`block_name`] produces.
+/// Returns whether `name` is valid as the name of an import's progress.
 pub fn is_block_name(name: &str) -> bool {
     (1..=64).contains(&name.len()) && name.bytes().all(|byte| byte.is_ascii_digit() || byte.is_ascii_uppercase())
 }

@@ -3,8 +3,14 @@
 //! The command reads the blocks and sends their chunks in parts, and the cluster records the progress of each block.
 //! The import can therefore be interrupted at any time, and it resumes when it is run again.
 
+mod destination;
+mod listing;
+mod outages;
 mod parts;
+mod plan;
 mod progress;
+mod recorded;
+mod session;
 mod source;
 mod transfer;
 
@@ -12,20 +18,18 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
-use pharos_model::causes::with_causes;
-use pharos_model::{TenantId, TimestampMs};
-use pharos_tsdb_block::Block;
-use serde_json::{Value, json};
+use pharos_model::{BlockSpan, TenantId, TimestampMs};
 
-use super::client::{Client, ClientError, connection_args};
+use super::client::{Client, connection_args};
 use super::output::{self, Output};
 use super::table::time;
-use super::{eprint_line, print_line};
-use progress::Progress;
+use super::{eprint_line, time_flag};
+use destination::Destination;
+use plan::Plan;
+use session::Session;
 use source::BlockSource;
-use transfer::{BlockOutcome, Transfer, TransferError};
 
 /// Timeout of one request. It is longer than the node's own timeout.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(360);
@@ -45,21 +49,26 @@ pub(crate) fn command() -> Command {
                 .help("Directory to which blocks from a bucket are downloaded, one at a time."),
         )
         .arg(Arg::new("tenant").long("tenant").value_name("ID").help("Tenant to import the samples into."))
+        .arg(time_flag::since_arg("Import only the samples from this time on."))
+        .arg(time_flag::arg("until", "Import only the samples before this time, such as when Pharos began to scrape the same targets."))
+        .arg(Arg::new("replica-label").long("replica-label").value_name("NAME").action(ArgAction::Append).help(
+            "External label in which the replicas of a Thanos bucket differ. It is removed, and each period is taken from one replica. May be repeated.",
+        ))
         .arg(
             Arg::new("dry-run")
                 .long("dry-run")
                 .action(ArgAction::SetTrue)
-                .help("List the blocks with their time ranges, series and samples, without contacting a server."),
+                .help("List the blocks, their periods and gaps, and the retention that they need, without contacting a server."),
         )
         .args(connection_args())
         .arg(output::arg())
         .after_help(
-            "The cluster keeps serving queries during the import. If the import is interrupted or fails, run it again. It resumes where it stopped and does not duplicate samples.\n\n\
-             Exit codes: 0 success; 1 some data was not imported; 2 invalid usage.\n\n\
+            "The cluster keeps serving queries during the import. If the import is interrupted or fails, run it again. It resumes where it stopped and does not duplicate samples. The downsampled blocks of Thanos are not imported.\n\n\
+             Exit codes: 0 all selected data is stored; 1 some data was not imported; 2 invalid usage.\n\n\
              Examples:\n  \
              pharos import /var/lib/prometheus --dry-run\n  \
              pharos import /var/lib/prometheus --url=http://node-1:9090\n  \
-             pharos import s3://thanos --url=http://node-1:9090",
+             pharos import s3://thanos --replica-label=replica --url=http://node-1:9090",
         )
 }
 
@@ -76,99 +85,47 @@ pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
         );
     }
     let failed = found.iter().filter_map(|block| block.as_ref().err()).inspect(|error| eprint_line(error)).count();
-    let mut blocks: Vec<_> = found.into_iter().flatten().collect();
-    blocks.sort_by_key(|block| (block.meta.min_time, block.meta.max_time));
+    let replica_labels: Vec<String> = matches.get_many("replica-label").into_iter().flatten().cloned().collect();
+    let since_ms = matches.get_one("since").copied().unwrap_or(TimestampMs::MIN);
+    let until_ms = matches.get_one::<String>("until").and_then(|text| time_flag::absolute_ms(text));
+    let selected = BlockSpan { start_ms: since_ms, end_ms: until_ms.unwrap_or(TimestampMs::MAX) };
+    let plan = Plan::new(found.into_iter().flatten().collect(), &replica_labels, selected);
+    ensure!(failed > 0 || !plan.blocks.is_empty(), "no block has samples between --since and --until");
+    ensure!(
+        failed > 0 || replica_labels.is_empty() || plan.blocks.iter().any(|planned| !planned.replica.is_empty()),
+        "--replica-label: no block has the external label {}: --dry-run without this flag lists their labels",
+        replica_labels.join(" or ")
+    );
+    for name in plan.possible_replica_labels() {
+        eprint_line(format_args!(
+            "warning: blocks of the same time differ only in the external label {name}. If they are replicas, sums will count each of them: pass --replica-label={name}"
+        ));
+    }
+    let newest_ms = plan.blocks.iter().map(|planned| planned.selected.end_ms - 1).max().unwrap_or(TimestampMs::MIN);
+    let ends_in_wal = folder.join("chunks_head").is_dir() && !plan.blocks.is_empty() && newest_ms + 1 < selected.end_ms;
+    if ends_in_wal {
+        eprint_line(format_args!(
+            "note: the blocks end at {}. Newer samples are only in the WAL of Prometheus: import again later, or import a snapshot",
+            time(newest_ms)
+        ));
+    }
     let output = Output::of(matches);
     if matches.get_flag("dry-run") {
-        if output.is_json() {
-            print_line(format_args!("{:#}", json!({"blocks": Vec::from_iter(blocks.iter().map(as_json))})))?;
-        } else {
-            list(&blocks)?;
-        }
+        listing::print(&plan, output)?;
         return Ok(ExitCode::from(u8::from(failed > 0)));
     }
-    let tenant = matches.get_one::<String>("tenant").cloned();
-    let id = tenant.as_deref().map_or(Ok(TenantId::anonymous()), TenantId::new).context("--tenant")?;
-    let client = Client::new(matches)?.with_tenant(tenant)?.with_timeout(REQUEST_TIMEOUT);
-    let newest_ms = blocks.iter().map(|block| block.meta.max_time - 1).max().unwrap_or(TimestampMs::MIN);
-    runtime.block_on(import(&blocks, Transfer::new(source, client, id, newest_ms), failed, output))
-}
-
-async fn import(blocks: &[Block], transfer: Transfer, mut failed: usize, output: Output) -> anyhow::Result<ExitCode> {
-    let progress = Progress::new(blocks.iter().map(|block| block.bytes).sum());
-    let mut results = Vec::new();
-    for (i, block) in blocks.iter().enumerate() {
-        let (is_complete, message) = match transfer.block(block, &progress).await {
-            Ok(BlockOutcome::Imported { samples, refused: None }) => (true, format!("{samples} samples")),
-            Ok(BlockOutcome::Imported { samples, refused: Some(reason) }) => {
-                (false, format!("{samples} samples; {reason}"))
-            }
-            Ok(BlockOutcome::ThereAlready) => (true, "imported already".to_owned()),
-            Ok(BlockOutcome::Refused(reason)) => (false, format!("not imported: {reason}")),
-            // Continue, because the other blocks may be intact.
-            Err(TransferError::Block(error)) => {
-                (false, format!("not imported: it is damaged: {}", with_causes(&error)))
-            }
-            Err(TransferError::Server(ClientError::Refused { status, text, .. })) if status.is_client_error() => {
-                (false, format!("not imported, or not as a whole: {text}"))
-            }
-            Err(error @ (TransferError::Server(_) | TransferError::Download(_))) => {
-                return Err(anyhow::Error::from(error).context(format!(
-                    "block {} is not complete; run the same command again to resume the import",
-                    block.meta.ulid
-                )));
-            }
-        };
-        failed += usize::from(!is_complete);
-        output.note(format_args!("{}/{} {}: {message}", i + 1, blocks.len(), block.meta.ulid))?;
-        results.push(json!({"ulid": block.meta.ulid, "success": is_complete, "message": message}));
-        progress.end_block(block.bytes);
+    let header = matches.get_one::<String>("tenant").cloned();
+    let tenant = header.as_deref().map_or(Ok(TenantId::anonymous()), TenantId::new).context("--tenant")?;
+    let client = Client::new(matches)?.with_tenant(header)?.with_timeout(REQUEST_TIMEOUT);
+    let session = Session::new(&plan, source, Destination { client, tenant, newest_ms });
+    if until_ms.is_none() {
+        runtime.block_on(session.warn_of_own_scrapes());
     }
-    output.result(&json!({"blocks": results, "samples": progress.samples(), "failed": failed}), progress.summary())?;
-    if failed > 0 {
-        eprint_line(format_args!("{failed} of the blocks were not imported, or only in part"));
-    }
-    Ok(ExitCode::from(u8::from(failed > 0)))
-}
-
-fn megabytes(bytes: u64) -> String {
-    format!("{:.1} MB", bytes as f64 / 1e6)
-}
-
-fn as_json(Block { meta, bytes, .. }: &Block) -> Value {
-    json!({
-        "ulid": meta.ulid,
-        "min_time_ms": meta.min_time,
-        "max_time_ms": meta.max_time,
-        "series": meta.stats.num_series,
-        "samples": meta.stats.num_samples,
-        "bytes": bytes,
-        "downsampled": meta.resolution_ms() != 0,
-    })
-}
-
-fn list(blocks: &[Block]) -> std::io::Result<()> {
-    let (mut series, mut samples, mut bytes) = (0, 0, 0);
-    print_line(format_args!(
-        "{:26}  {:20}  {:20}  {:>9}  {:>13}  {:>8}",
-        "block", "from", "to", "series", "samples", "size"
-    ))?;
-    for Block { meta, bytes: size, .. } in blocks {
-        let annotation = match meta.resolution_ms() {
-            0 => String::new(),
-            _ => "  downsampled: is left out".to_owned(),
-        };
-        let (from, to, stats) = (time(meta.min_time), time(meta.max_time), meta.stats);
-        let (count, size_text) = (stats.num_samples, megabytes(*size));
-        print_line(format_args!(
-            "{}  {from}  {to}  {:>9}  {count:>13}  {size_text:>8}{annotation}",
-            meta.ulid, stats.num_series
-        ))?;
-        (series, samples, bytes) = (series.max(stats.num_series), samples + count, bytes + size);
-    }
-    print_line(format_args!(
-        "{} blocks, {samples} samples, {}; at most {series} series in one",
-        blocks.len(),
-        megabytes(bytes)
-    ))
+    let code = runtime.block_on(session.run(failed, output))?;
+    ensure!(
+        !ends_in_wal || until_ms.is_none(),
+        "the samples from {} up to --until are not in a block yet",
+        time(newest_ms)
+    );
+    Ok(code)
 }

@@ -12,6 +12,7 @@ mod features;
 mod location;
 mod output;
 mod rehearsal;
+mod spans;
 mod time_flag;
 
 mod amtool;

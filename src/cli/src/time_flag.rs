@@ -17,6 +17,15 @@ pub(crate) fn arg(name: &'static str, help: &str) -> Arg {
         .help(format!("{help} Use {FORMS}."))
 }
 
+/// Returns `--since`, which takes a duration or any time, and whose value is a [`TimestampMs`].
+pub(crate) fn since_arg(help: &str) -> Arg {
+    let parse = |text: &str| {
+        let time = resolve(text, Utc::now()).or_else(|| resolve(&format!("-{text}"), Utc::now()));
+        time.as_deref().and_then(absolute_ms).ok_or_else(|| format!("use a duration such as 7d, {FORMS}"))
+    };
+    arg("since", help).value_parser(parse).help(format!("{help} Use a duration such as 7d, {FORMS}."))
+}
+
 /// Parses Unix seconds or a time in RFC 3339, which includes every value of an [`arg`].
 pub(crate) fn absolute_ms(text: &str) -> Option<TimestampMs> {
     match text.parse::<f64>() {

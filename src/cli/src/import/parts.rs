@@ -9,6 +9,8 @@ use pharos_model::{BlockSpan, LabelSet, Layout, TenantId, TimestampMs};
 use pharos_storage::manifest::ImportPosition;
 use pharos_tsdb_block::{BlockError, BlockFiles, Segments, SeriesRef};
 
+use super::recorded::Piece;
+
 /// The time range of one data file. It equals that of the files which the first compaction level produces.
 const WINDOW_MS: i64 = 24 * 3600 * 1000;
 /// The size at which a part is sent.
@@ -60,22 +62,18 @@ fn with_external(labels: &LabelSet, external: &LabelSet) -> LabelSet {
 /// The state that all parts of a block share.
 #[derive(Debug)]
 pub(super) struct PartSource {
-    pub name: String,
     pub files: BlockFiles,
     pub external_labels: LabelSet,
-    /// The time range to import. Samples outside it are skipped.
-    pub span: BlockSpan,
 }
 
-/// Produces the parts of one partition in order.
+/// Produces the parts of one piece in order.
 #[derive(Debug)]
 pub(super) struct Parts {
     source: Arc<PartSource>,
     segments: Segments<File>,
     partition: u16,
-    series: Vec<SeriesRef>,
-    /// The position up to which the cluster has the data.
-    imported: Option<ImportPosition>,
+    series: Arc<[SeriesRef]>,
+    piece: Piece,
     /// The position at which the next part starts.
     next: ImportPosition,
 }
@@ -85,27 +83,30 @@ impl Parts {
         source: Arc<PartSource>,
         segments: Segments<File>,
         partition: u16,
-        series: Vec<SeriesRef>,
-        imported: Option<ImportPosition>,
+        series: Arc<[SeriesRef]>,
+        piece: Piece,
     ) -> Self {
-        let start = ImportPosition { until_ms: source.span.start_ms, series: 0 };
-        // Skip the data that has passed retention since the previous run.
-        let next = imported.map_or(start, |position| position.max(start));
-        Self { source, segments, partition, series, imported, next }
+        let next = piece.position.unwrap_or(ImportPosition { until_ms: piece.span.start_ms, series: 0 });
+        Self { source, segments, partition, series, piece, next }
     }
 
     /// Returns the next part, or `None` after the last one. This blocks on CPU work and file reads.
     pub(super) fn cut(&mut self) -> Result<Option<Bytes>, BlockError> {
-        let end_ms = self.source.span.end_ms;
+        let end_ms = self.piece.span.end_ms;
         while self.next.until_ms < end_ms {
             let start_ms = self.next.until_ms;
             let window = BlockSpan { start_ms, end_ms: BlockSpan::aligned(start_ms, WINDOW_MS).end_ms.min(end_ms) };
             let mut part = PartBuilder::default();
             self.next = self.fill(window, &mut part)?;
             if part.bytes() > 0 {
-                let (from, to) = (self.imported, self.next);
-                self.imported = Some(self.next);
-                return Ok(Some(part.finish(&PartHeader::new(&self.source.name, self.partition, window, from, to))));
+                let from = self.piece.position.replace(self.next);
+                return Ok(Some(part.finish(&PartHeader::new(
+                    &self.piece.name,
+                    self.partition,
+                    window,
+                    from,
+                    self.next,
+                ))));
             }
         }
         Ok(None)
@@ -113,7 +114,7 @@ impl Parts {
 
     /// Adds series to `part` from the current position on, and returns the position at which the next part starts.
     fn fill(&mut self, window: BlockSpan, part: &mut PartBuilder) -> Result<ImportPosition, BlockError> {
-        let PartSource { files, external_labels, .. } = &*self.source;
+        let PartSource { files, external_labels } = &*self.source;
         let mut reader = files.index.series();
         let mut last = None;
         for (i, position) in self.series.iter().enumerate().skip(self.next.series as usize) {

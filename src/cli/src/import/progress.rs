@@ -1,5 +1,6 @@
 //! Progress reporting for an import.
 
+use std::io::{self, IsTerminal as _, Write as _};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
@@ -9,10 +10,14 @@ use super::super::eprint_line;
 
 /// Minimum interval between progress lines.
 const INTERVAL: Duration = Duration::from_secs(5);
+/// Minimum interval between two drawings of the bar, which replaces the lines on a terminal.
+const BAR_INTERVAL: Duration = Duration::from_millis(200);
+const BAR_WIDTH: usize = 40;
 
 #[derive(Debug)]
 pub(super) struct Progress {
     began: Instant,
+    has_bar: bool,
     printed_at: Mutex<Instant>,
     /// The size of all blocks. `bytes_done` is the size of the finished ones.
     bytes: u64,
@@ -22,8 +27,16 @@ pub(super) struct Progress {
 
 impl Progress {
     pub(super) fn new(bytes: u64) -> Self {
-        let (began, none) = (Instant::now(), AtomicU64::default);
-        Self { began, printed_at: Mutex::new(began), bytes, bytes_done: none(), samples: none() }
+        let began = Instant::now();
+        let none = AtomicU64::default;
+        Self {
+            began,
+            has_bar: io::stderr().is_terminal(),
+            printed_at: Mutex::new(began),
+            bytes,
+            bytes_done: none(),
+            samples: none(),
+        }
     }
 
     /// Counts newly imported samples and periodically prints the progress. `sent` is the number of bytes sent of the
@@ -31,15 +44,24 @@ impl Progress {
     pub(super) fn add(&self, samples: u64, sent: u64) {
         let all = self.samples.fetch_add(samples, Ordering::Relaxed) + samples;
         let mut printed_at = self.printed_at.lock();
-        if printed_at.elapsed() >= INTERVAL {
+        if printed_at.elapsed() >= if self.has_bar { BAR_INTERVAL } else { INTERVAL } {
             *printed_at = Instant::now();
             let done = self.bytes_done.load(Ordering::Relaxed) + sent;
             let percent = (100 * done / self.bytes.max(1)).min(99);
-            eprint_line(format_args!("{percent} %, {all} samples"));
+            if self.has_bar {
+                let bar = "#".repeat(percent as usize * BAR_WIDTH / 100);
+                redraw(&format!("[{bar:BAR_WIDTH$}] {percent} %, {all} samples"));
+            } else {
+                eprint_line(format_args!("{percent} %, {all} samples"));
+            }
         }
     }
 
+    /// Also clears the bar, because the result of the block is printed next.
     pub(super) fn end_block(&self, bytes: u64) {
+        if self.has_bar {
+            redraw("");
+        }
         self.bytes_done.fetch_add(bytes, Ordering::Relaxed);
     }
 
@@ -51,4 +73,8 @@ impl Progress {
         let (samples, seconds) = (self.samples(), self.began.elapsed().as_secs_f64());
         format!("imported {samples} samples in {seconds:.1} s")
     }
+}
+
+fn redraw(line: &str) {
+    let _ = write!(io::stderr(), "\r\x1b[K{line}");
 }

@@ -1,6 +1,6 @@
 //! The source of blocks: a local directory, or a bucket from which one block at a time is downloaded.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
@@ -9,6 +9,7 @@ use std::sync::Arc;
 use anyhow::Context as _;
 use pharos_fs::Disk;
 use pharos_model::causes::with_causes;
+use pharos_storage::manifest::ProgressName;
 use pharos_storage::object::{Bucket, ObjectError, ObjectMetrics, UPLOAD_PART_BYTES};
 use pharos_tsdb_block::{Block, Meta, blocks_below};
 use prometheus::Registry;
@@ -62,20 +63,31 @@ impl BlockSource {
             let open = |path: PathBuf| {
                 Block::open(&path).map_err(|error| format!("{}: {}", path.display(), with_causes(&error)))
             };
-            return Ok((Self::Folder, blocks_below(location).context("list blocks")?.into_iter().map(open).collect()));
+            let paths = blocks_below(location).context("list blocks")?;
+            let mut found: Vec<_> = paths.into_iter().map(|path| open(path).and_then(with_valid_times)).collect();
+            let entries = fs::read_dir(location).context("list blocks")?;
+            let names: BTreeSet<_> = entries.filter_map(|entry| entry.ok()?.file_name().into_string().ok()).collect();
+            found.extend(
+                names.iter().filter_map(|name| lacks_meta(name, |file| location.join(file).is_file())).map(Err),
+            );
+            return Ok((Self::Folder, found));
         };
         install_crypto();
         let metrics = ObjectMetrics::register(&Registry::new())?;
         let bucket = Bucket::open(url, std::env::vars(), Arc::new(Disk), metrics)?;
-        let (mut found, mut blocks) = (Vec::new(), BTreeMap::new());
-        for remote in blocks_among(&bucket.sizes("").await.context("list blocks")?) {
+        let objects = bucket.sizes("").await.context("list blocks")?;
+        let names: BTreeSet<_> = objects.keys().filter_map(|key| Some(key.split_once('/')?.0)).collect();
+        let incomplete = names.into_iter().filter_map(|name| lacks_meta(name, |key| objects.contains_key(key)));
+        let mut found: Vec<_> = incomplete.map(Err).collect();
+        let mut blocks = BTreeMap::new();
+        for remote in blocks_among(&objects) {
             let key = format!("{}meta.json", remote.prefix);
             let meta = Meta::decode(&bucket.get(&key).await?).map_err(|reason| format!("{key}: {reason}"));
-            found.push(meta.map(|meta| {
+            found.push(meta.and_then(|meta| {
                 let path = download_dir.join(format!("pharos-import-{}", meta.ulid));
                 let bytes = remote.files.iter().map(|(_, bytes)| bytes).sum();
                 blocks.insert(path.clone(), remote);
-                Block { path, meta, bytes }
+                with_valid_times(Block { path, meta, bytes })
             }));
         }
         Ok((Self::Bucket { bucket: Box::new(bucket), blocks }, found))
@@ -97,6 +109,21 @@ impl BlockSource {
         }
         Ok(Some(download))
     }
+}
+
+/// Returns an error message if `name` is the ID of a block that has no metadata and is not being deleted.
+fn lacks_meta(name: &str, exists: impl Fn(&str) -> bool) -> Option<String> {
+    let is_ulid = name.len() == 26 && name.bytes().all(|byte| byte.is_ascii_digit() || byte.is_ascii_uppercase());
+    let lacks = is_ulid && !exists(&format!("{name}/meta.json")) && !exists(&format!("{name}/deletion-mark.json"));
+    lacks.then(|| format!("{name}: the block has no readable meta.json: it is damaged, or its upload has not finished"))
+}
+
+fn with_valid_times(block: Block) -> Result<Block, String> {
+    let Meta { min_time, max_time, .. } = block.meta;
+    if min_time < max_time && ProgressName::TIMES.contains(min_time) && ProgressName::TIMES.contains(max_time) {
+        return Ok(block);
+    }
+    Err(format!("{}: it is damaged: meta.json has the times {min_time} to {max_time}", block.meta.ulid))
 }
 
 /// Finds the blocks among a bucket's objects, in the same way as [`blocks_below`] does in a directory.

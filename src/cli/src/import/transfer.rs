@@ -1,35 +1,26 @@
-//! Sends blocks to a cluster.
+//! Sends what a cluster lacks of one block. It does not decide which times of the block are wanted.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
+use parking_lot::Mutex;
 use pharos_maintenance::import::ImportState;
-use pharos_maintenance::import_part::{ResumePosition, block_name};
-use pharos_model::causes::with_causes;
-use pharos_model::{BlockSpan, LabelSet, Layout, Layouts, PartitionId, TenantId, TimestampMs};
-use pharos_storage::manifest::ImportPosition;
-use pharos_tsdb_block::{Block, BlockError};
-use serde_json::Value;
+use pharos_model::{BlockSpan, Layout, Layouts};
+use pharos_tsdb_block::{BlockError, BlockFiles, SeriesRef};
 
-use super::super::client::{Client, ClientError};
+use super::destination::{Destination, older_release};
 use super::parts::{PartSource, Parts, SeriesByPartition};
+use super::plan::PlannedBlock;
 use super::progress::Progress;
-use super::source::{BlockSource, DownloadError};
-use super::{eprint_line, time};
+use super::recorded::{Piece, Recorded, Records};
+use super::source::{BlockSource, Download, DownloadError};
+use crate::client::ClientError;
+use crate::spans::Spans;
 
 /// Number of partitions that are sent to concurrently, because a part mostly waits for disks. Their parts together stay
 /// below the memory that a node reserves for request bodies.
 const PARTITIONS_AT_ONCE: usize = 12;
-/// How long a request is retried while the server is unreachable.
-const SILENCE_MAX: Duration = Duration::from_secs(180);
-/// How long a request is retried while the server reports a temporary error, for example because a partition has no
-/// leader or too many small blocks arrived at once.
-const BUSY_MAX: Duration = Duration::from_secs(3600);
-const PAUSE_MIN: Duration = Duration::from_millis(250);
-const PAUSE_MAX: Duration = Duration::from_secs(10);
 
 /// The reason why a block was not imported, or only in part.
 #[derive(Debug, thiserror::Error)]
@@ -42,179 +33,123 @@ pub(super) enum TransferError {
     Download(#[from] DownloadError),
 }
 
-/// The result of importing a block.
-#[derive(Debug)]
-pub(super) enum BlockOutcome {
-    /// The block was imported. `refused` describes the samples that were rejected, and why.
-    Imported {
-        samples: u64,
-        refused: Option<String>,
-    },
-    ThereAlready,
-    Refused(String),
-}
+/// The pieces that each partition of one layout lacks.
+type Missing = (Layout, Vec<(u16, Vec<Piece>)>);
 
 /// What has been sent of a block.
 #[derive(Debug, Default)]
-struct Totals {
-    bytes: AtomicU64,
-    samples: AtomicU64,
+pub(super) struct Sent {
+    pub bytes: AtomicU64,
+    pub samples: AtomicU64,
+    pub records: Mutex<Records>,
 }
 
-/// An import into one cluster.
+/// The transfer of one block.
 #[derive(Debug)]
-pub(super) struct Transfer {
-    source: BlockSource,
-    client: Client,
-    tenant: TenantId,
-    /// The timestamp of the newest sample in all blocks.
-    newest_ms: TimestampMs,
+pub(super) struct Transfer<'a> {
+    pub planned: &'a PlannedBlock,
+    pub source: &'a BlockSource,
+    pub destination: &'a Destination,
+    pub progress: &'a Progress,
+    pub download: Option<Download>,
+    pub sent: Sent,
 }
 
-impl Transfer {
-    pub(super) fn new(source: BlockSource, client: Client, tenant: TenantId, newest_ms: TimestampMs) -> Self {
-        Self { source, client, tenant, newest_ms }
+impl Transfer<'_> {
+    /// Opens the block, which is downloaded on the first call.
+    pub(super) async fn files(&mut self) -> Result<BlockFiles, TransferError> {
+        if self.download.is_none() {
+            self.download = self.source.fetch(&self.planned.block).await?;
+        }
+        Ok(self.planned.block.files()?)
     }
 
-    pub(super) async fn block(&self, block: &Block, progress: &Progress) -> Result<BlockOutcome, TransferError> {
-        let meta = &block.meta;
-        if meta.resolution_ms() > 0 {
-            return Ok(BlockOutcome::Refused("it is downsampled: import the raw blocks".to_owned()));
-        }
-        let external_labels = LabelSet::from_pairs(meta.external_labels());
-        let name = block_name(&meta.ulid, &external_labels);
-        let state = self.state(&name, block.bytes).await?;
-        let keep_from_ms = state.keep_from_ms.unwrap_or(TimestampMs::MIN);
-        let retention = format!("out of the cluster's retention, which is {}: raise it first", state.retention);
-        if meta.max_time <= keep_from_ms {
-            return Ok(BlockOutcome::Refused(format!("it is {retention}")));
-        }
-        let refused = (meta.min_time < keep_from_ms)
-            .then(|| format!("samples before {} are not imported, they are {retention}", time(keep_from_ms)));
-        let layouts = state.layouts(&self.tenant).ok_or_else(|| older_release("invalid partitions of the tenant"))?;
-        let span = BlockSpan { start_ms: meta.min_time.max(keep_from_ms), end_ms: meta.max_time };
-        let (mut download, totals, mut state) = (None, Totals::default(), Some(state));
-        for (era, span, layout) in spans_by_layout(&layouts, span) {
-            // Each layout divides the series differently, so its progress is recorded under a name of its own.
-            let name = if era == 0 { name.clone() } else { format!("{name}E{era}") };
-            let positions = match state.take().filter(|_| era == 0) {
-                Some(state) => state.positions,
-                None => self.state(&name, block.bytes).await?.positions,
-            };
-            let is_done = |id: PartitionId| {
-                let position = positions.get(usize::from(id.0)).copied().flatten();
-                position.is_some_and(|position| ImportPosition::from(position).until_ms >= span.end_ms)
-            };
-            if refused.is_none() && layout.partitions().all(is_done) {
-                continue;
+    /// Returns what has to be sent for `wanted` to be stored.
+    fn missing(&self, state: &ImportState, wanted: &Spans) -> Result<Vec<Missing>, ClientError> {
+        let layouts = state.layouts(&self.destination.tenant);
+        let layouts = layouts.ok_or_else(|| older_release("invalid partitions of the tenant"))?;
+        let recorded = Recorded::new(self.planned, state);
+        let mut missing = Vec::new();
+        for (span, layout) in spans_by_layout(&layouts, self.planned.span()) {
+            let wanted = wanted.within(&span.into());
+            let pieces = layout.partitions().map(|id| (id.0, recorded.missing(id.0, &wanted)));
+            let pieces: Vec<_> = pieces.filter(|(_, pieces)| !pieces.is_empty()).collect();
+            if !pieces.is_empty() {
+                missing.push((layout, pieces));
             }
-            if download.is_none() {
-                download = Some(self.source.fetch(block).await?);
-            }
-            let source = PartSource { name, files: block.files()?, external_labels: external_labels.clone(), span };
-            self.send_span(block, source, layout, positions, &totals, progress).await?;
         }
-        Ok(match (totals.bytes.into_inner(), totals.samples.into_inner(), refused) {
-            (0, _, None) => BlockOutcome::ThereAlready,
-            (_, samples, refused) => BlockOutcome::Imported { samples, refused },
-        })
+        Ok(missing)
     }
 
-    /// Sends the samples of a block in a time span that has one layout. `positions` is indexed by partition.
-    async fn send_span(
+    pub(super) async fn send(&mut self, state: &ImportState, wanted: &Spans) -> Result<(), TransferError> {
+        for (layout, mut pieces) in self.missing(state, wanted)? {
+            if state.progress.is_none() {
+                self.look_up_positions(&mut pieces).await?;
+            }
+            let source =
+                Arc::new(PartSource { files: self.files().await?, external_labels: self.planned.labels.clone() });
+            let tenant = self.destination.tenant.clone();
+            let read = Arc::clone(&source);
+            let series =
+                blocking(move || SeriesByPartition::read(&read.files, &read.external_labels, &tenant, &layout));
+            let mut series = series.await?.0;
+            let sending = pieces.into_iter().map(|(partition, pieces)| {
+                let series = std::mem::take(&mut series[usize::from(partition)]);
+                self.send_partition(&source, partition, series.into(), pieces)
+            });
+            stream::iter(sending).buffer_unordered(PARTITIONS_AT_ONCE).try_collect::<()>().await?;
+        }
+        Ok(())
+    }
+
+    /// Asks for each piece by name, because a node of an earlier release cannot list the progress of a block.
+    async fn look_up_positions(&self, all: &mut [(u16, Vec<Piece>)]) -> Result<(), ClientError> {
+        for (partition, pieces) in all {
+            for piece in pieces {
+                let positions = self.destination.state(&piece.name, 0).await?.positions;
+                piece.position = positions.get(usize::from(*partition)).copied().flatten().map(Into::into);
+            }
+        }
+        Ok(())
+    }
+
+    async fn send_partition(
         &self,
-        block: &Block,
-        source: PartSource,
-        layout: Layout,
-        positions: Vec<Option<ResumePosition>>,
-        totals: &Totals,
-        progress: &Progress,
+        source: &Arc<PartSource>,
+        partition: u16,
+        series: Arc<[SeriesRef]>,
+        pieces: Vec<Piece>,
     ) -> Result<(), TransferError> {
-        let (source, tenant) = (Arc::new(source), self.tenant.clone());
-        let read = Arc::clone(&source);
-        let series = blocking(move || SeriesByPartition::read(&read.files, &read.external_labels, &tenant, &layout));
-        let series = series.await?;
-        let parts = positions.into_iter().zip(series.0).enumerate().map(|(partition, (position, series))| {
-            let segments = block.segments()?;
-            let position = position.map(ImportPosition::from);
-            Ok::<_, BlockError>(Parts::new(Arc::clone(&source), segments, partition as u16, series, position))
-        });
-        let sending = parts.map(|parts| async move {
-            let mut parts = parts?;
-            loop {
-                let (back, part) = blocking(move || parts.cut().map(|part| (parts, part))).await?;
-                parts = back;
-                let Some(part) = part else { return Ok::<_, TransferError>(()) };
+        for piece in pieces {
+            let segments = self.planned.block.segments()?;
+            let mut parts = Parts::new(Arc::clone(source), segments, partition, Arc::clone(&series), piece.clone());
+            while let (rest, Some(part)) = blocking(move || parts.cut().map(|part| (parts, part))).await? {
+                parts = rest;
                 let bytes = part.len() as u64;
-                let count = self.send(part).await?;
-                totals.samples.fetch_add(count, Ordering::Relaxed);
-                progress.add(count, totals.bytes.fetch_add(bytes, Ordering::Relaxed) + bytes);
+                let samples = self.destination.send(part).await?;
+                self.sent.records.lock().insert((partition, piece.name.clone()));
+                self.sent.samples.fetch_add(samples, Ordering::Relaxed);
+                self.progress.add(samples, self.sent.bytes.fetch_add(bytes, Ordering::Relaxed) + bytes);
             }
-        });
-        stream::iter(sending).buffer_unordered(PARTITIONS_AT_ONCE).try_collect().await
-    }
-
-    async fn state(&self, name: &str, bytes: u64) -> Result<ImportState, ClientError> {
-        let newest = self.newest_ms as f64 / 1000.0;
-        let path = format!("import?block={name}&newest={newest}&bytes={bytes}");
-        let response = retried(async || self.client.get(&path).await).await;
-        let mut response = response.map_err(|error| match error {
-            ClientError::NotJson { status: http::StatusCode::NOT_FOUND, .. } => {
-                older_release("it has no /api/v1/import")
-            }
-            other => other,
-        })?;
-        let data = response["data"].take();
-        serde_json::from_value(data).map_err(older_release)
-    }
-
-    /// Sends a part and returns the number of samples that it added. Sending a part is idempotent.
-    async fn send(&self, part: Bytes) -> Result<u64, ClientError> {
-        let response: Value = retried(async || self.client.post_bytes("import", part.clone()).await).await?;
-        Ok(response["data"]["samples"].as_u64().unwrap_or_default())
+        }
+        Ok(())
     }
 }
 
-/// Cuts a time span where the layout changes. Returns each piece with the era in which its layout begins.
-fn spans_by_layout(layouts: &Layouts, whole: BlockSpan) -> Vec<(usize, BlockSpan, Layout)> {
-    let (mut end_ms, mut spans) = (whole.end_ms, Vec::new());
+/// Cuts a time span where the layout changes, because each layout divides the series differently.
+fn spans_by_layout(layouts: &Layouts, whole: BlockSpan) -> Vec<(BlockSpan, Layout)> {
+    let mut end_ms = whole.end_ms;
+    let mut spans = Vec::new();
     for (era, layout) in layouts.changes().into_iter().rev() {
         let start_ms = layouts.schedule().times_of(era).start_ms.max(whole.start_ms);
         if start_ms < end_ms {
-            spans.insert(0, (era, BlockSpan { start_ms, end_ms }, layout));
+            spans.insert(0, (BlockSpan { start_ms, end_ms }, layout));
             end_ms = start_ms;
         }
     }
     spans
 }
 
-fn older_release(reason: impl std::fmt::Display) -> ClientError {
-    let text = format!(
-        "the server runs a different release or is not Pharos ({reason}): use `pharos import` from the server's release"
-    );
-    ClientError::Refused { status: http::StatusCode::NOT_FOUND, kind: "not_found".to_owned(), text }
-}
-
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     tokio::task::spawn_blocking(work).await.expect("reading a block does not panic")
-}
-
-async fn retried<T>(send: impl AsyncFn() -> Result<T, ClientError>) -> Result<T, ClientError> {
-    let (began, mut pause) = (Instant::now(), PAUSE_MIN);
-    loop {
-        match send().await {
-            Err(error) if error.is_transient() => {
-                let is_busy = matches!(error, ClientError::Refused { .. });
-                if began.elapsed() >= if is_busy { BUSY_MAX } else { SILENCE_MAX } {
-                    return Err(error);
-                }
-                tokio::time::sleep(pause).await;
-                if pause < PAUSE_MAX && pause * 2 >= PAUSE_MAX {
-                    eprint_line(format_args!("waiting: {}", with_causes(&error)));
-                }
-                pause = (pause * 2).min(PAUSE_MAX);
-            }
-            done => return done,
-        }
-    }
 }

@@ -1,0 +1,89 @@
+//! The requests of an import, and their retries.
+
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use pharos_maintenance::import::ImportState;
+use pharos_model::causes::with_causes;
+use pharos_model::{TenantId, TimestampMs};
+use serde_json::Value;
+
+use crate::client::{Client, ClientError};
+use crate::eprint_line;
+use crate::fields::items;
+
+/// How long a request is retried while the server is unreachable.
+const SILENCE_MAX: Duration = Duration::from_secs(180);
+/// How long a request is retried while the server reports a temporary error, for example because a partition has no
+/// leader or too many small blocks arrived at once.
+const BUSY_MAX: Duration = Duration::from_secs(3600);
+const PAUSE_MIN: Duration = Duration::from_millis(250);
+const PAUSE_MAX: Duration = Duration::from_secs(10);
+
+/// The tenant and the cluster that blocks are imported into.
+#[derive(Debug)]
+pub(super) struct Destination {
+    pub client: Client,
+    pub tenant: TenantId,
+    /// The timestamp of the newest sample in all blocks.
+    pub newest_ms: TimestampMs,
+}
+
+impl Destination {
+    /// Returns the progress under a name, and what the retention would keep with `bytes` more.
+    pub(super) async fn state(&self, name: &str, bytes: u64) -> Result<ImportState, ClientError> {
+        let newest = self.newest_ms as f64 / 1000.0;
+        let path = format!("import?block={name}&newest={newest}&bytes={bytes}");
+        let response = retried(async || self.client.get(&path).await).await;
+        let mut response = response.map_err(|error| match error {
+            ClientError::NotJson { status: http::StatusCode::NOT_FOUND, .. } => {
+                older_release("it has no /api/v1/import")
+            }
+            other => other,
+        })?;
+        let data = response["data"].take();
+        serde_json::from_value(data).map_err(older_release)
+    }
+
+    /// Returns whether the cluster has targets, and had samples of `up` at the end of the newest block without it.
+    pub(super) async fn was_scraping(&self, newest_ulid: &str) -> Result<bool, ClientError> {
+        let up = self.client.get(&format!("query?query=count(up)&time={}", self.newest_ms / 1000)).await?;
+        Ok(!items(&up["data"]["result"]).is_empty()
+            && !items(&self.client.get("scrape_pools").await?["data"]["scrapePools"]).is_empty()
+            && self.state(newest_ulid, 0).await?.progress.iter().flatten().all(|entries| entries.is_empty()))
+    }
+
+    /// Sends a part and returns the number of samples that it added. Sending a part is idempotent.
+    pub(super) async fn send(&self, part: Bytes) -> Result<u64, ClientError> {
+        let response: Value = retried(async || self.client.post_bytes("import", part.clone()).await).await?;
+        Ok(response["data"]["samples"].as_u64().unwrap_or_default())
+    }
+}
+
+pub(super) fn older_release(reason: impl std::fmt::Display) -> ClientError {
+    let text = format!(
+        "the server runs a different release or is not Pharos ({reason}): use `pharos import` from the server's release"
+    );
+    ClientError::Refused { status: http::StatusCode::NOT_FOUND, kind: "not_found".to_owned(), text }
+}
+
+async fn retried<T>(send: impl AsyncFn() -> Result<T, ClientError>) -> Result<T, ClientError> {
+    let began = Instant::now();
+    let mut pause = PAUSE_MIN;
+    loop {
+        match send().await {
+            Err(error) if error.is_transient() => {
+                let is_busy = matches!(error, ClientError::Refused { .. });
+                if began.elapsed() >= if is_busy { BUSY_MAX } else { SILENCE_MAX } {
+                    return Err(error);
+                }
+                tokio::time::sleep(pause).await;
+                if pause < PAUSE_MAX && pause * 2 >= PAUSE_MAX {
+                    eprint_line(format_args!("waiting: {}", with_causes(&error)));
+                }
+                pause = (pause * 2).min(PAUSE_MAX);
+            }
+            done => return done,
+        }
+    }
+}

@@ -1,0 +1,94 @@
+"""`pharos import` exits with 0 only if everything selected is stored, once."""
+
+import json
+
+from blocks_of_promtool import write_blocks
+from samples import ADMIN, HOUR, LIFECYCLE, MINUTE, QUICK_SEALS, output, reload, run, series, total, url, write
+from servers import eventually
+
+# A block of 18 hours and a day begin at this time.
+BEGIN = 6560 * 72 * HOUR
+FLAGS = ["--cluster.partitions=2", ADMIN, LIFECYCLE, QUICK_SEALS]
+
+
+def hours(first, end, offset=0):
+    return range(BEGIN + first * HOUR + offset, BEGIN + end * HOUR, MINUTE)
+
+
+def hour(number):
+    return (BEGIN + number * HOUR) // 1000
+
+
+def retention(time):
+    return f"storage: {{tsdb: {{retention: {{time: {time}}}}}}}"
+
+
+def imported(pharos, server, folder, *flags):
+    done = run(pharos, "import", folder, f"--url={url(server)}", "-o", "json", *flags)
+    print(done)
+    return done.returncode, json.loads(done.stdout)["samples"]
+
+
+def count(server, selector="up"):
+    return total(server, f"count_over_time({selector}[5d])", BEGIN + 96 * HOUR)
+
+
+def test_a_repeated_import_sends_exactly_what_is_missing(group, pharos, tmp_path):
+    write_blocks(tmp_path, {f'up{{instance="{at}"}}': hours(0, 18) for at in range(5)})
+    per_hour = 5 * 60
+    server = group.pharos(pharos, *FLAGS, config=retention("30h")).ready()
+    write(server, series("newest", [BEGIN + 40 * HOUR]))
+    assert imported(pharos, server, tmp_path) == (1, 8 * per_hour)
+    reload(server, retention("30d"))
+    assert imported(pharos, server, tmp_path) == (0, 10 * per_hour)
+    assert imported(pharos, server, tmp_path) == (0, 0)
+    assert count(server) == 18 * per_hour
+
+    assert server.ask("POST", "/api/v1/admin/tsdb/delete_series?match[]=up")[0] == 204
+    assert imported(pharos, server, tmp_path, f"--since={hour(3)}", f"--until={hour(5)}") == (0, 2 * per_hour)
+    assert imported(pharos, server, tmp_path) == (0, 16 * per_hour)
+    assert count(server) == 18 * per_hour
+
+    reload(server, retention("1h"))
+    eventually("the import has expired", lambda: count(server) == 0, 60)
+    reload(server, retention("30d"))
+    assert imported(pharos, server, tmp_path) == (0, 18 * per_hour)
+    assert count(server) == 18 * per_hour
+
+
+def test_each_damaged_block_is_named_and_the_others_are_imported(group, pharos, tmp_path):
+    blocks = write_blocks(tmp_path, {"up": hours(0, 10)}, length="2h")
+    (blocks[0] / "meta.json").unlink()
+    (blocks[1] / "index").unlink()
+    (blocks[2] / "meta.json").write_text("{")
+    chunks = blocks[3] / "chunks/000001"
+    chunks.write_bytes(chunks.read_bytes()[:20])
+    server = group.pharos(pharos, *FLAGS).ready()
+    done = run(pharos, "import", tmp_path, f"--url={url(server)}")
+    assert done.returncode == 1 and "4 of the blocks" in done.stderr
+    assert all(block.name in done.stdout + done.stderr for block in blocks)
+    assert count(server) == 120
+
+
+def test_each_time_of_a_thanos_bucket_comes_from_one_replica(group, pharos, tmp_path):
+    def replica(name, times, resolution=0):
+        thanos = {"labels": {"site": "eu", "replica": name}, "downsample": {"resolution": resolution}}
+        write_blocks(tmp_path, {"up": times, "seconds_total": times}, thanos)
+
+    replica("a", [*hours(0, 2), *hours(3, 20)])
+    replica("b", [*hours(0, 5, 7000), *hours(6, 22, 7000)])
+    replica("a", hours(0, 18), 300_000)
+    replica("a", hours(-18, -10), 300_000)
+    flag = "--replica-label=replica"
+    assert flag in output(pharos, "import", tmp_path, "--dry-run")
+    assert "no block has the external label" in run(pharos, "import", tmp_path, "--dry-run", "--replica-label=typo").stderr
+    plan = json.loads(output(pharos, "import", tmp_path, "--dry-run", flag, "-o", "json"))
+    assert [period["kind"] for period in plan["periods"]] == ["downsampled", "missing", "raw"]
+
+    server = group.pharos(pharos, *FLAGS, config=retention(plan["needed_retention"])).ready()
+    assert imported(pharos, server, tmp_path, flag, f"--since={hour(4)}") == (0, 2 * 18 * 60)
+    assert imported(pharos, server, tmp_path, flag, f"--since={hour(0)}") == (0, 2 * 4 * 60)
+    assert imported(pharos, server, tmp_path, flag) == (1, 0), "the oldest hours are only downsampled"
+    doubling = run(pharos, "import", tmp_path, f"--url={url(server)}")
+    assert doubling.returncode == 1 and "would count twice" in doubling.stderr
+    assert count(server) == count(server, 'seconds_total{site="eu",replica=""}') == 22 * 60

@@ -153,7 +153,7 @@ impl Notifier for NotifierManager {
     fn notify(&self, batch: Arc<AlertBatch>) {
         let current = self.current.lock().clone();
         let ActiveRecipients { recipients, alertmanagers } = &*current;
-        if alertmanagers.iter().all(Vec::is_empty) {
+        if self.options.is_dry_run || alertmanagers.iter().all(Vec::is_empty) {
             return;
         }
         let for_all = labelled::for_all(&batch, &recipients.external_labels, &*recipients.relabel.0);

@@ -41,6 +41,9 @@ pub struct NodeHealth {
     /// Whether the node ships the WAL of the partitions that it leads. Missing on a node that never leads one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ships_wal: Option<bool>,
+    /// Whether the node runs with `--alerts.dry-run`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub alerts_dry_run: bool,
     /// Why the next era is not active yet. Only the leader of the metadata group knows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub era_obstacle: Option<String>,

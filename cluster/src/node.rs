@@ -471,6 +471,10 @@ impl RaftNode {
         self.reported_health.lock().ships_wal = Some(ships);
     }
 
+    pub fn set_alerts_dry_run(&self, is_dry_run: bool) {
+        self.reported_health.lock().alerts_dry_run = is_dry_run;
+    }
+
     pub fn set_era_obstacle(&self, obstacle: Option<String>) {
         self.reported_health.lock().era_obstacle = obstacle;
     }

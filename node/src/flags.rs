@@ -273,6 +273,7 @@ impl ServerFlags {
                     0 => 256,
                     size => size,
                 },
+                is_dry_run: read.bool(alertmanager::ALERTS_DRY_RUN),
                 drains: read.bool("alertmanager.drain-notification-queue-on-shutdown"),
                 resend_delay_ms: read.milliseconds("rules.alert.resend-delay")? as i64,
             },

@@ -17,6 +17,7 @@ mod cluster_status;
 pub mod config;
 mod inputs;
 mod lifecycle;
+pub mod notices;
 mod open;
 mod readiness;
 mod shutdown_deadline;
@@ -316,6 +317,8 @@ pub struct App(Opaque<Services>);
 #[derive(Debug)]
 pub struct Services {
     pub flags: ServerFlags,
+    /// The notice about the data of a Prometheus that was in the storage path at the start.
+    pub prometheus_data: Option<String>,
     pub clock: Arc<dyn Clock>,
     pub registry: Registry,
     pub parser_options: ParserOptions,

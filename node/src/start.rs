@@ -60,7 +60,7 @@ use crate::write::scrape_threads::ScrapeThreads;
 use crate::write::scraping::{self, Scraping, ScrapingContext};
 use crate::{
     App, LocalScrapes, MemoryShares, Node, NodeContext, RemoteReadClients, Services, cluster_move, config, log,
-    parser_options, process_metrics, readiness,
+    notices, parser_options, process_metrics, readiness,
 };
 
 /// Maximum number of metrics per tenant for which senders may store metadata such as type and help.
@@ -141,6 +141,7 @@ async fn start_parts(
     };
     cluster_move::resume(&mut flags.node).map_err(StartError::Move)?;
     let node = Box::pin(Node::open(&flags.node, retention, context)).await?;
+    node.cluster.set_alerts_dry_run(flags.alertmanager.is_dry_run);
     let limits = AppliedVersion::default();
     let documents = node.meta().documents().latest();
     let (mut config, rule_files) = config::first(&flags, files.loaded, files.rules, &node, &clock);
@@ -216,6 +217,12 @@ async fn start_parts(
     let (finding, supervisor) = (scraping.alertmanager_discovery(), node.supervisor().clone());
     let alertmanagers = Alertmanagers::start(flags.notifications, finding, supervisor, &registry)?;
     let external_url: Arc<str> = format!("{}://{}{}", external.scheme, external.host, flags.web_external_prefix).into();
+    let prometheus_data = notices::prometheus_data(&flags.node.storage_path, &external_url);
+    let dry_run = flags.alertmanager.is_dry_run.then(|| notices::DRY_RUN.to_owned());
+    for notice in prometheus_data.clone().into_iter().chain(dry_run) {
+        tracing::warn!("{notice}");
+        flags.warnings.push(notice);
+    }
     let alertmanager = Arc::new(OwnAlertmanager::new(node.clone(), &flags, external_url.clone(), &registry)?);
     alertmanager.take_over_silences().await;
     cluster_move::finish(&alertmanager, &flags.node).await.map_err(StartError::Move)?;
@@ -294,6 +301,7 @@ async fn start_parts(
         )?),
         otlp: RwLock::new(otlp::settings(&flags, &config.loaded.config.otlp)),
         flags,
+        prometheus_data,
         clock,
         registry,
         node,

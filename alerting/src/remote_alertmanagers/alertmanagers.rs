@@ -146,7 +146,8 @@ mod tests {
         };
         let metrics = DiscoveryMetrics::new(&registry).unwrap().of_alertmanagers();
         let supervisor = Supervisor::register(&registry, clock, tokio::time::sleep).unwrap();
-        let options = Options { queue_capacity: 9, batch_size: 9, drains: true, resend_delay_ms: 60_000 };
+        let options =
+            Options { queue_capacity: 9, batch_size: 9, drains: true, is_dry_run: false, resend_delay_ms: 60_000 };
         let discovery = DiscoveryOptions {
             context,
             resolver: None,

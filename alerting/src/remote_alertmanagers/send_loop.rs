@@ -45,6 +45,8 @@ pub struct Options {
     pub batch_size: usize,
     /// Whether queued alerts are still sent when the node shuts down.
     pub drains: bool,
+    /// Whether Alertmanagers are only discovered, and get no alerts.
+    pub is_dry_run: bool,
     /// An unchanged alert is resent once more than this time has passed.
     pub resend_delay_ms: i64,
 }

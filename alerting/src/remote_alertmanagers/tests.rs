@@ -72,7 +72,8 @@ struct Fixture {
 impl Fixture {
     fn new(change: impl FnOnce(&mut Options)) -> Self {
         let (registry, clock) = (Registry::new(), Arc::new(RuntimeClock(Instant::now())));
-        let mut options = Options { queue_capacity: 10, batch_size: 2, drains: true, resend_delay_ms: MINUTE };
+        let mut options =
+            Options { queue_capacity: 10, batch_size: 2, drains: true, is_dry_run: false, resend_delay_ms: MINUTE };
         change(&mut options);
         let metrics = Metrics::register(&registry, options.queue_capacity).unwrap();
         let supervisor = Supervisor::register(&registry, clock.clone(), tokio::time::sleep).unwrap();

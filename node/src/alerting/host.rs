@@ -6,6 +6,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use pharos_alertmanager::alertmanager::{Alertmanager, Settings};
@@ -141,7 +142,8 @@ impl Host {
             },
             metrics: sending.metrics.clone(),
             gc_interval: flags.alerts_gc_interval,
-            start_delay: flags.start_delay,
+            // A node that takes no lease also logs no notification, which would suppress the first real one.
+            start_delay: if flags.is_dry_run { Duration::MAX } else { flags.start_delay },
             observer: self.history().map(|history| Arc::new(history) as _),
         }
     }

@@ -14,6 +14,7 @@ use tracing::warn;
 
 use crate::alerting::rules::{self, RuleFiles};
 use crate::flags::ServerFlags;
+use crate::notices::remote_write_in_dry_run;
 use crate::parser_options;
 use crate::write::scraping::client_context;
 
@@ -60,10 +61,12 @@ impl<'a> Source<'a> {
     /// Reads the configuration and the files that it references.
     pub(super) fn read(&self, flags: &ServerFlags) -> Result<Loaded, ConfigError> {
         let name = self.name(flags);
-        match self.origin {
-            Origin::File => load_with(&name, &Disk, &environment, defaults(flags)),
-            Origin::Document { .. } => load_document(&name, self.text.to_owned(), flags),
-        }
+        let mut loaded = match self.origin {
+            Origin::File => load_with(&name, &Disk, &environment, defaults(flags))?,
+            Origin::Document { .. } => load_document(&name, self.text.to_owned(), flags)?,
+        };
+        loaded.warnings.extend(remote_write_in_dry_run(flags, &loaded.config).map(str::to_owned));
+        Ok(loaded)
     }
 
     /// Like `read`, but also logs warnings about settings that have no effect.

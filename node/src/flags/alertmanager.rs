@@ -30,10 +30,13 @@ pub struct AlertmanagerFlags {
     pub settle_timeout: Duration,
     /// How long a starting node holds back notifications. Only `pharos alertmanager` has a flag for it.
     pub start_delay: Duration,
+    /// Whether alerts are only routed, and never sent.
+    pub is_dry_run: bool,
 }
 
 pub(super) const CONFIG_FILE: &str = "alertmanager.config.file";
 pub(super) const RETENTION: &str = "alertmanager.retention";
+pub(super) const ALERTS_DRY_RUN: &str = "alerts.dry-run";
 pub(super) const ALERTS_GC_INTERVAL: &str = "alerts.gc-interval";
 pub(super) const ALERTS_HISTORY: &str = "alerts.history";
 pub(super) const ALERTS_PER_NAME: &str = "alerts.per-alertname-limit";
@@ -67,6 +70,7 @@ impl AlertmanagerFlags {
             records_history: read.bool(ALERTS_HISTORY),
             settle_timeout: Duration::from_millis(read.milliseconds(SETTLE_TIMEOUT)?),
             start_delay: Duration::ZERO,
+            is_dry_run: read.bool(ALERTS_DRY_RUN),
         })
     }
 }
@@ -103,6 +107,7 @@ mod tests {
             records_history: false,
             settle_timeout: Duration::from_secs(60),
             start_delay: Duration::ZERO,
+            is_dry_run: false,
         };
         assert_eq!(read(&[]), Ok(expected));
     }

@@ -611,6 +611,10 @@ pub(super) const FLAGS: &[Flag] = &[
     text(alertmanager::SILENCE_BYTES_MAX, "N", "0", "Maximum size of one silence in bytes; 0 is no limit."),
     switch(alertmanager::SILENCES_LOGGED, "Log each change of a silence."),
     switch(alertmanager::ALERTS_HISTORY, "Store notifications and silences as series, for the alert history."),
+    switch(
+        alertmanager::ALERTS_DRY_RUN,
+        "Route alerts and show what would be notified, but contact no receiver or external Alertmanager.",
+    ),
     text(
         alertmanager::SETTLE_TIMEOUT,
         "DURATION",

@@ -6,7 +6,8 @@ use pharos_model::LabelSet;
 use serde::Serialize;
 
 use super::{Context, Dispatcher, GroupId};
-use crate::alerts::Annotations;
+use crate::alerts::{Alert, Annotations};
+use crate::deliver::decide::Decision;
 use crate::deliver::notification_log::LogKey;
 use crate::rfc3339::shown;
 
@@ -42,6 +43,9 @@ pub struct ReceiverNotifications {
     /// Alerts that the receiver believes to be firing.
     #[serde(rename = "told")]
     pub notified: Vec<ShownAlert>,
+    /// The firing alerts of the next notification, on a node that sends none, as in a dry run.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub would_notify: Vec<ShownAlert>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_error: Option<String>,
     #[serde(skip)]
@@ -91,18 +95,20 @@ impl Dispatcher {
             next_flush: group.schedule.map(|schedule| shown(schedule.next_at(group.route_options.timing))),
             muted_by_intervals: self.muted_by_intervals(group, as_of).into_iter().map(str::to_owned).collect(),
             muted: muted.collect(),
-            receivers: group.pipelines.iter().filter_map(|key| self.receiver_notifications(key)).collect(),
+            receivers: group.pipelines.iter().filter_map(|key| self.receiver_notifications(key, ctx)).collect(),
         })
     }
 
-    fn receiver_notifications(&self, key: &LogKey) -> Option<ReceiverNotifications> {
+    fn receiver_notifications(&self, key: &LogKey, ctx: &Context) -> Option<ReceiverNotifications> {
         let pipeline = self.pipelines.get(key)?;
         let entry = self.log.get(key);
-        let notified = entry.into_iter().flat_map(|entry| entry.notified.values()).map(|notified| ShownAlert {
-            labels: labels(&notified.alert.labels),
-            annotations: notified.alert.annotations.clone(),
-            starts_at: shown(notified.alert.starts_at),
-        });
+        let notified =
+            entry.into_iter().flat_map(|entry| entry.notified.values()).map(|notified| shown_alert(&notified.alert));
+        let withheld = self.schedule_of(key).filter(|_| ctx.acquires_no_leases);
+        let would_notify = match withheld.map(|schedule| self.decide(key, schedule.next, ctx.as_of())) {
+            Some(Decision::Send(notification)) => notification.firing.iter().map(|alert| shown_alert(alert)).collect(),
+            _ => Vec::new(),
+        };
         Some(ReceiverNotifications {
             receiver: pipeline.group.receiver.to_string(),
             integration: format!("{}[{}]", pipeline.integration_ref.kind, pipeline.integration_ref.index),
@@ -113,9 +119,18 @@ impl Dispatcher {
             },
             last_change: entry.map(|entry| shown(entry.written_at)),
             notified: notified.collect(),
+            would_notify,
             last_error: None,
             log_key: key.clone(),
         })
+    }
+}
+
+fn shown_alert(alert: &Alert) -> ShownAlert {
+    ShownAlert {
+        labels: labels(&alert.labels),
+        annotations: alert.annotations.clone(),
+        starts_at: shown(alert.starts_at),
     }
 }
 

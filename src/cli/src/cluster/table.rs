@@ -27,6 +27,7 @@ pub(super) fn show(status: &ClusterStatus, differences: &[Difference], all_parti
     let problems = status.problems();
     parts.extend((!problems.is_empty()).then(|| problems.join("\n")));
     parts.extend(lost_quorum_advice(status).map(str::to_owned));
+    parts.extend(dry_run_line(status));
     parts.extend(eras::status_lines(status));
     parts.push(nodes(status));
     parts.extend(gossip(status));
@@ -48,6 +49,13 @@ pub(super) fn show(status: &ClusterStatus, differences: &[Difference], all_parti
     let drains: Vec<String> = status.drains.iter().map(|drain| drain_line(status, drain)).collect();
     parts.extend((!drains.is_empty()).then(|| drains.join("\n")));
     parts.join("\n\n")
+}
+
+/// A dry run is deliberate, so it is not among the problems.
+fn dry_run_line(status: &ClusterStatus) -> Option<String> {
+    let nodes = status.nodes.iter().filter(|node| node.health.alerts_dry_run);
+    let names: Vec<&str> = nodes.map(|node| short(status, &node.id)).collect();
+    (!names.is_empty()).then(|| format!("With --alerts.dry-run, these nodes send no alerts: {}", names.join(", ")))
 }
 
 /// Returns a sort key that puts the worst state first.

@@ -15,5 +15,9 @@ use crate::error::ApiError;
 pub(super) async fn notifications(State(app): State<Arc<App>>, tenant: AlertingTenant) -> Result<Response, ApiError> {
     let instance = tenant.alertmanager(&app).await?;
     let groups = instance.as_ref().map(|instance| instance.alertmanager.notifications()).unwrap_or_default();
-    Ok(success(&json!({"configured": instance.is_some(), "groups": groups})))
+    let mut data = json!({"configured": instance.is_some(), "groups": groups});
+    if app.flags.alertmanager.is_dry_run {
+        data["dryRun"] = true.into();
+    }
+    Ok(success(&data))
 }

@@ -8,7 +8,7 @@ use axum::response::Response;
 use http::StatusCode;
 use pharos_model::time::rfc3339_millis;
 use pharos_model::{TimeRange, TimestampMs};
-use pharos_node::{App, IndexRequest, build_info};
+use pharos_node::{App, IndexRequest, build_info, notices};
 use pharos_storage::index::stats::NamedCount;
 use serde_json::{Value, json};
 
@@ -128,7 +128,21 @@ pub(crate) async fn notifications(State(app): State<Arc<App>>, authorized: Autho
     let refusal = authorized.tenant().ok().and_then(|tenant| app.node.memory_guard().notice(&tenant));
     let refusal =
         refusal.map(|(text, since_ms)| json!({"text": text, "date": rfc3339_millis(since_ms), "active": true}));
-    success(&(!config.last_reload_successful).then_some(failed).into_iter().chain(refusal).collect::<Vec<_>>())
+    let mut texts = Vec::from_iter(app.flags.alertmanager.is_dry_run.then_some(notices::DRY_RUN));
+    if authorized.caller().is_none_or(|caller| caller.is_operator()) {
+        texts.extend(notices::remote_write_in_dry_run(&app.flags, &config.loaded.config));
+        texts.extend(app.prometheus_data.as_deref());
+    }
+    let lasting =
+        texts.into_iter().map(|text| json!({"text": text, "date": rfc3339_millis(app.started_ms), "active": true}));
+    success(
+        &(!config.last_reload_successful)
+            .then_some(failed)
+            .into_iter()
+            .chain(refusal)
+            .chain(lasting)
+            .collect::<Vec<_>>(),
+    )
 }
 
 /// Responds with 204, which stops the web UI from waiting for live notifications.

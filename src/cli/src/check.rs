@@ -104,6 +104,9 @@ fn check_configs(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
                 for warning in &loaded.warnings {
                     print_line(format_args!("  WARNING: {warning}"))?;
                 }
+                if !matches.get_flag("syntax-only") {
+                    warn_of_empty_patterns(&loaded);
+                }
                 if !loaded.rule_files.is_empty() {
                     print_line(format_args!("  SUCCESS: {} rule files found", loaded.rule_files.len()))?;
                 }
@@ -124,6 +127,15 @@ fn check_configs(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
         }
     }
     Ok(worst.exit_code(matches.get_flag("lint-fatal")))
+}
+
+/// Writes to standard error, because the standard output is that of promtool, which accepts such patterns silently.
+fn warn_of_empty_patterns(loaded: &Loaded) {
+    for pattern in &loaded.config.rule_files {
+        if Disk.glob(pattern).is_ok_and(|files| files.is_empty()) {
+            super::eprint_line(format_args!("  WARNING: the pattern {pattern:?} of rule_files matches no file"));
+        }
+    }
 }
 
 /// Loads a configuration file and the files that it references, including certificates and credentials. With `alone`,

@@ -52,7 +52,13 @@ pub async fn restore(
     let restorer = Restorer { configured, slots: configured.slots(), now, outage };
     let recorded = restorer.newest(store, false, restorer.pause_max()).await?;
     let of_alerts = restorer.newest(store, true, outage.tolerance_ms.max(restorer.pause_max())).await?;
-    Ok(restorer.state(recorded, of_alerts))
+    let mut state = restorer.state(recorded, of_alerts);
+    if state.slot.is_none()
+        && let Err(error) = restorer.resume_abandoned(store, &mut state).await
+    {
+        tracing::warn!(group = configured.group.name, err = error, "The alerts of a Prometheus cannot be resumed");
+    }
+    Ok(state)
 }
 
 /// Looks up the alerts that the rules which were added to a group had in other groups. Each is resumed if its rule
@@ -129,6 +135,35 @@ impl Restorer<'_> {
             newest.extend(store.newest(matchers, range).await?);
         }
         Ok(newest)
+    }
+
+    /// Resumes the alerts that were active when a Prometheus, which writes its series here, gave up their rules.
+    async fn resume_abandoned(&self, store: &dyn Store, state: &mut GroupState) -> Result<(), String> {
+        let group = &self.configured.group;
+        let held = group.rules.iter().filter(|rule| matches!(rule, Rule::Alerting(rule) if rule.hold_ms > 0));
+        let names: Vec<String> = held.map(Rule::name).map(escaped).collect();
+        let any = |label: &str, pattern: &str| Matcher::new(MatchOp::Regex, label, pattern).map_err(|e| e.to_string());
+        let range =
+            TimeRange::new(group.samples_at(self.now - self.pause_max() - self.configured.interval_ms), self.now);
+        // Prometheus has also marked its scraped series stale, so the alerts return only after the first scrapes here.
+        let until = self.now + self.pause_max();
+        let is_foreign = |slot: TimestampMs| self.slots.newest(slot) != slot;
+        for names in names.chunks(NAMES_MAX) {
+            let matchers = vec![any(METRIC_NAME, ALERTS_FOR_STATE)?, any(ALERT_NAME, &names.join("|"))?];
+            for sample in
+                store.abandoned(matchers, range).await?.iter().filter(|sample| is_foreign(self.slot_of(sample)))
+            {
+                let (Some((labels, _)), Point::Float(since)) = (identity_of_series(&sample.labels), &sample.point)
+                else {
+                    continue;
+                };
+                let alert = RestoredAlert { active_at: (*since as i64).clamp(0, self.now / 1000) * 1000, until };
+                for at in writers(group, &sample.labels) {
+                    state.rules[at].restored_alerts.insert(labels.clone(), alert);
+                }
+            }
+        }
+        Ok(())
     }
 
     fn state(&self, recorded: Vec<NewSample>, of_alerts: Vec<NewSample>) -> GroupState {

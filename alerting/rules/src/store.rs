@@ -48,6 +48,12 @@ pub trait Store: fmt::Debug + Send + Sync {
         Box::pin(async move { Ok(Vec::new()) })
     }
 
+    /// Returns the last sample of each matching series that was marked stale between two evaluations. Prometheus does
+    /// that when a group is removed, whereas it ends the series of a resolved alert at an evaluation.
+    fn abandoned(&self, _: Vec<Matcher>, _: TimeRange) -> BoxFuture<'_, Result<Vec<NewSample>, String>> {
+        Box::pin(async move { Ok(Vec::new()) })
+    }
+
     /// Returns whether recent samples may be missing, because they cannot be stored or could not until a moment ago. A
     /// query that does not return a firing alert then proves nothing.
     fn lacks_recent_samples(&self) -> bool {

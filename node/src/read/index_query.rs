@@ -123,7 +123,19 @@ pub(crate) async fn newest_across_eras(
 ) -> Result<Vec<(LabelSet, Newest)>, QueryError> {
     let mut found = Vec::new();
     for select in request.selects(true) {
-        found.extend(newest::of_source(source, &select, &request.memory).await?);
+        found.extend(newest::of_source(source, &select, &request.memory, Newest::of).await?);
+    }
+    Ok(found)
+}
+
+/// See [`pharos_rules::store::Store::abandoned`].
+pub(crate) async fn abandoned(
+    source: &dyn SeriesSource,
+    request: &IndexRequest,
+) -> Result<Vec<(LabelSet, Newest)>, QueryError> {
+    let mut found = Vec::new();
+    for select in request.selects(false) {
+        found.extend(newest::of_source(source, &select, &request.memory, Newest::before_abandonment).await?);
     }
     Ok(found)
 }

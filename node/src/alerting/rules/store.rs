@@ -21,6 +21,7 @@ use pharos_rules::group::{Group, Rule};
 use pharos_rules::store::{NewSample, RejectedSample, RuleInput, Store, markers};
 
 use super::outage_reads::OutageReads;
+use crate::read::index_query::abandoned;
 use crate::{IndexRequest, Newest, NewestValue, Node, dropping};
 
 /// Maximum size of the texts that a rule of a tenant expands for one alert, and for all alerts that it omits.
@@ -108,26 +109,16 @@ impl Store for ClusterStore {
 
     fn newest(&self, matchers: Vec<Matcher>, range: TimeRange) -> BoxFuture<'_, Result<Vec<NewSample>, String>> {
         Box::pin(async move {
-            let memory = Arc::new(self.memory.account(MemoryKind::Metadata));
-            let matcher_sets = vec![matchers];
-            let request = IndexRequest {
-                tenant: self.tenant.clone(),
-                matcher_sets,
-                range,
-                limit: usize::MAX,
-                memory,
-                outage: self.outage().await?,
-            };
-            let found = self.node.newest(request).await.map_err(|error| error.to_string())?;
-            let sample = |(labels, newest): (LabelSet, Newest)| NewSample {
-                labels,
-                ts: newest.ts,
-                point: match newest.value {
-                    NewestValue::Float(value) => Point::Float(value),
-                    NewestValue::Histogram(histogram) => Point::Histogram(histogram),
-                },
-            };
-            Ok(found.into_iter().map(sample).collect())
+            let found =
+                self.node.newest(self.lookup(matchers, range).await?).await.map_err(|error| error.to_string())?;
+            Ok(found.into_iter().map(new_sample).collect())
+        })
+    }
+
+    fn abandoned(&self, matchers: Vec<Matcher>, range: TimeRange) -> BoxFuture<'_, Result<Vec<NewSample>, String>> {
+        Box::pin(async move {
+            let found = abandoned(&*self.node.source, &self.lookup(matchers, range).await?).await;
+            Ok(found.map_err(|error| error.to_string())?.into_iter().map(new_sample).collect())
         })
     }
 
@@ -161,7 +152,28 @@ impl Store for ClusterStore {
     }
 }
 
+fn new_sample((labels, newest): (LabelSet, Newest)) -> NewSample {
+    let point = match newest.value {
+        NewestValue::Float(value) => Point::Float(value),
+        NewestValue::Histogram(histogram) => Point::Histogram(histogram),
+    };
+    NewSample { labels, ts: newest.ts, point }
+}
+
 impl ClusterStore {
+    async fn lookup(&self, matchers: Vec<Matcher>, range: TimeRange) -> Result<IndexRequest, String> {
+        let memory = Arc::new(self.memory.account(MemoryKind::Metadata));
+        let outage = self.outage().await?;
+        Ok(IndexRequest {
+            tenant: self.tenant.clone(),
+            matcher_sets: vec![matchers],
+            range,
+            limit: usize::MAX,
+            memory,
+            outage,
+        })
+    }
+
     /// Rule files belong to the operator, so the limits of tenants apply only to uploaded rules.
     fn scope(&self) -> Option<ReadScope> {
         let scope = || self.sources.clone().unwrap_or_else(|| ReadScope::of(self.tenant.clone()));

@@ -35,7 +35,7 @@ pub(super) fn memory_bytes(found: &[(LabelSet, Newest)]) -> usize {
 
 impl Newest {
     /// Returns the newest sample, or `None` if there is none or it is a staleness marker.
-    fn of(samples: &SeriesSamples<'_>) -> Option<Self> {
+    pub(super) fn of(samples: &SeriesSamples<'_>) -> Option<Self> {
         let float = samples.floats.ts.last().zip(samples.floats.values.last());
         let float = float.map(|(&ts, &value)| Self { ts, value: NewestValue::Float(value) });
         let histogram = samples.histograms.ts.last().zip(samples.histograms.list.last());
@@ -48,7 +48,19 @@ impl Newest {
         };
         (!is_end).then_some(newest)
     }
+
+    /// Returns the last float of a series that ends with a staleness marker, if the marker is out of step with the
+    /// samples before it.
+    pub(super) fn before_abandonment(samples: &SeriesSamples<'_>) -> Option<Self> {
+        let [before, ts, marked_at] = *samples.floats.ts.last_chunk::<3>()?;
+        let [value, marker] = *samples.floats.values.last_chunk::<2>()?;
+        let is_abandoned = is_stale(marker) && !is_stale(value) && (marked_at - ts).checked_rem(ts - before)? != 0;
+        is_abandoned.then_some(Self { ts, value: NewestValue::Float(value) })
+    }
 }
+
+/// Chooses the sample that a lookup returns for a series.
+pub(super) type Pick = fn(&SeriesSamples<'_>) -> Option<Newest>;
 
 /// Returns the newest sample of every selected series in the given partitions.
 pub(super) async fn of_all(
@@ -57,16 +69,17 @@ pub(super) async fn of_all(
     memory: &Account,
 ) -> Result<Vec<(LabelSet, Newest)>, QueryError> {
     let positions: Vec<ReadUnit> = UnitSet::all(0, readers.len()).collect();
-    of_units(&Local::new(Arc::new(readers.to_vec())), &positions, select, memory).await
+    of_units(&Local::new(Arc::new(readers.to_vec())), &positions, select, memory, Newest::of).await
 }
 
-/// Returns the newest sample of every selected series of a source.
+/// Returns one sample of every selected series of a source.
 pub(super) async fn of_source(
     source: &dyn SeriesSource,
     select: &SelectRequest,
     memory: &Account,
+    pick: Pick,
 ) -> Result<Vec<(LabelSet, Newest)>, QueryError> {
-    of_units(source, &Vec::from_iter(partitions_of(source, select)), select, memory).await
+    of_units(source, &Vec::from_iter(partitions_of(source, select)), select, memory, pick).await
 }
 
 async fn of_units(
@@ -74,6 +87,7 @@ async fn of_units(
     mut left: &[ReadUnit],
     select: &SelectRequest,
     memory: &Account,
+    pick: Pick,
 ) -> Result<Vec<(LabelSet, Newest)>, QueryError> {
     let mut found: Vec<(LabelSet, Newest)> = Vec::new();
     let mut scratch = SampleColumns::default();
@@ -85,7 +99,7 @@ async fn of_units(
             while let Some(batch) = selection.next_batch().await? {
                 let before = found.len();
                 for i in 0..batch.len() {
-                    if let Some(newest) = Newest::of(&batch.samples(i, &mut scratch)?) {
+                    if let Some(newest) = pick(&batch.samples(i, &mut scratch)?) {
                         found.push((LabelSet::from_canonical_trusted(batch.label_bytes(i)), newest));
                     }
                 }

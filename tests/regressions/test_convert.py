@@ -67,3 +67,48 @@ def test_a_role_of_the_release_suffices_to_read_monitors_and_their_secrets(pharo
     output(pharos, "convert", f"--kubeconfig={tmp_path}/kubeconfig", "--selector=release=stack", f"--output={tmp_path}/out")
     assert "bearer_token: sesame" in (tmp_path / "out/scrape_configs.yml").read_text()
     assert api.requests[0].query["labelSelector"] == "release=stack"
+
+
+def convert(pharos, folder, objects, *flags):
+    (folder / "objects.json").write_text(json.dumps({"kind": "List", "items": objects}))
+    (folder / "prometheus.yml").write_text("{scrape_config_files: [out/scrape_configs.yml], rule_files: [out/rules/*.yaml]}")
+    done = run(pharos, "convert", folder / "objects.json", f"--output={folder}/out", *flags)
+    output(pharos, "check", "config", folder / "prometheus.yml")
+    return done, (folder / "out/scrape_configs.yml").read_text()
+
+
+def test_no_object_overwrites_another(pharos, tmp_path):
+    names = [{"name": "alerts"}] * 2 + [{"namespace": "a-b", "name": "c"}, {"namespace": "a", "name": "b-c"}, {"name": "x/y"}]
+    groups = [{"groups": [{"name": f"g{at}", "rules": [{"alert": "A", "expr": "up"}]}]} for at in range(len(names))]
+    rules = [{"kind": "PrometheusRule", "metadata": name, "spec": spec} for name, spec in zip(names, groups)]
+    assert convert(pharos, tmp_path, rules + rules)[0].returncode == 0
+    texts = [file.read_text() for file in (tmp_path / "out/rules").iterdir()]
+    assert len(texts) == len(set(texts)) == len(names)
+
+    done, _ = convert(pharos, tmp_path, [one("ServiceMonitor", {"endpoints": [{"port": port}]}) for port in "ab"])
+    assert done.returncode == 1 and "ServiceMonitor shop/web: the input has another" in done.stderr
+
+
+def test_a_monitor_without_a_namespace_does_not_discover_all(pharos, tmp_path):
+    monitor = {**one("ServiceMonitor", {"endpoints": [{"prot": "a"}]}), "metadata": {"name": "web"}}
+    done, _ = convert(pharos, tmp_path, [monitor])
+    assert done.returncode == 1 and "--default-namespace" in done.stderr
+    done, jobs = convert(pharos, tmp_path, [monitor], "--default-namespace=shop")
+    assert done.returncode == 0 and "serviceMonitor/shop/web" in jobs and "prot is ignored" in done.stderr
+
+
+def test_the_classes_and_limits_of_a_prometheus_object_apply(pharos, tmp_path):
+    classes = [{"name": name, "default": name == "usual", "relabelings": [{"targetLabel": f"of_{name}"}]} for name in ["usual", "mutual"]]
+    server = one("Prometheus", {"scrapeClasses": classes, "scrapeInterval": "7s", "enforcedSampleLimit": 9, "externalLabels": {"a": "b"}})
+    objects = [
+        server,
+        one("ServiceMonitor", {"scrapeClass": "mutual", "endpoints": [{}]}),
+        one("PodMonitor", {"podMetricsEndpoints": [{}]}),
+    ]
+    done, jobs = convert(pharos, tmp_path, objects)
+    assert done.returncode == 0 and "externalLabels is not converted" in done.stderr
+    assert [jobs.count(text) for text in ["of_usual", "of_mutual", "scrape_interval: 7s", "sample_limit: 9"]] == [1, 1, 2, 2]
+
+    objects.append({**server, "metadata": {"namespace": "shop", "name": "other"}})
+    assert "--prometheus" in convert(pharos, tmp_path, objects)[0].stderr
+    assert convert(pharos, tmp_path, objects, "--prometheus=shop/web")[1] == jobs

@@ -15,7 +15,7 @@ use pharos_fs::{Disk, read_text};
 use pharos_model::clock::SystemClock;
 use pharos_model::duration;
 use pharos_node::{client_context, discovery_options, log};
-use pharos_operator::convert::{Converted, Objects, convert};
+use pharos_operator::convert::{Converted, InputOptions, Objects, convert};
 use pharos_promql::ParserOptions;
 use prometheus::Registry;
 use tokio::signal::unix::{SignalKind, signal};
@@ -46,6 +46,14 @@ pub(crate) fn command() -> Command {
             text("every", "DURATION", "Keep running, and check for changes at this interval")
                 .value_parser(|text: &str| duration::parse_ms(text).map(|ms| Duration::from_millis(ms.max(1000) as u64))),
         )
+        .arg(Arg::new("default-namespace").long("default-namespace").value_name("NAME").help("Namespace of the objects that name none"))
+        .arg(
+            Arg::new("prometheus")
+                .long("prometheus")
+                .value_name("NAMESPACE/NAME")
+                .value_parser(namespace_and_name)
+                .help("Prometheus object whose scrape classes, intervals and limits apply. Default: the one in the files"),
+        )
         .arg(features::argument())
         .after_help(
             "Examples:\n  \
@@ -57,12 +65,24 @@ pub(crate) fn command() -> Command {
         )
 }
 
+fn namespace_and_name(text: &str) -> Result<(String, String), &'static str> {
+    let (namespace, name) = text.split_once('/').ok_or("use NAMESPACE/NAME")?;
+    Ok((namespace.to_owned(), name.to_owned()))
+}
+
+fn input_options(matches: &ArgMatches) -> InputOptions {
+    InputOptions {
+        default_namespace: matches.get_one("default-namespace").cloned(),
+        prometheus: matches.get_one("prometheus").cloned(),
+    }
+}
+
 pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     super::server::install_crypto();
     log::init("warn", log::Format::Logfmt);
     let folder = Folder::new(matches.get_one::<PathBuf>("output").expect("clap requires it"));
     let parser = features::parser_options(matches)?;
-    let mut objects = Objects::default();
+    let mut objects = Objects::new(input_options(matches));
     for file in files(matches) {
         let text = read_text(&Disk, file).map_err(|error| anyhow::anyhow!("{}: {error}", file.display()))?;
         objects.read(&text).map_err(|error| anyhow::anyhow!("{}: {error}", file.display()))?;
@@ -87,7 +107,7 @@ async fn follow(matches: &ArgMatches, folder: &Folder, parser: &ParserOptions) -
     let metrics = DiscoveryMetrics::new(&Registry::new())?;
     let options = discovery_options(client_context(Arc::new(SystemClock::default())), metrics);
     let reader = KubernetesClient::new(given("kubeconfig"), &options)?;
-    let cluster = Cluster { reader, namespaces, label_selector: given("selector") };
+    let cluster = Cluster { reader, namespaces, label_selector: given("selector"), options: input_options(matches) };
     let every: Option<&Duration> = matches.get_one("every");
     let mut known = Vec::new();
     loop {
@@ -102,15 +122,18 @@ async fn follow(matches: &ArgMatches, folder: &Folder, parser: &ParserOptions) -
     }
 }
 
-/// Writes the files and reports how many changed. Also reports the skipped objects if they differ from `known`.
+/// Writes the files and reports how many changed. Also reports what was left out if it differs from `known`.
 fn write(folder: &Folder, converted: Converted, known: &mut Vec<String>) -> std::io::Result<ExitCode> {
     let changes = folder.write(&converted)?;
     if changes > 0 {
         print_line(format_args!("{changes} files changed; {} rule files are there", converted.rule_files.len()))?;
     }
-    if *known != converted.problems {
-        converted.problems.iter().for_each(|problem| eprint_line(format_args!("skipped: {problem}")));
+    let warnings = converted.warnings.iter().map(|warning| format!("warning: {warning}"));
+    let lines: Vec<_> =
+        warnings.chain(converted.problems.iter().map(|problem| format!("skipped: {problem}"))).collect();
+    if *known != lines {
+        lines.iter().for_each(eprint_line);
     }
-    *known = converted.problems;
-    Ok(if known.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    *known = lines;
+    Ok(if converted.problems.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }

@@ -1,10 +1,12 @@
 //! The objects that were read: monitors, rules, and the Secrets and ConfigMaps that they refer to.
 
+use std::collections::BTreeSet;
+
 use pharos_config::ParseError;
 use pharos_config::load::parse;
 use serde_json::Value;
 
-use crate::fields::items;
+use crate::fields::{items, text};
 use crate::kind::{Kind, ObjectId};
 use crate::sources::{Reference, SourceKind, Sources};
 
@@ -12,9 +14,26 @@ use crate::sources::{Reference, SourceKind, Sources};
 pub struct Objects {
     selectable: Vec<(ObjectId, Value)>,
     pub(crate) sources: Sources,
+    /// The Secrets and ConfigMaps of which the input has several that differ.
+    pub(super) ambiguous: BTreeSet<Reference>,
+    /// The `Prometheus` objects that could be adopted.
+    pub(super) servers: Vec<(ObjectId, Value)>,
+    pub(super) options: InputOptions,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct InputOptions {
+    /// The namespace of objects that name none.
+    pub default_namespace: Option<String>,
+    /// The namespace and the name of the `Prometheus` object to adopt. Without it, the only one is adopted.
+    pub prometheus: Option<(String, String)>,
 }
 
 impl Objects {
+    pub fn new(options: InputOptions) -> Self {
+        Self { options, ..Self::default() }
+    }
+
     /// Parses objects and lists of objects from JSON or YAML, in one or more documents.
     pub fn read(&mut self, text: &str) -> Result<(), ParseError> {
         // In YAML, a line that starts with `---` always separates documents, even inside a string.
@@ -35,17 +54,32 @@ impl Objects {
         if let Some(of_items) = name.strip_suffix("List") {
             return items(&object["items"]).for_each(|item| self.add_as(item, of_items));
         }
-        let kind = match name {
-            "Secret" => SourceKind::Secret,
-            "ConfigMap" => SourceKind::ConfigMap,
+        let mut object = object.clone();
+        if let Some(namespace) = &self.options.default_namespace
+            && object["metadata"].is_object()
+            && text(&object["metadata"]["namespace"]).is_none()
+        {
+            object["metadata"]["namespace"] = namespace.as_str().into();
+        }
+        match name {
+            "Secret" => self.add_source(SourceKind::Secret, object),
+            "ConfigMap" => self.add_source(SourceKind::ConfigMap, object),
+            "Prometheus" => add_once(&mut self.servers, Kind::Prometheus, object),
             _ => {
-                let kind = Kind::from_name(name).filter(|kind| Kind::SELECTABLE.contains(kind));
-                return self.selectable.extend(kind.map(|kind| (ObjectId::of(kind, object), object.clone())));
+                if let Some(kind) = Kind::from_name(name) {
+                    add_once(&mut self.selectable, kind, object);
+                }
             }
-        };
+        }
+    }
+
+    fn add_source(&mut self, kind: SourceKind, object: Value) {
         let [namespace, name] = ["namespace", "name"].map(|key| object["metadata"][key].as_str().unwrap_or_default());
         let reference = Reference { kind, namespace: namespace.to_owned(), name: name.to_owned() };
-        self.sources.entry(reference).or_insert_with(|| object.clone());
+        let known = self.sources.entry(reference.clone()).or_insert_with(|| object.clone());
+        if ["data", "stringData", "binaryData"].into_iter().any(|key| known[key] != object[key]) {
+            self.ambiguous.insert(reference);
+        }
     }
 
     /// Returns the objects in the order in which the operator emits their jobs.
@@ -53,5 +87,12 @@ impl Objects {
         let mut sorted: Vec<_> = self.selectable.iter().map(|(id, object)| (id.clone(), object)).collect();
         sorted.sort_by_cached_key(|(id, _)| (id.kind, id.path()));
         sorted
+    }
+}
+
+fn add_once(objects: &mut Vec<(ObjectId, Value)>, kind: Kind, object: Value) {
+    let id = ObjectId::of(kind, &object);
+    if !objects.iter().any(|(other, known)| *other == id && known["spec"] == object["spec"]) {
+        objects.push((id, object));
     }
 }

@@ -3,7 +3,7 @@
 use anyhow::{anyhow, ensure};
 use http::StatusCode;
 use pharos_discovery::KubernetesClient;
-use pharos_operator::convert::{Objects, convert};
+use pharos_operator::convert::{InputOptions, Objects, convert};
 use pharos_operator::{Kind, Reference};
 use pharos_promql::ParserOptions;
 
@@ -15,6 +15,7 @@ pub(super) struct Cluster {
     /// The namespaces to read. Empty means all namespaces.
     pub(super) namespaces: Vec<String>,
     pub(super) label_selector: String,
+    pub(super) options: InputOptions,
 }
 
 impl Cluster {
@@ -24,7 +25,8 @@ impl Cluster {
             [] => vec![String::new()],
             namespaces => namespaces.iter().map(|namespace| format!("/namespaces/{namespace}")).collect(),
         };
-        let (mut objects, mut is_installed) = (Objects::default(), false);
+        let mut objects = Objects::new(self.options.clone());
+        let mut is_installed = false;
         for (kind, scope) in Kind::SELECTABLE.into_iter().flat_map(|kind| scopes.iter().map(move |scope| (kind, scope)))
         {
             let path = format!("/apis/{}{scope}/{}", kind.api_version(), kind.resource());
@@ -44,6 +46,11 @@ impl Cluster {
             is_installed,
             "the cluster has no monitoring.coreos.com resources: the Prometheus operator's CRDs are not installed"
         );
+        if let Some((namespace, name)) = &self.options.prometheus {
+            let path = format!("/apis/{}/namespaces/{namespace}/prometheuses/{name}", Kind::Prometheus.api_version());
+            let object = self.reader.get(&path).await;
+            objects.add(&object.map_err(|error| anyhow!("read Prometheus {namespace}/{name}: {error}"))?);
+        }
         for reference in convert(&objects, ParserOptions::default()).references {
             let Reference { kind, namespace, name } = &reference;
             match self.reader.get(&format!("/api/v1/namespaces/{namespace}/{}/{name}", kind.resource())).await {

@@ -63,9 +63,16 @@ impl Client {
 
     /// Like [`Self::new`], for another URL or bare address than that of `--url`.
     pub(crate) fn at(url: &str, matches: &ArgMatches) -> anyhow::Result<Self> {
-        let http = Transport::new(matches)?;
-        let base = format!("{}/api/v1", base(url));
-        Ok(Self { base, http, tenant: None, timeout: None })
+        Ok(Self::over(url, Transport::new(matches)?))
+    }
+
+    pub(crate) fn over(url: &str, http: Transport) -> Self {
+        Self { base: format!("{}/api/v1", base(url)), http, tenant: None, timeout: None }
+    }
+
+    /// Returns a client with the same tenant and timeout, for a server that has credentials of its own.
+    pub(crate) fn redirected(&self, url: &str, http: Transport) -> Self {
+        Self { tenant: self.tenant.clone(), timeout: self.timeout, ..Self::over(url, http) }
     }
 
     pub(crate) fn with_tenant(self, tenant: Option<String>) -> anyhow::Result<Self> {

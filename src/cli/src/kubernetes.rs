@@ -8,10 +8,10 @@ use anyhow::{Context as _, ensure};
 use clap::{Arg, ArgMatches, Command};
 use serde_json::{Value, json};
 
-use super::client::{Client, connection_args, credential_args};
+use super::client::{Client, Transport, connection_args};
 use super::fields::{items, text};
 use super::output::{self, Output};
-use super::{eprint_line, table};
+use super::{eprint_line, inventory, table};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 /// The steps at which a job can lose targets.
@@ -81,10 +81,14 @@ fn details(object: &Value) -> Vec<String> {
 
 async fn compare(client: &Client, matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let url = matches.get_one::<String>("prometheus").expect("clap requires it");
-    let without_credentials = Command::new("compare").args(credential_args()).get_matches_from(["compare"]);
-    let prometheus = Client::at(url, &without_credentials)?.with_timeout(REQUEST_TIMEOUT);
-    let (ours, theirs) = (inventory(client).await?, inventory(&prometheus).await.context("Prometheus")?);
-    let (missing, extra) = (&theirs - &ours, &ours - &theirs);
+    let prometheus = Client::over(url, Transport::from_files(None, None)?).with_timeout(REQUEST_TIMEOUT);
+    let (ours, our_targets) = describe(client).await?;
+    let (theirs, their_targets) = describe(&prometheus).await.context("Prometheus")?;
+    for repeated in inventory::repeated_scrapes(&our_targets, &their_targets) {
+        eprint_line(format_args!("warning: {repeated}"));
+    }
+    let missing = &theirs - &ours;
+    let extra = &ours - &theirs;
     let mut lines: Vec<String> = missing.iter().map(|line| format!("only in Prometheus: {line}")).collect();
     lines.extend(extra.iter().map(|line| format!("only in Pharos: {line}")));
     let equal = theirs.len() - missing.len();
@@ -93,27 +97,12 @@ async fn compare(client: &Client, matches: &ArgMatches) -> anyhow::Result<ExitCo
     Ok(if missing.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// Describes each active target and each rule of a server by what must be equal in both.
-async fn inventory(client: &Client) -> anyhow::Result<BTreeSet<String>> {
-    let labels = |of: &Value| {
-        let pairs = of["labels"].as_object().into_iter().flatten().map(|(name, value)| format!("{name}={value}"));
-        Vec::from_iter(pairs.collect::<BTreeSet<_>>()).join(", ")
-    };
-    let (targets, rules) = (fetch(client, "targets?state=active").await?, fetch(client, "rules").await?);
-    let target = |target: &Value| format!("target {} {{{}}}", text(&target["scrapeUrl"]), labels(target));
-    let mut lines: BTreeSet<String> = items(&targets["activeTargets"]).iter().map(target).collect();
-    for group in items(&rules["groups"]) {
-        lines.extend(items(&group["rules"]).iter().map(|rule| {
-            format!(
-                "rule {}/{} {{{}}}: {}",
-                text(&group["name"]),
-                text(&rule["name"]),
-                labels(rule),
-                text(&rule["query"])
-            )
-        }));
-    }
-    Ok(lines)
+/// Describes each active target and each rule of a server. Also returns the targets themselves.
+async fn describe(client: &Client) -> anyhow::Result<(BTreeSet<String>, Value)> {
+    let targets = fetch(client, "targets?state=active").await?;
+    let rules = fetch(client, "rules").await?;
+    let lines = inventory::targets(&targets).into_keys().chain(inventory::rules(&rules).into_keys()).collect();
+    Ok((lines, targets))
 }
 
 /// Returns the data of a response, and prints its warnings.

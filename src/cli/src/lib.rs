@@ -4,7 +4,7 @@
 //! - 0: success.
 //! - 1: failure.
 //! - 2: invalid usage, or a configuration that does not load.
-//! - 3: flags that belong to another server mode, or findings of `check config --lint-fatal`.
+//! - 3: flags that belong to another server mode, findings of `check config --lint-fatal`, or differences.
 
 mod client;
 mod confirm;
@@ -20,9 +20,11 @@ mod auth;
 mod backup;
 mod check;
 mod cluster;
+mod compare;
 mod convert;
 mod fields;
 mod import;
+mod inventory;
 mod kubernetes;
 mod pages;
 mod printable;
@@ -122,6 +124,7 @@ fn dispatch(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
         Some(("sql", matches)) => sql::run(matches),
         Some(("rules", matches)) => rules::run(matches),
         Some(("cluster", matches)) => cluster::run(matches),
+        Some(("compare", matches)) => compare::run(matches),
         Some(("convert", matches)) => convert::run(matches),
         Some(("import", matches)) => import::run(matches),
         Some(("kubernetes", matches)) => kubernetes::run(matches),
@@ -240,6 +243,7 @@ fn command() -> Command {
         .subcommand(convert::command())
         .subcommand(kubernetes::command())
         .subcommand(import::command())
+        .subcommand(compare::command())
         .subcommand(series::command())
         .subcommand(store::command())
         .subcommand(backup::command())

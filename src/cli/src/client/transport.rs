@@ -53,8 +53,11 @@ impl NoResponse {
 impl Transport {
     /// Creates the transport that [`super::credential_args`] configure.
     pub(crate) fn new(matches: &ArgMatches) -> anyhow::Result<Self> {
+        Self::from_files(matches.get_one(CONFIG_FILE), matches.get_one(TOKEN_FILE))
+    }
+
+    pub(crate) fn from_files(config_file: Option<&PathBuf>, token_file: Option<&PathBuf>) -> anyhow::Result<Self> {
         super::super::server::install_crypto();
-        let [config_file, token_file] = [CONFIG_FILE, TOKEN_FILE].map(|name| matches.get_one::<PathBuf>(name));
         let mut config = HttpClientConfig::default();
         let of_config_file = || config_file.map(|file| format!("--{CONFIG_FILE}={}", file.display()));
         match config_file {

@@ -1,0 +1,73 @@
+//! Collects the expressions to compare, from rules and from a query log.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::io::{BufRead as _, BufReader};
+use std::path::Path;
+
+use anyhow::ensure;
+use serde_json::Value;
+
+use super::side::{Sides, Unanswered};
+use crate::fields::text;
+use crate::inventory;
+
+/// The number of different queries in a log whose frequency is counted.
+const COUNTED_MAX: usize = 100_000;
+
+#[derive(Debug, Default)]
+pub(super) struct Expressions {
+    /// The names of the rules, by expression.
+    pub rules: BTreeMap<String, BTreeSet<String>>,
+    pub logged: Vec<String>,
+    /// Describes the parts of the log that are not compared.
+    pub left_out: Vec<String>,
+}
+
+impl Expressions {
+    pub(super) async fn read_rules(&mut self, sides: &Sides) -> Result<(), Unanswered> {
+        // The check of the rules reports if the old system cannot list them.
+        let old = sides.old.get("rules").await.unwrap_or_default();
+        let new = sides.new.get("rules").await?;
+        let mut rules = inventory::rules(&new);
+        rules.extend(inventory::rules(&old));
+        for rule in rules.into_values() {
+            self.rules.entry(text(&rule["query"]).to_owned()).or_default().insert(text(&rule["name"]).to_owned());
+        }
+        Ok(())
+    }
+
+    /// Keeps the most frequent queries that do not come from rules.
+    pub(super) fn read_log(&mut self, path: &Path, queries_max: usize) -> anyhow::Result<()> {
+        let mut counts = BTreeMap::<String, u64>::new();
+        let mut has_rules = false;
+        let mut unread = 0_u64;
+        for line in BufReader::new(File::open(path)?).lines() {
+            let line = line?;
+            let entry = serde_json::from_str::<Value>(&line).ok().filter(Value::is_object);
+            match entry.as_ref().map_or(Some(line.trim()), |entry| entry["params"]["query"].as_str()) {
+                _ if entry.as_ref().is_some_and(|entry| entry["ruleGroup"].is_object()) => has_rules = true,
+                Some(query) if query.is_empty() || (entry.is_none() && query.starts_with('#')) => {}
+                Some(query) if counts.len() < COUNTED_MAX || counts.contains_key(query) => {
+                    *counts.entry(query.to_owned()).or_default() += 1;
+                }
+                _ => unread += 1,
+            }
+        }
+        ensure!(
+            has_rules || !counts.is_empty(),
+            "it has no queries: pass the query_log_file of Prometheus, or one expression per line"
+        );
+        let mut counts = Vec::from_iter(counts);
+        counts.sort_by_key(|(_, count)| Reverse(*count));
+        let rare = counts.len().saturating_sub(queries_max);
+        self.left_out.extend((rare > 0).then(|| format!("{rare} logged queries beyond --max-queries")));
+        self.left_out.extend(
+            (unread > 0)
+                .then(|| format!("{unread} lines of the log without a query, or beyond {COUNTED_MAX} different ones")),
+        );
+        self.logged = counts.into_iter().take(queries_max).map(|(query, _)| query).collect();
+        Ok(())
+    }
+}

@@ -36,8 +36,8 @@ def render_fixture(tmp_path):
     (converter / "Chart.yaml").write_text("{apiVersion: v2, name: converter, version: 1.0.0}")
     (converter / "templates/objects.yaml").write_text(TO_JSON)
 
-    def objects(**values):
-        text = template(CHART, {"objectStore": {"url": "s3://bucket/prefix"}, **values})
+    def objects(chart=CHART, **values):
+        text = template(chart, {"objectStore": {"url": "s3://bucket/prefix"}, **values})
         return [json.loads(line) for line in template(converter, {"text": text}).splitlines() if line.startswith('{"')]
 
     return objects
@@ -181,3 +181,39 @@ def mount(template, secrets, root):
 def test_reads_are_recorded_only_on_request(render):
     for values, expected in [({}, False), ({"recordUsage": True}, True)]:
         assert ("--query.record-usage" in pod(render(**values))["spec"]["containers"][0]["args"]) == expected
+
+
+def test_a_subchart_with_the_version_of_flux_has_valid_labels(render, tmp_path):
+    parent = tmp_path / "parent"
+    own = shutil.copytree(CHART, parent / "charts/pharos") / "Chart.yaml"
+    own.write_text(re.sub(r"(?m)^version: .*", f"version: 1.0.0+{'a' * 49}.b", own.read_text()))
+    dependency = {"name": "pharos", "version": "*", "condition": "pharos.enabled"}
+    (parent / "Chart.yaml").write_text(json.dumps({"apiVersion": "v2", "name": "parent", "version": "1.0.0", "dependencies": [dependency]}))
+    objects = render(parent, pharos={"enabled": True, "objectStore": {"url": "s3://bucket"}})
+    assert {one["metadata"]["labels"]["helm.sh/chart"] for one in objects} == {f"pharos-1.0.0_{'a' * 49}"}
+    assert pod(objects)["metadata"]["labels"]["helm.sh/chart"] == "pharos-1.0.0"
+
+
+def test_the_platform_can_provide_the_user_and_the_service_account(render):
+    assert pod(render())["spec"]["securityContext"]["runAsUser"] == 65532
+    monitors = {"enabled": True, "secretNamespaces": ["shop"]}
+    objects = render(podSecurityContext={"runAsNonRoot": True}, serviceAccount={"create": False, "name": "mine"}, monitors=monitors)
+    for owner in of_kind(objects, "StatefulSet") + of_kind(objects, "Job"):
+        assert set(owner["spec"]["template"]["spec"]["securityContext"]) == {"runAsNonRoot", "seccompProfile", "fsGroupChangePolicy"}
+    assert not of_kind(objects, "ServiceAccount") and pod(objects)["spec"]["serviceAccountName"] == "mine"
+    assert [subject["name"] for one in objects for subject in one.get("subjects", [])] == ["mine", "mine"]
+
+
+def test_query_nodes_request_the_storage_of_their_cache(render):
+    nodes = of_kind(render(queryNodes={"replicas": 1, "cacheGiB": 3}), "StatefulSet")[1]
+    (container,) = nodes["spec"]["template"]["spec"]["containers"]
+    assert "--storage.cache.size=3GiB" in container["args"] and container["resources"]["requests"]["ephemeral-storage"] == "4Gi"
+
+
+def test_annotated_pods_are_left_to_the_monitors_of_an_adopted_prometheus(render):
+    def jobs(**monitors):
+        (config,) = of_kind(render(monitors={"enabled": True, **monitors}), "ConfigMap")
+        return re.findall(r"job_name: (\w+)", config["data"]["prometheus.yml"])
+
+    assert jobs(prometheus="stack/stack") == ["pharos"]
+    assert jobs() == jobs(prometheus="stack/stack", annotatedPods=True) == ["pharos", "pods"]

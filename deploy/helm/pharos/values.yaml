@@ -25,6 +25,8 @@ queryNodes:
     maxReplicas: 8
     # The target for the average CPU usage, as a percentage of the request.
     cpuPercent: 70
+  # The size of the disk cache. The pods request one GiB more of ephemeral storage, unless `resources` sets that.
+  cacheGiB: 8
   resources:
     requests: {cpu: "1", memory: 2Gi}
     limits: {memory: 4Gi}
@@ -134,11 +136,17 @@ service:
 podAnnotations: {}
 # For example, azure.workload.identity/use: "true".
 podLabels: {}
+# Any setting here replaces the user and the groups 65532. On OpenShift, which assigns them, use {runAsNonRoot: true}.
+podSecurityContext: {}
 nodeSelector: {}
 tolerations: []
 priorityClassName: ""
 
 serviceAccount:
+  # If false, the account must exist. The chart still binds its roles to it.
+  create: true
+  # Defaults to the name of the StatefulSet.
+  name: ""
   # For example, eks.amazonaws.com/role-arn to grant access to the bucket.
   annotations: {}
 rbac:
@@ -161,6 +169,8 @@ monitors:
   alertmanagerConfigs: false
   # A Prometheus object whose selectors and settings are adopted, as NAMESPACE/NAME.
   prometheus: ""
+  # With `prometheus`, the job `pods` is left out unless this is set, because an annotated pod may have a monitor too.
+  annotatedPods: false
   # The namespaces, in addition to the release's, whose objects may use the files and the cloud identity of the nodes.
   trustedNamespaces: []
   # The namespaces in which nodes may read Secrets and ConfigMaps. Each must exist.

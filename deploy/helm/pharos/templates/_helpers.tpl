@@ -25,9 +25,18 @@ matchExpressions: [{key: app.kubernetes.io/name, operator: In, values: [pharos, 
 
 {{- define "pharos.labels" -}}
 {{ include "pharos.selector" . }}
-app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
+app.kubernetes.io/version: {{ include "pharos.labelValue" .Chart.AppVersion | quote }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
-helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
+helm.sh/chart: {{ include "pharos.labelValue" (printf "%s-%s" .Chart.Name .Chart.Version) | quote }}
+{{- end }}
+
+{{/* Flux appends +COMMIT to a version, which a label cannot hold. */}}
+{{- define "pharos.labelValue" -}}
+{{ regexReplaceAll "[^A-Za-z0-9_.-]" . "_" | trunc 63 | trimAll "_.-" }}
+{{- end }}
+
+{{- define "pharos.serviceAccount" -}}
+{{ .Values.serviceAccount.name | default (include "pharos.name" .) }}
 {{- end }}
 
 {{- define "pharos.image" -}}
@@ -72,6 +81,16 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
 {{- end }}
 {{- end }}
 {{- if (.Values.monitors).enabled }}
+{{- if and .Values.monitors.prometheus (not .Values.monitors.annotatedPods) }}
+{{- /* The operator ignores the annotation, so a pod may have a monitor too. */}}
+{{- $jobs := list }}
+{{- range $job := $config.scrape_configs }}
+{{- if not (and (eq $job.job_name "pods") (contains "annotation_prometheus_io_scrape" (toJson $job))) }}
+{{- $jobs = append $jobs $job }}
+{{- end }}
+{{- end }}
+{{- $_ := set $config "scrape_configs" $jobs }}
+{{- end }}
 {{- /* During an upgrade, the pods of an earlier chart reload this file, and need what their sidecar writes. */}}
 {{- range $key, $file := dict "scrape_config_files" "scrape_configs.yml" "rule_files" "rules/*.yaml" }}
 {{- $_ := set $config $key (append (get $config $key | default list) (printf "/etc/pharos-monitors/%s" $file)) }}
@@ -81,12 +100,11 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
 {{- end }}
 
 {{- define "pharos.podSecurity" -}}
-runAsNonRoot: true
-runAsUser: 65532
-runAsGroup: 65532
-fsGroup: 65532
-fsGroupChangePolicy: OnRootMismatch
-seccompProfile: {type: RuntimeDefault}
+{{- $context := dict "runAsNonRoot" true "fsGroupChangePolicy" "OnRootMismatch" "seccompProfile" (dict "type" "RuntimeDefault") }}
+{{- range $key, $value := .Values.podSecurityContext | default (dict "runAsUser" 65532 "runAsGroup" 65532 "fsGroup" 65532) }}
+{{- if kindIs "invalid" $value }}{{ $_ := unset $context $key }}{{ else }}{{ $_ := set $context $key $value }}{{ end }}
+{{- end }}
+{{- toYaml $context }}
 {{- end }}
 
 {{- define "pharos.containerSecurity" -}}

@@ -1,14 +1,17 @@
 {{- $name := include "pharos.name" . }}
 {{- $kind := .Values.rbac.clusterWide | ternary "ClusterRole" "Role" }}
 {{- $role := .Values.rbac.clusterWide | ternary (printf "%s-%s" .Release.Namespace $name) $name }}
+{{- $account := include "pharos.serviceAccount" . | quote }}
+{{- if dig "create" true .Values.serviceAccount }}
 apiVersion: v1
 kind: ServiceAccount
 metadata:
-  name: {{ $name }}
+  name: {{ $account }}
   labels: {{- include "pharos.labels" . | nindent 4 }}
   {{- with .Values.serviceAccount.annotations }}
   annotations: {{- toYaml . | nindent 4 }}
   {{- end }}
+{{- end }}
 ---
 # Access for kubernetes_sd_configs and monitors.
 apiVersion: rbac.authorization.k8s.io/v1
@@ -44,7 +47,7 @@ metadata:
   labels: {{- include "pharos.labels" . | nindent 4 }}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: {{ $kind }}, name: {{ $role }}}
 subjects:
-  - {kind: ServiceAccount, name: {{ $name }}, namespace: {{ .Release.Namespace }}}
+  - {kind: ServiceAccount, name: {{ $account }}, namespace: {{ .Release.Namespace }}}
 {{- if (.Values.monitors).enabled }}
 {{- $reader := printf "%s-%s-secrets" .Release.Namespace $name }}
 {{- range $namespace := .Values.monitors.secretNamespaces | default list | uniq }}
@@ -67,6 +70,6 @@ metadata:
   labels: {{- include "pharos.labels" $ | nindent 4 }}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $reader }}}
 subjects:
-  - {kind: ServiceAccount, name: {{ $name }}, namespace: {{ $.Release.Namespace }}}
+  - {kind: ServiceAccount, name: {{ $account }}, namespace: {{ $.Release.Namespace }}}
 {{- end }}
 {{- end }}

@@ -1,6 +1,7 @@
 {{- $name := include "pharos.name" . }}
 {{- $domain := include "pharos.domain" . }}
 {{- $notifies := or .Values.alertmanager .Values.alertmanagerExistingSecret }}
+{{- $cacheGiB := dig "cacheGiB" 8 (.Values.queryNodes | default dict) | int }}
 {{- $client := include "pharos.clientConfig" . }}
 {{- $webSecret := ((.Values.web).tls).existingSecret }}
 {{- $probe := printf "port: http, scheme: %s, path: %s/-" (include "pharos.scheme" . | upper) (include "pharos.prefix" .) }}
@@ -35,6 +36,8 @@ spec:
     metadata:
       {{- /* The chart's labels win, because the selector depends on them. */}}
       {{- $labels := merge ($selector | fromYaml) (include "pharos.labels" . | fromYaml) (.Values.podLabels | default dict) }}
+      {{- /* A version that differs only in its commit must not restart the pods. */}}
+      {{- $_ := set $labels "helm.sh/chart" (printf "%s-%s" .Chart.Name .Chart.Version | splitList "+" | first | include "pharos.labelValue") }}
       labels: {{- toYaml $labels | nindent 8 }}
       {{- $annotations := .Values.podAnnotations | default dict }}
       {{- if $client }}
@@ -47,7 +50,7 @@ spec:
       annotations: {{- toYaml . | nindent 8 }}
       {{- end }}
     spec:
-      serviceAccountName: {{ $name }}
+      serviceAccountName: {{ include "pharos.serviceAccount" . | quote }}
       {{- with .Values.imagePullSecrets }}
       imagePullSecrets: {{- toYaml . | nindent 8 }}
       {{- end }}
@@ -112,6 +115,9 @@ spec:
             - --cluster.advertise-address=$(POD).{{ $domain }}:9095
             {{- if $isQuery }}
             - --cluster.role=query
+            {{- if not (contains "--storage.cache.size" (toJson .Values.extraArgs)) }}
+            - --storage.cache.size={{ $cacheGiB }}GiB
+            {{- end }}
             {{- else }}
             - --cluster.initial-nodes={{ include "pharos.initialNodes" . }}
             {{- end }}
@@ -189,7 +195,11 @@ spec:
                 command: [/bin/pharos, cluster, can-stop, --lease=1m, --timeout={{ .Values.drainTimeoutSeconds }}s, "--url={{ include "pharos.url" (list $ "localhost") }}"{{ include "pharos.clientArgument" $ }}]
           resources: {{- toYaml .Values.resources | nindent 12 }}
           {{- else }}
-          resources: {{- toYaml (.Values.queryNodes.resources | default .Values.resources) | nindent 12 }}
+          {{- $resources := deepCopy (.Values.queryNodes.resources | default .Values.resources | default dict) }}
+          {{- if not (contains "ephemeral-storage" (toJson $resources)) }}
+          {{- $_ := merge $resources (dict "requests" (dict "ephemeral-storage" (printf "%dGi" (add1 $cacheGiB)))) }}
+          {{- end }}
+          resources: {{- toYaml $resources | nindent 12 }}
           {{- end }}
           volumeMounts:
             - {name: data, mountPath: /var/lib/pharos}

@@ -27,6 +27,10 @@ ignore_without prometheus tests/regressions/test_failover.py
 ignore_without prometheus-alertmanager tests/regressions/test_failover.py
 ignore_without prometheus tests/regressions/test_usage.py
 ignore_without prometheus tests/regressions/test_views.py
+ignore_without promtool tests/regressions/test_import.py
+for program in curl prometheus prometheus-alertmanager promtool; do
+	ignore_without "$program" tests/regressions/test_migration.py
+done
 ignore_without weed tests/regressions/test_store_move.py
 if [[ -z "${PHAROS_KUBE_PROMETHEUS:-}" || -z "${PHAROS_SCRAPES:-}" ]]; then
 	record_skip tests/regressions/test_emergency_kube_prometheus.py "it needs PHAROS_KUBE_PROMETHEUS and PHAROS_SCRAPES"

@@ -1,0 +1,228 @@
+"""Moves from a real Prometheus and a real Alertmanager, with the commands of migration.md."""
+
+import json
+import re
+import shutil
+import subprocess
+import time
+from pathlib import Path
+
+import alerts
+import pytest
+from blocks_of_promtool import write_blocks
+from mocks import Response, mock_fixture  # noqa: F401
+from nodes import log_of, start_with
+from samples import ADMIN, HOUR, LIFECYCLE, MINUTE, ONE_PARTITION, now, output, query, reload, run, total, url
+from servers import eventually
+
+PAGE = Path(__file__).parents[2] / "docs/manual/migration.md"
+GLOBAL = {"scrape_interval": "1s", "evaluation_interval": "1s", "external_labels": {"site": "eu"}}
+
+
+def rule_file(hold, **expressions):
+    return json.dumps(
+        {"groups": [{"name": "g", "rules": [{"alert": name, "expr": expr, "for": hold} for name, expr in expressions.items()]}]}
+    )
+
+
+def firing(server):
+    return {alert["labels"]["alertname"] for alert in server.data("/api/v1/alerts")["alerts"] if alert["state"] == "firing"}
+
+
+def stop(*servers):
+    for server in servers:
+        server.process.terminate()
+        server.process.wait(60)
+
+
+def banners(server):
+    return " ".join(notice["text"] for notice in server.data("/api/v1/notifications"))
+
+
+class Page:
+    """Hands out the commands of the section "From Prometheus" in their order, with the paths and ports of the test."""
+
+    def __init__(self, folder, replacements):
+        section = PAGE.read_text().split("\n## From Prometheus\n")[1].split("\n#")[0]
+        self.commands = re.findall(r"(?m)^ {7}(\S.*)", re.sub(r"\\\n +", "", section))
+        self.folder = folder
+        self.replacements = replacements
+
+    def take(self, start):
+        command = self.commands.pop(0)
+        assert command.startswith(start), command
+        return command
+
+    def adapted(self, command):
+        return re.sub("|".join(self.replacements), lambda found: str(self.replacements[found[0]]), command)
+
+    def run(self, start, more=""):
+        command = ["bash", "-o", "pipefail", "-c", self.adapted(self.take(start)) + more]
+        done = subprocess.run(command, cwd=self.folder, capture_output=True, text=True, timeout=120)
+        assert done.returncode == 0, done.stdout + done.stderr
+        return done.stdout
+
+
+def test_the_move_of_the_manual_is_complete_and_pages_nobody(group, pharos, mock, tmp_path):
+    exposed = {"disk_full": 1, "fan_broken": 1, "on_fire": 0}
+    exporter = mock(
+        lambda _: Response(200, "".join(f"{name} {value}\n" for name, value in exposed.items()), {"Content-Type": "text/plain"})
+    )
+    pager = mock(lambda _: Response())
+    etc, data, state, home = (tmp_path / name for name in ["etc", "prometheus", "alertmanager", "home"])
+    etc.mkdir()
+    home.mkdir()
+    (etc / "alertmanager.yml").write_text(alerts.webhook(pager, group_by=["alertname"]))
+    (etc / "rules.yml").write_text(rule_file("2s", DiskFull="disk_full > 0", Fan="fan_broken > 0", Fire="on_fire > 0"))
+    listen = "--web.listen-address=127.0.0.1:{port}"
+    flags = [f"--config.file={etc}/alertmanager.yml", f"--storage.path={state}", "--cluster.listen-address=", listen]
+    alertmanager = group.start(["prometheus-alertmanager", *flags]).ready()
+    output(pharos, "silence", "add", "alertname=Fan", "--author=a", "--comment=known", f"--alertmanager.url={url(alertmanager)}")
+    jobs = [{"job_name": "node", "static_configs": [{"targets": [exporter.address]}]}]
+    config = {"global": GLOBAL, "rule_files": ["rules*.yml"], "scrape_configs": jobs}
+    alerting = {"alertmanagers": [{"static_configs": [{"targets": [f"127.0.0.1:{alertmanager.port}"]}]}]}
+    (etc / "prometheus.yml").write_text(json.dumps({**config, "alerting": alerting}))
+    history = range(now() - 30 * HOUR, now() - 4 * HOUR, MINUTE)
+    write_blocks(data, {f'{name}{{job="node",instance="{exporter.address}"}}': history for name in ["up", "disk_full"]})
+    old = group.start(["prometheus", f"--config.file={etc}/prometheus.yml", f"--storage.tsdb.path={data}", ADMIN, listen]).ready()
+
+    def paged():
+        return [
+            (alert["labels"]["alertname"], alert["status"]) for request in pager.requests for alert in json.loads(request.body)["alerts"]
+        ]
+
+    def start_pharos():
+        page.replacements["localhost:9190"] = "127.0.0.1:{port}"
+        server = group.start(["bash", "-c", f"cd {home} && exec {page.adapted(page.take('pharos server'))} {ONE_PARTITION}"]).ready()
+        page.replacements["localhost:9190"] = f"127.0.0.1:{server.port}"
+        eventually("Pharos has both alerts", lambda: len(alerts.get(server, "/api/v2/alerts")) == 2)
+        return server
+
+    eventually("the old system has paged", paged)
+    paths = {"pharos ": f"{pharos} ", "/etc/prometheus": etc, "/var/lib/prometheus": data, "/var/lib/alertmanager": state}
+    page = Page(home, {**paths, "localhost:9090": f"127.0.0.1:{old.port}", "localhost:9093": f"127.0.0.1:{alertmanager.port}"})
+    page.run("cp ")
+    page.run("pharos check config")
+    assert "--storage.tsdb.retention.time=3d" in page.run("pharos import")
+    new = start_pharos()
+    assert "--alerts.dry-run" in banners(new) and "--alerts.dry-run" in output(pharos, "cluster", "status", f"--url={url(new)}")
+    early = run(pharos, "compare", url(old), f"--url={url(new)}")
+    assert early.returncode == 3 and 'Pharos lacks the active silence {alertname="Fan"}' in early.stdout
+
+    def would_notify():
+        receivers = [one["receivers"][0] for one in new.data("/api/v1/status/notifications")["groups"]]
+        return [alert["labels"]["alertname"] for receiver in receivers for alert in receiver.get("wouldNotify", [])]
+
+    page.run("curl ")
+    eventually("only the alert without a silence would be sent", lambda: would_notify() == ["DiskFull"])
+    # A snapshot stands in for the hours until Prometheus has written its next block.
+    snapshot = json.loads(old.ask("POST", "/api/v1/admin/tsdb/snapshot")[1])["data"]["name"]
+    first_scrape = query(new, "up[10m]")[0]["values"][0][0]
+    page.replacements |= {"/var/lib/prometheus": data / "snapshots" / snapshot, "2026-01-31T12:00:00Z": first_scrape}
+    page.run("pharos import")
+    report = json.loads(page.run("pharos compare", " --until=-1s -o json"))
+    assert report["not_checked"] == 0 and all(check["equal"] for check in report["checks"].values()), report
+
+    page.take("sudo systemctl stop prometheus")
+    stop(old, alertmanager, new)
+    page.run("cp ")
+    (home / "prometheus.yml").write_text(json.dumps(config))
+    new = start_pharos()
+    assert not page.commands and not banners(new)
+    # The groups of the other alerts are flushed before this one fires.
+    exposed["on_fire"] = 1
+    eventually("a new alert is sent", lambda: ("Fire", "firing") in paged())
+    assert paged() == [("DiskFull", "firing"), ("Fire", "firing")]
+    exposed["disk_full"] = 0
+    eventually("the old alert is resolved", lambda: ("DiskFull", "resolved") in paged())
+
+
+def test_compare_names_each_fault(group, pharos, mock, tmp_path):
+    begin = (now() // (2 * HOUR) - 5) * 2 * HOUR
+    times = range(begin + 1000, begin + 6 * HOUR, MINUTE)
+    blocks = write_blocks(tmp_path / "old", {'up{job="a"}': times, 'up{job="b"}': times, "orders": times}, length="2h")
+    shutil.copytree(tmp_path / "old", tmp_path / "new", ignore=shutil.ignore_patterns(blocks[1].name))
+    write_blocks(tmp_path / "new", {'up{job="b"}': times[240:]}, {"labels": {"replica": "second"}})
+    write_blocks(tmp_path / "old", {"pushed": times[240:]})
+    (tmp_path / "rules.yml").write_text(rule_file("1m", Forgotten="pushed < 0"))
+    (tmp_path / "log").write_text('{"params": {"query": "sum(rate(orders[5m]))"}}\nvector(1)\nabsent_metric\n')
+    flags = ["--config.file={folder}/config", "--web.listen-address=127.0.0.1:{port}", "--storage.tsdb.retention.time=30d"]
+    old = group.start(["prometheus", *flags, f"--storage.tsdb.path={tmp_path}/old"], f"rule_files: [{tmp_path}/rules.yml]")
+    new = group.pharos(pharos, ONE_PARTITION).ready()
+    output(pharos, "import", tmp_path / "new", f"--url={url(new)}")
+
+    done = run(pharos, "compare", url(old.ready()), f"--url={url(new)}", f"--until={times[-1] / 1000}", f"--query-log={tmp_path}/log")
+    print(done.stdout, done.stderr)
+    hole = [time.strftime("%FT%TZ", time.gmtime((begin + hours * HOUR) // 1000)) for hours in [2, 4]]
+    assert done.returncode == 3
+    for expected in [
+        f'up{{job="a"}} are missing in Pharos from {hole[0]} to {hole[1]}\n',
+        f'up{{job="b"}} are doubled in Pharos from {hole[1]}',
+        "only Pharos has the label replica",
+        "only in the old system: rule g/Forgotten",
+        "leaves these rules blind: Forgotten",
+        "the retention is 15d in Pharos, but 30d",
+        "results: 1 different, 1 equal, 2 empty on both sides\n  sum(rate(orders[5m])): at ",
+        "notifications: 1 not checked",
+    ]:
+        assert expected in done.stdout
+
+    itself = run(pharos, "compare", f"localhost:{new.port}", f"--url={url(new)}")
+    assert itself.returncode == 1 and "the same server" in itself.stderr
+    (tmp_path / "token").write_text("secret")
+    stranger = mock()
+    assert run(pharos, "compare", stranger.url, f"--url={url(new)}", f"--token-file={tmp_path}/token").returncode == 1
+    assert stranger.requests and not any(request.headers["Authorization"] for request in stranger.requests)
+
+
+def test_a_dry_run_in_the_directory_of_prometheus_warns_and_suppresses_nothing(group, pharos, mock, tmp_path):
+    pager, external, store = (mock(lambda _: Response()) for _ in range(3))
+    write_blocks(tmp_path / "data", {"up": [now() - HOUR]})
+    (tmp_path / "rules.yml").write_text(rule_file("0s", Always="vector(1)"))
+    (tmp_path / "alertmanager.yml").write_text(alerts.webhook(pager))
+    alerting = {"alertmanagers": [{"static_configs": [{"targets": [external.address]}]}]}
+    config = {"global": GLOBAL, "rule_files": [f"{tmp_path}/rules.yml"], "alerting": alerting, "remote_write": [{"url": store.url}]}
+    files = [
+        "--config.file={folder}/config",
+        f"--storage.tsdb.path={tmp_path}/data",
+        f"--alertmanager.config.file={tmp_path}/alertmanager.yml",
+    ]
+    command = [pharos, "server", *files, ONE_PARTITION, "--web.listen-address=127.0.0.1:{port}", "--alerts.dry-run"]
+    server = group.start(command, json.dumps(config)).ready()
+    for shown in [log_of(server), banners(server), str(server.data("/api/v1/status/warnings"))]:
+        assert f"pharos import {tmp_path}/data --url=" in shown and "does not stop remote_write" in shown
+    output(pharos, "import", tmp_path / "data", f"--url={url(server)}")
+    assert total(server, "count_over_time(up[2h])") == 1
+
+    eventually("the Alertmanager is discovered", lambda: server.data("/api/v1/alertmanagers")["activeAlertmanagers"])
+    before = total(server, "count_over_time(ALERTS[1h])")
+    eventually("the alert keeps firing", lambda: total(server, "count_over_time(ALERTS[1h])") >= before + 3)
+    stop(server)
+    assert not pager.requests and not external.requests
+    server.command.remove("--alerts.dry-run")
+    start_with(server).ready()
+    eventually("both are notified", lambda: pager.requests and external.requests)
+
+
+@pytest.mark.parametrize("first", ["prometheus", pytest.param("pharos", marks=pytest.mark.long)])
+def test_an_alert_keeps_firing_whichever_system_is_switched_first(group, pharos, tmp_path, first):
+    rules = tmp_path / "rules.yml"
+    rules.write_text(rule_file("2s", Lasting="vector(1)", Resolved="absent(count_over_time(ALERTS_FOR_STATE[1h]) > 2)"))
+    new = group.pharos(pharos, ONE_PARTITION, LIFECYCLE).ready()
+    evaluating = {"global": {"evaluation_interval": "1s"}, "rule_files": [str(rules)]}
+    writing = {"remote_write": [{"url": f"{url(new)}/api/v1/write", "queue_config": {"batch_send_deadline": "100ms"}}]}
+    old = group.prometheus("prometheus", LIFECYCLE, config=json.dumps(writing)).ready()
+    reload(old, json.dumps(evaluating | writing))
+    eventually("Pharos has the series of both alerts", lambda: total(new, "count(count_over_time(ALERTS_FOR_STATE[1h]) > 1)") == 2)
+    eventually("one of them has ended", lambda: len(query(new, "ALERTS_FOR_STATE")) == 1)
+    active_at = total(new, "ALERTS_FOR_STATE")
+    if first == "prometheus":
+        reload(old, json.dumps(writing))
+        eventually("Prometheus has marked the other one stale", lambda: not query(new, "ALERTS_FOR_STATE"))
+    switched_at = now() // 1000
+    rules.write_text(rule_file("2s", Lasting="vector(1)", Resolved="vector(1)"))
+    reload(new, json.dumps(evaluating))
+    reload(old, json.dumps(writing))
+    eventually("both alerts fire in Pharos", lambda: len(firing(new)) == 2)
+    assert total(new, 'max_over_time(ALERTS_FOR_STATE{alertname="Lasting"}[1h])') == active_at
+    assert total(new, 'max_over_time(ALERTS_FOR_STATE{alertname="Resolved"}[1h])') >= switched_at

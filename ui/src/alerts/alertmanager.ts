@@ -19,6 +19,8 @@ export interface Integration {
   lastChange?: string | null;
   /** The alerts that the receiver believes to be firing. */
   told: { labels: Labels; startsAt: string }[];
+  /** The alerts that the receiver would get from a node that sends none, as in a dry run. */
+  wouldNotify?: Integration["told"];
   /** Only the node that made the attempt knows its error. */
   lastError?: string | null;
 }

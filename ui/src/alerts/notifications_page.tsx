@@ -28,7 +28,7 @@ export function NotificationsPage() {
   const { isConfigured = true, groups = [] } = polled.data ?? {};
   const isOfTenant = hasOwnAlerting(session());
   const wanted = parseFilter(filter);
-  const isWanted = (group: AlertGroup) => [group, ...group.muted, ...group.receivers.flatMap(({ told }) => told)]
+  const isWanted = (group: AlertGroup) => [group, ...group.muted, ...group.receivers.flatMap(({ told, wouldNotify }) => wouldNotify ?? told)]
     .some(({ labels }) => wanted.accepts({ receiver: group.receivers[0]?.receiver ?? "", ...labels }, group.key));
   const found = groups.filter(isWanted).sort((a, b) => Number(isFailing(b)) - Number(isFailing(a)));
   const [shown, more] = useFirst(found, GROUPS);
@@ -69,7 +69,8 @@ function GroupCard({ group }: { group: AlertGroup }) {
 }
 
 function ReceiverRow({ receiver }: { receiver: Integration }) {
-  const { lastChange, lastError, told, state } = receiver;
+  const { lastChange, lastError, wouldNotify, state } = receiver;
+  const told = wouldNotify ?? receiver.told;
   const [shown, more] = useFirst(told, ROWS);
   const wasTold = lastChange && Date.parse(lastChange) > NEVER;
   return <tr>
@@ -78,7 +79,7 @@ function ReceiverRow({ receiver }: { receiver: Integration }) {
       {lastError ? <Pill tone="bad">failing</Pill> : state !== "idle" && <Pill tone="warn">{state}</Pill>}
       {lastError && <Note kind="error">{lastError}</Note>}
     </td>
-    <td data-head="Notified of">{told.length ? shown.map((alert, index) => <div key={index} class="told">
+    <td data-head="Notified of">{wouldNotify && <Pill tone="warn">not sent, but would be</Pill>}{told.length ? shown.map((alert, index) => <div key={index} class="told">
       <span><LabelBoxes labels={alert.labels} /> <span class="soft nowrap" title={alert.startsAt}>began {ago(alert.startsAt)}</span></span> <SilenceLink labels={alert.labels} />
     </div>) : <span class="soft">nothing</span>}{more}</td>
     <td class="nowrap" data-head="Last notified" title={lastChange ?? ""}>{wasTold ? ago(lastChange) : "never"}</td>

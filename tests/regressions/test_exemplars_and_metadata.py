@@ -5,7 +5,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import cramjam
 import pytest
-from samples import LIFECYCLE, MINUTE, ONE_PARTITION, compressed, label_fields, now, reload, sample_fields, series, write
+from samples import LIFECYCLE, MINUTE, ONE_PARTITION, compressed, label_fields, metric, now, reload, sample_fields, series, write
 from servers import eventually
 from wire import field, fields, take_varint
 
@@ -38,6 +38,14 @@ def test_range_selectors_find_exemplars(server, expression):
     write(server, series("sold_total", [at], more=exemplar("a", at)))
     assert traces(server, "sold_total") == ["a"]
     assert traces(server, expression) == ["a"]
+
+
+def test_a_metric_shows_that_exemplars_are_being_replaced(server):
+    first = now() - MINUTE
+    write(server, series("sold_total", [first], more=exemplar("a", first)))
+    assert metric(server, "pharos_storage_exemplars_complete_since_seconds") == 0
+    write(server, series("sold_total", [first + 1], more=b"".join(exemplar("a", first + step) for step in range(1, 4097))))
+    assert metric(server, "pharos_storage_exemplars_complete_since_seconds") == (first + 1) / 1000
 
 
 @pytest.mark.parametrize("earlier_by", [0, 10 * MINUTE], ids=["same millisecond", "late"])

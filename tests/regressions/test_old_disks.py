@@ -7,7 +7,7 @@ import threading
 import pytest
 from mocks import CLAIM, STATIC_KEYS, ListedStore, Response, environment, mock_fixture, starts  # noqa: F401
 from nodes import log_of, owner_of, start_with, store_flag, store_of, wait_until_shipped, wipe
-from samples import ADMIN, HOUR, ONE_PARTITION, QUICK_SEALS, START, metric, minutes, output, series, total, write
+from samples import ADMIN, HOUR, ONE_PARTITION, QUICK_SEALS, START, metric, minutes, output, series, total, url, write
 from servers import eventually
 
 QUICK_SHIPPING = "--object-store.ship-interval=1s"
@@ -77,6 +77,35 @@ def test_a_catch_up_keeps_the_backlog_that_an_old_disk_accepted_while_the_store_
     assert (count(server, "m"), count(server, "backlog")) == (5, 3)
     wait_until_sealed(server, 3)
     assert (count(server, "m"), count(server, "backlog")) == (5, 3)
+
+
+def test_a_catch_up_moves_the_samples_that_an_old_disk_accepted_without_knowing_of_a_growth(group, pharos, mock):
+    """The release left them in partitions that queries do not search for them."""
+    store = ListedStore()
+    is_down = threading.Event()
+    variables = environment(group.folder, mock(lambda request: Response(503) if is_down.is_set() else store(request)), **STATIC_KEYS)
+    server = group.pharos(pharos, ONE_PARTITION, ADMIN, QUICK_SEALS, QUICK_SHIPPING, "--object-store=s3://right/p", environment=variables).ready()
+
+    def write_all(times):
+        # A series without an instance can have another partition than the same series with further labels.
+        write(server, series("m", times, job="a", instance=""), *(series("m", times, job="a", instance=str(number)) for number in range(8)))
+
+    write_all(minutes(0, 1))
+    copy_disk(server)
+    output(pharos, "cluster", "grow", "--partitions=4", f"--start={START // 1000 + 120}", "--url", url(server))
+    write_all(minutes(2, 3))
+    wait_until_shipped(server)
+    put_copy_back(server)
+    is_down.set()
+    start_with(server).ready()
+    write_all([*minutes(1, 2), *minutes(3, 5)])
+    server.kill()
+    is_down.clear()
+
+    start_with(server, f"--object-store.restore-from={json.loads(store.objects[CLAIM])['cluster']}").ready()
+    assert count(server, "m") == 9 * 5
+    for number in range(8):
+        assert total(server, f'count_over_time(m{{job="a",instance="{number}"}}[150s])', minutes(4, 5)[0] + 1000) == 3
 
 
 def test_an_old_disk_does_not_bring_deleted_samples_back_if_shipping_is_off(group, pharos):

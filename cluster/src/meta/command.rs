@@ -223,10 +223,12 @@ impl CommandResult {
     }
 }
 
-/// Returns whether an encoded command changes what nodes enforce without a quorum: access, limits, silences, the
-/// alerting of tenants and Kubernetes objects.
+/// Returns whether an encoded command changes what nodes rely on without a quorum: access, limits, silences, the
+/// alerting of tenants, Kubernetes objects, and the manifests that partial reads use.
 pub(super) fn is_irrevocable(command: &[u8]) -> bool {
     let names = [
+        "swap_manifest",
+        "adopt_manifest",
         "put_document",
         "roll_back_document",
         "write_silences",

@@ -12,7 +12,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use pharos_model::{LabelSet, PartitionId, TenantId, partition};
 
 use crate::datafile::Index;
-use crate::keys::{ROOT, folder};
+use crate::keys::{ROOT, folder, version_of};
 pub use crate::manifest::newer_version;
 use crate::manifest::{Catalog, CommitError};
 use crate::object::{Bucket, ObjectError};
@@ -43,6 +43,16 @@ pub async fn stored_partitions(bucket: &Bucket) -> Result<Vec<(TenantId, Partiti
 /// Returns the version of the manifest that an adoption would take, or 0 if there is none.
 pub async fn adoptable_version(bucket: &Bucket, tenant: &TenantId, partition: PartitionId) -> Result<u64, CommitError> {
     Ok(Catalog::of_store(partition, bucket).find_newest(tenant).await?.map_or(0, |found| found.manifest.version))
+}
+
+/// Returns whether two clusters have committed the same version of a manifest, and no adoption has joined them yet.
+pub async fn is_forked(bucket: &Bucket, tenant: &TenantId, partition: PartitionId) -> Result<bool, CommitError> {
+    let copies = bucket.list(&format!("{}/copies", folder(tenant, partition))).await?;
+    if copies.windows(2).all(|pair| version_of(&pair[0]) != version_of(&pair[1])) {
+        return Ok(false);
+    }
+    let found = Catalog::of_store(partition, bucket).find_newest(tenant).await?;
+    Ok(found.is_some_and(|found| !found.forks(None).is_empty()))
 }
 
 /// Returns the partition counts up to `count_max` under which a sample of the stored series hashes to the partitions

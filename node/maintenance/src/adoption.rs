@@ -18,7 +18,9 @@ use pharos_replica::manifest_pointers::MetaPointers;
 use pharos_replica::stores::SCRATCH_DIR;
 use pharos_storage::manifest::Catalog;
 use pharos_storage::object::{Bucket, ObjectError};
-use pharos_storage::restore::{Adoption, adoptable_version, newer_version, stored_partitions, stored_tenants};
+use pharos_storage::restore::{
+    Adoption, adoptable_version, is_forked, newer_version, stored_partitions, stored_tenants,
+};
 use pharos_storage::seal::{HeadLog, SealError};
 use pharos_storage::shipping::{Replay, ReplayTarget};
 
@@ -111,6 +113,21 @@ impl Adopter {
             outdated = self.confirm(outdated).await?;
         }
         Ok(count)
+    }
+
+    /// Adopts the manifests of which another cluster has committed a version that this one has committed too.
+    async fn adopt_forked(&self) -> Result<(), RestoreError> {
+        let join = |row: ManifestRow| async move {
+            let partition = PartitionId(row.partition);
+            if let Ok(tenant) = TenantId::new(&row.tenant)
+                && is_forked(&self.bucket, &tenant, partition).await.map_err(SealError::from)?
+            {
+                self.adopt(tenant, partition, row.pointer.version).await?;
+            }
+            Ok(())
+        };
+        let rows = self.cluster.meta().manifests().await?;
+        stream::iter(rows).map(join).buffer_unordered(MANIFESTS_AT_ONCE).try_collect().await
     }
 
     async fn adopt_all(&self, manifests: Vec<(TenantId, PartitionId, u64)>) -> Result<(), RestoreError> {

@@ -6,7 +6,6 @@ use pharos_model::{Matcher, TimeRange};
 
 use super::*;
 use crate::deletion::Deletion;
-use crate::keys::version_of;
 use crate::manifest::{Catalog, PointerStore, WriterTerm};
 use crate::object::faults::Operation;
 use crate::object::{Claim, ClaimError, UnverifiedBucket};
@@ -273,7 +272,9 @@ async fn an_adoption_keeps_the_files_of_both_clusters_that_have_committed_one_ve
         }
         append(&expected, "twin", 3..twin_blocks - 1);
         let new = original.successor();
+        assert!(is_forked(&new.bucket, &tenant(), PARTITION).await.unwrap());
         assert!(adopt(&new, 0).await.unwrap());
+        assert!(!is_forked(&new.bucket, &tenant(), PARTITION).await.unwrap());
         new.sealer().run(&tenant(), owner(99), 0).await.unwrap();
         new.catalog.collect_garbage(&tenant(), 2 * GRACE_MS).await.unwrap();
         assert_eq!(new.dump().await, expected.dump().await);

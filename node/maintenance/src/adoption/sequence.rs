@@ -54,7 +54,11 @@ impl Adopter {
         self.check_occasion(&occasion).await?;
         match occasion {
             Occasion::Restore { .. } => self.adopt_missing().await,
-            Occasion::CatchUp { .. } => self.adopt_outdated(outdated).await,
+            Occasion::CatchUp { .. } => {
+                let adopted = self.adopt_outdated(outdated).await?;
+                self.adopt_forked().await?;
+                Ok(adopted)
+            }
         }
     }
 

@@ -41,6 +41,20 @@ pub(crate) enum Origin {
     Files,
 }
 
+impl Adoptable {
+    /// Returns the manifests that another cluster has committed in place of versions of this one. `own` is the metadata's
+    /// version, which is committed even if its leader was stopped before it wrote the copy.
+    pub(crate) fn forks(&self, own: Option<&ManifestPointer>) -> Vec<ManifestPointer> {
+        let Origin::Stored(newest) = &self.origin else { return Vec::new() };
+        let others = candidates(&self.keys, None).into_iter();
+        let committed = others.filter(|other| other.is_committed || Some(&other.pointer) == own);
+        committed
+            .map(|other| other.pointer)
+            .filter(|other| self.manifest.has_forked_from(&newest.pointer, other))
+            .collect()
+    }
+}
+
 impl Change<'_> {
     /// Returns the tenant and the partition whose manifest is being changed.
     pub(crate) fn subject(&self) -> (&TenantId, PartitionId) {
@@ -50,15 +64,8 @@ impl Change<'_> {
     /// Returns the newest manifest, with the files of any other cluster that has committed one of its versions too.
     pub(crate) async fn find_adoptable(&self) -> Result<Option<Adoptable>, CommitError> {
         let Some(mut found) = self.catalog.find_newest(&self.tenant).await? else { return Ok(None) };
-        let Origin::Stored(newest) = &found.origin else { return Ok(Some(found)) };
-        let mut others = candidates(&found.keys, None);
-        // The metadata's own version is committed even if its leader was stopped before it wrote the copy.
-        let own = self.catalog.pointer(&self.tenant).await?;
-        others.retain(|other| other.is_committed || Some(&other.pointer) == own.as_ref());
-        for Candidate { pointer, .. } in others {
-            if found.manifest.has_forked_from(&newest.pointer, &pointer) {
-                Box::pin(self.join_fork(&mut found.manifest, &pointer)).await?;
-            }
+        for pointer in found.forks(self.catalog.pointer(&self.tenant).await?.as_ref()) {
+            Box::pin(self.join_fork(&mut found.manifest, &pointer)).await?;
         }
         Ok(Some(found))
     }
@@ -75,7 +82,7 @@ impl Change<'_> {
         warn!(
             key = pointer.key,
             files = files.len(),
-            "two clusters have committed this version, keeping the files of both"
+            "two clusters have committed this version, keeping the files of both: repeat the deletions of that time"
         );
         manifest.join_fork(&fork, &files);
         Ok(())

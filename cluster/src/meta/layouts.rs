@@ -143,7 +143,12 @@ impl TenantLayouts {
     /// A record never changes within an epoch. If the two differ, an old disk has registered the tenant a second time,
     /// and the stored data follows the backup.
     #[must_use]
-    pub fn overriding(mut self, mut current: Self) -> Self {
+    pub fn overriding(mut self, mut current: Self, is_deleted: impl Fn(&str) -> bool) -> Self {
+        // An earlier attempt may have raised the epoch, and stopped before it had restored all records.
+        if current.epoch == self.epoch + 1 && current.census == Some(Census::Restored) {
+            self.tenants.retain(|tenant, _| !is_deleted(tenant));
+            return Self { epoch: current.epoch, ..self };
+        }
         let differs = |(tenant, record)| current.tenants.get(tenant).is_some_and(|other| other != record);
         if self.epoch != current.epoch || !self.tenants.iter().any(differs) {
             return self;

@@ -133,3 +133,17 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_backup_overrides_a_second_registration_although_the_first_attempt_is_interrupted() {
+    let on = |partition| LayoutRecord::on([partition].into());
+    let tenants = (0..=TENANTS_PER_CHANGE_MAX).map(|number| (number.to_string(), on(0))).collect();
+    let backup = TenantLayouts { epoch: 1, tenants, ..TenantLayouts::default() };
+    let mut registry = backup.clone();
+    registry.tenants.insert("0".to_owned(), on(1));
+    for applied in [1, usize::MAX] {
+        let changes = LayoutChange::of_backup(backup.clone().overriding(registry.clone(), |_| false));
+        changes.into_iter().take(applied).for_each(|change| registry.change(change, COUNT).unwrap());
+    }
+    assert_eq!(registry.tenants, backup.tenants);
+}

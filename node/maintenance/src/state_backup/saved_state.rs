@@ -136,7 +136,9 @@ impl SavedState {
     pub(crate) async fn restore_layouts(bucket: &Bucket, meta: &MetaClient) -> Result<(), RestoreError> {
         let layouts = Self::read(bucket).await?.tenant_layouts;
         if !layouts.is_off() {
-            for change in LayoutChange::of_backup(layouts.overriding(meta.read_layouts().await?)) {
+            let current = meta.read_layouts().await?;
+            let layouts = layouts.overriding(current, |tenant| meta.deletions().version_floor(tenant) > 0);
+            for change in LayoutChange::of_backup(layouts) {
                 meta.change_layouts(change).await?;
             }
         }

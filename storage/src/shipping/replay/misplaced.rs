@@ -14,7 +14,7 @@ use pharos_model::{LabelSet, Layouts, Matcher, PartitionId, TenantId, TimeRange}
 use tracing::warn;
 
 use super::records::{RecordWriter, WINDOW_MS};
-use super::{ReplayError, propose_records};
+use super::{ReplayError, Replayed, propose_records};
 use crate::head::HeadSelection;
 use crate::partition::Partition;
 use crate::read::{ReadError, SampleColumns, SelectRequest, run_blocking};
@@ -46,16 +46,15 @@ impl Misplaced {
         F: Future<Output = Result<Bytes, String>>,
     {
         let search = self.clone();
+        let (selection, by_home) = run_blocking(move || {
+            let selection = Arc::new(search.select(Vec::new()));
+            search.find_strays(&selection).map(|by_home| (selection, by_home))
+        })
+        .await?;
         let mut moved = 0;
-        for window in run_blocking(move || Ok(search.windows())).await? {
-            let search = self.clone();
-            let selection = Arc::new(run_blocking(move || Ok(search.select(Vec::new(), window))).await?);
-            let search = self.clone();
-            let selected = Arc::clone(&selection);
-            for (home, strays) in run_blocking(move || search.find_strays(&selected, window)).await? {
-                moved += self.copy(Arc::clone(&selection), strays.clone(), |command| propose(home, command)).await?;
-                self.remove(Arc::clone(&selection), strays, |command| propose(self.partition, command)).await?;
-            }
+        for (home, strays) in by_home {
+            moved += self.copy(Arc::clone(&selection), strays.clone(), |command| propose(home, command)).await?;
+            self.remove(Arc::clone(&selection), strays, |command| propose(self.partition, command)).await?;
         }
         Ok(moved)
     }
@@ -72,19 +71,15 @@ impl Misplaced {
         blocks.into_iter().map(|block| TimeRange::new(block.start_ms, block.end_ms - 1)).collect()
     }
 
-    fn select(&self, matchers: Vec<Matcher>, range: TimeRange) -> HeadSelection {
-        self.heads.select(&SelectRequest::raw(self.tenant.clone(), matchers, range))
+    fn select(&self, matchers: Vec<Matcher>) -> HeadSelection {
+        self.heads.select(&SelectRequest::raw(self.tenant.clone(), matchers, TimeRange::ALL))
     }
 
-    fn find_strays(
-        &self,
-        selection: &HeadSelection,
-        window: TimeRange,
-    ) -> Result<BTreeMap<PartitionId, Vec<Stray>>, ReadError> {
+    fn find_strays(&self, selection: &HeadSelection) -> Result<BTreeMap<PartitionId, Vec<Stray>>, ReadError> {
         let mut by_home: BTreeMap<_, Vec<_>> = BTreeMap::new();
         let mut samples = SampleColumns::default();
         let schedule = self.layouts.schedule();
-        for era in schedule.eras_in(window) {
+        for era in schedule.eras_in(TimeRange::ALL) {
             let layout = self.layouts.in_era(era);
             for series in 0..selection.len() {
                 let home = layout.of_series(&self.tenant, &selection.labels(series));
@@ -110,17 +105,24 @@ impl Misplaced {
     where
         F: Future<Output = Result<Bytes, String>>,
     {
-        let tenant = self.tenant.clone();
+        let search = self.clone();
         let encode = move |sender: &_| {
-            let mut writer = RecordWriter::new(&tenant, sender);
+            let mut writer = RecordWriter::new(&search.tenant, sender);
             let mut samples = SampleColumns::default();
-            for Stray { series, times } in strays {
-                selection.read(series, times, &mut samples)?;
-                writer.push_series(&selection.labels(series), &samples)?;
+            for window in search.windows() {
+                for Stray { series, times } in strays.iter().filter(|stray| stray.times.overlaps(window)) {
+                    let range = TimeRange::new(times.start_ms.max(window.start_ms), times.end_ms.min(window.end_ms));
+                    selection.read(*series, range, &mut samples)?;
+                    writer.push_series(&selection.labels(*series), &samples)?;
+                }
             }
             writer.send()
         };
-        Ok(propose_records(encode, &propose).await?.samples)
+        let Replayed { samples, rejected, .. } = propose_records(encode, &propose).await?;
+        if rejected > 0 {
+            warn!(tenant = %self.tenant, rejected, "some samples were not moved, because their partition has other values for them");
+        }
+        Ok(samples)
     }
 
     async fn remove<F>(
@@ -143,7 +145,7 @@ impl Misplaced {
     fn removal(&self, labels: &LabelSet, times: TimeRange) -> Option<Bytes> {
         let mut matchers: Vec<_> = labels.iter().map(|label| Matcher::equal(label.name, label.value)).collect();
         // The series that have further labels may belong here.
-        let wider = self.select(matchers.clone(), TimeRange::ALL);
+        let wider = self.select(matchers.clone());
         let further_name = |series| {
             let wider_labels = wider.labels(series);
             wider_labels.iter().find(|label| labels.get(label.name).is_none()).map(|label| label.name.to_owned())

@@ -74,7 +74,7 @@ impl Shippers {
     ) -> Result<(), String> {
         tokio::time::timeout(timeout, wait).await.map_err(|_| {
             let error = self.statuses().remove(&partition).and_then(|status| status.error);
-            error.unwrap_or_else(|| format!("WAL shipping did not finish within {timeout:?}"))
+            error.unwrap_or_else(|| format!("the WAL in the object store was not updated within {timeout:?}"))
         })
     }
 }

@@ -2,7 +2,8 @@
 //!
 //! The queries after each step show a wrong discard from a head. They miss one from the store for as long as a head still
 //! has the samples. After each step, the store is therefore read by itself. It
-//! must have every sample that it ever had, unless a user or the retention has removed it.
+//! must have every sample that it ever had, unless a user or the retention has removed it. Raw files that expire are
+//! left to [`super::long_term`].
 
 use std::collections::BTreeMap;
 use std::error::Error;

@@ -148,7 +148,7 @@ def test_compare_names_each_fault(group, pharos, mock, tmp_path):
     (tmp_path / "log").write_text('{"params": {"query": "sum(rate(orders[5m]))"}}\nvector(1)\nabsent_metric\n')
     flags = ["--config.file={folder}/config", "--web.listen-address=127.0.0.1:{port}", "--storage.tsdb.retention.time=30d"]
     old = group.start(["prometheus", *flags, f"--storage.tsdb.path={tmp_path}/old"], f"rule_files: [{tmp_path}/rules.yml]")
-    new = group.pharos(pharos, ONE_PARTITION).ready()
+    new = group.pharos(pharos, ONE_PARTITION, "--web.enable-mimir-api").ready()
     output(pharos, "import", tmp_path / "new", f"--url={url(new)}")
 
     done = run(pharos, "compare", url(old.ready()), f"--url={url(new)}", f"--until={times[-1] / 1000}", f"--query-log={tmp_path}/log")
@@ -166,6 +166,11 @@ def test_compare_names_each_fault(group, pharos, mock, tmp_path):
         "notifications: 1 not checked",
     ]:
         assert expected in done.stdout
+
+    uploaded = json.dumps(json.loads((tmp_path / "rules.yml").read_text())["groups"][0]).encode()
+    assert new.ask("POST", "/mimir/prometheus/config/v1/rules/own", uploaded, {"X-Scope-OrgID": "team"})[0] == 202
+    of_tenant = [pharos, "compare", url(old), f"--url={url(new)}", "--tenant=team", "--skip=history,results", "-o", "json"]
+    eventually("the tenant has the rule", lambda: not json.loads(run(*of_tenant).stdout)["checks"]["rules"]["differences"], 30)
 
     itself = run(pharos, "compare", f"localhost:{new.port}", f"--url={url(new)}")
     assert itself.returncode == 1 and "the same server" in itself.stderr

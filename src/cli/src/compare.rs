@@ -19,6 +19,7 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use pharos_model::BlockSpan;
+use pharos_model::tenant::ANONYMOUS;
 
 use super::client::{self, Client, Transport, connection_args};
 use super::output::{self, Output};
@@ -80,7 +81,7 @@ async fn compare(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
         Transport::from_files(matches.get_one(ALERTMANAGER_CONFIG_FILE), None).context("the old Alertmanager")?;
     let mut alertmanager = Some(alerts::OldAlertmanager { url: matches.get_one(ALERTMANAGER_URL).cloned(), transport });
     let sides = connect(matches).await?;
-    expressions.read_rules(&sides).await?;
+    expressions.read_rules(&sides).await;
     let output = Output::of(matches);
     let mut all = Vec::new();
     for check in Check::ALL {
@@ -136,7 +137,13 @@ async fn connect(matches: &ArgMatches) -> anyhow::Result<Sides> {
     let transport = Transport::from_files(matches.get_one(OLD_CONFIG_FILE), matches.get_one(OLD_TOKEN_FILE));
     let old = Client::over(url, transport.context("the old system")?).with_tenant(old_tenant.cloned())?;
     let new = Client::new(matches)?.with_tenant(tenant.cloned())?;
-    let side = |client: Client, is_old| Side { client: client.with_timeout(timeout), is_old, timeout, series_max };
+    let side = |client: Client, is_old: bool| Side {
+        client: client.with_timeout(timeout),
+        is_old,
+        has_tenant_alerting: !is_old && tenant.is_some_and(|id| id.as_str() != ANONYMOUS),
+        timeout,
+        series_max,
+    };
     let sides = Sides { old: side(old, true), new: side(new, false) };
     sides.instant("1", 0).await?;
     let is_same = client::base(url) == client::base(client::url(matches)) || sides.are_one_server().await;

@@ -48,11 +48,11 @@ pub(super) async fn notifications(sides: &Sides, old: OldAlertmanager, found: &m
         || Unanswered::Unsupported("the old system lists no Alertmanager: pass --alertmanager.url".to_owned());
     let url = urls.first().ok_or_else(unknown)?;
     if sides.new.get("status/notifications").await?["configured"] != true {
-        let ours = alertmanagers(&sides.new).await?;
+        let ours = if sides.new.has_tenant_alerting { Vec::new() } else { alertmanagers(&sides.new).await? };
         for url in &urls {
             let is_used = ours.iter().any(|ours| ours == url.trim_end_matches('/'));
             let text = (!is_used).then(|| format!("Pharos has no receivers, and does not send alerts to {url}"));
-            found.count(text, "Pass --alertmanager.config.file to Pharos, or copy the section alerting.");
+            found.count(text, "Give Pharos or its tenant an alertmanager.yml, or copy the section alerting.");
         }
         return Ok(());
     }

@@ -9,7 +9,7 @@ use std::path::Path;
 use anyhow::ensure;
 use serde_json::Value;
 
-use super::side::{Sides, Unanswered};
+use super::side::Sides;
 use crate::fields::text;
 use crate::inventory;
 
@@ -26,16 +26,15 @@ pub(super) struct Expressions {
 }
 
 impl Expressions {
-    pub(super) async fn read_rules(&mut self, sides: &Sides) -> Result<(), Unanswered> {
-        // The check of the rules reports if the old system cannot list them.
+    pub(super) async fn read_rules(&mut self, sides: &Sides) {
+        // The check of the rules reports if a side cannot list them.
         let old = sides.old.get("rules").await.unwrap_or_default();
-        let new = sides.new.get("rules").await?;
+        let new = sides.new.get("rules").await.unwrap_or_default();
         let mut rules = inventory::rules(&new);
         rules.extend(inventory::rules(&old));
         for rule in rules.into_values() {
             self.rules.entry(text(&rule["query"]).to_owned()).or_default().insert(text(&rule["name"]).to_owned());
         }
-        Ok(())
     }
 
     /// Keeps the most frequent queries that do not come from rules.

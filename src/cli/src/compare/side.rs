@@ -11,6 +11,8 @@ use serde_json::Value;
 use crate::client::{Client, ClientError};
 use crate::fields::{items, text};
 
+const ALERTING_PATHS: [&str; 3] = ["rules", "alerts", "status/notifications"];
+
 /// The result of a query at one time. A value is the text of a number, or a histogram.
 pub(super) type Vector = BTreeMap<LabelSet, Value>;
 pub(super) type Matrix = BTreeMap<TimestampMs, Vector>;
@@ -25,6 +27,8 @@ pub(super) struct Sides {
 pub(super) struct Side {
     pub client: Client,
     pub is_old: bool,
+    /// Whether the rules and the Alertmanager are those of a tenant of Pharos, which has them below `/mimir`.
+    pub has_tenant_alerting: bool,
     pub timeout: Duration,
     pub series_max: usize,
 }
@@ -65,12 +69,17 @@ impl Sides {
 
 impl Side {
     pub(super) async fn get(&self, path: &str) -> Result<Value, Unanswered> {
+        if self.has_tenant_alerting && ALERTING_PATHS.contains(&path) {
+            let path = format!("mimir/prometheus/api/v1/{path}");
+            return self.data(Box::pin(self.client.call_plain(Method::GET, &path)).await);
+        }
         self.data(Box::pin(self.client.get(path)).await)
     }
 
     /// Returns a list of the Alertmanager's API.
     pub(super) async fn list(&self, name: &str) -> Result<Vec<Value>, Unanswered> {
-        match Box::pin(self.client.call_plain(Method::GET, &format!("api/v2/{name}"))).await {
+        let prefix = if self.has_tenant_alerting { "mimir/alertmanager/" } else { "" };
+        match Box::pin(self.client.call_plain(Method::GET, &format!("{prefix}api/v2/{name}"))).await {
             Ok(Value::Array(list)) => Ok(list),
             Ok(_) => Err(Unanswered::Failed(format!("{} does not return a list of {name}", self.name()))),
             Err(error) => Err(Unanswered::Failed(self.unanswered(&error).to_string())),

@@ -67,8 +67,9 @@ def start_both(group, pharos, config, reference, receiver):
     flags = ["--config.file={folder}/config", "--storage.path={folder}/data", "--web.listen-address=127.0.0.1:{port}"]
     alertmanager = group.start(["prometheus-alertmanager", *flags, "--cluster.listen-address="], routes[0]).ready()
     alerting = {"alertmanagers": [{"static_configs": [{"targets": [f"127.0.0.1:{alertmanager.port}"]}]}]}
-    # Prometheus drops the alerts that it sends before it has discovered its Alertmanager.
-    flags = [LIFECYCLE, "--rules.alert.resend-delay=2s"]
+    # After a reload, Prometheus drops alerts until it has discovered its Alertmanager again. They must be resent soon, but
+    # they expire after four of these delays.
+    flags = [LIFECYCLE, "--rules.alert.resend-delay=7s"]
     prometheus = group.prometheus("prometheus", *flags, config=json.dumps({**config, "alerting": alerting}))
     (group.folder / "routes.yml").write_text(routes[1])
     flags = [LIFECYCLE, "--cluster.partitions=6", f"--alertmanager.config.file={group.folder}/routes.yml"]
@@ -90,13 +91,13 @@ def test_series_and_notifications_agree_with_an_undisturbed_prometheus(group, ph
     prometheus, nodes = start_both(group, pharos, config, reference, receiver)
 
     def compare(reloads):
-        until = time.monotonic() + PATIENCE
-        becomes(lambda: live(prometheus), fleet.series(), until)
-        becomes(lambda: firing(reference), fleet.alerts() | {labels(alertname=f"Added{it}") for it in range(reloads)}, until)
+        becomes(lambda: live(prometheus), fleet.series(), time.monotonic() + PATIENCE)
         until = time.monotonic() + lag
         for node in nodes:
             becomes(lambda: live(node), fleet.series(), until)
-        becomes(lambda: transitions(receiver), transitions(reference), until)
+        alerts = fleet.alerts() | {labels(alertname=f"Added{number}") for number in range(reloads)}
+        becomes(lambda: firing(reference), alerts, time.monotonic() + PATIENCE)
+        becomes(lambda: transitions(receiver), transitions(reference), time.monotonic() + lag)
         eventually("all is well", lambda: not any(status(node.ready())["problems"] for node in nodes))
 
     def duplicates():

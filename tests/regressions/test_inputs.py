@@ -22,16 +22,18 @@ def test_inputs_that_only_one_node_has_are_reported_and_then_alerted(group, phar
         "own.tmpl": '{{ define "own" }}{{ end }}',
     }
 
-    def equip(node):
+    def equip(node, config=CONFIG):
         for name, text in files.items():
             (node.folder / name).write_text(text)
-        reload(node, CONFIG + "global: {external_labels: {site: a}}\n")
+        reload(node, config)
 
     with serving(Receiver()) as receiver:
         nodes = cluster(group, pharos, 3, LIFECYCLE, "--cluster.partitions=6", config=CONFIG)
-        push_document(nodes[0], "alertmanager.yml", json.dumps({**json.loads(webhook(receiver)), "templates": ["*.tmpl"]}))
+        # RuleGroupNotEvaluated fires too, and each change of a shared group would send all of its alerts again.
+        routes = json.loads(webhook(receiver, group_by=["alertname"]))
+        push_document(nodes[0], "alertmanager.yml", json.dumps({**routes, "templates": ["*.tmpl"]}))
         eventually("all is well", lambda: not any(status(node)["problems"] for node in nodes))
-        equip(nodes[0])
+        equip(nodes[0], CONFIG + "global: {external_labels: {site: a}}\n")
         inputs = ["configuration", "external labels", "notification templates", "targets of job web", "rule file rules.yml"]
         for node in nodes:
             eventually("all inputs are named", lambda: all(f"Nodes differ in the {it}:" in str(status(node)["problems"]) for it in inputs))
@@ -43,6 +45,8 @@ def test_inputs_that_only_one_node_has_are_reported_and_then_alerted(group, phar
         assert metric(nodes[2], "pharos_inputs_differing") == len(inputs)
         assert receiver.requests == []
 
+        # With its own external labels, the node would raise an alert of its own.
+        reload(nodes[0], CONFIG)
         eventually("the alert fires", lambda: receiver.notified("PharosWorkNotDone", "firing"), 300)
         for node in nodes[1:]:
             equip(node)

@@ -33,7 +33,9 @@ for program in curl prometheus prometheus-alertmanager promtool; do
 done
 ignore_without weed tests/regressions/test_store_move.py
 if [[ -z "${PHAROS_KUBE_PROMETHEUS:-}" || -z "${PHAROS_SCRAPES:-}" ]]; then
-	record_skip tests/regressions/test_emergency_kube_prometheus.py "it needs PHAROS_KUBE_PROMETHEUS and PHAROS_SCRAPES"
+	# It has only long tests, so other runs miss nothing.
+	[ -z "${PHAROS_LONG_TESTS:-}" ] ||
+		record_skip tests/regressions/test_emergency_kube_prometheus.py "it needs PHAROS_KUBE_PROMETHEUS and PHAROS_SCRAPES"
 	ignored+=(--ignore=tests/regressions/test_emergency_kube_prometheus.py)
 fi
 for program in etcd helm kube-apiserver openssl; do

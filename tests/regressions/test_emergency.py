@@ -20,6 +20,8 @@ ALERTS = [
     {"alert": "Slow", "expr": "max(fault) == 1", "for": "1h"},
     # This also matches a pushed series, which must not keep the scraped one from firing.
     {"alert": "Down", "expr": "up{job!='app'} == 0"},
+    # This would fire after the first emergency scrape, and after the first scrape of a returning leader.
+    {"alert": "FewSamples", "expr": "count_over_time(fault[10s]) == 1 and fault == 1"},
 ]
 EXPECTED = ["AllBroken", "Down", *["Fault"] * TARGETS, "Heartbeat"]
 # The fault arms these rules, and missing data would then make each of them fire.
@@ -65,7 +67,6 @@ class Scenario:
         """The traps are disarmed first, because no sender catches up in these tests."""
         survivor = next(node for node in self.nodes if node not in dead)
         self.armed = 0
-        wait_for_evaluations(survivor, "Fault", 2)
         revive(dead)
         eventually("the leaders have the alerts", lambda: total(survivor, "ALERTS{alertstate='firing'}") == len(EXPECTED), PATIENCE)
         wait_for_evaluations(survivor, "Fault", 2)
@@ -91,10 +92,10 @@ def test_the_last_of_three_nodes_notifies_a_new_fault_and_nothing_else(group, ph
     assert set(alert["annotations"]) == {"summary", ANNOTATION}
     assert survivor.write(compressed(series("first_pushed_in_the_outage", [now()])))[0] == 503
 
+    left_out = {"TooFewWithAgents", "NothingPushed", "NeverPushed", "PushIsLate", "Down"}
+    eventually("the gap has passed", lambda: survivor.metric("pharos_emergency_unevaluated_rules") == len(left_out), PATIENCE)
     rules = rules_of(survivor)
-    reported = {name for name, rule in rules.items() if "not evaluated" in rule.get("lastError", "")}
-    assert reported == {"TooFewWithAgents", "NothingPushed", "NeverPushed", "PushIsLate", "Down"}
-    assert survivor.metric("pharos_emergency_unevaluated_rules") == len(reported)
+    assert {name for name, rule in rules.items() if "not evaluated" in rule.get("lastError", "")} == left_out
 
     scenario.end_outage(dead)
     assert rules_of(survivor)["Slow"]["alerts"][0]["activeAt"] == rules["Slow"]["alerts"][0]["activeAt"]

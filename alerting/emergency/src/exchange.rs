@@ -107,6 +107,12 @@ impl Exchange {
         Some(Arc::new(EmergencyAlerts { slot: alerts.slot, alerts: firing }))
     }
 
+    /// Returns whether the quorum has just returned, so that the stored samples are not current yet.
+    pub fn is_recovering(&self) -> bool {
+        let is_recent = self.ledger.lock().is_recovering(self.clock.now_ms());
+        is_recent && self.view().affected.is_empty()
+    }
+
     /// Returns the status of a tenant's groups that this node evaluates, as their leader or in an emergency.
     pub fn evaluated_here(&self, tenant: &str, regular: &RuleManager) -> Vec<EvaluatedGroup> {
         let manager = self.managers.lock().get(tenant).and_then(Weak::upgrade);

@@ -12,6 +12,8 @@ use serde::{Deserialize, Serialize};
 /// After an outage, a group's alerts are kept for two of its intervals plus this time. Its leader adopts them in that
 /// time, and the targets are scraped again.
 const HANDOVER_MS: i64 = 60_000;
+/// For this long after an outage, leaders start no alerts. Targets are scraped again in it, and senders catch up.
+const RECOVERY_MS: i64 = 30_000;
 /// An Alertmanager resolves an alert that nobody has sent for this long. It is the default of Prometheus.
 const ALERT_VALIDITY_MS: i64 = 240_000;
 /// The slot of unchanged alerts advances only this often, because each change is copied to all nodes.
@@ -22,6 +24,8 @@ const SLOT_PRECISION_MS: i64 = 60_000;
 pub(crate) struct Ledger {
     /// Changes whenever the alerts do.
     pub version: u64,
+    /// When an outage that had an evaluation was last seen, unless the recovery from it is over.
+    outage_at: Option<TimestampMs>,
     /// The entries by tenant and by the key of their group.
     tenants: BTreeMap<String, BTreeMap<String, Entry>>,
 }
@@ -48,7 +52,21 @@ impl Ledger {
         self.tenants.values().flat_map(BTreeMap::values).map(|entry| entry.state.alerts.len()).sum()
     }
 
+    pub(crate) fn is_recovering(&self, now: TimestampMs) -> bool {
+        // The clock may have been set back.
+        self.outage_at.is_some_and(|at| (now - at).abs() <= RECOVERY_MS)
+    }
+
+    /// Records an outage that has an evaluation, even if that has no alerts.
+    pub(crate) fn note_outage(&mut self, at: TimestampMs) {
+        self.version += u64::from(self.outage_at.is_none());
+        self.outage_at = self.outage_at.max(Some(at));
+    }
+
     pub(crate) fn merge(&mut self, other: Self, now: TimestampMs) {
+        if let Some(at) = other.outage_at.filter(|_| other.is_recovering(now)) {
+            self.note_outage(at);
+        }
         for (tenant, groups) in other.tenants {
             for (group, entry) in groups.into_iter().filter(|(_, entry)| entry.is_valid(now)) {
                 self.add(&tenant, &group, entry);
@@ -72,11 +90,13 @@ impl Ledger {
 
     /// Records that the outage continues.
     pub(crate) fn extend_validity(&mut self, now: TimestampMs) {
+        self.outage_at = self.outage_at.and(Some(now));
         self.tenants.values_mut().flat_map(BTreeMap::values_mut).for_each(|entry| entry.outage_at = now);
     }
 
     /// Drops the alerts that the leaders have had time to adopt.
     pub(crate) fn expire(&mut self, now: TimestampMs) {
+        self.outage_at = self.outage_at.filter(|_| self.is_recovering(now));
         self.tenants.values_mut().for_each(|groups| groups.retain(|_, entry| entry.is_valid(now)));
         self.tenants.retain(|_, groups| !groups.is_empty());
     }

@@ -60,6 +60,11 @@ pub trait Store: fmt::Debug + Send + Sync {
         false
     }
 
+    /// Returns whether an outage has just ended. A query that returns a new alert may then only have found the gap.
+    fn is_recovering(&self) -> bool {
+        false
+    }
+
     /// Returns the alerts that an emergency evaluation has raised for the group with this key, which it must adopt.
     fn emergency_alerts(&self, _group: Arc<str>) -> BoxFuture<'_, Option<Arc<EmergencyAlerts>>> {
         Box::pin(async { None })

@@ -95,7 +95,11 @@ impl EvaluationContext<'_> {
                 }
                 next.restored_alerts.retain(|labels, alert| alert.until > slot && !active_alerts.contains_key(labels));
                 apply_restored(rule, &state.restored_alerts, &mut alerts, &mut active_alerts, slot);
-                if self.store.lacks_recent_samples() {
+                let is_recovering = self.store.is_recovering();
+                if is_recovering {
+                    active_alerts.retain(|labels, _| alerts.get(labels).is_some_and(Alert::is_active));
+                }
+                if is_recovering || self.store.lacks_recent_samples() {
                     alerts.iter().for_each(|(labels, alert)| keep_firing(labels, alert, &mut active_alerts));
                 }
                 next.alerts = Arc::new(alert::step(rule, group.limit, alerts, active_alerts, slot)?);

@@ -122,6 +122,10 @@ impl Store for ClusterStore {
         })
     }
 
+    fn is_recovering(&self) -> bool {
+        self.node.emergency.is_recovering()
+    }
+
     fn emergency_alerts(&self, group: Arc<str>) -> BoxFuture<'_, Option<Arc<EmergencyAlerts>>> {
         Box::pin(async move { self.node.emergency.alerts_to_adopt(&self.tenant, &group).await })
     }

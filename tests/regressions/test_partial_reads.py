@@ -86,7 +86,7 @@ def test_the_last_of_three_nodes_serves_partial_responses(group, pharos):
     assert survivor.write(compressed(series("recent", [RECENT + 1])))[0] == 503
 
     frozen.kill()
-    restart([survivor], with_rules(group, "g"))
+    restart([survivor], with_rules(group, "g"), "--no-rules.emergency-evaluation")
     check_sealed(survivor)
     assert [rule["health"] for rule in partial(survivor, "rules", "no node evaluates")["groups"][0]["rules"]] == ["unknown"]
 

@@ -57,6 +57,8 @@ export async function startCluster(binary) {
       "server", "--config.file=prometheus.yml", "--alertmanager.config.file=alertmanager.yml", "--alerts.history", `--storage.path=${at}`,
       `--object-store=file://${bucket}`, "--object-store.ship-interval=10s", `--web.listen-address=${address}`, `--web.external-url=http://${address}`,
       "--cluster.name=outages", "--cluster.partitions=3", `--cluster.listen-address=${peers[at]}`, `--cluster.initial-nodes=${peers}`,
+      // It would bring the rules back while the pages are being checked.
+      "--no-rules.emergency-evaluation",
     ], { cwd: folder, stdio: ["ignore", "ignore", log.fd] });
     await log.close();
     child.unref();

@@ -42,5 +42,5 @@ def test_the_rules_of_kube_prometheus_notify_only_the_real_fault(group, pharos, 
         revive(dead)
         wait_for_evaluations(survivor, "TargetDown", 3)
         new = notifications(receiver)[before:]
-        assert [(it["labels"]["alertname"], it["status"]) for it in new if it["labels"].get("job") != "kube-scheduler"] == []
+        assert [it for it in new if it["labels"].get("job") != "kube-scheduler"] == []
         assert all(it["status"] == "firing" and ANNOTATION in it["annotations"] for it in new)

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::{fmt, io};
 
+use futures::future::BoxFuture;
 use pharos_discovery::TargetSets;
 use pharos_ingest::scrape::{ScrapeOptions, ScrapeStatus};
 use pharos_memory::MemoryBudget;
@@ -53,6 +54,9 @@ pub trait Host: fmt::Debug + Send + Sync {
     fn layout(&self, tenant: &TenantId) -> Layout;
 
     fn leads_partition(&self) -> bool;
+
+    /// Asks the leaders of all partitions, and returns whether they respond.
+    fn has_all_leaders(&self) -> BoxFuture<'_, bool>;
 
     /// Returns whether the bucket is known to belong to this cluster. Any other bucket witnesses nothing.
     fn owns_bucket(&self) -> bool;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::{BoxFuture, join_all, join4};
+use futures::future::{BoxFuture, join_all, join5};
 use parking_lot::Mutex;
 use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
@@ -20,6 +20,7 @@ const ASK_INTERVAL: Duration = Duration::from_secs(1);
 const RESPOND_INTERVAL: Duration = Duration::from_secs(3);
 /// For how long an outage must be confirmed before scraping starts. A live node holds an election and responds in it.
 const START_AFTER: Duration = Duration::from_secs(8);
+const LEADER_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 const RESEND_INTERVAL: Duration = Duration::from_secs(15);
 
 /// Runs for as long as the node does.
@@ -34,7 +35,14 @@ pub fn run(context: Arc<Context>) -> BoxFuture<'static, ()> {
             session: None,
             sent: None,
         };
-        join4(respond(&context), ask(&context, &witness), context.exchange.run(), controller.run()).await;
+        join5(
+            respond(&context),
+            await_leaders(&context),
+            ask(&context, &witness),
+            context.exchange.run(),
+            controller.run(),
+        )
+        .await;
     })
 }
 
@@ -45,6 +53,17 @@ async fn respond(context: &Context) {
             context.knocks.respond(view.own, context.host.leads_partition(), context.clock.now_ms()).await;
         }
         sleep(RESPOND_INTERVAL).await;
+    }
+}
+
+/// Keeps the alerts while the nodes are back but partitions still have no leaders that could adopt them.
+async fn await_leaders(context: &Context) {
+    loop {
+        sleep(LEADER_CHECK_INTERVAL).await;
+        let has_alerts = context.exchange.ledger.lock().alert_count() > 0;
+        if has_alerts && context.exchange.role() == Role::Normal && !context.host.has_all_leaders().await {
+            context.exchange.ledger.lock().keep_alerts(context.clock.now_ms());
+        }
     }
 }
 

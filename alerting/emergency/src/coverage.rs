@@ -82,7 +82,8 @@ impl Gap {
         if self.resumed_at <= first_missing + self.interval_ms / 2 || window.end_ms < first_missing {
             return false;
         }
-        let is_bridged = !input.needs_all_samples && window.start_ms < self.last_stored;
+        let is_too_wide = input.needs_most_samples && self.resumed_at - first_missing > input.range_ms / 2;
+        let is_bridged = !input.needs_all_samples && !is_too_wide && window.start_ms < self.last_stored;
         window.end_ms < self.resumed_at || window.start_ms < last_missing && !is_bridged
     }
 }
@@ -144,6 +145,7 @@ mod tests {
             ("x", 0..0),
             ("x offset 1m", 70..90),
             ("rate(x[1m])", 60..80),
+            ("max_over_time(x[35s])", 30..55),
             ("count_over_time(x[1m])", 30..80),
             ("min_over_time(rate(x[1m])[1m:])", 30..140),
         ] {

@@ -107,6 +107,12 @@ impl Exchange {
         Some(Arc::new(EmergencyAlerts { slot: alerts.slot, alerts: firing }))
     }
 
+    /// Returns a warning about the status of rules while any reachable node evaluates them in an emergency.
+    pub fn warning(&self) -> Option<String> {
+        let warning = "partitions have no quorum: rules are evaluated in an emergency, and alerts may be missing";
+        self.roles().into_values().chain([self.role()]).any(|role| role == Role::Evaluating).then(|| warning.to_owned())
+    }
+
     /// Returns whether the quorum has just returned, so that the stored samples are not current yet.
     pub fn is_recovering(&self) -> bool {
         let is_recent = self.ledger.lock().is_recovering(self.clock.now_ms());

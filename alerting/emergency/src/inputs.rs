@@ -37,6 +37,8 @@ pub(crate) struct Input {
     pub preserved: LabelNames,
     /// Whether a gap in the middle of the range can falsify the result.
     pub needs_all_samples: bool,
+    /// Whether that holds only for a gap that covers most of the range.
+    pub needs_most_samples: bool,
     pub is_tested_for_absence: bool,
 }
 
@@ -129,6 +131,9 @@ impl Input {
             call.function.args.contains(&ValueType::Matrix) && !BRIDGING_FUNCTIONS.contains(&name);
         match name {
             "info" => return Err("it uses the function info".to_owned()),
+            "avg_over_time" | "max_over_time" | "min_over_time" | "quantile_over_time" => {
+                self.needs_most_samples = true
+            }
             "absent" | "absent_over_time" => {
                 self.preserved = LabelNames::NONE;
                 self.is_tested_for_absence = true;

@@ -91,6 +91,11 @@ impl Ledger {
     /// Records that the outage continues.
     pub(crate) fn extend_validity(&mut self, now: TimestampMs) {
         self.outage_at = self.outage_at.and(Some(now));
+        self.keep_alerts(now);
+    }
+
+    /// Restarts the time that leaders have to adopt the alerts.
+    pub(crate) fn keep_alerts(&mut self, now: TimestampMs) {
         self.tenants.values_mut().flat_map(BTreeMap::values_mut).for_each(|entry| entry.outage_at = now);
     }
 

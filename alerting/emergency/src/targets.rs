@@ -34,7 +34,7 @@ impl OutageStart {
     }
 }
 
-/// Assigns the targets of the affected partitions to this node.
+/// Assigns the targets of the affected partitions to this node, including those that are spread over them.
 #[derive(Debug)]
 pub(crate) struct AffectedTargets {
     host: Arc<dyn Host>,
@@ -88,7 +88,13 @@ pub(crate) fn up_selector() -> Vec<Matcher> {
 impl Ownership for AffectedTargets {
     fn owns(&self, tenant: &TenantId, labels: &LabelSet) -> bool {
         let has_rules = self.discovered.lock().get_mut(tenant).map(|targets| targets.insert(key(labels))).is_some();
-        has_rules && self.partitions.lock().contains(&self.host.layout(tenant).of_scrape_target(tenant, labels))
+        let layout = self.host.layout(tenant);
+        let selector = ["job", "instance"].map(|name| Matcher::equal(name, labels.get_or_empty(name)));
+        let is_spread = layout.of_matchers(tenant, &selector).is_none();
+        let scraped_by = layout.of_scrape_target(tenant, labels);
+        let is_concerned =
+            |partition: &PartitionId| *partition == scraped_by || is_spread && layout.contains(*partition);
+        has_rules && self.partitions.lock().iter().any(is_concerned)
     }
 
     fn changes(&self) -> watch::Receiver<u64> {
@@ -136,14 +142,17 @@ impl Surveyor {
         self.add_own_scrapes(head, &mut targets)?;
         let layout = self.targets.host.layout(tenant);
         let affected = self.targets.partitions.lock().clone();
+        let pools = self.scrapes.pools();
         let mut last_scrapes = BTreeMap::new();
         for up in stored {
             let partition = layout.of_scrape_target(tenant, &up.labels);
             let Some(target) = targets.get_mut(&key(&up.labels)) else { continue };
             target.last_stored.push(up.ts);
+            let pool = pools.get(up.labels.get_or_empty("job"));
+            let is_overdue = pool.is_none_or(|pool| now > up.ts + pool.config.scrape_interval.0);
             if affected.contains(&partition) {
                 last_scrapes.entry(partition).and_modify(|ts| *ts = up.ts.max(*ts)).or_insert(up.ts);
-            } else if up.ts > noticed_at {
+            } else if matches!(target.scraper, Scraper::Nobody) && (up.ts > noticed_at || !is_overdue) {
                 target.scraper = Scraper::Leader;
             }
         }

@@ -5,6 +5,7 @@ mod peers;
 use std::io;
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use pharos_emergency::{Context, Host, Knocks, Metrics, ScrapeSetup};
 use pharos_model::supervisor::Need;
@@ -79,6 +80,10 @@ impl Host for NodeHost {
 
     fn leads_partition(&self) -> bool {
         !self.store.node.cluster.led_partitions().is_empty()
+    }
+
+    fn has_all_leaders(&self) -> BoxFuture<'_, bool> {
+        Box::pin(async move { self.store.node.survey_outage().await.unconfirmed().partitions.is_empty() })
     }
 
     fn owns_bucket(&self) -> bool {

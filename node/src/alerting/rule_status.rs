@@ -94,7 +94,9 @@ impl Node {
         loop {
             let (evaluated, silent) = self.request_rules(rules, tenant, lists, memory).await;
             let (merged, unreported) = merge(&rules.configured(), evaluated);
-            let Some(unreported) = unreported else { return Ok(ClusterResponse { merged, warnings: Vec::new() }) };
+            let Some(unreported) = unreported else {
+                return Ok(ClusterResponse { merged, warnings: Vec::from_iter(self.emergency.warning()) });
+            };
             if Instant::now() > until || allows_partial && Outage::is_suspected(&self.local) {
                 let silent = silent.into_iter().map(|reason| format!("; {reason}")).collect();
                 let error =

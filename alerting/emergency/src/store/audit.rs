@@ -17,6 +17,8 @@ use crate::targets::{Scraper, Survey, Surveyor, TargetState};
 
 /// For how long the rules of a tenant share one survey of its targets.
 const SURVEY_VALIDITY: Duration = Duration::from_secs(1);
+/// For how long a rule waits for the first scrape of a target, before it goes on without that target.
+const SCRAPE_WAIT_MAX: Duration = Duration::from_secs(30);
 /// A recording rule is current for two of its intervals plus this time.
 const RECORDING_GRACE_MS: i64 = 5_000;
 /// How far the timestamps that a target exposes may lag behind its scrapes.
@@ -30,6 +32,7 @@ pub(crate) struct Auditor {
     pub replicas: Arc<dyn Store>,
     surveyor: Surveyor,
     clock: Arc<dyn Clock>,
+    started: Duration,
     /// The last survey, and when it was taken.
     survey: tokio::sync::Mutex<Option<(Arc<Survey>, Duration)>>,
     recordings: Mutex<BTreeMap<RuleId, Recording>>,
@@ -39,6 +42,7 @@ pub(crate) struct Auditor {
 #[derive(Clone, Debug)]
 struct Recording {
     since: TimestampMs,
+    newest: TimestampMs,
     current_until: TimestampMs,
     /// The doubts about the last results.
     doubts: Arc<Doubts>,
@@ -57,7 +61,7 @@ struct Evidence<'a> {
 }
 
 enum Finding {
-    /// A leader still stores the series.
+    /// The replicas have all samples of the series.
     Stored,
     /// The source of the series runs on this node since `since`. The series has ended unless the temporary head has it.
     Refreshed {
@@ -82,7 +86,16 @@ impl Auditor {
         surveyor: Surveyor,
         clock: Arc<dyn Clock>,
     ) -> Self {
-        Self { plan, head, replicas, surveyor, clock, survey: Default::default(), recordings: Mutex::default() }
+        Self {
+            plan,
+            head,
+            replicas,
+            surveyor,
+            started: clock.monotonic(),
+            clock,
+            survey: Default::default(),
+            recordings: Mutex::default(),
+        }
     }
 
     /// Returns the results that are in doubt at `at`, and marks the series that have ended as stale in the temporary
@@ -97,12 +110,17 @@ impl Auditor {
             }
             let recordings = self.check_producers(planned, window.end_ms, &mut doubts)?;
             // A series that nothing refreshes soon leaves the window, but must remain in doubt.
-            let from = window.start_ms.min(survey.complete_until).saturating_sub(self.surveyor.lookback_ms);
+            let from =
+                survey.complete_until.saturating_sub(planned.input.range_ms).saturating_sub(self.surveyor.lookback_ms);
             let range = TimeRange::new(from, self.clock.now_ms());
             let stored = self.replicas.newest(planned.input.matchers.clone(), range).await?;
             let first_times = self.head.first_times(&planned.input.matchers)?;
             if planned.input.is_tested_for_absence && stored.is_empty() && first_times.is_empty() {
-                return Err("the series that are absent may be waiting at a sender".to_owned());
+                // A series that existed before the outage has since got a staleness marker, and is really absent.
+                let before = TimeRange::new(from, survey.complete_until);
+                if self.replicas.newest(planned.input.matchers.clone(), before).await?.is_empty() {
+                    return Err("the series that are absent may be waiting at a sender".to_owned());
+                }
             }
             let evidence = Evidence::new(&survey, recordings, first_times, &stored);
             stored.into_iter().try_for_each(|newest| self.account_for(newest, planned, &evidence, at, &mut doubts))?;
@@ -114,10 +132,11 @@ impl Auditor {
     /// rule evaluated before its series are there.
     pub(super) fn record(&self, id: RuleId, series: Vec<Element>, doubts: Arc<Doubts>, ts: TimestampMs) {
         self.head.write(series.into_iter().map(|Element { labels, point }| NewSample { labels, ts, point }));
-        let current_until = ts + 2 * self.plan.groups[id.group].interval_ms + RECORDING_GRACE_MS;
+        let interval_ms = self.plan.groups[id.group].interval_ms;
+        let current_until = ts + 2 * interval_ms + RECORDING_GRACE_MS;
         let mut recordings = self.recordings.lock();
-        let since = recordings.get(&id).filter(|run| ts <= run.current_until).map_or(ts, |run| run.since);
-        recordings.insert(id, Recording { since, current_until, doubts });
+        let since = recordings.get(&id).filter(|run| ts <= run.newest + interval_ms).map_or(ts, |run| run.since);
+        recordings.insert(id, Recording { since, newest: ts, current_until, doubts });
     }
 
     async fn survey(&self) -> Result<Arc<Survey>, String> {
@@ -203,7 +222,9 @@ impl Auditor {
             (Scraper::ThisNode { since, interval_ms }, None)
                 if was_scraped || evidence.scraped_families.contains(&family) =>
             {
-                Finding::Refreshed { since, interval_ms }
+                // A series with timestamps of its own ends without a marker, and may have done so before the gap.
+                let had_ended = last_stored.iter().min().is_some_and(|at| newest.ts < at - TIMESTAMP_LAG_MAX_MS);
+                if had_ended { Finding::Stored } else { Finding::Refreshed { since, interval_ms } }
             }
             (Scraper::Leader, None) if evidence.survey.has_quorum(&self.head.tenant, &newest.labels) => {
                 let stored_at = evidence.stored_families[&family];
@@ -215,7 +236,9 @@ impl Auditor {
                 }
             }
             (scraper, None) => Finding::Unknown {
-                is_temporary: target.is_some() && matches!(scraper, Scraper::Nobody | Scraper::Awaited),
+                is_temporary: target.is_some()
+                    && self.clock.monotonic() < self.started + SCRAPE_WAIT_MAX
+                    && matches!(scraper, Scraper::Nobody | Scraper::Awaited),
             },
         }
     }

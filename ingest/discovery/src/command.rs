@@ -8,7 +8,7 @@ use tokio::sync::oneshot;
 #[derive(Debug)]
 pub(super) enum Command {
     Apply { jobs: Vec<(String, DiscoveryConfigs)>, done: oneshot::Sender<()> },
-    Report { provider: ProviderId, groups: Vec<Arc<TargetGroup>> },
+    Report { provider: ProviderId, groups: Vec<Arc<TargetGroup>>, is_complete: bool },
 }
 
 /// Distinguishes a running provider from one that it replaced.

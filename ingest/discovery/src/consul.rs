@@ -89,7 +89,10 @@ impl Discoverer for ConsulDiscovery {
             }
             while tasks.try_join_next().is_some() {}
             let groups = || services.values().filter_map(|service| service.group.clone()).collect();
-            if services.values().all(|service| service.was_queried) && !reporter.report(groups()).await {
+            let is_complete = services.values().all(|service| service.group.is_some());
+            if services.values().all(|service| service.was_queried)
+                && !reporter.report_known(groups(), is_complete).await
+            {
                 return;
             }
         }

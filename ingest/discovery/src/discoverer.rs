@@ -36,6 +36,10 @@ pub(super) trait Poll: Sized + Send + 'static {
     fn new(config: Self::Config, options: &DiscoveryOptions) -> Result<Self, DiscovererError>;
     /// Returns all current target groups.
     fn refresh(&mut self) -> impl Future<Output = Result<Vec<TargetGroup>, RefreshError>> + Send;
+    /// Returns whether each source, such as a name or a file, has been read successfully at least once.
+    fn is_complete(&self) -> bool {
+        true
+    }
     /// Returns the refresh interval.
     fn interval(&self) -> Duration;
     /// Waits until the next refresh is due.
@@ -64,7 +68,8 @@ impl<P: Poll> Discoverer for P {
             metrics.refreshed(name, &reporter.job, clock.monotonic().saturating_sub(started));
             match found {
                 Ok(groups) => {
-                    if !reporter.report(groups.into_iter().map(Arc::new).collect()).await {
+                    let is_complete = self.is_complete();
+                    if !reporter.report_known(groups.into_iter().map(Arc::new).collect(), is_complete).await {
                         return;
                     }
                 }
@@ -114,8 +119,13 @@ impl Reporter {
     /// Reports all current groups. An unchanged group should be the same `Arc` as before. Returns `false` if the
     /// receiver is gone.
     pub(super) async fn report(&self, groups: Vec<Arc<TargetGroup>>) -> bool {
+        self.report_known(groups, true).await
+    }
+
+    /// Like `report`, for a mechanism that goes on without the sources that it has never been able to read.
+    pub(super) async fn report_known(&self, groups: Vec<Arc<TargetGroup>>, is_complete: bool) -> bool {
         let Some(queue) = self.queue.upgrade() else { return false };
-        queue.send(Command::Report { provider: self.provider, groups }).await.is_ok()
+        queue.send(Command::Report { provider: self.provider, groups, is_complete }).await.is_ok()
     }
 }
 

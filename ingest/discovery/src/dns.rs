@@ -59,6 +59,10 @@ impl Poll for DnsDiscovery {
         Ok(self.groups.values().cloned().collect())
     }
 
+    fn is_complete(&self) -> bool {
+        self.config.names.iter().all(|name| self.groups.contains_key(name))
+    }
+
     fn interval(&self) -> Duration {
         self.config.refresh_interval.as_std()
     }

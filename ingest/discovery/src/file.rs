@@ -26,6 +26,8 @@ pub(super) struct FileDiscovery {
     fs: Arc<dyn ConfigFiles>,
     metrics: DiscoveryMetrics,
     groups: BTreeMap<PathBuf, Vec<TargetGroup>>,
+    /// Whether `groups` has every file that the last refresh found.
+    is_complete: bool,
     /// Notified by the watcher thread. Multiple changes are coalesced into one refresh.
     changed: Arc<Notify>,
     /// `None` if the system cannot watch files, which leaves only the periodic refresh.
@@ -53,9 +55,14 @@ impl Poll for FileDiscovery {
             fs: options.context.fs.clone(),
             metrics: options.metrics.clone(),
             groups: BTreeMap::new(),
+            is_complete: false,
             changed,
             watcher,
         })
+    }
+
+    fn is_complete(&self) -> bool {
+        self.is_complete
     }
 
     fn interval(&self) -> Duration {
@@ -74,12 +81,14 @@ impl Poll for FileDiscovery {
         // Watch before reading, so that a change during the read is not missed.
         self.watch_folders();
         let mut old = std::mem::take(&mut self.groups);
+        self.is_complete = true;
         for path in self.files() {
             let groups = self.read(&path).or_else(|problem| {
                 self.metrics.file_read_errors.inc();
                 error!(path = %path.display(), problem, "error reading file");
                 old.remove(&path).ok_or(())
             });
+            self.is_complete &= groups.is_ok();
             if let Ok(groups) = groups {
                 self.groups.insert(path, groups);
             }

@@ -138,7 +138,8 @@ impl Discovery {
         self.targets.clone()
     }
 
-    /// Returns a receiver for the jobs with a mechanism that has not reported yet, whose targets are therefore unknown.
+    /// Returns a receiver for the jobs that may have unknown targets, because a mechanism could not be created or has
+    /// not read all of its sources yet.
     pub fn pending(&self) -> watch::Receiver<BTreeSet<String>> {
         self.pending.clone()
     }

@@ -33,6 +33,8 @@ struct Job {
     providers: Vec<ProviderId>,
     /// Groups of mechanisms that were replaced, kept until the new ones have reported.
     retired: Vec<Arc<TargetGroup>>,
+    /// Whether one of the mechanisms could not be created.
+    lacks_provider: bool,
 }
 
 /// A running mechanism.
@@ -41,6 +43,8 @@ struct Provider {
     task: AbortHandle,
     /// `None` before the first report.
     groups: Option<Vec<Arc<TargetGroup>>>,
+    /// Whether `groups` covers all sources of the mechanism.
+    is_complete: bool,
 }
 
 impl State {
@@ -70,7 +74,7 @@ impl State {
                     // The caller may have stopped waiting.
                     let _ = done.send(());
                 }
-                Command::Report { provider, groups } => self.report(provider, groups),
+                Command::Report { provider, groups, is_complete } => self.report(provider, groups, is_complete),
             }
         }
     }
@@ -101,9 +105,12 @@ impl State {
     /// Updates a job, reusing the mechanisms that are already running and starting the new ones.
     fn update_job(&mut self, name: &str, mut job: Job, config: &DiscoveryConfigs) -> Job {
         let mut providers = Vec::new();
+        let mut lacks_provider = false;
         for config in DiscovererConfig::all(config) {
             let known = self.providers.iter().find(|(_, provider)| provider.config == config).map(|(id, _)| *id);
-            if let Some(id) = known.or_else(|| self.start(name, config))
+            let id = known.or_else(|| self.start(name, config));
+            lacks_provider |= id.is_none();
+            if let Some(id) = id
                 && !providers.contains(&id)
             {
                 providers.push(id);
@@ -114,7 +121,7 @@ impl State {
         }
         let static_groups = config.static_configs.iter().enumerate();
         let static_groups = static_groups.map(|(i, group)| TargetGroup { source: i.to_string(), ..group.clone() });
-        Job { static_groups: static_groups.map(Arc::new).collect(), providers, retired: job.retired }
+        Job { static_groups: static_groups.map(Arc::new).collect(), providers, retired: job.retired, lacks_provider }
     }
 
     fn start(&mut self, job: &str, config: DiscovererConfig) -> Option<ProviderId> {
@@ -129,20 +136,21 @@ impl State {
         let (id, queue, options) = (self.next_id, self.reports.clone(), self.options.clone());
         self.next_id += 1;
         let task = self.running.spawn(run(Reporter { job: job.to_owned(), provider: id, queue, options }));
-        self.providers.insert(id, Provider { config, task, groups: None });
+        self.providers.insert(id, Provider { config, task, groups: None, is_complete: false });
         Some(id)
     }
 
-    fn report(&mut self, id: ProviderId, groups: Vec<Arc<TargetGroup>>) {
+    fn report(&mut self, id: ProviderId, groups: Vec<Arc<TargetGroup>>, is_complete: bool) {
         self.options.metrics.received_update();
         let Some(provider) = self.providers.get_mut(&id) else { return };
         let is_same = |known: &Vec<Arc<TargetGroup>>| {
             known.len() == groups.len() && known.iter().zip(&groups).all(|(a, b)| Arc::ptr_eq(a, b) || a == b)
         };
-        if provider.groups.as_ref().is_some_and(is_same) {
+        if provider.is_complete == is_complete && provider.groups.as_ref().is_some_and(is_same) {
             return;
         }
         provider.groups = Some(groups);
+        provider.is_complete = is_complete;
         let providers = &self.providers;
         for job in self.jobs.values_mut().filter(|job| !job.is_waiting(providers)) {
             job.retired = Vec::new();
@@ -160,7 +168,7 @@ impl State {
         }
         self.options.metrics.sent_update(sets.keys(), self.options.context.clock.now_ms());
         self.publish.send_replace(Arc::new(sets));
-        let pending = self.jobs.iter().filter(|(_, job)| job.is_waiting(&self.providers));
+        let pending = self.jobs.iter().filter(|(_, job)| !job.is_complete(&self.providers));
         self.pending.send_replace(pending.map(|(name, _)| name.clone()).collect());
     }
 }
@@ -169,6 +177,10 @@ impl Job {
     /// Returns whether any of the job's mechanisms has not reported yet.
     fn is_waiting(&self, providers: &BTreeMap<ProviderId, Provider>) -> bool {
         self.providers.iter().any(|id| providers[id].groups.is_none())
+    }
+
+    fn is_complete(&self, providers: &BTreeMap<ProviderId, Provider>) -> bool {
+        !self.lacks_provider && self.providers.iter().all(|id| providers[id].is_complete)
     }
 
     fn groups(&self, providers: &BTreeMap<ProviderId, Provider>) -> Vec<Arc<TargetGroup>> {

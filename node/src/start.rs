@@ -285,7 +285,7 @@ async fn start_parts(
     };
     let tasks = Tasks::new(node.supervisor().clone());
     deletions.start(&tasks, &registry)?;
-    scraping.start_sweeping(&tasks);
+    let sweeper = scraping.sweeper();
     config_metrics.show(&config);
     config::publish(&config, &node);
     let scrape_setup = scraping.setup();
@@ -332,6 +332,7 @@ async fn start_parts(
         limits,
     });
     kubernetes::start(&app);
+    scraping::start_sweeping(&app, sweeper);
     backfill::start(&app, led)?;
     emergency::start(&app, store, scrape_setup)?;
     crate::inputs::start(&app)?;

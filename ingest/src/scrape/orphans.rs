@@ -28,12 +28,12 @@ const HEAD_START_MS: i64 = 500;
 /// Maximum number of lists that are handled at the same time.
 const LISTS_AT_ONCE: usize = 32;
 
-/// The task that ends orphaned series. It may start only once the scrape manager has all jobs.
+/// The task that ends orphaned series.
 #[derive(Clone, Debug)]
 pub struct OrphanSweeper {
     pub options: ScrapeOptions,
     pub status: ScrapeStatus,
-    /// The jobs whose discovery has not reported yet.
+    /// The jobs whose discovery is incomplete.
     pub pending: watch::Receiver<BTreeSet<String>>,
 }
 
@@ -53,14 +53,32 @@ struct Known {
     incomplete: HashMap<String, Instant>,
 }
 
+impl Known {
+    fn note_unloaded(&mut self, log: &dyn ListLog, is_unloaded: &dyn Fn(&str) -> bool) {
+        let mut jobs = BTreeSet::<String>::new();
+        for partition in log.led_partitions() {
+            let Some(lists) = log.lists(partition) else { continue };
+            for (key, _) in lists.all() {
+                if !self.targets.contains_key(&key) {
+                    jobs.insert(key.job);
+                }
+            }
+        }
+        jobs.retain(|job| is_unloaded(job.as_str()));
+        self.incomplete.extend(jobs.into_iter().map(|job| (job, Instant::now())));
+    }
+}
+
 impl OrphanSweeper {
-    pub fn run(self) -> BoxFuture<'static, ()> {
+    /// `is_unloaded` returns whether a job may exist, or have further targets, once the node has loaded all it needs.
+    pub fn run(self, is_unloaded: impl Fn(&str) -> bool + Send + 'static) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             let incomplete = self.status.pools().keys().map(|job| (job.to_string(), Instant::now())).collect();
             let mut known = Known { incomplete, ..Known::default() };
             loop {
                 if let Some(log) = self.options.ownership.list_log() {
                     self.update(&mut known);
+                    known.note_unloaded(log, &is_unloaded);
                     self.sweep(log, &known).await;
                 }
                 tokio::time::sleep(SWEEP_INTERVAL).await;

@@ -101,6 +101,22 @@ impl Applied {
         }
     }
 
+    /// Returns whether a job lacks a Secret or an HTTP client.
+    pub(crate) fn is_failing(&self, job: &str) -> bool {
+        self.objects
+            .values()
+            .any(|it| it.unavailable.contains_key(job) || it.translated.failures.lock().contains_key(job))
+    }
+
+    /// Returns whether even the names of some jobs are unknown, as without the Secret of `additionalScrapeConfigs`.
+    pub(crate) fn lacks_jobs(&self) -> bool {
+        self.objects.values().any(|object| {
+            let has_no_jobs =
+                matches!(&object.translated.translation.outcome, Ok(Output::Jobs(jobs)) if jobs.is_empty());
+            has_no_jobs && !object.unavailable.is_empty()
+        })
+    }
+
     /// Records the jobs for which no HTTP client could be built.
     pub(crate) fn note_failed_jobs(&self, failed: &[PoolError]) {
         let failed: BTreeMap<_, _> = failed.iter().map(|error| (&error.job, error.source.to_string())).collect();

@@ -20,13 +20,12 @@ use pharos_ingest::scrape::{
 use pharos_ingest::series_hash::SeriesHasher;
 use pharos_model::Clock;
 use pharos_model::supervisor::Need;
-use pharos_replica::tasks::Tasks;
 use pharos_watch::Latest;
 use prometheus::Registry;
 use tokio::sync::watch;
 
-use crate::build_info;
 use crate::write::scrape_threads::ScrapeThreads;
+use crate::{App, build_info};
 
 /// Maximum time to wait for scrapes in progress on shutdown. Slower scrapes are lost, as if the target had timed out.
 const FINISH_MAX: Duration = Duration::from_secs(3);
@@ -80,6 +79,22 @@ pub(crate) fn clouds() -> Clouds {
     Clouds::of_process(|name| std::env::var(name).ok())
 }
 
+/// Starts ending the series of targets that no job has.
+pub(crate) fn start_sweeping(app: &Arc<App>, sweeper: OrphanSweeper) {
+    app.tasks.spawn("orphaned-series", Need::Optional, (Arc::clone(app), sweeper), |(app, sweeper)| {
+        sweeper.run(move |job: &str| is_unloaded(&app, job))
+    });
+}
+
+fn is_unloaded(app: &App, job: &str) -> bool {
+    // A starting node may still have the documents and objects from before it stopped.
+    if app.node.cluster.is_starting() {
+        return true;
+    }
+    let objects = app.kubernetes.applied();
+    objects.is_failing(job) || (objects.lacks_jobs() && app.scrape_jobs().iter().all(|known| known.job_name != job))
+}
+
 /// The inputs for starting to scrape.
 #[derive(Debug)]
 pub(crate) struct ScrapingContext {
@@ -126,11 +141,9 @@ impl Scraping {
         Ok(Self { options: discovery_options, discovery, manager, scrape_options: options, _threads: context.threads })
     }
 
-    /// Starts ending the series of targets that no job has. All jobs must have been applied.
-    pub(crate) fn start_sweeping(&self, tasks: &Tasks) {
+    pub(crate) fn sweeper(&self) -> OrphanSweeper {
         let options = self.scrape_options.clone();
-        let sweeper = OrphanSweeper { options, status: self.status(), pending: self.discovery.pending() };
-        tasks.spawn("orphaned-series", Need::Optional, sweeper, OrphanSweeper::run);
+        OrphanSweeper { options, status: self.status(), pending: self.discovery.pending() }
     }
 
     /// Returns the options for discovering Alertmanagers, which are those for targets with separate metrics.

@@ -23,7 +23,7 @@ pub(super) fn inputs_of(app: &App) -> Items {
 fn add_settings(app: &App, items: &mut Items) {
     let config = app.config();
     for destination in &config.loaded.config.remote_write {
-        items.add(Input::RemoteWrite, Owner::EveryLeader, &destination.url, ());
+        items.add_numbered(Input::RemoteWrite, Owner::EveryLeader, &destination.url, ());
     }
     let mut add = |input, content: Value| items.add(input, Owner::Nobody, (), content);
     add(Input::Configuration, json!(config.loaded.hash));
@@ -60,7 +60,7 @@ fn add_rule_groups(app: &App, items: &mut Items) {
         for (position, rule) in group.rules.iter().enumerate() {
             let (name, definition) = describe(rule);
             let content = (configured.interval_ms, group.query_offset_ms, group.limit, position, definition);
-            items.add(input.clone(), Owner::LeaderOf(partition.0), (&group.name, name), content);
+            items.add_numbered(input.clone(), Owner::LeaderOf(partition.0), (&group.name, name), content);
         }
     }
 }

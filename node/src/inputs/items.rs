@@ -8,7 +8,8 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use twox_hash::XxHash3_64;
 
-const BUCKETS: usize = 64;
+/// With this many, a hundred targets that have just changed make nodes exchange a tenth of their items.
+const BUCKETS: usize = 1024;
 
 /// Something that each node reads or discovers by itself.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -52,11 +53,13 @@ pub(super) type Bucket = BTreeMap<u64, Item>;
 pub(super) struct Items {
     buckets: Vec<Bucket>,
     digests: Vec<u64>,
+    /// How often each name has been passed to `add_numbered`, by its hash.
+    occurrences: BTreeMap<u64, u64>,
 }
 
 impl Default for Items {
     fn default() -> Self {
-        Self { buckets: vec![Bucket::new(); BUCKETS], digests: vec![0; BUCKETS] }
+        Self { buckets: vec![Bucket::new(); BUCKETS], digests: vec![0; BUCKETS], occurrences: BTreeMap::new() }
     }
 }
 
@@ -69,6 +72,14 @@ impl Items {
         let item = self.buckets[bucket].entry(id).or_insert(Item { input, owner, content: 0 });
         item.content = item.content.wrapping_add(content);
         self.digests[bucket] = self.digests[bucket].wrapping_add(content);
+    }
+
+    /// Adds an item that is separate work even if an earlier one has the same name.
+    pub(super) fn add_numbered(&mut self, input: Input, owner: Owner, name: impl Serialize, content: impl Serialize) {
+        let count = self.occurrences.entry(hash((&input, &name))).or_insert(0);
+        *count += 1;
+        let numbered = (name, *count);
+        self.add(input, owner, numbered, content);
     }
 
     pub(super) fn buckets(&self) -> &[Bucket] {

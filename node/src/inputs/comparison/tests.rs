@@ -42,6 +42,18 @@ fn a_target_that_its_owner_has_is_only_reported() {
 }
 
 #[test]
+fn a_missing_rule_is_alerted_although_another_has_its_name() {
+    let rules = |count: u64| {
+        let mut items = Items::default();
+        for rule in 0..count {
+            items.add_numbered(Input::Rules("rules.yml".into()), Owner::LeaderOf(0), "DiskFull", rule);
+        }
+        items
+    };
+    assert_eq!(after(300, |_| [rules(1), rules(2), rules(1)]).overdue().len(), 1);
+}
+
+#[test]
 fn a_node_that_lags_behind_constant_changes_is_no_problem() {
     assert_eq!(after(300, |second| [second, second + 10, second + 10].map(|name| targets(&[name]))).count(), 0);
 }

@@ -81,10 +81,12 @@ impl Monitor {
         node.handlers.serve_download(&served, |(own, led), InputsRequest { digests }| async move {
             Ok(NodeInputs { led, buckets: off_thread(move || own.differing_from(&digests)).await })
         });
-        let mut nodes = self.inputs_of_peers(&own).await;
+        let mut silent = self.live_peers();
+        let mut nodes = self.inputs_of_peers(&silent, &own).await;
+        silent.retain(|peer| nodes.iter().all(|(id, _)| id != peer));
         nodes.push((node.id(), NodeInputs { led, ..NodeInputs::default() }));
         let now = node.clock().monotonic();
-        let (found, comparison) = off_thread(move || (comparison.update(&own, &nodes, now), comparison)).await;
+        let (found, comparison) = off_thread(move || (comparison.update(&own, &nodes, &silent, now), comparison)).await;
         if found.count() as i64 > self.differing.get() {
             warn!(problems = found.problems().join(" "), "nodes have different inputs");
         }
@@ -93,14 +95,17 @@ impl Monitor {
         comparison
     }
 
-    /// Leaves out the peers that do not respond, which the status reports anyway.
-    async fn inputs_of_peers(&self, own: &Items) -> Vec<(NodeId, NodeInputs)> {
+    fn live_peers(&self) -> Vec<NodeId> {
         let node = &self.app.node;
         let topology = node.meta().topology().latest();
         let others = topology.storage_members().map(|member| member.spec.id).filter(|id| *id != node.id());
-        let alive = node.local.locator.liveness.filter_alive(others);
+        node.local.locator.liveness.filter_alive(others).into_iter().collect()
+    }
+
+    /// Leaves out the peers that do not respond.
+    async fn inputs_of_peers(&self, peers: &[NodeId], own: &Items) -> Vec<(NodeId, NodeInputs)> {
         let request = InputsRequest { digests: own.digests() };
-        let requests: Vec<_> = alive.into_iter().map(|peer| self.request(peer, &request).boxed()).collect();
+        let requests: Vec<_> = peers.iter().copied().map(|peer| self.request(peer, &request).boxed()).collect();
         stream::iter(requests).buffer_unordered(REQUESTS_AT_ONCE).filter_map(std::future::ready).collect().await
     }
 

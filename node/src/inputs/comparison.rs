@@ -18,7 +18,7 @@ use super::items::{Bucket, Input, Item, Items, Owner};
 /// How long an item must differ before it is reported, and how long its work must be left undone before that is alerted.
 const REPORT_AFTER: Duration = Duration::from_secs(60);
 const ALERT_AFTER: Duration = Duration::from_secs(300);
-/// A timer outlasts a gap of this length, such as an election or a missed response.
+/// Timers and findings outlast a gap of this length, such as an election or a missed response.
 const GAP_MAX: Duration = Duration::from_secs(30);
 /// Maximum number of inputs that are named in the status and in the alert.
 const NAMED_INPUTS_MAX: usize = 10;
@@ -36,17 +36,27 @@ pub(super) struct NodeInputs {
 pub(super) struct Comparison {
     differing: Timers,
     undone: Timers,
+    /// The nodes that have responded, and the partitions that have had a leader among them.
+    responding: Timers,
+    led: Timers,
+    /// The live nodes that have not responded.
+    silent: Timers,
+    previous: BTreeMap<Input, Difference>,
 }
 
-/// For each item, when a condition was first and last observed.
+/// For each item, node or partition, when a condition was first and last observed.
 #[derive(Debug, Default)]
 struct Timers(HashMap<u64, (Duration, Duration)>);
 
 /// The lasting differences.
 #[derive(Debug, Default)]
-pub(crate) struct Differences(BTreeMap<Input, Difference>);
+pub(crate) struct Differences {
+    inputs: BTreeMap<Input, Difference>,
+    /// The live nodes whose inputs have been unknown for a minute.
+    uncompared: Vec<NodeName>,
+}
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct Difference {
     /// A digest of the differing items of each node.
     versions: BTreeMap<NodeName, u64>,
@@ -57,8 +67,46 @@ struct Difference {
 }
 
 impl Comparison {
-    /// `nodes` includes this node, and `now` is monotonic.
-    pub(super) fn update(&mut self, own: &Items, nodes: &[(NodeId, NodeInputs)], now: Duration) -> Differences {
+    /// `nodes` includes this node, `silent` has the other live nodes, and `now` is monotonic.
+    pub(super) fn update(
+        &mut self,
+        own: &Items,
+        nodes: &[(NodeId, NodeInputs)],
+        silent: &[NodeId],
+        now: Duration,
+    ) -> Differences {
+        let mut found = self.compare(own, nodes, now);
+        if self.observe_gap(nodes, now) {
+            for (input, previous) in &self.previous {
+                if found.inputs.get(input).is_none_or(|current| current.undone < previous.undone) {
+                    found.inputs.insert(input.clone(), previous.clone());
+                }
+            }
+        }
+        self.previous.clone_from(&found.inputs);
+        self.silent.0.retain(|id, _| silent.contains(&NodeId(*id)));
+        for node in silent {
+            if self.silent.observe(node.0, now) >= REPORT_AFTER {
+                found.uncompared.push(NodeName::from(*node));
+            }
+        }
+        found
+    }
+
+    /// Returns whether a node or a leader has just gone missing, in which case a difference may only seem to be gone.
+    fn observe_gap(&mut self, nodes: &[(NodeId, NodeInputs)], now: Duration) -> bool {
+        self.responding.expire(now);
+        self.led.expire(now);
+        for (node, inputs) in nodes {
+            self.responding.observe(node.0, now);
+            for partition in &inputs.led {
+                self.led.observe(u64::from(*partition), now);
+            }
+        }
+        self.responding.0.values().chain(self.led.0.values()).any(|(_, last)| *last < now)
+    }
+
+    fn compare(&mut self, own: &Items, nodes: &[(NodeId, NodeInputs)], now: Duration) -> Differences {
         self.differing.expire(now);
         self.undone.expire(now);
         let mut found = Differences::default();
@@ -76,7 +124,7 @@ impl Comparison {
                 let lacking = lacking_owners(item.owner, nodes, &contents);
                 let is_overdue = !lacking.is_empty() && self.undone.observe(*id, now) >= ALERT_AFTER;
                 if self.differing.observe(*id, now) >= REPORT_AFTER {
-                    let difference = found.0.entry(item.input.clone()).or_default();
+                    let difference = found.inputs.entry(item.input.clone()).or_default();
                     difference.add(nodes.iter().map(|(node, _)| *node).zip(contents), lacking);
                     difference.is_overdue |= is_overdue;
                 }
@@ -112,22 +160,27 @@ impl Timers {
 
 impl Differences {
     pub(super) fn count(&self) -> usize {
-        self.0.len()
+        self.inputs.len()
     }
 
     /// Returns the sentences for the status.
     pub(crate) fn problems(&self) -> Vec<String> {
-        describe(self.0.iter().collect())
+        let mut problems = describe(self.inputs.iter().collect());
+        for node in &self.uncompared {
+            let name = node.short(self.uncompared.iter());
+            problems.push(format!("The inputs of node {name} cannot be compared, because requests for them fail."));
+        }
+        problems
     }
 
     /// Returns the sentences about the inputs with work that nobody has done for five minutes.
     pub(crate) fn overdue(&self) -> Vec<String> {
-        describe(self.0.iter().filter(|(_, difference)| difference.is_overdue).collect())
+        describe(self.inputs.iter().filter(|(_, difference)| difference.is_overdue).collect())
     }
 
     /// Returns a warning if nobody scrapes some targets of the job. It has no count, because tenants can share a job.
     pub(crate) fn unscraped(&self, job: &str) -> Option<String> {
-        let difference = self.0.get(&Input::Targets(job.into())).filter(|difference| difference.undone > 0)?;
+        let difference = self.inputs.get(&Input::Targets(job.into())).filter(|difference| difference.undone > 0)?;
         let nodes = difference.names(&difference.lacking);
         Some(format!("some targets of job {job} are neither scraped nor listed, because they are unknown to {nodes}"))
     }

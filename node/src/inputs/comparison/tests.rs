@@ -17,7 +17,7 @@ fn after(seconds: u64, inputs_at: impl Fn(u64) -> [Items; 3]) -> Differences {
             let buckets = all[usize::from(index)].differing_from(&all[0].digests());
             (NodeId(u64::from(index + 1) << 60), NodeInputs { led: [index].into(), buckets })
         });
-        found = comparison.update(&all[0], &nodes, Duration::from_secs(second));
+        found = comparison.update(&all[0], &nodes, &[], Duration::from_secs(second));
     }
     found
 }
@@ -51,6 +51,25 @@ fn a_missing_rule_is_alerted_although_another_has_its_name() {
         items
     };
     assert_eq!(after(300, |_| [rules(1), rules(2), rules(1)]).overdue().len(), 1);
+}
+
+#[test]
+fn an_alert_outlasts_missed_responses_and_a_silent_node_is_reported() {
+    let own = targets(&[]);
+    let peer = NodeId(2 << 60);
+    let nodes = [
+        (NodeId(1 << 60), NodeInputs { led: [0].into(), ..NodeInputs::default() }),
+        (peer, NodeInputs { led: [1].into(), buckets: targets(&[1]).differing_from(&own.digests()) }),
+    ];
+    let mut comparison = Comparison::default();
+    for second in (0..=300).step_by(5) {
+        comparison.update(&own, &nodes, &[], Duration::from_secs(second));
+    }
+    let mut alone = |second| comparison.update(&own, &nodes[..1], &[peer], Duration::from_secs(second));
+    assert_eq!(alone(305).overdue().len(), 1);
+    assert!(alone(335).overdue().is_empty());
+    let expected = "The inputs of node 20000000 cannot be compared, because requests for them fail.";
+    assert_eq!(alone(365).problems(), [expected]);
 }
 
 #[test]

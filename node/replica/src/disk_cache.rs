@@ -71,6 +71,7 @@ async fn follow(local: &LocalPartitions) -> Result<(), ReadError> {
 /// the metadata has its manifest.
 pub async fn pin_loop(local: Arc<LocalPartitions>) {
     let mut has_failed = false;
+    let mut pause = PIN_PAUSE_MIN;
     while local.cache.has_disk() {
         let mut metadata = local.cluster.meta_group().applied();
         metadata.mark_unchanged();
@@ -81,12 +82,13 @@ pub async fn pin_loop(local: Arc<LocalPartitions>) {
             warn!(%error, "cannot copy the files of unsealed blocks to disk, retrying: recent queries need the bucket");
         }
         has_failed = pinned.is_err();
-        tokio::time::sleep(local.pass_pause(PIN_PAUSE_MIN)).await;
+        pause = if has_failed { (pause * 2).min(PIN_PAUSE_MAX) } else { PIN_PAUSE_MIN };
+        tokio::time::sleep(local.pass_pause(pause)).await;
         let _ = tokio::time::timeout(PIN_PAUSE_MAX, metadata.changed()).await;
     }
 }
 
-/// An unreadable manifest does not keep the files of the others from being copied.
+/// The last known version stands in for an unreadable manifest, so that its files stay pinned during an outage.
 async fn pin(local: &LocalPartitions) -> Result<(), ReadError> {
     let mut manifests = Vec::new();
     let mut outcome = Ok(());
@@ -97,7 +99,10 @@ async fn pin(local: &LocalPartitions) -> Result<(), ReadError> {
         {
             match local.catalogs.get(partition).listed(&tenant, row.pointer.version).await {
                 Ok(manifest) => manifests.push(manifest),
-                Err(error) => outcome = Err(error.into()),
+                Err(error) => {
+                    manifests.extend(local.catalogs.get(partition).known(&tenant));
+                    outcome = Err(error.into());
+                }
             }
         }
     }

@@ -126,6 +126,9 @@ impl FileCache {
         let mut pieces = self.open_uncached(bucket, file).await?.copy_pages(bucket, disk).await?;
         pieces.push(file.index_piece());
         disk.check_complete(file.index_piece().file, &pieces);
+        if !disk.is_complete(file.index_piece().file) {
+            return Err(ReadError::Stopped(format!("the disk cache lacks the index or a page of {}", file.key)));
+        }
         Ok(())
     }
 

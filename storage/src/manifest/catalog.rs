@@ -185,7 +185,7 @@ impl Catalog {
     }
 
     /// Returns the cached manifest without checking for a newer version.
-    pub(crate) fn known(&self, tenant: &TenantId) -> Option<Arc<Manifest>> {
+    pub fn known(&self, tenant: &TenantId) -> Option<Arc<Manifest>> {
         self.cached.lock().get(tenant).cloned()
     }
 

@@ -98,6 +98,9 @@ impl DataFile {
             }
             for (column, page, bytes) in self.fetch(bucket, missing).await? {
                 disk.put(self.piece(column, page), bytes).await;
+                if !disk.touch(self.piece(column, page)) {
+                    return Err(ReadError::Stopped("the disk cache cannot store a page".to_owned()));
+                }
             }
         }
         Ok(pieces)

@@ -42,6 +42,7 @@ pub struct OrphanSweeper {
 enum Step {
     SetEnd(TimestampMs),
     MarkStale(TimestampMs),
+    Forget,
 }
 
 /// The targets that this node has discovered, whoever scrapes them.
@@ -54,6 +55,13 @@ struct Known {
 }
 
 impl Known {
+    /// Returns whether the target still exists and may list series with its own timestamps. Such a series could accept a
+    /// marker and then reject its next samples.
+    fn may_lag(&self, key: &ListKey) -> bool {
+        self.targets.contains_key(key)
+            && self.pools.get(key.job.as_str()).is_some_and(|pool| pool.config.track_timestamps_staleness)
+    }
+
     fn note_unloaded(&mut self, log: &dyn ListLog, is_unloaded: &dyn Fn(&str) -> bool) {
         let mut jobs = BTreeSet::<String>::new();
         for partition in log.led_partitions() {
@@ -112,6 +120,7 @@ impl OrphanSweeper {
                 if !(has_target || may_have_target)
                     && let Some(step) = next_step(&key, &list, now, self.options.offset_seed)
                 {
+                    let step = if known.may_lag(&key) { Step::Forget } else { step };
                     steps.push(self.carry_out(step, log, partition, key, list).boxed());
                 }
             }
@@ -124,6 +133,7 @@ impl OrphanSweeper {
         let at = match step {
             Step::SetEnd(at) => return commit(log, partition, &key, Change::End(at), metrics).await,
             Step::MarkStale(at) => at,
+            Step::Forget => return commit(log, partition, &key, Change::Remove(()), metrics).await,
         };
         if let Ok(tenant) = TenantId::new(&key.tenant)
             && sink.check_tenant(&tenant).is_ok()

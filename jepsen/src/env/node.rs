@@ -157,7 +157,11 @@ impl Node {
     }
 
     fn write_configuration(&self, options: &NodeOptions) -> Result<()> {
-        fs::write(self.home.join(NAME_FILE), &self.name)?;
+        // A running node reads the file for each request, and would find it empty while it is rewritten.
+        let name_file = self.home.join(NAME_FILE);
+        if !name_file.exists() {
+            fs::write(name_file, &self.name)?;
+        }
         fs::write(self.config(), &options.config)?;
         if let Some(text) = &options.alertmanager {
             fs::write(self.alertmanager_config(), text)?;

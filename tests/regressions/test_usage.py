@@ -365,12 +365,20 @@ def test_suggest_keeps_what_a_selector_without_a_name_selects(group, pharos, tmp
     """The release proposed those metrics."""
 
     def suggested(expression):
-        (tmp_path / "board.json").write_text(json.dumps({"panels": [{"expr": expression}], "query": 'label_values({job=~"$job"}, pod)'}))
+        (tmp_path / "board.json").write_text(json.dumps({"panels": [{"expr": expression}], "query": 'label_values({job=~"$job"}, pod)'}).replace("<", r"\u003c"))
         done = run(pharos, "usage", "suggest", f"--dashboards={tmp_path}", f"--url={url(server)}", "-o", "json")
         return sorted(it["name"] for it in json.loads(done.stdout or '{"metrics": []}')["metrics"])
 
     server = group.pharos(pharos, *RECORDING).ready()
-    write(server, *(series(f"of_{job}", [now() - 120_000, now()], job=job) for job in ["db", "shop"]))
+    write(server, *(series(f"of_{job}", [now() - 120_000, now()], job=job, kind=f"<{job}>") for job in ["db", "shop"]))
     eventually("both are unused", lambda: suggested("up") == ["of_db", "of_shop"], 30)
     assert suggested('topk(5, {job="shop", instance=~"$instance"})') == ["of_db"]
     assert suggested('{job="$job"}') == []
+    assert suggested('{kind="<shop>"}') == ["of_db"]
+    for expression in ["$m > 0", "100 * $m", "abs($m)", "sum($m / 2)", 'up / $m {job="a"}', "up or $m", "histogram_quantile(0.9, $m)"]:
+        assert suggested(expression) == [], expression
+    assert suggested("topk($n, clamp_max(up, $max)) > 2 * $limit") == ["of_db", "of_shop"]
+    (tmp_path / "board.yml").write_text("title: Node info ($host) and $pod\nexpr: up\nlegend: a or $b\n")
+    assert suggested("up") == ["of_db", "of_shop"]
+    (tmp_path / "board.yml").write_text("expr: |-\n  $metric\ntitle: t\n")
+    assert suggested("up") == []

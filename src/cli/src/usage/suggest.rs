@@ -2,6 +2,7 @@
 
 mod dashboards;
 mod nameless;
+mod operands;
 
 use std::fs;
 use std::path::{Path, PathBuf};

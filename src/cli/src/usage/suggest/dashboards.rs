@@ -8,13 +8,12 @@ use pharos_model::{MatchOp, Matcher};
 use pharos_node::usage::words;
 
 use super::nameless;
+use super::operands::has_variable_operand;
 
 /// What a variable becomes in a pattern.
 const ANY: &str = ".*";
 /// Minimum number of characters beside its variables that make a word a metric name, unlike `${n}m` or `$host:$port`.
 const LITERALS_MIN: usize = 3;
-const AGGREGATIONS: [&str; 11] =
-    ["sum", "avg", "min", "max", "count", "group", "stddev", "stdvar", "topk", "bottomk", "quantile"];
 
 pub(super) struct Dashboards<'a> {
     text: &'a str,
@@ -50,9 +49,9 @@ impl<'a> Dashboards<'a> {
 
 /// Undoes the escapes of JSON that can stand next to a name or in a pattern.
 fn without_escapes(text: &str) -> String {
-    let spaced =
-        [r"\n", r"\r", r"\t", r"\u003c", r"\u003e"].iter().fold(text.to_owned(), |text, it| text.replace(it, " "));
-    spaced.replace("\\\"", "\"").replace(r"\\", r"\").replace(r"\\", r"\")
+    let escapes = [(r"\n", " "), (r"\r", " "), (r"\t", " "), (r"\u003c", "<"), (r"\u003e", ">")];
+    let plain = escapes.into_iter().fold(text.to_owned(), |text, (escape, plain)| text.replace(escape, plain));
+    plain.replace("\\\"", "\"").replace(r"\\", r"\").replace(r"\\", r"\")
 }
 
 /// Replaces each `$name`, `${name}` and `[[name]]` with `$`.
@@ -79,18 +78,6 @@ fn names_with_variables(text: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-/// Returns whether a variable is a whole expression, or the whole operand of an aggregation.
-fn has_variable_operand(text: &str) -> bool {
-    let is_aggregated = |(at, _): (usize, &str)| {
-        let Some((callee, arguments)) = text[..at].rsplit_once('(') else { return false };
-        let callee = callee.trim_end();
-        let word = callee.rsplit(|it: char| !it.is_ascii_alphanumeric() && it != '_').next().unwrap_or_default();
-        let is_whole = !arguments.contains(')') && arguments.rsplit(',').next().is_some_and(|it| it.trim().is_empty());
-        is_whole && (callee.ends_with(')') || AGGREGATIONS.contains(&word))
-    };
-    text.contains(r#""expr": "$""#) || text.contains(r#""expr":"$""#) || text.match_indices("$)").any(is_aggregated)
-}
-
 /// Returns the values of the matchers `__name__=` and `__name__=~`.
 fn name_matchers(text: &str) -> impl Iterator<Item = &str> {
     text.split(METRIC_NAME).skip(1).filter_map(|rest| {
@@ -114,6 +101,7 @@ mod tests {
             ("rate(relay_refused${suffix}[5m])", "relay_refused_total"),
             ("sum(\nsafe_read_${mount:raw}_count) > $limit", "safe_read_keys_count"),
             ("rate([[app]]_requests[${n}m])", "shop_requests"),
+            ("$f(topk by (a) ($n, clamp_max(load{a='b', $more}, $max))) $op 2 * $limit", "load"),
             ("sum by ($label) (node_$kind)", "node_load1"),
             (r#"{__name__ =~ "cpu\\d+_(user|$mode)",job="$job"}"#, "cpu12_idle"),
         ] {
@@ -130,6 +118,8 @@ mod tests {
             r#"$metric{job="a"}"#,
             "rate(${metric}[5m])",
             "$metric",
+            "100 * (1 - $metric)",
+            "up * on (job) $metric",
             "topk(5, $metric)",
             "sum by (job) ($metric)",
             r#"{__name__="$metric"}"#,

@@ -18,7 +18,7 @@ pub(super) fn selectors(text: &str) -> BTreeSet<String> {
     starts.filter_map(|at| matchers(&text[at + 1..])).map(|matchers| matchers.join(",")).collect()
 }
 
-fn is_word(character: char) -> bool {
+pub(super) fn is_word(character: char) -> bool {
     character.is_ascii_alphanumeric() || "_:$".contains(character)
 }
 

@@ -21,13 +21,14 @@ def post(server, path, **form):
     return json.loads(body)["data"]
 
 
-def backfill(server, rules, start, end):
+def backfill(server, rules, start, end, state="done"):
     job = post(server, "backfills", rules=rules, start=start / 1000, end=end / 1000)["id"]
 
     def current():
         return next(it for it in server.data("/api/v1/rules/backfills") if it["id"] == job)
 
-    eventually("the backfill is done", lambda: current()["state"] == "done", 60)
+    eventually("the backfill has ended", lambda: current()["state"] in ["done", "failed"], 60)
+    assert current()["state"] == state, current()
     return current()
 
 
@@ -97,13 +98,14 @@ def test_a_backfill_says_that_it_kept_samples_that_its_rules_do_not_return(group
     assert "do not return" in backfill(server, rule_file("g", {"record": "missing", "expr": "absent(orders)"}), start, end)["ruleError"]
 
 
-def test_a_backfill_says_that_it_could_not_compare_its_results_with_the_stored_samples(group, pharos):
-    """The release finished without a word, although it had kept other values."""
+def test_a_backfill_writes_nothing_if_it_cannot_compare_its_results_with_the_stored_samples(group, pharos):
+    """The release finished without a word, although it had kept other values or doubled them."""
     server, end = group.pharos(pharos, "--query.max-samples=100", config=json.dumps(WINDOW)).ready(), now() - 10 * MINUTE
     times = range(end - 10 * MINUTE, end, MINUTE)
     write(server, series("orders", times), *(series("copy", times, shop=str(shop)) for shop in range(200)))
 
-    assert "cannot be read" in backfill(server, rule_file("g", {"record": "copy", "expr": "orders"}), times[1], end)["ruleError"]
+    assert "cannot be read" in backfill(server, rule_file("g", {"record": "copy", "expr": "orders"}), times[1], end, "failed")["error"]
+    assert query(server, 'copy{shop=""}[1h]') == []
 
 
 def test_a_backfill_fills_only_the_gaps_of_history_with_other_timestamps(group, pharos):

@@ -12,6 +12,7 @@ use pharos_model::{LabelSet, Matcher, TimeRange, TimestampMs};
 use super::history::{History, Parts, RangeResult, ReplayError, Steps, selector_text};
 use super::output::{Output, OutputSeries, Overlay, may_write};
 use super::plan::Plan;
+use super::unrecorded::Unrecorded;
 use crate::group::Rule;
 
 /// A sample whose timestamp is taken by a staleness marker is stored this much later.
@@ -30,8 +31,9 @@ pub struct Comparison {
 }
 
 impl Comparison {
-    /// Compares the series of an output that has been written.
-    pub async fn new(plan: &Plan, output: &Output, history: &dyn History) -> Result<Self, ReplayError> {
+    /// Compares the part of an output that has been written.
+    pub async fn new(plan: &Plan, written: &Unrecorded<'_>, history: &dyn History) -> Result<Self, ReplayError> {
+        let output = written.output;
         let planned = &plan.rules[output.rule];
         let interval_ms = planned.group.interval_ms;
         let count = ((output.range.end_ms - output.range.start_ms) / interval_ms) as usize + 2;
@@ -55,8 +57,12 @@ impl Comparison {
                 for (at, point) in elements {
                     own[*at].into_iter().for_each(|at| stored[at] = Some(point));
                 }
-                for ((series, cursor), stored) in output.series.iter().zip(&mut cursors).zip(stored) {
-                    comparison.add(series, cursor, steps.at(step), stored);
+                for (at, (cursor, stored)) in cursors.iter_mut().zip(stored).enumerate() {
+                    if written.is_left_out(at, steps.at(step)) {
+                        cursor.was_stored = stored.is_some();
+                    } else {
+                        comparison.add(&output.series[at], cursor, steps.at(step), stored);
+                    }
                 }
             }
         }

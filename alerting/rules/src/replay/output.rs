@@ -15,7 +15,7 @@ use crate::configured_group::ConfiguredGroup;
 use crate::group::Rule;
 
 /// The samples and staleness markers of consecutive evaluations of one rule.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub struct Output {
     pub series: Vec<OutputSeries>,
     /// The position of each label set in `series`.
@@ -26,11 +26,17 @@ pub struct Output {
     pub(super) bytes: usize,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub struct OutputSeries {
     pub labels: LabelSet,
     /// Sorted by time.
     pub samples: Vec<(TimestampMs, Point)>,
+}
+
+impl OutputSeries {
+    pub fn labelled_samples(&self) -> impl Iterator<Item = (&LabelSet, &(TimestampMs, Point))> {
+        std::iter::repeat(&self.labels).zip(&self.samples)
+    }
 }
 
 /// The outputs of the rules that a query reads. They replace the stored series of those rules, which an earlier version

@@ -3,82 +3,104 @@
 //!
 //! Invariant: a stored sample belongs to its nearest slot, so what a backfill writes never displaces another result.
 
-use std::sync::Arc;
-
 use pharos_model::labels::METRIC_NAME;
-use pharos_model::{Matcher, TimestampMs};
+use pharos_model::time::rfc3339;
+use pharos_model::vector::Point;
+use pharos_model::{LabelSet, Matcher, TimestampMs};
 
 use super::comparison::MARKER_SHIFT_MS;
 use super::history::{History, Parts, ReplayError, Steps, selector_text};
 use super::output::{Output, Overlay};
 use super::plan::Plan;
 
-/// The part of a slice that a backfill must write.
-#[derive(Debug, Default)]
-pub struct Unrecorded {
-    pub outputs: Vec<Arc<Output>>,
-    pub has_left_out: bool,
-    /// The first time at which the stored samples could not be read. Nothing is left out there.
-    pub unreadable: Option<(TimestampMs, ReplayError)>,
+/// The part of an output that a backfill must write. It copies no sample, because those are charged only once.
+#[derive(Debug)]
+pub struct Unrecorded<'a> {
+    pub(super) output: &'a Output,
+    /// Whether each sample of each series is left out.
+    left_out: Vec<Vec<bool>>,
 }
 
-impl Unrecorded {
-    pub async fn from_outputs(
-        plan: &Plan,
-        outputs: &[Arc<Output>],
-        history: &dyn History,
-    ) -> Result<Self, ReplayError> {
-        let mut unrecorded = Self::default();
-        for output in outputs.iter().filter(|output| !output.series.is_empty()) {
-            let recorded = unrecorded.recorded_slots(plan, output, history).await?;
-            let mut output = Arc::clone(output);
-            for (at, slots) in recorded.iter().enumerate().filter(|(_, slots)| !slots.is_empty()) {
-                Arc::make_mut(&mut output).series[at].samples.retain(|(ts, _)| slots.binary_search(ts).is_err());
-                unrecorded.has_left_out = true;
-            }
-            unrecorded.outputs.push(output);
+impl<'a> Unrecorded<'a> {
+    /// Fails if the stored samples cannot be read, because writing without this check could double them for good.
+    pub async fn from_output(plan: &Plan, output: &'a Output, history: &dyn History) -> Result<Self, ReplayError> {
+        let interval_ms = plan.rules[output.rule].group.interval_ms;
+        let left_out = output.series.iter().map(|series| vec![false; series.samples.len()]).collect();
+        let mut unrecorded = Self { output, left_out };
+        unrecorded.mark(plan, history, Window { length_ms: interval_ms, ahead_ms: interval_ms / 2 }, true).await?;
+        if unrecorded.has_left_out() {
+            // A slot with a sample of its own is written again, which changes nothing, so that the values are compared.
+            let own = Window { length_ms: MARKER_SHIFT_MS + 1, ahead_ms: MARKER_SHIFT_MS };
+            unrecorded.mark(plan, history, own, false).await?;
         }
         Ok(unrecorded)
     }
 
-    /// Returns the sorted times, for each series of the output, that have a stored sample nearby and none of their own.
-    async fn recorded_slots(
+    pub fn has_left_out(&self) -> bool {
+        self.left_out.iter().any(|flags| flags.contains(&true))
+    }
+
+    pub fn samples(&self) -> impl Iterator<Item = (&LabelSet, &(TimestampMs, Point))> {
+        let all = self.output.series.iter().flat_map(|series| series.labelled_samples());
+        all.zip(self.left_out.iter().flatten()).filter(|(_, is_left_out)| !**is_left_out).map(|(sample, _)| sample)
+    }
+
+    pub(super) fn is_left_out(&self, series: usize, ts: TimestampMs) -> bool {
+        self.position(series, ts).is_some_and(|at| self.left_out[series][at])
+    }
+
+    fn position(&self, series: usize, ts: TimestampMs) -> Option<usize> {
+        self.output.series[series].samples.binary_search_by_key(&ts, |(ts, _)| *ts).ok()
+    }
+
+    /// Sets the flag of each result that has a stored sample in its window.
+    async fn mark(
         &mut self,
         plan: &Plan,
-        output: &Output,
         history: &dyn History,
-    ) -> Result<Vec<Vec<TimestampMs>>, ReplayError> {
+        window: Window,
+        is_left_out: bool,
+    ) -> Result<(), ReplayError> {
+        let output = self.output;
         let planned = &plan.rules[output.rule];
         let name = planned.rule().name();
         let interval_ms = planned.group.interval_ms;
         let count = ((output.range.end_ms - output.range.start_ms) / interval_ms) as usize + 1;
         let steps = Steps { start_ms: output.range.start_ms, interval_ms, count };
-        let query = recorded_nearby(name, interval_ms);
-        let mut recorded = vec![Vec::new(); output.series.len()];
+        let selector = selector_text(&[Matcher::equal(METRIC_NAME, name)]);
+        let query = format!("present_over_time({selector}[{}ms] offset -{}ms)", window.length_ms, window.ahead_ms);
         let mut parts = Parts::new(steps, usize::MAX);
         while let Some((part, result)) = parts.next(|part| history.query(&query, part, Overlay::default())).await {
             let result = match result {
                 Ok(result) => result,
                 Err(error @ ReplayError::Unavailable(_)) => return Err(error),
-                Err(error) => {
-                    self.unreadable.get_or_insert((steps.at(part.start), error));
+                // Nothing is written for this slot, for example because a lost file has also failed the rule.
+                Err(_) if (0..output.series.len()).all(|at| self.position(at, steps.at(part.start)).is_none()) => {
                     continue;
                 }
+                Err(error) => return Err(unreadable(name, steps.at(part.start), &error)),
             };
             let own: Vec<_> =
                 result.series.iter().map(|labels| output.indexes.get(&labels.with(METRIC_NAME, name))).collect();
             for (step, elements) in part.zip(&result.steps) {
-                elements.iter().filter_map(|(at, _)| own[*at]).for_each(|at| recorded[*at].push(steps.at(step)));
+                for series in elements.iter().filter_map(|(at, _)| own[*at]) {
+                    if let Some(at) = self.position(*series, steps.at(step)) {
+                        self.left_out[*series][at] = is_left_out;
+                    }
+                }
             }
         }
-        Ok(recorded)
+        Ok(())
     }
 }
 
-/// A slot that has a sample of its own is written again, which changes nothing, so that the values are compared.
-fn recorded_nearby(name: &str, interval_ms: i64) -> String {
-    let selector = selector_text(&[Matcher::equal(METRIC_NAME, name)]);
-    let within =
-        |range_ms: i64, ahead_ms: i64| format!("present_over_time({selector}[{range_ms}ms] offset -{ahead_ms}ms)");
-    format!("{} unless {}", within(interval_ms, interval_ms / 2), within(MARKER_SHIFT_MS + 1, MARKER_SHIFT_MS))
+/// A period that ends `ahead_ms` after a slot.
+struct Window {
+    length_ms: i64,
+    ahead_ms: i64,
+}
+
+fn unreadable(name: &str, ts: TimestampMs, error: &ReplayError) -> ReplayError {
+    let time = rfc3339(ts);
+    ReplayError::Failed(format!("the stored samples of {name} cannot be read at {time}, and could be doubled: {error}"))
 }

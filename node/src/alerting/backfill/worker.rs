@@ -131,13 +131,18 @@ impl Worker {
         while let Some(slice) = replay.next_slice().await? {
             let range = TimeRange::new(progress.next_ms, slice.end_ms);
             let mut warning = warning_of(&Comparison::of_surplus(&plan, range, &slice.outputs, &history).await?);
-            let unrecorded = Unrecorded::from_outputs(&plan, &slice.outputs, &history).await?;
-            warning = warning.or(unrecorded.unreadable.map(|(ts, error)| unreadable_warning(ts, &error)));
-            let series = unrecorded.outputs.iter().flat_map(|output| &output.series);
-            let (mut samples, mut has_displaced) = (write::store(app.node.router(), &tenant, series).await?, false);
-            for output in &unrecorded.outputs {
-                let comparison = Comparison::new(&plan, output, &history).await?;
-                samples += write::store(app.node.router(), &tenant, &comparison.displaced).await?;
+            let mut unrecorded = Vec::new();
+            for output in slice.outputs.iter().filter(|output| !output.series.is_empty()) {
+                unrecorded.push(Unrecorded::from_output(&plan, output, &history).await?);
+            }
+            let has_left_out = unrecorded.iter().any(Unrecorded::has_left_out);
+            let results = unrecorded.iter().flat_map(|part| part.samples());
+            let mut samples = write::store(app.node.router(), &tenant, results).await?;
+            let mut has_displaced = false;
+            for written in &unrecorded {
+                let comparison = Comparison::new(&plan, written, &history).await?;
+                let displaced = comparison.displaced.iter().flat_map(|series| series.labelled_samples());
+                samples += write::store(app.node.router(), &tenant, displaced).await?;
                 has_displaced |= !comparison.displaced.is_empty();
                 warning = warning.or_else(|| warning_of(&comparison));
             }
@@ -152,7 +157,7 @@ impl Worker {
             if ["", RECORDED_WARNING, DISPLACED_WARNING].contains(&progress.rule_error.as_str()) {
                 match warning.or(history.warnings().pop_first()) {
                     Some(warning) => progress.rule_error = shortened(&format!("warning: {warning}")),
-                    None if unrecorded.has_left_out => RECORDED_WARNING.clone_into(&mut progress.rule_error),
+                    None if has_left_out => RECORDED_WARNING.clone_into(&mut progress.rule_error),
                     None if has_displaced => DISPLACED_WARNING.clone_into(&mut progress.rule_error),
                     None => {}
                 }
@@ -196,7 +201,7 @@ fn conflict_warning(labels: &LabelSet, ts: TimestampMs) -> String {
 }
 
 fn unreadable_warning(ts: TimestampMs, error: &ReplayError) -> String {
-    format!("stored samples may differ, be doubled or leave gaps, and cannot be read at {}: {error}", rfc3339(ts))
+    format!("samples that were already stored may differ or leave gaps, and cannot be read at {}: {error}", rfc3339(ts))
 }
 
 fn shortened(error: &str) -> String {

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use pharos_append::{AppendError, FreshSample, RejectReason, SampleBatch, Sink};
 use pharos_model::histogram::packed::PackedHistogram;
 use pharos_model::vector::Point;
-use pharos_model::{Sample, TenantId};
-use pharos_rules::replay::{OutputSeries, ReplayError};
+use pharos_model::{LabelSet, Sample, TenantId, TimestampMs};
+use pharos_rules::replay::ReplayError;
 use pharos_write::router::WriteRouter;
 
 /// Batches are small and sent one at a time, so that they do not hold up current samples.
@@ -17,25 +17,23 @@ const OVERLOAD_RETRIES_MAX: usize = 12;
 pub(super) async fn store(
     router: &WriteRouter,
     tenant: &TenantId,
-    series: impl IntoIterator<Item = &OutputSeries>,
+    samples: impl Iterator<Item = (&LabelSet, &(TimestampMs, Point))>,
 ) -> Result<u64, ReplayError> {
     let new_batch =
         || SampleBatch { tenant: tenant.clone(), may_be_any_age: true, is_retried: true, ..SampleBatch::default() };
     let (mut batch, mut bytes, mut stored) = (new_batch(), 0, 0);
-    for OutputSeries { labels, samples } in series {
-        for (ts, point) in samples {
-            if let Point::Histogram(histogram) = point {
-                // A live rule also skips a histogram that cannot be stored, such as one with negative buckets.
-                let Ok(packed) = PackedHistogram::try_from(&**histogram) else { continue };
-                batch.histograms.fresh.push((batch.fresh.len(), packed));
-                bytes += histogram.size_bytes();
-            }
-            batch.fresh.push(FreshSample { labels: labels.clone(), sample: Sample { ts: *ts, value: point.float() } });
-            bytes += size_of::<FreshSample>() + labels.as_bytes().len();
-            if bytes >= BATCH_BYTES_MAX {
-                stored += append(router, std::mem::replace(&mut batch, new_batch())).await?;
-                bytes = 0;
-            }
+    for (labels, (ts, point)) in samples {
+        if let Point::Histogram(histogram) = point {
+            // A live rule also skips a histogram that cannot be stored, such as one with negative buckets.
+            let Ok(packed) = PackedHistogram::try_from(&**histogram) else { continue };
+            batch.histograms.fresh.push((batch.fresh.len(), packed));
+            bytes += histogram.size_bytes();
+        }
+        batch.fresh.push(FreshSample { labels: labels.clone(), sample: Sample { ts: *ts, value: point.float() } });
+        bytes += size_of::<FreshSample>() + labels.as_bytes().len();
+        if bytes >= BATCH_BYTES_MAX {
+            stored += append(router, std::mem::replace(&mut batch, new_batch())).await?;
+            bytes = 0;
         }
     }
     Ok(if batch.fresh.is_empty() { stored } else { stored + append(router, batch).await? })

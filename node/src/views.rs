@@ -21,17 +21,20 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use parking_lot::RwLock;
 use pharos_cluster::meta::{Document, Documents};
 use pharos_http_client::ClientContext;
 use pharos_memory::{MemoryBudget, MemoryKind};
 use pharos_model::{Feature, ReadScope, TenantId, TimeRange, regex};
-use pharos_query::view::{Backend, RemoteSource, SourceRequest, View, ViewSource, Views};
+use pharos_query::QueryRange;
+use pharos_query::view::{Backend, RemoteSource, View, ViewSource, Views};
 use pharos_remote_write::Clients;
+use pharos_replica::off_thread;
 use pharos_watch::Latest;
 use pharos_write::tenant_limits::{CheckedQuery, spellings};
 use prometheus::Registry;
-use tokio::sync::watch;
+use tokio::sync::{Mutex, watch};
 use tracing::error;
 
 use self::client::SourceClient;
@@ -60,6 +63,8 @@ pub struct ClusterViews {
     metrics: Metrics,
     /// The version of the document, and its views by name.
     current: RwLock<(u64, Arc<OpenViews>)>,
+    /// Held while slow patterns are compiled, so that this takes at most one thread and one budget.
+    parse_turn: Arc<Mutex<()>>,
 }
 
 type OpenViews = BTreeMap<String, OpenView>;
@@ -88,14 +93,25 @@ impl Views for ClusterViews {
         self.node.limit_reads(scope)
     }
 
-    fn check_query(&self, tenant: &TenantId, request: SourceRequest<'_>) -> Result<(), String> {
-        let SourceRequest { text, grid, .. } = request;
-        let limits = self.node.limits();
-        // The text comes from the printer, so it need not be parsed again if that would hold up this thread.
-        let parsed = limits.has_blocked_queries(tenant).then(|| regex::if_quick([text], || spellings(text)));
-        let (spellings, _) = parsed.flatten().unwrap_or_default();
-        let query = CheckedQuery::from_steps(text, grid.start_ms, grid.range().end_ms, grid.step_ms);
-        limits.check_query(tenant, CheckedQuery { spellings: &spellings, ..query }).map_err(|error| error.to_string())
+    fn check_query<'a>(
+        &'a self,
+        tenant: &'a TenantId,
+        text: &'a str,
+        range: Option<QueryRange>,
+    ) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(async move {
+            let query = match range {
+                Some(QueryRange { start_ms, end_ms, step }) => {
+                    CheckedQuery::from_steps(text, start_ms, end_ms, step.as_millis() as i64)
+                }
+                None => CheckedQuery::from_length(text, 0),
+            };
+            let limits = self.node.limits();
+            let spellings = if limits.has_blocked_queries(tenant) { self.spellings(text).await? } else { Vec::new() };
+            limits
+                .check_query(tenant, CheckedQuery { spellings: &spellings, ..query })
+                .map_err(|error| error.to_string())
+        })
     }
 }
 
@@ -103,7 +119,15 @@ impl ClusterViews {
     pub fn new(node: Arc<Node>, dir: PathBuf, context: ClientContext, registry: &Registry) -> prometheus::Result<Self> {
         let documents = node.meta().documents();
         let clients = Clients { context, clouds: clouds() };
-        Ok(Self { node, documents, dir, clients, metrics: Metrics::register(registry)?, current: RwLock::default() })
+        Ok(Self {
+            node,
+            documents,
+            dir,
+            clients,
+            metrics: Metrics::register(registry)?,
+            current: RwLock::default(),
+            parse_turn: Arc::default(),
+        })
     }
 
     /// Reads the newest version of the document, so that the router refuses samples for its views.
@@ -168,6 +192,19 @@ impl ClusterViews {
             }
         }
         failing
+    }
+
+    async fn spellings(&self, text: &str) -> Result<Vec<String>, String> {
+        if let Some((found, _)) = regex::if_quick([text], || spellings(text)) {
+            return Ok(found);
+        }
+        let turn = Arc::clone(&self.parse_turn).lock_owned().await;
+        let text = text.to_owned();
+        let parse = move || {
+            let _turn = turn;
+            regex::with_budget(regex::REQUEST_BYTES_MAX, || spellings(&text))
+        };
+        off_thread(parse).await.map(|(found, _)| found).map_err(|error| error.to_string())
     }
 
     /// Returns `None` if the cluster has no such document.

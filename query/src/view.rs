@@ -26,6 +26,7 @@ pub(crate) use self::combine::{Part, combine, series_bytes};
 pub(crate) use self::plan::{Request, ViewPlan};
 pub use self::scope::SourceScope;
 pub(crate) use self::split::Sums;
+use crate::engine::QueryRange;
 use crate::error::QueryError;
 use crate::functions::Grid;
 use crate::source::RemoteMemory;
@@ -39,8 +40,14 @@ pub trait Views: fmt::Debug + Send + Sync {
     /// Adds the limits of a tenant that is a source.
     fn limit_reads(&self, scope: ReadScope) -> ReadScope;
 
-    /// Fails if the limits of a tenant that is a source forbid a request.
-    fn check_query(&self, tenant: &TenantId, request: SourceRequest<'_>) -> Result<(), String>;
+    /// Fails if the limits of a tenant that is a source forbid a request. `range` is that of the caller's query, and
+    /// `None` for an instant query.
+    fn check_query<'a>(
+        &'a self,
+        tenant: &'a TenantId,
+        text: &'a str,
+        range: Option<QueryRange>,
+    ) -> BoxFuture<'a, Result<(), String>>;
 
     /// Returns the view that a scope names. Fails if the scope also has other tenants.
     fn of_scope(&self, scope: &ReadScope) -> Result<Option<Arc<View>>, QueryError> {

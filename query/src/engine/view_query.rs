@@ -6,6 +6,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::future::{BoxFuture, try_join_all};
 use pharos_model::{ReadScope, TenantId, TimestampMs};
@@ -14,7 +15,7 @@ use tokio::time::Instant;
 use super::admission::over_time;
 use super::run::{PlannedQuery, QueryRun};
 use super::task::on_task;
-use super::{Expression, QueryOptions, QueryOrigin, Reader, Times};
+use super::{Expression, QueryOptions, QueryOrigin, QueryRange, Reader, Times};
 use crate::error::QueryError;
 use crate::exec::QueryContext;
 use crate::exec::context::PHASE_EVALUATION;
@@ -217,7 +218,10 @@ impl QueryRun<'_> {
                 // As in any tenant, the text of a rule is not checked. That of a probe is not the caller's.
                 let is_http = matches!(self.options.origin.as_deref(), Some(QueryOrigin::HttpRequest { .. }));
                 if let Some(views) = self.engine.views.as_ref().filter(|_| is_http && request.fetch.is_some()) {
-                    views.check_query(tenant, sent).map_err(SourceError::Refused)?;
+                    let Times { start_ms, end_ms, step_ms } = self.times;
+                    let step = step_ms.map(|ms| Duration::from_millis(ms.unsigned_abs()));
+                    let range = step.map(|step| QueryRange { start_ms, end_ms, step });
+                    views.check_query(tenant, sent.text, range).await.map_err(SourceError::Refused)?;
                 }
                 SourceResponse::of_outcome(self.ask_tenant(tenant, sent).await?, memory)?
             }

@@ -108,8 +108,13 @@ impl Views for OneView {
         scope
     }
 
-    fn check_query(&self, _: &TenantId, _: SourceRequest<'_>) -> Result<(), String> {
-        Ok(())
+    fn check_query<'a>(
+        &'a self,
+        _: &'a TenantId,
+        _: &'a str,
+        _: Option<QueryRange>,
+    ) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(async { Ok(()) })
     }
 }
 

@@ -42,6 +42,8 @@ const STEP_BYTES: usize = 4 << 10;
 const BODY_LIMITS: BodyLimits = BodyLimits { compressed_bytes_max: usize::MAX, decompressed_bytes_max: usize::MAX };
 /// The only parameters that a source of the kind `managed` is sent.
 const BASIC_PARAMS: [&str; 6] = ["query", "time", "start", "end", "step", "match[]"];
+/// A shorter value, such as that of `nocache=1` or `dedup=false`, is masked only together with its name.
+const SECRET_BYTES_MIN: usize = 6;
 
 #[derive(Debug)]
 pub(super) struct HttpSource {
@@ -232,10 +234,19 @@ impl HttpSource {
     }
 }
 
-/// Masks the parameters of the configured URL, which the error page of a proxy may repeat without the host.
+/// Masks the parameters and the password of the configured URL, which an error may repeat in any encoding.
 fn without_echo(problem: &str, url: &RedactedUrl) -> String {
-    let params = url.expose().query().unwrap_or_default().split('&').filter(|param| !param.is_empty());
-    params.fold(redact::urls_in(problem).into_owned(), |text, param| text.replace(param, MASK))
+    let url = url.expose();
+    let params = url.query().unwrap_or_default().split('&').filter(|param| !param.is_empty());
+    let raw = params.clone().map(|param| param.split_once('=').map_or(param, |(_, value)| value));
+    let decoded = url.query_pairs().map(|(name, value)| if value.is_empty() { name } else { value });
+    let mut values: Vec<String> = raw.map(str::to_owned).chain(decoded.map(String::from)).collect();
+    values.push(url.password().unwrap_or(url.username()).to_owned());
+    // Escaping leaves the runs of letters and digits as they are.
+    let runs = values.iter().flat_map(|value| value.split(|it: char| !it.is_ascii_alphanumeric()));
+    let secrets = values.iter().map(String::as_str).chain(runs).filter(|it| it.len() >= SECRET_BYTES_MIN);
+    let mask = |text: String, secret: &str| text.replace(secret, MASK);
+    secrets.fold(params.fold(redact::urls_in(problem).into_owned(), mask), mask)
 }
 
 fn corrupt(error: BodyError) -> SourceError {

@@ -100,6 +100,10 @@ pub(super) fn list<T: DeserializeOwned>(body: &[u8]) -> Result<(Vec<T>, Vec<Stri
 /// Returns the error for a response whose status is not 200.
 pub(super) fn failure(status: u16, body: &[u8]) -> SourceError {
     let error = serde_json::from_slice::<Envelope<serde::de::IgnoredAny>>(body).ok().and_then(|it| it.error);
+    // The page of a gateway may repeat the credentials that it has refused, including those in headers.
+    if error.is_none() && matches!(status, 401 | 403 | 407) {
+        return SourceError::Unavailable(format!("status {status}: access was denied"));
+    }
     let start = &body[..body.len().min(size_of::<char>() * ERROR_CHARS_MAX)];
     let text = error.unwrap_or_else(|| String::from_utf8_lossy(start).into_owned());
     let text: String = text.trim().chars().take(ERROR_CHARS_MAX).collect();

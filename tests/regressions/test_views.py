@@ -11,7 +11,7 @@ import subprocess
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from urllib.parse import urlencode
+from urllib.parse import quote, urlencode
 
 import pytest
 from mocks import Response, as_json, environment, mock_fixture  # noqa: F401
@@ -392,3 +392,40 @@ def test_a_response_that_decodes_to_more_than_the_budget_is_refused(group, pharo
         assert status == 422 and "memory" in response["error"], (path, response)
     bodies["values"]["data"] = ["a"] * 50_000
     assert data(server, "label/job/values") == ["a"]
+
+
+def test_a_source_blocks_the_same_queries_through_a_view_as_directly(group, pharos):
+    server = group.pharos(pharos, ADMIN, ONE_PARTITION).ready()
+    define(server, eu={"tenant": "anonymous"})
+    entries = [
+        {"pattern": 'sum by (a, b) (x{p=~"(?i)q"})'},
+        {"step_size_shorter_than": "1m"},
+        {"unaligned_range_queries": True},
+        {"time_range_longer_than": "30m"},
+    ]
+    push_document(server, "limits.yml", json.dumps({"tenants": {"anonymous": {"blocked_queries": entries}}}))
+    eventually("the limits apply", lambda: get(server, "query", {}, query=entries[0]["pattern"])[0] == 400, 10)
+    cases = [
+        ("query", {"query": 'sum by (b, a) (x{p=~"(?i)q"})'}),
+        *(("query_range", {"query": "x", "start": 0, "end": end, "step": step}) for end, step in [(600, 15), (601, 60), (3600, 60), (600, 60)]),
+        ("query", {"query": "max_over_time(sum(x)[1h:15s])"}),
+    ]
+    for headers in [{}, VIEW]:
+        errors = [get(server, path, headers, **parameters)[1].get("error") for path, parameters in cases]
+        assert [error and "has blocked" in error for error in errors] == 4 * [True] + 2 * [None], errors
+
+
+def test_a_reader_does_not_get_the_token_that_a_source_repeats(group, pharos, mock):
+    token = "hunter2/hunter3+"
+    responses = {
+        "bare": Response(400, json.dumps({"status": "error", "error": f"1:5: invalid token {token}"})),
+        "login": Response(500, "/login?rd=" + quote(f"/?token={quote(token, safe='')}", safe="")),
+        "header": Response(403, "invalid token hunter4"),
+    }
+    source = mock(lambda request: responses[request.path.split("/")[1]])
+    server = group.pharos(pharos, ADMIN, ONE_PARTITION).ready()
+    parameters = urlencode({"token": token, "nocache": 1})
+    define(server, **{name: {"urls": [f"{source.url}/{name}?{parameters}"], "authorization": {"credentials": "hunter4"}} for name in responses})
+    for name, kept in [("bare", "1:5: invalid token"), ("login", "status 500: /login"), ("header", "status 403")]:
+        error = get(server, "query", query=f'x{{region="{name}"}}')[1]["error"]
+        assert kept in error and "hunter" not in error, error

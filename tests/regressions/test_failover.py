@@ -128,7 +128,8 @@ def test_series_and_notifications_agree_with_an_undisturbed_prometheus(group, ph
 def test_only_the_series_that_ended_while_no_node_ran_get_markers(group, pharos, mock):
     """The release marked none of them."""
     started = int(time.time() * 1000)
-    bodies = {f"/{path}": "kept 1\nlost 1\n" for path in ["removed", "renamed", "moved", "failing", "shrinking", "relabelled", "waiting"]}
+    waiting = ["http", "consul", "file", "kubernetes"]
+    bodies = {f"/{path}": "kept 1\nlost 1\n" for path in ["removed", "renamed", "moved", "failing", "shrinking", "relabelled", *waiting]}
     bodies["/timestamped"] = f"kept 1 {started}\n"
     text = {"Content-Type": "text/plain; version=0.0.4"}
     exporter = mock(lambda request: Response(200, bodies[request.path], text) if request.path in bodies else Response(500))
@@ -153,12 +154,21 @@ def test_only_the_series_that_ended_while_no_node_ran_get_markers(group, pharos,
     jobs["moved"]["params"] = {"other": ["url"]}
     jobs["relabelled"]["metric_relabel_configs"] = [{"source_labels": ["__name__"], "regex": "lost", "action": "drop"}]
     # A target may still exist while its discovery fails.
-    jobs["waiting"] = {"http_sd_configs": [{"url": f"{exporter.url}/failing"}]}
+    jobs["http"] = {"http_sd_configs": [{"url": f"{exporter.url}/failing"}]}
+    jobs["consul"] = {"consul_sd_configs": [{"server": exporter.address, "datacenter": "a", "services": ["web"]}]}
+    (node.folder / "truncated.json").write_text("[")
+    jobs["file"] = {"file_sd_configs": [{"files": ["truncated.json"]}]}
+    jobs["kubernetes"] = {"kubernetes_sd_configs": [{"role": "pod", "kubeconfig_file": "missing"}]}
     bodies.update(dict.fromkeys(["/renamed", "/moved", "/shrinking"], "kept 1\n"))
     (node.folder / "config").write_text(config())
     node.start()
-    kept = ["renamed", "moved", "shrinking", "relabelled", "timestamped", "waiting"]
-    becomes(series, {(job, "kept") for job in kept} | {("waiting", "lost")}, time.monotonic() + PATIENCE)
+    kept = ["renamed", "moved", "shrinking", "relabelled", "timestamped", *waiting]
+    expected = {(job, "kept") for job in kept} | {(job, "lost") for job in waiting}
+    becomes(series, expected, time.monotonic() + PATIENCE)
+    # False markers would be written within a few intervals of the right ones.
+    later = time.time() + 5 * INTERVAL
+    eventually("further scrapes are stored", lambda: any(float(at) > later for at in live(node, "timestamp(up)").values()))
+    assert series() == expected
     graphs = node.data("/api/v1/query_range", query="kept", start=started / 1000, end=time.time(), step=0.1)["result"]
     gaps = [it["metric"] for it in graphs if any(b[0] - a[0] > 0.15 for a, b in itertools.pairwise(it["values"]))]
     assert gaps == []

@@ -92,3 +92,7 @@ def test_each_time_of_a_thanos_bucket_comes_from_one_replica(group, pharos, tmp_
     doubling = run(pharos, "import", tmp_path, f"--url={url(server)}")
     assert doubling.returncode == 1 and "would count twice" in doubling.stderr
     assert count(server) == count(server, 'seconds_total{site="eu",replica=""}') == 22 * 60
+
+    write_blocks(tmp_path, {'up{instance="other"}': hours(0, 1)}, {"labels": {"site": "eu", "replica": "shard"}})
+    sharded = run(pharos, "import", tmp_path, f"--url={url(server)}", flag, f"--since={hour(0)}")
+    assert sharded.returncode == 1 and 'instance="other"' in sharded.stdout

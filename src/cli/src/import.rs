@@ -12,6 +12,7 @@ mod progress;
 mod recorded;
 mod session;
 mod source;
+mod targets;
 mod transfer;
 
 use std::path::PathBuf;
@@ -98,7 +99,7 @@ pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     );
     for name in plan.possible_replica_labels() {
         eprint_line(format_args!(
-            "warning: blocks of the same time differ only in the external label {name}. If they are replicas, sums will count each of them: pass --replica-label={name}"
+            "warning: blocks of the same time differ only in the external label {name}. If they are replicas with the same targets, sums will count each of them: pass --replica-label={name}"
         ));
     }
     let newest_ms = plan.blocks.iter().map(|planned| planned.selected.end_ms - 1).max().unwrap_or(TimestampMs::MIN);

@@ -15,10 +15,12 @@ use super::plan::{Assignment, GAP_MIN_MS, Plan, PlannedBlock};
 use super::progress::Progress;
 use super::recorded::{Recorded, Records};
 use super::source::{BlockSource, DownloadError};
+use super::targets::Targets;
 use super::transfer::{Sent, Transfer, TransferError};
 use crate::client::ClientError;
 use crate::eprint_line;
 use crate::output::Output;
+use crate::spans::Spans;
 use crate::table::time;
 
 #[derive(Debug)]
@@ -28,6 +30,7 @@ pub(super) struct Session<'a> {
     destination: Destination,
     progress: Progress,
     assignment: Assignment,
+    targets: Targets,
 }
 
 /// The result of importing a block.
@@ -66,7 +69,7 @@ impl Outcome {
 impl<'a> Session<'a> {
     pub(super) fn new(plan: &'a Plan, source: BlockSource, destination: Destination) -> Self {
         let progress = Progress::new(plan.raw_blocks().map(|planned| planned.block.bytes).sum());
-        Self { plan, source, destination, progress, assignment: Assignment::default() }
+        Self { plan, source, destination, progress, assignment: Assignment::default(), targets: Targets::default() }
     }
 
     /// `failed` is the number of blocks that could not even be listed.
@@ -159,10 +162,24 @@ impl<'a> Session<'a> {
 
     async fn import(&mut self, planned: &PlannedBlock) -> Result<Outcome, TransferError> {
         let open = self.assignment.open_to(planned);
+        let mut unique = None;
+        if self.plan.raw_blocks().any(|other| other.labels == planned.labels && other.replica != planned.replica) {
+            let _index = self.source.fetch_index(&planned.block).await?;
+            unique = self.targets.add(planned, &Spans::from(planned.selected).without(&open))?;
+        }
+        let outcome = self.import_times(planned, &open).await?;
+        Ok(unique.map_or(outcome, |target| {
+            Outcome::incomplete(format!(
+                "not imported as a whole: its time is taken from another replica, which lacks {target}. --replica-label must not name a label that separates shards or clusters"
+            ))
+        }))
+    }
+
+    async fn import_times(&mut self, planned: &PlannedBlock, open: &Spans) -> Result<Outcome, TransferError> {
         if open.is_empty() {
             return Ok(Outcome::complete("not needed: another replica covers its time", Records::new()));
         }
-        let Self { plan, source, destination, progress, assignment } = self;
+        let Self { plan, source, destination, progress, assignment, .. } = self;
         let state = destination.state(&planned.block.meta.ulid, planned.block.bytes).await?;
         let retained = BlockSpan::new(state.keep_from_ms.unwrap_or(TimestampMs::MIN), TimestampMs::MAX);
         let mut wanted = open.within(&retained.into());

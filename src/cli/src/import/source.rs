@@ -95,11 +95,19 @@ impl BlockSource {
 
     /// Downloads the files of a block to `block.path`. Does nothing for a local directory.
     pub(super) async fn fetch(&self, block: &Block) -> Result<Option<Download>, DownloadError> {
+        self.download(block, |_| true).await
+    }
+
+    pub(super) async fn fetch_index(&self, block: &Block) -> Result<Option<Download>, DownloadError> {
+        self.download(block, |name| name == "index").await
+    }
+
+    async fn download(&self, block: &Block, is_wanted: fn(&str) -> bool) -> Result<Option<Download>, DownloadError> {
         let Self::Bucket { bucket, blocks } = self else { return Ok(None) };
         let (remote, failed) = (&blocks[&block.path], |error| DownloadError::Disk(block.path.clone(), error));
         let download = Download(block.path.clone());
         fs::create_dir_all(block.path.join("chunks")).map_err(failed)?;
-        for (name, bytes) in &remote.files {
+        for (name, bytes) in remote.files.iter().filter(|(name, _)| is_wanted(name)) {
             let (key, mut file) =
                 (format!("{}{name}", remote.prefix), File::create(block.path.join(name)).map_err(failed)?);
             for from in (0..*bytes).step_by(UPLOAD_PART_BYTES) {

@@ -80,8 +80,9 @@ def test_the_move_of_the_manual_is_complete_and_pages_nobody(group, pharos, mock
     output(pharos, "silence", "add", "alertname=Fan", "--author=a", "--comment=known", f"--alertmanager.url={url(alertmanager)}")
     jobs = [{"job_name": "node", "static_configs": [{"targets": [exporter.address]}]}]
     config = {"global": GLOBAL, "rule_files": ["rules*.yml"], "scrape_configs": jobs}
+    config["alerting"] = {"alert_relabel_configs": [{"action": "labeldrop", "regex": "instance"}]}
     alerting = {"alertmanagers": [{"static_configs": [{"targets": [f"127.0.0.1:{alertmanager.port}"]}]}]}
-    (etc / "prometheus.yml").write_text(json.dumps({**config, "alerting": alerting}))
+    (etc / "prometheus.yml").write_text(json.dumps({**config, "alerting": config["alerting"] | alerting}))
     history = range(now() - 30 * HOUR, now() - 4 * HOUR, MINUTE)
     write_blocks(data, {f'{name}{{job="node",instance="{exporter.address}"}}': history for name in ["up", "disk_full"]})
     old = group.start(["prometheus", f"--config.file={etc}/prometheus.yml", f"--storage.tsdb.path={data}", ADMIN, listen]).ready()

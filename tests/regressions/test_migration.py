@@ -176,9 +176,10 @@ def test_compare_names_each_fault(group, pharos, mock, tmp_path):
     itself = run(pharos, "compare", f"localhost:{new.port}", f"--url={url(new)}")
     assert itself.returncode == 1 and "the same server" in itself.stderr
     (tmp_path / "token").write_text("secret")
-    stranger = mock()
+    stranger = mock(lambda _: Response(401))
     assert run(pharos, "compare", stranger.url, f"--url={url(new)}", f"--token-file={tmp_path}/token").returncode == 1
     assert stranger.requests and not any(request.headers["Authorization"] for request in stranger.requests)
+    assert "hunter2" not in run(*of_tenant, f"--alertmanager.url=http://ann:hunter2@{stranger.address}").stdout
 
 
 def test_a_dry_run_in_the_directory_of_prometheus_warns_and_suppresses_nothing(group, pharos, mock, tmp_path):

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pharos_model::TimestampMs;
+use pharos_model::{TimestampMs, redact};
 use serde_json::Value;
 
 use super::report::Findings;
@@ -50,7 +50,8 @@ pub(super) async fn notifications(sides: &Sides, old: OldAlertmanager, found: &m
     if sides.new.get("status/notifications").await?["configured"] != true {
         let ours = if sides.new.has_tenant_alerting { Vec::new() } else { alertmanagers(&sides.new).await? };
         for url in &urls {
-            let is_used = ours.iter().any(|ours| ours == url.trim_end_matches('/'));
+            let url = redact::url(url.trim_end_matches('/'));
+            let is_used = ours.iter().any(|ours| redact::url(ours) == url);
             let text = (!is_used).then(|| format!("Pharos has no receivers, and does not send alerts to {url}"));
             found.count(text, "Give Pharos or its tenant an alertmanager.yml, or copy the section alerting.");
         }
@@ -71,11 +72,14 @@ fn by_labels(alerts: &[Value]) -> BTreeMap<String, &Value> {
     alerts.iter().map(|alert| (labels(&alert["labels"]), alert)).collect()
 }
 
+fn is_muted(alert: &Value) -> bool {
+    ["silencedBy", "inhibitedBy"].into_iter().any(|by| !items(&alert["status"][by]).is_empty())
+}
+
 fn compare_routing(old: &[Value], new: &[Value], found: &mut Findings) {
     let routing = |alert: &Value| {
         let receivers = BTreeSet::from_iter(items(&alert["receivers"]).iter().map(|receiver| text(&receiver["name"])));
-        let is_muted = ["silencedBy", "inhibitedBy"].into_iter().any(|by| !items(&alert["status"][by]).is_empty());
-        format!("{} {}", if is_muted { "muted for" } else { "sent to" }, Vec::from_iter(receivers).join(" and "))
+        format!("{} {}", if is_muted(alert) { "muted for" } else { "sent to" }, Vec::from_iter(receivers).join(" and "))
     };
     let mut new = by_labels(new);
     for (name, old) in by_labels(old) {
@@ -88,9 +92,17 @@ fn compare_routing(old: &[Value], new: &[Value], found: &mut Findings) {
         let text = (old != new).then(|| format!("the alert {name} is {new} in Pharos, but {old} in the old system"));
         found.count(text, "Give Pharos the same alertmanager.yml and the same silences.");
     }
-    found
-        .notes
-        .extend(new.into_iter().map(|(name, alert)| format!("only in Pharos: the alert {name} is {}", routing(alert))));
+    for (name, alert) in new {
+        let text = format!("only in Pharos: the alert {name} is {}", routing(alert));
+        if is_muted(alert) {
+            found.notes.push(text);
+        } else {
+            found.differ(
+                text,
+                "Compare alert_relabel_configs, remove its cause or silence it, or the switch will send it.",
+            );
+        }
+    }
 }
 
 fn compare_silences(old: &[Value], new: &[Value], found: &mut Findings) {

@@ -1,8 +1,10 @@
 //! Compares the targets and the rules that are in effect.
 
+use serde_json::Value;
+
 use super::report::Findings;
 use super::side::{Sides, Unanswered};
-use crate::fields::text;
+use crate::fields::{items, text};
 use crate::inventory::{self, Inventory};
 
 pub(super) async fn targets(sides: &Sides, found: &mut Findings) -> Result<(), Unanswered> {
@@ -18,6 +20,20 @@ pub(super) async fn targets(sides: &Sides, found: &mut Findings) -> Result<(), U
 pub(super) async fn rules(sides: &Sides, found: &mut Findings) -> Result<(), Unanswered> {
     let [old, new] = sides.get("rules").await?;
     let remedy = "Copy the rule files, check that rule_files matches them, and reload Pharos.";
+    let schedule = |group: &Value| ["interval", "limit"].map(|field| group[field].as_f64().unwrap_or_default());
+    for group in items(&old["groups"]) {
+        // The paths of the files differ, and several files may have a group of this name.
+        let ours =
+            Vec::from_iter(items(&new["groups"]).iter().filter(|ours| ours["name"] == group["name"]).map(schedule));
+        let theirs = schedule(group);
+        if let Some(ours) = ours.first().filter(|_| !ours.contains(&theirs)) {
+            let name = text(&group["name"]);
+            let text = format!(
+                "the interval and limit of group {name} are {ours:?} in Pharos, but {theirs:?} in the old system"
+            );
+            found.differ(text, "Give Pharos the same group and the same evaluation_interval.");
+        }
+    }
     compare(
         &inventory::rules(&old),
         &inventory::rules(&new),

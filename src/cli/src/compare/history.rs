@@ -33,12 +33,12 @@ pub(super) async fn compare(sides: &Sides, range: BlockSpan, found: &mut Finding
     let mut faults = BTreeMap::<(Fault, LabelSet), Vec<BlockSpan>>::new();
     let mut start_ms = None;
     for windows in windows(range) {
-        let old = count(&sides.old, "sum", windows).await?;
-        if old.is_empty() {
-            continue;
+        let span = BlockSpan::new(windows.ends.start_ms - windows.length_ms, windows.ends.end_ms);
+        let counts = found.record(&format!("the time {}", Spans::from(span)), counts(sides, windows).await);
+        if found.gives_up() {
+            break;
         }
-        let targets = count(&sides.old, "count", windows).await?;
-        let new = count(&sides.new, "sum", windows).await?;
+        let [old, targets, new] = counts.unwrap_or_default();
         for (end_ms, job) in old.iter().flat_map(|(end_ms, jobs)| jobs.keys().map(move |job| (*end_ms, job))) {
             let window = BlockSpan::new(end_ms - windows.length_ms, end_ms);
             start_ms.get_or_insert(window.start_ms);
@@ -63,8 +63,17 @@ pub(super) async fn compare(sides: &Sides, range: BlockSpan, found: &mut Finding
         found.differ(format!("samples of up{job} are {state} in Pharos {}", Spans::from_iter(spans)), remedy);
     }
     start_ms.ok_or_else(|| {
-        Unanswered::Unsupported("the old system has no samples of up between --since and --until".to_owned())
+        Unanswered::Unsupported("the old system has returned no samples of up between --since and --until".to_owned())
     })
+}
+
+/// Returns the samples and the targets of the old system, and the samples of Pharos.
+async fn counts(sides: &Sides, windows: Windows) -> Result<[Matrix; 3], Unanswered> {
+    let old = count(&sides.old, "sum", windows).await?;
+    if old.is_empty() {
+        return Ok(Default::default());
+    }
+    Ok([old, count(&sides.old, "count", windows).await?, count(&sides.new, "sum", windows).await?])
 }
 
 async fn count(side: &Side, aggregation: &str, Windows { ends, length_ms }: Windows) -> Result<Matrix, Unanswered> {

@@ -11,6 +11,8 @@ use super::side::Unanswered;
 use crate::output::Output;
 
 const EXIT_DIFFERENT: u8 = 3;
+/// After this many failed requests of one check, a struggling server is left alone.
+const FAILURES_MAX: usize = 3;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Check {
@@ -60,8 +62,7 @@ pub(super) struct Findings {
     pub not_checked: Vec<String>,
     /// What only Pharos has, and what therefore does not stand in the way of a switch.
     pub notes: Vec<String>,
-    #[serde(rename = "failed")]
-    has_failed: bool,
+    failures: usize,
 }
 
 #[derive(Debug, Serialize)]
@@ -94,11 +95,18 @@ impl Findings {
                 );
             }
             Err(error) => {
-                self.has_failed |= matches!(error, Unanswered::Failed(_));
+                self.failures += usize::from(matches!(error, Unanswered::Failed(_)));
                 self.not_checked.push(format!("{subject}: {error}"));
             }
         }
         answer.ok()
+    }
+
+    /// Returns whether the check must end early, and records that.
+    pub(super) fn gives_up(&mut self) -> bool {
+        let gives_up = self.failures >= FAILURES_MAX;
+        self.not_checked.extend(gives_up.then(|| "the rest: try a later --since or a longer --timeout".to_owned()));
+        gives_up
     }
 
     pub(super) fn text(&self, check: Check) -> String {
@@ -134,7 +142,7 @@ pub(super) fn conclude(all: &[(Check, Findings)], output: Output) -> io::Result<
     let not_checked = sum(|found| found.not_checked.len());
     let (code, verdict) = if differences > 0 {
         (EXIT_DIFFERENT, "The systems differ.")
-    } else if all.iter().any(|(_, found)| found.has_failed) {
+    } else if all.iter().any(|(_, found)| found.failures > 0) {
         (1, "A server has failed, so the comparison is incomplete.")
     } else if sum(|found| found.equal) == 0 {
         (1, "Nothing could be compared.")

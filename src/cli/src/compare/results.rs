@@ -1,6 +1,6 @@
 //! Compares the results of expressions.
 //!
-//! Values are compared only while both sides hold the same samples. From the time at which each scrapes for itself, only
+//! Values are compared only while both sides hold the same samples. At times at which each scrapes for itself, only
 //! the label sets are.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,8 +21,6 @@ const STEPS: i64 = 24;
 const CONFIRMATION_DELAY_MS: i64 = 7;
 /// The order of additions changes the last digits of a sum.
 const RELATIVE_TOLERANCE: f64 = 1e-9;
-/// After this many failed queries in a row, a struggling server is left alone.
-const FAILURES_MAX: usize = 3;
 
 #[derive(Debug)]
 enum Verdict {
@@ -75,10 +73,8 @@ pub(super) async fn compare(
     found: &mut Findings,
 ) -> Result<(), Unanswered> {
     found.not_checked.extend(expressions.left_out.iter().cloned());
-    let mut failures = 0;
     for query in BTreeSet::from_iter(expressions.rules.keys().chain(&expressions.logged)) {
         let verdict = judge(sides, query, range).await;
-        failures = if matches!(verdict, Err(Unanswered::Failed(_))) { failures + 1 } else { 0 };
         match found.record(query, verdict) {
             Some(Verdict::Equal) => found.equal += 1,
             Some(Verdict::Empty) => found.empty += 1,
@@ -86,9 +82,7 @@ pub(super) async fn compare(
                 format!("{query}: {text}"),
                 "Resolve the other differences first. Then query this series on both sides, and see docs/manual/differences.md.",
             ),
-            None if failures == FAILURES_MAX => {
-                return Err(Unanswered::Failed("the remaining queries were not sent: try a later --since".to_owned()));
-            }
+            None if found.gives_up() => break,
             None => {}
         }
     }
@@ -110,7 +104,12 @@ pub(super) async fn blind_selectors(
         }
     }
     for (selector, names) in users {
-        match sides.instant(&format!("count({selector})"), at).await?.map(|count| count.is_empty()) {
+        let counts = match found.record(&selector, sides.instant(&format!("count({selector})"), at).await) {
+            Some(counts) => counts,
+            None if found.gives_up() => break,
+            None => continue,
+        };
+        match counts.map(|count| count.is_empty()) {
             [true, true] => found.empty += 1,
             [false, false] => found.equal += 1,
             [true, false] => found.notes.push(format!("{selector} matches series only in Pharos")),
@@ -137,36 +136,56 @@ async fn judge(sides: &Sides, query: &str, range: BlockSpan) -> Result<Verdict, 
     old.insert(range.end_ms, old_end);
     new.insert(range.end_ms, new_end);
     let mut verdict = Verdict::Empty;
-    let mut shares_samples = true;
+    let mut undecided_at = None;
     for at in BTreeSet::from_iter(old.keys().chain(new.keys()).copied()) {
         let results = [old.remove(&at), new.remove(&at)].map(Option::unwrap_or_default);
         if results.iter().all(|result| !result.is_empty()) {
             verdict = Verdict::Equal;
         }
-        let difference = |results: &[Vector; 2], shares_samples: bool| match shares_samples {
-            true => of_values(results, &shape),
-            false => of_labels(results),
-        };
-        if difference(&results, shares_samples).is_none() {
+        if of_values(&results, &shape).is_none() {
             continue;
         }
         let at = at + CONFIRMATION_DELAY_MS;
-        let mut shares_series = true;
-        for selector in &shape.selectors {
-            let [old, new] = sample_times(sides, selector, at).await?;
-            shares_samples &=
-                old.iter().all(|(labels, old)| new.get(labels).is_none_or(|new| number(old) == number(new)));
-            shares_series &= old.keys().eq(new.keys());
-        }
-        // A value near a threshold may be on either side of it.
-        if !shares_samples && shares_series && shape.selects_by_value {
-            continue;
-        }
-        if let Some(text) = difference(&sides.instant(query, at).await?, shares_samples) {
+        let difference = match compare_inputs(sides, &shape, at).await? {
+            Inputs::SameSamples => of_values(&sides.instant(query, at).await?, &shape),
+            _ if of_labels(&results).is_none() => None,
+            // A value near a threshold may be on either side of it.
+            Inputs::SameTargets if shape.selects_by_value => {
+                undecided_at.get_or_insert(at);
+                None
+            }
+            _ => of_labels(&sides.instant(query, at).await?),
+        };
+        if let Some(text) = difference {
             return Ok(Verdict::Different(format!("at {}, {text}", time(at))));
         }
     }
-    Ok(verdict)
+    let reason = |at| format!("at {}, each side has its own samples, whose values select other series", time(at));
+    undecided_at.map_or(Ok(verdict), |at| Err(Unanswered::Unsupported(reason(at))))
+}
+
+/// What the selectors of an expression read on the two sides.
+#[derive(Debug)]
+enum Inputs {
+    /// The targets that both sides have were scraped at the same times.
+    SameSamples,
+    SameTargets,
+    Different,
+}
+
+async fn compare_inputs(sides: &Sides, shape: &Shape, at: TimestampMs) -> Result<Inputs, Unanswered> {
+    let mut shares_samples = true;
+    let mut shares_targets = true;
+    for selector in &shape.selectors {
+        let [old, new] = sample_times(sides, selector, at).await?;
+        shares_samples &= old.iter().all(|(labels, old)| new.get(labels).is_none_or(|new| number(old) == number(new)));
+        shares_targets &= old.keys().eq(new.keys());
+    }
+    Ok(match (shares_samples, shares_targets) {
+        (true, _) => Inputs::SameSamples,
+        (false, true) => Inputs::SameTargets,
+        (false, false) => Inputs::Different,
+    })
 }
 
 /// Fails for an expression whose results cannot be compared, or are too large.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use http::{Method, StatusCode};
 use pharos_model::causes::with_causes;
-use pharos_model::{LabelSet, TimeRange, TimestampMs};
+use pharos_model::{LabelSet, TimeRange, TimestampMs, redact};
 use serde_json::Value;
 
 use crate::client::{Client, ClientError};
@@ -133,10 +133,11 @@ impl Side {
     }
 
     fn unanswered(&self, error: &ClientError) -> Unanswered {
-        let causes = with_causes(error);
+        let causes = redact::urls_in(&with_causes(error)).into_owned();
         let reason = format!("{}: {}", self.name(), causes.lines().next().unwrap_or_default());
         let status = match error {
             ClientError::Unauthorized { url } if self.is_old => {
+                let url = redact::url(url);
                 return Unanswered::Failed(format!(
                     "{url} returned 401 Unauthorized: --help lists the flags for the credentials of each server"
                 ));

@@ -153,10 +153,8 @@ impl Restorer<'_> {
             for sample in
                 store.abandoned(matchers, range).await?.iter().filter(|sample| is_foreign(self.slot_of(sample)))
             {
-                let (Some((labels, _)), Point::Float(since)) = (identity_of_series(&sample.labels), &sample.point)
-                else {
-                    continue;
-                };
+                let Point::Float(since) = &sample.point else { continue };
+                let labels = sample.labels.without(METRIC_NAME);
                 let alert = RestoredAlert { active_at: (*since as i64).clamp(0, self.now / 1000) * 1000, until };
                 for at in writers(group, &sample.labels) {
                     state.rules[at].restored_alerts.insert(labels.clone(), alert);

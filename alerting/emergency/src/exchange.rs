@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures::future::{BoxFuture, join_all};
 use parking_lot::Mutex;
 use pharos_model::{Clock, NodeId, TenantId};
-use pharos_rules::adopt::EmergencyAlerts;
+use pharos_rules::emergency_alerts::EmergencyAlerts;
 use pharos_rules::manager::{EvaluatedGroup, RuleManager};
 use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use pharos_alerting::notifier::{Alert, AlertBatch};
 use pharos_model::{TenantId, TimestampMs};
-use pharos_rules::adopt::{EmergencyAlert, EmergencyAlerts};
+use pharos_rules::emergency_alerts::{EmergencyAlert, EmergencyAlerts};
 use pharos_template::table_link;
 use serde::{Deserialize, Serialize};
 

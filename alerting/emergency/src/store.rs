@@ -10,7 +10,7 @@ use futures::future::BoxFuture;
 use pharos_alerting::budget::Account;
 use pharos_model::vector::Element;
 use pharos_model::{Matcher, TimeRange, TimestampMs};
-use pharos_rules::adopt::EmergencyAlerts;
+use pharos_rules::emergency_alerts::EmergencyAlerts;
 use pharos_rules::group::Group;
 use pharos_rules::recording::recorded;
 use pharos_rules::store::{NewSample, RejectedSample, RuleInput, Store};

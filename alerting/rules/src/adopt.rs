@@ -2,38 +2,17 @@
 
 use std::sync::Arc;
 
-use pharos_alerting::annotations::Annotations;
+use pharos_model::TimestampMs;
 use pharos_model::labels::METRIC_NAME;
-use pharos_model::{LabelSet, TimestampMs};
-use serde::{Deserialize, Serialize};
 
 use super::alert::{ALERTS, Alert, AlertState, RestoredAlert};
 use super::configured_group::ConfiguredGroup;
+use super::emergency_alerts::{EmergencyAlert, EmergencyAlerts};
 use super::restore::{RESUME_INTERVALS, pause_max, writers};
 use super::state::{GroupState, RuleState};
 
 /// A pending alert can be resumed for at least this long, because its target must be scraped again.
 const RESUME_MIN_MS: i64 = 60_000;
-
-/// The alerts of one group. Nodes exchange them as `docs/format/emergency.md` describes.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct EmergencyAlerts {
-    /// The slot at which the pending alerts were last confirmed.
-    pub slot: TimestampMs,
-    pub alerts: Vec<EmergencyAlert>,
-}
-
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct EmergencyAlert {
-    /// The canonical expression of the alert's rule.
-    pub expression: Arc<str>,
-    #[serde(with = "pharos_alerting::labels_json")]
-    pub labels: LabelSet,
-    pub annotations: Annotations,
-    pub active_at: TimestampMs,
-    /// `None` while the alert is pending.
-    pub fired_at: Option<TimestampMs>,
-}
 
 impl EmergencyAlerts {
     /// Adds the alerts to a group's state. The firing ones are not resolved by the next evaluation.

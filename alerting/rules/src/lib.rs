@@ -22,8 +22,9 @@ pub mod recording;
 pub mod state;
 pub mod store;
 
-pub mod adopt;
+mod adopt;
 mod changes;
+pub mod emergency_alerts;
 pub mod record;
 mod resume;
 pub mod snapshot;

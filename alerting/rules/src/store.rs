@@ -9,7 +9,7 @@ use pharos_model::sample::stale_nan;
 use pharos_model::vector::{Element, Point};
 use pharos_model::{LabelSet, Matcher, TimeRange, TimestampMs};
 
-use super::adopt::EmergencyAlerts;
+use super::emergency_alerts::EmergencyAlerts;
 use super::group::Group;
 
 /// The result of a rule's expression, or of a query in one of its templates.

@@ -16,7 +16,7 @@ use pharos_promql::{Expr, parse_expr};
 use pharos_query::engine::{QueryOrigin, Reader};
 use pharos_query::{Engine, QueryOptions, SharedScans, Value, VectorElement};
 use pharos_replica::outage::Outage;
-use pharos_rules::adopt::EmergencyAlerts;
+use pharos_rules::emergency_alerts::EmergencyAlerts;
 use pharos_rules::group::{Group, Rule};
 use pharos_rules::store::{NewSample, RejectedSample, RuleInput, Store, markers};
 

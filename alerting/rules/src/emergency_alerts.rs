@@ -1,0 +1,27 @@
+//! The alerts that an emergency evaluation hands to the leader of their group.
+
+use std::sync::Arc;
+
+use pharos_alerting::annotations::Annotations;
+use pharos_model::{LabelSet, TimestampMs};
+use serde::{Deserialize, Serialize};
+
+/// The alerts of one group. Nodes exchange them as `docs/format/emergency.md` describes.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct EmergencyAlerts {
+    /// The slot at which the pending alerts were last confirmed.
+    pub slot: TimestampMs,
+    pub alerts: Vec<EmergencyAlert>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct EmergencyAlert {
+    /// The canonical expression of the alert's rule.
+    pub expression: Arc<str>,
+    #[serde(with = "pharos_alerting::labels_json")]
+    pub labels: LabelSet,
+    pub annotations: Annotations,
+    pub active_at: TimestampMs,
+    /// `None` while the alert is pending.
+    pub fired_at: Option<TimestampMs>,
+}

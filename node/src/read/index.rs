@@ -149,7 +149,8 @@ impl Node {
         if self.local.schedule().eras_in(request.range).nth(1).is_some() {
             all.clear();
             request.memory.clear();
-            all.extend(newest_across_eras(&*self.source, &request).await?);
+            let during_outage = request.outage.as_ref().map(|outage| self.source_during(outage));
+            all.extend(newest_across_eras(&**during_outage.as_ref().unwrap_or(&self.source), &request).await?);
         }
         Ok(all)
     }

@@ -11,7 +11,7 @@ from pathlib import Path
 from alerts import webhook
 from mocks import Response
 from nodes import store_flag
-from samples import now
+from samples import ADMIN, now
 from servers import eventually, free_port
 
 # The longest wait for something that takes half a minute on an idle machine.
@@ -36,7 +36,13 @@ def start(group, pharos, receiver, jobs, rule_file, *, size=3, partitions=3, int
     timing = {"scrape_interval": interval, "evaluation_interval": interval}
     config = json.dumps({"global": timing, "scrape_configs": jobs, "rule_files": [f"{group.folder}/rules.yml"]})
     addresses = {address: advertise(address) for address in (f"127.0.0.1:{free_port()}" for _ in range(size))}
-    common = [store_flag(group), "--cluster.name=test", f"--cluster.initial-nodes={','.join(addresses.values())}"]
+    common = [
+        store_flag(group),
+        ADMIN,
+        "--web.enable-mimir-api",
+        "--cluster.name=test",
+        f"--cluster.initial-nodes={','.join(addresses.values())}",
+    ]
     common += [f"--cluster.partitions={partitions}", f"--alertmanager.config.file={group.folder}/alertmanager.yml"]
     nodes = [
         group.pharos(pharos, *common, f"--cluster.listen-address={own}", f"--cluster.advertise-address={advertised}", config=config)

@@ -4,11 +4,11 @@ import json
 from contextlib import ExitStack
 
 import pytest
-from alerts import Receiver, serving
+from alerts import Receiver, serving, webhook
 from mocks import Response, mock_fixture  # noqa: F401
 from nodes import log_of, status, store_of
 from outages import ACTIVE, ANNOTATION, PATIENCE, Relay, exposition, job, kill, notifications, revive, rules_of, start, wait_for_evaluations
-from samples import compressed, now, query, series, total, write
+from samples import compressed, now, push_document, query, series, total, write
 from servers import eventually
 
 TARGETS = 12
@@ -94,7 +94,7 @@ def test_the_last_of_three_nodes_notifies_a_new_fault_and_nothing_else(group, ph
 
     left_out = {"TooFewWithAgents", "NothingPushed", "NeverPushed", "PushIsLate", "Down"}
     eventually("the gap has passed", lambda: survivor.metric("pharos_emergency_unevaluated_rules") == len(left_out), PATIENCE)
-    assert "emergency" in json.loads(survivor.ask("GET", "/api/v1/alerts")[1])["warnings"][0]
+    assert "emergency" in json.loads(survivor.ask("GET", "/api/v1/rules")[1])["warnings"][0]
     rules = rules_of(survivor)
     assert {name for name, rule in rules.items() if "not evaluated" in rule.get("lastError", "")} == left_out
 
@@ -154,3 +154,25 @@ def test_a_node_that_is_cut_off_evaluates_only_once_the_others_are_dead(group, p
         kill(others)
         scenario.break_targets()
         scenario.wait_for_alerts()
+
+
+@pytest.mark.long
+def test_a_tenant_is_notified_by_a_survivor_that_has_restarted(group, pharos, mock, receiver):
+    exposed = {"fault": 0}
+    scraped = job("app", mock(lambda _: exposition(f"fault {exposed['fault']}\n")), 1)
+    scraped["static_configs"][0]["labels"]["__tenant_id__"] = "a"
+    nodes = start(group, pharos, receiver, [scraped], "groups: []")
+    limits = {"ruler_min_rule_evaluation_interval": "1s", "alertmanager_receivers_firewall_block_private_addresses": False}
+    push_document(nodes[0], "limits.yml", json.dumps({"default": limits}))
+    uploads = {
+        "/mimir/api/v1/alerts": {"alertmanager_config": webhook(receiver, group_by=["..."])},
+        "/mimir/prometheus/config/v1/rules/n": {"name": "g", "interval": "2s", "query_offset": "4s", "rules": ALERTS[:2]},
+    }
+    for path, body in uploads.items():
+        eventually(path, lambda: nodes[0].ask("POST", path, json.dumps(body).encode(), {"X-Scope-OrgID": "a"})[0] in (201, 202), PATIENCE)
+    eventually("the heartbeat is notified", lambda: receiver.notified("Heartbeat", "firing"), PATIENCE)
+    kill(nodes)
+    revive(nodes[:1])
+    exposed["fault"] = 1
+    eventually("the fault is notified", lambda: receiver.notified("Fault", "firing"), PATIENCE)
+    assert ANNOTATION in receiver.notified("Fault", "firing")[0]["annotations"]

@@ -14,10 +14,10 @@ from servers import eventually
 
 
 def rule_file():
-    """Without their `for`, one false evaluation is notified."""
+    """Without their `for`, one false evaluation is notified. A new cluster notifies only once it has evaluated every group."""
     files = sorted(Path(os.environ["PHAROS_KUBE_PROMETHEUS"]).glob("*-prometheusRule.yaml"))
     groups = "".join(file.read_text().partition("\n  groups:\n")[2] for file in files)
-    return "groups:\n" + re.sub(r"(?m)^ +for: \w+\n", "", groups)
+    return "groups:\n" + re.sub(r"(?m)^ +for: \w+\n", "", groups).replace("interval: 3m", "interval: 15s")
 
 
 @pytest.mark.long
@@ -30,7 +30,9 @@ def test_the_rules_of_kube_prometheus_notify_only_the_real_fault(group, pharos, 
         jobs.append(job(name, mock(lambda _, name=name: Response(503 if name in down else 200)), 2))
     with serving(Receiver()) as receiver:
         survivor, *dead = start(group, pharos, receiver, jobs, rule_file(), interval="15s")
-        wait_for_evaluations(survivor, "TargetDown", 4)
+        wait_for_evaluations(survivor, "TargetDown", 3)
+        eventually("the recorded fault is notified", lambda: len(receiver.notified("NodeClockNotSynchronising", "firing")) == 3, PATIENCE)
+        receiver.wait_until_notified("Watchdog", "firing")
         before = len(notifications(receiver))
         kill(dead)
         killed_at = time.monotonic()

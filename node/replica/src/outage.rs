@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
-use pharos_model::{Feature, Layouts, NodeId, PartitionId, Schedule, TenantId};
+use pharos_model::{Feature, Layouts, NodeId, PartitionId, Schedule, TenantId, TimeRange};
 use pharos_storage::select::{PartitionReader, ReadError, Readers};
 
 pub(crate) use self::survey::ProgressRequest;
@@ -44,6 +44,13 @@ impl Outage {
     /// Returns whether all groups have a quorum.
     pub fn is_empty(&self) -> bool {
         self.unconfirmed.is_empty()
+    }
+
+    /// Returns whether the reads of a tenant may need a group that has no quorum.
+    pub fn concerns(&self, tenant: &TenantId) -> bool {
+        let Some(layouts) = self.layouts(tenant) else { return !self.is_empty() };
+        let partitions = Vec::from_iter(layouts.partitions_of(&[], TimeRange::ALL));
+        self.unconfirmed.metadata || partitions.iter().any(|id| self.unconfirmed.partitions.contains(&id.0))
     }
 
     pub fn unconfirmed(&self) -> &Unconfirmed {

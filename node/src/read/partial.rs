@@ -1,11 +1,11 @@
 //! Runs the reads that accept a partial response. They take the ordinary path unless some group has no quorum. See
 //! `docs/adr/0054-reads-without-a-quorum.md`.
 
-use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use pharos_model::ReadScope;
 use pharos_query::QueryError;
 use pharos_query::exec::context::PHASE_EVALUATION;
 use pharos_query::source::{Local, ReadError, SeriesSource};
@@ -18,8 +18,8 @@ use crate::Node;
 use crate::read::all_partitions::ClusterPartitions;
 use crate::read::workers::with_address;
 
-/// An ordinary read that takes longer than this may be waiting for a leader, so the groups are surveyed meanwhile.
-const SURVEY_AFTER: Duration = Duration::from_secs(2);
+/// How often a running read checks whether a quorum has been lost, so that it does not wait for silent nodes.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Whether a read needs a quorum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,12 +65,13 @@ impl Node {
     /// its result, and warnings if that is partial.
     pub async fn read_with<'a, T>(
         &self,
+        scope: &ReadScope,
         completeness: Completeness,
         read: impl Fn(Option<Arc<Outage>>) -> BoxFuture<'a, Result<T, QueryError>>,
     ) -> Result<(T, Vec<String>), QueryError> {
         let result = match completeness {
             Completeness::Optional { timeout } if self.local.is_clustered => {
-                Box::pin(self.read_reachable(Instant::now() + timeout, read)).await
+                Box::pin(self.read_reachable(scope, Instant::now() + timeout, read)).await
             }
             _ => read(None).await.map(|found| (found, Vec::new())),
         };
@@ -80,19 +81,19 @@ impl Node {
     /// The ordinary attempt applies its timeout itself, and a view may still respond without a source when that expires.
     async fn read_reachable<'a, T>(
         &self,
+        scope: &ReadScope,
         ends: Instant,
         read: impl Fn(Option<Arc<Outage>>) -> BoxFuture<'a, Result<T, QueryError>>,
     ) -> Result<(T, Vec<String>), QueryError> {
-        let known = if Outage::is_suspected(&self.local) { until(ends, self.current_outage()).await? } else { None };
-        let outage = match known {
+        let outage = match until(ends, self.suspected_outage(scope)).await? {
             Some(outage) => outage,
             None => tokio::select! {
                 biased;
                 result = read(None) => match result {
-                    Err(error) if may_lack_quorum(&error) => until(ends, self.current_outage()).await?.ok_or(error)?,
+                    Err(error) if may_lack_quorum(&error) => until(ends, self.current_outage(scope)).await?.ok_or(error)?,
                     result => return Ok((result?, Vec::new())),
                 },
-                outage = self.outage_behind_delay() => outage,
+                outage = self.outage_behind_delay(scope) => outage,
             },
         };
         let found = until(ends, read(Some(Arc::clone(&outage)))).await??;
@@ -101,16 +102,23 @@ impl Node {
         Ok((found, warnings))
     }
 
-    async fn current_outage(&self) -> Option<Arc<Outage>> {
-        Some(self.survey_outage().await).filter(|outage| !outage.is_empty())
+    /// An election alone is no reason to give up the ordinary path, so the failure detector must agree.
+    async fn suspected_outage(&self, scope: &ReadScope) -> Option<Arc<Outage>> {
+        if Outage::is_suspected(&self.local) { self.current_outage(scope).await } else { None }
+    }
+
+    async fn current_outage(&self, scope: &ReadScope) -> Option<Arc<Outage>> {
+        Some(self.survey_outage().await)
+            .filter(|outage| scope.tenants().iter().any(|part| outage.concerns(&part.tenant)))
     }
 
     /// Never completes if a read is slow for another reason than an outage.
-    async fn outage_behind_delay(&self) -> Arc<Outage> {
-        sleep(SURVEY_AFTER).await;
-        match self.current_outage().await {
-            Some(outage) => outage,
-            None => pending().await,
+    async fn outage_behind_delay(&self, scope: &ReadScope) -> Arc<Outage> {
+        loop {
+            sleep(CHECK_INTERVAL).await;
+            if let Some(outage) = self.suspected_outage(scope).await {
+                return outage;
+            }
         }
     }
 }

@@ -46,7 +46,11 @@ impl Outage {
         let topology = locator.topology.latest();
         let alive = locator.liveness.filter_alive(topology.storage_members().map(|member| member.spec.id));
         let is_alive = |node| node == locator.own || alive.contains(&node);
-        topology.placement.iter().any(|placed| !is_majority(&placed.replicas, is_alive))
+        topology
+            .placement
+            .iter()
+            .take(topology.partitions_in_use().into())
+            .any(|placed| !is_majority(&placed.replicas, is_alive))
             || local.cluster.meta_group().status().voters.iter().any(|voters| !is_majority(voters, is_alive))
     }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 use axum::response::Response;
 use futures::future::BoxFuture;
 use http::{HeaderValue, header};
+use pharos_model::ReadScope;
 use pharos_node::{App, Completeness};
 use pharos_query::{QueryError, QueryOptions, QueryOutcome};
 use pharos_replica::outage::Outage;
@@ -24,6 +25,7 @@ pub(super) fn completeness(params: &Params, timeout: Duration) -> Completeness {
 /// Runs a query with `options`, or on what an outage has left. Also returns the warnings about that outage.
 pub(super) async fn evaluate<'a>(
     app: &App,
+    scope: &ReadScope,
     params: &Params,
     options: QueryOptions,
     query: impl Fn(QueryOptions) -> BoxFuture<'a, Result<QueryOutcome, QueryError>>,
@@ -32,7 +34,7 @@ pub(super) async fn evaluate<'a>(
     let read = |outage: Option<Arc<Outage>>| {
         query(QueryOptions { source: outage.map(|outage| app.node.source_during(&outage)), ..options.clone() })
     };
-    app.node.read_with(completeness(params, timeout), read).await.map_err(|error| app.node.counted(error))
+    app.node.read_with(scope, completeness(params, timeout), read).await.map_err(|error| app.node.counted(error))
 }
 
 /// Keeps proxies and query frontends from caching a response that has `gaps`.

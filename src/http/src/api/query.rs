@@ -51,7 +51,7 @@ pub(crate) async fn instant(
     };
     check_limits(&app, &scope, &params, None).await?;
     let run = |options| app.engine.instant(scope.first(), query, ts, options).boxed();
-    let (outcome, gaps) = evaluate(&app, &params, options, run).await?;
+    let (outcome, gaps) = evaluate(&app, &scope, &params, options, run).await?;
     Ok(respond(annotated(&app, &scope, limited(outcome, limit)), &gaps, stats, &params))
 }
 
@@ -74,7 +74,7 @@ pub(crate) async fn range(
     };
     check_limits(&app, &scope, &params, Some(range)).await?;
     let run = |options| app.engine.range(scope.first(), query, range, options).boxed();
-    let (outcome, gaps) = evaluate(&app, &params, options, run).await?;
+    let (outcome, gaps) = evaluate(&app, &scope, &params, options, run).await?;
     Ok(respond(annotated(&app, &scope, limited(outcome, limit)), &gaps, stats, &params))
 }
 
@@ -228,7 +228,8 @@ pub(crate) async fn exemplars(
     let read = |outage: Option<Arc<Outage>>| {
         app.lookups.run(scope.first(), move |memory| index.exemplars(requested(memory, outage.clone()))).boxed()
     };
-    let ((found, memory), gaps) = app.node.read_with(completeness(&params, app.flags.query_timeout), read).await?;
+    let ((found, memory), gaps) =
+        app.node.read_with(&scope, completeness(&params, app.flags.query_timeout), read).await?;
     let annotation = if found.is_empty() { empty_tenant_annotation(&app, &scope) } else { None };
     let infos: Vec<String> = annotation.into_iter().collect();
     let mut warnings = lookback_warnings(&scope, &selectors, range.start_ms);

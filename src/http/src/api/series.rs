@@ -124,7 +124,7 @@ impl SeriesRequest {
         let read = |outage: Option<Arc<Outage>>| {
             app.lookups.run(self.scope.first(), move |memory| find(self.index_request(memory, outage.clone()))).boxed()
         };
-        let ((found, memory), gaps) = app.node.read_with(self.completeness, read).await?;
+        let ((found, memory), gaps) = app.node.read_with(&self.scope, self.completeness, read).await?;
         Ok((found, FinishedRead { memory, gaps }))
     }
 
@@ -153,7 +153,9 @@ impl SeriesRequest {
         let run = |outage: Option<Arc<Outage>>| {
             async move { ViewLookup { outage: outage.as_ref(), ..lookup }.run(app).await }.boxed()
         };
-        let (Some((found, memory)), gaps) = app.node.read_with(self.completeness, run).await? else { return Ok(None) };
+        let (Some((found, memory)), gaps) = app.node.read_with(&self.scope, self.completeness, run).await? else {
+            return Ok(None);
+        };
         let read = FinishedRead { memory, gaps };
         let Found { mut strings, mut series, mut warnings } = found;
         if matches!(kind, LookupKind::Series) {

@@ -1,7 +1,8 @@
 //! Reports certificate files with which this node could not rejoin its cluster.
 //!
 //! Open connections outlive a reload, so they hide that other nodes trust other authorities. After each reload, the node
-//! therefore opens a new connection to each member that it is in contact with, until all of them succeed.
+//! therefore opens a new connection to each member that it is in contact with, until at least half of them succeed.
+//! The fault of a single peer thus does not keep the healthy nodes from stopping.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -59,6 +60,9 @@ impl CertificateCheck {
             self.network.probe(&self.book.moved_to(node).unwrap_or(recorded), me).await.err()
         });
         let errors: Vec<_> = stream::iter(probes).buffered(PROBES_AT_ONCE).collect().await;
+        if 2 * errors.iter().flatten().count() <= errors.len() {
+            return None;
+        }
         errors
             .into_iter()
             .flatten()

@@ -94,7 +94,8 @@ def test_the_last_of_three_nodes_notifies_a_new_fault_and_nothing_else(group, ph
 
     left_out = {"TooFewWithAgents", "NothingPushed", "NeverPushed", "PushIsLate", "Down"}
     eventually("the gap has passed", lambda: survivor.metric("pharos_emergency_unevaluated_rules") == len(left_out), PATIENCE)
-    assert "emergency" in json.loads(survivor.ask("GET", "/api/v1/rules")[1])["warnings"][0]
+    for path in ["/api/v1/rules", "/api/v1/alerts"]:
+        assert "emergency" in json.loads(survivor.ask("GET", path)[1])["warnings"][0]
     rules = rules_of(survivor)
     assert {name for name, rule in rules.items() if "not evaluated" in rule.get("lastError", "")} == left_out
 

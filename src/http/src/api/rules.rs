@@ -65,7 +65,7 @@ pub(crate) async fn alerts(
         RuleStatus::Recording(_) => None,
     });
     let data = BTreeMap::from([("alerts", alerts.flatten().collect::<Vec<AlertStatus>>())]);
-    Ok(until_sent(off_thread(move || success(&data)).await, memory))
+    Ok(until_sent(off_thread(move || warned(&data, &groups.warnings)).await, memory))
 }
 
 /// Lists the discovered Alertmanagers. Every node discovers all of them, regardless of which it sends alerts to.

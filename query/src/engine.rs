@@ -56,6 +56,7 @@ use crate::exec::SharedScans;
 use crate::exec::context::PHASE_EVALUATION;
 use crate::functions::Grid;
 use crate::memory::{MEMORY_WAIT_MAX, MemoryWaits};
+pub use crate::range::QueryRange;
 use crate::resolution::Resolution;
 use crate::session::Session;
 use crate::source::{RemoteStores, SeriesOverlay, SeriesSource};
@@ -163,15 +164,6 @@ pub struct QueryOptions {
     pub overlay: Option<Arc<dyn SeriesOverlay>>,
     /// The series that the query reads, instead of all series of the tenant in whose queue it waits.
     pub scope: Option<ReadScope>,
-}
-
-/// The evaluation times of a range query: every `step` (at least a millisecond) from `start_ms` to `end_ms`, both
-/// inclusive. The caller limits the number of steps.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct QueryRange {
-    pub start_ms: TimestampMs,
-    pub end_ms: TimestampMs,
-    pub step: Duration,
 }
 
 /// Evaluates PromQL over a [`SeriesSource`]. Shared by all callers.

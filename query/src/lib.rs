@@ -22,6 +22,7 @@ pub mod memory;
 pub mod placement;
 pub mod plan;
 mod point;
+mod range;
 pub mod read_plan;
 mod read_unit;
 pub mod resolution;

@@ -26,9 +26,9 @@ pub(crate) use self::combine::{Part, combine, series_bytes};
 pub(crate) use self::plan::{Request, ViewPlan};
 pub use self::scope::SourceScope;
 pub(crate) use self::split::Sums;
-use crate::engine::QueryRange;
 use crate::error::QueryError;
 use crate::functions::Grid;
+use crate::range::QueryRange;
 use crate::source::RemoteMemory;
 use crate::value::{HistogramSample, Point, QueryOutcome, Series, Value, VectorElement};
 

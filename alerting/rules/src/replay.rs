@@ -21,10 +21,10 @@ use futures::{StreamExt, TryStreamExt, stream};
 use pharos_model::{Clock, LabelSet, TimeRange, TimestampMs};
 
 pub use self::alerting::AlertChange;
-pub use self::comparison::{Comparison, MARKER_SHIFT_MS};
+pub use self::comparison::Comparison;
 pub use self::coverage::{Coverage, MissingData};
 pub use self::history::{History, Inputs, RangeResult, ReplayError, Steps};
-pub use self::output::{Output, OutputSeries, Overlay};
+pub use self::output::{MARKER_SHIFT_MS, Output, OutputSeries, Overlay};
 pub use self::plan::{Plan, PlannedRule, Request};
 pub use self::rule::RuleCounts;
 use self::rule::{Evaluated, Evaluator, RuleState, SliceMemory};

@@ -10,13 +10,11 @@ use pharos_model::vector::Point;
 use pharos_model::{LabelSet, Matcher, TimeRange, TimestampMs};
 
 use super::history::{History, Parts, RangeResult, ReplayError, Steps, selector_text};
-use super::output::{Output, OutputSeries, Overlay, may_write};
+use super::output::{MARKER_SHIFT_MS, Output, OutputSeries, Overlay, may_write};
 use super::plan::Plan;
 use super::unrecorded::Unrecorded;
 use crate::group::Rule;
 
-/// A sample whose timestamp is taken by a staleness marker is stored this much later.
-pub const MARKER_SHIFT_MS: i64 = 1;
 /// Sums differ in their last bits if their series are read in another order.
 const RELATIVE_ERROR_MAX: f64 = 5e-10;
 

@@ -14,6 +14,9 @@ use crate::alert::{ALERT_NAME, ALERTS, ALERTS_FOR_STATE};
 use crate::configured_group::ConfiguredGroup;
 use crate::group::Rule;
 
+/// A sample whose timestamp is taken by a staleness marker is stored this much later.
+pub const MARKER_SHIFT_MS: i64 = 1;
+
 /// The samples and staleness markers of consecutive evaluations of one rule.
 #[derive(Debug)]
 pub struct Output {

@@ -258,7 +258,7 @@ async fn an_adoption_keeps_the_files_of_both_clusters_that_have_committed_one_ve
     for twin_blocks in [5, 6] {
         let original = old_node().await;
         let twin = original.successor();
-        let pointer = original.pointers.get(&tenant(), PARTITION).await.unwrap().unwrap();
+        let pointer = original.pointers.get(&tenant(), &[PARTITION]).await.unwrap().remove(0).unwrap();
         twin.pointers.compare_and_swap(&tenant(), PARTITION, 0, pointer).await.unwrap();
         append(&original, "kept", 4..5);
         original.sealer().run(&tenant(), OLD, 0).await.unwrap();

@@ -67,6 +67,17 @@ pub(crate) fn downsampled_key(data_key: &str, resolution_ms: i64) -> String {
     format!("{what}-r{resolution_ms}-n{owner}")
 }
 
+/// Returns the key of one shard of the given compacted file.
+pub(crate) fn shard_key(data_key: &str, shard: usize) -> String {
+    let (what, owner) = data_key.rsplit_once("-n").expect("a data file has its owner in its name");
+    format!("{what}-s{shard}-n{owner}")
+}
+
+/// Returns the identity of the job that wrote a shard, or `None` if this is not the key of a shard.
+pub(crate) fn sharded_by(key: &str) -> Option<&str> {
+    origin(key).trim_end_matches(|digit: char| digit.is_ascii_digit()).strip_suffix("-s")
+}
+
 /// Returns the key for a downsampled file that is rewritten on its own. Its [`origin`] stays the same.
 pub(crate) fn rewritten_key(copy_key: &str, resolution_ms: i64, owner: WriterTerm, version: u64) -> String {
     let WriterTerm { node, term } = owner;

@@ -7,7 +7,7 @@
 //!
 //! Invariants:
 //! - Versions increase by one, except when a manifest is [adopted](Change::adopt) or its tenant was deleted.
-//! - No two files of the same level cover the same time.
+//! - No two files of the same level cover the same time, unless they are shards of one compaction.
 //! - Every object that was ever listed is either still listed, retired with a timestamp, or deleted.
 
 mod catalog;
@@ -18,6 +18,7 @@ mod imports;
 mod lost;
 mod overlap;
 mod pointer;
+mod shards;
 mod substitutes;
 mod totals;
 
@@ -39,6 +40,7 @@ pub use imports::{ImportPosition, ProgressName};
 pub use lost::LostSamples;
 pub(crate) use overlap::overlapping_groups;
 pub use pointer::{Freshness, ManifestPointer, MemoryPointers, PointerError, PointerStore, SwapOutcome};
+pub(crate) use shards::{logical_end, logical_files};
 
 /// One version of the list of data files.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -154,7 +156,8 @@ pub enum Edit {
     /// nothing unless all `keys` are listed. Their downsampled files are replaced by those of the new file.
     Replace {
         keys: Vec<String>,
-        by: Option<FileEntry>,
+        /// The new file, or its shards.
+        by: Vec<FileEntry>,
         downsampled: Vec<FileEntry>,
     },
     /// Adds a part of a block from another store. Does nothing unless the import position of the block is `from`.

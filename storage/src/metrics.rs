@@ -33,6 +33,8 @@ pub struct StorageMetrics {
     pub downsampling_pending_files: IntGauge,
     /// Number of merges that took fewer files than planned.
     pub compactions_cut: IntCounter,
+    /// Number of merges that wrote several shards.
+    pub compactions_sharded: IntCounter,
     pub stalls: Stalls,
     /// Duration of compactions, excluding seals.
     pub compaction_seconds: Histogram,
@@ -156,6 +158,10 @@ impl StorageMetrics {
             compactions_cut: counter(
                 "pharos_storage_compactions_cut_total",
                 "Compactions that merged fewer files than planned, because of their memory or their number of series.",
+            )?,
+            compactions_sharded: counter(
+                "pharos_storage_compactions_sharded_total",
+                "Compactions that divided their output into several files, because it had too many series for their memory.",
             )?,
             stalls: Stalls::register(registry)?,
             compaction_seconds: metrics::register(registry, Histogram::with_opts(compaction_seconds())?)?,

@@ -144,6 +144,8 @@ features! {
     DecimalValues = 8,
     /// The Raft log of a partition names the objects of its shipped WAL.
     ChainLedger = 9,
+    /// A compaction may divide its output into shards.
+    FileShards = 9,
     /// Nodes report the progress of their replicas, and read them without a read index on request.
     UnconfirmedReads = 9,
     /// A member may move to an address that is recorded for another one.

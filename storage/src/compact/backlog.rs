@@ -9,7 +9,7 @@ use pharos_model::{TenantId, TimestampMs};
 
 use super::downsampling::{Obstacle, due_groups, next_job};
 use super::{Compactor, Merge, MergeRule, merges};
-use crate::manifest::{FileEntry, Manifest, overlapping_groups};
+use crate::manifest::{FileEntry, Manifest, logical_files, overlapping_groups};
 use crate::metrics::PendingFiles;
 use crate::stalls::{FAILURES_MIN, Work};
 
@@ -25,8 +25,11 @@ pub(super) struct Planned<'a> {
 }
 
 impl<'a> Planned<'a> {
-    pub(super) fn rewrite(file: &'a FileEntry) -> Self {
-        Self { files: std::slice::from_ref(file), level: file.level }
+    /// Plans to write the file with this key again, together with its sibling shards.
+    pub(super) fn rewrite(manifest: &'a Manifest, key: &str) -> Option<Self> {
+        let mut all = logical_files(&manifest.files).chain(manifest.downsampled.chunks(1));
+        let files = all.find(|files| files.iter().any(|file| file.key == key))?;
+        Some(Self { files, level: files[0].level })
     }
 
     fn merge(files: &'a [FileEntry], merge: Merge) -> Self {
@@ -75,8 +78,10 @@ impl Compactor {
             merges(files, closed_until_ms, &self.rule).into_iter().map(move |merge| Planned::merge(files, merge))
         });
         let expired = self.retention.iter().flat_map(|retention| &retention.rewrite);
-        let expired = expired.filter_map(|key| manifest.files.iter().find(|file| file.key == *key));
-        merges.chain(expired.map(Planned::rewrite)).find(|planned| self.may_run(planned))
+        let rewrites = expired.filter_map(|key| Planned::rewrite(manifest, key));
+        merges
+            .chain(rewrites.filter(|planned| planned.files[0].resolution_ms == 0))
+            .find(|planned| self.may_run(planned))
     }
 
     pub(super) fn next_downsampling<'a>(

@@ -10,7 +10,7 @@ use pharos_model::{BlockSpan, TimestampMs};
 use super::plan::is_from_import;
 use super::{Merge, MergeRule};
 use crate::datafile::FILE_SPAN_MS_MAX;
-use crate::manifest::{Copies, FileEntry, Manifest, overlapping_groups};
+use crate::manifest::{Copies, FileEntry, Manifest, logical_end, logical_files, overlapping_groups};
 
 /// The reason why a group of files cannot be downsampled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -45,14 +45,14 @@ pub(super) fn due_groups(
     let mut groups = overlapping_groups(&manifest.files);
     groups.retain(|group| {
         let files = &manifest.files[group.clone()];
-        (files.len() > 1 || lacks_copy(&files[0])) && is_due(files)
+        (logical_files(files).count() > 1 || files.iter().any(lacks_copy)) && is_due(files)
     });
     groups
 }
 
 /// Returns the next job for a group. A large group takes several, from its first files on, so these keep precedence.
 pub(super) fn next_job(files: &[FileEntry], group: &Range<usize>, rule: &MergeRule) -> Result<Merge, Obstacle> {
-    let part = group.start..group.end.min(group.start + rule.limits.inputs_max);
+    let part = group.start..group.start + logical_end(&files[group.clone()], rule.limits.inputs_max);
     let inputs = &files[part.clone()];
     let min_ts = inputs.iter().map(|file| file.min_ts).min().expect("a group has files");
     if inputs.iter().any(|file| file.max_ts.saturating_sub(min_ts) > FILE_SPAN_MS_MAX) {

@@ -6,6 +6,7 @@ use std::num::NonZeroUsize;
 use pharos_model::TimeRange;
 
 use super::CompactError;
+use super::footprint::OutputFootprint;
 use crate::datafile::{FileColumns, FileSummary, Index, LabelFrequency, UploadWriter, Writer};
 use crate::downsample::Downsampled;
 use crate::read::CancelCheck;
@@ -21,12 +22,15 @@ struct DownsampledWriter {
 /// Writes the merged series to `sinks`. The first sink receives the raw file and the others receive its downsampled
 /// files. `resolutions_ms` must ascend, each a multiple of the previous one. This is CPU-bound, but blocks while input
 /// pages are fetched and output is uploaded.
+///
+/// Stops once the writers hold `shard_bytes`, and then returns the remaining series too.
 pub(super) fn encode(
     mut series: SeriesInOrder,
     sinks: Vec<UploadWriter>,
     resolutions_ms: &[i64],
+    shard_bytes: Option<usize>,
     caller: &CancelCheck,
-) -> Result<Vec<FileSummary>, CompactError> {
+) -> Result<(Vec<FileSummary>, Option<SeriesInOrder>), CompactError> {
     let columns = columns_of(series.indexes());
     let span_ms = span_ms(series.indexes());
     let mut sinks = sinks.into_iter();
@@ -36,7 +40,9 @@ pub(super) fn encode(
         Ok::<_, CompactError>(DownsampledWriter { resolution_ms: *resolution_ms, writer, row: Downsampled::default() })
     });
     let mut copies = copies.collect::<Result<Vec<_>, _>>()?;
-    while let Some(labels) = series.next()? {
+    let mut footprint = OutputFootprint::default();
+    let mut is_full = false;
+    while !is_full && let Some(labels) = series.next()? {
         caller.check()?;
         writer.append(&labels, series.samples())?;
         let mut finer: Option<&Downsampled> = None;
@@ -48,11 +54,16 @@ pub(super) fn encode(
             writer.append_downsampled(&labels, &row.samples, &row.aggregates)?;
             finer = Some(row);
         }
+        if let Some(shard_bytes) = shard_bytes {
+            footprint.add_series(labels.as_bytes());
+            is_full = footprint.bytes >= shard_bytes;
+        }
     }
-    // Free the indexes of the inputs before those of the outputs are encoded.
-    drop(series);
+    // After the last series, this frees the indexes of the inputs before those of the outputs are encoded.
+    let rest = is_full.then_some(series);
     let copies = copies.into_iter().map(|copy| copy.writer).collect();
-    writer.finish_with_copies(copies)?.into_iter().map(flush).collect()
+    let summaries = writer.finish_with_copies(copies)?.into_iter().map(flush).collect::<Result<_, _>>()?;
+    Ok((summaries, rest))
 }
 
 /// Returns the columns that a raw file needs to hold the series of the given indexes.

@@ -7,7 +7,7 @@ use pharos_model::TimestampMs;
 use super::rule::{LEVEL_BLOCKS, MergeRule};
 use crate::datafile::FILE_SPAN_MS_MAX;
 use crate::keys::is_late;
-use crate::manifest::FileEntry;
+use crate::manifest::{FileEntry, logical_end, logical_files};
 
 /// Maximum average number of samples per series at the last level: one week at a 15 s interval. A row holds all samples
 /// of its series and must be decoded in full even to read one hour, so longer rows cost more than they save.
@@ -44,6 +44,19 @@ impl Merge {
 ///
 /// The manifest does not show how many series the files share, so memory is considered only when a job opens them.
 pub fn merges(files: &[FileEntry], closed_until_ms: TimestampMs, rule: &MergeRule) -> Vec<Merge> {
+    if logical_files(files).count() == files.len() {
+        return logical_merges(files, closed_until_ms, rule);
+    }
+    let logical: Vec<_> = logical_files(files).map(FileEntry::from_shards).collect();
+    let mut found = logical_merges(&logical, closed_until_ms, rule);
+    for merge in &mut found {
+        merge.files = logical_end(files, merge.files.start)..logical_end(files, merge.files.end);
+    }
+    found
+}
+
+/// Returns the merges of files among which there are no sibling shards.
+fn logical_merges(files: &[FileEntry], closed_until_ms: TimestampMs, rule: &MergeRule) -> Vec<Merge> {
     let groups = overlapping(files, 1);
     let mut found: Vec<Merge> = Vec::new();
     for (level, width_ms) in (1..).zip(rule.widths_ms()) {

@@ -26,24 +26,37 @@ pub struct MergeRule {
     pub shortens_first_level: bool,
     /// Files that end at or before this time are downsampled without waiting for the other files of their window.
     pub overdue_until_ms: TimestampMs,
+    /// Whether an output that is too large for the limits is divided into shards. Otherwise its job is stalled.
+    pub may_shard: bool,
     pub limits: MergeLimits,
 }
 
 /// What one job may hold in memory: the indexes of its inputs and outputs, and some pages of each input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MergeLimits {
-    /// Maximum number of input files, at least 2.
+    /// Maximum number of input files, at least 2. The shards of a file count as one.
     pub inputs_max: usize,
     /// Beyond this, a job leaves its remaining inputs to the next.
     pub memory_bytes_target: usize,
-    /// The limit for a job that cannot be divided further. Beyond this, it is stalled.
+    /// The limit for a job that cannot leave out any input.
     pub memory_bytes_max: usize,
+    /// The limit for the indexes of one output, however much memory is left.
+    pub output_bytes_max: usize,
 }
 
 impl MergeLimits {
     /// The limits that apply however much memory there is.
-    pub const LARGEST: Self =
-        Self { inputs_max: 32, memory_bytes_target: INDEX_BYTES_MAX as usize, memory_bytes_max: usize::MAX };
+    pub const LARGEST: Self = Self {
+        inputs_max: 32,
+        memory_bytes_target: INDEX_BYTES_MAX as usize,
+        memory_bytes_max: usize::MAX,
+        output_bytes_max: INDEX_BYTES_MAX as usize,
+    };
+
+    /// Returns the memory at which a shard ends. It leaves most of the memory to the inputs.
+    pub(super) fn shard_bytes(self) -> usize {
+        self.output_bytes_max.min(self.memory_bytes_max / 4)
+    }
 }
 
 impl MergeRule {
@@ -56,6 +69,7 @@ impl MergeRule {
             space_bytes_max: u64::MAX,
             shortens_first_level: false,
             overdue_until_ms: TimestampMs::MIN,
+            may_shard: true,
             limits: MergeLimits::LARGEST,
         }
     }

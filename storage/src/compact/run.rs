@@ -4,21 +4,15 @@ use std::sync::Arc;
 
 use pharos_model::causes::with_causes;
 use pharos_model::{TenantId, TimestampMs};
-use roaring::RoaringBitmap;
-use tokio::runtime::Handle;
 use tracing::{info, warn};
 
 use super::backlog::Planned;
-use super::encode::encode;
 use super::inputs::Inputs;
 use super::job::Job;
-use super::{CompactError, Compactor, rewrite_downsampled};
-use crate::datafile::{FileSummary, UploadWriter, write_together};
+use super::output::Output;
+use super::{CompactError, Compactor};
 use crate::manifest::{CompactionFailure, Edit, FileEntry, Manifest, WriterTerm};
-use crate::read::{CancelCheck, ReadError, run_blocking};
-use crate::retention::SeriesCutoff;
-use crate::seal::file_entry;
-use crate::select::{SelectedFile, SeriesInOrder};
+use crate::read::ReadError;
 
 /// The result of one compaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -87,9 +81,9 @@ impl Compactor {
         closed_until_ms: TimestampMs,
         with_deleted: Option<&String>,
     ) -> Option<Planned<'a>> {
-        let with_deleted = with_deleted.and_then(|key| manifest.all_files().find(|file| file.key == *key));
+        let with_deleted = with_deleted.and_then(|key| Planned::rewrite(manifest, key));
         self.next_merge(tenant, manifest, closed_until_ms)
-            .or_else(|| with_deleted.map(Planned::rewrite).filter(|planned| self.may_run(planned)))
+            .or_else(|| with_deleted.filter(|planned| self.may_run(planned)))
             .or_else(|| self.next_downsampling(manifest, closed_until_ms))
     }
 
@@ -113,37 +107,34 @@ impl Compactor {
         owner: WriterTerm,
         closed_until_ms: TimestampMs,
     ) -> Result<Compacted, CompactError> {
-        let Inputs { opened, level, charge } = self.open_inputs(manifest, planned).await?;
+        let Inputs { opened, level, shard_bytes, charge } = self.open_inputs(manifest, planned).await?;
         let files = planned.files[..opened.len()].to_vec();
-        let job = Job::new(manifest, files, level, tenant, owner, closed_until_ms, &self.resolutions_ms);
-        let compacted = self.compact(tenant, &job, opened, owner).await;
+        let mut job = Job::new(manifest, files, level, tenant, owner, closed_until_ms);
+        let compacted = match self.write(&mut job, opened, shard_bytes).await {
+            Ok(output) => self.commit(tenant, &job, output, owner).await,
+            Err(error) => Err(error),
+        };
         drop(charge);
         if compacted.is_err() {
-            self.catalog.record_not_compacted(tenant, job.keys, owner).await;
+            self.catalog.record_not_compacted(tenant, job.begun_keys, owner).await;
         }
         compacted
     }
 
-    async fn compact(
+    async fn commit(
         &self,
         tenant: &TenantId,
         job: &Job,
-        opened: Vec<SelectedFile>,
+        output: Output,
         owner: WriterTerm,
     ) -> Result<Compacted, CompactError> {
-        let Job { manifest, files, level, keys: made, .. } = job;
-        let (written, left_out) = self.write(job, opened).await?;
-        job.check(written.first().map_or(0, |summary| summary.samples), left_out)
-            .inspect_err(|_| self.catalog.discard_compacted(tenant, made))?;
-        let span = job.span(written.first().and_then(|summary| summary.times).map_or(0, |(_, max_ts)| max_ts));
-        let resolutions_ms = std::iter::once(files[0].resolution_ms).chain(self.resolutions_ms.iter().copied());
-        let entries = written.iter().zip(made).zip(resolutions_ms).map(|((summary, key), resolution_ms)| FileEntry {
-            level: *level,
-            resolution_ms,
-            ..file_entry(key.clone(), span, owner, manifest.version, summary)
-        });
-        let mut downsampled: Vec<_> = entries.collect();
-        let by = (!downsampled.is_empty()).then(|| downsampled.remove(0));
+        let Job { files, level, begun_keys, .. } = job;
+        let bytes = output.files.iter().map(|file| file.bytes).sum();
+        let (by, downsampled): (Vec<_>, Vec<_>) =
+            output.files.into_iter().partition(|file| file.resolution_ms == files[0].resolution_ms);
+        let samples = by.iter().map(|file| file.samples).sum();
+        job.check(samples, output.expired_samples)
+            .inspect_err(|_| self.catalog.discard_compacted(tenant, begun_keys))?;
         let keys: Vec<_> = files.iter().map(|file| file.key.clone()).collect();
         let edit = Edit::Replace { keys: keys.clone(), by: by.clone(), downsampled };
         let done = self.catalog.begin_change(tenant).await.commit(&edit, owner, self.clock.now_ms()).await?;
@@ -153,8 +144,7 @@ impl Compactor {
         }
         self.cache.evict(&keys);
         let read: u64 = files.iter().map(|file| file.bytes).sum();
-        let samples = by.map_or(0, |file| file.samples);
-        let bytes = written.iter().map(|summary| summary.bytes).sum();
+        self.metrics.compactions_sharded.inc_by(u64::from(by.len() > 1));
         self.metrics.compaction_read_bytes.inc_by(read);
         self.metrics.compaction_written_bytes.inc_by(bytes);
         self.metrics.observe(tenant, self.catalog.partition(), done.totals());
@@ -162,44 +152,4 @@ impl Compactor {
         info!(%tenant, %partition, start_ms, to_level = level, files, samples, bytes, "compacted data files");
         Ok(Compacted { files, level: *level, samples })
     }
-
-    /// Writes the output objects of a job to the store. Also returns the number of expired samples that were omitted.
-    async fn write(&self, job: &Job, opened: Vec<SelectedFile>) -> Result<(Vec<FileSummary>, u64), CompactError> {
-        let (bucket, runtime) = (self.catalog.bucket(), Handle::current());
-        if job.lone_downsampled_file().is_some() {
-            let own_bucket = bucket.clone();
-            let encode = move |sinks: Vec<UploadWriter>, caller: &CancelCheck| {
-                let rewrite = |(copy, sink)| rewrite_downsampled::rewrite(&own_bucket, &runtime, copy, sink, caller);
-                opened.iter().zip(sinks).map(rewrite).collect()
-            };
-            return Ok((write_together::<CompactError>(bucket, &job.keys, encode).await?, 0));
-        }
-        let cutoff = self.retention.as_ref().map(|retention| &retention.cutoff);
-        let cutoff_of = |file| cutoff.filter(|cutoff| !cutoff.protects(&job.manifest, file)).cloned();
-        let cutoffs: Vec<_> = job.files.iter().map(cutoff_of).collect();
-        let (opened, left_out) = leave_out(cutoffs, opened).await?;
-        let series = SeriesInOrder::new(bucket.clone(), runtime, opened);
-        let resolutions_ms = self.resolutions_ms.clone();
-        let encode = move |sinks, caller: &CancelCheck| encode(series, sinks, &resolutions_ms, caller);
-        Ok((write_together(bucket, &job.keys, encode).await?, left_out))
-    }
-}
-
-/// Returns the expired rows of each file and the total number of samples in those rows. `cutoffs` has one entry per
-/// file, which is `None` if all of its rows must stay.
-async fn leave_out(
-    cutoffs: Vec<Option<SeriesCutoff>>,
-    files: Vec<SelectedFile>,
-) -> Result<(Vec<(SelectedFile, RoaringBitmap)>, u64), ReadError> {
-    run_blocking(move || {
-        let mut samples = 0;
-        let of_file = |(file, cutoff): (SelectedFile, Option<SeriesCutoff>)| {
-            let (rows, out) = cutoff.map_or_else(Default::default, |cutoff| cutoff.expired_rows(file.file.index()));
-            samples += out;
-            (file, rows)
-        };
-        let files = files.into_iter().zip(cutoffs).map(of_file).collect();
-        Ok((files, samples))
-    })
-    .await
 }

@@ -297,7 +297,11 @@ impl Replica {
                 span_ms_max: settings.compacted_span_ms_max,
                 shortens_first_level: settings.downsamples,
                 overdue_until_ms: shortest_ms.map_or(TimestampMs::MIN, |keep_ms| newest_ms.saturating_sub(keep_ms)),
-                limits: MergeLimits { memory_bytes_target, ..MergeLimits::LARGEST },
+                limits: MergeLimits {
+                    memory_bytes_target,
+                    output_bytes_max: memory_bytes_target,
+                    ..MergeLimits::LARGEST
+                },
                 ..MergeRule::for_blocks(BLOCK_MS)
             },
             resolutions_ms: if settings.downsamples { RESOLUTIONS_MS.to_vec() } else { Vec::new() },

@@ -97,7 +97,7 @@ fn removed_times(files: &[FileEntry], edit: &Edit) -> Vec<TimeRange> {
         Edit::Delete { range, .. } => return vec![*range],
         Edit::RemoveFiles(keys) | Edit::RemoveRaw(keys) | Edit::TakeOut(keys) => listed(keys),
         Edit::Replace { keys, by, .. }
-            if by.as_ref().map_or(0, |file| file.samples) < distinct_samples_min(listed(keys)) =>
+            if by.iter().map(|file| file.samples).sum::<u64>() < distinct_samples_min(listed(keys)) =>
         {
             listed(keys)
         }

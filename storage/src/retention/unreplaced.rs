@@ -8,7 +8,7 @@ use std::collections::HashSet;
 use pharos_model::TimestampMs;
 
 use crate::downsample::RESOLUTIONS_MS;
-use crate::manifest::{Copies, FileEntry, Manifest, overlapping_groups};
+use crate::manifest::{Copies, FileEntry, Manifest, logical_files, overlapping_groups};
 
 /// Returns the keys of the files that must not expire by age. `downsampled_ms` is as in [`super::Keep`].
 pub(super) fn unreplaced(
@@ -22,9 +22,11 @@ pub(super) fn unreplaced(
     // A 5-minute file whose hourly file is lost takes its place.
     let mut kept: Vec<_> = manifest.downsampled.iter().filter(lacks_copy).collect();
     for group in overlapping_groups(&manifest.files) {
-        for file in &manifest.files[group.clone()] {
+        let files = &manifest.files[group];
+        let awaits_merge = logical_files(files).count() > 1;
+        for file in files {
             // Only raw samples can be merged or deleted one by one, so both must happen first.
-            let awaits_rewrite = group.len() > 1 || manifest.has_tombstone_for(file);
+            let awaits_rewrite = awaits_merge || manifest.has_tombstone_for(file);
             if lacks_copy(&file) || (awaits_rewrite && needed(file).next().is_some()) {
                 kept.push(file);
                 kept.extend(RESOLUTIONS_MS.into_iter().filter_map(|resolution_ms| copies.get(file, resolution_ms)));

@@ -129,6 +129,6 @@ fn past_raw<'a>(
 /// Returns whether another raw file, or a downsampled file in `past_raw`, overlaps the raw `file` in time.
 fn overlaps_others(manifest: &Manifest, past_raw: &[&FileEntry], file: &FileEntry) -> bool {
     let times = TimeRange::new(file.min_ts, file.max_ts);
-    manifest.files_in(times).any(|other| other.key != file.key)
+    manifest.files_in(times).any(|other| other.key != file.key && !other.is_sibling_of(file))
         || past_raw.iter().any(|copy| TimeRange::new(copy.min_ts, copy.max_ts).overlaps(times))
 }

@@ -201,11 +201,13 @@ impl Cluster {
         line.extend(self.records_usage.then_some(" --query.record-usage --query.usage-interval=20s"));
         line.extend(self.restore_from.iter().map(|id| format!(" --object-store.restore-from={id}")));
         let mut flags = parse_flags(&line);
-        flags.node.merge_limits = self.small_merges.map(|SmallMerges { inputs_max, memory_bytes }| MergeLimits {
-            inputs_max,
-            memory_bytes_target: memory_bytes,
-            ..MergeLimits::LARGEST
-        });
+        flags.node.merge_limits =
+            self.small_merges.map(|SmallMerges { inputs_max, memory_bytes, shard_bytes }| MergeLimits {
+                inputs_max,
+                memory_bytes_target: memory_bytes,
+                output_bytes_max: shard_bytes.unwrap_or(usize::MAX),
+                ..MergeLimits::LARGEST
+            });
         flags
     }
 }

@@ -45,6 +45,8 @@ pub(crate) struct LongTerm {
 pub(crate) struct SmallMerges {
     pub inputs_max: usize,
     pub memory_bytes: usize,
+    /// The size at which an output is divided into shards.
+    pub shard_bytes: Option<usize>,
 }
 
 /// The flags that a restart may change.
@@ -362,7 +364,11 @@ impl LongTerm {
 
 impl SmallMerges {
     fn random(random: &mut Rng) -> Self {
-        Self { inputs_max: pick(random, &[2, 3, 32]), memory_bytes: pick(random, &[0, 4_000, 20_000]) }
+        Self {
+            inputs_max: pick(random, &[2, 3, 32]),
+            memory_bytes: pick(random, &[0, 4_000, 20_000]),
+            shard_bytes: pick(random, &[None, Some(0), Some(600)]),
+        }
     }
 }
 

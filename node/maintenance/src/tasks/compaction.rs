@@ -208,6 +208,7 @@ impl Maintenance {
             clock: self.clock.clone(),
             rule: MergeRule {
                 shortens_first_level: needs_downsampling,
+                may_shard: self.local.cluster.supports(Feature::FileShards),
                 limits: self.merge_limits,
                 ..merge_rule(block_ms, retention, shares, available_bytes)
             },

@@ -240,3 +240,34 @@ async fn a_series_takes_memory_once_however_many_inputs_have_it() {
         assert_eq!(node.dump().await, before);
     }
 }
+
+#[tokio::test]
+async fn a_merge_with_too_many_series_for_its_memory_writes_shards() {
+    let mut node = TestNode::new();
+    node.resolutions_ms = RESOLUTIONS_MS.to_vec();
+    for pod in 0..100 {
+        node.append(&labels(&[("pod", &format!("{pod:01000}"))]), pod, 1.0);
+    }
+    node.append(&labels(&[("__name__", "newest")]), 2 * DAY_MS, 1.0);
+    node.sealer().run(&tenant(), owner(1), 0).await.unwrap();
+    import(&node, vec![1, 2]).await;
+    let before = node.dump().await;
+    let rule = with_memory(0, 250_000);
+    assert_eq!(compact(&node, MergeRule { may_shard: false, ..rule }).await, 1);
+    assert_eq!(expire(&node, KEEP).await, [2, 0, 0]);
+
+    node.clock.advance(Duration::from_secs(60));
+    assert_eq!(compact(&node, rule).await, 0);
+    assert_eq!(node.manifest().await.files.len(), 4);
+    assert_eq!(node.dump().await, before);
+
+    import(&node, vec![2, 3, 4]).await;
+    assert_eq!(expire(&node, KEEP).await, [5, 4, 4], "the shards wait for the merge with the late samples");
+    assert_eq!(compact(&node, rule).await, 0);
+    delete_at(&node, 1).await;
+    assert_eq!(compact(&node, rule).await, 0);
+    assert_eq!(node.metrics.compactions_sharded.get(), 3);
+    assert_eq!(expire(&node, KEEP).await, [0, 0, 4]);
+    assert_eq!(count(&node).await, 3);
+    assert_eq!(node.manifest().await.downsampled.iter().map(|file| file.rows).sum::<u64>(), 101);
+}

@@ -45,9 +45,9 @@ impl Named {
 ///
 /// Two files of one block with different contents are both kept: a cluster restored from a backup has one file from the
 /// backup and one with the later samples. An imported file is always kept because its fate is unknown, and queries
-/// deduplicate overlapping files.
+/// deduplicate overlapping files. A shard supersedes nothing, because its job may not have written the others.
 fn supersedes(of: &FileEntry, file: &FileEntry) -> bool {
-    if file.is_imported() || of.resolution_ms != file.resolution_ms {
+    if file.is_imported() || of.is_shard() || of.resolution_ms != file.resolution_ms {
         return false;
     }
     let samples = |file: &FileEntry| (file.rows, file.samples, file.min_ts, file.max_ts);

@@ -366,7 +366,7 @@ impl Run<'_> {
 fn files_of(manifests: &Manifests) -> Result<Vec<FileEntry>, BackupError> {
     let mut files = Vec::new();
     for (_, manifest) in manifests {
-        files.extend(manifest.decode()?.all_files().cloned());
+        files.extend(manifest.files()?);
     }
     let mut keys = BTreeSet::new();
     files.retain(|file| keys.insert(file.key.clone()));

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::error::BackupError;
 use crate::keys::{copy_key, folder, manifest_key, pointer_key, version_of};
-use crate::manifest::{Adoptable, Catalog, CommitError, Manifest, ManifestPointer, NO_TERM, Origin, WriterTerm};
+use crate::manifest::{Catalog, CommitError, FileEntry, Manifest, ManifestPointer, NO_TERM, Origin, WriterTerm};
 use crate::object::Bucket;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -15,6 +15,17 @@ pub(super) struct StoredManifest {
     /// Whether it had a copy or a pointer object.
     pub is_committed: bool,
     text: String,
+    /// The manifests that another cluster has committed in place of versions of this one. A restore joins them.
+    #[serde(skip)]
+    forks: Vec<Fork>,
+}
+
+#[derive(Clone, Debug)]
+struct Fork {
+    key: String,
+    bytes: Bytes,
+    /// The files that only this fork has.
+    files: Vec<FileEntry>,
 }
 
 impl StoredManifest {
@@ -24,7 +35,7 @@ impl StoredManifest {
         let (checksum, owner) = (crc32fast::hash(&bytes), WriterTerm { node: 0, term: NO_TERM });
         let key = manifest_key(tenant, PartitionId(manifest.partition), version, checksum, owner);
         let text = String::from_utf8_lossy(&bytes).into_owned();
-        Self { pointer: ManifestPointer { version, key, checksum }, is_committed: true, text }
+        Self { pointer: ManifestPointer { version, key, checksum }, is_committed: true, text, forks: Vec::new() }
     }
 
     /// Returns the manifest that a restore would adopt, or `None` if none was ever written.
@@ -34,13 +45,21 @@ impl StoredManifest {
         partition: PartitionId,
     ) -> Result<Option<Self>, BackupError> {
         let catalog = Catalog::of_store(partition, bucket);
-        match catalog.find_newest(tenant).await? {
-            Some(Adoptable { origin: Origin::Stored(found), .. }) => {
-                let text = String::from_utf8_lossy(&catalog.read_bytes(&found.pointer).await?).into_owned();
-                Ok(Some(Self { pointer: found.pointer, is_committed: found.is_committed, text }))
+        let Some(found) = catalog.find_newest(tenant).await? else { return Ok(None) };
+        let mut forks = Vec::new();
+        for pointer in found.forks(None) {
+            let bytes = catalog.read_bytes(&pointer).await?;
+            let fork = decode(&bytes, &pointer)?;
+            let files = catalog.files_of_fork(&found.manifest, &fork).await?.into_iter().cloned().collect();
+            forks.push(Fork { key: pointer.key, bytes, files });
+        }
+        match found.origin {
+            Origin::Stored(newest) => {
+                let text = String::from_utf8_lossy(&catalog.read_bytes(&newest.pointer).await?).into_owned();
+                Ok(Some(Self { pointer: newest.pointer, is_committed: newest.is_committed, text, forks }))
             }
-            Some(Adoptable { origin: Origin::Lost(key), .. }) => Err(BackupError::Damaged { key }),
-            _ => Ok(None),
+            Origin::Lost(key) => Err(BackupError::Damaged { key }),
+            Origin::Files => Ok(None),
         }
     }
 
@@ -70,30 +89,47 @@ impl StoredManifest {
             // The name has the checksum, unless a power loss has torn the object.
             if key.contains(&format!("-{checksum:08x}-")) {
                 let text = String::from_utf8_lossy(&bytes).into_owned();
-                found.push(Self { pointer: ManifestPointer { version, key, checksum }, is_committed, text });
+                found.push(Self {
+                    pointer: ManifestPointer { version, key, checksum },
+                    is_committed,
+                    text,
+                    forks: Vec::new(),
+                });
             }
         }
         Ok(found)
     }
 
     pub(super) fn decode(&self) -> Result<Manifest, CommitError> {
-        let decoded = Manifest::decode(self.text.as_bytes(), self.pointer.checksum);
-        decoded.map_err(|source| CommitError::Manifest { key: self.pointer.key.clone(), source })
+        decode(self.text.as_bytes(), &self.pointer)
     }
 
-    /// Returns the manifest, its copy and its pointer object, in the order in which they must be written. The last
-    /// two are left out unless it is known to be committed, because they would make the store seem newer than the disks.
+    /// Returns the files that a restore from this manifest needs.
+    pub(super) fn files(&self) -> Result<Vec<FileEntry>, CommitError> {
+        Ok(self.decode()?.all_files().chain(self.forks.iter().flat_map(|fork| &fork.files)).cloned().collect())
+    }
+
+    /// Returns the objects of the manifest and of its forks, in the order in which they must be written. Its copy and its
+    /// pointer object are left out unless it is known to be committed, because they would make the store seem newer than
+    /// the disks.
     pub(super) fn objects(&self, tenant: &TenantId, partition: PartitionId) -> Vec<(String, Bytes)> {
         let pointer = &self.pointer;
         let text = Bytes::from(self.text.clone());
-        if !self.is_committed {
-            return vec![(pointer.key.clone(), text)];
+        let mut objects = vec![(pointer.key.clone(), text.clone())];
+        if self.is_committed {
+            let encoded = serde_json::to_vec(pointer).expect("a pointer is plain data");
+            objects.push((copy_key(&pointer.key), text));
+            objects.push((pointer_key(tenant, partition, pointer.version), encoded.into()));
         }
-        let encoded = serde_json::to_vec(pointer).expect("a pointer is plain data");
-        vec![
-            (pointer.key.clone(), text.clone()),
-            (copy_key(&pointer.key), text),
-            (pointer_key(tenant, partition, pointer.version), encoded.into()),
-        ]
+        // A fork must never be the newest manifest, because some of its files may be gone.
+        for fork in &self.forks {
+            objects.extend([fork.key.clone(), copy_key(&fork.key)].map(|key| (key, fork.bytes.clone())));
+        }
+        objects
     }
+}
+
+fn decode(bytes: &[u8], pointer: &ManifestPointer) -> Result<Manifest, CommitError> {
+    Manifest::decode(bytes, pointer.checksum)
+        .map_err(|source| CommitError::Manifest { key: pointer.key.clone(), source })
 }

@@ -12,7 +12,7 @@ use tracing::{error, warn};
 
 use super::{Catalog, Change, CommitError};
 use crate::keys::{copy_key, folder, owner_of, version_of};
-use crate::manifest::{Manifest, ManifestPointer, MemoryPointers, Retired, WriterTerm};
+use crate::manifest::{FileEntry, Manifest, ManifestPointer, MemoryPointers, Retired, WriterTerm};
 use crate::object::Bucket;
 
 /// The number of versions that an adoption skips. A previous leader that is still running may commit a few more
@@ -42,6 +42,11 @@ pub(crate) enum Origin {
 }
 
 impl Adoptable {
+    /// Returns the highest Raft term in which one of the stored manifests was written.
+    pub(crate) fn newest_term(&self) -> u64 {
+        self.keys.iter().filter_map(|key| owner_of(key)).map(|owner| owner.term).max().unwrap_or(NO_TERM)
+    }
+
     /// Returns the manifests that another cluster has committed in place of versions of this one. `own` is the metadata's
     /// version, which is committed even if its leader was stopped before it wrote the copy.
     pub(crate) fn forks(&self, own: Option<&ManifestPointer>) -> Vec<ManifestPointer> {
@@ -61,31 +66,8 @@ impl Change<'_> {
         (&self.tenant, self.catalog.partition)
     }
 
-    /// Returns the newest manifest, with the files of any other cluster that has committed one of its versions too.
     pub(crate) async fn find_adoptable(&self) -> Result<Option<Adoptable>, CommitError> {
-        let Some(mut found) = self.catalog.find_newest(&self.tenant).await? else { return Ok(None) };
-        for pointer in found.forks(self.catalog.pointer(&self.tenant).await?.as_ref()) {
-            Box::pin(self.join_fork(&mut found.manifest, &pointer)).await?;
-        }
-        Ok(Some(found))
-    }
-
-    async fn join_fork(&self, manifest: &mut Manifest, pointer: &ManifestPointer) -> Result<(), CommitError> {
-        let fork = self.catalog.read(pointer).await?;
-        let mut files = Vec::new();
-        for file in manifest.unknown_files(&fork) {
-            // A manifest forgets the files that it has replaced, once they are deleted.
-            if self.catalog.bucket.exists(&file.key).await? {
-                files.push(file);
-            }
-        }
-        warn!(
-            key = pointer.key,
-            files = files.len(),
-            "two clusters have committed this version, keeping the files of both: repeat the deletions of that time"
-        );
-        manifest.join_fork(&fork, &files);
-        Ok(())
+        self.catalog.find_joined(&self.tenant).await
     }
 
     /// Commits `found` as a new version. Returns false if the current version is not `expected`.
@@ -118,7 +100,39 @@ impl Catalog {
         Self::new(partition, bucket.without_repairs(), Arc::new(MemoryPointers::default()), i64::MAX)
     }
 
-    /// Returns the manifest that an adoption would take.
+    /// Returns the manifest that an adoption would commit: the newest, with the files of its forks.
+    pub(crate) async fn find_joined(&self, tenant: &TenantId) -> Result<Option<Adoptable>, CommitError> {
+        let Some(mut found) = self.find_newest(tenant).await? else { return Ok(None) };
+        for pointer in found.forks(self.pointer(tenant).await?.as_ref()) {
+            let fork = Box::pin(self.read(&pointer)).await?;
+            let files = self.files_of_fork(&found.manifest, &fork).await?;
+            warn!(
+                key = pointer.key,
+                files = files.len(),
+                "two clusters have committed this version, keeping the files of both: repeat the deletions of that time"
+            );
+            found.manifest.join_fork(&fork, &files);
+        }
+        Ok(Some(found))
+    }
+
+    /// Returns the files that `fork` adds to the `newest` manifest.
+    pub(crate) async fn files_of_fork<'a>(
+        &self,
+        newest: &Manifest,
+        fork: &'a Manifest,
+    ) -> Result<Vec<&'a FileEntry>, CommitError> {
+        let mut files = Vec::new();
+        for file in newest.unknown_files(fork) {
+            // A manifest forgets the files that it has replaced, once they are deleted.
+            if self.bucket.exists(&file.key).await? {
+                files.push(file);
+            }
+        }
+        Ok(files)
+    }
+
+    /// Returns the newest manifest in the store.
     pub(crate) async fn find_newest(&self, tenant: &TenantId) -> Result<Option<Adoptable>, CommitError> {
         let published = self.recover_pointer(tenant).await?;
         let mut keys = Vec::new();

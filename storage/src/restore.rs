@@ -14,7 +14,7 @@ use pharos_model::{LabelSet, PartitionId, TenantId, partition};
 use crate::datafile::Index;
 use crate::keys::{ROOT, folder, version_of};
 pub use crate::manifest::newer_version;
-use crate::manifest::{Catalog, CommitError};
+use crate::manifest::{Catalog, CommitError, ManifestPointer, Origin};
 use crate::object::{Bucket, ObjectError};
 use crate::read::{ReadError, run_blocking};
 
@@ -53,6 +53,35 @@ pub async fn is_forked(bucket: &Bucket, tenant: &TenantId, partition: PartitionI
     }
     let found = Catalog::of_store(partition, bucket).find_newest(tenant).await?;
     Ok(found.is_some_and(|found| !found.forks(None).is_empty()))
+}
+
+/// How the manifests of a tenant and partition in the store relate to a pointer in the metadata.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct StoredManifests {
+    /// The version that an adoption would take, if that adds anything to the pointer's manifest.
+    pub newer_version: Option<u64>,
+    /// The highest Raft term in which one of them was written.
+    pub newest_term: u64,
+}
+
+impl StoredManifests {
+    /// Compares the store with the pointer of a stopped node. A newer manifest that is lost is not adoptable.
+    pub async fn compare(
+        bucket: &Bucket,
+        tenant: &TenantId,
+        partition: PartitionId,
+        own: Option<&ManifestPointer>,
+    ) -> Result<Self, CommitError> {
+        let found = Catalog::of_store(partition, bucket).find_newest(tenant).await?;
+        let Some(found) = found else { return Ok(Self::default()) };
+        let is_newer = match &found.origin {
+            Origin::Stored(newest) => {
+                own.is_none_or(|own| own.version < newest.pointer.version) || !found.forks(own).is_empty()
+            }
+            Origin::Lost(_) | Origin::Files => false,
+        };
+        Ok(Self { newer_version: is_newer.then_some(found.manifest.version), newest_term: found.newest_term() })
+    }
 }
 
 /// Returns the partition counts up to `count_max` under which a sample of the stored series hashes to the partitions

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use pharos_cluster::lineage::supersedes;
 use pharos_cluster::metrics::Metrics;
 use pharos_cluster::node::{NodeError, Survivor, SurvivorError};
+use pharos_model::Clock;
 use pharos_model::clock::SystemClock;
 use pharos_replica::config::{CLUSTER_DIR, HEAD_DIR};
 use pharos_replica::host::Host;
@@ -20,6 +21,7 @@ use pharos_storage::copy_budget::CopyBudget;
 use pharos_storage::manifest::CommitError;
 use pharos_storage::object::{Bucket, Claim, ClaimError, ObjectMetrics};
 use pharos_storage::partition;
+use pharos_storage::seal::SealError;
 use prometheus::Registry;
 
 use crate::open_error::OpenError;
@@ -41,6 +43,8 @@ pub enum RecoveryError {
     Claim(#[from] ClaimError),
     #[error("cannot read the manifests in the object store")]
     Manifests(#[from] CommitError),
+    #[error("cannot take over the manifests in the object store")]
+    Adopt(#[from] SealError),
     #[error("invalid eras or tenant registry in the object store: {0}")]
     Layouts(String),
     #[error("{url} is not the object store of cluster {cluster}: pass the --object-store that the cluster used")]
@@ -97,7 +101,8 @@ impl Recovery {
         self.bucket.replace_claim(&claim).await.map_err(ClaimError::from)?;
 
         // The manifests are read after the takeover, because old members may have changed them until then.
-        let pointers = NewestPointers::read(&self.survivor, &self.bucket).await?;
+        let mut pointers = NewestPointers::read(&self.survivor, &self.bucket).await?;
+        Box::pin(pointers.adopt(&self.bucket, self.survivor.node_id().0, SystemClock::default().now_ms())).await?;
         let saved = SavedState::read(&self.bucket).await.map_err(OpenError::from)?;
         let eras = saved.eras_of_lost_cluster(self.survivor.topology().next_era.as_ref());
         self.survivor.restore_eras(eras).map_err(RecoveryError::Layouts)?;

@@ -5,6 +5,7 @@ use object_store::memory::InMemory;
 use pharos_model::{Matcher, TimeRange};
 
 use super::*;
+use crate::backup::{CopyProgress, copy};
 use crate::deletion::Deletion;
 use crate::manifest::{Catalog, PointerStore, WriterTerm};
 use crate::object::faults::Operation;
@@ -254,7 +255,7 @@ async fn a_slow_writer_does_not_replace_newer_state() {
 }
 
 #[tokio::test]
-async fn an_adoption_keeps_the_files_of_both_clusters_that_have_committed_one_version() {
+async fn a_backup_and_an_adoption_keep_the_files_of_both_clusters_that_have_committed_one_version() {
     for twin_blocks in [5, 6] {
         let original = old_node().await;
         let twin = original.successor();
@@ -271,7 +272,14 @@ async fn an_adoption_keeps_the_files_of_both_clusters_that_have_committed_one_ve
             append(&expected, "deleted", block..block + 1);
         }
         append(&expected, "twin", 3..twin_blocks - 1);
-        let new = original.successor();
+        let new = TestNode::new();
+        original.bucket.replace_claim(&Claim::new("ab", "mark", Vec::new())).await.unwrap();
+        copy(&original.bucket, &new.bucket, &CopyProgress::default(), 0).await.unwrap();
+        for node in [&original, &twin] {
+            let own = node.pointers.get(&tenant(), &[PARTITION]).await.unwrap().remove(0);
+            let stored = StoredManifests::compare(&new.bucket, &tenant(), PARTITION, own.as_ref()).await.unwrap();
+            assert!(stored.newer_version.is_some(), "a recovery from either cluster adopts");
+        }
         assert!(is_forked(&new.bucket, &tenant(), PARTITION).await.unwrap());
         assert!(adopt(&new, 0).await.unwrap());
         assert!(!is_forked(&new.bucket, &tenant(), PARTITION).await.unwrap());

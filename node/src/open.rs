@@ -125,7 +125,7 @@ impl Node {
             Box::pin(pharos_maintenance::shipping::refuse_old_replicas(&local)).await?;
         }
         if config.catches_up(&opened.cluster.cluster().id) {
-            Box::pin(pharos_maintenance::misplaced::move_misplaced_samples(&local)).await?;
+            Box::pin(pharos_maintenance::misplaced::move_misplaced_samples(&local, &context.phase)).await?;
         }
         let OpenedCluster { cluster, member, formation } = opened;
         if !config.is_query_node() && !config.is_only_alertmanager {

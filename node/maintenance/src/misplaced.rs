@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
+use pharos_cluster::member::Phase;
 use pharos_model::causes::with_causes;
 use pharos_model::{Feature, PartitionId};
 use pharos_replica::local_partitions::LocalPartitions;
 use pharos_storage::shipping::{Misplaced, ReplayError};
+use tokio::sync::watch;
 use tokio::time::sleep;
 use tracing::{info, warn};
 
@@ -16,10 +18,11 @@ use crate::shipping::apply_committed;
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// Searches all replicas of this node. It must end before the node seals anything, so it waits for their quorums.
-pub async fn move_misplaced_samples(local: &LocalPartitions) -> Result<(), RestoreError> {
+pub async fn move_misplaced_samples(local: &LocalPartitions, phase: &watch::Sender<Phase>) -> Result<(), RestoreError> {
     if !local.cluster.supports(Feature::Layouts) {
         return Ok(());
     }
+    let phase_before = phase.send_replace(Phase::CatchingUp { reason: None });
     for partition in local.partitions() {
         // The replica may be moved to another node meanwhile.
         while local.cluster.replica(partition).is_some() {
@@ -27,12 +30,15 @@ pub async fn move_misplaced_samples(local: &LocalPartitions) -> Result<(), Resto
                 Ok(()) => break,
                 Err(error) if !error.is_temporary() => return Err(error.into()),
                 Err(error) => {
-                    warn!(error = with_causes(&error), %partition, "cannot search for misplaced samples, retrying")
+                    let error = with_causes(&error);
+                    warn!(error, %partition, "cannot search for misplaced samples, retrying");
+                    phase.send_replace(Phase::CatchingUp { reason: Some(error) });
                 }
             }
             sleep(RETRY_PAUSE).await;
         }
     }
+    phase.send_replace(phase_before);
     Ok(())
 }
 

@@ -35,6 +35,7 @@ use crate::adoption::Adopter;
 use crate::liveness;
 use crate::open_error::OpenError;
 use crate::restore_error::RestoreError;
+use crate::state_backup::StateKeys;
 
 /// The default store, below the storage path.
 const OBJECTS_DIR: &str = "objects";
@@ -98,7 +99,8 @@ impl StoreMonitor {
         };
         monitor.store.set_defers_cleanup(is_existing && monitor.counter.is_some());
         if config.catches_up(&monitor.cluster.cluster().id) {
-            Box::pin(monitor.catch_up(phase)).await?;
+            let keys = StateKeys::read(config.state_key_file.as_deref())?;
+            Box::pin(monitor.catch_up(&keys, phase)).await?;
         }
         match monitor.verify_claim(if can_wait { CHECK_TIMEOUT } else { Duration::MAX }).await {
             Err(OpenError::Claim(error)) if can_wait && error.is_outage() => {

@@ -15,15 +15,15 @@ use crate::adoption::Occasion;
 use crate::disk_counter::DiskAge;
 use crate::open_error::OpenError;
 use crate::restore_error::RestoreError;
-use crate::state_backup::SavedState;
+use crate::state_backup::{SavedState, StateKeys};
 
 impl StoreMonitor {
-    pub(super) async fn catch_up(&self, phase: &watch::Sender<Phase>) -> Result<(), OpenError> {
+    pub(super) async fn catch_up(&self, keys: &StateKeys, phase: &watch::Sender<Phase>) -> Result<(), OpenError> {
         phase.send_replace(Phase::CatchingUp { reason: None });
         loop {
             let attempt = async {
                 self.verify_claim(CHECK_TIMEOUT).await?;
-                Ok(self.take_over_newer_data().await?)
+                Ok(self.take_over_newer_data(keys).await?)
             };
             let reason = match attempt.await {
                 Ok(()) => break,
@@ -42,7 +42,7 @@ impl StoreMonitor {
     }
 
     /// Every step can be repeated, and other nodes may run them at the same time.
-    async fn take_over_newer_data(&self) -> Result<(), RestoreError> {
+    async fn take_over_newer_data(&self, keys: &StateKeys) -> Result<(), RestoreError> {
         let Self { adopter, cluster, counter, .. } = self;
         cluster.meta().refresh_layouts().await?;
         let age = self.disk_age().await?;
@@ -51,10 +51,13 @@ impl StoreMonitor {
         let topology = cluster.meta().read_topology().await?;
         // A fenced era may have become active after the backup, unless this disk is current and still prepares it.
         let is_preparing = topology.next_era.is_some() && topology.eras.len() == saved.eras.len() && old_disk.is_none();
-        let eras = if is_preparing { saved.eras } else { saved.eras_of_lost_cluster(topology.next_era.as_ref()) };
+        let eras =
+            if is_preparing { saved.eras.clone() } else { saved.eras_of_lost_cluster(topology.next_era.as_ref()) };
         // Without ledgers, only the counter can spare a current disk the replay of all chains.
         let may_skip = age == DiskAge::Current && !cluster.supports(Feature::ChainLedger);
-        Box::pin(adopter.take_in(eras, Occasion::CatchUp { may_skip })).await?;
+        // An old disk must not serve with credentials that were revoked, or notify alerts that were silenced, since then.
+        let state = (age != DiskAge::Current && saved.cluster == cluster.cluster().id).then_some((&saved, keys));
+        Box::pin(adopter.take_in(state, eras, Occasion::CatchUp { may_skip })).await?;
         if let Some(counter) = old_disk {
             counter.advance().await?;
         }

@@ -26,8 +26,8 @@ impl Block {
     /// Opens a block, reading only `meta.json`.
     pub fn open(path: &Path) -> Result<Self, BlockError> {
         let file = path.join("meta.json");
-        let text = fs::read(&file).map_err(|error| Reason::from(error).at(&file, 0))?;
-        let meta = Meta::decode(&text).map_err(|reason| reason.at(&file, 0))?;
+        let text = fs::read(&file).map_err(|error| Reason::from(error).in_file(&file))?;
+        let meta = Meta::decode(&text).map_err(|reason| reason.in_file(&file))?;
         let files = chunk_files(path)?.into_iter().chain([path.join("index")]);
         let bytes = files.filter_map(|file| fs::metadata(file).ok()).map(|file| file.len()).sum();
         Ok(Self { path: path.to_owned(), meta, bytes })
@@ -38,10 +38,10 @@ impl Block {
         let index = Index::open(open(&index)?, &index)?;
         let tombstones = self.path.join("tombstones");
         let tombstones = match fs::read(&tombstones) {
-            Ok(bytes) => Tombstones::decode(&bytes).map_err(|reason| reason.at(&tombstones, 0))?,
+            Ok(bytes) => Tombstones::decode(&bytes).map_err(|reason| reason.in_file(&tombstones))?,
             // Blocks written by Thanos have no tombstones file.
             Err(error) if error.kind() == io::ErrorKind::NotFound => Tombstones::default(),
-            Err(error) => return Err(Reason::from(error).at(&tombstones, 0)),
+            Err(error) => return Err(Reason::from(error).in_file(&tombstones)),
         };
         Ok(BlockFiles { index, tombstones })
     }
@@ -54,7 +54,7 @@ impl Block {
 }
 
 fn open(path: &Path) -> Result<File, BlockError> {
-    File::open(path).map_err(|error| Reason::from(error).at(path, 0))
+    File::open(path).map_err(|error| Reason::from(error).in_file(path))
 }
 
 /// Returns the chunk files in order. Their names are numbers of equal length, so sorting by name is sufficient.
@@ -69,7 +69,7 @@ fn chunk_files(path: &Path) -> Result<Vec<PathBuf>, BlockError> {
 
 /// Returns the entries of a directory, sorted by name.
 fn entries(folder: &Path) -> Result<Vec<PathBuf>, BlockError> {
-    let fail = |error: io::Error| Reason::from(error).at(folder, 0);
+    let fail = |error: io::Error| Reason::from(error).in_file(folder);
     let mut entries = Vec::new();
     for entry in fs::read_dir(folder).map_err(fail)? {
         entries.push(entry.map_err(fail)?.path());

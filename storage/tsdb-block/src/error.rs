@@ -7,10 +7,11 @@ use pharos_model::LabelsError;
 
 /// The error for a block file that is unreadable or corrupt.
 #[derive(Debug, thiserror::Error)]
-#[error("{}, at byte {offset}", file.display())]
+#[error("{}{}", file.display(), offset.map(|offset| format!(", at byte {offset}")).unwrap_or_default())]
 pub struct BlockError {
     pub file: PathBuf,
-    pub offset: u64,
+    /// `None` if the error concerns the file as a whole.
+    pub offset: Option<u64>,
     #[source]
     pub reason: Reason,
 }
@@ -37,6 +38,10 @@ pub enum Reason {
 
 impl Reason {
     pub(crate) fn at(self, file: &Path, offset: u64) -> BlockError {
-        BlockError { file: file.to_owned(), offset, reason: self }
+        BlockError { file: file.to_owned(), offset: Some(offset), reason: self }
+    }
+
+    pub(crate) fn in_file(self, file: &Path) -> BlockError {
+        BlockError { file: file.to_owned(), offset: None, reason: self }
     }
 }

@@ -47,9 +47,7 @@ impl<R: ReadAt> Segments<R> {
         let (file, at) = ((chunk.reference >> 32) as usize, chunk.reference & u64::from(u32::MAX));
         let Some(path) = self.files.get(file).map(|(path, ..)| path.clone()) else {
             let folder = self.files.first().and_then(|(path, ..)| path.parent()).unwrap_or(Path::new("chunks"));
-            return Err(
-                Reason::Malformed("the index refers to a chunk file that does not exist").at(folder, chunk.reference)
-            );
+            return Err(Reason::Malformed("the index refers to a chunk file that does not exist").in_file(folder));
         };
         self.read_at(file, at).map_err(|reason| reason.at(&path, at))
     }

@@ -47,6 +47,19 @@ impl Spans {
         self.0.windows(2).map(|pair| BlockSpan::new(pair[0].end_ms, pair[1].start_ms)).collect()
     }
 
+    /// Returns the aligned windows of this width that the spans touch.
+    pub(crate) fn widened(&self, width_ms: i64) -> Self {
+        let window = |ts| BlockSpan::aligned(ts, width_ms);
+        self.iter().map(|span| BlockSpan::new(window(span.start_ms).start_ms, window(span.end_ms - 1).end_ms)).collect()
+    }
+
+    /// Closes the shortest gaps, so that at most `count` spans are left.
+    pub(crate) fn joined_to(&self, count: usize) -> Self {
+        let mut gaps = self.gaps().0;
+        gaps.sort_by_key(|gap| gap.end_ms - gap.start_ms);
+        self.iter().chain(gaps.into_iter().take(self.0.len().saturating_sub(count))).collect()
+    }
+
     /// Returns the spans that have at least this length.
     pub(crate) fn at_least(&self, length_ms: i64) -> Self {
         self.iter().filter(|span| span.end_ms.saturating_sub(span.start_ms) >= length_ms).collect()
@@ -103,5 +116,7 @@ mod tests {
             }
         }
         assert_eq!(set(0b10_0101).gaps().at_least(2), set(0b01_1000));
+        assert_eq!(set(0b10_0101).joined_to(2), set(0b10_0111));
+        assert_eq!(set(0b01_0010).widened(2), set(0b11_0011));
     }
 }

@@ -17,6 +17,7 @@ use serde_json::json;
 
 use super::super::eprint_line;
 use super::super::output::Output;
+use super::super::spans::Spans;
 use super::super::table::time;
 use super::opened::OpenedStore;
 
@@ -76,6 +77,7 @@ pub(super) async fn run(mut opened: OpenedStore, matches: &ArgMatches) -> anyhow
     };
     let matcher_sets = selectors.iter().map(parse).collect::<anyhow::Result<_>>()?;
     let export = Export { folder, selectors, matcher_sets };
+    warn_of_downsampled(&opened);
     let spans = spans(&opened)?;
     std::fs::create_dir_all(folder).with_context(|| format!("create {}", folder.display()))?;
     let claim = opened.bucket.get("v1/cluster.json").await?;
@@ -218,6 +220,19 @@ async fn write(
         anyhow::Ok(block.finish()?)
     });
     written.await?
+}
+
+/// Reports the times without raw samples. Other systems would take a downsampled sample for a single raw one.
+fn warn_of_downsampled(opened: &OpenedStore) {
+    let mut files = opened.files();
+    files.retain(|(manifest, file)| file.resolution_ms > 0 && !manifest.files.iter().any(|raw| file.is_copy_of(raw)));
+    let times = Spans::from_iter(files.iter().map(|(_, file)| BlockSpan::new(file.min_ts, file.max_ts + 1)));
+    if !times.is_empty() {
+        let times = times.joined_to(1);
+        eprint_line(format_args!(
+            "warning: downsampled data without raw samples is not exported: the store has some {times}"
+        ));
+    }
 }
 
 /// Reports samples that are missing from the blocks because their files are lost or their manifest is unreadable.

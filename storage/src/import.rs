@@ -1,22 +1,24 @@
 //! Imports blocks of other stores, one part at a time. Each part becomes a data file of its partition, bypassing the
-//! head and its out-of-order window.
+//! head and its out-of-order window. A part of a downsampled block becomes downsampled files without a raw file.
 //!
 //! The sender decides how a block is split into parts. The manifest version that adds a file also records the progress
 //! of its block. Resending a part is therefore idempotent, and an import resumes where it stopped even if the leader
 //! has changed.
 
-use std::io::Write as _;
+mod part;
+
 use std::sync::Arc;
 
-use pharos_model::{BlockSpan, LabelSet, TenantId, TimestampMs};
+use pharos_model::{LabelSet, TenantId, TimestampMs};
 use tracing::debug;
 
-use crate::datafile::{FileColumns, FileSummary, LabelFrequency, UploadWriter, WriteError, Writer, write_objects};
-use crate::keys::imported_key;
-use crate::manifest::{Catalog, CommitError, Edit, ImportPosition, WriterTerm, imported_span};
+pub use self::part::{ImportPart, ReadSeries};
+use crate::datafile::{WriteError, write_together};
+use crate::keys::{downsampled_key, imported_key};
+use crate::manifest::{Catalog, CommitError, Edit, FileEntry, WriterTerm, imported_span};
 use crate::metrics::StorageMetrics;
 use crate::object::ObjectError;
-use crate::read::{CancelCheck, ReadError, SampleColumns};
+use crate::read::{CancelCheck, ReadError};
 use crate::seal::file_entry;
 
 /// Maximum number of recently retired objects before the next part has to wait. Each part creates a manifest version,
@@ -53,31 +55,6 @@ impl ImportError {
     /// Returns whether a retry of the same part may succeed.
     pub fn is_temporary(&self) -> bool {
         !matches!(self, Self::Samples { .. } | Self::Write(_) | Self::Elsewhere { .. })
-    }
-}
-
-/// Reads the samples of one series, identified by its position in the part's labels, into empty columns.
-pub type ReadSeries = Box<dyn Fn(usize, &mut SampleColumns) -> Result<(), String> + Send>;
-
-/// A part of a block: some of its series over some of its time range.
-pub struct ImportPart {
-    /// The block's name: letters, digits and underscores.
-    pub block: String,
-    /// The import position of the block before this part. `to` is the position after it.
-    pub from: Option<ImportPosition>,
-    pub to: ImportPosition,
-    /// A time span that contains all samples of the part.
-    pub window: BlockSpan,
-    /// The label sets of the series, in ascending order.
-    pub labels: Vec<LabelSet>,
-    /// Whether a sample may have a start timestamp.
-    pub has_start_timestamps: bool,
-    pub read: ReadSeries,
-}
-
-impl std::fmt::Debug for ImportPart {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("ImportPart").field("block", &self.block).field("to", &self.to).finish_non_exhaustive()
     }
 }
 
@@ -124,20 +101,25 @@ impl Importer {
         }
         let (block, from, to, partition) = (block.clone(), *from, *to, self.catalog.partition());
         let key = imported_key(tenant, partition, *window, 0, &block, owner, manifest.version);
+        let resolutions_ms = part.resolutions_ms();
+        let key_at =
+            |&resolution_ms: &i64| if resolution_ms == 0 { key.clone() } else { downsampled_key(&key, resolution_ms) };
+        let keys = Vec::from_iter(resolutions_ms.iter().map(key_at));
         let committed = async {
-            let encode = move |sink: UploadWriter, caller: &CancelCheck| encode(&part, sink, caller);
-            let written = write_objects(self.catalog.bucket(), &key, encode).await?;
-            let entry = |summary: &FileSummary| {
-                let span = imported_span(summary.times.map_or(0, |(_, max_ts)| max_ts));
-                file_entry(key.clone(), span, owner, manifest.version, summary)
+            let encode = move |sinks, caller: &CancelCheck| part.encode(sinks, caller);
+            let written = write_together(self.catalog.bucket(), &keys, encode).await?;
+            let entry = |at: usize| {
+                let span = imported_span(written[at].times.map_or(0, |(_, max_ts)| max_ts));
+                let entry = file_entry(keys[at].clone(), span, owner, manifest.version, &written[at]);
+                FileEntry { resolution_ms: resolutions_ms[at], ..entry }
             };
-            let edit = Edit::Import { file: written.as_ref().map(entry), block: block.clone(), from, to };
+            let edit = Edit::Import { files: (0..written.len()).map(entry).collect(), block: block.clone(), from, to };
             let done = change.commit(&edit, owner, now_ms).await?;
             if done.import_position(&block) != Some(to) {
                 return Err(ImportError::Elsewhere { block: block.clone() });
             }
             self.metrics.observe(tenant, partition, done.totals());
-            Ok(written.map_or(0, |summary| summary.samples))
+            Ok(written.first().map_or(0, |summary| summary.samples))
         };
         match committed.await {
             Ok(samples) => {
@@ -149,36 +131,11 @@ impl Importer {
             Err(error) => {
                 drop(change);
                 // The commit may have succeeded despite the error. The next part finds out.
-                self.catalog.record_not_compacted(tenant, vec![key.clone()], owner).await;
+                self.catalog.record_not_compacted(tenant, keys, owner).await;
                 Err(error)
             }
         }
     }
-}
-
-/// Reads and encodes all series of a part. This is CPU-bound.
-fn encode(part: &ImportPart, sink: UploadWriter, caller: &CancelCheck) -> Result<FileSummary, ImportError> {
-    let mut census = LabelFrequency::default();
-    part.labels.iter().for_each(|labels| census.count(labels));
-    let columns = FileColumns {
-        labels_with_column: census.labels_with_column(),
-        start_timestamps: part.has_start_timestamps,
-        aggregates: None,
-    };
-    let mut writer = Writer::new(sink, columns)?;
-    let mut samples = SampleColumns::default();
-    for (i, labels) in part.labels.iter().enumerate() {
-        caller.check()?;
-        samples.clear();
-        (part.read)(i, &mut samples).map_err(|reason| ImportError::Samples { labels: labels.clone(), reason })?;
-        samples.complete_start_timestamps();
-        if !samples.is_empty() {
-            writer.append(labels, &samples)?;
-        }
-    }
-    let (summary, mut sink) = writer.finish()?;
-    sink.flush()?;
-    Ok(summary)
 }
 
 #[cfg(test)]

@@ -187,6 +187,11 @@ pub(crate) fn is_ended(key: &str) -> bool {
     block.and_then(|(_, block)| block.strip_prefix(LATE_BLOCK)).is_some_and(|head| head.starts_with(ENDED_HEAD))
 }
 
+/// Returns the `block` of an [`imported_key`], or of the key of its downsampled files.
+pub(crate) fn imported_block(key: &str) -> Option<&str> {
+    key.rsplit('/').next()?.split_once("-i")?.1.split('-').next()
+}
+
 pub(crate) fn is_imported(key: &str) -> bool {
     key.rsplit('/').next().is_some_and(|name| name.contains("-i"))
 }

@@ -36,7 +36,7 @@ pub use catalog::{COMMIT_ATTEMPTS_MAX, Catalog, Change, CommitError, ManifestPee
 pub(crate) use copies::Copies;
 pub use format::ManifestFormat;
 pub(crate) use imports::imported_span;
-pub use imports::{ImportPosition, ProgressName};
+pub use imports::{ImportPosition, ProgressKind, ProgressName};
 pub use lost::LostSamples;
 pub(crate) use overlap::overlapping_groups;
 pub use pointer::{Freshness, ManifestPointer, MemoryPointers, PointerError, PointerStore, SwapOutcome};
@@ -159,11 +159,13 @@ pub enum Edit {
         /// The new file, or its shards.
         by: Vec<FileEntry>,
         downsampled: Vec<FileEntry>,
+        /// Whether series that are past their retention were left out.
+        drops_expired: bool,
     },
     /// Adds a part of a block from another store. Does nothing unless the import position of the block is `from`.
     Import {
-        /// `None` if the part has no samples.
-        file: Option<FileEntry>,
+        /// A raw file, downsampled files, or nothing if the part has no samples.
+        files: Vec<FileEntry>,
         block: String,
         from: Option<ImportPosition>,
         to: ImportPosition,
@@ -255,18 +257,18 @@ impl Manifest {
                     return None;
                 }
             }
-            Edit::Replace { keys, by, downsampled } => {
+            Edit::Replace { keys, by, downsampled, .. } => {
                 if !keys.iter().all(|key| self.all_files().any(|file| file.key == *key)) {
                     return None;
                 }
                 next.retire(&self.with_copies(keys), now_ms);
                 by.iter().chain(downsampled).for_each(|file| next.insert(file));
             }
-            Edit::Import { file, block, from, to } => {
+            Edit::Import { files, block, from, to } => {
                 if self.import_position(block) != *from {
                     return None;
                 }
-                file.iter().for_each(|file| next.insert(file));
+                files.iter().for_each(|file| next.insert(file));
                 next.imports.insert(block.clone(), *to);
             }
             Edit::Delete { matchers, range } => next.tombstones.push(Tombstone {
@@ -282,7 +284,7 @@ impl Manifest {
             }
             Edit::Fence => {}
         }
-        next.forget_imports(&self.files, edit);
+        next.forget_imports(self, edit);
         next.drop_idle_tombstones();
         Some(next)
     }
@@ -416,7 +418,7 @@ impl Manifest {
         };
         // Use sets of keys, because a large import leaves thousands of files.
         let now_there: HashSet<&str> = self.all_files().map(|file| file.key.as_str()).collect();
-        let there_before: HashSet<&str> = before.files.iter().map(|file| file.key.as_str()).collect();
+        let there_before: HashSet<&str> = before.all_files().map(|file| file.key.as_str()).collect();
         let is_kept = |file: &FileEntry| {
             now_there.contains(file.key.as_str()) || self.files.iter().any(|of| supersedes(of, file))
         };
@@ -424,7 +426,8 @@ impl Manifest {
         let is_new = |file: &&FileEntry| !there_before.contains(file.key.as_str());
         let may_have_imported =
             |file: &&FileEntry| file.is_imported() || (file.level > 0 && file.read_at_version > before.version);
-        let came = self.files.iter().filter(may_have_imported).filter(is_new);
+        let imported_windows = self.downsampled.iter().filter(|file| file.has_imported_windows());
+        let came = self.files.iter().filter(may_have_imported).chain(imported_windows).filter(is_new);
         let gone = gone.chain(came).map(|file| TimeRange::new(file.min_ts, file.max_ts));
         let deleted = self.tombstones.iter().filter(|tombstone| tombstone.version > before.version);
         gone.chain(deleted.map(Tombstone::range)).collect()

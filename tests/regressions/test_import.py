@@ -3,8 +3,10 @@
 import json
 
 from blocks_of_promtool import write_blocks
-from samples import ADMIN, HOUR, LIFECYCLE, MINUTE, QUICK_SEALS, output, reload, run, series, total, url, write
+from nodes import log_of
+from samples import ADMIN, HOUR, LIFECYCLE, MINUTE, QUICK_SEALS, output, push_document, reload, run, series, total, url, write
 from servers import eventually
+from thanos_blocks import write_block
 
 # A block of 18 hours and a day begin at this time.
 BEGIN = 6560 * 72 * HOUR
@@ -56,6 +58,26 @@ def test_a_repeated_import_sends_exactly_what_is_missing(group, pharos, tmp_path
     assert count(server) == 18 * per_hour
 
 
+def test_series_that_expired_in_a_merge_of_overlapping_files_are_sent_again(group, pharos, tmp_path):
+    """The merged file has more samples than either input, so its size does not show that some have expired."""
+    for site in ("eu", "us"):
+        write_blocks(tmp_path, {"up": hours(0, 18), "brief": hours(0, 1)}, {"labels": {"site": site}})
+    server = group.pharos(pharos, "--cluster.partitions=1", *FLAGS[1:], "--storage.downsampling").ready()
+    push_document(server, "retention.yml", "retention: [{match: brief, keep: 5h}]")
+    eventually("the rule is read", lambda: "retention.yml" in log_of(server), 30)
+    imported(pharos, server, tmp_path)
+    eventually("the series have expired", lambda: count(server, "brief") == 0, 60)
+    assert server.ask("PUT", "/api/v1/config/documents/retention.yml?expected=1", b"retention: []")[0] == 200
+    eventually("the rule is gone", lambda: "brief" not in str(server.data("/api/v1/status/retention")), 30)
+    assert imported(pharos, server, tmp_path)[0] == 0
+    assert [count(server), count(server, "brief")] == [2 * 18 * 60, 2 * 60]
+
+
+def test_a_missing_directory_is_named(pharos, tmp_path):
+    done = run(pharos, "import", tmp_path / "typo", "--dry-run")
+    assert done.returncode == 1 and "typo: cannot be read: No such file" in done.stderr
+
+
 def test_each_damaged_block_is_named_and_the_others_are_imported(group, pharos, tmp_path):
     blocks = write_blocks(tmp_path, {"up": hours(0, 10)}, length="2h")
     (blocks[0] / "meta.json").unlink()
@@ -71,14 +93,15 @@ def test_each_damaged_block_is_named_and_the_others_are_imported(group, pharos, 
 
 
 def test_each_time_of_a_thanos_bucket_comes_from_one_replica(group, pharos, tmp_path):
-    def replica(name, times, resolution=0):
-        thanos = {"labels": {"site": "eu", "replica": name}, "downsample": {"resolution": resolution}}
+    def replica(name, times):
+        thanos = {"labels": {"site": "eu", "replica": name}}
         write_blocks(tmp_path, {"up": times, "seconds_total": times}, thanos)
 
     replica("a", [*hours(0, 2), *hours(3, 20)])
     replica("b", [*hours(0, 5, 7000), *hours(6, 22, 7000)])
-    replica("a", hours(0, 18), 300_000)
-    replica("a", hours(-18, -10), 300_000)
+    write_block(
+        tmp_path, {"up": [(time, 1) for time in hours(-18, -10)]}, (BEGIN - 18 * HOUR, BEGIN - 10 * HOUR), {"site": "eu", "replica": "a"}, HOUR
+    )
     flag = "--replica-label=replica"
     assert flag in output(pharos, "import", tmp_path, "--dry-run")
     assert "no block has the external label" in run(pharos, "import", tmp_path, "--dry-run", "--replica-label=typo").stderr
@@ -88,7 +111,6 @@ def test_each_time_of_a_thanos_bucket_comes_from_one_replica(group, pharos, tmp_
     server = group.pharos(pharos, *FLAGS, config=retention(plan["needed_retention"])).ready()
     assert imported(pharos, server, tmp_path, flag, f"--since={hour(4)}") == (0, 2 * 18 * 60)
     assert imported(pharos, server, tmp_path, flag, f"--since={hour(0)}") == (0, 2 * 4 * 60)
-    assert imported(pharos, server, tmp_path, flag) == (1, 0), "the oldest hours are only downsampled"
     doubling = run(pharos, "import", tmp_path, f"--url={url(server)}")
     assert doubling.returncode == 1 and "would count twice" in doubling.stderr
     assert count(server) == count(server, 'seconds_total{site="eu",replica=""}') == 22 * 60

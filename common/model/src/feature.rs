@@ -150,6 +150,10 @@ features! {
     UnconfirmedReads = 9,
     /// A member may move to an address that is recorded for another one.
     AddressExchange = 9,
+    /// Every leader forgets the progress of an import when it removes its samples.
+    ImportProgress = 9,
+    /// Imports write downsampled files that never had a raw file.
+    DownsampledImports = 9,
     /// Nodes read the kinds and cloud credentials of sources in `views.yml`, and the conditions of blocked queries.
     QuerySettings = 9,
     /// Leaders respond to knocks, and nodes exchange the alerts of an emergency evaluation.

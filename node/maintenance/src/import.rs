@@ -7,11 +7,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use pharos_cluster::tenant_ids;
 use pharos_model::causes::with_causes;
-use pharos_model::{Era, Layout, Layouts, NodeId, PartitionId, Schedule, TenantId, TimeRange, TimestampMs};
+use pharos_model::{Era, Feature, Layout, Layouts, NodeId, PartitionId, Schedule, TenantId, TimeRange, TimestampMs};
 use pharos_replica::local_partitions::LocalPartitions;
 use pharos_replica::peers::{Empty, Handlers, client};
 use pharos_replica::{empty_message, file_sizes, peer_request};
 use pharos_rpc::peers::CallError;
+use pharos_storage::downsample::RESOLUTIONS_MS;
 use pharos_storage::import::Importer;
 use pharos_storage::manifest::{CommitError, Manifest};
 use pharos_watch::Latest;
@@ -27,6 +28,10 @@ const UPLOAD_MAX: Duration = Duration::from_secs(300);
 /// Timeout for probing whether a node supports imports.
 const PROBE_MAX: Duration = Duration::from_secs(5);
 
+/// The reason why a cluster before [`Feature::DownsampledImports`] refuses a downsampled block.
+pub const DOWNSAMPLED_UNSUPPORTED: &str =
+    "the cluster has nodes of a release that cannot import downsampled blocks: upgrade all nodes, then import again";
+
 /// The import progress of a block, and the time from which its samples would be retained.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct ImportState {
@@ -36,12 +41,13 @@ pub struct ImportState {
     /// For each partition, the positions of all names that begin with the requested one. Earlier releases omit it.
     #[serde(default)]
     pub progress: Option<Vec<BTreeMap<String, ResumePosition>>>,
-    /// Before this time, only the series with a retention rule of their own are kept.
-    #[serde(default)]
-    pub keep_default_from_ms: Option<TimestampMs>,
-    /// Samples before this time are past the retention, which `retention` describes.
-    pub keep_from_ms: Option<TimestampMs>,
+    #[serde(flatten)]
+    pub kept_from: KeptFrom,
+    /// A description of the retention.
     pub retention: String,
+    /// The protocol version in effect. Releases before version 9 omit it.
+    #[serde(default)]
+    protocol: u32,
     /// The partitions of the tenant, unless it uses all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     shard: Option<Vec<u16>>,
@@ -50,7 +56,25 @@ pub struct ImportState {
     schedule: Option<(u16, Arc<[Era]>)>,
 }
 
+/// The times from which samples are retained. `None` means that all are.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct KeptFrom {
+    /// No earlier raw sample is kept.
+    #[serde(rename = "keep_from_ms")]
+    pub longest_ms: Option<TimestampMs>,
+    /// Before this time, only the series with a retention rule of their own are kept.
+    #[serde(rename = "keep_default_from_ms")]
+    pub default_ms: Option<TimestampMs>,
+    /// The time for each of [`RESOLUTIONS_MS`].
+    #[serde(default, rename = "keep_downsampled_from_ms")]
+    pub downsampled_ms: [Option<TimestampMs>; RESOLUTIONS_MS.len()],
+}
+
 impl ImportState {
+    pub fn supports(&self, feature: Feature) -> bool {
+        feature.is_in(self.protocol)
+    }
+
     /// Returns the layouts of the tenant, or `None` if the state is invalid.
     pub fn layouts(&self, tenant: &TenantId) -> Option<Layouts> {
         let count = u16::try_from(self.positions.len()).ok()?;
@@ -120,9 +144,10 @@ impl Admin {
         };
         let progress = Some(manifests.iter().map(progress_in).collect());
         let kept = self.kept_from(tenant, &manifests, newest_ms, bytes).await;
-        let [keep_from_ms, keep_default_from_ms] = kept.map_err(|error| temporary(with_causes(&error)))?;
+        let kept_from = kept.map_err(|error| temporary(with_causes(&error)))?;
         let retention = self.retention.text();
-        Ok(ImportState { positions, progress, keep_default_from_ms, keep_from_ms, retention, shard, schedule })
+        let protocol = self.local.cluster.protocol();
+        Ok(ImportState { positions, progress, kept_from, retention, protocol, shard, schedule })
     }
 
     /// Checks that all live peers support imports. Older releases would keep serving cached results that lack the
@@ -148,15 +173,14 @@ impl Admin {
         Ok(())
     }
 
-    /// Returns the times from which samples are retained by the longest rule and by default.
-    /// Retention would delete older samples at its next check.
+    /// Returns the times from which samples are retained. Retention would delete older samples at its next check.
     async fn kept_from(
         &self,
         tenant: &TenantId,
         manifests: &[Arc<Manifest>],
         newest_ms: TimestampMs,
         bytes: u64,
-    ) -> Result<[Option<TimestampMs>; 2], CommitError> {
+    ) -> Result<KeptFrom, CommitError> {
         let policy = self.retention.expected();
         let rule = policy.rule();
         let in_files = manifests.iter().flat_map(|manifest| &manifest.files).map(|file| file.max_ts);
@@ -164,19 +188,31 @@ impl Admin {
         let in_heads = stores.iter().filter_map(|(_, store)| store.extent(tenant)?.max_ts);
         let newest_ms = in_files.chain(in_heads).fold(newest_ms, TimestampMs::max).min(self.clock.settled_ms());
         let rules = policy.of_tenant(tenant);
-        let by_time = [rules.longest_ms(), rules.default_ms].map(|time_ms| Some(newest_ms.saturating_sub(time_ms?)));
-        let Some(bytes_max) = rule.bytes else { return Ok(by_time) };
-        let sizes = file_sizes::collect(&self.local, Some(&self.local.locator.liveness)).await?;
-        let excess = sizes.excess(bytes_max, self.local.bytes().saturating_add(bytes));
-        let by_size = excess.map(|excess| excess.until_ms);
-        Ok(by_time.map(|from_ms| from_ms.max(by_size)))
+        let mut by_size_ms = None;
+        if let Some(bytes_max) = rule.bytes {
+            let sizes = file_sizes::collect(&self.local, Some(&self.local.locator.liveness)).await?;
+            by_size_ms =
+                sizes.excess(bytes_max, self.local.bytes().saturating_add(bytes)).map(|excess| excess.until_ms);
+        }
+        let from_ms = |keep_ms: Option<i64>| keep_ms.map(|keep_ms| newest_ms.saturating_sub(keep_ms)).max(by_size_ms);
+        // Downsampled files are kept at least as long as raw ones.
+        let downsampled =
+            |own_ms: Option<i64>| from_ms(rules.longest_ms().map(|raw_ms| raw_ms.max(own_ms.unwrap_or(0))));
+        Ok(KeptFrom {
+            longest_ms: from_ms(rules.longest_ms()),
+            default_ms: from_ms(rules.default_ms),
+            downsampled_ms: policy.downsampled_ms().map(downsampled),
+        })
     }
 
     /// Imports a part. Returns its number of samples, or 0 if it had already been imported.
     pub async fn import(&self, tenant: &TenantId, part: Bytes) -> Result<u64, ImportRefused> {
         tenant_ids::check(tenant, self.local.cluster.protocol())
             .map_err(|reason| ImportRefused { reason, is_temporary: false })?;
-        let PartHeader { partition, .. } = Part::header(&part).map_err(|error| unreadable(&error))?;
+        let PartHeader { partition, resolution_ms, .. } = Part::header(&part).map_err(|error| unreadable(&error))?;
+        if resolution_ms > 0 && !self.local.cluster.supports(Feature::DownsampledImports) {
+            return Err(ImportRefused { reason: DOWNSAMPLED_UNSUPPORTED.to_owned(), is_temporary: false });
+        }
         let request = ImportRequest { tenant: tenant.as_str().to_owned(), now_ms: self.clock.now_ms() };
         let (request, part) = (&request, &part);
         let call = |node: NodeId| async move {

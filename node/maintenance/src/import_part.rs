@@ -4,19 +4,24 @@
 //! Chunks are sent in their stored encoding, at one or two bytes per sample. They are decoded on the node that writes
 //! them to data files.
 
+mod counters;
 mod decode;
 mod encode;
 mod samples;
+mod windows;
 
 pub use decode::{Part, PartError};
 pub use encode::PartBuilder;
+pub use windows::SeriesWindows;
 
 use pharos_model::{BlockSpan, TimestampMs};
-use pharos_storage::manifest::ImportPosition;
+use pharos_storage::manifest::{ImportPosition, ProgressName};
 use serde::{Deserialize, Serialize};
 
-/// The format version that this release writes, and the only one that it reads.
-const FORMAT: u32 = 1;
+/// The format of a part with raw samples, which every release reads.
+const FORMAT_RAW: u32 = 1;
+/// The format of a part of a downsampled block.
+const FORMAT_DOWNSAMPLED: u32 = 2;
 /// Maximum size of a part.
 pub const PART_BYTES_MAX: usize = 64 << 20;
 /// Size of the trailing checksum.
@@ -26,7 +31,7 @@ const CHECKSUM_BYTES: usize = 8;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartHeader {
     format: u32,
-    /// An encoded [`pharos_storage::manifest::ProgressName`].
+    /// An encoded [`ProgressName`].
     pub block: String,
     pub partition: u16,
     /// The import position before this part. `to` is the position after it.
@@ -35,6 +40,9 @@ pub struct PartHeader {
     /// The time range of the part, including `start_ms` and excluding `end_ms`. Samples outside it are skipped.
     pub start_ms: TimestampMs,
     pub end_ms: TimestampMs,
+    /// The resolution of the block, or 0 for raw samples.
+    #[serde(default)]
+    pub resolution_ms: i64,
 }
 
 /// The wire format of [`ImportPosition`].
@@ -62,14 +70,26 @@ impl PartHeader {
         to: ImportPosition,
     ) -> Self {
         Self {
-            format: FORMAT,
+            format: FORMAT_RAW,
             block: block.to_owned(),
             partition,
             from: from.map(ResumePosition::from),
             to: to.into(),
             start_ms: window.start_ms,
             end_ms: window.end_ms,
+            resolution_ms: 0,
         }
+    }
+
+    /// Returns the header for a block of this resolution, which is 0 for raw samples.
+    #[must_use]
+    pub fn with_resolution(self, resolution_ms: i64) -> Self {
+        Self { format: if resolution_ms == 0 { FORMAT_RAW } else { FORMAT_DOWNSAMPLED }, resolution_ms, ..self }
+    }
+
+    /// Returns the finest resolution at which the part is to be stored.
+    fn stored_resolution_ms(&self) -> i64 {
+        ProgressName::decode(&self.block).map_or(0, |name| name.kind.resolution_ms())
     }
 }
 

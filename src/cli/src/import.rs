@@ -3,15 +3,19 @@
 //! The command reads the blocks and sends their chunks in parts, and the cluster records the progress of each block.
 //! The import can therefore be interrupted at any time, and it resumes when it is run again.
 
+mod coverage;
 mod destination;
 mod listing;
 mod outages;
+mod outcome;
 mod parts;
 mod plan;
 mod progress;
 mod recorded;
+mod retained;
 mod session;
 mod source;
+mod survey;
 mod targets;
 mod transfer;
 
@@ -64,7 +68,7 @@ pub(crate) fn command() -> Command {
         .args(connection_args())
         .arg(output::arg())
         .after_help(
-            "The cluster keeps serving queries during the import. If the import is interrupted or fails, run it again. It resumes where it stopped and does not duplicate samples. The downsampled blocks of Thanos are not imported.\n\n\
+            "The cluster keeps serving queries during the import. If the import is interrupted or fails, run it again. It resumes where it stopped and does not duplicate samples. Each period of a Thanos bucket is taken at the finest resolution that the retention keeps.\n\n\
              Exit codes: 0 all selected data is stored; 1 some data was not imported; 2 invalid usage.\n\n\
              Examples:\n  \
              pharos import /var/lib/prometheus --dry-run\n  \

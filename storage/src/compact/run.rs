@@ -136,7 +136,12 @@ impl Compactor {
         job.check(samples, output.expired_samples)
             .inspect_err(|_| self.catalog.discard_compacted(tenant, begun_keys))?;
         let keys: Vec<_> = files.iter().map(|file| file.key.clone()).collect();
-        let edit = Edit::Replace { keys: keys.clone(), by: by.clone(), downsampled };
+        let edit = Edit::Replace {
+            keys: keys.clone(),
+            by: by.clone(),
+            downsampled,
+            drops_expired: output.expired_samples > 0,
+        };
         let done = self.catalog.begin_change(tenant).await.commit(&edit, owner, self.clock.now_ms()).await?;
         let is_there = |entry: &FileEntry| done.all_files().any(|file| file == entry);
         if done.all_files().any(|file| keys.contains(&file.key)) || !by.iter().all(is_there) {

@@ -22,6 +22,11 @@ pub(crate) struct Downsampled {
 }
 
 impl Downsampled {
+    /// Wraps a series that another system has downsampled. It is a counter if it has durations.
+    pub(crate) fn from_imported(samples: SampleColumns, aggregates: Aggregates) -> Self {
+        Self { is_counter: !aggregates.durations_ms.is_empty(), samples, aggregates }
+    }
+
     /// Downsamples the raw samples of a series into `self`.
     pub(crate) fn take(&mut self, labels: &LabelSet, samples: &SampleColumns, resolution_ms: i64) {
         self.is_counter = is_counter(labels, samples, resolution_ms);
@@ -161,13 +166,15 @@ pub(crate) fn window_end(ts: TimestampMs, resolution_ms: i64) -> TimestampMs {
 
 /// Returns whether the resets of a series are worth keeping. They are not for gauges, which decrease all the time.
 fn is_counter(labels: &LabelSet, samples: &SampleColumns, resolution_ms: i64) -> bool {
-    let name = labels.get(METRIC_NAME).unwrap_or_default();
-    if COUNTER_SUFFIXES.iter().any(|suffix| name.ends_with(suffix)) {
-        return true;
-    }
-    let falls = samples.values.windows(2).map(|pair| usize::from(pair[1] < pair[0])).sum::<usize>();
+    let falls = || samples.values.windows(2).map(|pair| usize::from(pair[1] < pair[0])).sum::<usize>();
     let span_ms = samples.ts.last().zip(samples.ts.first()).map_or(0, |(last, first)| last - first);
-    falls * WINDOWS_PER_RESET_MIN <= (span_ms / resolution_ms) as usize
+    may_be_counter(labels, falls, (span_ms / resolution_ms) as usize)
+}
+
+/// Guesses the type of a series from its name, or else from how often it falls in this many windows.
+pub fn may_be_counter(labels: &LabelSet, falls: impl FnOnce() -> usize, windows: usize) -> bool {
+    let name = labels.get(METRIC_NAME).unwrap_or_default();
+    COUNTER_SUFFIXES.iter().any(|suffix| name.ends_with(suffix)) || falls() <= windows / WINDOWS_PER_RESET_MIN
 }
 
 fn is_reset(before: &FloatHistogram, histogram: &FloatHistogram) -> bool {

@@ -14,7 +14,7 @@ use crate::compact::{Compactor, LeftOut, MergeLimits, MergeRule};
 use crate::deletion::Deletion;
 use crate::downsample::RESOLUTIONS_MS;
 use crate::head::SealRule;
-use crate::import::{ImportPart, Importer};
+use crate::import::{ImportPart, Importer, ReadSeries};
 use crate::manifest::{CommitError, ImportPosition};
 use crate::read::SampleColumns;
 use crate::record::{AppendLimits, AppendRecordBuilder, AppendResponse};
@@ -251,7 +251,7 @@ impl Replica {
             window,
             labels: rows.iter().map(|(series, ..)| series_labels(*series)).collect(),
             has_start_timestamps: false,
-            read: Box::new(read),
+            read: ReadSeries::Raw(Box::new(read)),
         };
         let importer = Importer { catalog: self.node.catalog.clone(), metrics: self.node.metrics.clone() };
         importer.run(&tenant(), part, owner(self.term), self.node.clock.now_ms()).await.is_ok()

@@ -1,12 +1,12 @@
 use std::pin::pin;
 use std::time::Duration;
 
-use pharos_model::TimeRange;
+use pharos_model::{BlockSpan, TimeRange};
 
 use super::*;
 use crate::deletion::Deletion;
-use crate::manifest::Manifest;
-use crate::read::{Aggregate, Downsampling, SelectRequest};
+use crate::manifest::{ImportPosition, Manifest};
+use crate::read::{Aggregate, Downsampling, SampleColumns, SelectRequest};
 use crate::test_node::{BLOCK_MS, Dump, GRACE_MS, PARTITION, TestNode, labels, owner, request, tenant};
 
 const DAY_MS: i64 = 12 * BLOCK_MS;
@@ -28,7 +28,15 @@ fn part(window: BlockSpan, from: Option<ImportPosition>, to: ImportPosition) -> 
         Ok(())
     };
     let labels = vec![series("old"), series("older")];
-    ImportPart { block: BLOCK.into(), from, to, window, labels, has_start_timestamps: false, read: Box::new(read) }
+    ImportPart {
+        block: BLOCK.into(),
+        from,
+        to,
+        window,
+        labels,
+        has_start_timestamps: false,
+        read: ReadSeries::Raw(Box::new(read)),
+    }
 }
 
 fn value(i: usize, ts: i64) -> f64 {

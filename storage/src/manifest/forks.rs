@@ -16,10 +16,11 @@ impl Manifest {
         !of_version.is_empty() && !of_version.contains(&&copy_key(&committed.key))
     }
 
-    /// Returns the raw files of `fork` that this manifest neither lists nor has retired.
+    /// Returns the raw files and imported windows of `fork` that this manifest neither lists nor has retired.
     pub(super) fn unknown_files<'a>(&self, fork: &'a Self) -> Vec<&'a FileEntry> {
-        let known = || self.files.iter().map(|file| &file.key).chain(self.retired.iter().map(|retired| &retired.key));
-        fork.files.iter().filter(|file| known().all(|key| *key != file.key)).collect()
+        let known = || self.all_files().map(|file| &file.key).chain(self.retired.iter().map(|retired| &retired.key));
+        let originals = fork.all_files().filter(|file| file.resolution_ms == 0 || file.has_imported_windows());
+        originals.filter(|file| known().all(|key| *key != file.key)).collect()
     }
 
     /// Adds these files of `fork`, and its deletions.

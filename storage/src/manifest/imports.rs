@@ -8,7 +8,8 @@ use pharos_model::{BlockSpan, TimeRange, TimestampMs};
 use serde::{Deserialize, Serialize};
 
 use super::{Edit, FileEntry, Manifest};
-use crate::keys::{is_ended, is_imported};
+use crate::downsample::RESOLUTIONS_MS;
+use crate::keys::{imported_block, is_ended, is_imported};
 
 /// A time in a [`ProgressName`] has this many digits of five bits, because a name has at most 64 characters.
 const TIME_DIGITS: usize = 10;
@@ -29,7 +30,37 @@ pub struct ImportPosition {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProgressName<'a> {
     pub block: &'a str,
+    pub kind: ProgressKind,
     pub span: BlockSpan,
+}
+
+/// What the parts of a span are stored as. The value is the letter in the name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[repr(u8)]
+pub enum ProgressKind {
+    Raw = b'T',
+    /// Raw samples, which a leader of an earlier release may since have removed without removing their progress.
+    Provisional = b'P',
+    /// A 5-minute and an hourly file.
+    FiveMinutes = b'M',
+    Hourly = b'H',
+}
+
+impl ProgressKind {
+    const ALL: [Self; 4] = [Self::Raw, Self::Provisional, Self::FiveMinutes, Self::Hourly];
+
+    /// Returns the finest resolution that is stored, which is 0 for raw samples.
+    pub fn resolution_ms(self) -> i64 {
+        match self {
+            Self::Raw | Self::Provisional => 0,
+            Self::FiveMinutes => RESOLUTIONS_MS[0],
+            Self::Hourly => RESOLUTIONS_MS[1],
+        }
+    }
+
+    fn letter(self) -> char {
+        char::from(self as u8)
+    }
 }
 
 impl<'a> ProgressName<'a> {
@@ -41,14 +72,15 @@ impl<'a> ProgressName<'a> {
         let (block, times) = name.split_at_checked(name.len().checked_sub(2 * TIME_DIGITS)?)?;
         let (start, end) = times.split_at_checked(TIME_DIGITS)?;
         let time = |digits: &str| Some(i64::from_str_radix(digits, 32).ok()? - TIME_BIAS_MS);
+        let kind = ProgressKind::ALL.into_iter().find(|kind| block.ends_with(kind.letter()))?;
         // A block is named by its ULID, and optionally by a hash of its labels.
-        let block = block.strip_suffix('T').filter(|block| matches!(block.len(), 26 | 43))?;
-        Some(Self { block, span: BlockSpan { start_ms: time(start)?, end_ms: time(end)? } })
+        let block = block.strip_suffix(kind.letter()).filter(|block| matches!(block.len(), 26 | 43))?;
+        Some(Self { block, kind, span: BlockSpan { start_ms: time(start)?, end_ms: time(end)? } })
     }
 
     /// Both ends of the span must be within [`Self::TIMES`].
     pub fn encode(self) -> String {
-        let mut name = format!("{}T", self.block);
+        let mut name = format!("{}{}", self.block, self.kind.letter());
         for time_ms in [self.span.start_ms, self.span.end_ms] {
             assert!(Self::TIMES.contains(time_ms), "the time {time_ms} does not fit into a name");
             let digit = |place: usize| char::from_digit((((time_ms + TIME_BIAS_MS) >> (5 * place)) & 31) as u32, 32);
@@ -70,62 +102,54 @@ impl Manifest {
         all.take_while(move |(name, _)| name.starts_with(prefix))
     }
 
-    /// Forgets the progress of the times from which `edit` removes raw samples, so that a repeated import sends them
-    /// again. `before` has the raw files before the edit.
-    pub(super) fn forget_imports(&mut self, before: &[FileEntry], edit: &Edit) {
-        if self.imports.is_empty() {
-            return;
+    /// Forgets the progress of the samples that `edit` removes, so that a repeated import sends them again.
+    pub(super) fn forget_imports(&mut self, before: &Self, edit: &Edit) {
+        match edit {
+            _ if self.imports.is_empty() => {}
+            Edit::Delete { range, .. } => self.imports.retain(|name, position| match ProgressName::decode(name) {
+                Some(name) => !name.span.overlaps(*range),
+                // Such progress only prevents an import with other labels, which a deletion is meant to allow.
+                None => position.until_ms < range.start_ms,
+            }),
+            Edit::RemoveFiles(keys)
+            | Edit::RemoveRaw(keys)
+            | Edit::TakeOut(keys)
+            | Edit::Replace { keys, drops_expired: true, .. } => {
+                self.forget_imports_of(before.all_files().filter(|file| keys.contains(&file.key)));
+            }
+            _ => {}
         }
-        let removed = removed_times(before, edit);
-        self.imports.retain(|name, position| match (ProgressName::decode(name), edit) {
-            (Some(name), _) => !removed.iter().any(|range| name.span.overlaps(*range)),
-            // Such progress only prevents an import with other labels, which a deletion is meant to allow.
-            (None, Edit::Delete { range, .. }) => position.until_ms < range.start_ms,
-            (None, _) => true,
-        });
     }
 
-    /// Forgets the progress of the times of files that the store no longer has.
-    pub(super) fn forget_imports_of(&mut self, missing: &[FileEntry]) {
-        self.forget_imports(missing, &Edit::TakeOut(missing.iter().map(|file| file.key.clone()).collect()));
+    /// Forgets the progress of the samples that these files may have had.
+    pub(super) fn forget_imports_of<'a>(&mut self, removed: impl IntoIterator<Item = &'a FileEntry>) {
+        let removed = Vec::from_iter(removed);
+        let is_removed = |name: ProgressName<'_>| {
+            // Raw files are merged, so any file of its time may have a sample. Imported windows stay in their files.
+            removed.iter().any(|file| {
+                file.resolution_ms == name.kind.resolution_ms()
+                    && name.span.overlaps(TimeRange::new(file.min_ts, file.max_ts))
+                    && (file.resolution_ms == 0 || file.progress_name() == Some(name))
+            })
+        };
+        self.imports.retain(|name, _| !ProgressName::decode(name).is_some_and(is_removed));
     }
-}
-
-fn removed_times(files: &[FileEntry], edit: &Edit) -> Vec<TimeRange> {
-    let listed = |keys: &[String]| Vec::from_iter(files.iter().filter(|file| keys.contains(&file.key)));
-    let removed = match edit {
-        Edit::Delete { range, .. } => return vec![*range],
-        Edit::RemoveFiles(keys) | Edit::RemoveRaw(keys) | Edit::TakeOut(keys) => listed(keys),
-        Edit::Replace { keys, by, .. }
-            if by.iter().map(|file| file.samples).sum::<u64>() < distinct_samples_min(listed(keys)) =>
-        {
-            listed(keys)
-        }
-        _ => Vec::new(),
-    };
-    removed.into_iter().map(|file| TimeRange::new(file.min_ts, file.max_ts)).collect()
-}
-
-/// Returns how many samples a merge keeps at least, unless some have expired. Files that overlap may repeat each other.
-fn distinct_samples_min(mut files: Vec<&FileEntry>) -> u64 {
-    files.sort_by_key(|file| file.min_ts);
-    let mut sum = 0;
-    let mut largest = 0;
-    let mut max_ts = TimestampMs::MIN;
-    for file in files {
-        if file.min_ts > max_ts {
-            sum += std::mem::take(&mut largest);
-        }
-        largest = file.samples.max(largest);
-        max_ts = file.max_ts.max(max_ts);
-    }
-    sum + largest
 }
 
 impl FileEntry {
     /// Returns whether the file contains only imported data, and so represents no block of the head.
     pub fn is_imported(&self) -> bool {
         is_imported(&self.key)
+    }
+
+    /// Returns whether the file was made from the downsampled windows of another system. It never had a raw file, and
+    /// the times and values of the samples within a window are estimates.
+    pub fn has_imported_windows(&self) -> bool {
+        self.resolution_ms > 0 && self.progress_name().is_some_and(|name| name.kind.resolution_ms() > 0)
+    }
+
+    fn progress_name(&self) -> Option<ProgressName<'_>> {
+        imported_block(&self.key).and_then(ProgressName::decode)
     }
 
     /// Returns whether the file has series that left the head before their block was sealed. It counts as imported,
@@ -147,7 +171,7 @@ mod tests {
     #[test]
     fn a_name_keeps_its_span_and_earlier_names_have_none() {
         let ulid = "01HF8T2AAA000000000000TEST";
-        let name = ProgressName { block: ulid, span: BlockSpan::new(-1, 33) };
+        let name = ProgressName { block: ulid, kind: ProgressKind::Raw, span: BlockSpan::new(-1, 33) };
         assert_eq!(name.encode(), format!("{ulid}TFVVVVVVVVVG000000011"));
         assert_eq!(ProgressName::decode(&name.encode()), Some(name));
         for suffix in ["", "E1", "X0123456789ABCDEF", "X0123456789ABCDEFE100"] {

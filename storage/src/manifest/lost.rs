@@ -7,6 +7,7 @@ use pharos_model::{TimeRange, TimestampMs};
 use serde::{Deserialize, Serialize};
 
 use super::{FileEntry, Manifest, Retired};
+use crate::keys::origin;
 
 /// Samples that were in a lost data file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,7 +59,7 @@ impl Manifest {
     }
 
     /// Removes the files with these keys and returns their number. Their objects are kept because they may be partly
-    /// readable. Removing a downsampled file records no loss.
+    /// readable. Removing a downsampled file records a loss only if it was the last file of imported windows.
     pub(super) fn take_out(&mut self, keys: &[String]) -> usize {
         let (lost, kept): (Vec<FileEntry>, Vec<_>) = self.files.drain(..).partition(|file| keys.contains(&file.key));
         self.files = kept;
@@ -66,8 +67,20 @@ impl Manifest {
             |file: &FileEntry| LostSamples { min_ts: file.min_ts, max_ts: file.max_ts, samples: file.samples };
         self.lost.extend(lost.iter().map(samples_of));
         let copies: Vec<FileEntry> = self.downsampled.extract_if(.., |copy| keys.contains(&copy.key)).collect();
+        self.record_lost_windows(&copies);
         let objects = lost.iter().chain(&copies).flat_map(|file| [file.key.clone(), file.index_key()]);
         self.retired.extend(objects.map(|key| Retired { key, since_ms: Retired::NEVER_DELETED }));
         lost.len() + copies.len()
+    }
+
+    /// Records the imported windows of the `removed` files as lost, unless another file of their part is listed.
+    pub(super) fn record_lost_windows(&mut self, removed: &[FileEntry]) {
+        for gone in removed.iter().filter(|gone| gone.has_imported_windows()) {
+            let loss = LostSamples::uncounted(Some(gone.min_ts), gone.max_ts);
+            let is_last = self.downsampled.iter().all(|file| origin(&file.key) != origin(&gone.key));
+            if is_last && !self.lost.contains(&loss) {
+                self.lost.push(loss);
+            }
+        }
     }
 }

@@ -33,6 +33,7 @@ impl Manifest {
                 self.lost.push(LostSamples { min_ts: gone.min_ts, max_ts: gone.max_ts, samples: gone.samples });
             }
         }
+        self.record_lost_windows(missing);
         self.forget_imports_of(missing);
         self.lost.len() == lost_before
     }

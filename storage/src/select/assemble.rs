@@ -117,9 +117,9 @@ impl Assembly<'_> {
             let own = times(source);
             sources.iter().any(|other| other.origin != source.origin && times(other).overlaps(own))
         };
-        // The last sample of a window is a raw sample, and is deduplicated by its timestamp.
-        self.aggregate != Aggregate::Last
-            && sources.iter().any(|source| self.past_raw(source).is_some() && overlaps_another(source))
+        // The last sample of a window is deduplicated by its timestamp, unless that is only an estimate.
+        let needs_layer = |copy: &SelectedFile| self.aggregate != Aggregate::Last || copy.has_imported_windows;
+        sources.iter().any(|source| self.past_raw(source).is_some_and(needs_layer) && overlaps_another(source))
     }
 
     /// Reads each downsampled file whose raw file has expired into a layer of its own, and all other sources into the
@@ -135,7 +135,9 @@ impl Assembly<'_> {
                 Some(copy) => {
                     let mut series = DecodedSeries::default();
                     read(at, &mut series)?;
-                    layers.push(Layer { series, resolution_ms: copy.resolution_ms });
+                    let first_ts = copy.file.index().row_range(source.row).start_ms;
+                    let imported_from_ms = copy.has_imported_windows.then_some(first_ts);
+                    layers.push(Layer { series, resolution_ms: copy.resolution_ms, imported_from_ms });
                 }
                 None => read(at, &mut layers[0].series)?,
             }

@@ -32,6 +32,8 @@ pub(crate) struct SelectedFile {
     pub resolution_ms: i64,
     /// Whether this is a downsampled file whose raw file (its original) still exists.
     pub has_original: bool,
+    /// See [`FileEntry::has_imported_windows`].
+    pub has_imported_windows: bool,
 }
 
 impl SelectedFile {
@@ -42,6 +44,7 @@ impl SelectedFile {
             start_ms: entry.start_ms,
             resolution_ms: entry.resolution_ms,
             has_original: original_of(&manifest, entry).is_some(),
+            has_imported_windows: entry.has_imported_windows(),
             _manifest: manifest,
         })
     }

@@ -19,6 +19,9 @@ pub(super) struct Layer {
     pub series: DecodedSeries,
     /// The resolution of the samples, or 0 if each is to be treated as a point in time.
     pub resolution_ms: i64,
+    /// For imported windows, the time of the series' first sample in the file. Their samples have estimated times, so
+    /// each stands for its whole window. Interleaving them with others could make a counter appear to reset.
+    pub imported_from_ms: Option<TimestampMs>,
 }
 
 /// One float of a layer and the time that it represents.
@@ -57,14 +60,17 @@ fn intervals(at: usize, layer: &Layer, range: TimeRange) -> impl Iterator<Item =
     samples.ts.iter().zip(&samples.values).enumerate().map(move |(i, (&ts, &value))| {
         let left_out = samples.left_out.get(i).copied().unwrap_or(0);
         let point = Interval { layer: at, from_ms: ts, ts, value, left_out, weight: 1 + left_out };
-        if left_out == 0 || resolution_ms == 0 {
+        if (left_out == 0 && layer.imported_from_ms.is_none()) || resolution_ms == 0 {
             return point;
         }
         let window_start_ms = window_end(ts, resolution_ms).saturating_sub(resolution_ms - 1);
         let from_ms = samples.ts[..i].last().map_or(window_start_ms, |before| window_start_ms.max(before + 1));
         // The other layers were read only within the range, so samples before it must not count for this one.
         let within_ms = ts - from_ms.max(range.start_ms) + 1;
-        Interval { from_ms, weight: point.weight.saturating_mul(within_ms) / (ts - from_ms + 1), ..point }
+        let weight = point.weight.saturating_mul(within_ms) / (ts - from_ms + 1);
+        // An imported window also has the millisecond before ours.
+        let from_ms = layer.imported_from_ms.map_or(from_ms, |first_ts| window_start_ms.max(first_ts) - 1);
+        Interval { from_ms, weight, ..point }
     })
 }
 

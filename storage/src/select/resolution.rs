@@ -5,7 +5,7 @@ use std::collections::HashMap;
 
 use pharos_model::TimeRange;
 
-use crate::keys::stem;
+use crate::keys::{origin, stem};
 use crate::manifest::{FileEntry, Manifest};
 use crate::read::{Aggregate, Downsampling};
 
@@ -110,7 +110,7 @@ fn past_raw<'a>(
     // manifest uses those times as their spans.
     let mut of_stem: HashMap<&str, Vec<&FileEntry>> = HashMap::new();
     for &copy in &left {
-        of_stem.entry(stem(&copy.key)).or_default().push(copy);
+        of_stem.entry(group_of(copy)).or_default().push(copy);
     }
     // Separate imports of the same time can share a stem, so prefer a resolution that all of them have.
     let best_resolution_ms = |group: &[&FileEntry]| {
@@ -122,8 +122,14 @@ fn past_raw<'a>(
     };
     // The choice is made once per stem, because another query may mark a file as unusable at any time.
     let best: HashMap<_, _> = of_stem.into_iter().map(|(stem, group)| (stem, best_resolution_ms(&group))).collect();
-    left.retain(|copy| best[stem(&copy.key)] == Some(copy.resolution_ms));
+    left.retain(|copy| best[group_of(copy)] == Some(copy.resolution_ms));
     left
+}
+
+/// Returns what the resolutions of the same samples have in common. Parts of the same time may have been imported at
+/// different resolutions, so each is a group of its own.
+fn group_of(copy: &FileEntry) -> &str {
+    if copy.has_imported_windows() { origin(&copy.key) } else { stem(&copy.key) }
 }
 
 /// Returns whether another raw file, or a downsampled file in `past_raw`, overlaps the raw `file` in time.

@@ -4,6 +4,8 @@
 mod encode;
 pub use encode::{EncodedChunk, Encoding, SeriesSamples, encode};
 
+pub mod aggregate;
+
 mod bits;
 mod floats;
 mod histograms;

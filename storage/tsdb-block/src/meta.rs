@@ -1,6 +1,6 @@
 //! Parses `meta.json`, which holds the ID and the time range of a block.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use pharos_model::TimestampMs;
 use serde::Deserialize;
@@ -20,7 +20,16 @@ pub struct Meta {
     pub stats: Stats,
     version: u32,
     #[serde(default)]
+    compaction: Compaction,
+    #[serde(default)]
     thanos: Thanos,
+}
+
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
+struct Compaction {
+    /// The IDs of the uncompacted blocks that this one was made from.
+    sources: Option<BTreeSet<String>>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
@@ -48,7 +57,8 @@ struct Downsample {
 
 impl Meta {
     pub fn decode(text: &[u8]) -> Result<Self, Reason> {
-        let meta: Self = serde_json::from_slice(text)?;
+        // Some editors add a byte order mark.
+        let meta: Self = serde_json::from_slice(text.strip_prefix(b"\xef\xbb\xbf").unwrap_or(text))?;
         if meta.version != 1 {
             return Err(Reason::Version { what: "meta.json", found: meta.version });
         }
@@ -65,6 +75,12 @@ impl Meta {
         let labels = self.thanos.labels.iter().flatten();
         let is_mimirs = |name: &str| name.starts_with("__") && name.ends_with("__");
         labels.map(|(name, value)| (name.as_str(), value.as_str())).filter(move |(name, _)| !is_mimirs(name))
+    }
+
+    /// Returns false if the two blocks are known to have been made from different blocks.
+    pub fn may_share_sources(&self, other: &Self) -> bool {
+        let both = self.compaction.sources.as_ref().zip(other.compaction.sources.as_ref());
+        both.is_none_or(|(own, others)| !own.is_disjoint(others))
     }
 
     /// Returns the resolution of a block that Thanos has downsampled, in milliseconds, or 0 for raw samples.

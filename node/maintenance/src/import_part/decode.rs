@@ -3,11 +3,13 @@
 use bytes::Bytes;
 use pharos_model::binary::{Malformed, Reader};
 use pharos_model::{BlockSpan, LabelSet, LabelsError, TimeRange};
-use pharos_storage::import::ImportPart;
+use pharos_storage::downsample::RESOLUTIONS_MS;
+use pharos_storage::import::{ImportPart, ReadSeries};
+use pharos_storage::manifest::ProgressName;
 use pharos_storage::select::SampleColumns;
 use pharos_tsdb_block::{RawChunk, chunk};
 
-use super::{CHECKSUM_BYTES, FORMAT, PartHeader, is_block_name, samples};
+use super::{CHECKSUM_BYTES, FORMAT_DOWNSAMPLED, FORMAT_RAW, PartHeader, SeriesWindows, is_block_name, samples};
 
 /// The reason why a part is invalid.
 #[derive(Debug, thiserror::Error)]
@@ -19,11 +21,13 @@ pub enum PartError {
     #[error("the block part has an invalid header")]
     Header(#[from] serde_json::Error),
     #[error(
-        "the block part has format {0}, but only format {FORMAT} is supported: use `pharos import` from the cluster's release"
+        "the block part has format {0}, but only formats up to {FORMAT_DOWNSAMPLED} are supported: use `pharos import` from the cluster's release"
     )]
     Format(u32),
     #[error("the block part has an invalid block name or an empty time range")]
     Name,
+    #[error("the resolution of the block part does not match its format, its name or its time range")]
+    Resolution,
     #[error("the block part has a series with invalid labels")]
     Labels(#[from] LabelsError),
 }
@@ -63,11 +67,14 @@ impl Part {
     /// Decodes only the header, which is enough to route the part.
     pub fn header(message: &[u8]) -> Result<PartHeader, PartError> {
         let header: PartHeader = serde_json::from_slice(Reader::new(message).prefixed32("header")?)?;
-        if header.format != FORMAT {
+        if ![FORMAT_RAW, FORMAT_DOWNSAMPLED].contains(&header.format) {
             return Err(PartError::Format(header.format));
         }
         if !is_block_name(&header.block) || header.start_ms >= header.end_ms {
             return Err(PartError::Name);
+        }
+        if !has_valid_resolution(&header) {
+            return Err(PartError::Resolution);
         }
         Ok(header)
     }
@@ -97,14 +104,11 @@ impl Part {
 
     /// Converts the part to the form that the storage imports.
     pub fn into_import(self) -> ImportPart {
-        let PartHeader { block, from, to, start_ms, end_ms, .. } = self.header.clone();
-        let has_start_timestamps =
-            (0..self.series.len()).any(|i| self.chunks(i).any(|raw| chunk::has_starts(raw.encoding, raw.data)));
+        let PartHeader { block, from, to, start_ms, end_ms, resolution_ms, .. } = self.header.clone();
+        let has_start_timestamps = resolution_ms == 0
+            && (0..self.series.len()).any(|i| self.chunks(i).any(|raw| chunk::has_starts(raw.encoding, raw.data)));
         let window = BlockSpan { start_ms, end_ms };
         let labels = self.labels().cloned().collect();
-        let read = move |i: usize, out: &mut SampleColumns| {
-            samples::read(self.chunks(i), window, &self.series[i].deleted, out).map_err(|error| error.to_string())
-        };
         ImportPart {
             block,
             from: from.map(Into::into),
@@ -112,7 +116,33 @@ impl Part {
             window,
             labels,
             has_start_timestamps,
-            read: Box::new(read),
+            read: self.into_reader(window),
         }
     }
+
+    fn into_reader(self, window: BlockSpan) -> ReadSeries {
+        let resolution_ms = self.header.stored_resolution_ms();
+        if resolution_ms == 0 {
+            return ReadSeries::Raw(Box::new(move |i: usize, out: &mut SampleColumns| {
+                samples::read(self.chunks(i), window, &self.series[i].deleted, out).map_err(|error| error.to_string())
+            }));
+        }
+        let read = move |i: usize| {
+            let PartSeries { labels, deleted, .. } = &self.series[i];
+            let mut windows = SeriesWindows::new(self.header.resolution_ms, window, deleted);
+            self.chunks(i).try_for_each(|chunk| windows.add(chunk)).map_err(|error| error.to_string())?;
+            Ok(windows.into_row(labels))
+        };
+        ReadSeries::Downsampled { resolution_ms, read: Box::new(read) }
+    }
+}
+
+fn has_valid_resolution(header: &PartHeader) -> bool {
+    if header.format == FORMAT_RAW {
+        return header.resolution_ms == 0 && header.stored_resolution_ms() == 0;
+    }
+    let has_times = |name: ProgressName<'_>| name.span.start_ms <= header.start_ms && header.end_ms <= name.span.end_ms;
+    RESOLUTIONS_MS.contains(&header.resolution_ms)
+        && header.resolution_ms <= header.stored_resolution_ms()
+        && ProgressName::decode(&header.block).is_some_and(has_times)
 }

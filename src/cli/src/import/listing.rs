@@ -3,11 +3,11 @@
 use std::io;
 
 use chrono::Utc;
-use pharos_model::{BlockSpan, LabelSet};
+use pharos_model::duration::format_ms;
 use pharos_tsdb_block::Block;
 use serde_json::{Map, Value, json};
 
-use super::plan::{Periods, Plan};
+use super::plan::{Period, Plan};
 use crate::output::Output;
 use crate::table::time;
 
@@ -18,30 +18,35 @@ pub(super) fn print(plan: &Plan, output: Output) -> io::Result<()> {
     let mut all_periods = Vec::new();
     for labels in plan.label_sets() {
         lines.push(if labels.is_empty() { "\nPeriods:".to_owned() } else { format!("\nPeriods of {labels}:") });
-        for (span, kind, remark) in periods(plan, labels) {
+        for Period { span, resolution_ms } in plan.periods(labels) {
+            let (kind, remark) = match resolution_ms {
+                Some(0) => ("raw", String::new()),
+                Some(resolution_ms) => ("downsampled", format!(" to {}", format_ms(resolution_ms))),
+                None => ("missing", ": a gap between the blocks".to_owned()),
+            };
             lines.push(format!("  {}  {}  {kind}{remark}", time(span.start_ms), time(span.end_ms)));
             let labels = Map::from_iter(labels.iter().map(|label| (label.name.to_owned(), label.value.into())));
-            all_periods.push(
-                json!({"labels": labels, "kind": kind, "min_time_ms": span.start_ms, "max_time_ms": span.end_ms}),
-            );
+            all_periods.push(json!({
+                "labels": labels,
+                "kind": kind,
+                "resolution_ms": resolution_ms,
+                "min_time_ms": span.start_ms,
+                "max_time_ms": span.end_ms,
+            }));
         }
     }
-    let retention = plan.needed_retention(Utc::now().timestamp_millis());
-    lines.extend(
-        retention.iter().map(|days| format!("\nThe import needs --storage.tsdb.retention.time={days} or more.")),
-    );
-    let blocks = Vec::from_iter(blocks.into_iter().map(as_json));
-    output.result(&json!({"blocks": blocks, "periods": all_periods, "needed_retention": retention}), lines.join("\n"))
-}
-
-/// Returns the periods in order, each with its kind and a remark.
-fn periods(plan: &Plan, labels: &LabelSet) -> Vec<(BlockSpan, &'static str, &'static str)> {
-    let Periods { raw, downsampled, missing } = plan.periods(labels);
-    let mut all = Vec::from_iter(raw.iter().map(|span| (span, "raw", "")));
-    all.extend(downsampled.iter().map(|span| (span, "downsampled", ": not imported")));
-    all.extend(missing.iter().map(|span| (span, "missing", ": a gap between the blocks")));
-    all.sort_unstable();
-    all
+    let now_ms = Utc::now().timestamp_millis();
+    let flags = plan.needed_flags(now_ms);
+    if !flags.is_empty() {
+        lines.push(format!("\nThe import needs {} or more.", flags.join(" ")));
+    }
+    let result = json!({
+        "blocks": Vec::from_iter(blocks.into_iter().map(as_json)),
+        "periods": all_periods,
+        "needed_retention": plan.needed_retention(0, now_ms),
+        "needed_flags": flags,
+    });
+    output.result(&result, lines.join("\n"))
 }
 
 fn as_json(Block { meta, bytes, .. }: &Block) -> Value {
@@ -53,6 +58,7 @@ fn as_json(Block { meta, bytes, .. }: &Block) -> Value {
         "samples": meta.stats.num_samples,
         "bytes": bytes,
         "downsampled": meta.resolution_ms() != 0,
+        "resolution_ms": meta.resolution_ms(),
     })
 }
 
@@ -68,7 +74,10 @@ fn table(blocks: &[&Block]) -> Vec<String> {
             meta.stats.num_series,
             meta.stats.num_samples,
             megabytes(*bytes),
-            if meta.resolution_ms() == 0 { "" } else { "  downsampled: is left out" }
+            match meta.resolution_ms() {
+                0 => String::new(),
+                resolution_ms => format!("  downsampled to {}", format_ms(resolution_ms)),
+            }
         ));
     }
     let series = blocks.iter().map(|block| block.meta.stats.num_series).max().unwrap_or_default();

@@ -1,4 +1,4 @@
-//! Splits one partition's series in a block into parts, first by day and then by size.
+//! Splits one partition's series in a block into parts, first by time and then by size.
 
 use std::fs::File;
 use std::sync::Arc;
@@ -6,15 +6,31 @@ use std::sync::Arc;
 use bytes::Bytes;
 use pharos_maintenance::import_part::{PartBuilder, PartHeader};
 use pharos_model::{BlockSpan, LabelSet, Layout, TenantId, TimestampMs};
-use pharos_storage::manifest::ImportPosition;
+use pharos_storage::manifest::{ImportPosition, ProgressKind};
 use pharos_tsdb_block::{BlockError, BlockFiles, Segments, SeriesRef};
 
 use super::recorded::Piece;
 
-/// The time range of one data file. It equals that of the files which the first compaction level produces.
-const WINDOW_MS: i64 = 24 * 3600 * 1000;
-/// The size at which a part is sent.
-const PART_BYTES: usize = 8 << 20;
+const DAY_MS: i64 = 24 * 3600 * 1000;
+
+/// The extent of a part, which becomes one data file.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct PartSize {
+    window_ms: i64,
+    /// The size at which a part is sent.
+    pub bytes: usize,
+}
+
+impl PartSize {
+    pub(super) fn at_resolution(resolution_ms: i64) -> Self {
+        match resolution_ms {
+            // The first compaction level produces files of a day too.
+            0 => Self { window_ms: DAY_MS, bytes: 8 << 20 },
+            // Downsampled files are never merged, so they get the length of the longest blocks of Thanos.
+            _ => Self { window_ms: 14 * DAY_MS, bytes: 32 << 20 },
+        }
+    }
+}
 
 /// The series of a block, grouped by partition and sorted by labels.
 #[derive(Debug)]
@@ -64,6 +80,7 @@ fn with_external(labels: &LabelSet, external: &LabelSet) -> LabelSet {
 pub(super) struct PartSource {
     pub files: BlockFiles,
     pub external_labels: LabelSet,
+    pub resolution_ms: i64,
 }
 
 /// Produces the parts of one piece in order.
@@ -76,6 +93,8 @@ pub(super) struct Parts {
     piece: Piece,
     /// The position at which the next part starts.
     next: ImportPosition,
+    /// Whether an empty part must first take the recorded position back to the start.
+    rewinds: bool,
 }
 
 impl Parts {
@@ -86,35 +105,40 @@ impl Parts {
         series: Arc<[SeriesRef]>,
         piece: Piece,
     ) -> Self {
-        let next = piece.position.unwrap_or(ImportPosition { until_ms: piece.span.start_ms, series: 0 });
-        Self { source, segments, partition, series, piece, next }
+        let resumed = piece.position.filter(|_| piece.kind != ProgressKind::Provisional);
+        let next = resumed.unwrap_or(ImportPosition { until_ms: piece.span.start_ms, series: 0 });
+        let rewinds = resumed != piece.position;
+        Self { source, segments, partition, series, piece, next, rewinds }
     }
 
     /// Returns the next part, or `None` after the last one. This blocks on CPU work and file reads.
     pub(super) fn cut(&mut self) -> Result<Option<Bytes>, BlockError> {
+        if std::mem::take(&mut self.rewinds) {
+            return Ok(Some(self.finish(PartBuilder::default(), self.piece.span)));
+        }
+        let window_ms = PartSize::at_resolution(self.source.resolution_ms).window_ms;
         let end_ms = self.piece.span.end_ms;
         while self.next.until_ms < end_ms {
             let start_ms = self.next.until_ms;
-            let window = BlockSpan { start_ms, end_ms: BlockSpan::aligned(start_ms, WINDOW_MS).end_ms.min(end_ms) };
+            let window = BlockSpan { start_ms, end_ms: BlockSpan::aligned(start_ms, window_ms).end_ms.min(end_ms) };
             let mut part = PartBuilder::default();
             self.next = self.fill(window, &mut part)?;
             if part.bytes() > 0 {
-                let from = self.piece.position.replace(self.next);
-                return Ok(Some(part.finish(&PartHeader::new(
-                    &self.piece.name,
-                    self.partition,
-                    window,
-                    from,
-                    self.next,
-                ))));
+                return Ok(Some(self.finish(part, window)));
             }
         }
         Ok(None)
     }
 
+    fn finish(&mut self, mut part: PartBuilder, window: BlockSpan) -> Bytes {
+        let from = self.piece.position.replace(self.next);
+        let header = PartHeader::new(&self.piece.name, self.partition, window, from, self.next);
+        part.finish(&header.with_resolution(self.source.resolution_ms))
+    }
+
     /// Adds series to `part` from the current position on, and returns the position at which the next part starts.
     fn fill(&mut self, window: BlockSpan, part: &mut PartBuilder) -> Result<ImportPosition, BlockError> {
-        let PartSource { files, external_labels } = &*self.source;
+        let PartSource { files, external_labels, resolution_ms } = &*self.source;
         let mut reader = files.index.series();
         let mut last = None;
         for (i, position) in self.series.iter().enumerate().skip(self.next.series as usize) {
@@ -127,7 +151,7 @@ impl Parts {
             let labels = with_external(&series.labels, external_labels);
             // Series that differ only in a label that an external label overrides are merged.
             if last.as_ref() != Some(&labels) {
-                if part.bytes() >= PART_BYTES {
+                if part.bytes() >= PartSize::at_resolution(*resolution_ms).bytes {
                     return Ok(ImportPosition { until_ms: window.start_ms, series: i as u64 });
                 }
                 part.begin_series(&labels, files.tombstones.of(*position));

@@ -1,11 +1,13 @@
 //! Plans an import from the metadata of its blocks. It reads no file and contacts no server.
 //!
-//! Invariant: each time of a set of external labels is taken from one replica. Interleaved samples of two replicas would
-//! count twice, and their counters could appear to reset.
+//! Invariant: each time of the raw samples with the same external labels is taken from one replica. Interleaved
+//! samples of two replicas would count twice, and their counters could appear to reset.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use pharos_model::duration::format_ms;
 use pharos_model::{BlockSpan, LabelSet, TimestampMs};
+use pharos_storage::downsample::RESOLUTIONS_MS;
 use pharos_tsdb_block::Block;
 
 use crate::spans::Spans;
@@ -14,7 +16,7 @@ use crate::spans::Spans;
 pub(super) const GAP_MIN_MS: i64 = 60_000;
 const DAY_MS: i64 = 24 * 3600 * 1000;
 
-/// The selected blocks, in the order in which they are imported: by replica, and then by time.
+/// The selected blocks, in the order in which they are imported: by resolution, by replica, and then by time.
 #[derive(Debug)]
 pub(super) struct Plan {
     pub blocks: Vec<PlannedBlock>,
@@ -31,12 +33,12 @@ pub(super) struct PlannedBlock {
     pub selected: BlockSpan,
 }
 
-/// The times of one set of external labels, by the finest resolution that its blocks have.
-#[derive(Debug)]
-pub(super) struct Periods {
-    pub raw: Spans,
-    pub downsampled: Spans,
-    pub missing: Spans,
+/// A time of one set of external labels.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Period {
+    pub span: BlockSpan,
+    /// The finest resolution that its blocks have, or `None` for a gap between the blocks.
+    pub resolution_ms: Option<i64>,
 }
 
 impl PlannedBlock {
@@ -45,7 +47,26 @@ impl PlannedBlock {
     }
 
     pub(super) fn is_raw(&self) -> bool {
-        self.block.meta.resolution_ms() == 0
+        self.resolution_ms() == 0
+    }
+
+    pub(super) fn resolution_ms(&self) -> i64 {
+        self.block.meta.resolution_ms()
+    }
+
+    /// Returns whether `coarser` has samples of this block at a lower resolution.
+    pub(super) fn is_downsampled_in(&self, coarser: &Self) -> bool {
+        self.resolution_ms() < coarser.resolution_ms()
+            && self.overlaps(coarser)
+            && self.replica == coarser.replica
+            && self.block.meta.may_share_sources(&coarser.block.meta)
+    }
+
+    /// Returns whether the blocks give their series the same labels, and have a time in common.
+    pub(super) fn overlaps(&self, other: &Self) -> bool {
+        self.span().start_ms < other.span().end_ms
+            && other.span().start_ms < self.span().end_ms
+            && self.labels == other.labels
     }
 }
 
@@ -66,7 +87,7 @@ impl Plan {
         };
         let mut blocks: Vec<_> = blocks.into_iter().map(planned).collect();
         blocks.retain(|planned| planned.selected.start_ms < planned.selected.end_ms);
-        blocks.sort_by_cached_key(|planned| (planned.replica.clone(), planned.span()));
+        blocks.sort_by_cached_key(|planned| (planned.resolution_ms(), planned.replica.clone(), planned.span()));
         Self { blocks }
     }
 
@@ -78,48 +99,79 @@ impl Plan {
         self.blocks.iter().filter(|planned| planned.is_raw())
     }
 
-    pub(super) fn periods(&self, labels: &LabelSet) -> Periods {
-        let blocks = || self.blocks.iter().filter(|planned| planned.labels == *labels);
-        let raw = without_short_gaps(&blocks().filter(|it| it.is_raw()).map(|it| it.selected).collect());
-        let all = without_short_gaps(&blocks().map(|it| it.selected).collect());
-        Periods { downsampled: all.without(&raw), missing: all.gaps(), raw }
+    /// Returns the periods in order.
+    pub(super) fn periods(&self, labels: &LabelSet) -> Vec<Period> {
+        let mut periods = Vec::new();
+        let mut finer = Spans::default();
+        for resolution_ms in resolutions_ms() {
+            let times = self.times(labels, resolution_ms);
+            periods
+                .extend(times.without(&finer).iter().map(|span| Period { span, resolution_ms: Some(resolution_ms) }));
+            finer = times;
+        }
+        periods.extend(finer.gaps().iter().map(|span| Period { span, resolution_ms: None }));
+        periods.sort_unstable();
+        periods
     }
 
-    /// Returns the times at which a replica that comes later in the plan could stand in for a block.
+    /// Returns the times that have blocks of this resolution or a finer one.
+    fn times(&self, labels: &LabelSet, resolution_ms: i64) -> Spans {
+        let blocks = self.blocks.iter().filter(|it| it.labels == *labels && it.resolution_ms() <= resolution_ms);
+        without_short_gaps(&blocks.map(|it| it.selected).collect())
+    }
+
+    /// Returns the selected times of a block for which its replica has no finer block.
+    pub(super) fn finest_times(&self, of: &PlannedBlock) -> Spans {
+        let finer = self.blocks.iter().filter(|other| other.is_downsampled_in(of));
+        Spans::from(of.selected).without(&without_short_gaps(&finer.map(|it| it.selected).collect()))
+    }
+
+    /// Returns the times at which a replica that comes later in the plan could stand in for a raw block.
     pub(super) fn fallback(&self, of: &PlannedBlock) -> Spans {
-        let later = self.raw_blocks().filter(|other| other.labels == of.labels && other.replica > of.replica);
-        without_short_gaps(&later.map(PlannedBlock::span).collect())
+        let mut times = Vec::new();
+        for other in self.blocks.iter().filter(|other| other.overlaps(of) && other.replica != of.replica) {
+            if !other.is_raw() {
+                times.extend(self.finest_times(other).iter());
+            } else if other.replica > of.replica {
+                times.push(other.span());
+            }
+        }
+        without_short_gaps(&times.into_iter().collect())
     }
 
-    fn oldest_ms(&self) -> Option<TimestampMs> {
-        self.raw_blocks().map(|planned| planned.selected.start_ms).min()
+    /// Returns a retention that keeps the periods of a resolution for at least another day, if there are any.
+    pub(super) fn needed_retention(&self, resolution_ms: i64, now_ms: TimestampMs) -> Option<String> {
+        let periods = self.label_sets().into_iter().flat_map(|labels| self.periods(labels));
+        let oldest = periods.filter(|period| period.resolution_ms == Some(resolution_ms)).min()?;
+        Some(format!("{}d", (now_ms - oldest.span.start_ms).max(0) / DAY_MS + 2))
     }
 
-    /// Returns a retention that keeps all selected samples for at least another day.
-    pub(super) fn needed_retention(&self, now_ms: TimestampMs) -> Option<String> {
-        Some(format!("{}d", (now_ms - self.oldest_ms()?).max(0) / DAY_MS + 2))
+    /// Returns the flags of a server that keeps each period at its finest resolution.
+    pub(super) fn needed_flags(&self, now_ms: TimestampMs) -> Vec<String> {
+        let flag = |of_ms: i64| Some(format!("{}={}", retention_flag(of_ms), self.needed_retention(of_ms, now_ms)?));
+        resolutions_ms().filter_map(flag).collect()
     }
 
     /// Returns the labels that are the only difference between blocks of the same time.
     pub(super) fn possible_replica_labels(&self) -> BTreeSet<&str> {
         let mut names = BTreeSet::new();
         let mut seen: BTreeMap<(&str, LabelSet), Spans> = BTreeMap::new();
-        let undeclared = self.raw_blocks().filter(|planned| planned.replica.is_empty());
+        let undeclared = self.blocks.iter().filter(|planned| planned.replica.is_empty());
         for labels in BTreeSet::from_iter(undeclared.map(|planned| &planned.labels)) {
-            let raw = self.periods(labels).raw;
+            let times = self.times(labels, i64::MAX);
             for label in labels.iter() {
                 let others = seen.entry((label.name, labels.without(label.name))).or_default();
-                if !raw.within(others).is_empty() {
+                if !times.within(others).is_empty() {
                     names.insert(label.name);
                 }
-                *others = others.with(&raw);
+                *others = others.with(&times);
             }
         }
         names
     }
 }
 
-/// The times that belong to each replica, by external labels.
+/// The times whose raw samples belong to each replica, by external labels.
 #[derive(Debug, Default)]
 pub(super) struct Assignment(BTreeMap<LabelSet, BTreeMap<LabelSet, Spans>>);
 
@@ -138,6 +190,17 @@ impl Assignment {
         let open = selected.without(&others);
         if open == selected { open } else { open.at_least(GAP_MIN_MS) }
     }
+}
+
+pub(super) fn retention_flag(resolution_ms: i64) -> String {
+    match resolution_ms {
+        0 => "--storage.tsdb.retention.time".to_owned(),
+        _ => format!("--storage.retention.resolution-{}", format_ms(resolution_ms)),
+    }
+}
+
+fn resolutions_ms() -> impl Iterator<Item = i64> {
+    std::iter::once(0).chain(RESOLUTIONS_MS)
 }
 
 fn without_short_gaps(spans: &Spans) -> Spans {

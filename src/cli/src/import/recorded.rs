@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use pharos_maintenance::import::ImportState;
 use pharos_maintenance::import_part::{ResumePosition, block_name};
 use pharos_model::{BlockSpan, LabelSet};
-use pharos_storage::manifest::{ImportPosition, ProgressName};
+use pharos_storage::manifest::{ImportPosition, ProgressKind, ProgressName};
 
 use super::plan::PlannedBlock;
 use crate::spans::Spans;
@@ -20,8 +20,9 @@ pub(super) type Records = BTreeSet<(u16, String)>;
 #[derive(Clone, Debug)]
 pub(super) struct Piece {
     pub name: String,
+    pub kind: ProgressKind,
     pub span: BlockSpan,
-    /// The position up to which the cluster has the data.
+    /// The position that the cluster has recorded.
     pub position: Option<ImportPosition>,
 }
 
@@ -39,25 +40,30 @@ impl<'a> Recorded<'a> {
         Self { planned, block_name: block_name(&planned.block.meta.ulid, &planned.labels), partitions }
     }
 
-    /// Returns the pieces of `wanted` that a partition is not known to have.
-    pub(super) fn missing(&self, partition: u16, wanted: &Spans) -> Vec<Piece> {
+    /// Returns the pieces of `wanted` that a partition is not known to have as `kind` or at a finer resolution.
+    pub(super) fn missing(&self, partition: u16, kind: ProgressKind, wanted: &Spans) -> Vec<Piece> {
         let entries = self.partitions.get(usize::from(partition)).into_iter().flatten();
-        let begun: Vec<(BlockSpan, ImportPosition)> =
-            entries.filter_map(|(name, position)| Some((self.span_of(name)?, (*position).into()))).collect();
-        let stored = begun.iter().map(|(span, position)| BlockSpan { end_ms: position.until_ms, ..*span }).collect();
+        let mut begun: Vec<(ProgressName<'_>, ImportPosition)> =
+            entries.filter_map(|(name, position)| Some((self.own(name)?, (*position).into()))).collect();
+        begun.retain(|(name, _)| {
+            name.kind != ProgressKind::Provisional && name.kind.resolution_ms() <= kind.resolution_ms()
+        });
+        let stored =
+            begun.iter().map(|(name, position)| BlockSpan { end_ms: position.until_ms, ..name.span }).collect();
         let piece = |rest: BlockSpan| {
-            let resumed =
-                begun.iter().find(|(span, position)| BlockSpan { start_ms: position.until_ms, ..*span } == rest);
-            let span = resumed.map_or(rest, |(span, _)| *span);
-            let name = ProgressName { block: &self.block_name, span }.encode();
-            Piece { name, span, position: resumed.map(|(_, position)| *position) }
+            let resumed = begun.iter().find(|(name, position)| {
+                name.kind == kind && BlockSpan { start_ms: position.until_ms, ..name.span } == rest
+            });
+            let span = resumed.map_or(rest, |(name, _)| name.span);
+            let name = ProgressName { block: &self.block_name, kind, span }.encode();
+            Piece { name, kind, span, position: resumed.map(|(_, position)| *position) }
         };
         wanted.without(&stored).iter().map(piece).collect()
     }
 
     /// Returns the entries that concern `spans`.
     pub(super) fn records(&self, spans: &Spans) -> Records {
-        let concerns = |name: &str| self.span_of(name).is_some_and(|span| !spans.within(&span.into()).is_empty());
+        let concerns = |name: &str| self.own(name).is_some_and(|name| !spans.within(&name.span.into()).is_empty());
         self.names().filter(|(_, name)| concerns(name)).map(|(partition, name)| (partition, name.to_owned())).collect()
     }
 
@@ -76,7 +82,7 @@ impl<'a> Recorded<'a> {
 
     /// Returns the external labels of an earlier import of the selected times that had other replica labels.
     pub(super) fn other_labels(&self) -> Option<LabelSet> {
-        self.names().find(|(_, name)| self.span_of(name).is_none())?;
+        self.names().find(|(_, name)| self.own(name).is_none())?;
         let mut choices = BTreeSet::from([LabelSet::from_pairs(self.planned.block.meta.external_labels())]);
         for _ in 0..REPLICA_LABELS_MAX {
             let fewer = choices.iter().flat_map(|labels| labels.iter().map(move |label| labels.without(label.name)));
@@ -91,8 +97,8 @@ impl<'a> Recorded<'a> {
         self.partitions.iter().zip(0..).flat_map(|(entries, id)| entries.keys().map(move |name| (id, name.as_str())))
     }
 
-    fn span_of(&self, name: &str) -> Option<BlockSpan> {
-        ProgressName::decode(name).filter(|name| name.block == self.block_name).map(|name| name.span)
+    fn own<'n>(&self, name: &'n str) -> Option<ProgressName<'n>> {
+        ProgressName::decode(name).filter(|name| name.block == self.block_name)
     }
 }
 
@@ -111,11 +117,15 @@ mod tests {
         let meta = json!({"ulid": ULID, "minTime": 0, "maxTime": 90, "version": 1}).to_string();
         let block = Block { path: "".into(), meta: Meta::decode(meta.as_bytes()).unwrap(), bytes: 0 };
         let plan = Plan::new(vec![block], &[], ProgressName::TIMES);
-        let begun = ProgressName { block: ULID, span: BlockSpan::new(20, 60) }.encode();
-        let state = json!({"places": [], "retention": "", "progress": [{ULID: [90, 0], begun: [40, 7]}]});
+        let begun = ProgressName { block: ULID, kind: ProgressKind::Raw, span: BlockSpan::new(20, 60) }.encode();
+        let doubtful =
+            ProgressName { block: ULID, kind: ProgressKind::Provisional, span: BlockSpan::new(0, 20) }.encode();
+        let progress = json!({ULID: [90, 0], begun: [40, 7], doubtful: [20, 0]});
+        let state = json!({"places": [], "retention": "", "progress": [progress]});
         let state: ImportState = serde_json::from_value(state).unwrap();
         let missing = |end_ms| {
-            let pieces = Recorded::new(&plan.blocks[0], &state).missing(0, &BlockSpan::new(0, end_ms).into());
+            let pieces =
+                Recorded::new(&plan.blocks[0], &state).missing(0, ProgressKind::Raw, &BlockSpan::new(0, end_ms).into());
             Vec::from_iter(pieces.iter().map(|it| (it.span.start_ms, it.span.end_ms, it.position.is_some())))
         };
         assert_eq!(missing(60), [(0, 20, false), (20, 60, true)]);

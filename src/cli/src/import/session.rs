@@ -4,24 +4,27 @@ use std::process::ExitCode;
 
 use anyhow::{Context as _, bail};
 use chrono::Utc;
-use pharos_maintenance::import::ImportState;
-use pharos_model::causes::with_causes;
-use pharos_model::{BlockSpan, TimestampMs};
+use pharos_maintenance::import::DOWNSAMPLED_UNSUPPORTED;
+use pharos_model::Feature;
+use pharos_storage::manifest::ProgressKind;
 use serde_json::json;
 
+use super::coverage::{Coverage, Covered};
 use super::destination::Destination;
 use super::outages;
+use super::outcome::Outcome;
 use super::plan::{Assignment, GAP_MIN_MS, Plan, PlannedBlock};
 use super::progress::Progress;
 use super::recorded::{Recorded, Records};
-use super::source::{BlockSource, DownloadError};
+use super::retained::Retained;
+use super::source::BlockSource;
+use super::survey::Survey;
 use super::targets::Targets;
 use super::transfer::{Sent, Transfer, TransferError};
 use crate::client::ClientError;
 use crate::eprint_line;
 use crate::output::Output;
 use crate::spans::Spans;
-use crate::table::time;
 
 #[derive(Debug)]
 pub(super) struct Session<'a> {
@@ -30,46 +33,22 @@ pub(super) struct Session<'a> {
     destination: Destination,
     progress: Progress,
     assignment: Assignment,
+    coverage: Coverage<'a>,
     targets: Targets,
-}
-
-/// The result of importing a block.
-#[derive(Debug)]
-struct Outcome {
-    is_complete: bool,
-    message: String,
-    /// The progress that shows the block to be stored.
-    records: Records,
-}
-
-impl Outcome {
-    fn complete(message: &str, records: Records) -> Self {
-        Self { is_complete: true, message: message.to_owned(), records }
-    }
-
-    fn incomplete(message: String) -> Self {
-        Self { is_complete: false, message, records: Records::new() }
-    }
-
-    /// Returns the error itself if the other blocks would fail too.
-    fn from_error(error: TransferError) -> Result<Self, TransferError> {
-        Ok(Self::incomplete(match error {
-            TransferError::Block(error) => format!("not imported: it is damaged: {}", with_causes(&error)),
-            TransferError::Download(DownloadError::Object(error)) => {
-                format!("not imported: it cannot be downloaded: {}", with_causes(&error))
-            }
-            TransferError::Server(ClientError::Refused { status, text, .. }) if status.is_client_error() => {
-                format!("not imported, or not as a whole: {text}")
-            }
-            other => return Err(other),
-        }))
-    }
 }
 
 impl<'a> Session<'a> {
     pub(super) fn new(plan: &'a Plan, source: BlockSource, destination: Destination) -> Self {
-        let progress = Progress::new(plan.raw_blocks().map(|planned| planned.block.bytes).sum());
-        Self { plan, source, destination, progress, assignment: Assignment::default(), targets: Targets::default() }
+        let progress = Progress::new(plan.blocks.iter().map(|planned| expected_bytes(plan, planned)).sum());
+        Self {
+            plan,
+            source,
+            destination,
+            progress,
+            assignment: Assignment::default(),
+            coverage: Coverage::default(),
+            targets: Targets::default(),
+        }
     }
 
     /// `failed` is the number of blocks that could not even be listed.
@@ -81,8 +60,8 @@ impl<'a> Session<'a> {
         for planned in blocks {
             let ulid = &planned.block.meta.ulid;
             let outcome =
-                if planned.is_raw() { self.import(planned).await } else { Ok(self.skip_downsampled(planned)) };
-            self.progress.end_block(if planned.is_raw() { planned.block.bytes } else { 0 });
+                if planned.is_raw() { self.import_raw(planned).await } else { self.import_windows(planned).await };
+            self.progress.end_block(expected_bytes(self.plan, planned));
             let advice = || format!("block {ulid} is not complete; run the same command again to resume the import");
             let outcome = outcome.or_else(Outcome::from_error).with_context(advice)?;
             output.note(format_args!("{}/{} {ulid}: {}", outcomes.len() + 1, blocks.len(), outcome.message))?;
@@ -118,23 +97,24 @@ impl<'a> Session<'a> {
     }
 
     async fn warn_of_retention(&self) -> Result<(), ClientError> {
-        let Some(oldest) = self.plan.raw_blocks().min_by_key(|planned| planned.selected) else { return Ok(()) };
-        let state = self.destination.state(&oldest.block.meta.ulid, 0).await?;
-        let needed = self.plan.needed_retention(Utc::now().timestamp_millis());
-        if let Some((reason, needed)) = beyond_retention(oldest, &state).zip(needed) {
-            eprint_line(format_args!(
-                "warning: {reason}. All blocks need --storage.tsdb.retention.time={needed} or more"
-            ));
+        let Some(first) = self.plan.blocks.first() else { return Ok(()) };
+        let state = self.destination.state(&first.block.meta.ulid, 0).await?;
+        let retained = Retained { plan: self.plan, state: &state };
+        let mut blocks =
+            self.plan.blocks.iter().filter(|it| it.is_raw() || state.supports(Feature::DownsampledImports));
+        if let Some(reason) = blocks.find_map(|planned| retained.shortfall(planned)) {
+            let flags = self.plan.needed_flags(Utc::now().timestamp_millis()).join(" ");
+            eprint_line(format_args!("warning: {reason}. All blocks need {flags} or more"));
         }
         Ok(())
     }
 
     /// Leaves each replica the times that it was given before. Fails if this import would store samples a second time.
     async fn adopt_earlier_imports(&mut self) -> anyhow::Result<()> {
-        if self.plan.raw_blocks().all(|planned| planned.labels.is_empty() && planned.replica.is_empty()) {
+        if self.plan.blocks.iter().all(|planned| planned.labels.is_empty() && planned.replica.is_empty()) {
             return Ok(());
         }
-        for planned in self.plan.raw_blocks() {
+        for planned in &self.plan.blocks {
             let ulid = &planned.block.meta.ulid;
             let state = self.destination.state(ulid, 0).await?;
             let recorded = Recorded::new(planned, &state);
@@ -145,44 +125,21 @@ impl<'a> Session<'a> {
                     planned.labels
                 );
             }
-            self.assignment.assign(planned, &recorded.begun(&planned.labels));
+            if planned.is_raw() {
+                self.assignment.assign(planned, &recorded.begun(&planned.labels));
+            }
         }
         Ok(())
     }
 
-    fn skip_downsampled(&self, planned: &PlannedBlock) -> Outcome {
-        let lacking = self.plan.periods(&planned.labels).downsampled.within(&planned.selected.into());
-        if lacking.is_empty() {
-            return Outcome::complete("not needed: it is downsampled, and raw blocks cover its time", Records::new());
-        }
-        Outcome::incomplete(format!(
-            "not imported: it is downsampled, and no raw block has the time {lacking}: leave that time out with --since"
-        ))
-    }
-
-    async fn import(&mut self, planned: &PlannedBlock) -> Result<Outcome, TransferError> {
+    async fn import_raw(&mut self, planned: &'a PlannedBlock) -> Result<Outcome, TransferError> {
         let open = self.assignment.open_to(planned);
-        let mut unique = None;
-        if self.plan.raw_blocks().any(|other| other.labels == planned.labels && other.replica != planned.replica) {
-            let _index = self.source.fetch_index(&planned.block).await?;
-            unique = self.targets.add(planned, &Spans::from(planned.selected).without(&open))?;
-        }
-        let outcome = self.import_times(planned, &open).await?;
-        Ok(unique.map_or(outcome, |target| {
-            Outcome::incomplete(format!(
-                "not imported as a whole: its time is taken from another replica, which lacks {target}. --replica-label must not name a label that separates shards or clusters"
-            ))
-        }))
-    }
-
-    async fn import_times(&mut self, planned: &PlannedBlock, open: &Spans) -> Result<Outcome, TransferError> {
-        if open.is_empty() {
-            return Ok(Outcome::complete("not needed: another replica covers its time", Records::new()));
-        }
-        let Self { plan, source, destination, progress, assignment, .. } = self;
-        let state = destination.state(&planned.block.meta.ulid, planned.block.bytes).await?;
-        let retained = BlockSpan::new(state.keep_from_ms.unwrap_or(TimestampMs::MIN), TimestampMs::MAX);
-        let mut wanted = open.within(&retained.into());
+        let lacking = self.lacking_target(planned, &Spans::from(planned.selected).without(&open)).await?;
+        let Self { plan, source, destination, progress, assignment, coverage, .. } = self;
+        let bytes = if open.is_empty() { 0 } else { planned.block.bytes };
+        let state = destination.state(&planned.block.meta.ulid, bytes).await?;
+        let retained = Retained { plan, state: &state };
+        let mut wanted = open.within(&retained.any_raw());
         let recorded = Recorded::new(planned, &state);
         let mut transfer = Transfer { planned, source, destination, progress, download: None, sent: Sent::default() };
         let replaceable = wanted.within(&plan.fallback(planned)).without(&recorded.begun(&planned.labels));
@@ -192,15 +149,67 @@ impl<'a> Session<'a> {
         }
         // A transfer that fails may have stored some series, so no other replica may take over from here on.
         assignment.assign(planned, &wanted);
-        transfer.send(&state, &wanted).await?;
-        let samples = transfer.sent.samples.into_inner();
-        let records = &transfer.sent.records.into_inner() | &recorded.records(&wanted);
-        Ok(match beyond_retention(planned, &state) {
-            Some(reason) if wanted.is_empty() => Outcome::incomplete(format!("not imported: {reason}")),
-            Some(reason) => Outcome::incomplete(format!("{samples} samples; {reason}")),
-            None if transfer.sent.bytes.into_inner() == 0 => Outcome::complete("imported already", records),
-            None => Outcome::complete(&format!("{samples} samples"), records),
-        })
+        let kind = if state.supports(Feature::ImportProgress) { ProgressKind::Raw } else { ProgressKind::Provisional };
+        transfer.send(&state, kind, &wanted).await?;
+        let supplied = retained.supplied_by(planned);
+        coverage.add(Covered { block: planned, complete: wanted.within(&supplied), supplied });
+        if open.is_empty() {
+            return Ok(
+                Outcome::complete("not needed: another replica covers its time", Records::new()).with_fault(lacking)
+            );
+        }
+        Ok(conclude(transfer, retained, &wanted).with_fault(lacking))
+    }
+
+    async fn import_windows(&mut self, planned: &'a PlannedBlock) -> Result<Outcome, TransferError> {
+        let state = self.destination.state(&planned.block.meta.ulid, expected_bytes(self.plan, planned)).await?;
+        let finest = self.plan.finest_times(planned);
+        if !state.supports(Feature::DownsampledImports) && !self.coverage.needed(planned, &finest).is_empty() {
+            return Ok(Outcome::incomplete(format!("not imported: {DOWNSAMPLED_UNSUPPORTED}")));
+        }
+        let retained = Retained { plan: self.plan, state: &state };
+        let supplied = retained.supplied_by(planned);
+        let wanted = self.coverage.needed(planned, &supplied);
+        let mut lacking = None;
+        if !finest.is_empty() || !wanted.is_empty() {
+            let skipped = finest.without(&self.coverage.needed(planned, &finest));
+            lacking = self.lacking_target(planned, &skipped).await?;
+        }
+        let Self { source, destination, progress, coverage, .. } = self;
+        let mut transfer = Transfer { planned, source, destination, progress, download: None, sent: Sent::default() };
+        if wanted.is_empty() {
+            coverage.add(Covered { block: planned, supplied, complete: Spans::default() });
+            return Ok(conclude(transfer, retained, &wanted).with_fault(lacking));
+        }
+        // A repeated import reads the block too, so that it fills the same outages and reports the same omissions.
+        let survey = Survey::read(planned, &transfer.files().await?, &wanted)?;
+        let mut hourly = wanted.clone();
+        if planned.resolution_ms() == ProgressKind::FiveMinutes.resolution_ms() {
+            let finer = wanted.within(&retained.at(planned.resolution_ms())).widened(planned.resolution_ms());
+            transfer.send(&state, ProgressKind::FiveMinutes, &finer).await?;
+            hourly = hourly.without(&finer);
+        }
+        transfer.send(&state, ProgressKind::Hourly, &hourly).await?;
+        coverage.add(Covered { block: planned, supplied, complete: survey.without_outages(&wanted) });
+        let outcome = conclude(transfer, retained, &wanted).with_remark(Some(survey.guessed_types()));
+        Ok(outcome.with_fault(survey.omission()).with_fault(lacking))
+    }
+
+    /// Describes a target that a block has in the `skipped` times, and that the other replicas lack.
+    async fn lacking_target(
+        &mut self,
+        planned: &PlannedBlock,
+        skipped: &Spans,
+    ) -> Result<Option<String>, TransferError> {
+        if !self.plan.blocks.iter().any(|other| other.labels == planned.labels && other.replica != planned.replica) {
+            return Ok(None);
+        }
+        let _index = self.source.fetch_index(&planned.block).await?;
+        Ok(self.targets.add(planned, skipped)?.map(|target| {
+            format!(
+                "not imported as a whole: the other replica lacks {target}. --replica-label must not name a label that separates shards or clusters"
+            )
+        }))
     }
 
     /// Returns why an imported block is no longer complete. Under a size limit, later blocks displace earlier ones.
@@ -210,22 +219,28 @@ impl<'a> Session<'a> {
         }
         let state = self.destination.state(&planned.block.meta.ulid, 0).await?;
         if state.progress.is_some()
-            && !records.is_subset(&Recorded::new(planned, &state).records(&planned.selected.into()))
+            && !records.is_subset(&Recorded::new(planned, &state).records(&planned.span().into()))
         {
             let advice = format!("check the retention, which is {}, and import again", state.retention);
             return Ok(Some(format!("samples of its time were deleted during the import: {advice}")));
         }
-        Ok(beyond_retention(planned, &state))
+        Ok(Retained { plan: self.plan, state: &state }.shortfall(planned))
     }
 }
 
-/// Describes the selected samples of a block that the retention does not keep, if there are any.
-fn beyond_retention(planned: &PlannedBlock, state: &ImportState) -> Option<String> {
-    let from_ms =
-        state.keep_from_ms.max(state.keep_default_from_ms).filter(|from_ms| planned.selected.start_ms < *from_ms)?;
-    Some(format!(
-        "samples before {} are out of the cluster's retention, which is {} unless retention.yml sets another: raise it and import again, or pass a later --since",
-        time(from_ms),
-        state.retention
-    ))
+/// Returns the outcome for a block whose `wanted` times are now stored.
+fn conclude(transfer: Transfer<'_>, retained: Retained<'_>, wanted: &Spans) -> Outcome {
+    let Transfer { planned, sent, .. } = transfer;
+    let records = &*sent.records.lock() | &Recorded::new(planned, retained.state).records(wanted);
+    let message = if wanted.is_empty() { "not needed: other blocks have its time".to_owned() } else { sent.describe() };
+    match retained.shortfall(planned) {
+        Some(reason) if wanted.is_empty() => Outcome::incomplete(format!("not imported: {reason}")),
+        Some(reason) => Outcome::incomplete(format!("{} samples; {reason}", sent.samples.into_inner())),
+        None => Outcome::complete(&message, records).with_remark(retained.coarsening(planned)),
+    }
+}
+
+/// Returns the size of a block, or 0 if finer blocks have all of its time.
+fn expected_bytes(plan: &Plan, planned: &PlannedBlock) -> u64 {
+    if plan.finest_times(planned).is_empty() { 0 } else { planned.block.bytes }
 }

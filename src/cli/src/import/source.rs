@@ -9,6 +9,7 @@ use std::sync::Arc;
 use anyhow::Context as _;
 use pharos_fs::Disk;
 use pharos_model::causes::with_causes;
+use pharos_storage::downsample::RESOLUTIONS_MS;
 use pharos_storage::manifest::ProgressName;
 use pharos_storage::object::{Bucket, ObjectError, ObjectMetrics, UPLOAD_PART_BYTES};
 use pharos_tsdb_block::{Block, Meta, blocks_below};
@@ -60,11 +61,9 @@ impl BlockSource {
         download_dir: &Path,
     ) -> anyhow::Result<(Self, Vec<Result<Block, String>>)> {
         let Some(url) = location.to_str().filter(|location| location.contains("://")) else {
-            let open = |path: PathBuf| {
-                Block::open(&path).map_err(|error| format!("{}: {}", path.display(), with_causes(&error)))
-            };
+            let open = |path: PathBuf| Block::open(&path).map_err(|error| with_causes(&error));
             let paths = blocks_below(location).context("list blocks")?;
-            let mut found: Vec<_> = paths.into_iter().map(|path| open(path).and_then(with_valid_times)).collect();
+            let mut found: Vec<_> = paths.into_iter().map(|path| open(path).and_then(validated)).collect();
             let entries = fs::read_dir(location).context("list blocks")?;
             let names: BTreeSet<_> = entries.filter_map(|entry| entry.ok()?.file_name().into_string().ok()).collect();
             found.extend(
@@ -87,7 +86,7 @@ impl BlockSource {
                 let path = download_dir.join(format!("pharos-import-{}", meta.ulid));
                 let bytes = remote.files.iter().map(|(_, bytes)| bytes).sum();
                 blocks.insert(path.clone(), remote);
-                with_valid_times(Block { path, meta, bytes })
+                validated(Block { path, meta, bytes })
             }));
         }
         Ok((Self::Bucket { bucket: Box::new(bucket), blocks }, found))
@@ -126,7 +125,14 @@ fn lacks_meta(name: &str, exists: impl Fn(&str) -> bool) -> Option<String> {
     lacks.then(|| format!("{name}: the block has no readable meta.json: it is damaged, or its upload has not finished"))
 }
 
-fn with_valid_times(block: Block) -> Result<Block, String> {
+fn validated(block: Block) -> Result<Block, String> {
+    let resolution_ms = block.meta.resolution_ms();
+    if resolution_ms != 0 && !RESOLUTIONS_MS.contains(&resolution_ms) {
+        return Err(format!(
+            "{}: its resolution is {resolution_ms} ms, but only 5m and 1h can be imported",
+            block.meta.ulid
+        ));
+    }
     let Meta { min_time, max_time, .. } = block.meta;
     if min_time < max_time && ProgressName::TIMES.contains(min_time) && ProgressName::TIMES.contains(max_time) {
         return Ok(block);

@@ -19,7 +19,7 @@ impl Targets {
     /// Reads the index of a block. Returns a target that it has in the `skipped` times, and that no earlier replica has.
     pub(super) fn add(&mut self, planned: &PlannedBlock, skipped: &Spans) -> Result<Option<LabelSet>, BlockError> {
         let replicas = self.0.entry(planned.labels.clone()).or_default();
-        let earlier: Vec<_> = replicas.iter().filter(|(replica, _)| **replica < planned.replica).collect();
+        let earlier: Vec<_> = replicas.iter().filter(|(replica, _)| **replica != planned.replica).collect();
         let files = planned.block.files()?;
         let mut own = Vec::new();
         let mut unique = None;

@@ -7,10 +7,11 @@ use futures::{StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
 use pharos_maintenance::import::ImportState;
 use pharos_model::{BlockSpan, Layout, Layouts};
+use pharos_storage::manifest::ProgressKind;
 use pharos_tsdb_block::{BlockError, BlockFiles, SeriesRef};
 
 use super::destination::{Destination, older_release};
-use super::parts::{PartSource, Parts, SeriesByPartition};
+use super::parts::{PartSize, PartSource, Parts, SeriesByPartition};
 use super::plan::PlannedBlock;
 use super::progress::Progress;
 use super::recorded::{Piece, Recorded, Records};
@@ -18,9 +19,9 @@ use super::source::{BlockSource, Download, DownloadError};
 use crate::client::ClientError;
 use crate::spans::Spans;
 
-/// Number of partitions that are sent to concurrently, because a part mostly waits for disks. Their parts together stay
-/// below the memory that a node reserves for request bodies.
-const PARTITIONS_AT_ONCE: usize = 12;
+/// Several partitions are sent to concurrently, because a part mostly waits for disks. Their parts together have about
+/// this size, which is below the memory that a node reserves for request bodies.
+const BYTES_AT_ONCE: usize = 96 << 20;
 
 /// The reason why a block was not imported, or only in part.
 #[derive(Debug, thiserror::Error)]
@@ -55,6 +56,15 @@ pub(super) struct Transfer<'a> {
     pub sent: Sent,
 }
 
+impl Sent {
+    pub(super) fn describe(&self) -> String {
+        match self.bytes.load(Ordering::Relaxed) {
+            0 => "imported already".to_owned(),
+            _ => format!("{} samples", self.samples.load(Ordering::Relaxed)),
+        }
+    }
+}
+
 impl Transfer<'_> {
     /// Opens the block, which is downloaded on the first call.
     pub(super) async fn files(&mut self) -> Result<BlockFiles, TransferError> {
@@ -65,14 +75,14 @@ impl Transfer<'_> {
     }
 
     /// Returns what has to be sent for `wanted` to be stored.
-    fn missing(&self, state: &ImportState, wanted: &Spans) -> Result<Vec<Missing>, ClientError> {
+    fn missing(&self, state: &ImportState, kind: ProgressKind, wanted: &Spans) -> Result<Vec<Missing>, ClientError> {
         let layouts = state.layouts(&self.destination.tenant);
         let layouts = layouts.ok_or_else(|| older_release("invalid partitions of the tenant"))?;
         let recorded = Recorded::new(self.planned, state);
         let mut missing = Vec::new();
         for (span, layout) in spans_by_layout(&layouts, self.planned.span()) {
             let wanted = wanted.within(&span.into());
-            let pieces = layout.partitions().map(|id| (id.0, recorded.missing(id.0, &wanted)));
+            let pieces = layout.partitions().map(|id| (id.0, recorded.missing(id.0, kind, &wanted)));
             let pieces: Vec<_> = pieces.filter(|(_, pieces)| !pieces.is_empty()).collect();
             if !pieces.is_empty() {
                 missing.push((layout, pieces));
@@ -81,13 +91,23 @@ impl Transfer<'_> {
         Ok(missing)
     }
 
-    pub(super) async fn send(&mut self, state: &ImportState, wanted: &Spans) -> Result<(), TransferError> {
-        for (layout, mut pieces) in self.missing(state, wanted)? {
-            if state.progress.is_none() {
+    pub(super) async fn send(
+        &mut self,
+        state: &ImportState,
+        kind: ProgressKind,
+        wanted: &Spans,
+    ) -> Result<(), TransferError> {
+        let resolution_ms = self.planned.resolution_ms();
+        let at_once = BYTES_AT_ONCE / PartSize::at_resolution(resolution_ms).bytes;
+        for (layout, mut pieces) in self.missing(state, kind, wanted)? {
+            if kind == ProgressKind::Provisional {
                 self.look_up_positions(&mut pieces).await?;
             }
-            let source =
-                Arc::new(PartSource { files: self.files().await?, external_labels: self.planned.labels.clone() });
+            let source = Arc::new(PartSource {
+                files: self.files().await?,
+                external_labels: self.planned.labels.clone(),
+                resolution_ms,
+            });
             let tenant = self.destination.tenant.clone();
             let read = Arc::clone(&source);
             let series =
@@ -97,7 +117,7 @@ impl Transfer<'_> {
                 let series = std::mem::take(&mut series[usize::from(partition)]);
                 self.send_partition(&source, partition, series.into(), pieces)
             });
-            stream::iter(sending).buffer_unordered(PARTITIONS_AT_ONCE).try_collect::<()>().await?;
+            stream::iter(sending).buffer_unordered(at_once).try_collect::<()>().await?;
         }
         Ok(())
     }

@@ -5,7 +5,7 @@ use pharos_model::{BlockSpan, Clock, Matcher, TimeRange, TimestampMs};
 use crate::compact::{Compactor, MergeLimits, MergeRule};
 use crate::deletion::Deletion;
 use crate::downsample::RESOLUTIONS_MS;
-use crate::import::{ImportPart, Importer};
+use crate::import::{ImportPart, Importer, ReadSeries};
 use crate::manifest::{Edit, FileEntry, ImportPosition};
 use crate::read::{Aggregate, Downsampling, SampleColumns, SelectRequest};
 use crate::retention::{Keep, Newest, expired};
@@ -51,7 +51,7 @@ async fn import(node: &TestNode, ts: Vec<TimestampMs>) {
         window,
         labels: vec![labels(&[("__name__", "m")])],
         has_start_timestamps: false,
-        read: Box::new(read),
+        read: ReadSeries::Raw(Box::new(read)),
     };
     let importer = Importer { catalog: node.catalog.clone(), metrics: node.metrics.clone() };
     importer.run(&tenant(), part, owner(1), node.clock.now_ms()).await.unwrap();

@@ -6,7 +6,7 @@ use std::time::Duration;
 use pharos_model::BlockSpan;
 
 use super::*;
-use crate::import::{ImportPart, Importer};
+use crate::import::{ImportPart, Importer, ReadSeries};
 use crate::manifest::ImportPosition;
 use crate::read::{Aggregate, Downsampling};
 
@@ -36,7 +36,7 @@ async fn import(node: &TestNode, name: &str, ts: Vec<i64>, value: f64) {
         window,
         labels: vec![labels(&[("__name__", name)])],
         has_start_timestamps: false,
-        read: Box::new(read),
+        read: ReadSeries::Raw(Box::new(read)),
     };
     let importer = Importer { catalog: node.catalog.clone(), metrics: node.metrics.clone() };
     importer.run(&tenant(), part, owner(1), 0).await.unwrap();

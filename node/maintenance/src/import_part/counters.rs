@@ -1,0 +1,77 @@
+//! Recovers the values of a counter from the windows of a Thanos chunk.
+//!
+//! Thanos stores a value that is corrected for resets, and starts over in each chunk. Next to raw samples, another chunk
+//! or another replica, that value would look like a reset. The counter's own values fit all of them.
+//!
+//! Invariant: from one window to the next, the recovered values increase by what the corrected value does.
+
+use pharos_tsdb_block::chunk::aggregate::{AggregateChunk, Window};
+
+/// The relative error of a corrected value, to which Thanos adds the increase of each sample.
+const ROUNDING: f64 = 1e-11;
+
+/// The course of a counter within one window.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) struct Course {
+    pub reset: Option<Reset>,
+    pub last: f64,
+}
+
+/// All resets of a window, as one.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) struct Reset {
+    /// The sum of the values before the resets, or `None` if that is just the last value of the previous window.
+    pub peak: Option<f64>,
+    /// The value after the reset.
+    pub low: f64,
+}
+
+impl Course {
+    /// Returns how often the series has fallen at least.
+    pub(super) fn falls(&self, window: &Window) -> usize {
+        let peaks = |peak: f64| ((peak / window.max).round() as u32).clamp(1, window.count) as usize;
+        self.reset.map_or(0, |reset| reset.peak.map_or(1, peaks))
+    }
+}
+
+/// Returns the course of each window. It has a meaning only if no value is negative.
+pub(super) fn courses(chunk: &AggregateChunk) -> Vec<Course> {
+    let mut before = chunk.first.map_or(f64::NAN, |first| first.value);
+    let mut corrected = before;
+    let mut courses = Vec::with_capacity(chunk.windows.len());
+    for (at, window) in chunk.windows.iter().enumerate() {
+        let error = window.counter.abs() * ROUNDING;
+        let increase = window.counter - corrected;
+        let rises_to = |last: f64| before <= window.min && (before + increase - last).abs() <= error;
+        let last = match (chunk.windows.get(at + 1), chunk.last_value) {
+            (None, Some(last)) => last,
+            _ if rises_to(window.max) || !increase.is_finite() => window.max,
+            (next, _) => last_after_reset(before, increase, window, next),
+        };
+        let last = last.min(window.max).max(window.min);
+        let peak = before + increase - last;
+        let reset = if peak > error && peak >= before - error {
+            let low = if window.min < peak - error { window.min } else { 0.0 };
+            Some(Reset { peak: (peak > before + error).then_some(peak), low })
+        } else {
+            // Without a corrected value, only the extremes can show a reset.
+            (window.min < before).then_some(Reset { peak: None, low: window.min })
+        };
+        courses.push(Course { reset, last });
+        before = last;
+        corrected = window.counter;
+    }
+    courses
+}
+
+/// Returns the last value of a window with resets. It is only a guess if the next window has a reset too.
+fn last_after_reset(before: f64, increase: f64, window: &Window, next: Option<&Window>) -> f64 {
+    // After a reset, all of the value counts as an increase.
+    let highest = window.max.min(increase);
+    let from_next = next.and_then(|next| {
+        let error = next.counter.abs() * ROUNDING;
+        let last = next.max - (next.counter - window.counter);
+        (window.min - error..=highest.min(next.min) + error).contains(&last).then_some(last.min(next.min))
+    });
+    from_next.unwrap_or(increase - (window.max - before).max(0.0)).min(highest)
+}

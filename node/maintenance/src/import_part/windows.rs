@@ -1,0 +1,184 @@
+//! Converts the windows of a series that Thanos has downsampled to the row of a downsampled file.
+//!
+//! A window of Thanos ends one millisecond before ours, and its sample keeps that time. A gauge gets the mean as its
+//! value. As in our own files, the first sample of a row and the samples around a reset are kept apart from the rest.
+//!
+//! Invariant: the samples of a window together have its count, sum, minimum and maximum.
+
+use pharos_model::{BlockSpan, LabelSet, Sample, TimeRange, TimestampMs};
+use pharos_storage::datafile::Aggregates;
+use pharos_storage::downsample::may_be_counter;
+use pharos_storage::select::SampleColumns;
+use pharos_tsdb_block::RawChunk;
+use pharos_tsdb_block::chunk::ChunkError;
+use pharos_tsdb_block::chunk::aggregate::{AggregateChunk, Window};
+
+use super::counters::{Course, Reset, courses};
+
+/// Collects the windows of one series whose timestamps are within a span.
+#[derive(Debug)]
+pub struct SeriesWindows<'a> {
+    resolution_ms: i64,
+    span: BlockSpan,
+    deleted: &'a [TimeRange],
+    selected: Vec<Selected>,
+    /// These two count whole chunks, so that the type of the series does not depend on a few windows.
+    seen_windows: usize,
+    seen_falls: usize,
+    has_negative: bool,
+    has_histograms: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Selected {
+    window: Window,
+    course: Course,
+    /// The first raw sample, if the window is the first of its chunk.
+    first: Option<Sample>,
+}
+
+impl<'a> SeriesWindows<'a> {
+    pub fn new(resolution_ms: i64, span: BlockSpan, deleted: &'a [TimeRange]) -> Self {
+        Self {
+            resolution_ms,
+            span,
+            deleted,
+            selected: Vec::new(),
+            seen_windows: 0,
+            seen_falls: 0,
+            has_negative: false,
+            has_histograms: false,
+        }
+    }
+
+    pub fn add(&mut self, chunk: RawChunk<'_>) -> Result<(), ChunkError> {
+        let Some(chunk) = AggregateChunk::decode(chunk)? else {
+            self.has_histograms = true;
+            return Ok(());
+        };
+        for (at, (window, course)) in chunk.windows.iter().zip(courses(&chunk)).enumerate() {
+            self.seen_windows += 1;
+            self.seen_falls += course.falls(window);
+            self.has_negative |= window.min < 0.0;
+            if self.span.contains(window.ts) && !self.is_deleted(window) {
+                self.selected.push(Selected { window: *window, course, first: chunk.first.filter(|_| at == 0) });
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether chunks of native histograms were skipped.
+    pub fn has_histograms(&self) -> bool {
+        self.has_histograms
+    }
+
+    /// Guesses the type of the series, which blocks do not record.
+    pub fn is_counter(&self, labels: &LabelSet) -> bool {
+        !self.has_negative && may_be_counter(labels, || self.seen_falls, self.seen_windows)
+    }
+
+    pub fn windows(&self) -> impl Iterator<Item = &Window> {
+        self.selected.iter().map(|selected| &selected.window)
+    }
+
+    pub(super) fn into_row(mut self, labels: &LabelSet) -> (SampleColumns, Aggregates) {
+        // Chunks can overlap. As for raw samples, the first one wins.
+        self.selected.sort_by_key(|selected| selected.window.ts);
+        self.selected.dedup_by_key(|selected| selected.window.ts);
+        let mut row = Row { is_counter: self.is_counter(labels), ..Row::default() };
+        for selected in &self.selected {
+            row.push_window(selected, (self.start_of(&selected.window) + 1).max(self.span.start_ms));
+        }
+        row.finish()
+    }
+
+    fn start_of(&self, window: &Window) -> TimestampMs {
+        BlockSpan::aligned(window.ts, self.resolution_ms).start_ms
+    }
+
+    fn is_deleted(&self, window: &Window) -> bool {
+        self.deleted.iter().any(|range| range.overlaps(TimeRange::new(self.start_of(window), window.ts)))
+    }
+}
+
+#[derive(Debug, Default)]
+struct Row {
+    is_counter: bool,
+    samples: SampleColumns,
+    aggregates: Aggregates,
+}
+
+impl Row {
+    /// Appends the samples of a window, of which none may precede `start_ms`.
+    fn push_window(&mut self, selected: &Selected, start_ms: TimestampMs) {
+        let Selected { window, course, first } = selected;
+        let bounds = [self.samples.ts.last().map(|ts| ts + 1), first.map(|first| first.ts)];
+        let mut from_ms = bounds.into_iter().flatten().fold(start_ms, TimestampMs::max).min(window.ts);
+        let mean = mean(window);
+        let mut rest = *window;
+        for Sample { ts, value } in self.kept_apart(selected, from_ms) {
+            if rest.count > 1 && ts + 1 < window.ts {
+                // The value may be an estimate, which must not become an extreme of the window.
+                let alone =
+                    Window { ts, count: 1, sum: mean, min: value.max(window.min), max: value.min(window.max), ..rest };
+                self.push(&alone, value, 0);
+                rest.count -= 1;
+                rest.sum -= if mean.is_finite() { mean } else { 0.0 };
+                from_ms = ts + 1;
+            }
+        }
+        // The samples are taken to be evenly spaced.
+        let width_ms = window.ts - from_ms + 1;
+        let duration_ms = width_ms * i64::from(rest.count - 1) / i64::from(rest.count);
+        self.push(&rest, if self.is_counter { course.last } else { mean }, duration_ms);
+    }
+
+    /// Returns the samples of a window that are kept besides its last one.
+    fn kept_apart(&self, Selected { window, course, first }: &Selected, from_ms: TimestampMs) -> Vec<Sample> {
+        let before = self.samples.values.last();
+        let at_start = |value| Sample { ts: from_ms, value };
+        if !self.is_counter {
+            return Vec::from_iter(before.is_none().then(|| at_start(mean(window))));
+        }
+        // Only the first sample of a chunk shows a reset since the previous chunk.
+        let first = first.map(|first| first.value);
+        let opening = first.or(course.reset.is_none().then_some(window.min));
+        let opening = opening.filter(|opening| before.is_none_or(|before| opening < before));
+        let mut kept = Vec::from_iter(opening.map(at_start));
+        if let Some(Reset { peak, low }) = course.reset {
+            let starts_row = before.is_none() && kept.is_empty();
+            // A peak lasts one millisecond, so that graphs do not show the sum of several.
+            let ts = if starts_row { from_ms } else { from_ms.midpoint(window.ts) + 1 };
+            let values = peak.or(first.filter(|_| opening.is_none())).into_iter().chain([low]);
+            kept.extend(values.zip(ts..).map(|(value, ts)| Sample { ts, value }));
+        }
+        kept
+    }
+
+    fn push(&mut self, represented: &Window, value: f64, duration_ms: i64) {
+        self.samples.ts.push(represented.ts);
+        self.samples.values.push(value);
+        self.aggregates.counts.push(represented.count.into());
+        self.aggregates.sums.push(represented.sum);
+        self.aggregates.mins.push(represented.min);
+        self.aggregates.maxs.push(represented.max);
+        self.aggregates.durations_ms.push(duration_ms);
+    }
+
+    fn finish(mut self) -> (SampleColumns, Aggregates) {
+        let Aggregates { counts, durations_ms, .. } = &mut self.aggregates;
+        // Readers reject several samples within one millisecond.
+        let are_valid = counts.iter().zip(&*durations_ms).all(|(count, duration_ms)| *count == 1 || *duration_ms > 0);
+        if !self.is_counter || !are_valid {
+            durations_ms.clear();
+        }
+        (self.samples, self.aggregates)
+    }
+}
+
+fn mean(window: &Window) -> f64 {
+    if window.min == window.max { window.min } else { window.sum / f64::from(window.count) }
+}
+
+#[cfg(test)]
+mod tests;

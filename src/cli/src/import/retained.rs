@@ -1,0 +1,72 @@
+//! Decides at which resolution the retention of a cluster keeps each time of a block.
+
+use pharos_maintenance::import::ImportState;
+use pharos_model::{BlockSpan, Feature, TimestampMs};
+use pharos_storage::downsample::RESOLUTIONS_MS;
+use pharos_storage::manifest::ProgressKind;
+
+use super::plan::{Plan, PlannedBlock, retention_flag};
+use crate::spans::Spans;
+use crate::table::time;
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Retained<'a> {
+    pub plan: &'a Plan,
+    pub state: &'a ImportState,
+}
+
+impl Retained<'_> {
+    /// Returns the times of which all series are kept at this resolution.
+    pub(super) fn at(&self, resolution_ms: i64) -> Spans {
+        let kept = self.state.kept_from;
+        match RESOLUTIONS_MS.iter().position(|known_ms| *known_ms == resolution_ms) {
+            None => since(kept.longest_ms.max(kept.default_ms)),
+            Some(at) if self.state.supports(Feature::DownsampledImports) => since(kept.downsampled_ms[at]),
+            Some(_) => Spans::default(),
+        }
+    }
+
+    /// Returns the times of which some raw samples are kept.
+    pub(super) fn any_raw(&self) -> Spans {
+        since(self.state.kept_from.longest_ms)
+    }
+
+    /// Returns the selected times that a block can be stored for, and that are not left to a coarser block.
+    pub(super) fn supplied_by(&self, planned: &PlannedBlock) -> Spans {
+        let mut kept = self.at(planned.resolution_ms());
+        if !planned.is_raw() {
+            // Thanos makes hourly blocks only of long ones, so a 5-minute block may have to supply hourly data.
+            kept = kept.with(&self.at(ProgressKind::Hourly.resolution_ms()).without(&self.in_coarser(planned)));
+        }
+        kept.within(&planned.selected.into())
+    }
+
+    /// Describes the selected samples of a block that are kept at no resolution, if there are any.
+    pub(super) fn shortfall(&self, planned: &PlannedBlock) -> Option<String> {
+        let kept = self.supplied_by(planned).with(&self.in_coarser(planned));
+        // The finest block of a time speaks for it.
+        let until = time(self.plan.finest_times(planned).without(&kept).iter().last()?.end_ms);
+        let remedy = match planned.resolution_ms() {
+            0 => format!(", which is {} unless retention.yml sets another: raise it", self.state.retention),
+            resolution_ms => format!(": raise {} or the size limit", retention_flag(resolution_ms)),
+        };
+        Some(format!(
+            "samples before {until} are out of the cluster's retention{remedy} and import again, or pass a later --since"
+        ))
+    }
+
+    /// Returns a remark on the selected times of a block that are kept only at a lower resolution.
+    pub(super) fn coarsening(&self, planned: &PlannedBlock) -> Option<String> {
+        let times = self.plan.finest_times(planned).without(&self.at(planned.resolution_ms()));
+        (!times.is_empty()).then(|| format!("the retention keeps only a lower resolution {times}"))
+    }
+
+    fn in_coarser(&self, planned: &PlannedBlock) -> Spans {
+        let coarser = self.plan.blocks.iter().filter(|other| planned.is_downsampled_in(other));
+        coarser.fold(Spans::default(), |times, other| times.with(&self.supplied_by(other)))
+    }
+}
+
+fn since(from_ms: Option<TimestampMs>) -> Spans {
+    BlockSpan::new(from_ms.unwrap_or(TimestampMs::MIN), TimestampMs::MAX).into()
+}

@@ -1,0 +1,130 @@
+"""Imports the downsampled blocks of Thanos, which the release left out. `test_real_thanos.py` uses a real compactor."""
+
+import json
+import math
+
+import pytest
+from samples import ADMIN, HOUR, LIFECYCLE, MINUTE, ONE_PARTITION, QUICK_SEALS, metric, output, reload, run, series, total, url, write
+from servers import eventually
+from test_import import BEGIN, hour, imported, retention
+from thanos_blocks import increase, write_block
+
+FIVE_MINUTES = 5 * MINUTE
+REPLICAS = "--replica-label=replica"
+HOURLY_FOR_A_YEAR = "--storage.retention.resolution-1h=1y"
+FLAGS = [ADMIN, LIFECYCLE, QUICK_SEALS]
+
+
+def at(hours):
+    return BEGIN + round(hours * HOUR)
+
+
+def scraped(hours, offset=7000, outages=(), resets=()):
+    """Returns what a Prometheus gets from a target whose counter grows by one per second. All times are in hours."""
+    times = [time for time in range(BEGIN + offset, at(hours), MINUTE) if not any(at(start) <= time < at(end) for start, end in outages)]
+    starts = [at(reset) for reset in (-1000, *resets)]
+    return {
+        "up": [(time, 1) for time in times],
+        "seconds_total": [(time, (time - max(start for start in starts if start <= time)) / 1000) for time in times],
+        "load": [(time, round(50 + 20 * math.sin(time // MINUTE / 200) + time // MINUTE * 7 % 11, 2)) for time in times],
+    }
+
+
+def graph(server, expression, first, last, step=HOUR, **more):
+    """Returns the value of each step from the hour `first` to the hour `last`, of which none may be missing."""
+    (result,) = server.data("/api/v1/query_range", query=expression, start=at(first) / 1000, end=at(last) / 1000, step=step / 1000, **more)["result"]
+    assert len(result["values"]) == (at(last) - at(first)) // step + 1, expression
+    return [float(value) for _, value in result["values"]]
+
+
+def by_hour(samples, function):
+    return [function([value for _, value in samples[first : first + 60]]) for first in range(0, len(samples), 60)]
+
+
+def check(server, hours):
+    """Checks that the server has all that the target exposed, and nothing twice."""
+    load = scraped(hours)["load"]
+    for name in ("up", "load", "seconds_total"):
+        assert graph(server, f"count_over_time({name}[1h])", 1, hours) == [60] * hours, name
+    for name, function in [("min", min), ("max", max), ("sum", sum)]:
+        assert graph(server, f"{name}_over_time(load[1h])", 1, hours) == pytest.approx(by_hour(load, function))
+    # A reset loses up to a scrape interval, and its time within a window is unknown.
+    assert graph(server, "rate(seconds_total[4h])", 4, hours) == pytest.approx([1] * (hours - 3), abs=0.25)
+    assert max(graph(server, "rate(seconds_total[5h])", 5, hours, 7 * MINUTE)) < 1.25
+    assert set(graph(server, "up", 0.1, hours, 7 * MINUTE)) == {1}
+
+
+def test_each_period_comes_at_its_finest_resolution_and_replicas_fill_outages(group, pharos, tmp_path):
+    resets = [2.4, 5.2, 5.7, 7, 10.5, 19.9, 21.01, 33]
+    outages = {"a": [(9.3, 12.6), (23.1, 24.9), (31, 32)], "b": [(15.5, 17.5), (27, 28), (35, 36)]}
+    for replica, offset in [("a", 7000), ("b", 31000)]:
+        samples = scraped(40, offset, outages[replica], resets)
+        for first, end, resolutions in [(0, 20, [HOUR]), (20, 30, [HOUR, FIVE_MINUTES]), (30, 40, [HOUR, FIVE_MINUTES, 0])]:
+            for resolution in resolutions:
+                write_block(tmp_path, samples, (at(first), at(end)), {"site": "eu", "replica": replica}, resolution)
+    plan = json.loads(output(pharos, "import", tmp_path, "--dry-run", REPLICAS, "-o", "json"))
+    assert [(period["min_time_ms"], period["resolution_ms"]) for period in plan["periods"]] == [(at(0), HOUR), (at(20), FIVE_MINUTES), (at(30), 0)]
+    assert len(plan["needed_flags"]) == 3
+
+    server = group.pharos(pharos, "--cluster.partitions=2", *FLAGS, *plan["needed_flags"]).ready()
+    assert imported(pharos, server, tmp_path, REPLICAS, f"--since={hour(5) + 1000}", f"--until={hour(22) + 100}")[0] == 0
+    # The results cache must not keep this.
+    server.data("/api/v1/query_range", query="count_over_time(up[1h])", start=hour(1), end=hour(40), step=3600)
+    assert "2 series are taken to be counters, and 1 to be gauges" in output(pharos, "import", tmp_path, REPLICAS, f"--url={url(server)}")
+    assert imported(pharos, server, tmp_path, REPLICAS) == (0, 0)
+    assert "would count twice" in run(pharos, "import", tmp_path, f"--url={url(server)}", f"--until={hour(3)}").stderr
+    check(server, 40)
+    assert set(graph(server, "count_over_time(load[5m])", 20.5, 40, FIVE_MINUTES)) == {5}
+    assert graph(server, "rate(seconds_total[1h])", 13, 19) == pytest.approx([1] * 7, abs=0.02)
+    counter = [value for _, value in scraped(40, resets=resets)["seconds_total"]]
+    assert total(server, "increase(seconds_total[40h])", at(40)) == pytest.approx(increase(counter), abs=120)
+
+    assert server.ask("POST", f"/api/v1/admin/tsdb/delete_series?match[]=seconds_total&end={hour(25)}")[0] == 204
+    assert total(server, "count_over_time(seconds_total[40h])", at(40)) == 15 * 60
+    assert imported(pharos, server, tmp_path, REPLICAS)[0] == 0
+    check(server, 40)
+
+
+def test_the_retention_chooses_the_resolution_and_a_longer_one_refines_it(group, pharos, tmp_path):
+    samples = scraped(30, resets=[3.2, 12.9, 22.1])
+    write_block(tmp_path, samples, (at(0), at(10)), {}, FIVE_MINUTES)
+    for resolution in (0, FIVE_MINUTES, HOUR):
+        write_block(tmp_path, samples, (at(10), at(30)), {}, resolution)
+    server = group.pharos(pharos, ONE_PARTITION, *FLAGS, HOURLY_FOR_A_YEAR, config=retention("200m")).ready()
+    assert "keeps only a lower resolution" in output(pharos, "import", tmp_path, f"--url={url(server)}")
+    assert imported(pharos, server, tmp_path) == (0, 0)
+    check(server, 30)
+
+    reload(server, retention("40h"))
+    assert imported(pharos, server, tmp_path)[0] == 0
+    assert total(server, "sum(count_over_time(up[10m]))", at(11.5)) == 10
+    check(server, 30)
+
+    write(server, series("newest", [at(100)]))
+    finer = ("pharos_storage_files", 'pharos_storage_downsampled_files{resolution="5m"}')
+    eventually("only hourly files are left", lambda: not any(metric(server, name) for name in finer), 60)
+    check(server, 30)
+    assert "downsampled data without raw samples is not exported" in run(pharos, "store", "export", server.folder / "data", tmp_path / "out").stderr
+
+
+def test_what_is_not_stored_is_named_by_every_run(group, pharos, tmp_path):
+    samples = scraped(40)
+    spans = [(at(first), at(first + 10)) for first in range(0, 40, 10)]
+    old, damaged, whole = (write_block(tmp_path, samples, span, {}, HOUR) for span in spans[:3])
+    histograms = write_block(tmp_path, samples | {"native": samples["up"]}, spans[3], {}, HOUR)
+    (damaged / "chunks/000001").write_bytes((damaged / "chunks/000001").read_bytes()[:-1])
+    server = group.pharos(pharos, ONE_PARTITION, *FLAGS, config=retention("1799m59s999ms")).ready()
+    reasons = {old.name: "--storage.retention.resolution-1h", damaged.name: "it is damaged", histograms.name: "1 series of downsampled native"}
+    for _ in range(2):
+        done = run(pharos, "import", tmp_path, f"--url={url(server)}", "-o", "json")
+        failures = {block["ulid"]: block["message"] for block in json.loads(done.stdout)["blocks"] if not block["success"]}
+        assert done.returncode == 1 and failures.keys() == reasons.keys()
+        assert all(reason in failures[name] for name, reason in reasons.items()), failures
+        assert total(server, "count_over_time(up[40h])", at(40)) == 20 * 60
+
+    (file,) = (server.folder / "data").rglob(f"*{whole.name}*.parquet")
+    file.unlink()
+    output(pharos, "store", "repair", f"--url={url(server)}", "--yes")
+    assert b"lost" in server.ask("GET", f"/api/v1/query?query=up&time={hour(25)}")[1]
+    assert imported(pharos, server, whole)[0] == 0
+    assert total(server, "count_over_time(up[40h])", at(40)) == 20 * 60

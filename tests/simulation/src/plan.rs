@@ -7,7 +7,7 @@ use fastrand::Rng;
 use serde::{Deserialize, Serialize};
 
 pub(crate) const TENANTS: [&str; 2] = ["anonymous", "shop"];
-const JOBS: u8 = 2;
+pub(crate) const JOBS: u8 = 2;
 const STEPS_MAX: usize = 16;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -146,6 +146,11 @@ pub(crate) enum Step {
     ReadMetric {
         machine: usize,
         then: AfterRead,
+    },
+    /// Imports a block that Thanos has downsampled, and then may delete one of its series.
+    ImportWindows {
+        tenant: usize,
+        deletes: bool,
     },
     /// Defines a view of all tenants. Later checks read through it, on each node that knows it.
     DefineView,
@@ -333,6 +338,9 @@ impl Plan {
             }
         }
         add_store_faults(seed, &mut steps);
+        if long_term.is_some() {
+            add_imports(seed, &mut steps);
+        }
         let lacks_safeguards = seed.is_multiple_of(3);
         Self {
             seed,
@@ -497,6 +505,15 @@ fn add_store_faults(seed: u64, steps: &mut Vec<Step>) {
     if let Some(at) = random.choice(writes).filter(|_| random.u8(..3) == 0) {
         steps.insert(at + 1, Step::Wait { seconds: 10 });
         steps.insert(at, Step::UnreliableStore);
+    }
+}
+
+/// Imports a downsampled block up to twice.
+fn add_imports(seed: u64, steps: &mut Vec<Step>) {
+    let mut random = Rng::with_seed(seed);
+    for _ in 0..random.u8(..3) {
+        let import = Step::ImportWindows { tenant: TENANTS.len() - 1, deletes: random.bool() };
+        steps.insert(random.usize(..=steps.len()), import);
     }
 }
 

@@ -5,6 +5,7 @@ mod deltas;
 mod disasters;
 mod discards;
 mod drops;
+mod imports;
 mod long_term;
 mod old_disks;
 mod operations;
@@ -157,6 +158,7 @@ impl Run {
                 Box::pin(self.write_while_dropping(sender, instance)).await?
             }
             Step::ReadMetric { machine, then } => Box::pin(self.read_metric(machine, then)).await?,
+            Step::ImportWindows { tenant, deletes } => Box::pin(self.import_windows(tenant, deletes)).await?,
             Step::DefineView => Box::pin(self.define_view()).await?,
             Step::DeleteTenant => self.delete_tenant().await?,
             Step::SetShardSize(size) => self.set_shard_size(size).await?,

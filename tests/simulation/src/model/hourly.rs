@@ -25,6 +25,11 @@ pub(crate) fn hour_end_ms(ts: TimestampMs) -> TimestampMs {
 }
 
 impl Model {
+    /// Records a sample that was imported as a part of a downsampled window.
+    pub(crate) fn import_downsampled(&mut self, key: Key, value: u64) {
+        self.0.insert(key, Expected { value, is_required: true, is_past_raw: true, ..Expected::default() });
+    }
+
     pub(crate) fn allow_raw_expiry(&mut self, until_ms: TimestampMs) {
         self.0.iter_mut().for_each(|(key, expected)| expected.is_past_raw |= key.ts < until_ms);
     }

@@ -38,6 +38,14 @@ if [[ -z "${PHAROS_KUBE_PROMETHEUS:-}" || -z "${PHAROS_SCRAPES:-}" ]]; then
 		record_skip tests/regressions/test_emergency_kube_prometheus.py "it needs PHAROS_KUBE_PROMETHEUS and PHAROS_SCRAPES"
 	ignored+=(--ignore=tests/regressions/test_emergency_kube_prometheus.py)
 fi
+if [ -n "${PHAROS_LONG_TESTS:-}" ]; then
+	for program in curl thanos weed; do
+		ignore_without "$program" tests/regressions/test_real_thanos.py
+	done
+else
+	# It has only long tests, so other runs need no Thanos.
+	ignored+=(--ignore=tests/regressions/test_real_thanos.py)
+fi
 for program in etcd helm kube-apiserver openssl; do
 	ignore_without "$program" tests/regressions/test_real_api_server.py
 done

@@ -39,14 +39,15 @@ pub(super) fn courses(chunk: &AggregateChunk) -> Vec<Course> {
     let mut before = chunk.first.map_or(f64::NAN, |first| first.value);
     let mut corrected = before;
     let mut courses = Vec::with_capacity(chunk.windows.len());
+    let certain = certain_last_values(chunk);
     for (at, window) in chunk.windows.iter().enumerate() {
         let error = window.counter.abs() * ROUNDING;
         let increase = window.counter - corrected;
         let rises_to = |last: f64| before <= window.min && (before + increase - last).abs() <= error;
-        let last = match (chunk.windows.get(at + 1), chunk.last_value) {
-            (None, Some(last)) => last,
-            _ if rises_to(window.max) || !increase.is_finite() => window.max,
-            (next, _) => last_after_reset(before, increase, window, next),
+        let last = match certain[at] {
+            Some(last) => last,
+            None if rises_to(window.max) || !increase.is_finite() => window.max,
+            None => last_after_reset(before, increase, window, chunk.windows.get(at + 1)),
         };
         let last = last.min(window.max).max(window.min);
         let peak = before + increase - last;
@@ -64,7 +65,24 @@ pub(super) fn courses(chunk: &AggregateChunk) -> Vec<Course> {
     courses
 }
 
-/// Returns the last value of a window with resets. It is only a guess if the next window has a reset too.
+/// Returns the last value of each window whose successor cannot have a reset, and that of the chunk.
+fn certain_last_values(chunk: &AggregateChunk) -> Vec<Option<f64>> {
+    let mut last = chunk.last_value;
+    let mut all = vec![last];
+    for [window, next] in chunk.windows.array_windows().rev() {
+        let error = next.counter.abs() * ROUNDING;
+        let increase = next.counter - window.counter;
+        let implied = next.max - increase;
+        let unrounded = if (implied - window.max).abs() <= error { window.max } else { implied };
+        // A window with a reset increases by at least its last value.
+        last = (last.unwrap_or(next.min) > increase + error).then_some(unrounded.min(next.min));
+        all.push(last);
+    }
+    all.reverse();
+    all
+}
+
+/// Guesses the last value of a window with resets. A wrong guess changes no increase, because the peaks make up for it.
 fn last_after_reset(before: f64, increase: f64, window: &Window, next: Option<&Window>) -> f64 {
     // After a reset, all of the value counts as an increase.
     let highest = window.max.min(increase);

@@ -22,6 +22,7 @@ ignore_without helm tests/regressions/test_chart.py
 ignore_without node tests/regressions/test_consul.py
 ignore_without openssl tests/regressions/test_consul.py
 ignore_without openssl tests/regressions/test_oidc.py
+ignore_without openssl tests/regressions/test_secrets.py
 ignore_without openssl tests/regressions/test_tls.py
 ignore_without prometheus tests/regressions/test_failover.py
 ignore_without prometheus-alertmanager tests/regressions/test_failover.py

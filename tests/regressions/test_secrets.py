@@ -1,22 +1,39 @@
 """Plants a secret in the settings that take one, makes each fail, and searches all output.
 
-Every address is a mock or a closed port on loopback. Services whose address cannot be set are only checked, never run.
+The mock repeats each request in its error. Every address is a mock or a closed port on loopback. Services whose address cannot be set are only checked, never run.
 """
 
+import base64
 import json
 import re
 from pathlib import Path
 from urllib.parse import urlencode
 
-from mocks import Response, Store, environment, mock_fixture  # noqa: F401
+from mocks import Certificate, Response, Store, environment, mock_fixture  # noqa: F401
 from nodes import log_of, start_with, wait_until_shipped
 from samples import ADMIN, LIFECYCLE, ONE_PARTITION, now, push_document, run, series, write
 from servers import eventually, free_port
 
+ROOT = Path(__file__).parents[2]
 # Some keys accept only a UUID.
 SECRET = "5ec2e75e-c2e7-45ec-8e75-ec2e75ec2e75"
 ID = "00000000-0000-0000-0000-000000000001"
 AWS = {"region": "r", "access_key": "a", "secret_key": SECRET}
+
+
+def echo(request):
+    """Refuses a request as a careless gateway does. It repeats the parts that have the secret."""
+    parts = [request.path, *request.query.values(), *request.headers.values()]
+    parts += [f"{decoded(part)} from {part}" for part in parts if part.startswith("Basic ")]
+    parts += re.findall(SECRET, request.body.decode(errors="replace"))
+    # One of the copies crosses the length at which an error is cut.
+    text = f"echo: {' '.join(part for part in parts if SECRET in part)}"
+    return Response(403, json.dumps({"status": "error", "error": text + 30 * text.removeprefix("echo:"), "message": text}))
+
+
+def decoded(text):
+    """Replaces the credentials of basic authentication, even if they are cut off."""
+    return re.sub(r"Basic ((?:[A-Za-z0-9+/]{4})+(?:\w{3}=|\w{2}==)?)", lambda found: str(base64.b64decode(found[1])), text)
 
 
 def secret_url(address):
@@ -60,7 +77,8 @@ def discoveries(address):
         "ovhcloud": {"endpoint": url, "service": "vps", "application_key": "a", "application_secret": SECRET, "consumer_key": SECRET},
         "scaleway": {"api_url": url, "role": "instance", "project_id": ID, "access_key": "SCW" + 17 * "X", "secret_key": SECRET},
         **{name: {"server": url} for name in ["eureka", "kuma", "nomad"]},
-        **{name: AWS | {"endpoint": url} for name in ["ec2", "ecs", "lightsail", "outscale"]},
+        **{name: AWS | {"endpoint": url} for name in ["ec2", "ecs", "elasticache", "lightsail", "msk", "outscale", "rds"]},
+        "aws": AWS | {"endpoint": url, "role": "ec2"},
     }
 
 
@@ -84,13 +102,33 @@ def receivers(address):
     }
 
 
+def other_receivers(folder, address):
+    """Receivers whose secret is an alternative setting, in `global`, in a file or in the settings of their HTTP client."""
+    url = f"http://{address}/"
+    (folder / "secret").write_text(SECRET)
+    return [
+        ("pagerduty", {"url": url, "routing_key_file": f"{folder}/secret"}),
+        ("slack", {"app_url": url, "app_token": SECRET}),
+        ("opsgenie", {"api_url": url}),
+        ("webhook", {"url": url, "http_config": {"authorization": {"credentials_file": f"{folder}/secret"}}}),
+        *(("webhook", {"url": url, "http_config": it}) for it in clients(address)),
+    ]
+
+
 def configuration(folder, addresses):
     jobs, writes, reads = [], [], []
-    for address in addresses:
+    # A response has only the first warnings, which should be those with an echo.
+    for address in reversed(addresses):
         jobs += [{"static_configs": [{"targets": [address]}], **it} for it in clients(address)]
         jobs += [{"static_configs": [{"targets": [f"user:{SECRET}@{address}"]}], "params": {"p": [SECRET]}}]
         jobs += [{f"{name}_sd_configs": [it]} for name, it in discoveries(address).items()]
-        reads += [{"url": url, "headers": {"X-Own": SECRET}, **it} for url, it in remotes(address)]
+        # The URLs of these have no password, which would mask the same text in their other settings.
+        plain = json.loads(json.dumps(discoveries(address)).replace(f"user:{SECRET}@", ""))
+        jobs += [{f"{name}_sd_configs": [plain[name]]} for name in ["marathon", "openstack", "ovhcloud", "scaleway", "uyuni"]]
+        application = {"password": "", "application_credential_id": "a", "application_credential_secret": SECRET}
+        jobs += [{"openstack_sd_configs": [plain["openstack"] | application]}]
+        reads += [{"url": f"http://{address}", "headers": {"X-Own": SECRET}}]
+        reads += [{"url": url, **it} for url, it in remotes(address)]
         writes += [{"url": f"http://{address}", **it} for it in clouds()]
     queue = {"batch_send_deadline": "100ms", "min_backoff": "5s"}
     return {
@@ -107,9 +145,10 @@ def output_of_a_node(group, pharos, addresses, variables):
     folder, config = group.folder, configuration(group.folder, addresses)
     # An HTTP mock would never greet an SMTP client.
     integrations = [(name, it) for address in addresses for name, it in receivers(address).items() if name != "email" or address == addresses[0]]
+    integrations += other_receivers(folder, addresses[1])
     named = [{"name": f"receiver{at}", f"{name}_configs": [it]} for at, (name, it) in enumerate(integrations)]
     route = {"receiver": "receiver0", "group_wait": "0s", "routes": [{"receiver": it["name"], "continue": True} for it in named]}
-    (folder / "alertmanager.yml").write_text(json.dumps({"route": route, "receivers": named}))
+    (folder / "alertmanager.yml").write_text(json.dumps({"global": {"opsgenie_api_key": SECRET}, "route": route, "receivers": named}))
     (folder / "rules.yml").write_text("groups: [{name: g, rules: [{alert: Always, expr: vector(1)}, {record: copy, expr: x}]}]")
     flags = [ADMIN, LIFECYCLE, ONE_PARTITION, "--log.level=debug", f"--alertmanager.config.file={folder}/alertmanager.yml"]
     server = group.pharos(pharos, *flags, config=json.dumps(config), environment=variables).ready()
@@ -137,7 +176,7 @@ def output_of_a_node(group, pharos, addresses, variables):
             yield "view", error
     yield "remote read", get("/api/v1/query?query=x")
     # The configuration and the targets are shown as Prometheus shows them.
-    routes = (Path(__file__).parents[2] / "docs/manual/http-api.md").read_text()
+    routes = (ROOT / "docs/manual/http-api.md").read_text()
     statuses = set(re.findall(r"`(/api/v1/status/[\w/]+)`", routes)) - {"/api/v1/status/config"}
     for path in [*statuses, "/metrics", "/api/v1/rules", "/api/v1/alertmanagers", "/api/v1/notifications", "/api/v2/alerts"]:
         yield path, get(path)
@@ -158,6 +197,50 @@ def output_of_stores(group, pharos, address, variables):
         server = group.pharos(pharos, ONE_PARTITION, f"--object-store={store}", environment=variables | azure(address) | aws)
         assert server.process.wait(60) != 0
         yield "start", log_of(server)
+    account = {"AZURE_STORAGE_ACCOUNT": "a", "AZURE_STORAGE_ENDPOINT": f"http://{address}"}
+    for store, credentials in [
+        ("s3://b/p", aws | {"AWS_ENDPOINT_URL": f"http://{address}"}),
+        ("az://c/p", account | {"AZURE_STORAGE_KEY": SECRET}),
+        ("az://c/p", account | {"AZURE_CLIENT_ID": ID, "AZURE_TENANT_ID": "t", "AZURE_CLIENT_SECRET": SECRET}),
+        ("gs://b/p", {"GOOGLE_SERVICE_ACCOUNT_KEY": json.dumps({"private_key": SECRET, "private_key_id": "i", "client_email": "e"})}),
+    ]:
+        server = group.pharos(pharos, ONE_PARTITION, f"--object-store={store}", environment=variables | credentials)
+        assert server.process.wait(60) != 0
+        yield "start", log_of(server)
+
+
+def output_of_flags(group, pharos):
+    """Gives each flag that names a file with a secret one that it cannot use."""
+    own = Certificate(group.folder, "node")
+    (group.folder / "gossip").write_text(SECRET)
+    of_cluster = {"tls-cert-file": own.file, "tls-ca-file": own.file, "tls-key-file": own.key, "gossip-secret-file": group.folder / "gossip"}
+    web = [{"basic_auth_users": {"u": SECRET}}, {"basic_auth_users": {"u": SECRET}, "typo": 1}, {"tls_server_config": {"cert": "c", "key": SECRET}}]
+    names = re.findall(r"(?m)^\| `--(\S+-(?:key|secret|token)-file)=", (ROOT / "docs/manual/flags.md").read_text())
+    for name, content in [*((name, f"{SECRET[:9]} é") for name in set(names)), *(("web.config.file", json.dumps(it)) for it in web)]:
+        (group.folder / "unusable").write_text(content)
+        files = {f"cluster.{key}": file for key, file in of_cluster.items()} | {name: group.folder / "unusable"}
+        flags = [f"--cluster.listen-address=127.0.0.1:{free_port()}", f"--object-store=file://{group.folder}/objects"]
+        server = group.pharos(pharos, ONE_PARTITION, *flags, *(f"--{flag}={file}" for flag, file in files.items()))
+        assert server.process.wait(60) != 0
+        yield name, log_of(server)
+
+
+def secret_keys(folder):
+    """Reads the keys from the source, so that a new one cannot be forgotten here."""
+    declared = "".join(file.read_text() for file in (ROOT / folder).rglob("*.rs"))
+    keys = set(re.findall(r"(?m)^ +(\w+)(?: \[.*\])?: .*\b(?:Secret|SecretUrl|TemplateUrl)>*,$", declared))
+    assert len(keys) > 15
+    return sorted(keys)
+
+
+def output_of_syntax_errors(folder, pharos):
+    for kind, source in [("config", "common/config/src"), ("alertmanager", "alerting/alertmanager/src/config")]:
+        files = {key: folder / f"{kind}-{key}.yml" for key in secret_keys(source)}
+        for key, file in files.items():
+            file.write_text(f"global:\n  {key}: {SECRET}: [\n")
+        done = run(pharos, "check", kind, *files.values())
+        assert (done.stdout + done.stderr).count("line 2") >= len(files), done
+        yield f"syntax of {kind}", done.stdout + done.stderr
 
 
 def output_of_a_refused_deletion(group, pharos, mock, variables):
@@ -189,12 +272,16 @@ def output_of_a_refused_deletion(group, pharos, mock, variables):
 
 def output_of_commands(folder, pharos, addresses):
     commands = [[*words, f"--url=http://u:{SECRET}@{it}"] for it in addresses for words in [["cluster", "status"], ["check", "ready"]]]
+    (folder / "token").write_text(SECRET)
+    commands.append(["cluster", "status", f"--url=http://{addresses[1]}", f"--token-file={folder}/token"])
     jobs = [
         {"static_configs": [{"targets": [secret_url(addresses[0])]}]},
         {"tls_config": {"cert": "c", "key": SECRET}},
-        *({f"{name}_sd_configs": [{key: SECRET, "typo": 1}]} for name, key in [("azure", "client_secret"), ("oci", "key_passphrase"), ("stackit", "private_key")]),
+        *({f"{name}_sd_configs": [{key: SECRET, "typo": 1}]} for name, key in [("azure", "client_secret"), ("oci", "key_passphrase"), ("stackit", "private_key"), ("stackit", "service_account_key")]),
     ]
     files = [("config", {"scrape_configs": [{"job_name": "j", **it}]}) for it in jobs]
+    certificate = {"client_id": ID, "tenant_id": "t", "certificate_password": SECRET}
+    files += [("config", {"remote_write": [{"url": f"http://{addresses[0]}", "azuread": {"certificate": certificate}}]})]
     files += [("views", {"views": {"v": {"label": "l", "sources": {"s": {"urls": [secret_url(addresses[0])], "typo": 1}}}}})]
     for receiver in [{"pushover_configs": [{"user_key": SECRET, "token": SECRET, "typo": 1}]}, {"slack_configs": [{"api_url": f"htp://h/{SECRET}"}]}]:
         files += [("alertmanager", {"route": {"receiver": "r"}, "receivers": [{"name": "r", **receiver}]})]
@@ -209,14 +296,18 @@ def output_of_commands(folder, pharos, addresses):
 
 def test_no_secret_reaches_a_log_an_error_or_a_status(group, pharos, mock):
     """The release masked only the passwords of URLs, and not everywhere."""
-    refusing = mock(lambda _: Response(403, "denied"))
+    refusing = mock(echo)
     addresses = [f"127.0.0.1:{free_port()}", refusing.address]
     variables = environment(group.folder, refusing, AZURE_AUTHORITY_HOST=refusing.url)
     outputs = [
         *output_of_commands(group.folder, pharos, addresses),
+        *output_of_syntax_errors(group.folder, pharos),
+        *output_of_flags(group, pharos),
         *output_of_stores(group, pharos, refusing.address, variables),
         *output_of_a_node(group, pharos, addresses, variables),
         *output_of_a_refused_deletion(group, pharos, mock, variables),
     ]
-    leaks = [f"{source}: {text[max(0, at - 200) : at + 8]}" for source, text in outputs if (at := text.find(SECRET[:8])) >= 0]
+    assert {"cluster status", "start", "view", "remote read", "log"} <= {source for source, text in outputs if "echo: " in text}
+    lines = [(source, decoded(line)) for source, text in outputs for line in text.splitlines()]
+    leaks = [f"{source}: {line[max(0, at - 200) : at + 8]}" for source, line in lines if (at := line.find(SECRET[:8])) >= 0]
     assert not leaks, "\n".join(leaks)

@@ -20,7 +20,7 @@ use pharos_config::{HttpClientConfig, Secret};
 use reqwest::Url;
 
 use super::assertion::{Issue, VALID_SECONDS, sign_claims};
-use super::{ClientContext, ClientError, HttpClient, RequestError, body_problem};
+use super::{ClientContext, ClientError, HttpClient, RequestError, SentSecrets, body_problem};
 
 /// The environment variables that configure cloud credentials, under the names that the providers' own tools read.
 const VARIABLES: &[&str] = &[
@@ -75,6 +75,8 @@ const VARIABLES: &[&str] = &[
 
 /// The maximum size of a response from a credential or token service, in bytes.
 const RESPONSE_BYTES_MAX: usize = 1 << 20;
+/// The maximum number of characters of such a response that an error quotes.
+const ERROR_CHARS_MAX: usize = 300;
 /// The timeout for a request to a credential or token service.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout for the instance metadata service. It is short because the service is either local or, outside a cloud,
@@ -219,7 +221,7 @@ impl TokenClient {
     async fn request_token(&self, issuer: &'static str, request: TokenRequest<'_>) -> Result<String, CloudError> {
         let TokenRequest { method, url, headers, body, time_max } = request;
         let requested = async {
-            let mut response = self.0.send(method, url, &headers, body).await?;
+            let mut response = self.0.send(method, url, &headers, body.clone()).await?;
             let mut read = Vec::new();
             let broken = |problem| CloudError::Broken { issuer, problem };
             while let Some(chunk) = response.chunk().await.map_err(|error| broken(body_problem(&error)))? {
@@ -232,7 +234,9 @@ impl TokenClient {
             if status.is_success() {
                 return Ok(text);
             }
-            Err(CloudError::Rejected { issuer, status, message: text.chars().take(300).collect() })
+            let mut secrets = SentSecrets::from_response(&response);
+            secrets.add_fields(&body);
+            Err(CloudError::Rejected { issuer, status, message: secrets.quote(text.as_bytes(), ERROR_CHARS_MAX) })
         };
         tokio::time::timeout(time_max, requested).await.unwrap_or_else(|_| Err(RequestError::timeout(url).into()))
     }

@@ -2,7 +2,8 @@
 //!
 //! The client follows redirects itself, because credentials may be sent only to the host they were configured for and
 //! to its subdomains. It sets no timeouts: the caller cancels a request by dropping it. It does not decompress bodies.
-//! Secrets and certificates in files are reread for each request. No error message contains a secret.
+//! Secrets and certificates in files are reread for each request. No error message contains a secret. A caller
+//! that quotes a response must mask it with [`SentSecrets`].
 
 pub mod cloud;
 pub mod credential_program;
@@ -12,6 +13,7 @@ pub mod proxy;
 mod assertion;
 mod auth;
 mod check;
+mod echo;
 mod error;
 mod oauth2;
 mod redirect;
@@ -36,6 +38,7 @@ use pharos_model::Clock;
 use reqwest::{Client, RequestBuilder, Response, Url};
 
 pub use check::{ConfiguredClientError, check_clients, check_clients_and_credentials};
+pub use echo::{SentSecrets, quote_body};
 pub use error::{ClientError, RequestError, body_problem, handshake_problem};
 pub use proxy::EnvironmentProxies;
 
@@ -209,6 +212,7 @@ struct Connections {
     /// The first route that takes a request sends it.
     routes: Arc<[Route]>,
     firewall: Option<Firewall>,
+    proxy_secrets: SentSecrets,
 }
 
 impl Connections {
@@ -298,12 +302,15 @@ impl Transport {
             builder = builder.dns_resolver(Arc::new(firewall.clone()));
         }
         let mut routes = Vec::new();
+        let mut proxy_secrets = SentSecrets::default();
         for rule in rules {
             if rule.is_socks5() {
                 routes.push(Route::socks(&rule, &tls)?);
                 continue;
             }
             builder = builder.proxy(rule.proxy(&self.proxy)?);
+            proxy_secrets.add_url(rule.url.expose());
+            proxy_secrets.add_headers(&proxy::connect_headers(&self.proxy)?);
             if tls.server_name.is_some() {
                 routes.push(Route::tunnel(&rule, &self.proxy, &tls)?);
             }
@@ -312,6 +319,6 @@ impl Transport {
             routes.push(Route::direct(&tls));
         }
         let client = builder.build().map_err(|_| ClientError::Build)?;
-        Ok(Connections { client, routes: routes.into(), firewall: self.firewall.clone() })
+        Ok(Connections { client, routes: routes.into(), firewall: self.firewall.clone(), proxy_secrets })
     }
 }

@@ -40,7 +40,7 @@ impl EnvironmentProxies {
 
 /// A proxy and the requests that use it.
 pub(super) struct Rule<'c> {
-    url: &'c RedactedUrl,
+    pub(super) url: &'c RedactedUrl,
     schemes: Schemes,
     /// A comma-separated list of hosts that bypass the proxy.
     direct: String,

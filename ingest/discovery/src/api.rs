@@ -10,7 +10,7 @@ use bytes::Bytes;
 use http::header::{ACCEPT, CONTENT_TYPE, RETRY_AFTER};
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use pharos_config::HttpClientConfig;
-use pharos_http_client::{ClientError, HttpClient, RequestError, body_problem};
+use pharos_http_client::{ClientError, HttpClient, RequestError, SentSecrets, body_problem};
 use reqwest::{Response, Url};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -35,6 +35,8 @@ pub(super) struct ApiClient {
     client: HttpClient,
     /// Timeout for one request and its response.
     time_max: Duration,
+    /// The credentials in request bodies that are neither JSON nor a form.
+    secrets: SentSecrets,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -55,6 +57,7 @@ pub(super) struct ApiResponse {
     pub(super) body: Vec<u8>,
     /// Host and path of the request, for error messages.
     at: String,
+    secrets: SentSecrets,
 }
 
 impl ApiResponse {
@@ -70,7 +73,7 @@ impl ApiResponse {
     }
 
     pub(super) fn broken(&self, problem: impl Into<String>) -> ApiError {
-        ApiError::Broken { at: self.at.clone(), problem: problem.into() }
+        ApiError::Broken { at: self.at.clone(), problem: self.secrets.mask(&problem.into()) }
     }
 }
 
@@ -81,7 +84,17 @@ impl ApiClient {
         options: &DiscoveryOptions,
         interval: Duration,
     ) -> Result<Self, ClientError> {
-        Ok(Self { client: HttpClient::new(config, options.context.clone())?, time_max: interval.max(TIME_MIN) })
+        Ok(Self {
+            client: HttpClient::new(config, options.context.clone())?,
+            time_max: interval.max(TIME_MIN),
+            secrets: SentSecrets::default(),
+        })
+    }
+
+    /// Makes the client mask one more secret in its errors.
+    pub(super) fn hiding(mut self, secret: &str) -> Self {
+        self.secrets.add(secret);
+        self
     }
 
     /// Makes the client send its requests to a Unix domain socket.
@@ -91,7 +104,7 @@ impl ApiClient {
 
     /// Returns a client with the same timeout that uses the connections of `client`.
     pub(super) fn through(&self, client: &HttpClient) -> Self {
-        Self { client: client.clone(), time_max: self.time_max }
+        Self { client: client.clone(), ..self.clone() }
     }
 
     pub(super) async fn get(&self, url: &Url, headers: &HeaderMap) -> Result<ApiResponse, ApiError> {
@@ -139,17 +152,20 @@ impl ApiClient {
         headers: &HeaderMap,
         body: Bytes,
     ) -> Result<Result<ApiResponse, ErrorResponse>, ApiError> {
-        let mut response = self.client.send(method, url, headers, body).await?;
+        let mut response = self.client.send(method, url, headers, body.clone()).await?;
+        let mut secrets = SentSecrets::from_response(&response);
+        secrets.add_all(&self.secrets);
+        secrets.add_fields(&body);
         let (status, headers) = (response.status(), std::mem::take(response.headers_mut()));
         let at = url.host_str().unwrap_or_default().to_owned() + url.path();
         if status.is_success() {
             let body = read(&mut response, RESPONSE_BYTES_MAX).await;
             return body
-                .map(|body| Ok(ApiResponse { headers, body, at: at.clone() }))
+                .map(|body| Ok(ApiResponse { headers, body, at: at.clone(), secrets }))
                 .map_err(|problem| ApiError::Broken { at, problem });
         }
         let body = read(&mut response, ERROR_BYTES_MAX).await.unwrap_or_default();
-        let message = String::from_utf8_lossy(&body).trim().chars().take(ERROR_CHARS_MAX).collect();
+        let message = secrets.quote(body.trim_ascii(), ERROR_CHARS_MAX);
         let wait = headers.get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());
         Ok(Err(ErrorResponse { status, message, wait: wait.map(Duration::from_secs) }))
     }

@@ -7,7 +7,7 @@ use http::HeaderMap;
 use http::header::{ACCEPT, CONTENT_TYPE, HeaderName, HeaderValue};
 use pharos_config::discovery::{HttpSdConfig, groups_from_json};
 use pharos_config::{RedactedUrl, TargetGroup};
-use pharos_http_client::{HttpClient, RequestError, body_problem};
+use pharos_http_client::{HttpClient, RequestError, SentSecrets, body_problem};
 use pharos_model::labels::quote;
 use pharos_model::text;
 
@@ -81,7 +81,8 @@ impl HttpDiscovery {
             body.extend_from_slice(&chunk);
         }
         let text = text::decode(body).map_err(|e| e.to_string())?;
-        let mut groups = groups_from_json(&text).map_err(|e| e.to_string())?;
+        let mut groups =
+            groups_from_json(&text).map_err(|e| SentSecrets::from_response(&response).mask(&e.to_string()))?;
         for (i, group) in groups.iter_mut().enumerate() {
             group.source = format!("{}:{i}", self.url.as_configured());
             group.labels.insert(URL_LABEL.to_owned(), self.url.as_configured().to_owned());

@@ -8,6 +8,7 @@ use quick_xml::escape::escape;
 use reqwest::Url;
 use serde_json::{Map, Value};
 
+use super::api::ApiClient;
 use super::discoverer::RefreshError;
 use super::fields::{self, fill, text};
 use super::inventory::{Api, Inventory, InventoryConfig as _, Target, inventories};
@@ -28,11 +29,13 @@ inventories! { UyuniDiscovery: UyuniSdConfig, "uyuni"; }
 impl Inventory for UyuniSdConfig {
     async fn targets(&self, api: &Api) -> Result<Vec<Target>, RefreshError> {
         let url = api.clouds.url(&format!("{}/rpc/api", self.server.trim_end_matches('/')))?;
-        let service = Service { api, url };
+        let mut service = Service { client: api.client.clone().hiding(self.password.expose()), url };
         // The session only needs to last until the next refresh.
         let seconds = format!("<int>{}</int>", self.interval().as_secs().max(60));
         let user = [string(&self.username), string(self.password.expose()), seconds];
-        let session = string(&text(&service.call("auth.login", &user).await?, ""));
+        let session = text(&service.call("auth.login", &user).await?, "");
+        service.client = service.client.hiding(&session);
+        let session = string(&session);
         let entitled = [session.clone(), string(&self.entitlement)];
         let systems = service.call("system.listSystemGroupsForSystemsWithEntitlement", &entitled).await?;
         let systems = fields::items(&systems, "");
@@ -58,12 +61,12 @@ impl Inventory for UyuniSdConfig {
     }
 }
 
-struct Service<'a> {
-    api: &'a Api,
+struct Service {
+    client: ApiClient,
     url: Url,
 }
 
-impl Service<'_> {
+impl Service {
     async fn call(&self, method: &str, parameters: &[String]) -> Result<Value, RefreshError> {
         let parameters = parameters.iter().map(|value| format!("<param><value>{value}</value></param>"));
         let parameters: String = parameters.collect();
@@ -71,7 +74,7 @@ impl Service<'_> {
             "<?xml version=\"1.0\"?><methodCall><methodName>{method}</methodName><params>{parameters}</params></methodCall>"
         );
         let headers = HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static("text/xml"))]);
-        let response = self.api.client.send(Method::POST, &self.url, &headers, Bytes::from(call)).await?;
+        let response = self.client.send(Method::POST, &self.url, &headers, Bytes::from(call)).await?;
         let found = response.xml("methodResponse", "")?;
         if let Some(fault) = found.pointer("/fault/value") {
             return Err(response.broken(format!("{method} failed: {}", text(&plain(fault), "/faultString"))).into());

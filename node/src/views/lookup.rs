@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use futures::future::{BoxFuture, try_join_all};
 use http::Method;
+use pharos_http_client::SentSecrets;
 use pharos_memory::{Account, MemoryKind};
 use pharos_model::labels::is_legacy_label_name;
 use pharos_model::selector::selector_text;
@@ -187,7 +188,7 @@ impl Asked<'_> {
         let charge = move |bytes: usize| memory.try_grow(bytes).map_err(QueryError::from);
         let ends = Instant::now() + app.flags.query_timeout;
         let call = Call { method, path, params: self.params(), ends, read_path: self.read_path, charge: &charge };
-        let decode: fn(&[u8]) -> Result<Found, SourceError> =
+        let decode: fn(&[u8], &SentSecrets) -> Result<Found, SourceError> =
             if matches!(self.kind, LookupKind::Series) { series_in } else { strings_in };
         source.call(&call, decode).await
     }
@@ -203,13 +204,13 @@ impl Asked<'_> {
     }
 }
 
-fn strings_in(body: &[u8]) -> Result<Found, SourceError> {
-    let (strings, warnings) = response::list::<String>(body)?;
+fn strings_in(body: &[u8], secrets: &SentSecrets) -> Result<Found, SourceError> {
+    let (strings, warnings) = response::list::<String>(body, secrets)?;
     Ok(Found { strings, series: Vec::new(), warnings })
 }
 
-fn series_in(body: &[u8]) -> Result<Found, SourceError> {
-    let (series, warnings) = response::list::<response::Labels>(body)?;
+fn series_in(body: &[u8], secrets: &SentSecrets) -> Result<Found, SourceError> {
+    let (series, warnings) = response::list::<response::Labels>(body, secrets)?;
     Ok(Found { strings: Vec::new(), series: series.into_iter().map(|labels| labels.0).collect(), warnings })
 }
 

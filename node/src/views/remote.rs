@@ -10,8 +10,7 @@ use http::header::{ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue, Method};
 use parking_lot::Mutex;
 use pharos_config::RedactedUrl;
-use pharos_config::error::MASK;
-use pharos_http_client::body_problem;
+use pharos_http_client::{SentSecrets, body_problem};
 use pharos_ingest::compression::{BodyCollector, BodyError, BodyLimits, Encoding};
 use pharos_model::duration::format_ms;
 use pharos_model::{TimestampMs, metrics, redact};
@@ -42,8 +41,6 @@ const STEP_BYTES: usize = 4 << 10;
 const BODY_LIMITS: BodyLimits = BodyLimits { compressed_bytes_max: usize::MAX, decompressed_bytes_max: usize::MAX };
 /// The only parameters that a source of the kind `managed` is sent.
 const BASIC_PARAMS: [&str; 6] = ["query", "time", "start", "end", "step", "match[]"];
-/// A shorter value, such as that of `nocache=1` or `dedup=false`, is masked only together with its name.
-const SECRET_BYTES_MIN: usize = 6;
 
 #[derive(Debug)]
 pub(super) struct HttpSource {
@@ -77,7 +74,7 @@ pub(super) struct Call<'a> {
     pub charge: &'a (dyn Fn(usize) -> Result<(), QueryError> + Sync),
 }
 
-type Decode<T> = fn(&[u8]) -> Result<T, SourceError>;
+type Decode<T> = fn(&[u8], &SentSecrets) -> Result<T, SourceError>;
 
 impl RemoteSource for HttpSource {
     fn query<'a>(
@@ -144,14 +141,11 @@ impl HttpSource {
                     self.metrics.responded.inc();
                     self.preferred.store(at, Ordering::Relaxed);
                     *self.failures.lock() = None;
-                    return outcome.map_err(|error| match error {
-                        SourceError::Refused(problem) => SourceError::Refused(without_echo(&problem, &urls[at])),
-                        error => error,
-                    });
+                    return outcome;
                 }
             };
             counter.inc();
-            problems.push(without_echo(&problem, &urls[at]));
+            problems.push(redact::urls_in(&problem).into_owned());
         }
         let problem = problems.join("; ");
         self.note_failure(problem.clone());
@@ -206,7 +200,12 @@ impl HttpSource {
         let (structure, body) = off_thread(move || (structure_bytes(&body), body)).await;
         (call.charge)(structure).map_err(SourceError::Memory)?;
         let status = received.status().as_u16();
-        off_thread(move || if status == 200 { decode(&body) } else { Err(response::failure(status, &body)) }).await
+        let secrets = SentSecrets::from_response(&received);
+        off_thread(move || match status {
+            200 => decode(&body, &secrets),
+            _ => Err(response::failure(status, &body, &secrets)),
+        })
+        .await
     }
 
     fn client(&self) -> Result<Arc<SourceClient>, SourceError> {
@@ -232,21 +231,6 @@ impl HttpSource {
         }
         headers
     }
-}
-
-/// Masks the parameters and the password of the configured URL, which an error may repeat in any encoding.
-fn without_echo(problem: &str, url: &RedactedUrl) -> String {
-    let url = url.expose();
-    let params = url.query().unwrap_or_default().split('&').filter(|param| !param.is_empty());
-    let raw = params.clone().map(|param| param.split_once('=').map_or(param, |(_, value)| value));
-    let decoded = url.query_pairs().map(|(name, value)| if value.is_empty() { name } else { value });
-    let mut values: Vec<String> = raw.map(str::to_owned).chain(decoded.map(String::from)).collect();
-    values.push(url.password().unwrap_or(url.username()).to_owned());
-    // Escaping leaves the runs of letters and digits as they are.
-    let runs = values.iter().flat_map(|value| value.split(|it: char| !it.is_ascii_alphanumeric()));
-    let secrets = values.iter().map(String::as_str).chain(runs).filter(|it| it.len() >= SECRET_BYTES_MIN);
-    let mask = |text: String, secret: &str| text.replace(secret, MASK);
-    secrets.fold(params.fold(redact::urls_in(problem).into_owned(), mask), mask)
 }
 
 fn corrupt(error: BodyError) -> SourceError {

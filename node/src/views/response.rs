@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use pharos_http_client::SentSecrets;
 use pharos_model::labels::LABEL_BYTES_MAX;
-use pharos_model::{LabelSet, Sample, TimestampMs};
+use pharos_model::{LabelSet, Sample, TimestampMs, redact};
 use pharos_query::view::{SourceError, SourceResponse};
 use pharos_query::{HistogramSample, Series};
 use serde::Deserialize;
@@ -81,8 +82,8 @@ struct Histogram {
     buckets: Option<Vec<ListedBucket>>,
 }
 
-pub(super) fn query(body: &[u8]) -> Result<SourceResponse, SourceError> {
-    let Envelope { data, warnings, infos, .. } = envelope::<QueryData>(body)?;
+pub(super) fn query(body: &[u8], secrets: &SentSecrets) -> Result<SourceResponse, SourceError> {
+    let Envelope { data, warnings, infos, .. } = envelope::<QueryData>(body, secrets)?;
     let Some(data) = data.filter(|data| matches!(data.result_type.as_str(), "vector" | "matrix")) else {
         return Err(SourceError::Unavailable("its response has no vector or matrix".to_owned()));
     };
@@ -92,35 +93,45 @@ pub(super) fn query(body: &[u8]) -> Result<SourceResponse, SourceError> {
 }
 
 /// Returns the list of a lookup, and its warnings.
-pub(super) fn list<T: DeserializeOwned>(body: &[u8]) -> Result<(Vec<T>, Vec<String>), SourceError> {
-    let Envelope { data, warnings, .. } = envelope::<Vec<T>>(body)?;
+pub(super) fn list<T: DeserializeOwned>(
+    body: &[u8],
+    secrets: &SentSecrets,
+) -> Result<(Vec<T>, Vec<String>), SourceError> {
+    let Envelope { data, warnings, .. } = envelope::<Vec<T>>(body, secrets)?;
     Ok((data.unwrap_or_default(), warnings.unwrap_or_default()))
 }
 
 /// Returns the error for a response whose status is not 200.
-pub(super) fn failure(status: u16, body: &[u8]) -> SourceError {
+pub(super) fn failure(status: u16, body: &[u8], secrets: &SentSecrets) -> SourceError {
     let error = serde_json::from_slice::<Envelope<serde::de::IgnoredAny>>(body).ok().and_then(|it| it.error);
-    // The page of a gateway may repeat the credentials that it has refused, including those in headers.
+    // The page of a gateway may repeat credentials that a proxy has added, which this node cannot mask.
     if error.is_none() && matches!(status, 401 | 403 | 407) {
         return SourceError::Unavailable(format!("status {status}: access was denied"));
     }
-    let start = &body[..body.len().min(size_of::<char>() * ERROR_CHARS_MAX)];
-    let text = error.unwrap_or_else(|| String::from_utf8_lossy(start).into_owned());
-    let text: String = text.trim().chars().take(ERROR_CHARS_MAX).collect();
+    let text = quote(error.as_ref().map_or(body, String::as_bytes), secrets);
     match status {
         400 | 422 => SourceError::Refused(text),
         _ => SourceError::Unavailable(format!("status {status}: {text}")),
     }
 }
 
-fn envelope<T: DeserializeOwned>(body: &[u8]) -> Result<Envelope<T>, SourceError> {
-    let envelope: Envelope<T> = serde_json::from_slice(body)
-        .map_err(|error| SourceError::Unavailable(format!("its response is invalid: {error}")))?;
+/// The readers of a view must not learn the credentials of its sources.
+fn quote(text: &[u8], secrets: &SentSecrets) -> String {
+    redact::urls_in(&secrets.quote(text.trim_ascii(), ERROR_CHARS_MAX)).into_owned()
+}
+
+fn envelope<T: DeserializeOwned>(body: &[u8], secrets: &SentSecrets) -> Result<Envelope<T>, SourceError> {
+    let mut envelope: Envelope<T> = serde_json::from_slice(body).map_err(|error| {
+        SourceError::Unavailable(format!("its response is invalid: {}", quote(error.to_string().as_bytes(), secrets)))
+    })?;
     if envelope.status != "success" {
-        return Err(failure(200, body));
+        return Err(failure(200, body, secrets));
     }
     if envelope.is_partial == Some(true) {
         return Err(SourceError::Unavailable("its response is partial".to_owned()));
+    }
+    for annotation in envelope.warnings.iter_mut().chain(&mut envelope.infos).flatten() {
+        *annotation = secrets.mask(annotation);
     }
     Ok(envelope)
 }
@@ -155,6 +166,10 @@ mod tests {
     use super::*;
 
     const RESULT: &str = r#""status":"success","data":{"resultType":"matrix","result":[{"metric":{"a":"b"},"values":[[-1.001,"+Inf"]]}]}"#;
+
+    fn query(body: &[u8]) -> Result<SourceResponse, SourceError> {
+        super::query(body, &SentSecrets::default())
+    }
 
     #[test]
     fn only_a_whole_and_complete_response_is_used() {

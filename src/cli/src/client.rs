@@ -115,7 +115,7 @@ impl Client {
             StatusCode::OK => Ok(response),
             StatusCode::UNAUTHORIZED => Err(ClientError::Unauthorized { url }),
             status => {
-                let body = open_envelope(url, status, response.text().await.unwrap_or_default())?;
+                let body = open_envelope(url, status, transport::text_of(response).await.unwrap_or_default())?;
                 Err(ClientError::Refused { status, kind: status.to_string(), text: body.to_string() })
             }
         }

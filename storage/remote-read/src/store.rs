@@ -6,7 +6,7 @@ use bytes::Bytes;
 use http::header::{ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_TYPE};
 use http::{HeaderMap, HeaderName, HeaderValue, Method};
 use pharos_config::remote::RemoteReadConfig;
-use pharos_http_client::{HttpClient, body_problem};
+use pharos_http_client::{HttpClient, body_problem, quote_body};
 use pharos_model::labels::quote;
 use pharos_model::{MatchOp, Matcher, TimeRange};
 use prost::Message;
@@ -32,8 +32,8 @@ const SERIES: &str = "series";
 const STREAMED: &str = "application/x-streamed-protobuf; proto=prometheus.ChunkedReadResponse";
 /// The maximum ratio of a message's decompressed size to its compressed size.
 const EXPANSION_MAX: usize = 22;
-/// The maximum number of bytes of an error response to include in the error message.
-const ERROR_BODY_BYTES_MAX: usize = 4096;
+/// The maximum number of characters of an error response to include in the error message.
+const ERROR_BODY_CHARS_MAX: usize = 4096;
 
 /// The memory budget that a read is charged to.
 pub trait Memory: Send + Sync {
@@ -162,7 +162,7 @@ impl Store {
         let response = response.map_err(|error| ReadError::NoResponse(self.not_sent(&error.problem)))?;
         let status = response.status();
         if !status.is_success() {
-            let (url, text) = (&self.shown_url, error_body(response).await);
+            let (url, text) = (&self.shown_url, quote_body(response, ERROR_BODY_CHARS_MAX).await);
             let text = format!("remote server {url} returned http status {status}: {}", text.trim_matches('\n'));
             return Err(ReadError::NoResponse(text));
         }
@@ -195,19 +195,6 @@ impl Store {
         headers.insert(VERSION, HeaderValue::from_static("0.1.0"));
         headers
     }
-}
-
-/// Returns the beginning of an error response's body.
-async fn error_body(mut response: Response) -> String {
-    let mut text = Vec::new();
-    while let Ok(Some(piece)) = response.chunk().await {
-        text.extend_from_slice(&piece);
-        if text.len() > ERROR_BODY_BYTES_MAX {
-            text.truncate(ERROR_BODY_BYTES_MAX);
-            break;
-        }
-    }
-    String::from_utf8_lossy(&text).into_owned()
 }
 
 /// Reads a streamed response. A series may be split across several consecutive frames.

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
-use http::{HeaderMap, HeaderName, HeaderValue};
+use http::{HeaderMap, HeaderName};
 use parking_lot::RwLock;
 use pharos_config::Config;
 use pharos_config::remote::RemoteReadConfig;
+use pharos_http_client::cloud::secret_header;
 use pharos_http_client::{ClientContext, ClientError, HttpClient};
 use twox_hash::XxHash3_64;
 use url::Url;
@@ -65,7 +66,7 @@ impl RemoteRead {
         let mut headers = HeaderMap::new();
         for (name, value) in &entry.headers {
             let header = || StoreError::Header(name.clone());
-            let value = HeaderValue::from_str(value).map_err(|_| header())?;
+            let value = secret_header(value).map_err(|_| header())?;
             headers.insert(HeaderName::try_from(name).map_err(|_| header())?, value);
         }
         let external = config.global.external_labels.iter().filter(|_| entry.filter_external_labels);

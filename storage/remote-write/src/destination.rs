@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::{HeaderMap, HeaderName, HeaderValue};
+use http::{HeaderMap, HeaderName};
 use pharos_config::remote::RemoteWriteConfig;
 use pharos_config::{Config, NameValidation};
+use pharos_http_client::cloud::secret_header;
 use pharos_http_client::{ClientError, HttpClient};
 use pharos_model::LabelSet;
 use pharos_model::backoff::Backoff;
@@ -80,7 +81,7 @@ impl Destination {
         let mut headers = HeaderMap::new();
         for (name, value) in &entry.headers {
             let header = || DestinationError::Header(name.clone());
-            let value = HeaderValue::from_str(value).map_err(|_| header())?;
+            let value = secret_header(value).map_err(|_| header())?;
             headers.insert(HeaderName::try_from(name).map_err(|_| header())?, value);
         }
         Ok(Self {

@@ -9,6 +9,7 @@ use http::header::{CONTENT_ENCODING, CONTENT_TYPE};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 use parking_lot::Mutex;
 use pharos_config::remote::WriteMessage;
+use pharos_http_client::quote_body;
 use pharos_model::Clock;
 use pharos_model::causes::with_causes;
 use tokio::time::{Instant, sleep, timeout};
@@ -24,7 +25,7 @@ use crate::response::{RequestSummary, Verdict, judge};
 const VERSION: HeaderName = HeaderName::from_static("x-prometheus-remote-write-version");
 const RETRY_ATTEMPT: HeaderName = HeaderName::from_static("retry-attempt");
 /// The maximum number of bytes of a response body that are logged.
-const LOGGED_RESPONSE_BYTES_MAX: usize = 1024;
+const LOGGED_RESPONSE_CHARS_MAX: usize = 1024;
 /// The minimum interval between repeated log messages.
 const LOG_PAUSE: Duration = Duration::from_secs(10);
 /// How long to use version 1.0 before trying 2.0 again on a destination that did not support it.
@@ -268,14 +269,8 @@ impl Sender {
             if let (Some(credentials), StatusCode::FORBIDDEN | StatusCode::UNAUTHORIZED) = (credentials, status) {
                 credentials.forget().await;
             }
-            let mut reply = DestinationResponse { status, headers, text: Vec::new() };
-            let mut response = response;
-            // Read the body to its end, so that the connection can be reused.
-            while let Ok(Some(piece)) = response.chunk().await {
-                let room = LOGGED_RESPONSE_BYTES_MAX.saturating_sub(reply.text.len());
-                reply.text.extend_from_slice(&piece[..piece.len().min(room)]);
-            }
-            Ok(reply)
+            // The body of a success is read too, so that the connection can be reused.
+            Ok(DestinationResponse { status, headers, text: quote_body(response, LOGGED_RESPONSE_CHARS_MAX).await })
         };
         let limit = config.remote_timeout.as_std();
         timeout(limit, reply).await.unwrap_or_else(|_| Err(format!("no response within {limit:?}")))
@@ -336,17 +331,16 @@ struct DestinationResponse {
     status: StatusCode,
     headers: HeaderMap,
     /// The beginning of the response body.
-    text: Vec<u8>,
+    text: String,
 }
 
 impl DestinationResponse {
     fn reason(&self) -> String {
-        let text = String::from_utf8_lossy(&self.text);
         let hint = match self.status {
             StatusCode::TOO_MANY_REQUESTS => " (set queue_config.retry_on_http_429 to retry such requests)",
             _ => "",
         };
-        format!("server returned HTTP status {}: {}{hint}", self.status, text.trim())
+        format!("server returned HTTP status {}: {}{hint}", self.status, self.text.trim())
     }
 }
 

@@ -1,19 +1,20 @@
 //! The HTTP layer below `object_store`. The library retries requests, and this layer tells it which ones.
 //!
 //! It makes cut responses retryable, checks where a resumed download starts, ends the retries when [`Availability`]
-//! says so, and supports a private certificate authority.
+//! says so, masks the credentials that an error repeats, and supports a private certificate authority.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use http::header::{CONTENT_RANGE, RANGE};
+use http::header::{CONTENT_RANGE, CONTENT_TYPE, RANGE};
 use http::{Method, StatusCode};
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService, ReqwestConnector,
 };
 use object_store::{ClientConfigKey, ClientOptions};
 use pharos_fs::{ConfigFiles, Disk};
+use pharos_http_client::SentSecrets;
 use pharos_http_client::cloud::aws::is_true;
 use pharos_model::causes::with_causes;
 use tokio::time::Instant;
@@ -121,17 +122,37 @@ impl Transport {
         let has_parameter = |name| request.uri().query().unwrap_or_default().split('&').any(|pair| pair == name);
         let is_listing = has_parameter("list-type=2") || has_parameter("comp=list");
         let (returns_document, is_deletion) = (is_listing || request.method() == Method::POST, has_parameter("delete"));
+        let secrets = sent_secrets(&request);
         let response = self.client.execute(request).await?;
         if response.status().is_success() && !returns_document {
             return Ok(response);
         }
         let (mut head, body) = response.into_parts();
-        let body = body.bytes().await.map_err(|error| HttpError::new(HttpErrorKind::Request, error))?;
+        let mut body = body.bytes().await.map_err(|error| HttpError::new(HttpErrorKind::Request, error))?;
         if is_deletion && TRANSIENT_CODES.iter().any(|code| String::from_utf8_lossy(&body).contains(code)) {
             head.status = StatusCode::SERVICE_UNAVAILABLE;
         }
+        // S3 repeats the session token if it has expired, or if the signature does not match.
+        if !head.status.is_success() {
+            body = secrets.quote(&body, usize::MAX).into();
+        }
         Ok(HttpResponse::from_parts(head, body.into()))
     }
+}
+
+fn sent_secrets(request: &HttpRequest) -> SentSecrets {
+    let mut secrets = SentSecrets::default();
+    secrets.add_headers(request.headers());
+    if let Ok(url) = request.uri().to_string().parse() {
+        secrets.add_url(&url);
+    }
+    // The library fetches its tokens through this transport too.
+    if request.headers().get(CONTENT_TYPE).is_some_and(|kind| kind == "application/x-www-form-urlencoded")
+        && let Some(form) = request.body().as_bytes()
+    {
+        secrets.add_fields(form);
+    }
+    secrets
 }
 
 /// Returns the offset of the first byte that a request asks for, if it names one.

@@ -108,6 +108,7 @@ impl Mail {
             let secret = |key, inline, file| Ok(pharos_config::Secret::new(renderer.secret(key, inline, file)?));
             credentials.password = secret("auth_password", config.auth_password.expose(), &config.auth_password_file)?;
             credentials.secret = secret("auth_secret", config.auth_secret.expose(), &config.auth_secret_file)?;
+            credentials.encoded_passwords().iter().for_each(|encoded| renderer.hide(encoded));
         }
         let tls = config.tls_config.clone().unwrap_or_default();
         let tls_name = tls.server_name.clone();

@@ -7,7 +7,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use http::{HeaderName, HeaderValue, Method, StatusCode};
 use pharos_config::HttpClientConfig;
-use pharos_http_client::HttpClient;
+use pharos_http_client::{HttpClient, SentSecrets};
 use tokio::time::{Instant, timeout_at};
 use url::Url;
 
@@ -144,6 +144,10 @@ impl HttpSender {
         // The status has arrived, so a body that stalls or is cut off does not make the outcome unknown.
         let _ = timeout_at(until, read).await;
         body.truncate(RESPONSE_BYTES_MAX);
+        renderer.hide_all(&SentSecrets::from_response(&response));
+        let body = String::from_utf8_lossy(&body);
+        // An error quotes only the beginning of the body, which could end within a secret.
+        let body = if response.status().is_success() { body.into_owned() } else { renderer.without_secrets(&body) };
         let content_type = response.headers().get(http::header::CONTENT_TYPE);
         // 303 points to the result of a request that was carried out.
         let is_see_other = response.status() == StatusCode::SEE_OTHER && HttpClient::points_to_result(&response);
@@ -152,7 +156,7 @@ impl HttpSender {
             retry_after: retry_after(response.headers(), self.context.clock.now_ms()),
             is_json: content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/json")),
             is_see_other,
-            body: String::from_utf8_lossy(&body).into_owned(),
+            body,
         })
     }
 }

@@ -3,12 +3,13 @@
 //! A failing template must not prevent a notification. The field falls back to its default text, followed by the error
 //! where the field allows it.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use parking_lot::Mutex;
-use pharos_config::Secret;
 use pharos_config::error::MASK;
 use pharos_fs::{ConfigFiles, read_text};
+use pharos_http_client::SentSecrets;
 use serde_json::{Map, Value as Json};
 use url::Url;
 
@@ -20,7 +21,6 @@ use crate::template::{Texts, WebhookData};
 
 /// Maximum length of a template error that is appended to a text.
 const REASON_CHARS_MAX: usize = 200;
-const SECRET_BYTES_MIN: usize = 4;
 
 #[derive(Debug)]
 pub(super) struct Renderer<'a> {
@@ -30,12 +30,14 @@ pub(super) struct Renderer<'a> {
     /// The errors of the templates that failed.
     problems: Mutex<Vec<String>>,
     /// Strings that must be masked in error messages.
-    hidden: Mutex<Vec<Secret>>,
+    hidden: Mutex<SentSecrets>,
+    /// The hosts of receivers, which are masked however short they are.
+    hosts: Mutex<BTreeSet<String>>,
 }
 
 impl<'a> Renderer<'a> {
     pub(super) fn new(message: &'a Message, texts: Texts<'a>, files: &'a dyn ConfigFiles) -> Self {
-        Self { message, texts, files, problems: Mutex::default(), hidden: Mutex::default() }
+        Self { message, texts, files, problems: Mutex::default(), hidden: Mutex::default(), hosts: Mutex::default() }
     }
 
     /// Limits the number of alerts that templates see. 0 means no limit.
@@ -142,10 +144,11 @@ impl<'a> Renderer<'a> {
 
     /// Registers a string to be masked in errors.
     pub(super) fn hide(&self, secret: &str) {
-        // Shorter strings are not real secrets, and masking them would garble the error.
-        if secret.len() >= SECRET_BYTES_MIN {
-            self.hidden.lock().push(Secret::new(secret));
-        }
+        self.hidden.lock().add(secret);
+    }
+
+    pub(super) fn hide_all(&self, secrets: &SentSecrets) {
+        self.hidden.lock().add_all(secrets);
     }
 
     /// Registers a URL to be masked in errors, along with the parts of it that a service may echo.
@@ -157,23 +160,24 @@ impl<'a> Renderer<'a> {
         }
         [url.path(), url.query().unwrap_or_default()].into_iter().for_each(|part| self.hide(part));
         if !host.is_empty() {
-            self.hidden.lock().push(Secret::new(host));
+            self.hosts.lock().insert(host.to_owned());
         }
+    }
+
+    pub(super) fn without_secrets(&self, text: &str) -> String {
+        self.hidden.lock().mask(text)
     }
 
     /// Returns the result with all registered secrets masked.
     pub(super) fn masked(&self, mut send_result: SendResult) -> SendResult {
-        let hidden = std::mem::take(&mut *self.hidden.lock());
-        let mut hidden: Vec<_> = hidden.iter().map(Secret::expose).collect();
-        // Mask longer secrets first, because they may contain shorter ones.
-        hidden.sort_by_key(|secret| std::cmp::Reverse(secret.len()));
         if let SendResult::Partial { failure, .. }
         | SendResult::Later { failure, .. }
         | SendResult::Rejected(failure)
         | SendResult::Unknown(failure) = &mut send_result
         {
             let Failure { message, .. } = failure;
-            *message = hidden.iter().fold(std::mem::take(message), |text, secret| text.replace(secret, MASK));
+            *message =
+                self.hosts.lock().iter().fold(self.without_secrets(message), |text, host| text.replace(host, MASK));
         }
         send_result
     }

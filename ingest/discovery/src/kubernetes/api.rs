@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, RETRY_AFTER};
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
-use pharos_http_client::{ClientError, HttpClient, RequestError, body_problem};
+use pharos_http_client::{ClientError, HttpClient, RequestError, SentSecrets, body_problem};
 use reqwest::{Response, Url};
 
 use super::KubernetesMetrics;
@@ -223,10 +223,11 @@ impl Api {
         let retry_after = response.headers().get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());
         let retry_after = retry_after.map(|seconds| Duration::from_secs(seconds).min(RETRY_AFTER_MAX));
         let body = body(&mut response, ERROR_BYTES_MAX).await.unwrap_or_default();
-        let details: Status = serde_json::from_slice(&body).unwrap_or_else(|_| Status {
+        let mut details: Status = serde_json::from_slice(&body).unwrap_or_else(|_| Status {
             message: String::from_utf8_lossy(&body).trim().to_owned(),
             ..Status::default()
         });
+        details.message = SentSecrets::from_response(&response).without_parameters().mask(&details.message);
         Err(details.into_error(status, retry_after))
     }
 }
@@ -315,7 +316,8 @@ impl Stream {
         let Head { event } = serde_json::from_slice(line).map_err(broken)?;
         match event.as_str() {
             "ERROR" => {
-                let Body::<Status> { object: status } = serde_json::from_slice(line).map_err(broken)?;
+                let Body::<Status> { object: mut status } = serde_json::from_slice(line).map_err(broken)?;
+                status.message = SentSecrets::from_response(&self.response).without_parameters().mask(&status.message);
                 let code = StatusCode::from_u16(status.code).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
                 Err(status.into_error(code, None))
             }

@@ -13,7 +13,7 @@ use pharos_config::http::Authorization;
 use pharos_config::load::parse;
 use pharos_config::{HttpClientConfig, Secret};
 use pharos_fs::{Disk, read_text};
-use pharos_http_client::{HttpClient, RequestError};
+use pharos_http_client::{HttpClient, RequestError, SentSecrets};
 use pharos_model::clock::SystemClock;
 
 use super::arguments::{CONFIG_FILE, TOKEN_FILE};
@@ -80,7 +80,7 @@ impl Transport {
         body: Bytes,
     ) -> Result<(StatusCode, String), NoResponse> {
         let response = self.send(method, url, headers, body).await?;
-        Ok((response.status(), response.text().await?))
+        Ok((response.status(), text_of(response).await?))
     }
 
     /// Returns the response before its body has been read.
@@ -94,12 +94,26 @@ impl Transport {
         let url = reqwest::Url::parse(url).map_err(|error| NoResponse::Url(error.to_string()))?;
         let sent = match self {
             Self::Plain(http) => {
-                http.request(method, url).headers(headers).body(body).send().await.map_err(NoResponse::from)
+                let mut secrets = SentSecrets::default();
+                secrets.add_url(&url);
+                let mut sent = http.request(method, url).headers(headers).body(body).send().await;
+                if let Ok(response) = &mut sent {
+                    response.extensions_mut().insert(secrets);
+                }
+                sent.map_err(NoResponse::from)
             }
             Self::Configured(http) => http.send(method, &url, &headers, body).await.map_err(NoResponse::from),
         };
         sent.map_err(NoResponse::explained)
     }
+}
+
+/// Reads a body. If it is an error, the credentials that it repeats are masked.
+pub(super) async fn text_of(response: reqwest::Response) -> reqwest::Result<String> {
+    let secrets = SentSecrets::from_response(&response).without_parameters();
+    let is_success = response.status().is_success();
+    let text = response.text().await?;
+    Ok(if is_success { text } else { secrets.mask(&text) })
 }
 
 fn read_config(file: &Path) -> anyhow::Result<HttpClientConfig> {

@@ -20,6 +20,17 @@ pub(in crate::send) struct Credentials {
     pub(in crate::send) secret: Secret,
 }
 
+impl Credentials {
+    /// Returns the password as PLAIN and LOGIN send it. A server may repeat a line that it does not understand.
+    pub(in crate::send) fn encoded_passwords(&self) -> [String; 2] {
+        [self.plain(), BASE64_STANDARD.encode(self.password.expose())]
+    }
+
+    fn plain(&self) -> String {
+        BASE64_STANDARD.encode(format!("{}\0{}\0{}", self.identity, self.username, self.password.expose()))
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Mechanism {
     CramMd5,
@@ -50,11 +61,7 @@ impl Mechanism {
         match self {
             Self::CramMd5 => "AUTH CRAM-MD5".to_owned(),
             Self::Login => "AUTH LOGIN".to_owned(),
-            Self::Plain => {
-                let Credentials { username, identity, password, .. } = credentials;
-                let text = format!("{identity}\0{username}\0{}", password.expose());
-                format!("AUTH PLAIN {}", BASE64_STANDARD.encode(text))
-            }
+            Self::Plain => format!("AUTH PLAIN {}", credentials.plain()),
         }
     }
 

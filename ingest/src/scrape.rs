@@ -29,6 +29,7 @@ pub mod target_report;
 mod append;
 mod body_budget;
 mod failure_log;
+mod fallback;
 mod fetch;
 mod histogram_limits;
 mod parse_body;

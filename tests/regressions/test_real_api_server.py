@@ -7,7 +7,7 @@ import signal
 import pytest
 from control_plane import OPERATOR_KINDS, control_plane, definition, operator_object, path_of
 from mocks import mock_fixture  # noqa: F401
-from samples import ADMIN, ONE_PARTITION, metric
+from samples import ADMIN, LIFECYCLE, ONE_PARTITION, metric, reload
 from servers import eventually
 from test_chart import of_kind, pod, render_fixture  # noqa: F401
 from test_kubernetes import CONFIG, ROUTE, TOKEN, notifying, objects, scrapes, target_fixture, wait_for  # noqa: F401
@@ -43,7 +43,7 @@ def create(api):
 
 def start(group, pharos, kubeconfig, *flags):
     alertmanager = notifying(group, "{route: {receiver: r}, receivers: [{name: r}]}")
-    return group.pharos(pharos, ONE_PARTITION, ADMIN, alertmanager, f"--kubernetes.kubeconfig={kubeconfig}", *flags, config=CONFIG).ready()
+    return group.pharos(pharos, ONE_PARTITION, ADMIN, LIFECYCLE, alertmanager, f"--kubernetes.kubeconfig={kubeconfig}", *flags, config=CONFIG).ready()
 
 
 def start_as_chart(group, pharos, api, create, rendered):
@@ -143,6 +143,31 @@ def test_the_permissions_of_the_chart_suffice_for_a_single_namespace(group, phar
         wait_for_token(target, "/own", value)
     eventually("the Event is created", lambda: "Accepted" in events(api, own), 20)
     assert not warnings(server)
+
+
+def test_an_annotated_pod_is_scraped_once_with_or_without_a_monitor(group, pharos, api, create, render, target):
+    serve(api, OWN, target)
+    annotations = {"prometheus.io/scrape": "true", "prometheus.io/port": str(target.server_port)}
+    api.call("PATCH", f"/api/v1/namespaces/{OWN}/pods/web", {"metadata": {"annotations": annotations}}, "application/merge-patch+json")
+    create(core("ServiceAccount", OWN, "existing"))
+    rendered = render(monitors={"enabled": True}, serviceAccount={"create": False, "name": "existing"}, serviceMonitor={"enabled": True})
+    server = start_as_chart(group, pharos, api, create, rendered)
+    config = of_kind(rendered, "ConfigMap")[0]["data"]["prometheus.yml"].replace("own_namespace: true", f"names: [{OWN}]")
+    reload(server, config.replace("role: pod", f"role: pod\n    kubeconfig_file: {api.folder}/chart.kubeconfig"))
+
+    def wait_for_pool(name):
+        eventually(f"only {name} scrapes", lambda: [it["scrapePool"] for it in server.data("/api/v1/targets")["activeTargets"]] == [name], 30)
+
+    # Endpoints cannot have a loopback address, so a PodMonitor stands in for the chart's ServiceMonitor.
+    endpoints = of_kind(rendered, "ServiceMonitor")[0]["spec"]["endpoints"]
+    of_chart = operator_object("PodMonitor", OWN, "chart", {"selector": {}, "podMetricsEndpoints": endpoints})
+    monitor = operator_object("PodMonitor", OWN, "web", {"selector": {}, "podMetricsEndpoints": [{"port": "http"}]})
+    wait_for_pool("pods")
+    create(of_chart, monitor)
+    wait_for(server, chart="accepted", web="accepted")
+    wait_for_pool(f"podMonitor/{OWN}/web/0")
+    api.delete(of_chart, monitor)
+    wait_for_pool("pods")
 
 
 def test_changes_that_the_watches_miss_are_listed_after_a_restart_of_the_api_server(group, pharos, api, create, target, mock):

@@ -169,7 +169,7 @@ monitors:
   alertmanagerConfigs: false
   # A Prometheus object whose selectors and settings are adopted, as NAMESPACE/NAME.
   prometheus: ""
-  # With `prometheus`, the job `pods` is left out unless this is set, because an annotated pod may have a monitor too.
+  # With `prometheus`, the job `pods` is left out unless this is set. It always skips the URLs that a monitor scrapes.
   annotatedPods: false
   # The namespaces, in addition to the release's, whose objects may use the files and the cloud identity of the nodes.
   trustedNamespaces: []

@@ -18,6 +18,7 @@ use tracing::{error, warn};
 
 use super::ScrapeOptions;
 use super::body_budget::BodyBudget;
+use super::fallback::ScrapedUrls;
 use super::pool::{ScrapePool, StoppingLoops};
 use super::status::{Pools, ScrapeStatus};
 
@@ -209,11 +210,23 @@ impl State {
         for (budget, bytes) in self.pools.values().filter_map(ScrapePool::target_budget) {
             *used.entry(budget).or_default() += bytes;
         }
-        for (name, pool) in &mut self.pools {
+        let mut sync_pool = |name: &str, pool: &mut ScrapePool, taken: &ScrapedUrls| {
             let of_others = pool.target_budget().map(|(budget, own)| used[&budget] - own);
             let room = of_others.map_or(usize::MAX, |bytes| TARGET_BUDGET_BYTES.saturating_sub(bytes));
-            changed |= pool.sync(sets.get(name).map_or(&[], Vec::as_slice), room, &mut self.running);
+            changed |= pool.sync(sets.get(name).map_or(&[], Vec::as_slice), room, taken, &mut self.running);
             used.extend(pool.target_budget().zip(of_others).map(|((budget, own), others)| (budget, own + others)));
+        };
+        let (fallbacks, others): (Vec<_>, Vec<_>) = self.pools.iter_mut().partition(|(_, pool)| pool.is_fallback());
+        let mut taken = ScrapedUrls::default();
+        for (name, pool) in others {
+            sync_pool(name, pool, &ScrapedUrls::default());
+            if !fallbacks.is_empty() {
+                taken.extend(pool.targets());
+            }
+        }
+        for (name, pool) in fallbacks {
+            sync_pool(name, pool, &taken);
+            taken.extend(pool.targets());
         }
         if changed {
             self.publish();

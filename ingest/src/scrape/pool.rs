@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use pharos_config::{ScrapeConfig, TargetGroup};
 use pharos_http_client::{ClientError, HttpClient};
+use pharos_model::LabelSet;
 use tokio::task::JoinSet;
 use tracing::error;
 
@@ -14,6 +15,7 @@ pub(super) use loop_handle::StoppingLoops;
 use loop_handle::{LoopHandle, LoopPhase};
 
 use super::body_budget::BodyBudget;
+use super::fallback::{self, ScrapedUrls};
 use super::fetch::Request;
 use super::scrape_loop::Spec;
 use super::status::{PoolStatus, TargetStatus};
@@ -34,6 +36,8 @@ pub(super) struct ScrapePool {
     loops: Vec<LoopHandle>,
     /// Targets that other nodes own.
     elsewhere: Vec<Arc<Target>>,
+    /// Targets that this fallback job leaves to other jobs. They are shown as dropped.
+    yielded: Vec<Target>,
     /// If set, every scrape of every target fails with this error.
     forced: Option<ScrapeError>,
     dropped: Vec<DroppedTarget>,
@@ -72,6 +76,7 @@ impl ScrapePool {
             budget,
             loops,
             elsewhere,
+            yielded: Vec::new(),
             forced,
             dropped,
             dropped_count,
@@ -98,18 +103,37 @@ impl ScrapePool {
         Some((last.replacement.clone(), self.size.bytes))
     }
 
+    pub(super) fn is_fallback(&self) -> bool {
+        fallback::is_fallback(&self.config)
+    }
+
+    /// Returns the targets, whichever node scrapes them.
+    pub(super) fn targets(&self) -> impl Iterator<Item = &Target> {
+        let scraped = self.loops.iter().filter(|running| running.is_scraping());
+        scraped.map(|running| &running.spec.target).chain(&self.elsewhere).map(Arc::as_ref)
+    }
+
     /// Updates the loops to match the targets in `groups` that this node owns, as far as they fit into `room` bytes.
-    /// Returns whether anything changed.
-    pub(super) fn sync(&mut self, groups: &[Arc<TargetGroup>], room: usize, running: &mut JoinSet<()>) -> bool {
+    /// Those in `taken` are left out. Returns whether anything changed.
+    pub(super) fn sync(
+        &mut self,
+        groups: &[Arc<TargetGroup>],
+        room: usize,
+        taken: &ScrapedUrls,
+        running: &mut JoinSet<()>,
+    ) -> bool {
         let same = |known: &Vec<Arc<TargetGroup>>| {
             known.len() == groups.len() && known.iter().zip(groups).all(|(a, b)| Arc::ptr_eq(a, b) || a == b)
         };
         self.forget_ended_loops();
+        if self.targets().any(|it| taken.contains(it)) || !self.yielded.iter().all(|it| taken.contains(it)) {
+            self.groups = None;
+        }
         if self.groups.as_ref().is_some_and(same) && self.size.exceeded.is_none_or(|before| room <= before) {
             return false;
         }
         let started = self.options.context.clock.monotonic();
-        let targets = self.make_targets(groups, room);
+        let targets = self.make_targets(groups, room, taken);
         self.forced = self.target_limit(targets.len());
         self.assign(targets, running);
         self.groups = Some(groups.to_vec());
@@ -154,11 +178,13 @@ impl ScrapePool {
     }
 
     /// Builds the distinct targets of the groups, regardless of ownership.
-    fn make_targets(&mut self, groups: &[Arc<TargetGroup>], room: usize) -> Vec<Arc<Target>> {
+    fn make_targets(&mut self, groups: &[Arc<TargetGroup>], room: usize, taken: &ScrapedUrls) -> Vec<Arc<Target>> {
         (self.dropped, self.dropped_count, self.size) = (Vec::new(), 0, Size::default());
+        self.yielded.clear();
         let mut targets: Vec<(u64, Target)> = Vec::new();
         let kept = usize::try_from(self.config.keep_dropped_targets).unwrap_or(usize::MAX);
-        for made in groups.iter().flat_map(|group| each_target(group, &self.config)) {
+        let config = Arc::clone(&self.config);
+        for made in groups.iter().flat_map(|group| each_target(group, &config)) {
             let is_shown = kept == 0 || self.dropped.len() < kept;
             let bytes = match &made {
                 Ok(RelabelOutcome::Target(it)) => {
@@ -175,13 +201,12 @@ impl ScrapePool {
             }
             self.size.bytes += bytes;
             match made {
-                Ok(RelabelOutcome::Target(target)) => targets.push((target.identity(), *target)),
-                Ok(RelabelOutcome::Dropped(discovered)) => {
-                    self.dropped_count += 1;
-                    if is_shown {
-                        self.dropped.push(DroppedTarget { discovered, job: self.name.clone() });
-                    }
+                Ok(RelabelOutcome::Target(target)) if taken.contains(&target) => {
+                    self.record_dropped(is_shown.then(|| target.discovered.clone()));
+                    self.yielded.push(*target);
                 }
+                Ok(RelabelOutcome::Target(target)) => targets.push((target.identity(), *target)),
+                Ok(RelabelOutcome::Dropped(discovered)) => self.record_dropped(is_shown.then_some(discovered)),
                 Err(error) => {
                     error!(job = &*self.name, %error, "creating target failed");
                     self.options.metrics.sync_failed.with_label_values(&[&self.name]).inc();
@@ -191,6 +216,11 @@ impl ScrapePool {
         targets.sort_by(|(a_id, a), (b_id, b)| (&a.url_text, a_id).cmp(&(&b.url_text, b_id)));
         targets.dedup_by_key(|(identity, _)| *identity);
         targets.into_iter().map(|(_, target)| Arc::new(target)).collect()
+    }
+
+    fn record_dropped(&mut self, shown: Option<LabelSet>) {
+        self.dropped_count += 1;
+        self.dropped.extend(shown.map(|discovered| DroppedTarget { discovered, job: self.name.clone() }));
     }
 
     /// Returns an error if `target_limit` is exceeded. The limit applies to the whole job, including targets that other

@@ -81,16 +81,17 @@ helm.sh/chart: {{ include "pharos.labelValue" (printf "%s-%s" .Chart.Name .Chart
 {{- end }}
 {{- end }}
 {{- if (.Values.monitors).enabled }}
-{{- if and .Values.monitors.prometheus (not .Values.monitors.annotatedPods) }}
 {{- /* The operator ignores the annotation, so a pod may have a monitor too. */}}
 {{- $jobs := list }}
 {{- range $job := $config.scrape_configs }}
 {{- if not (and (eq $job.job_name "pods") (contains "annotation_prometheus_io_scrape" (toJson $job))) }}
 {{- $jobs = append $jobs $job }}
+{{- else if or $.Values.monitors.annotatedPods (not $.Values.monitors.prometheus) }}
+{{- $fallback := dict "target_label" "__fallback_job__" "replacement" "true" }}
+{{- $jobs = append $jobs (set $job "relabel_configs" (append $job.relabel_configs $fallback)) }}
 {{- end }}
 {{- end }}
 {{- $_ := set $config "scrape_configs" $jobs }}
-{{- end }}
 {{- /* During an upgrade, the pods of an earlier chart reload this file, and need what their sidecar writes. */}}
 {{- range $key, $file := dict "scrape_config_files" "scrape_configs.yml" "rule_files" "rules/*.yaml" }}
 {{- $_ := set $config $key (append (get $config $key | default list) (printf "/etc/pharos-monitors/%s" $file)) }}

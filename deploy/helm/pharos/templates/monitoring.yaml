@@ -16,6 +16,10 @@ spec:
     - port: http
       path: {{ include "pharos.prefix" . }}/metrics
       scheme: {{ include "pharos.scheme" . }}
+      {{- if (.Values.monitors).enabled }}
+      # Pharos reads this object too, and already has a job for its own pods.
+      relabelings: [{action: replace, targetLabel: __fallback_job__, replacement: "true"}]
+      {{- end }}
       {{- with ((.Values.web).tls).existingSecret }}
       tlsConfig:
         serverName: {{ include "pharos.serverName" $ }}

@@ -112,3 +112,28 @@ def test_the_classes_and_limits_of_a_prometheus_object_apply(pharos, tmp_path):
     objects.append({**server, "metadata": {"namespace": "shop", "name": "other"}})
     assert "--prometheus" in convert(pharos, tmp_path, objects)[0].stderr
     assert convert(pharos, tmp_path, objects, "--prometheus=shop/web")[1] == jobs
+
+
+def test_each_document_is_converted_or_named(pharos, tmp_path):
+    def converted(text):
+        (tmp_path / "input").write_text(text)
+        done = run(pharos, "convert", tmp_path / "input", f"--output={tmp_path}/out")
+        return done.returncode, (tmp_path / "out/scrape_configs.yml").read_text().count("- job_name:"), done.stderr
+
+    first = json.dumps(one("ServiceMonitor", {"endpoints": [{}]}))
+    second = first.replace("web", "other")
+    for text in [f"[{first}, {second}]", *(first + between + second for between in ["\n", "\r---\r", "\n...\n", "\n--- # next\n"])]:
+        assert converted(text) == (0, 2, ""), text
+    for text, reason in [("", "the input is empty"), (f"{first}\n{second[:-1]}", "line 2,"), (f"{first}\n---\na: b\na: c", "line 4,")]:
+        code, jobs, said = converted(text)
+        assert (code, jobs) == (1, 2) and reason in said
+    for other, expected, reason in [
+        (second.replace("Monitor", "monitor"), 1, 'other: its kind "Servicemonitor" is unknown'),
+        (second.replace("spec", "sepc"), 1, "shop/other: spec"),
+        (json.dumps(one("PrometheusRule", {"group": [{"name": "g"}]})), 1, "spec.group"),
+        ("groups: []", 1, "it has no kind"),
+        (f"{{kind: Template, objects: [{second}]}}", 1, "oc process"),
+        ("{apiVersion: apps/v1, kind: Deployment}", 0, "not converted: Deployment"),
+    ]:
+        code, jobs, said = converted(f"{first}\n---\n{other}")
+        assert (code, jobs) == (expected, 1) and reason in said

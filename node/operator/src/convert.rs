@@ -2,6 +2,7 @@
 //!
 //! Invariant: an object is either converted completely or skipped with a reason.
 
+mod documents;
 mod objects;
 mod server;
 #[cfg(test)]
@@ -35,7 +36,7 @@ pub struct Converted {
     pub rule_files: BTreeMap<String, String>,
     /// The objects that were skipped, each with the reason.
     pub problems: Vec<String>,
-    /// The fields that have no effect on the files.
+    /// The fields and kinds that have no effect on the files.
     pub warnings: Vec<String>,
     /// The Secrets and ConfigMaps that the objects refer to.
     pub references: BTreeSet<Reference>,
@@ -45,10 +46,14 @@ pub struct Converted {
 pub fn convert(objects: &Objects, parser: ParserOptions) -> Converted {
     let trusted_namespaces = [ALL_NAMESPACES.to_owned()].into();
     let mut policy = Policy { trusted_namespaces, kubelet_service: None, parser, ..Policy::default() };
-    let mut converted = Converted::default();
+    let mut converted = Converted { problems: objects.problems.clone(), ..Converted::default() };
     match server::adopt(objects, &mut policy) {
         Ok(warnings) => converted.warnings = warnings,
         Err(problem) => converted.problems.push(problem),
+    }
+    if !objects.other_kinds.is_empty() {
+        let kinds = Vec::from_iter(objects.other_kinds.iter().map(String::as_str)).join(", ");
+        converted.warnings.push(format!("objects of these kinds are not converted: {kinds}"));
     }
     let mut jobs = Vec::new();
     let mut seen = BTreeSet::new();
@@ -56,6 +61,7 @@ pub fn convert(objects: &Objects, parser: ParserOptions) -> Converted {
         let mut translator = Translator::new(&policy, id, TenantId::anonymous(), Some(&objects.sources));
         translator.is_strict = false;
         let outcome = match translator.id.kind {
+            _ if object["spec"].is_null() => Err(Rejection::at("spec", "it is missing")),
             Kind::PrometheusRule => rule_file(&mut translator, &object["spec"]).map(|text| {
                 let name = unused_file_name(object, &converted.rule_files);
                 converted.rule_files.insert(name, text);
@@ -113,7 +119,9 @@ fn checked_jobs(translator: &mut Translator<'_>, spec: &Value) -> Result<Vec<Key
 fn rule_file(translator: &mut Translator<'_>, spec: &Value) -> Result<String, Rejection> {
     let text = print(&rules::file(translator, spec)?).map_err(|error| Rejection::at("spec", error))?;
     // No API server has checked a file for misspelled fields.
-    if let Some(path) = translator.ignored.iter().find(|path| path.starts_with("spec.groups[")) {
+    if let Some(path) =
+        translator.ignored.iter().find(|path| spec["groups"].is_null() || path.starts_with("spec.groups["))
+    {
         return Err(Rejection::at(path, "there is no such field"));
     }
     let checked = read_groups(&text, UnknownKeys::Rejected, &translator.policy.parser);

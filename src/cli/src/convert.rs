@@ -83,11 +83,14 @@ pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let folder = Folder::new(matches.get_one::<PathBuf>("output").expect("clap requires it"));
     let parser = features::parser_options(matches)?;
     let mut objects = Objects::new(input_options(matches));
+    let mut documents = 0;
     for file in files(matches) {
         let text = read_text(&Disk, file).map_err(|error| anyhow::anyhow!("{}: {error}", file.display()))?;
-        objects.read(&text).map_err(|error| anyhow::anyhow!("{}: {error}", file.display()))?;
+        documents += objects.read(&text).map_err(|error| anyhow::anyhow!("{}: {error}", file.display()))?;
     }
     if files(matches).next().is_some() {
+        // A failed `kubectl` prints nothing, which must not delete the rules of the last run.
+        anyhow::ensure!(documents > 0, "the input is empty, so the output was left as it is");
         return Ok(write(&folder, convert(&objects, parser), &mut Vec::new())?);
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;

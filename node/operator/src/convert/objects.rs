@@ -3,12 +3,15 @@
 use std::collections::BTreeSet;
 
 use pharos_config::ParseError;
-use pharos_config::load::parse;
 use serde_json::Value;
 
+use super::documents;
 use crate::fields::{items, text};
 use crate::kind::{Kind, ObjectId};
 use crate::sources::{Reference, SourceKind, Sources};
+
+/// The kinds of the operator that describe servers, and so have neither jobs nor rules.
+const SERVER_KINDS: [&str; 3] = ["Alertmanager", "PrometheusAgent", "ThanosRuler"];
 
 #[derive(Clone, Debug, Default)]
 pub struct Objects {
@@ -18,6 +21,10 @@ pub struct Objects {
     pub(super) ambiguous: BTreeSet<Reference>,
     /// The `Prometheus` objects that could be adopted.
     pub(super) servers: Vec<(ObjectId, Value)>,
+    /// The kinds that manifests have besides monitors and rules, such as `Deployment`.
+    pub(super) other_kinds: BTreeSet<String>,
+    /// Describes the input that may be a monitor or a rule, but cannot be read as one.
+    pub(super) problems: Vec<String>,
     pub(super) options: InputOptions,
 }
 
@@ -34,13 +41,11 @@ impl Objects {
         Self { options, ..Self::default() }
     }
 
-    /// Parses objects and lists of objects from JSON or YAML, in one or more documents.
-    pub fn read(&mut self, text: &str) -> Result<(), ParseError> {
-        // In YAML, a line that starts with `---` always separates documents, even inside a string.
-        for document in text.split("\n---") {
-            self.add(&parse::<Value>(document.strip_prefix("---").unwrap_or(document))?.unwrap_or_default());
-        }
-        Ok(())
+    /// Parses objects and lists of objects from JSON or YAML, and returns the number of documents.
+    pub fn read(&mut self, text: &str) -> Result<usize, ParseError> {
+        let documents = documents::read(text)?;
+        documents.iter().for_each(|document| self.add(document));
+        Ok(documents.len())
     }
 
     /// Adds an object or a list of objects. Other kinds than those that are converted are skipped.
@@ -50,8 +55,11 @@ impl Objects {
 
     /// The items of a single-kind list omit their `kind`, which is then `implied`.
     fn add_as(&mut self, object: &Value, implied: &str) {
+        if let Some(list) = object.as_array() {
+            return list.iter().for_each(|item| self.add_as(item, implied));
+        }
         let name = object["kind"].as_str().unwrap_or(implied);
-        if let Some(of_items) = name.strip_suffix("List") {
+        if let Some(of_items) = name.strip_suffix("List").filter(|of| !of.is_empty() || object["items"].is_array()) {
             return items(&object["items"]).for_each(|item| self.add_as(item, of_items));
         }
         let mut object = object.clone();
@@ -65,12 +73,35 @@ impl Objects {
             "Secret" => self.add_source(SourceKind::Secret, object),
             "ConfigMap" => self.add_source(SourceKind::ConfigMap, object),
             "Prometheus" => add_once(&mut self.servers, Kind::Prometheus, object),
-            _ => {
-                if let Some(kind) = Kind::from_name(name) {
-                    add_once(&mut self.selectable, kind, object);
-                }
-            }
+            _ => match Kind::from_name(name) {
+                Some(kind) => add_once(&mut self.selectable, kind, object),
+                None => self.add_unknown(name, &object),
+            },
         }
+    }
+
+    fn add_unknown(&mut self, kind: &str, object: &Value) {
+        let is_of_operator = text(&object["apiVersion"]).is_none_or(|it| it.starts_with("monitoring.coreos.com"));
+        let reason = match kind {
+            "" => "it has no kind, so it is not a Kubernetes object".to_owned(),
+            "List" => "it has no list of items".to_owned(),
+            "Template" => "it is a template: convert the output of `oc process`".to_owned(),
+            _ if object["items"].is_array() || (is_of_operator && !SERVER_KINDS.contains(&kind)) => {
+                format!("its kind {kind:?} is unknown")
+            }
+            _ => {
+                self.other_kinds.insert(kind.to_owned());
+                return;
+            }
+        };
+        let subject = match text(&object["metadata"]["name"]) {
+            Some(name) => format!("the object {name}"),
+            None => {
+                let keys = object.as_object().into_iter().flat_map(|fields| fields.keys());
+                format!("a document with the keys {:?}", Vec::from_iter(keys))
+            }
+        };
+        self.problems.push(format!("{subject}: {reason}"));
     }
 
     fn add_source(&mut self, kind: SourceKind, object: Value) {

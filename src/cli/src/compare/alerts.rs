@@ -42,7 +42,11 @@ pub(super) async fn states(sides: &Sides, found: &mut Findings) -> Result<(), Un
 pub(super) async fn notifications(sides: &Sides, old: OldAlertmanager, found: &mut Findings) -> Result<(), Unanswered> {
     let urls = match old.url {
         Some(url) => vec![url],
-        None => alertmanagers(&sides.old).await?,
+        None => match alertmanagers(&sides.old).await {
+            // Thanos Query and Mimir lack the route.
+            Err(Unanswered::Unsupported(_)) => Vec::new(),
+            listed => listed?,
+        },
     };
     let unknown =
         || Unanswered::Unsupported("the old system lists no Alertmanager: pass --alertmanager.url".to_owned());

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
-use std::io::{BufRead as _, BufReader};
+use std::io::{BufRead, BufReader, Cursor, Read as _};
 use std::path::Path;
 
 use anyhow::ensure;
@@ -42,9 +42,15 @@ impl Expressions {
         let mut counts = BTreeMap::<String, u64>::new();
         let mut has_rules = false;
         let mut unread = 0_u64;
-        for line in BufReader::new(File::open(path)?).lines() {
+        for line in open(path)?.split(b'\n') {
             let line = line?;
-            let entry = serde_json::from_str::<Value>(&line).ok().filter(Value::is_object);
+            // A log that was truncated in its rotation begins with zeros, and a crash can leave half a line.
+            let Ok(line) = str::from_utf8(&line).map(|line| line.trim_start_matches(['\u{feff}', '\0'])) else {
+                unread += 1;
+                continue;
+            };
+            ensure!(line.trim() != "[" && !line.starts_with("[{"), "it is a JSON array: convert it with `jq -c '.[]'`");
+            let entry = serde_json::from_str::<Value>(line).ok().filter(Value::is_object);
             match entry.as_ref().map_or(Some(line.trim()), |entry| entry["params"]["query"].as_str()) {
                 _ if entry.as_ref().is_some_and(|entry| entry["ruleGroup"].is_object()) => has_rules = true,
                 Some(query) if query.is_empty() || (entry.is_none() && query.starts_with('#')) => {}
@@ -69,4 +75,15 @@ impl Expressions {
         self.logged = counts.into_iter().take(queries_max).map(|(query, _)| query).collect();
         Ok(())
     }
+}
+
+/// A log of Prometheus can be large, and is streamed. A list that an editor has saved as UTF-16 is decoded in memory.
+fn open(path: &Path) -> anyhow::Result<Box<dyn BufRead>> {
+    let mut file = BufReader::new(File::open(path)?);
+    if !matches!(file.fill_buf()?, [0xFF, 0xFE, ..] | [0xFE, 0xFF, ..]) {
+        return Ok(Box::new(file));
+    }
+    let mut bytes = Vec::new();
+    file.read_to_end(&mut bytes)?;
+    Ok(Box::new(Cursor::new(pharos_model::text::decode(bytes)?)))
 }

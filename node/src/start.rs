@@ -217,7 +217,7 @@ async fn start_parts(
     let (finding, supervisor) = (scraping.alertmanager_discovery(), node.supervisor().clone());
     let alertmanagers = Alertmanagers::start(flags.notifications, finding, supervisor, &registry)?;
     let external_url: Arc<str> = format!("{}://{}{}", external.scheme, external.host, flags.web_external_prefix).into();
-    let prometheus_data = notices::prometheus_data(&flags.node.storage_path, &external_url);
+    let prometheus_data = notices::prometheus_data(&flags.node.storage_path, &notices::own_url(&flags, &external));
     let dry_run = flags.alertmanager.is_dry_run.then(|| notices::DRY_RUN.to_owned());
     for notice in prometheus_data.clone().into_iter().chain(dry_run) {
         tracing::warn!("{notice}");

@@ -12,7 +12,7 @@ import pytest
 from blocks_of_promtool import write_blocks
 from mocks import Response, mock_fixture  # noqa: F401
 from nodes import log_of, start_with
-from samples import ADMIN, HOUR, LIFECYCLE, MINUTE, ONE_PARTITION, now, output, query, reload, run, total, url
+from samples import ADMIN, HOUR, LIFECYCLE, MINUTE, ONE_PARTITION, now, output, query, reload, run, series, total, url, write
 from servers import eventually
 
 PAGE = Path(__file__).parents[2] / "docs/manual/migration.md"
@@ -29,10 +29,20 @@ def firing(server):
     return {alert["labels"]["alertname"] for alert in server.data("/api/v1/alerts")["alerts"] if alert["state"] == "firing"}
 
 
+def paged(pager):
+    return [(alert["labels"]["alertname"], alert["status"]) for request in pager.requests for alert in json.loads(request.body)["alerts"]]
+
+
 def stop(*servers):
     for server in servers:
         server.process.terminate()
         server.process.wait(60)
+
+
+def end_dry_run(server):
+    stop(server)
+    server.command.remove("--alerts.dry-run")
+    start_with(server).ready()
 
 
 def banners(server):
@@ -63,7 +73,8 @@ class Page:
         return done.stdout
 
 
-def test_the_move_of_the_manual_is_complete_and_pages_nobody(group, pharos, mock, tmp_path):
+@pytest.mark.parametrize(("hold", "interval"), [(2, "1s"), pytest.param(600, "5s", marks=pytest.mark.long)])
+def test_the_move_of_the_manual_is_complete_and_pages_nobody(group, pharos, mock, tmp_path, hold, interval):
     exposed = {"disk_full": 1, "fan_broken": 1, "on_fire": 0}
     exporter = mock(
         lambda _: Response(200, "".join(f"{name} {value}\n" for name, value in exposed.items()), {"Content-Type": "text/plain"})
@@ -73,13 +84,15 @@ def test_the_move_of_the_manual_is_complete_and_pages_nobody(group, pharos, mock
     etc.mkdir()
     home.mkdir()
     (etc / "alertmanager.yml").write_text(alerts.webhook(pager, group_by=["alertname"]))
-    (etc / "rules.yml").write_text(rule_file("2s", DiskFull="disk_full > 0", Fan="fan_broken > 0", Fire="on_fire > 0"))
+    (etc / "rules.yml").write_text(rule_file(f"{hold}s", DiskFull="disk_full > 0", Fan="fan_broken > 0"))
+    (etc / "rules-later.yml").write_text(rule_file("2s", Fire="on_fire > 0"))
     listen = "--web.listen-address=127.0.0.1:{port}"
     flags = [f"--config.file={etc}/alertmanager.yml", f"--storage.path={state}", "--cluster.listen-address=", listen]
     alertmanager = group.start(["prometheus-alertmanager", *flags]).ready()
     output(pharos, "silence", "add", "alertname=Fan", "--author=a", "--comment=known", f"--alertmanager.url={url(alertmanager)}")
     jobs = [{"job_name": "node", "static_configs": [{"targets": [exporter.address]}]}]
-    config = {"global": GLOBAL, "rule_files": ["rules*.yml"], "scrape_configs": jobs}
+    intervals = {"scrape_interval": interval, "evaluation_interval": interval}
+    config = {"global": GLOBAL | intervals, "rule_files": ["rules*.yml"], "scrape_configs": jobs}
     config["alerting"] = {"alert_relabel_configs": [{"action": "labeldrop", "regex": "instance"}]}
     alerting = {"alertmanagers": [{"static_configs": [{"targets": [f"127.0.0.1:{alertmanager.port}"]}]}]}
     (etc / "prometheus.yml").write_text(json.dumps({**config, "alerting": config["alerting"] | alerting}))
@@ -87,25 +100,21 @@ def test_the_move_of_the_manual_is_complete_and_pages_nobody(group, pharos, mock
     write_blocks(data, {f'{name}{{job="node",instance="{exporter.address}"}}': history for name in ["up", "disk_full"]})
     old = group.start(["prometheus", f"--config.file={etc}/prometheus.yml", f"--storage.tsdb.path={data}", ADMIN, listen]).ready()
 
-    def paged():
-        return [
-            (alert["labels"]["alertname"], alert["status"]) for request in pager.requests for alert in json.loads(request.body)["alerts"]
-        ]
-
-    def start_pharos():
+    def start_pharos(seconds):
         page.replacements["localhost:9190"] = "127.0.0.1:{port}"
         server = group.start(["bash", "-c", f"cd {home} && exec {page.adapted(page.take('pharos server'))} {ONE_PARTITION}"]).ready()
         page.replacements["localhost:9190"] = f"127.0.0.1:{server.port}"
-        eventually("Pharos has both alerts", lambda: len(alerts.get(server, "/api/v2/alerts")) == 2)
+        eventually("Pharos has both alerts", lambda: len(alerts.get(server, "/api/v2/alerts")) == 2, seconds)
         return server
 
-    eventually("the old system has paged", paged)
+    eventually("the old system has scraped", lambda: query(old, "up"))
     paths = {"pharos ": f"{pharos} ", "/etc/prometheus": etc, "/var/lib/prometheus": data, "/var/lib/alertmanager": state}
     page = Page(home, {**paths, "localhost:9090": f"127.0.0.1:{old.port}", "localhost:9093": f"127.0.0.1:{alertmanager.port}"})
     page.run("cp ")
     page.run("pharos check config")
     assert "--storage.tsdb.retention.time=3d" in page.run("pharos import")
-    new = start_pharos()
+    new = start_pharos(hold + 120)
+    eventually("the old system has paged", lambda: paged(pager))
     assert "--alerts.dry-run" in banners(new) and "--alerts.dry-run" in output(pharos, "cluster", "status", f"--url={url(new)}")
     early = run(pharos, "compare", url(old), f"--url={url(new)}")
     assert early.returncode == 3 and 'Pharos lacks the active silence {alertname="Fan"}' in early.stdout
@@ -118,7 +127,7 @@ def test_the_move_of_the_manual_is_complete_and_pages_nobody(group, pharos, mock
     eventually("only the alert without a silence would be sent", lambda: would_notify() == ["DiskFull"])
     # A snapshot stands in for the hours until Prometheus has written its next block.
     snapshot = json.loads(old.ask("POST", "/api/v1/admin/tsdb/snapshot")[1])["data"]["name"]
-    first_scrape = query(new, "up[10m]")[0]["values"][0][0]
+    first_scrape = query(new, "up[1h]")[0]["values"][0][0]
     page.replacements |= {"/var/lib/prometheus": data / "snapshots" / snapshot, "2026-01-31T12:00:00Z": first_scrape}
     page.run("pharos import")
     report = json.loads(page.run("pharos compare", " --until=-1s -o json"))
@@ -128,14 +137,14 @@ def test_the_move_of_the_manual_is_complete_and_pages_nobody(group, pharos, mock
     stop(old, alertmanager, new)
     page.run("cp ")
     (home / "prometheus.yml").write_text(json.dumps(config))
-    new = start_pharos()
+    new = start_pharos(120)
     assert not page.commands and not banners(new)
     # The groups of the other alerts are flushed before this one fires.
     exposed["on_fire"] = 1
-    eventually("a new alert is sent", lambda: ("Fire", "firing") in paged())
-    assert paged() == [("DiskFull", "firing"), ("Fire", "firing")]
+    eventually("a new alert is sent", lambda: ("Fire", "firing") in paged(pager))
+    assert paged(pager) == [("DiskFull", "firing"), ("Fire", "firing")]
     exposed["disk_full"] = 0
-    eventually("the old alert is resolved", lambda: ("DiskFull", "resolved") in paged())
+    eventually("the old alert is resolved", lambda: ("DiskFull", "resolved") in paged(pager))
 
 
 def test_compare_names_each_fault(group, pharos, mock, tmp_path):
@@ -168,6 +177,13 @@ def test_compare_names_each_fault(group, pharos, mock, tmp_path):
     ]:
         assert expected in done.stdout
 
+    only_results = ["--skip=settings,targets,rules,history,selectors,alerts,notifications", f"--query-log={tmp_path}/log", "-o", "json"]
+    line = '{"params": {"query": "vector(1)"}}\r\n'
+    for content, damaged in [(line.encode("utf-8-sig"), 0), (line.encode("utf-16"), 0), (b"\0\0" + line.encode() + b'{"\xc3', 1)]:
+        (tmp_path / "log").write_bytes(content)
+        results = json.loads(output(pharos, "compare", url(old), f"--url={url(new)}", *only_results))["checks"]["results"]
+        assert (results["equal"], len(results["not_checked"])) == (1, damaged)
+
     uploaded = json.dumps(json.loads((tmp_path / "rules.yml").read_text())["groups"][0]).encode()
     assert new.ask("POST", "/mimir/prometheus/config/v1/rules/own", uploaded, {"X-Scope-OrgID": "team"})[0] == 202
     of_tenant = [pharos, "compare", url(old), f"--url={url(new)}", "--tenant=team", "--skip=history,results", "-o", "json"]
@@ -197,7 +213,7 @@ def test_a_dry_run_in_the_directory_of_prometheus_warns_and_suppresses_nothing(g
     command = [pharos, "server", *files, ONE_PARTITION, "--web.listen-address=127.0.0.1:{port}", "--alerts.dry-run"]
     server = group.start(command, json.dumps(config)).ready()
     for shown in [log_of(server), banners(server), str(server.data("/api/v1/status/warnings"))]:
-        assert f"pharos import {tmp_path}/data --url=" in shown and "does not stop remote_write" in shown
+        assert f"pharos import {tmp_path}/data --url={url(server)}`" in shown and "does not stop remote_write" in shown
     output(pharos, "import", tmp_path / "data", f"--url={url(server)}")
     assert total(server, "count_over_time(up[2h])") == 1
 
@@ -209,6 +225,58 @@ def test_a_dry_run_in_the_directory_of_prometheus_warns_and_suppresses_nothing(g
     server.command.remove("--alerts.dry-run")
     start_with(server).ready()
     eventually("both are notified", lambda: pager.requests and external.requests)
+
+
+def test_the_alert_of_a_stopped_prometheus_waits_for_the_first_scrapes(group, pharos, tmp_path):
+    """A Prometheus that stops writes no staleness markers, and its alerts were forgotten after three evaluations."""
+    rules = [{"alert": "Errors", "expr": "errors > 0", "for": "10m"}, {"record": "evaluated", "expr": "vector(1)"}]
+    (tmp_path / "rules.yml").write_text(json.dumps({"groups": [{"name": "g", "rules": rules}]}))
+    new = group.pharos(pharos, ONE_PARTITION, LIFECYCLE).ready()
+    # One of the two times could be an evaluation time of Pharos, which would take the alert for its own.
+    times = dict(zip("ab", range(now() - MINUTE, now())))
+    write(new, *(series("ALERTS_FOR_STATE", [at], (at - HOUR) / 1000, alertname="Errors", instance=host) for host, at in times.items()))
+    reload(new, json.dumps({"global": GLOBAL, "rule_files": [f"{tmp_path}/rules.yml"]}))
+    eventually("the group has run without the series", lambda: total(new, "count_over_time(evaluated[1h])") > 4)
+    write(new, *(series("errors", [now()], instance=host) for host in times))
+    eventually("the alert is back", lambda: new.data("/api/v1/alerts")["alerts"])
+    assert firing(new) == {"Errors"}
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("first", ["prometheus", "pharos"])
+@pytest.mark.parametrize("trial", ["dry_run", "remote_write"])
+def test_a_kept_alertmanager_pages_nobody_for_a_switch_of_a_minute(group, pharos, mock, tmp_path, trial, first):
+    exporter = mock(lambda _: Response(200, f"disk_full 1\nerrors_total {now()}\n", {"Content-Type": "text/plain"}))
+    pager = mock(lambda _: Response())
+    flags = ["--config.file={folder}/config", "--storage.path={folder}", "--cluster.listen-address=", "--web.listen-address=127.0.0.1:{port}"]
+    alertmanager = group.start(["prometheus-alertmanager", *flags], alerts.webhook(pager, group_by=["alertname"])).ready()
+    (tmp_path / "rules.yml").write_text(rule_file("5s", DiskFull="disk_full > 0", Errors="rate(errors_total[20s]) > 0"))
+    working = {
+        "global": GLOBAL | {"scrape_interval": "5s"},
+        "rule_files": [f"{tmp_path}/rules.yml"],
+        "scrape_configs": [{"job_name": "node", "static_configs": [{"targets": [exporter.address]}]}],
+        "alerting": {"alertmanagers": [{"static_configs": [{"targets": [f"127.0.0.1:{alertmanager.port}"]}]}]},
+    }
+    if trial == "dry_run":
+        new = group.pharos(pharos, ONE_PARTITION, "--alerts.dry-run", config=json.dumps(working)).ready()
+        old = group.prometheus("prometheus", config=json.dumps(working)).ready()
+        steps = {"prometheus": lambda: stop(old), "pharos": lambda: end_dry_run(new)}
+    else:
+        new = group.pharos(pharos, ONE_PARTITION, LIFECYCLE).ready()
+        writing = {"remote_write": [{"url": f"{url(new)}/api/v1/write", "write_relabel_configs": [{"action": "labeldrop", "regex": "site"}]}]}
+        old = group.prometheus("prometheus", LIFECYCLE, config=json.dumps(working | writing)).ready()
+        steps = {"prometheus": lambda: reload(old, json.dumps(writing)), "pharos": lambda: reload(new, json.dumps(working))}
+    eventually("both alerts fire", lambda: len(paged(pager)) == len(query(new, 'ALERTS{alertstate="firing"}')) == 2)
+    active_at = total(new, "sum(ALERTS_FOR_STATE)")
+
+    steps.pop(first)()
+    time.sleep(60)
+    steps.popitem()[1]()
+    switched_at = now()
+    eventually("the staleness markers of Prometheus are due", lambda: total(new, "timestamp(up)") * 1000 > switched_at + 20_000)
+    eventually("Pharos has sent both alerts", lambda: str(alerts.get(alertmanager, "/api/v2/alerts")).count(f":{new.port}/") == 2)
+    assert len(firing(new)) == 2 and total(new, "sum(max_over_time(ALERTS_FOR_STATE[1h]))") == active_at
+    assert sorted(paged(pager)) == [("DiskFull", "firing"), ("Errors", "firing")]
 
 
 @pytest.mark.parametrize("first", ["prometheus", pytest.param("pharos", marks=pytest.mark.long)])

@@ -117,6 +117,17 @@ impl Restorer<'_> {
         pause_max(self.configured.interval_ms)
     }
 
+    /// Returns the time until which an evaluation must return an alert for it to be resumed.
+    fn resume_deadline(&self) -> TimestampMs {
+        self.now + RESUME_INTERVALS * self.configured.interval_ms
+    }
+
+    /// The same for an alert of another writer. If the scrapes have moved here too, its expression may need several of
+    /// them, however short the interval of its group is.
+    fn takeover_deadline(&self) -> TimestampMs {
+        self.resume_deadline().max(self.now + self.pause_max())
+    }
+
     /// Returns the newest sample of each series that the group's alerting rules (`of_alerts`) or recording rules may
     /// have written within the last `back` milliseconds.
     async fn newest(&self, store: &dyn Store, of_alerts: bool, back: i64) -> Result<Vec<NewSample>, String> {
@@ -145,8 +156,7 @@ impl Restorer<'_> {
         let any = |label: &str, pattern: &str| Matcher::new(MatchOp::Regex, label, pattern).map_err(|e| e.to_string());
         let range =
             TimeRange::new(group.samples_at(self.now - self.pause_max() - self.configured.interval_ms), self.now);
-        // Prometheus has also marked its scraped series stale, so the alerts return only after the first scrapes here.
-        let until = self.now + self.pause_max();
+        let until = self.takeover_deadline();
         let is_foreign = |slot: TimestampMs| self.slots.newest(slot) != slot;
         for names in names.chunks(NAMES_MAX) {
             let matchers = vec![any(METRIC_NAME, ALERTS_FOR_STATE)?, any(ALERT_NAME, &names.join("|"))?];
@@ -213,9 +223,10 @@ impl Restorer<'_> {
             // Unlike `ALERTS`, this series keeps an alert's own label `alertstate`.
             let labels = sample.labels.without(METRIC_NAME);
             let (down_at, goes_on) = (self.slot_of(sample), self.goes_on(sample));
-            // Another group, from which the rule has moved, has other slots.
-            let active_at =
-                if self.slots.newest(down_at) == down_at { self.active_at(*since) } else { *since as i64 * 1000 };
+            // A Prometheus, or another group from which the rule has moved, has other slots.
+            let is_foreign = self.slots.newest(down_at) != down_at;
+            let active_at = if is_foreign { *since as i64 * 1000 } else { self.active_at(*since) };
+            let until = if is_foreign { self.takeover_deadline() } else { self.resume_deadline() };
             let writers: Vec<usize> = writers(group, &sample.labels).collect();
             for &at in &writers {
                 let Rule::Alerting(rule) = &group.rules[at] else { continue };
@@ -229,7 +240,6 @@ impl Restorer<'_> {
                     after_outage(rule, active_at, down_at, self.now, self.outage)
                 };
                 if let Some(active_at) = active_at {
-                    let until = self.now + RESUME_INTERVALS * self.configured.interval_ms;
                     state.rules[at].restored_alerts.insert(labels.clone(), RestoredAlert { active_at, until });
                 }
             }

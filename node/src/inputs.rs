@@ -17,7 +17,6 @@ use pharos_model::supervisor::Need;
 use pharos_model::{Feature, NodeId, metrics};
 use pharos_replica::peers::client;
 use pharos_replica::{off_thread, peer_request};
-use pharos_watch::Latest;
 use prometheus::{IntCounter, IntGauge};
 use serde::{Deserialize, Serialize};
 use tracing::{debug, warn};
@@ -81,7 +80,7 @@ impl Monitor {
         node.handlers.serve_download(&served, |(own, led), InputsRequest { digests }| async move {
             Ok(NodeInputs { led, buckets: off_thread(move || own.differing_from(&digests)).await })
         });
-        let mut silent = self.live_peers();
+        let mut silent = Vec::from_iter(node.local.locator.reachability().peers);
         let mut nodes = self.inputs_of_peers(&silent, &own).await;
         silent.retain(|peer| nodes.iter().all(|(id, _)| id != peer));
         nodes.push((node.id(), NodeInputs { led, ..NodeInputs::default() }));
@@ -93,13 +92,6 @@ impl Monitor {
         self.differing.set(found.count() as i64);
         *node.input_differences.lock() = found;
         comparison
-    }
-
-    fn live_peers(&self) -> Vec<NodeId> {
-        let node = &self.app.node;
-        let topology = node.meta().topology().latest();
-        let others = topology.storage_members().map(|member| member.spec.id).filter(|id| *id != node.id());
-        node.local.locator.liveness.filter_alive(others).into_iter().collect()
     }
 
     /// Leaves out the peers that do not respond.

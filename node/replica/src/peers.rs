@@ -13,6 +13,7 @@ mod handlers;
 pub mod manifests;
 pub mod partition_locator;
 mod pieces;
+pub mod reachability;
 
 pub use handlers::Handlers;
 pub use method::PeerMethod;

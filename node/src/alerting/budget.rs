@@ -12,7 +12,6 @@ use pharos_model::tenant::ANONYMOUS;
 use pharos_model::{Feature, NodeId, metrics};
 use pharos_replica::peers::partition_locator::PartitionLocator;
 use pharos_replica::peers::{Message, Raw, client};
-use pharos_watch::Latest;
 use prometheus::{IntCounter, IntGauge, IntGaugeVec, Registry};
 
 use super::alertmanager::OwnAlertmanager;
@@ -41,14 +40,12 @@ impl Peers for ClusterPeers {
             if !self.cluster.supports(Feature::AlertMemory) {
                 return Vec::new();
             }
-            let topology = self.locator.topology.latest();
-            let others = topology.storage_members().map(|member| member.spec.id).filter(|id| *id != self.locator.own);
             let request = |peer: NodeId| async move {
                 let response =
                     client::call(&**self.locator.peers(), peer, &AlertingRequest::Memory, REPORT_TIMEOUT).await;
                 (peer.0, response.and_then(|Raw(bytes)| Report::from_bytes(bytes)).ok())
             };
-            let requests: Vec<_> = self.locator.liveness.filter_alive(others).into_iter().map(request).collect();
+            let requests: Vec<_> = self.locator.reachability().peers.into_iter().map(request).collect();
             join_all(requests).await
         })
     }

@@ -18,7 +18,6 @@ use pharos_model::{Feature, LabelSet, NodeId, TimestampMs, metrics};
 use pharos_replica::peers::{Message, Raw, client};
 use pharos_rules::manager::RuleManager;
 use pharos_template::local_zone;
-use pharos_watch::Latest;
 use prometheus::{IntGauge, Registry};
 use serde::{Deserialize, Serialize};
 use tokio_util::task::AbortOnDropHandle;
@@ -103,9 +102,7 @@ impl HealthMonitor {
 
     async fn check(&self, previous: &mut Previous) {
         let node = &self.node;
-        let topology = node.meta().topology().latest();
-        let others = topology.storage_members().map(|member| member.spec.id).filter(|id| *id != node.id());
-        let mut alive = node.local.locator.liveness.filter_alive(others);
+        let reachability = node.local.locator.reachability();
         let failure = node.router().health().longest_failure(node.clock().monotonic());
         let own = Report {
             appends_failed_for_ms: failure.as_ref().map(|failure| failure.lasted.as_millis() as u64),
@@ -113,34 +110,33 @@ impl HealthMonitor {
             time_zone: local_zone::description(),
         };
         serve_alerting(&node.handlers, &self.alertmanager, Some((self.tenants.clone(), Raw(own.to_bytes()))));
-        let mut reports = self.reports_of(&alive).await;
+        let mut reports = self.reports_of(&reachability.peers).await;
         warn_of_time_zones(&own, &reports, previous);
         if !self.has_rules {
             return;
         }
         reports.push((node.id(), own));
-        alive.insert(node.id());
 
         let now = node.clock().monotonic();
-        let lacks_quorum = built_in::partitions_without_quorum(&topology, &alive) > 0;
+        let lacks_quorum = reachability.lacks_quorum();
         previous.quorum_lost_at = lacks_quorum.then(|| previous.quorum_lost_at.unwrap_or(now));
         let failed_for = reports.iter().filter_map(|(_, it)| it.appends_failed_for_ms).max().map(Duration::from_millis);
         node.stall.lock().observe(lacks_quorum || failed_for.is_some(), now);
 
         let is_quorum_lost = previous.quorum_lost_at.is_some_and(|at| now >= at + QUORUM_LOST_FOR);
+        let mut alerts = if is_quorum_lost { built_in::missing_nodes(&reachability) } else { BuiltInAlerts::new() };
         let stale = StaleRules {
             all: is_quorum_lost || failed_for >= Some(APPENDS_FAIL_FOR),
-            are_nodes_missing: is_quorum_lost && !built_in::missing_nodes(&topology, &alive).is_empty(),
+            are_nodes_missing: !alerts.is_empty(),
             by_group: reports.into_iter().flat_map(|(_, report)| report.stale_rules).collect(),
         };
         self.tenants.set_stale_rules(&stale);
         if let Some(alertmanager) = self.alertmanager.get() {
             alertmanager.set_stale_rules(stale);
         }
-        let mut alerts = if is_quorum_lost { built_in::missing_nodes(&topology, &alive) } else { BuiltInAlerts::new() };
         // Missing nodes explain the failure.
         if let Some(failure) = failure.filter(|failure| failure.lasted >= APPENDS_FAIL_FOR && alerts.is_empty())
-            && let Some(own) = topology.members.get(&node.id())
+            && let Some(own) = reachability.topology.members.get(&node.id())
         {
             alerts = built_in::ingestion_stalled(&own.spec, &failure.error);
         }

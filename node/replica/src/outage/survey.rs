@@ -42,15 +42,9 @@ pub(crate) struct Progress {
 impl Outage {
     /// Returns whether the failure detector shows a group without a quorum. It calls no other node.
     pub fn is_suspected(local: &LocalPartitions) -> bool {
-        let locator = &local.locator;
-        let topology = locator.topology.latest();
-        let alive = locator.liveness.filter_alive(topology.storage_members().map(|member| member.spec.id));
-        let is_alive = |node| node == locator.own || alive.contains(&node);
-        topology
-            .placement
-            .iter()
-            .take(topology.partitions_in_use().into())
-            .any(|placed| !is_majority(&placed.replicas, is_alive))
+        let reachability = local.locator.reachability();
+        let is_alive = |node| reachability.reaches(node);
+        reachability.lacks_quorum()
             || local.cluster.meta_group().status().voters.iter().any(|voters| !is_majority(voters, is_alive))
     }
 

@@ -3,13 +3,11 @@
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use pharos_cluster::majority::is_majority;
 use pharos_emergency::{ClusterView, Exchange, Peers, Report};
-use pharos_model::{Clock, Feature, NodeId, PartitionId};
+use pharos_model::{Clock, Feature, NodeId};
 use pharos_replica::local_partitions::LocalPartitions;
 use pharos_replica::peer_request;
 use pharos_replica::peers::{Handlers, client};
-use pharos_watch::Latest;
 use serde::{Deserialize, Serialize};
 
 /// Maximum size of a report. It is that of a batch of messages between Alertmanagers, which has the same alerts.
@@ -37,21 +35,12 @@ impl Peers for StorageNodes {
         if !self.0.cluster.supports(Feature::EmergencyEvaluation) {
             return ClusterView::default();
         }
-        let locator = &self.0.locator;
-        let own = locator.own;
-        let topology = locator.topology.latest();
-        let others = topology.storage_members().map(|member| member.spec.id).filter(|node| *node != own);
-        let reachable_peers = locator.liveness.filter_alive(others);
-        let members = topology.storage_members().count();
-        let mut view = ClusterView { own, members, reachable_peers, ..ClusterView::default() };
-        let is_reachable = |node: NodeId| node == own || view.reachable_peers.contains(&node);
-        for (partition, placed) in (0..topology.partitions_in_use()).zip(&topology.placement) {
-            if !placed.replicas.is_empty() && !is_majority(&placed.replicas, is_reachable) {
-                view.affected.insert(PartitionId(partition));
-                view.missing.extend(placed.replicas.iter().filter(|node| !is_reachable(**node)));
-            }
-        }
-        view
+        let reachability = self.0.locator.reachability();
+        let replicas = reachability.partitions_without_quorum().flat_map(|(_, replicas)| replicas.iter().copied());
+        let missing = replicas.filter(|node| !reachability.reaches(*node)).collect();
+        let affected = reachability.partitions_without_quorum().map(|(partition, _)| partition).collect();
+        let members = reachability.topology.storage_members().count();
+        ClusterView { own: reachability.own, members, reachable_peers: reachability.peers, affected, missing }
     }
 
     fn request(&self, peer: NodeId, known_version: Option<u64>) -> BoxFuture<'_, Option<Report>> {

@@ -1,11 +1,11 @@
 //! The alerts that a node raises by itself, because rules could not see the fault or could not be evaluated.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use pharos_cluster::majority::is_majority;
-use pharos_cluster::meta::{NodeSpec, Topology};
+use pharos_cluster::meta::NodeSpec;
 use pharos_maintenance::retention::AnnouncedChange;
-use pharos_model::{LabelSet, NodeId};
+use pharos_model::LabelSet;
+use pharos_replica::peers::reachability::Reachability;
 use pharos_write::guard::Offender;
 
 use crate::views::FailingSource;
@@ -13,25 +13,14 @@ use crate::views::FailingSource;
 /// The labels of alerts, each with its summary.
 pub(super) type BuiltInAlerts = BTreeMap<LabelSet, String>;
 
-/// Returns the number of partitions that have no quorum among the nodes in `alive`. Those that growth is still creating
-/// have no samples, and do not count.
-pub(super) fn partitions_without_quorum(topology: &Topology, alive: &BTreeSet<NodeId>) -> usize {
-    let lacks_quorum =
-        |replicas: &[NodeId]| !replicas.is_empty() && !is_majority(replicas, |node| alive.contains(&node));
-    topology
-        .placement
-        .iter()
-        .take(topology.partitions_in_use().into())
-        .filter(|placed| lacks_quorum(&placed.replicas))
-        .count()
-}
-
-/// Returns an alert for each member that is not in `alive`.
-pub(super) fn missing_nodes(topology: &Topology, alive: &BTreeSet<NodeId>) -> BuiltInAlerts {
+/// Returns an alert for each member that cannot be reached.
+pub(super) fn missing_nodes(reachability: &Reachability) -> BuiltInAlerts {
+    let topology = &reachability.topology;
     let (present, missing): (Vec<&NodeSpec>, Vec<&NodeSpec>) =
-        topology.storage_members().map(|member| &member.spec).partition(|spec| alive.contains(&spec.id));
+        topology.storage_members().map(|member| &member.spec).partition(|spec| reachability.reaches(spec.id));
     let present = present.iter().map(|spec| &*spec.peer).collect::<Vec<_>>().join(", ");
-    let (affected, partitions) = (partitions_without_quorum(topology, alive), topology.partitions_in_use());
+    let affected = reachability.partitions_without_quorum().count();
+    let partitions = topology.partitions_in_use();
     let alert = |spec: &NodeSpec| {
         let summary = format!(
             "Node {} at {} cannot be reached from {present}. There, {affected} of {partitions} partitions have no \
@@ -97,28 +86,4 @@ fn labels(name: &str, node: &NodeSpec) -> LabelSet {
     let pairs = [("alertname", name), ("address", &*node.peer), ("node", &*id), ("severity", "critical")];
     // A standalone node has no address.
     LabelSet::from_pairs(pairs.into_iter().filter(|(_, value)| !value.is_empty()))
-}
-
-#[cfg(test)]
-mod tests {
-    use pharos_cluster::meta::{Cluster, PartitionPlacement};
-
-    use super::*;
-
-    #[test]
-    fn a_partition_can_lose_its_quorum_while_most_nodes_are_alive() {
-        let placed = |replicas: [u64; 3]| PartitionPlacement {
-            epoch: 1,
-            revision: 1,
-            replicas: replicas.map(NodeId).to_vec(),
-            replica_move: None,
-            generation: pharos_cluster::generation::Generation::default(),
-        };
-        // The last partition is not in use yet.
-        let placement = vec![placed([1, 2, 3]), placed([3, 4, 5]), placed([6, 7, 8])];
-        let cluster = Some(Cluster { id: String::new(), name: String::new(), partitions: 2 });
-        let topology = Topology { cluster, placement, ..Topology::default() };
-        let count = |alive: &[u64]| partitions_without_quorum(&topology, &alive.iter().copied().map(NodeId).collect());
-        assert_eq!([count(&[1, 2, 4, 5]), count(&[1, 2, 3]), count(&[3])], [0, 1, 2]);
-    }
 }

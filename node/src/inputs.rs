@@ -13,9 +13,10 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, stream};
+use parking_lot::Mutex;
 use pharos_model::supervisor::Need;
 use pharos_model::{Feature, NodeId, metrics};
-use pharos_replica::peers::client;
+use pharos_replica::peers::{client, rejected};
 use pharos_replica::{off_thread, peer_request};
 use prometheus::{IntCounter, IntGauge};
 use serde::{Deserialize, Serialize};
@@ -31,8 +32,6 @@ const INTERVAL: Duration = Duration::from_secs(5);
 /// Maximum size of a response, which is enough for about 500,000 targets that all differ.
 const RESPONSE_BYTES_MAX: usize = 64 << 20;
 const REQUESTS_AT_ONCE: usize = 8;
-/// The protocol version that added the request.
-const PROTOCOL_MIN: u32 = Feature::SeriesLists.since();
 
 #[derive(Serialize, Deserialize)]
 struct InputsRequest {
@@ -40,9 +39,17 @@ struct InputsRequest {
 }
 peer_request!(InputsRequest: Download(Inputs) -> NodeInputs);
 
+/// The inputs of this node, and the partitions that it led when it gathered them.
+#[derive(Clone)]
+struct OwnInputs {
+    items: Arc<Items>,
+    led: BTreeSet<u16>,
+}
+
 #[derive(Clone)]
 struct Monitor {
     app: Arc<App>,
+    served: Arc<Mutex<Option<OwnInputs>>>,
     differing: IntGauge,
     failures: IntCounter,
 }
@@ -53,7 +60,13 @@ pub(crate) fn start(app: &Arc<App>) -> prometheus::Result<()> {
     let help = "Requests for the inputs of another node that failed, timed out or had too large a response.";
     let failures = metrics::counter(&app.registry, "pharos_inputs_request_failures_total", help)?;
     if app.node.member.is_some() && !app.flags.node.is_query_node() {
-        app.tasks.spawn("inputs", Need::Optional, Monitor { app: Arc::clone(app), differing, failures }, Monitor::run);
+        let monitor = Monitor { app: Arc::clone(app), served: Arc::default(), differing, failures };
+        app.node.handlers.serve_download(&monitor.served, |served, InputsRequest { digests }| async move {
+            let own = served.lock().clone();
+            let OwnInputs { items, led } = own.ok_or_else(|| rejected("it has not gathered its inputs yet"))?;
+            Ok(NodeInputs { led, buckets: off_thread(move || items.differing_from(&digests)).await })
+        });
+        app.tasks.spawn("inputs", Need::Optional, monitor, Monitor::run);
     }
     Ok(())
 }
@@ -63,7 +76,7 @@ impl Monitor {
         Box::pin(async move {
             let mut comparison = Comparison::default();
             loop {
-                if self.app.node.cluster.protocol() >= PROTOCOL_MIN {
+                if self.app.node.cluster.supports(Feature::InputComparison) {
                     comparison = self.compare(comparison).await;
                 }
                 tokio::time::sleep(INTERVAL).await;
@@ -76,10 +89,7 @@ impl Monitor {
         let app = Arc::clone(&self.app);
         let own = Arc::new(off_thread(move || gather::inputs_of(&app)).await);
         let led: BTreeSet<u16> = node.cluster.led_partitions().iter().map(|partition| partition.0).collect();
-        let served = (Arc::clone(&own), led.clone());
-        node.handlers.serve_download(&served, |(own, led), InputsRequest { digests }| async move {
-            Ok(NodeInputs { led, buckets: off_thread(move || own.differing_from(&digests)).await })
-        });
+        *self.served.lock() = Some(OwnInputs { items: Arc::clone(&own), led: led.clone() });
         let mut silent = Vec::from_iter(node.local.locator.reachability().peers);
         let mut nodes = self.inputs_of_peers(&silent, &own).await;
         silent.retain(|peer| nodes.iter().all(|(id, _)| id != peer));

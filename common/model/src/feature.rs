@@ -154,6 +154,8 @@ features! {
     ImportProgress = 9,
     /// Imports write downsampled files that never had a raw file.
     DownsampledImports = 9,
+    /// Storage nodes compare their inputs.
+    InputComparison = 9,
     /// Nodes read the kinds and cloud credentials of sources in `views.yml`, and the conditions of blocked queries.
     QuerySettings = 9,
     /// Leaders respond to knocks, and nodes exchange the alerts of an emergency evaluation.

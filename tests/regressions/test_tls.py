@@ -1,15 +1,18 @@
 """TLS between nodes, and towards buckets, targets, API servers and mail servers."""
 
 import json
-import shutil
 import ssl
+from pathlib import Path
 
 import pytest
 from alerts import addresses
 from mocks import CLAIM, ONE_PARTITION, STATIC_KEYS, Certificate, Response, Store, environment, mock_fixture, notify, starts  # noqa: F401
 from nodes import status, store_flag
+from outages import kill, revive
 from samples import ADMIN
 from servers import eventually
+
+RELOADED = "pharos_rpc_certificates_last_reload_successful"
 
 
 @pytest.fixture
@@ -148,9 +151,9 @@ def test_certificates_that_would_lock_a_node_out_are_refused(group, pharos, auth
     secret = group.folder / "gossip.secret"
     secret.write_text("0123456789abcdef" * 4)
 
-    def install(address, certificate, trusted):
-        for name, source in zip(names, [certificate.file, certificate.key, trusted.file]):
-            shutil.copy(source, group.folder / f"{address}.{name}")
+    def install(address, certificate, *trusted):
+        for name, sources in zip(names, [[certificate.file], [certificate.key], [it.file for it in trusted]]):
+            (group.folder / f"{address}.{name}").write_text("".join(Path(source).read_text() for source in sources))
 
     def start(address):
         install(address, good, authority)
@@ -158,20 +161,37 @@ def test_certificates_that_would_lock_a_node_out_are_refused(group, pharos, auth
         member = ["--cluster.name=test", f"--cluster.listen-address={address}", f"--cluster.initial-nodes={','.join(listed)}"]
         return group.pharos(pharos, ADMIN, ONE_PARTITION, store_flag(group), f"--cluster.gossip-secret-file={secret}", *member, *files)
 
+    def request_stop(server):
+        """This also reloads the files."""
+        return server.ask("POST", "/api/v1/cluster/stop_lease?duration=1m")
+
+    def reconnect():
+        kill([peer])
+        revive([peer])
+        eventually("the nodes have a quorum", lambda: peer.ask("GET", "/api/v1/query?query=up")[0] == 200)
+
     node, peer = [server.ready() for server in [start(address) for address in listed]]
     eventually("the cluster is at rest", lambda: not status(node)["problems"])
-    for certificate, trusted, reason, is_loaded in [
-        (foreign, authority, "no authority", False),
-        (good, other_authority, "no authority", False),
-        (Certificate(group.folder, "host", authority, names="DNS:svc.example"), authority, "not valid for name", False),
-        (Certificate(group.folder, "usage", authority, usage="serverAuth"), authority, "client authentication", False),
-        (foreign, other_authority, "new connections fail", True),
+    for certificate, trusted, reason in [
+        (foreign, [authority], "no authority"),
+        (good, [other_authority], "no authority"),
+        (Certificate(group.folder, "host", authority, names="DNS:svc.example"), [authority], "not valid for name"),
+        (Certificate(group.folder, "usage", authority, usage="serverAuth"), [authority], "client authentication"),
+        (foreign, [authority, other_authority], f"new connections to {listed[1]} would fail"),
+        (foreign, [other_authority], f"new connections to {listed[1]} would fail"),
     ]:
-        install(listed[0], certificate, trusted)
-        code, body = node.ask("POST", "/api/v1/cluster/stop_lease?duration=1m")
+        install(listed[0], certificate, *trusted)
+        code, body = request_stop(node)
+        assert node.metric(RELOADED) == 0
         assert code == 409 and reason in body.decode(), body
-        assert node.metric("pharos_rpc_certificates_last_reload_successful") == is_loaded
         assert reason in " ".join(status(peer)["problems"])
-    install(listed[0], good, authority)
-    eventually("the node may stop", lambda: node.ask("POST", "/api/v1/cluster/stop_lease?duration=1m")[0] == 200, 30)
+    kill([peer])
+    request_stop(node)
+    assert node.metric(RELOADED) == 0, "the files stay refused while the peer is down"
+    reconnect()
+
+    install(listed[1], foreign, other_authority)
+    eventually("both have the new authority", lambda: all([request_stop(it) and it.metric(RELOADED) for it in (node, peer)]))
+    assert any(request_stop(server)[0] == 200 for server in (node, peer))
+    reconnect()
     assert node.metric("pharos_rpc_certificate_authority_expiry_timestamp_seconds") > 0

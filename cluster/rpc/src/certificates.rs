@@ -2,14 +2,19 @@
 //!
 //! Invariant: invalid certificates never replace valid ones.
 
+mod rotation;
+
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use pharos_model::TimestampMs;
 use tokio::task::spawn_blocking;
 use tracing::{error, info, warn};
 
+use self::rotation::Rotation;
 use super::tls::{TlsOptions, Validity};
 use super::{Network, Shared};
 
@@ -27,7 +32,7 @@ pub type ReadTls = Arc<dyn Fn() -> Result<TlsOptions, String> + Send + Sync>;
 /// The files from which a network's certificates are loaded.
 pub(super) struct Files {
     read: ReadTls,
-    seen: Mutex<LoadedFiles>,
+    seen: tokio::sync::Mutex<LoadedFiles>,
     /// Has its own lock, because `seen` is held while the files are read.
     state: Mutex<CertificateState>,
 }
@@ -43,25 +48,28 @@ pub struct CertificateState {
 
 struct LoadedFiles {
     in_use: TlsOptions,
+    /// The files as they were last read, and the peers that have rejected them.
+    tried: Option<TlsOptions>,
+    rejecting: Mutex<BTreeSet<String>>,
     warned_at: Option<Duration>,
 }
 
 impl Files {
     pub(super) fn new(read: ReadTls, in_use: TlsOptions) -> Self {
-        Self { read, seen: Mutex::new(LoadedFiles { in_use, warned_at: None }), state: Mutex::default() }
+        let seen =
+            tokio::sync::Mutex::new(LoadedFiles { in_use, tried: None, rejecting: Mutex::default(), warned_at: None });
+        Self { read, seen, state: Mutex::default() }
     }
 
     /// Polls the files until the network is closed.
     pub(super) async fn watch(shared: Arc<Shared>) {
-        loop {
-            let looking = Arc::clone(&shared);
-            // A panic is propagated, so that the supervisor of this task restarts it.
-            spawn_blocking(move || looking.renew_certificates()).await.expect("looking at certificates");
-            tokio::select! {
-                () = shared.stop.cancelled() => return,
-                () = tokio::time::sleep(POLL_INTERVAL) => {}
+        let polling = async {
+            loop {
+                shared.renew_certificates().await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
-        }
+        };
+        shared.stop.run_until_cancelled(polling).await;
     }
 }
 
@@ -72,30 +80,19 @@ impl Network {
     }
 
     /// Checks the certificate files now, instead of at the next poll.
-    pub async fn reload_certificates(&self) {
-        if self.shared.certificates.is_some() {
-            let shared = Arc::clone(&self.shared);
-            spawn_blocking(move || shared.renew_certificates()).await.expect("checking certificates does not panic");
-        }
+    pub fn reload_certificates(&self) -> BoxFuture<'_, ()> {
+        Box::pin(self.shared.renew_certificates())
     }
 }
 
 impl Shared {
     /// Reads the certificates and applies them if they have changed. Refused files are tried again, because they may
-    /// become valid with time. Blocks.
-    pub(super) fn renew_certificates(&self) {
+    /// become valid with time.
+    async fn renew_certificates(&self) {
         let Some(files) = &self.certificates else { return };
-        let mut seen = files.seen.lock();
+        let mut seen = files.seen.lock().await;
         let address = &self.identity.address;
-        let reloaded = (files.read)().and_then(|content| {
-            if content != seen.in_use {
-                self.guard.replace(&content, address).map_err(|error| error.to_string())?;
-                info!("cluster certificates reloaded, new connections use them");
-                *seen = LoadedFiles { in_use: content, warned_at: None };
-                files.state.lock().reloads += 1;
-            }
-            Ok(())
-        });
+        let reloaded = self.reload(files, &mut seen).await;
         let is_refused = reloaded.is_err();
         self.metrics.certificates_reloaded.set(i64::from(!is_refused));
         let error = reloaded.and_then(|()| self.guard.verify(address).map_err(|error| error.to_string())).err();
@@ -112,6 +109,23 @@ impl Shared {
             None => {}
         }
         self.show_expiry(&mut seen);
+    }
+
+    async fn reload(&self, files: &Files, seen: &mut LoadedFiles) -> Result<(), String> {
+        let read = Arc::clone(&files.read);
+        let content = spawn_blocking(move || read()).await.map_err(|error| error.to_string())??;
+        if seen.tried.as_ref() != Some(&content) {
+            seen.tried = Some(content.clone());
+            seen.rejecting.lock().clear();
+        }
+        if content != seen.in_use {
+            let rotation = Rotation { shared: self, rejecting: &seen.rejecting };
+            rotation.rotate(&mut seen.in_use, content).await.map_err(|error| error.to_string())?;
+            info!("cluster certificates reloaded, new connections use them");
+            seen.warned_at = None;
+            files.state.lock().reloads += 1;
+        }
+        Ok(())
     }
 
     fn show_expiry(&self, seen: &mut LoadedFiles) {

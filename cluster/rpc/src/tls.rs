@@ -64,6 +64,11 @@ pub enum TlsError {
     PlainOverNetwork { address: String },
     #[error("other nodes would reject the certificate: {reason}")]
     Untrusted { reason: String },
+    #[error(
+        "new connections to {address} would fail ({reason}): give the same authorities to all nodes, and keep the old \
+         one until no node uses it"
+    )]
+    Lockout { address: String, reason: String },
     #[error("this node was started without TLS: restart it to change that")]
     StartedPlain,
 }

@@ -1,7 +1,8 @@
 //! Reports certificate files with which this node could not rejoin its cluster.
 //!
-//! Open connections outlive a reload, so they hide that other nodes trust other authorities. After each reload, the node
-//! therefore opens a new connection to each member that it is in contact with, until at least half of them succeed.
+//! A node that is locked out already, for example because its certificate has expired, loads any valid files, and its open
+//! connections hide whether they help. After each reload, the node therefore opens a new connection to each member that it
+//! is in contact with, until at least half of them succeed.
 //! The fault of a single peer thus does not keep the healthy nodes from stopping.
 
 use std::sync::Arc;

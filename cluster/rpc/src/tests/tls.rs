@@ -125,12 +125,15 @@ async fn renewed_files_are_used_and_bad_ones_leave_the_old_ones_in_use() {
     // A partial update: the new certificate is written, but its key is not.
     let renewed = new.certify("127.0.0.1");
     files.lock().cert.clone_from(&renewed.cert);
-    one.network.shared.renew_certificates();
+    one.network.reload_certificates().await;
     assert_eq!(successful(), 0.0);
     one.reaches(NodeId(2)).await;
     two.reaches(NodeId(1)).await;
     *files.lock() = renewed;
-    one.network.shared.renew_certificates();
+    one.network.reload_certificates().await;
+    assert_eq!(successful(), 0.0, "the files would cost the peer that has the old authority");
+    two.network.replace_tls(&new.certify("127.0.0.1")).expect("good ones");
+    one.network.reload_certificates().await;
     assert_eq!(successful(), 1.0);
     one.reaches(NodeId(3)).await;
     three.reaches(NodeId(1)).await;

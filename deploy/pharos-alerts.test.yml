@@ -132,13 +132,19 @@ tests:
     interval: 1m
     input_series:
       - {series: 'pharos_rpc_certificate_expiry_timestamp_seconds{job="pharos", instance="a"}', values: '88200x60'}
+      - {series: 'pharos_rpc_certificate_expiry_timestamp_seconds{job="pharos", instance="b"}', values: '9000000x60'}
+      - {series: 'pharos_rpc_certificate_authority_expiry_timestamp_seconds{job="pharos", instance="b"}', values: '174600x60'}
     alert_rule_test:
       - eval_time: 30m
         alertname: PharosCertificateExpires
         exp_alerts:
           - exp_labels: {instance: "a", job: "pharos", severity: "critical"}
             exp_annotations:
-              summary: "The cluster TLS certificate of a expires in 1d 0h 0m 0s."
+              summary: "The cluster TLS certificate of a, or its authority, expires in 1d 0h 0m 0s."
+              runbook_url: /runbooks#pharoscertificateexpires
+          - exp_labels: {instance: "b", job: "pharos", severity: "critical"}
+            exp_annotations:
+              summary: "The cluster TLS certificate of b, or its authority, expires in 2d 0h 0m 0s."
               runbook_url: /runbooks#pharoscertificateexpires
   - name: PharosCertificateReloadFailed
     interval: 1m

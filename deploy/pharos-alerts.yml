@@ -78,10 +78,14 @@ groups:
           summary: "Replica moves have been in progress for six hours."
           runbook_url: "{{ $externalURL }}/runbooks#pharosreplicasstuck"
       - alert: PharosCertificateExpires
-        expr: pharos_rpc_certificate_expiry_timestamp_seconds{job="pharos"} - time() < 7 * 86400
+        expr: |
+          (
+            pharos_rpc_certificate_authority_expiry_timestamp_seconds{job="pharos"} < pharos_rpc_certificate_expiry_timestamp_seconds{job="pharos"}
+            or pharos_rpc_certificate_expiry_timestamp_seconds{job="pharos"}
+          ) - time() < 7 * 86400
         labels: {severity: critical}
         annotations:
-          summary: "The cluster TLS certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
+          summary: "The cluster TLS certificate of {{ $labels.instance }}, or its authority, expires in {{ $value | humanizeDuration }}."
           runbook_url: "{{ $externalURL }}/runbooks#pharoscertificateexpires"
       - alert: PharosCertificateReloadFailed
         expr: pharos_rpc_certificates_last_reload_successful{job="pharos"} == 0

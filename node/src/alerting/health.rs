@@ -128,6 +128,7 @@ impl HealthMonitor {
         let stale = StaleRules {
             all: is_quorum_lost || failed_for >= Some(APPENDS_FAIL_FOR),
             are_nodes_missing: !alerts.is_empty(),
+            needs_outage_alert: false,
             by_group: reports.into_iter().flat_map(|(_, report)| report.stale_rules).collect(),
         };
         self.tenants.set_stale_rules(&stale);

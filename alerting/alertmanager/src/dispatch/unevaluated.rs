@@ -15,6 +15,8 @@ use crate::alerts::{Alert, AsOf, End};
 const ALERT_NAME: &str = "RuleGroupNotEvaluated";
 /// The pseudo rule group under which these alerts are stored.
 pub(super) const GROUP: &str = "pharos;unevaluated";
+/// The `rule_group` of the one alert that stands for all groups which missing nodes keep from being evaluated.
+const ALL_GROUPS: &str = "*";
 /// A group is overdue if no evaluation has arrived for two of its intervals plus this time.
 const EVALUATION_GRACE: Duration = Duration::from_secs(60);
 
@@ -23,8 +25,10 @@ const EVALUATION_GRACE: Duration = Duration::from_secs(60);
 pub struct StaleRules {
     /// Whether this applies to all rules, because the cluster cannot store samples.
     pub all: bool,
-    /// Whether this Alertmanager gets `PharosNodeMissing`, which explains why groups are not evaluated.
+    /// Whether `PharosNodeMissing` fires, which explains why groups are not evaluated.
     pub are_nodes_missing: bool,
+    /// Whether this Alertmanager does not get that alert, and needs one of its own about the outage.
+    pub needs_outage_alert: bool,
     /// The names of the alerting rules that keep failing, by group.
     pub by_group: BTreeMap<String, BTreeSet<String>>,
 }
@@ -110,6 +114,7 @@ impl Dispatcher {
         if overdue.is_empty() && was.is_empty() {
             return;
         }
+        overdue.extend(self.outage(&overdue, &was, ctx).map(|health| (ALL_GROUPS.into(), health)));
         for (name, group) in overdue {
             let labels =
                 LabelSet::from_pairs([("alertname", ALERT_NAME), ("rule_group", &*name), ("severity", "critical")]);
@@ -123,7 +128,7 @@ impl Dispatcher {
             }
         }
         for (name, alert) in was {
-            if self.rule_groups.contains_key(&name) {
+            if self.rule_groups.contains_key(&name) || *name == *ALL_GROUPS {
                 self.unevaluated.entry(name).or_insert_with(|| match alert.end {
                     End::Open => Arc::new(Alert { end: End::Resolved(ctx.now), ..Alert::clone(&alert) }),
                     _ => alert,
@@ -141,11 +146,27 @@ impl Dispatcher {
         alerts.iter().for_each(|alert| self.process(alert, ctx));
     }
 
+    /// Returns the health of the group that the outage made overdue first, if this Alertmanager has to report the outage.
+    fn outage(
+        &self,
+        overdue: &[(Arc<str>, RuleGroupHealth)],
+        raised: &BTreeMap<Arc<str>, Arc<Alert>>,
+        ctx: &Context,
+    ) -> Option<RuleGroupHealth> {
+        let is_raised = raised.get(ALL_GROUPS).is_some_and(|alert| alert.end == End::Open);
+        let excused = overdue.iter().map(|(_, group)| *group).filter(|group| group.is_excused(ctx.monotonic));
+        let first = excused.min_by_key(|group| group.last_contact + group.timeout())?;
+        (self.stale_rules.needs_outage_alert || is_raised).then_some(RuleGroupHealth { excused_at: None, ..first })
+    }
+
     fn unevaluated(&self, name: &str, labels: LabelSet, group: RuleGroupHealth, ctx: &Context) -> Alert {
         let minutes = (ctx.monotonic - group.last_contact).as_secs() / 60;
-        let summary = format!(
-            "Rule group {name} has not been evaluated for {minutes} minutes. Its alerts keep their last state."
-        );
+        let summary = if name == ALL_GROUPS {
+            "Rule groups are not evaluated, because the cluster has no quorum. Their alerts keep their last state."
+                .to_owned()
+        } else {
+            format!("Rule group {name} has not been evaluated for {minutes} minutes. Its alerts keep their last state.")
+        };
         let runbook_url = format!("{}/runbooks#{}", self.options.external_url, ALERT_NAME.to_lowercase());
         // All nodes must use the same start time, so that they treat this as the same alert.
         let from_slot = || Some(group.slot? + group.timeout().as_millis() as i64);

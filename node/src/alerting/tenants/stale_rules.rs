@@ -34,8 +34,13 @@ pub(super) fn of_tenant(tenant: &TenantId, stale: &StaleRules) -> StaleRules {
     let prefix = group_names::file(tenant, "");
     let own = stale.by_group.range(prefix.clone()..).take_while(|(group, _)| group.starts_with(&prefix));
     let by_group = own.map(|(group, rules)| (group.clone(), rules.clone())).collect();
-    // A tenant does not get `PharosNodeMissing`, so only the alerts about its groups tell it of an outage.
-    StaleRules { all: stale.all || stale.by_group.contains_key(&prefix), are_nodes_missing: false, by_group }
+    // A tenant does not get `PharosNodeMissing`, which names the nodes.
+    StaleRules {
+        all: stale.all || stale.by_group.contains_key(&prefix),
+        are_nodes_missing: stale.are_nodes_missing,
+        needs_outage_alert: stale.are_nodes_missing,
+        by_group,
+    }
 }
 
 fn name_bytes(groups: &RulesByGroup) -> usize {

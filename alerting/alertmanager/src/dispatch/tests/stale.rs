@@ -79,3 +79,14 @@ fn a_group_raises_no_alert_while_nodes_are_missing_or_just_after_they_return() {
     assert_eq!(node.notified_until(360), Vec::<String>::new());
     assert_eq!(node.notified_until(395).len(), 1);
 }
+
+#[test]
+fn a_tenant_gets_one_alert_for_all_groups_that_an_outage_stops() {
+    let mut node = node();
+    let groups = [GROUP, "rules.yml;h"].map(|name| (name.into(), Duration::from_secs(10)));
+    node.dispatcher.set_rule_groups(&groups.into(), &node.context());
+    let outage = StaleRules { are_nodes_missing: true, needs_outage_alert: true, ..StaleRules::default() };
+    node.dispatcher.set_stale_rules(outage);
+    assert!(!node.notified_until(300).is_empty());
+    assert_eq!(Vec::from_iter(node.dispatcher.unevaluated.keys().map(|group| &**group)), ["*"]);
+}

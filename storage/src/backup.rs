@@ -20,5 +20,5 @@ pub use error::BackupError;
 pub use give_back::{GiveBack, Takeover};
 pub use hole::{Hole, HoleKind};
 pub use inventory::Inventory;
-pub use knock::Knock;
+pub use knock::{Knock, KnockResponse, NodeKnock, Standing};
 pub use survey::{Findings, Survey, TenantRange, check_receipts, partitions_in};

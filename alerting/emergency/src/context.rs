@@ -7,24 +7,23 @@ use futures::future::BoxFuture;
 use pharos_discovery::TargetSets;
 use pharos_ingest::scrape::{ScrapeOptions, ScrapeStatus};
 use pharos_memory::MemoryBudget;
-use pharos_model::{Clock, Layout, TenantId};
+use pharos_model::{Clock, Layout, NodeId, TenantId};
 use pharos_query::source::SeriesOverlay;
 use pharos_rules::manager::RuleManager;
 use pharos_rules::store::Store;
+use pharos_storage::backup::KnockResponse;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
 use crate::exchange::Exchange;
-use crate::knocks::Knocks;
 use crate::metrics::Metrics;
 
 #[derive(Debug)]
 pub struct Context {
-    /// A node that does not evaluate still responds to knocks, and keeps the alerts of others.
+    /// A node that does not evaluate still keeps the alerts of others.
     pub is_enabled: bool,
     pub host: Arc<dyn Host>,
     pub exchange: Arc<Exchange>,
-    pub knocks: Knocks,
     pub scraping: ScrapeSetup,
     pub clock: Arc<dyn Clock>,
     /// The budget of queries, from which the temporary head borrows up to `head_bytes_max`.
@@ -53,13 +52,11 @@ pub trait Host: fmt::Debug + Send + Sync {
     /// Returns the layout of a tenant in the current era.
     fn layout(&self, tenant: &TenantId) -> Layout;
 
-    fn leads_partition(&self) -> bool;
-
     /// Asks the leaders of all partitions, and returns whether they respond.
     fn has_all_leaders(&self) -> BoxFuture<'_, bool>;
 
-    /// Returns whether the bucket is known to belong to this cluster. Any other bucket witnesses nothing.
-    fn owns_bucket(&self) -> bool;
+    /// Asks a node through the bucket, and returns its last response. Returns `None` if the bucket witnesses nothing.
+    fn knock(&self, node: NodeId) -> BoxFuture<'_, Option<KnockResponse>>;
 
     /// Returns the threads for the evaluation, which keep it from delaying the partitions that still work.
     fn runtime(&self) -> io::Result<Handle>;

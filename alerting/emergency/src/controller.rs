@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::{BoxFuture, join_all, join5};
+use futures::future::{BoxFuture, join_all, join4};
 use parking_lot::Mutex;
 use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
@@ -17,7 +17,6 @@ use crate::witness::{ClusterView, RELEASE_AFTER, Witness};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 const ASK_INTERVAL: Duration = Duration::from_secs(1);
-const RESPOND_INTERVAL: Duration = Duration::from_secs(3);
 /// For how long an outage must be confirmed before scraping starts. A live node holds an election and responds in it.
 const START_AFTER: Duration = Duration::from_secs(8);
 const LEADER_CHECK_INTERVAL: Duration = Duration::from_secs(10);
@@ -35,25 +34,8 @@ pub fn run(context: Arc<Context>) -> BoxFuture<'static, ()> {
             session: None,
             sent: None,
         };
-        join5(
-            respond(&context),
-            await_leaders(&context),
-            ask(&context, &witness),
-            context.exchange.run(),
-            controller.run(),
-        )
-        .await;
+        join4(await_leaders(&context), ask(&context, &witness), context.exchange.run(), controller.run()).await;
     })
-}
-
-async fn respond(context: &Context) {
-    loop {
-        let view = context.exchange.view();
-        if view.members > 1 {
-            context.knocks.respond(view.own, context.host.leads_partition(), context.clock.now_ms()).await;
-        }
-        sleep(RESPOND_INTERVAL).await;
-    }
 }
 
 /// Keeps the alerts while the nodes are back but partitions still have no leaders that could adopt them.
@@ -77,8 +59,8 @@ async fn ask(context: &Context, witness: &Mutex<Witness>) {
             *witness.lock() = Witness::default();
             continue;
         }
-        let asked = view.missing.iter().copied().filter(|_| context.host.owns_bucket());
-        let requests: Vec<_> = asked.map(|node| async move { Some((node, context.knocks.ask(node).await?)) }).collect();
+        let asked = view.missing.iter().copied();
+        let requests: Vec<_> = asked.map(|node| async move { Some((node, context.host.knock(node).await?)) }).collect();
         let responses = join_all(requests).await.into_iter().flatten().collect();
         let agreeing = context.exchange.roles().values().filter(|role| **role != Role::Normal).count();
         witness.lock().observe(&view, responses, agreeing, context.clock.monotonic());

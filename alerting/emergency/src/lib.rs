@@ -5,7 +5,6 @@
 
 // Whether this node evaluates.
 mod controller;
-mod knocks;
 mod witness;
 
 // One evaluation, from the start of an outage to its end.
@@ -29,6 +28,5 @@ mod metrics;
 pub use context::{Context, Host, ScrapeSetup};
 pub use controller::run;
 pub use exchange::{Exchange, Peers, Report};
-pub use knocks::Knocks;
 pub use metrics::Metrics;
 pub use witness::ClusterView;

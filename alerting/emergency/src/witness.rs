@@ -5,8 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use pharos_model::{NodeId, PartitionId};
-
-use crate::knocks::Response;
+use pharos_storage::backup::{KnockResponse, Standing};
 
 /// For how long an outage must be confirmed before alerts are released.
 pub(crate) const RELEASE_AFTER: Duration = Duration::from_secs(20);
@@ -28,7 +27,7 @@ pub struct ClusterView {
 /// The evidence about one outage.
 #[derive(Debug, Default)]
 pub(crate) struct Witness {
-    responses: BTreeMap<NodeId, Response>,
+    responses: BTreeMap<NodeId, KnockResponse>,
     /// The period in which the bucket or a majority has shown the outage, and no node has objected.
     confirmed: Option<Period>,
 }
@@ -44,7 +43,7 @@ impl Witness {
     pub(crate) fn observe(
         &mut self,
         view: &ClusterView,
-        responses: BTreeMap<NodeId, Response>,
+        responses: BTreeMap<NodeId, KnockResponse>,
         agreeing_peers: usize,
         now: Duration,
     ) {
@@ -53,7 +52,7 @@ impl Witness {
         // Of several nodes that are cut off from each other and lead nothing, the one with the lowest ID evaluates.
         let is_contradicted = responses.iter().any(|(node, response)| {
             let is_new = self.responses.get(node).is_some_and(|known| known != response);
-            is_new && (response.may_lead() || *node < view.own && !has_majority)
+            is_new && (response.standing() != Standing::Follows || *node < view.own && !has_majority)
         });
         // This node may just have been cut off from the other survivors, which need time to respond.
         let has_lost_more = !has_majority && responses.keys().any(|node| !self.responses.contains_key(node));
@@ -88,7 +87,7 @@ mod tests {
         let view = ClusterView { own: NodeId(2), members: 6, missing: [NodeId(other)].into(), ..Default::default() };
         let mut witness = Witness::default();
         for second in 0..=30 {
-            let responses = response_at(second).map(|text| (NodeId(other), Response(text.into())));
+            let responses = response_at(second).map(|text| (NodeId(other), KnockResponse(text.into())));
             witness.observe(&view, responses.into_iter().collect(), agreeing_peers, Duration::from_secs(second));
         }
         witness.confirmed_for(Duration::from_secs(30)).map(|time| time.as_secs())

@@ -1,9 +1,14 @@
-//! Finds out whether the cluster that owns an object store is running, and responds to that check.
+//! Finds out through the object store whether a cluster or one of its nodes is running, and responds to both checks.
 
 use std::time::Duration;
 
-use pharos_storage::backup::Knock;
+use futures::future::join;
+use pharos_cluster::quorum::QUORUM_SILENCE_MAX;
+use pharos_model::{Clock, Feature, NodeId};
+use pharos_replica::local_partitions::LocalPartitions;
+use pharos_storage::backup::{Knock, KnockResponse, NodeKnock, Standing};
 use pharos_storage::object::{Bucket, ObjectError};
+use pharos_watch::Latest;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::info;
 
@@ -14,6 +19,11 @@ const LISTEN_INTERVAL: Duration = Duration::from_secs(2);
 /// The time within which each running node looks at least twice.
 const KNOCK_WAIT: Duration = Duration::from_secs(6);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// A store that is slower than this shows nothing about a node, because its response would be late too.
+const ASK_TIMEOUT: Duration = Duration::from_secs(3);
+/// A member that was removed while it was cut off does not know that, and knocks although nobody misses it. Nodes look
+/// for such knocks once in this many rounds, which is before that member would release any alert.
+const ROUNDS_FOR_REMOVED_MEMBERS: u64 = 5;
 
 /// Returns whether a node of `cluster` responds. An unanswered knock stays in the store, because deleting it would look
 /// like a response to other nodes that are waiting too.
@@ -37,12 +47,47 @@ pub(crate) async fn is_running(bucket: &Bucket, cluster: &str) -> Result<bool, O
     Ok(false)
 }
 
-/// Responds to the knocks for `cluster`. Never returns.
-pub(crate) async fn respond(bucket: &Bucket, cluster: &str) {
-    let knock = Knock::new(&bucket.for_health_checks(), cluster);
-    loop {
-        // A failing store is reported elsewhere.
-        drop(timeout(KNOCK_WAIT, knock.clear()).await);
+/// Returns a node's last response and asks for another. Returns `None` if the store fails.
+pub(crate) async fn ask_node(bucket: &Bucket, cluster: &str, node: NodeId) -> Option<KnockResponse> {
+    timeout(ASK_TIMEOUT, NodeKnock::new(&bucket.for_health_checks(), cluster, node).ask()).await.ok()?.ok()
+}
+
+/// Responds to the knocks for this node and for its cluster. Never returns. A failing store is reported elsewhere.
+pub(crate) async fn respond(bucket: &Bucket, local: &LocalPartitions, clock: &dyn Clock) {
+    let bucket = bucket.for_health_checks();
+    let cluster = &local.cluster.cluster().id;
+    let of_cluster = Knock::new(&bucket, cluster);
+    let of_node = NodeKnock::new(&bucket, cluster, local.locator.own);
+    let mut is_asked = false;
+    for round in 0.. {
+        let responding = async {
+            if is_asked || may_be_missed(local, round) {
+                is_asked = of_node.respond(standing(local), clock.now_ms()).await.unwrap_or(is_asked);
+            }
+        };
+        drop(timeout(KNOCK_WAIT, Box::pin(join(of_cluster.clear(), responding))).await);
         sleep(LISTEN_INTERVAL).await;
+    }
+}
+
+/// Returns whether another node may knock for this one. Gossip does not count as contact here, because unlike a
+/// connection it can work in one direction only.
+fn may_be_missed(local: &LocalPartitions, round: u64) -> bool {
+    let locator = &local.locator;
+    let topology = locator.topology.latest();
+    let is_silent = |node| node != locator.own && !locator.peers().is_reachable(node, QUORUM_SILENCE_MAX);
+    let misses_peer = topology.storage_members().any(|member| is_silent(member.spec.id));
+    let has_removed_members = topology.current_members().count() < topology.members.len();
+    local.cluster.supports(Feature::EmergencyEvaluation)
+        && (misses_peer || has_removed_members && round.is_multiple_of(ROUNDS_FOR_REMOVED_MEMBERS))
+}
+
+fn standing(local: &LocalPartitions) -> Standing {
+    if local.cluster.led_partitions().is_empty() {
+        Standing::Follows
+    } else if local.locator.reachability().lacks_quorum() {
+        Standing::Leads
+    } else {
+        Standing::Serves
     }
 }

@@ -13,17 +13,19 @@ mod twins;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use pharos_cluster::lineage::supersedes;
 use pharos_cluster::member::Phase;
 use pharos_cluster::node::RaftNode;
+use pharos_model::NodeId;
 use pharos_model::causes::with_causes;
 use pharos_model::supervisor::Need;
 use pharos_replica::config::NodeConfig;
 use pharos_replica::host::Host;
 use pharos_replica::local_partitions::LocalPartitions;
 use pharos_replica::tasks::Tasks;
-use pharos_storage::backup::Takeover;
+use pharos_storage::backup::{KnockResponse, Takeover};
 use pharos_storage::object::{Access, Bucket, Claim, ClaimError, ObjectError, ObjectMetrics, UnverifiedBucket};
 use pharos_watch::Latest;
 use tokio::sync::watch;
@@ -119,14 +121,15 @@ impl StoreMonitor {
         self.store.guarded()
     }
 
-    /// Returns the store without its guard, for the signs of life that nodes exchange even if they have no quorum.
-    pub fn unguarded_bucket(&self) -> &Bucket {
-        &self.adopter.bucket
-    }
-
-    /// Returns whether the last check has found that the store belongs to this cluster.
-    pub fn is_claim_verified(&self) -> bool {
-        self.store.access() != Access::Closed && self.state.lock().failure.is_none()
+    /// Asks a node for a sign of life, which needs no quorum, and returns its last one. Returns `None` if the store fails
+    /// or is not known to belong to this cluster.
+    pub fn knock(&self, node: NodeId) -> BoxFuture<'_, Option<KnockResponse>> {
+        Box::pin(async move {
+            if self.store.access() == Access::Closed || self.state.lock().failure.is_some() {
+                return None;
+            }
+            liveness::ask_node(&self.adopter.bucket, &self.cluster.cluster().id, node).await
+        })
     }
 
     /// Waits until the first comparison finds that the store is newer than the metadata. The node must then stop.
@@ -158,7 +161,7 @@ impl StoreMonitor {
             return self.keep_checking_claim().await;
         }
         // This keeps a restore from taking the store over. A node that has not verified the store yet is running too.
-        let responses = liveness::respond(&self.adopter.bucket, &self.cluster.cluster().id);
+        let responses = liveness::respond(&self.adopter.bucket, &local, &*self.adopter.clock);
         let comparisons = Box::pin(self.keep_comparing(&local));
         futures::future::join4(self.keep_checking_claim(), comparisons, self.keep_counting(), responses).await;
     }

@@ -7,12 +7,13 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use pharos_emergency::{Context, Host, Knocks, Metrics, ScrapeSetup};
+use pharos_emergency::{Context, Host, Metrics, ScrapeSetup};
 use pharos_model::supervisor::Need;
-use pharos_model::{Layout, TenantId};
+use pharos_model::{Layout, NodeId, TenantId};
 use pharos_query::source::SeriesOverlay;
 use pharos_rules::manager::RuleManager;
 use pharos_rules::store::Store;
+use pharos_storage::backup::KnockResponse;
 use tokio::runtime::{Builder, Handle};
 
 pub(crate) use self::peers::open_exchange;
@@ -47,7 +48,6 @@ pub(crate) fn start(app: &App, store: ClusterStore, scraping: ScrapeSetup) -> pr
         is_enabled: app.flags.rules_run_in_emergency,
         host: Arc::new(NodeHost { store, rules, tenants: app.tenants.clone(), threads: Mutex::default() }),
         exchange: node.emergency.clone(),
-        knocks: Knocks::new(node.store_monitor.unguarded_bucket(), node.cluster_id()),
         scraping,
         clock: app.clock.clone(),
         memory: app.memory.clone(),
@@ -78,16 +78,12 @@ impl Host for NodeHost {
         node.meta().layouts_of(tenant).unwrap_or_else(|| schedule.of_wide_tenant(tenant)).in_era(era)
     }
 
-    fn leads_partition(&self) -> bool {
-        !self.store.node.cluster.led_partitions().is_empty()
-    }
-
     fn has_all_leaders(&self) -> BoxFuture<'_, bool> {
         Box::pin(async move { self.store.node.survey_outage().await.unconfirmed().partitions.is_empty() })
     }
 
-    fn owns_bucket(&self) -> bool {
-        self.store.node.store_monitor.is_claim_verified()
+    fn knock(&self, node: NodeId) -> BoxFuture<'_, Option<KnockResponse>> {
+        self.store.node.store_monitor.knock(node)
     }
 
     fn runtime(&self) -> io::Result<Handle> {

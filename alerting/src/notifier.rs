@@ -7,6 +7,12 @@ use pharos_model::{LabelSet, TimestampMs};
 
 use crate::annotations::Annotations;
 
+/// The prefix of the groups of an emergency evaluation, whose alerts are never repeated.
+pub const EMERGENCY_GROUPS: &str = "pharos;emergency;";
+/// The prefix of the groups whose alerts may have ended since an emergency evaluation raised them. Such an alert only
+/// keeps an earlier notification from being resolved, and is sent to nobody.
+pub const SUPERSEDED_GROUPS: &str = "pharos;superseded;";
+
 /// All firing and recently resolved alerts of one rule group, after an evaluation. The batch is complete: an alert that
 /// is missing from it is not firing.
 #[derive(Clone, Debug, PartialEq)]

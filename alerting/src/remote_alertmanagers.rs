@@ -31,7 +31,7 @@ use pharos_model::supervisor::Need;
 use pharos_model::{Clock, LabelSet, LabelSetBuilder, Supervisor};
 use tokio::task::JoinSet;
 
-use crate::notifier::{AlertBatch, Notifier};
+use crate::notifier::{AlertBatch, Notifier, SUPERSEDED_GROUPS};
 pub use alertmanagers::{Alertmanagers, Urls};
 use metrics::Metrics;
 pub use send_loop::Options;
@@ -153,7 +153,10 @@ impl Notifier for NotifierManager {
     fn notify(&self, batch: Arc<AlertBatch>) {
         let current = self.current.lock().clone();
         let ActiveRecipients { recipients, alertmanagers } = &*current;
-        if self.options.is_dry_run || alertmanagers.iter().all(Vec::is_empty) {
+        if self.options.is_dry_run
+            || batch.group.starts_with(SUPERSEDED_GROUPS)
+            || alertmanagers.iter().all(Vec::is_empty)
+        {
             return;
         }
         let for_all = labelled::for_all(&batch, &recipients.external_labels, &*recipients.relabel.0);

@@ -1,13 +1,15 @@
 //! What an emergency evaluation needs from its node.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::{fmt, io};
 
 use futures::future::BoxFuture;
+use pharos_alerting::budget::AlertBudget;
 use pharos_discovery::TargetSets;
 use pharos_ingest::scrape::{ScrapeOptions, ScrapeStatus};
 use pharos_memory::MemoryBudget;
-use pharos_model::{Clock, Layout, NodeId, TenantId};
+use pharos_model::{Clock, Layout, NodeId, PartitionId, TenantId};
 use pharos_query::source::SeriesOverlay;
 use pharos_rules::manager::RuleManager;
 use pharos_rules::store::Store;
@@ -29,6 +31,7 @@ pub struct Context {
     /// The budget of queries, from which the temporary head borrows up to `head_bytes_max`.
     pub memory: MemoryBudget,
     pub head_bytes_max: usize,
+    pub alert_budget: AlertBudget,
     pub lookback_ms: i64,
     pub metrics: Metrics,
 }
@@ -52,8 +55,8 @@ pub trait Host: fmt::Debug + Send + Sync {
     /// Returns the layout of a tenant in the current era.
     fn layout(&self, tenant: &TenantId) -> Layout;
 
-    /// Asks the leaders of all partitions, and returns whether they respond.
-    fn has_all_leaders(&self) -> BoxFuture<'_, bool>;
+    /// Asks the leaders of all partitions, and returns the partitions for which none responds.
+    fn partitions_without_leader(&self) -> BoxFuture<'_, BTreeSet<PartitionId>>;
 
     /// Asks a node through the bucket, and returns its last response. Returns `None` if the bucket witnesses nothing.
     fn knock(&self, node: NodeId) -> BoxFuture<'_, Option<KnockResponse>>;

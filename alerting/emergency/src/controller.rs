@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::{BoxFuture, join_all, join4};
+use futures::future::{BoxFuture, join_all, join5};
 use parking_lot::Mutex;
 use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
@@ -11,15 +11,14 @@ use tracing::{error, info, warn};
 
 use crate::context::Context;
 use crate::exchange::Role;
-use crate::session;
 use crate::targets::OutageStart;
 use crate::witness::{ClusterView, RELEASE_AFTER, Witness};
+use crate::{charges, session};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 const ASK_INTERVAL: Duration = Duration::from_secs(1);
 /// For how long an outage must be confirmed before scraping starts. A live node holds an election and responds in it.
 const START_AFTER: Duration = Duration::from_secs(8);
-const LEADER_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 const RESEND_INTERVAL: Duration = Duration::from_secs(15);
 
 /// Runs for as long as the node does.
@@ -34,18 +33,29 @@ pub fn run(context: Arc<Context>) -> BoxFuture<'static, ()> {
             session: None,
             sent: None,
         };
-        join4(await_leaders(&context), ask(&context, &witness), context.exchange.run(), controller.run()).await;
+        join5(
+            charges::run(&context),
+            watch_leaders(&context),
+            ask(&context, &witness),
+            context.exchange.run(),
+            controller.run(),
+        )
+        .await;
     })
 }
 
-/// Keeps the alerts while the nodes are back but partitions still have no leaders that could adopt them.
-async fn await_leaders(context: &Context) {
+/// Asks for the leaders from a start or an outage until all of them have responded. A healthy cluster is not asked.
+async fn watch_leaders(context: &Context) {
+    let exchange = &context.exchange;
     loop {
-        sleep(LEADER_CHECK_INTERVAL).await;
-        let has_alerts = context.exchange.ledger.lock().alert_count() > 0;
-        if has_alerts && context.exchange.role() == Role::Normal && !context.host.has_all_leaders().await {
-            context.exchange.ledger.lock().keep_alerts(context.clock.now_ms());
-        }
+        let affected = exchange.view().affected;
+        let lacking = match exchange.led_for_ms() {
+            // An outage is recorded at once, without waiting for requests to fail.
+            Some(_) => affected.clone(),
+            None => context.host.partitions_without_leader().await,
+        };
+        exchange.observe_leaders(lacking, affected);
+        sleep(CHECK_INTERVAL).await;
     }
 }
 
@@ -88,6 +98,7 @@ impl Controller {
             let role = self.role(&view, confirmed_for);
             self.context.exchange.set_role(role);
             self.start_or_stop(role);
+            self.age_ledger(role);
             self.send_alerts(role);
             sleep(CHECK_INTERVAL).await;
         }
@@ -133,17 +144,30 @@ impl Controller {
         }
     }
 
+    /// The time in which leaders adopt the alerts starts only once this node reaches all of them.
+    fn age_ledger(&self, role: Role) {
+        let Context { exchange, clock, .. } = &*self.context;
+        let has_leaders = exchange.led_for_ms().is_some();
+        let is_outage = role != Role::Normal || !has_leaders && exchange.has_evaluation();
+        let served_for = self.witness.lock().served_for();
+        let mut ledger = exchange.ledger.lock();
+        ledger.supersede(served_for.as_millis() as i64);
+        if is_outage {
+            ledger.extend_validity(clock.now_ms());
+        } else if !has_leaders {
+            ledger.keep_alerts(clock.now_ms());
+        }
+        ledger.expire(clock.now_ms());
+    }
+
     /// Sends the alerts when they change and before they expire. While a peer evaluates, that is left to it.
     fn send_alerts(&mut self, role: Role) {
         let Context { exchange, clock, host, metrics, .. } = &*self.context;
-        let ledger = {
-            let mut ledger = exchange.ledger.lock();
-            match role {
-                Role::Normal => ledger.expire(clock.now_ms()),
-                _ => ledger.extend_validity(clock.now_ms()),
-            }
-            ledger.clone()
-        };
+        // A peer that has just become reachable may know that the alerts are superseded.
+        if role != Role::Evaluating && exchange.has_unasked_peers() {
+            return;
+        }
+        let ledger = exchange.ledger.lock().clone();
         metrics.alerts.set(ledger.alert_count() as i64);
         let now = clock.monotonic();
         let is_sent = self.sent.is_some_and(|(version, at)| version == ledger.version && now < at + RESEND_INTERVAL);
@@ -154,7 +178,8 @@ impl Controller {
         self.sent = Some((ledger.version, now));
         for (tenant, manager) in host.rule_managers() {
             let Some(settings) = manager.settings() else { continue };
-            for batch in ledger.batches(&tenant, &settings.external_url, clock.now_ms()).into_iter().map(Arc::new) {
+            let batches = ledger.batches(&tenant, &settings.external_url, clock.now_ms());
+            for batch in batches.into_iter().map(Arc::new) {
                 manager.ports().notifiers.iter().for_each(|notifier| notifier.notify(batch.clone()));
             }
         }

@@ -1,19 +1,20 @@
 //! Shares the role and the ledger of each node with its peers. A healthy cluster makes requests only when a node returns.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures::future::{BoxFuture, join_all};
 use parking_lot::Mutex;
-use pharos_model::{Clock, NodeId, TenantId};
+use pharos_model::{Clock, Layout, NodeId, PartitionId, TenantId};
 use pharos_rules::emergency_alerts::EmergencyAlerts;
 use pharos_rules::manager::{EvaluatedGroup, RuleManager};
 use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
 
-use crate::ledger::Ledger;
+use crate::leaders::Leaders;
+use crate::ledger::{Ledger, RECOVERY_MS};
 use crate::witness::ClusterView;
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -35,6 +36,8 @@ pub trait Peers: fmt::Debug + Send + Sync {
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Report {
     role: Role,
+    /// For how long the node has known that all partitions have leaders.
+    led_for_ms: Option<i64>,
     /// `None` if the caller has this version.
     ledger: Option<Ledger>,
 }
@@ -68,6 +71,7 @@ pub struct Exchange {
 #[derive(Debug, Default)]
 struct State {
     role: Role,
+    leaders: Leaders,
     /// The peers that have been asked since they became reachable.
     asked: BTreeMap<NodeId, KnownPeer>,
     last_round: Duration,
@@ -76,6 +80,7 @@ struct State {
 #[derive(Clone, Copy, Debug, Default)]
 struct KnownPeer {
     role: Role,
+    has_leaders: bool,
     /// `None` until the peer has responded.
     version: Option<u64>,
 }
@@ -88,8 +93,9 @@ impl Exchange {
 
     pub fn report(&self, known_version: Option<u64>) -> Report {
         let role = self.role();
+        let led_for_ms = self.led_for_ms();
         let ledger = self.ledger.lock();
-        Report { role, ledger: (known_version != Some(ledger.version)).then(|| ledger.clone()) }
+        Report { role, led_for_ms, ledger: (known_version != Some(ledger.version)).then(|| ledger.clone()) }
     }
 
     /// Returns the alerts that the leader of a group must adopt.
@@ -99,12 +105,11 @@ impl Exchange {
             let _ = timeout(ADOPTION_WAIT_MAX, self.ask(|peer| peer.is_none())).await;
         }
         let alerts = self.ledger.lock().get(tenant, group)?;
-        if self.view().affected.is_empty() {
+        if !self.lacks_quorum() {
             return Some(alerts);
         }
         // A leader whose rules fail would keep the timers of pending alerts that end later in the outage.
-        let firing = alerts.alerts.iter().filter(|alert| alert.fired_at.is_some()).cloned().collect();
-        Some(Arc::new(EmergencyAlerts { slot: alerts.slot, alerts: firing }))
+        Some(Arc::new(alerts.filter(|alert| alert.fired_at.is_some())))
     }
 
     /// Returns a warning about the status of rules while any reachable node evaluates them in an emergency.
@@ -113,10 +118,17 @@ impl Exchange {
         self.roles().into_values().chain([self.role()]).any(|role| role == Role::Evaluating).then(|| warning.to_owned())
     }
 
-    /// Returns whether the quorum has just returned, so that the stored samples are not current yet.
-    pub fn is_recovering(&self) -> bool {
-        let is_recent = self.ledger.lock().is_recovering(self.clock.now_ms());
-        is_recent && self.view().affected.is_empty()
+    /// Returns whether the quorum has just returned, so that the stored samples of a tenant are not current yet.
+    pub fn is_recovering(&self, layout: impl FnOnce() -> Layout) -> bool {
+        let now = self.clock.now_ms();
+        let is_recent = self.ledger.lock().is_recovering(now);
+        if !is_recent || self.lacks_quorum() {
+            return false;
+        }
+        // A partition that stays without a leader prolongs the outage, but only for the tenants that use it.
+        let layout = layout();
+        let leaders = &self.state.lock().leaders;
+        leaders.unchanged_for_ms(now) <= Some(RECOVERY_MS) || leaders.lacking.iter().any(|it| layout.contains(*it))
     }
 
     /// Returns the status of a tenant's groups that this node evaluates, as their leader or in an emergency.
@@ -126,8 +138,36 @@ impl Exchange {
         manager.as_deref().into_iter().chain([regular]).flat_map(RuleManager::evaluated_here).collect()
     }
 
+    /// Once an evaluation covers a partition, that stays affected until it has a leader.
     pub(crate) fn view(&self) -> ClusterView {
-        self.peers.view()
+        let mut view = self.peers.view();
+        view.affected.extend(&self.state.lock().leaders.awaited);
+        view
+    }
+
+    fn lacks_quorum(&self) -> bool {
+        !self.peers.view().affected.is_empty()
+    }
+
+    /// Records the partitions that have no leader, of which those in `affected` belong to the current outage.
+    pub(crate) fn observe_leaders(&self, lacking: BTreeSet<PartitionId>, mut affected: BTreeSet<PartitionId>) {
+        let has_evaluation = self.has_evaluation();
+        let mut state = self.state.lock();
+        // If a peer reaches the leaders, the fault is in the links of this node.
+        if !has_evaluation || state.asked.values().any(|peer| peer.has_leaders) {
+            affected.clear();
+        }
+        state.leaders.observe(lacking, &affected, self.clock.now_ms());
+    }
+
+    /// Returns for how long all partitions have had leaders, if they have.
+    pub(crate) fn led_for_ms(&self) -> Option<i64> {
+        self.state.lock().leaders.led_for_ms(self.clock.now_ms())
+    }
+
+    /// Returns whether this node or a reachable one runs an evaluation.
+    pub(crate) fn has_evaluation(&self) -> bool {
+        self.roles().into_values().chain([self.role()]).any(|role| matches!(role, Role::Preparing | Role::Evaluating))
     }
 
     pub(crate) fn role(&self) -> Role {
@@ -151,7 +191,7 @@ impl Exchange {
         }
     }
 
-    fn has_unasked_peers(&self) -> bool {
+    pub(crate) fn has_unasked_peers(&self) -> bool {
         let reachable = self.view().reachable_peers;
         let state = self.state.lock();
         let has_paused = self.clock.monotonic() > state.last_round + PAUSE_MAX;
@@ -177,10 +217,16 @@ impl Exchange {
     async fn ask_peer(&self, node: NodeId, mut peer: KnownPeer) {
         if let Ok(Some(report)) = timeout(REQUEST_TIMEOUT, self.peers.request(node, peer.version)).await {
             peer.role = report.role;
+            peer.has_leaders = report.led_for_ms.is_some();
+            // The witness of a running evaluation is newer than a node's last check of the leaders.
+            let is_evaluated = report.role == Role::Evaluating || self.has_evaluation();
+            let led_for_ms = report.led_for_ms.max(self.led_for_ms()).filter(|_| !is_evaluated);
+            let mut own = self.ledger.lock();
             if let Some(ledger) = report.ledger {
                 peer.version = Some(ledger.version);
-                self.ledger.lock().merge(ledger, self.clock.now_ms());
+                own.merge(ledger, self.clock.now_ms());
             }
+            own.supersede(led_for_ms.unwrap_or(0));
         } else {
             // A peer that does not respond is no witness, and the evaluation is not left to it.
             peer = KnownPeer::default();

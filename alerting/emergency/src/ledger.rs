@@ -1,9 +1,10 @@
-//! The alerts that emergency evaluations have raised. Merging never removes a firing alert or makes its start later.
+//! The alerts that emergency evaluations have raised. Merging never removes a firing alert or makes its start later,
+//! unless a new alert replaces one that is superseded.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use pharos_alerting::notifier::{Alert, AlertBatch};
+use pharos_alerting::notifier::{Alert, AlertBatch, EMERGENCY_GROUPS, SUPERSEDED_GROUPS};
 use pharos_model::{TenantId, TimestampMs};
 use pharos_rules::emergency_alerts::{EmergencyAlert, EmergencyAlerts};
 use pharos_template::table_link;
@@ -13,9 +14,11 @@ use serde::{Deserialize, Serialize};
 /// time, and the targets are scraped again.
 const HANDOVER_MS: i64 = 60_000;
 /// For this long after an outage, leaders start no alerts. Targets are scraped again in it, and senders catch up.
-const RECOVERY_MS: i64 = 30_000;
+pub(crate) const RECOVERY_MS: i64 = 30_000;
 /// An Alertmanager resolves an alert that nobody has sent for this long. It is the default of Prometheus.
 const ALERT_VALIDITY_MS: i64 = 240_000;
+/// An outage that was seen within this time is still going on.
+const ONGOING_MS: i64 = 5_000;
 /// The slot of unchanged alerts advances only this often, because each change is copied to all nodes.
 const SLOT_PRECISION_MS: i64 = 60_000;
 
@@ -46,6 +49,12 @@ impl Ledger {
 
     pub(crate) fn get(&self, tenant: &TenantId, group: &str) -> Option<Arc<EmergencyAlerts>> {
         Some(self.tenants.get(tenant.as_str())?.get(group)?.state.clone())
+    }
+
+    /// Returns each entry with its tenant and its group.
+    pub(crate) fn entries(&self) -> impl Iterator<Item = (&str, &str, &Entry)> {
+        let tenants = self.tenants.iter();
+        tenants.flat_map(|(tenant, groups)| groups.iter().map(move |(group, entry)| (&**tenant, &**group, entry)))
     }
 
     pub(crate) fn alert_count(&self) -> usize {
@@ -99,6 +108,18 @@ impl Ledger {
         self.tenants.values_mut().flat_map(BTreeMap::values_mut).for_each(|entry| entry.outage_at = now);
     }
 
+    /// Records that all partitions have had leaders for `led_for_ms`, somewhere in the cluster. Alerts that have missed
+    /// their handover may have ended since, and the stored samples are current again.
+    pub(crate) fn supersede(&mut self, led_for_ms: i64) {
+        self.outage_at = self.outage_at.filter(|_| led_for_ms <= RECOVERY_MS);
+        for entry in self.tenants.values_mut().flat_map(BTreeMap::values_mut) {
+            if led_for_ms > entry.handover_ms() && entry.state.alerts.iter().any(|alert| !alert.is_superseded) {
+                Arc::make_mut(&mut entry.state).alerts.iter_mut().for_each(|alert| alert.is_superseded = true);
+                self.version += 1;
+            }
+        }
+    }
+
     /// Drops the alerts that the leaders have had time to adopt.
     pub(crate) fn expire(&mut self, now: TimestampMs) {
         self.outage_at = self.outage_at.filter(|_| self.is_recovering(now));
@@ -109,31 +130,52 @@ impl Ledger {
     /// Returns the firing alerts of a tenant. Their groups have names of their own, because a batch replaces the
     /// previous alerts of its group.
     pub(crate) fn batches(&self, tenant: &TenantId, external_url: &str, now: TimestampMs) -> Vec<AlertBatch> {
-        let firing = |alert: &EmergencyAlert| {
-            Some(Alert {
-                starts_at: alert.fired_at?,
-                ends_at: Some(now + ALERT_VALIDITY_MS),
-                labels: alert.labels.clone(),
-                annotations: alert.annotations.clone(),
-                generator_url: format!("{external_url}{}", table_link(&alert.expression)).into(),
-            })
-        };
-        let batches = self.tenants.get(tenant.as_str()).into_iter().flatten().map(|(group, entry)| AlertBatch {
-            group: format!("pharos;emergency;{group}").into(),
-            record: 0,
-            slot: now,
-            interval_ms: entry.interval_ms,
-            is_newest: true,
-            alerts: entry.state.alerts.iter().filter_map(firing).collect(),
-        });
-        batches.filter(|batch| !batch.alerts.is_empty()).collect()
+        let groups = self.tenants.get(tenant.as_str()).into_iter().flatten();
+        groups.flat_map(|(group, entry)| entry.batches(group, external_url, now)).collect()
     }
 }
 
 impl Entry {
-    fn is_valid(&self, now: TimestampMs) -> bool {
-        now <= self.outage_at + 2 * self.interval_ms + HANDOVER_MS
+    fn handover_ms(&self) -> i64 {
+        2 * self.interval_ms + HANDOVER_MS
     }
+
+    fn is_valid(&self, now: TimestampMs) -> bool {
+        now <= self.outage_at + self.handover_ms()
+    }
+
+    fn batches(&self, group: &str, external_url: &str, now: TimestampMs) -> Vec<AlertBatch> {
+        let batch = |prefix: &str, alerts: Vec<&EmergencyAlert>, ends_at| AlertBatch {
+            group: format!("{prefix}{group}").into(),
+            record: 0,
+            slot: now,
+            interval_ms: self.interval_ms,
+            is_newest: true,
+            alerts: alerts.into_iter().filter_map(|alert| firing(alert, ends_at, external_url)).collect(),
+        };
+        let (superseded, current) = self.state.alerts.iter().partition(|alert| alert.is_superseded);
+        // No leader resolves a superseded alert that it has never had, so that ends together with its entry.
+        let is_ongoing = now <= self.outage_at + ONGOING_MS;
+        let ends_at = if is_ongoing { now + ALERT_VALIDITY_MS } else { self.outage_at + self.handover_ms() };
+        let superseded = batch(SUPERSEDED_GROUPS, superseded, ends_at);
+        let current = batch(EMERGENCY_GROUPS, current, now + ALERT_VALIDITY_MS);
+        match (superseded.alerts.is_empty(), current.alerts.is_empty()) {
+            (true, true) => Vec::new(),
+            (true, false) => vec![current],
+            // The second batch takes the superseded alerts out of their former group.
+            (false, _) => vec![superseded, current],
+        }
+    }
+}
+
+fn firing(alert: &EmergencyAlert, ends_at: TimestampMs, external_url: &str) -> Option<Alert> {
+    Some(Alert {
+        starts_at: alert.fired_at?,
+        ends_at: Some(ends_at),
+        labels: alert.labels.clone(),
+        annotations: alert.annotations.clone(),
+        generator_url: format!("{external_url}{}", table_link(&alert.expression)).into(),
+    })
 }
 
 /// Returns the firing alerts of both, and the pending alerts of the newer one.
@@ -141,8 +183,12 @@ fn merged(known: &EmergencyAlerts, other: &EmergencyAlerts) -> EmergencyAlerts {
     let newer = if other.slot > known.slot { other } else { known };
     let firing = known.alerts.iter().chain(&other.alerts).filter(|alert| alert.fired_at.is_some());
     let mut alerts: Vec<&EmergencyAlert> = firing.chain(&newer.alerts).collect();
-    // The sort is stable, so a known alert keeps its annotations, which could otherwise change with every evaluation.
-    alerts.sort_by_key(|&alert| (&alert.labels, &alert.expression, alert.fired_at.unwrap_or(TimestampMs::MAX)));
+    // The sorts are stable, so a known alert keeps its annotations, which could otherwise change with every evaluation.
+    // Of two copies of one alert, the superseded one wins.
+    alerts.sort_by_key(|&alert| (&alert.labels, &alert.expression, alert.fired_at, !alert.is_superseded));
+    alerts.dedup_by_key(|&mut alert| (&alert.labels, &alert.expression, alert.fired_at));
+    // An alert of a later outage replaces it, and can be notified.
+    alerts.sort_by_key(|&alert| (&alert.labels, &alert.expression, alert.fired_at.is_none(), alert.is_superseded));
     alerts.dedup_by_key(|&mut alert| (&alert.labels, &alert.expression));
     EmergencyAlerts { slot: newer.slot, alerts: alerts.into_iter().cloned().collect() }
 }
@@ -160,6 +206,7 @@ mod tests {
             annotations: Default::default(),
             active_at: 0,
             fired_at,
+            is_superseded: false,
         });
         Entry { interval_ms: 0, outage_at: slot, state: Arc::new(EmergencyAlerts { slot, alerts: alerts.collect() }) }
     }
@@ -171,6 +218,24 @@ mod tests {
         let expected = entry(2, &[("a", Some(1)), ("b", Some(1)), ("d", None)]).state;
         assert_eq!(merged(&older, &newer), *expected);
         assert_eq!(merged(&newer, &older), *expected);
+    }
+
+    #[test]
+    fn alerts_that_missed_their_handover_stay_superseded_until_they_fire_again() {
+        let tenant = TenantId::anonymous();
+        let sizes = |ledger: &Ledger| Vec::from_iter(ledger.batches(&tenant, "", 1).iter().map(|it| it.alerts.len()));
+        let mut ledger = Ledger::default();
+        ledger.add(tenant.as_str(), "g", entry(1, &[("a", Some(1)), ("b", Some(1))]));
+        ledger.note_outage(1);
+        ledger.supersede(HANDOVER_MS);
+        assert_eq!(sizes(&ledger), [2]);
+        assert!(!ledger.is_recovering(1));
+        let of_peer = ledger.clone();
+        ledger.supersede(HANDOVER_MS + 1);
+        ledger.merge(of_peer, 1);
+        assert_eq!(sizes(&ledger), [2, 0]);
+        ledger.add(tenant.as_str(), "g", entry(2, &[("a", Some(2)), ("b", None)]));
+        assert_eq!(sizes(&ledger), [1, 1]);
     }
 
     #[test]

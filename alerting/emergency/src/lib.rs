@@ -5,6 +5,7 @@
 
 // Whether this node evaluates.
 mod controller;
+mod leaders;
 mod witness;
 
 // One evaluation, from the start of an outage to its end.
@@ -19,6 +20,7 @@ mod coverage;
 mod inputs;
 
 // The alerts, until leaders have adopted them.
+mod charges;
 mod exchange;
 mod ledger;
 

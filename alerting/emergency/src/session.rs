@@ -214,6 +214,7 @@ fn new_alerts(configured: &ConfiguredGroup, state: &GroupState, outage: OutageSt
                 annotations,
                 active_at: alert.active_at,
                 fired_at: alert.fired_at,
+                is_superseded: false,
             });
         }
     }

@@ -30,6 +30,8 @@ pub(crate) struct Witness {
     responses: BTreeMap<NodeId, KnockResponse>,
     /// The period in which the bucket or a majority has shown the outage, and no node has objected.
     confirmed: Option<Period>,
+    /// The period in which a missing node has responded that all partitions have a quorum on its side.
+    served: Option<Period>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -49,11 +51,18 @@ impl Witness {
     ) {
         let has_bucket = view.missing.iter().all(|node| responses.contains_key(node));
         let has_majority = 2 * (agreeing_peers + 1) > view.members;
+        let new: Vec<_> = responses
+            .iter()
+            .filter(|(node, response)| self.responses.get(node).is_some_and(|known| known != *response))
+            .map(|(node, response)| (*node, response.standing()))
+            .collect();
         // Of several nodes that are cut off from each other and lead nothing, the one with the lowest ID evaluates.
-        let is_contradicted = responses.iter().any(|(node, response)| {
-            let is_new = self.responses.get(node).is_some_and(|known| known != response);
-            is_new && (response.standing() != Standing::Follows || *node < view.own && !has_majority)
-        });
+        let is_contradicted =
+            new.iter().any(|&(node, standing)| standing != Standing::Follows || node < view.own && !has_majority);
+        self.served = self.served.filter(|period| now <= period.until + EVIDENCE_VALIDITY);
+        if new.iter().any(|&(_, standing)| standing == Standing::Serves) {
+            self.served.get_or_insert(Period { since: now, until: now }).until = now;
+        }
         // This node may just have been cut off from the other survivors, which need time to respond.
         let has_lost_more = !has_majority && responses.keys().any(|node| !self.responses.contains_key(node));
         self.responses.retain(|node, _| view.missing.contains(node));
@@ -64,6 +73,11 @@ impl Witness {
         if !is_contradicted && (has_bucket || has_majority) {
             self.confirmed.get_or_insert(Period { since: now, until: now }).until = now;
         }
+    }
+
+    /// Returns for how long the missing nodes have been evaluating all rules without this one.
+    pub(crate) fn served_for(&self) -> Duration {
+        self.served.map_or(Duration::ZERO, |period| period.until - period.since)
     }
 
     /// Returns when the outage was last confirmed, once it has lasted long enough for alerts to be released.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use pharos_model::TimestampMs;
 use pharos_model::labels::METRIC_NAME;
 
-use super::alert::{ALERTS, Alert, AlertState, RestoredAlert};
+use super::alert::{ALERTS, Alert, AlertState, RestoredAlert, charged_bytes};
 use super::configured_group::ConfiguredGroup;
 use super::emergency_alerts::{EmergencyAlert, EmergencyAlerts};
 use super::restore::{RESUME_INTERVALS, pause_max, writers};
@@ -17,17 +17,14 @@ const RESUME_MIN_MS: i64 = 60_000;
 impl EmergencyAlerts {
     /// Adds the alerts to a group's state. The firing ones are not resolved by the next evaluation.
     pub(crate) fn adopt(&self, configured: &ConfiguredGroup, state: &mut GroupState, now: TimestampMs) {
-        let group = &configured.group;
         // A timer is taken over only once, or an alert that has ended since would resume it.
         let has_new_timers =
             state.adopted_slot < Some(self.slot) && now - self.slot <= pause_max(configured.interval_ms);
         let until = now + (RESUME_INTERVALS * configured.interval_ms).max(RESUME_MIN_MS);
         for alert in &self.alerts {
-            let series = alert.labels.with(METRIC_NAME, ALERTS);
-            let rule = writers(group, &series).find(|at| group.rules[*at].query() == &*alert.expression);
-            match (rule, alert.fired_at) {
+            match (alert.rule_in(configured), alert.fired_at) {
                 (Some(at), Some(fired_at)) => alert.adopt_firing(&mut state.rules[at], fired_at, now),
-                (Some(at), None) if has_new_timers => {
+                (Some(at), None) if has_new_timers && !alert.is_superseded => {
                     alert.adopt_pending(&mut state.rules[at], until);
                     state.adopted_slot = Some(self.slot);
                 }
@@ -35,12 +32,30 @@ impl EmergencyAlerts {
             }
         }
     }
+
+    /// Returns the memory to charge for the alerts that the rules of `adopter` do not take over.
+    pub fn unadopted_bytes(&self, adopter: Option<&ConfiguredGroup>) -> usize {
+        self.alerts
+            .iter()
+            .filter(|alert| alert.is_superseded || adopter.and_then(|group| alert.rule_in(group)).is_none())
+            .map(|alert| charged_bytes(&alert.expression, &alert.labels, &alert.annotations))
+            .sum()
+    }
 }
 
 impl EmergencyAlert {
+    fn rule_in(&self, ConfiguredGroup { group, .. }: &ConfiguredGroup) -> Option<usize> {
+        let series = self.labels.with(METRIC_NAME, ALERTS);
+        writers(group, &series).find(|at| group.rules[*at].query() == &*self.expression)
+    }
+
     fn adopt_firing(&self, rule: &mut RuleState, fired_at: TimestampMs, now: TimestampMs) {
         let known = rule.alerts.get(&self.labels);
         if known.is_some_and(|known| known.resolved_at >= Some(fired_at)) {
+            return;
+        }
+        // The rule knows better than a superseded alert, except that it has missed the start of the timer.
+        if self.is_superseded && known.is_none_or(|known| known.state != AlertState::Pending) {
             return;
         }
         // A later start would make receivers take it for a new alert.

@@ -24,4 +24,12 @@ pub struct EmergencyAlert {
     pub active_at: TimestampMs,
     /// `None` while the alert is pending.
     pub fired_at: Option<TimestampMs>,
+    /// Whether leaders have evaluated the rule since without knowing this alert, which may therefore have ended.
+    pub is_superseded: bool,
+}
+
+impl EmergencyAlerts {
+    pub fn filter(&self, keeps: impl Fn(&EmergencyAlert) -> bool) -> Self {
+        Self { slot: self.slot, alerts: self.alerts.iter().filter(|alert| keeps(alert)).cloned().collect() }
+    }
 }

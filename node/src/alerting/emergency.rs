@@ -2,14 +2,16 @@
 
 mod peers;
 
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use pharos_emergency::{Context, Host, Metrics, ScrapeSetup};
 use pharos_model::supervisor::Need;
-use pharos_model::{Layout, NodeId, TenantId};
+use pharos_model::{Layout, NodeId, PartitionId, TenantId};
 use pharos_query::source::SeriesOverlay;
 use pharos_rules::manager::RuleManager;
 use pharos_rules::store::Store;
@@ -26,6 +28,8 @@ use crate::owned_runtime::OwnedRuntime;
 const HEAD_MEMORY_DIVISOR: usize = 3;
 /// Queries and scrapes run on their usual threads, so these only check inputs and expand templates.
 const THREADS: usize = 2;
+/// A partition that provides no read index within this time counts as having no leader.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
 struct NodeHost {
@@ -52,6 +56,7 @@ pub(crate) fn start(app: &App, store: ClusterStore, scraping: ScrapeSetup) -> pr
         clock: app.clock.clone(),
         memory: app.memory.clone(),
         head_bytes_max: app.memory_shares.queries / HEAD_MEMORY_DIVISOR,
+        alert_budget: node.alert_budget.clone(),
         lookback_ms: app.flags.query_lookback.as_millis() as i64,
         metrics,
     };
@@ -72,14 +77,15 @@ impl Host for NodeHost {
     }
 
     fn layout(&self, tenant: &TenantId) -> Layout {
-        let node = &self.store.node;
-        let schedule = node.meta().schedule();
-        let era = schedule.era_at(node.clock().now_ms());
-        node.meta().layouts_of(tenant).unwrap_or_else(|| schedule.of_wide_tenant(tenant)).in_era(era)
+        self.store.layout_of(tenant)
     }
 
-    fn has_all_leaders(&self) -> BoxFuture<'_, bool> {
-        Box::pin(async move { self.store.node.survey_outage().await.unconfirmed().partitions.is_empty() })
+    fn partitions_without_leader(&self) -> BoxFuture<'_, BTreeSet<PartitionId>> {
+        Box::pin(async move {
+            let node = &self.store.node;
+            let indexes = node.cluster.read_indexes(node.local.partitions(), LEADER_TIMEOUT).await;
+            indexes.into_iter().filter(|(_, index)| index.is_err()).map(|(partition, _)| partition).collect()
+        })
     }
 
     fn knock(&self, node: NodeId) -> BoxFuture<'_, Option<KnockResponse>> {

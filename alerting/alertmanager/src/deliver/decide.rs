@@ -27,6 +27,8 @@ pub struct GroupAlert {
     /// Whether the alert only keeps its last state, because its rule cannot be evaluated. It is neither resolved nor
     /// repeated, so a dead man's switch that depends on it trips.
     pub is_stale: bool,
+    /// Whether other nodes may have resolved the alert. It is neither resolved nor sent.
+    pub is_superseded: bool,
 }
 
 /// The properties of an integration that affect the decision.
@@ -160,7 +162,8 @@ struct NotifiedBefore {
 impl<'a> Now<'a> {
     fn new(group: Group<'a>, Flush { as_of, rules_known_until, up_since, .. }: Flush) -> Self {
         let all: BTreeMap<_, _> = group.alerts.iter().map(|it| (&it.alert.labels, it)).collect();
-        let may_be_notified = |it: &GroupAlert| !group.is_time_muted && !it.is_muted && it.alert.fires(as_of);
+        let may_be_notified =
+            |it: &GroupAlert| !group.is_time_muted && !it.is_muted && !it.is_superseded && it.alert.fires(as_of);
         let firing = all.values().filter(|it| may_be_notified(it)).map(|it| &it.alert).collect();
         Self { as_of, rules_known_until, up_since, is_time_muted: group.is_time_muted, all, firing }
     }

@@ -288,7 +288,12 @@ impl Dispatcher {
         let alerts: Vec<_> = known
             .map(|alert| {
                 let is_muted = self.is_muted(id, &alert.labels, as_of);
-                GroupAlert { alert: alert.clone(), is_muted, is_stale: self.is_stale(&alert.labels, as_of) }
+                GroupAlert {
+                    alert: alert.clone(),
+                    is_muted,
+                    is_stale: self.is_stale(&alert.labels, as_of),
+                    is_superseded: self.is_superseded(alert, as_of),
+                }
             })
             .collect();
         let is_time_muted = !self.muted_by_intervals(group, as_of).is_empty();

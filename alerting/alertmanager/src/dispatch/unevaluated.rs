@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use pharos_alerting::notifier::{EMERGENCY_GROUPS, SUPERSEDED_GROUPS};
 use pharos_model::{LabelSet, TimestampMs};
 
 use super::{Context, Dispatcher};
@@ -90,11 +91,20 @@ impl Dispatcher {
         let is_stale = |group: &Arc<str>| {
             let is_overdue = self.rule_groups.get(group).is_some_and(|health| health.is_overdue);
             let fails = by_group.get(&**group).is_some_and(|rules| rules.contains(labels.get_or_empty("alertname")));
-            **group != *GROUP && (*all || is_overdue || fails)
+            let is_emergency = group.starts_with(EMERGENCY_GROUPS) || group.starts_with(SUPERSEDED_GROUPS);
+            **group != *GROUP && (*all || is_overdue || fails || is_emergency)
         };
+        self.fires_only_in(labels, as_of, is_stale)
+    }
+
+    pub(super) fn is_superseded(&self, alert: &Alert, as_of: AsOf) -> bool {
+        alert.end != End::Open && self.fires_only_in(&alert.labels, as_of, |group| group.starts_with(SUPERSEDED_GROUPS))
+    }
+
+    fn fires_only_in(&self, labels: &LabelSet, as_of: AsOf, selects: impl Fn(&Arc<str>) -> bool) -> bool {
         let is_posted = || self.alerts.versioned(labels).is_some_and(|posted| posted.alert.fires(as_of));
         let mut groups = self.alerts.firing_rule_groups(labels, as_of).peekable();
-        groups.peek().is_some() && groups.all(is_stale) && !is_posted()
+        groups.peek().is_some() && groups.all(selects) && !is_posted()
     }
 
     /// Raises an alert for each overdue rule group, unless missing nodes explain that, and resolves it once the group is

@@ -11,7 +11,7 @@ use pharos_memory::{MemoryBudget, MemoryKind};
 use pharos_model::histogram::packed::PackedHistogram;
 use pharos_model::tenant::ANONYMOUS;
 use pharos_model::vector::{Element, Point};
-use pharos_model::{LabelSet, Matcher, ReadScope, Sample, TenantId, TimeRange, TimestampMs};
+use pharos_model::{LabelSet, Layout, Matcher, ReadScope, Sample, TenantId, TimeRange, TimestampMs};
 use pharos_promql::{Expr, parse_expr};
 use pharos_query::engine::{QueryOrigin, Reader};
 use pharos_query::{Engine, QueryOptions, SharedScans, Value, VectorElement};
@@ -123,7 +123,7 @@ impl Store for ClusterStore {
     }
 
     fn is_recovering(&self) -> bool {
-        self.node.emergency.is_recovering()
+        self.node.emergency.is_recovering(|| self.layout_of(&self.tenant))
     }
 
     fn emergency_alerts(&self, group: Arc<str>) -> BoxFuture<'_, Option<Arc<EmergencyAlerts>>> {
@@ -165,6 +165,14 @@ fn new_sample((labels, newest): (LabelSet, Newest)) -> NewSample {
 }
 
 impl ClusterStore {
+    /// Returns the layout of a tenant in the current era.
+    pub(crate) fn layout_of(&self, tenant: &TenantId) -> Layout {
+        let meta = self.node.meta();
+        let schedule = meta.schedule();
+        let era = schedule.era_at(self.node.clock().now_ms());
+        meta.layouts_of(tenant).unwrap_or_else(|| schedule.of_wide_tenant(tenant)).in_era(era)
+    }
+
     async fn lookup(&self, matchers: Vec<Matcher>, range: TimeRange) -> Result<IndexRequest, String> {
         let memory = Arc::new(self.memory.account(MemoryKind::Metadata));
         let outage = self.outage().await?;

@@ -64,6 +64,7 @@ fn alert(text: &str) -> GroupAlert {
         }),
         is_muted,
         is_stale: false,
+        is_superseded: false,
     }
 }
 

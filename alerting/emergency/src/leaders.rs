@@ -1,0 +1,68 @@
+//! Tracks whether all partitions have leaders. Reachable replicas do not show that, because they may be unable to elect
+//! one. It reads no clock and does no I/O. Times are those of the wall clock, which also runs while a machine is suspended.
+
+use std::collections::BTreeSet;
+
+use pharos_model::{PartitionId, TimestampMs};
+
+/// A longer pause between observations means that the process was suspended, and may have missed an outage.
+const PAUSE_MAX_MS: i64 = 15_000;
+
+#[derive(Debug, Default)]
+pub(crate) struct Leaders {
+    /// The partitions that had no leader at the last observation.
+    pub lacking: BTreeSet<PartitionId>,
+    /// Those of them that lost their quorum in the outage that is being evaluated.
+    pub awaited: BTreeSet<PartitionId>,
+    changed_at: TimestampMs,
+    observed_at: Option<TimestampMs>,
+}
+
+impl Leaders {
+    /// `evaluated` has the partitions that an emergency evaluation covers.
+    pub(crate) fn observe(
+        &mut self,
+        lacking: BTreeSet<PartitionId>,
+        evaluated: &BTreeSet<PartitionId>,
+        now: TimestampMs,
+    ) {
+        if lacking != self.lacking || self.unchanged_for_ms(now).is_none() {
+            self.changed_at = now;
+        }
+        self.awaited = &lacking & evaluated;
+        self.lacking = lacking;
+        self.observed_at = Some(now);
+    }
+
+    /// Returns for how long all partitions have had leaders, or `None` if that is not known to be so.
+    pub(crate) fn led_for_ms(&self, now: TimestampMs) -> Option<i64> {
+        self.unchanged_for_ms(now).filter(|_| self.lacking.is_empty())
+    }
+
+    pub(crate) fn unchanged_for_ms(&self, now: TimestampMs) -> Option<i64> {
+        self.observed_at.filter(|at| (now - at).abs() <= PAUSE_MAX_MS).map(|at| at - self.changed_at)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_partitions_of_an_evaluation_are_awaited() {
+        let mut leaders = Leaders::default();
+        leaders.observe([0, 1].map(PartitionId).into(), &[1, 2].map(PartitionId).into(), 0);
+        assert_eq!(leaders.awaited, BTreeSet::from([PartitionId(1)]));
+        assert_eq!(leaders.led_for_ms(0), None);
+    }
+
+    #[test]
+    fn a_suspended_node_does_not_vouch_for_the_time_that_it_has_missed() {
+        let mut leaders = Leaders::default();
+        for (now, before, after) in [(0, None, 0), (1000, Some(0), 1000), (60_000, None, 0)] {
+            assert_eq!(leaders.led_for_ms(now), before);
+            leaders.observe(BTreeSet::new(), &BTreeSet::new(), now);
+            assert_eq!(leaders.led_for_ms(now), Some(after));
+        }
+    }
+}

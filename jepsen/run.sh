@@ -92,6 +92,11 @@ listing=(--hours-of-samples=2 --flag=--storage.seal-interval=5m)
 # A quarter of the default: they start and settle in seconds where nodes are slow.
 few=(--flag=--cluster.partitions=6)
 
+# Without namespaces, the skip of all network faults is recorded above.
+splitting() {
+	if [ "$nodes" -gt 1 ] && [ "${#isolated[@]}" -gt 0 ]; then run "$1" --seed=8 --disaster="$1" "${few[@]}"; fi
+}
+
 short_run() {
 	case "$1" in
 	deaths) cluster deaths --seed=1 --seconds=80 --quiet-ms=2000 --faults="$deaths" "${often[@]}" "${few[@]}" ;;
@@ -100,6 +105,7 @@ short_run() {
 	growth) cluster growth --seed=7 --seconds=50 --quiet-ms=500 "${growth[@]}" "${often[@]}" ;;
 	accidents) cluster accidents --seed=4 --seconds=70 --quiet-ms=500 --faults="$accidents" "${often[@]}" "${listing[@]}" "${few[@]}" ;;
 	sick) cluster sick --seed=6 --seconds=60 --quiet-ms=1000 --faults="$sick" "${few[@]}" ;;
+	split-of-three | split-of-six) splitting "$1" ;;
 	upgrade) upgrade upgrade --seed=5 --seconds=40 --faults=upgrade,kill-leader "${few[@]}" ;;
 	alone) run alone --seed=1 --seconds=40 --quiet-ms=1000 "${often[@]}" ;;
 	sealing) run sealing --seed=3 --seconds=30 --quiet-ms=6000 --faults=kill,terminate "${often[@]}" "${sealing[@]}" ;;
@@ -113,7 +119,7 @@ short_runs() {
 	if [ "${#isolated[@]}" -gt 0 ]; then at_once="${AT_ONCE:-2}"; fi
 	# shellcheck disable=SC2016 # The inner shell expands the variables.
 	xargs -n1 -P"$at_once" bash -c 'output="$(bash "$0" short "$1" 2>&1)" && echo "$output" && exit
-		printf "%s\n== %s FAILED\n" "$output" "$1" && exit 1' "$0" <<<"${SHORT_RUNS:-deaths links accidents sick growth alone members sealing upgrade}"
+		printf "%s\n== %s FAILED\n" "$output" "$1" && exit 1' "$0" <<<"${SHORT_RUNS:-split-of-three split-of-six deaths links accidents sick growth alone members sealing upgrade}"
 }
 
 disasters() {

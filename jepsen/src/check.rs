@@ -3,6 +3,7 @@
 pub mod alerts;
 pub mod append;
 pub mod availability;
+pub mod emergency;
 pub mod expectations;
 pub mod forward;
 pub mod graceful_stop;

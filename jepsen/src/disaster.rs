@@ -5,6 +5,7 @@
 //! [`crate::check::expectations`] judges everything else that the script observed.
 
 mod alerting;
+mod emergency;
 mod scripts;
 
 mod stage;
@@ -40,6 +41,10 @@ pub enum Disaster {
     OversizedHeads,
     /// The bucket fails, and then the quorum is lost, while a dead man's switch listens. It needs --store=s3.
     Watchdog,
+    /// Network partitions split three nodes while targets report faults. It needs --net=namespaces and --disk=image.
+    SplitOfThree,
+    /// Like split-of-three, but two of six nodes are cut off.
+    SplitOfSix,
     /// All disks but one are wiped, and `pharos cluster recover` runs on a survivor that had been down.
     OneSurvivor,
     /// Two of four disks are wiped, and the lost partitions are restarted.
@@ -58,7 +63,11 @@ impl Disaster {
     }
 
     pub fn nodes(self) -> usize {
-        if self == Self::LostPartitions { 4 } else { 3 }
+        match self {
+            Self::LostPartitions => 4,
+            Self::SplitOfSix => 6,
+            _ => 3,
+        }
     }
 
     fn ship_interval(self) -> Duration {
@@ -77,7 +86,8 @@ impl Disaster {
     /// Returns a clock that is fast enough for blocks to be sealed and compacted before and after the disaster.
     pub fn sample_clock(self) -> SampleClock {
         // Rules write at the current time, after which the heads would reject old samples.
-        SampleClock::new(if self == Self::Watchdog { 0.0 } else { SAMPLE_TIME.0 }, SAMPLE_TIME.1)
+        let has_rules = matches!(self, Self::Watchdog | Self::SplitOfThree | Self::SplitOfSix);
+        SampleClock::new(if has_rules { 0.0 } else { SAMPLE_TIME.0 }, SAMPLE_TIME.1)
     }
 
     /// Starts the nodes, causes the disaster and recovers from it. All nodes are running afterwards.
@@ -89,6 +99,8 @@ impl Disaster {
             Self::Snapshot => scripts::snapshot(stage).await,
             Self::OversizedHeads => scripts::oversized_heads(stage).await,
             Self::Watchdog => alerting::watchdog(stage).await,
+            Self::SplitOfThree => emergency::split_of_three(stage).await,
+            Self::SplitOfSix => emergency::split_of_six(stage).await,
             Self::OneSurvivor => scripts::one_survivor(stage).await,
             Self::LostPartitions => scripts::lost_partitions(stage).await,
             Self::OldDisks => scripts::old_disks(stage).await,

@@ -84,14 +84,15 @@ pub async fn run(options: &RunOptions) -> Result<bool> {
 
 /// Runs every checker that applies to the history.
 pub fn judge(events: &[Event], facts: &Facts) -> Vec<Verdict> {
-    if facts.disaster.is_some() {
-        return vec![
-            check::loss::check(events, facts.time_bounds),
-            check::expectations::check(events),
-            nodes_live(facts),
-        ];
-    }
     let has = |wanted: fn(&Action) -> bool| events.iter().any(|event| wanted(&event.action));
+    if facts.disaster.is_some() {
+        let mut verdicts = vec![check::loss::check(events, facts.time_bounds), check::expectations::check(events)];
+        if has(|action| matches!(action, Action::Alerts(_))) {
+            verdicts.extend([check::alerts::check(events), check::emergency::check(events, facts.time_bounds)]);
+        }
+        verdicts.push(nodes_live(facts));
+        return verdicts;
+    }
     let mut verdicts = Vec::new();
     if has(|action| matches!(action, Action::Add(_))) {
         verdicts.push(check::set::check(events));
@@ -256,7 +257,9 @@ struct Run<'a> {
 
 impl Run<'_> {
     async fn phases(&self, environment: &mut Environment, faults: Vec<Fault>, outcome: &mut Outcome) -> Result<()> {
-        let (targets, _serving) = targets::serve(environment.host(), self.options.targets(), self.recorder).await?;
+        let (targets, _serving) =
+            targets::serve(environment.host(), self.options.targets(), &targets::Control::default(), self.recorder)
+                .await?;
         let start = || Destination::start(&self.options.pharos, &self.options.out, environment.host());
         let destination = self.options.remote_write.then(start).transpose()?;
         environment

@@ -1,13 +1,14 @@
 //! Scrape targets that record which node scrapes them.
 
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use anyhow::Result;
 use bytes::Bytes;
-use http::{Request, Response};
+use http::{Request, Response, StatusCode};
 use http_body_util::Full;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
@@ -18,6 +19,28 @@ use tokio::task::JoinSet;
 
 use crate::caller;
 use crate::history::{Action, EventDetails, Kind, Recorder, Scrape};
+use crate::receiver::NUMBER;
+
+/// The metric that has a series for each fault of a target, with its number in the label `number`.
+pub const FAULT_METRIC: &str = "jepsen_fault";
+
+/// Controls the responses of the targets. Clones share their state.
+#[derive(Clone, Debug, Default)]
+pub struct Control(Arc<Mutex<Conditions>>);
+
+#[derive(Debug, Default)]
+pub struct Conditions {
+    /// The numbers of the faults, which are dealt to the targets in turn.
+    pub faults: BTreeSet<u32>,
+    /// The nodes whose scrapes fail, as if they were cut off from the targets.
+    pub refused_nodes: Vec<String>,
+}
+
+impl Control {
+    pub fn lock(&self) -> MutexGuard<'_, Conditions> {
+        self.0.lock().expect("no holder panics")
+    }
+}
 
 /// Returns the scrape configuration for the targets.
 pub fn scrape_config(addresses: &[SocketAddr], interval_seconds: u64) -> String {
@@ -30,13 +53,23 @@ pub fn scrape_config(addresses: &[SocketAddr], interval_seconds: u64) -> String 
 }
 
 /// Starts `count` targets, each on its own port. They run until the returned set is dropped.
-pub async fn serve(host: IpAddr, count: usize, recorder: &Recorder) -> Result<(Vec<SocketAddr>, JoinSet<()>)> {
+pub async fn serve(
+    host: IpAddr,
+    count: usize,
+    control: &Control,
+    recorder: &Recorder,
+) -> Result<(Vec<SocketAddr>, JoinSet<()>)> {
     let (mut addresses, mut tasks) = (Vec::new(), JoinSet::new());
     for number in 0..count {
         let listener = TcpListener::bind((host, 0)).await?;
         addresses.push(listener.local_addr()?);
-        let target =
-            Arc::new(Target { name: format!("t{number}"), scrapes: AtomicU64::new(0), recorder: recorder.clone() });
+        let target = Arc::new(Target {
+            number,
+            count,
+            control: control.clone(),
+            scrapes: AtomicU64::new(0),
+            recorder: recorder.clone(),
+        });
         tasks.spawn(accept(listener, target));
     }
     Ok((addresses, tasks))
@@ -44,7 +77,10 @@ pub async fn serve(host: IpAddr, count: usize, recorder: &Recorder) -> Result<(V
 
 #[derive(Debug)]
 struct Target {
-    name: String,
+    number: usize,
+    /// The number of all targets.
+    count: usize,
+    control: Control,
     scrapes: AtomicU64,
     recorder: Recorder,
 }
@@ -69,10 +105,17 @@ async fn accept(listener: TcpListener, target: Arc<Target>) {
 impl Target {
     fn respond(&self, request: &Request<Incoming>) -> Response<Full<Bytes>> {
         let node = caller::name(request.headers());
-        let action = Action::Scrape(Scrape { target: self.name.clone() });
+        let conditions = self.control.lock();
+        if conditions.refused_nodes.iter().any(|refused| refused == node) {
+            let response = Response::builder().status(StatusCode::SERVICE_UNAVAILABLE);
+            return response.body(Full::default()).expect("a well-formed response");
+        }
+        let action = Action::Scrape(Scrape { target: format!("t{}", self.number) });
         self.recorder.record(0, Kind::Ok, action, EventDetails::node(node));
         let scrapes = self.scrapes.fetch_add(1, Ordering::Relaxed) + 1;
-        let text = format!("# TYPE jepsen_scrapes counter\njepsen_scrapes_total {scrapes}\n");
+        let mut text = format!("# TYPE jepsen_scrapes counter\njepsen_scrapes_total {scrapes}\n");
+        let own = conditions.faults.iter().filter(|fault| **fault as usize % self.count == self.number);
+        text.extend(own.map(|fault| format!("{FAULT_METRIC}{{{NUMBER}=\"{fault}\"}} 1\n")));
         let response = Response::builder().header("content-type", "text/plain; version=0.0.4");
         response.body(Full::new(text.into())).expect("a well-formed response")
     }

@@ -20,6 +20,8 @@ const LASTING_FAULT_SLACK: Duration = Duration::from_secs(12);
 const SHIPPING_DELAY_MAX: Duration = Duration::from_secs(3);
 /// The allowed scrape gap in addition to one missed scrape (W5).
 const FAILOVER_MAX: Duration = Duration::from_secs(10);
+/// By how much a lost quorum may delay the notification of a new fault (A5).
+const EMERGENCY_DELAY_MAX: Duration = Duration::from_secs(40);
 
 /// How strictly time limits are enforced.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
@@ -56,6 +58,10 @@ impl TimeBounds {
 
     pub fn writes_with_an_unhealthy_node(self) -> Limit {
         self.limit(SICK_NODE_GAP_MAX, SICK_NODE_GAP_MAX + LASTING_FAULT_SLACK)
+    }
+
+    pub fn emergency_delay(self) -> Limit {
+        self.limit(EMERGENCY_DELAY_MAX, Duration::from_secs(90))
     }
 
     pub fn unshipped(self) -> Limit {

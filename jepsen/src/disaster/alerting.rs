@@ -7,7 +7,6 @@ use pharos_test_server::{TestServer, respond};
 use serde_json::Value;
 
 use super::stage::{Stage, retry};
-use crate::env::Alerting;
 
 const RULES: &str = "groups: [{name: g, interval: 1s, rules: [{alert: Watchdog, expr: vector(1)}]}]\n";
 const WATCHDOG: &str = "Watchdog";
@@ -17,11 +16,7 @@ const REPEATS: usize = 10;
 
 pub(super) async fn watchdog(stage: &mut Stage<'_>) -> Result<()> {
     let (webhook, all) = (Webhook::start().await, stage.all());
-    // A group is identified by its path relative to the configuration, so the file is outside every node's folder.
-    let first_log = std::path::absolute(stage.environment.nodes[0].log())?;
-    let rule_file = first_log.parent().context("a node has a folder")?.with_file_name("rules.yml");
-    stage.environment.configure(&format!("rule_files: ['{}']\n", rule_file.display()));
-    stage.environment.notify_by([Alerting { alertmanager: webhook.config(), rule_file, rules: RULES.to_owned() }])?;
+    stage.configure_alerting("", RULES.to_owned(), webhook.config())?;
     stage.start_and_settle(&all).await?;
     webhook.wait_for_repeats(WATCHDOG).await?;
 

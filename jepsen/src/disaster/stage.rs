@@ -28,7 +28,7 @@ pub(super) struct Stage<'a> {
     pub client: Client,
     pub clock: SampleClock,
     disaster: Disaster,
-    recorder: &'a Recorder,
+    pub recorder: &'a Recorder,
 }
 
 impl<'a> Stage<'a> {
@@ -52,6 +52,15 @@ impl<'a> Stage<'a> {
         self.environment.nodes[at].address.api.to_string()
     }
 
+    /// Configures the nodes with `config`, a rule file that has `rules`, and an Alertmanager.
+    pub(super) fn configure_alerting(&mut self, config: &str, rules: String, alertmanager: String) -> Result<()> {
+        // A group is identified by its path relative to the configuration, so the file is outside every node's folder.
+        let first_log = std::path::absolute(self.environment.nodes[0].log())?;
+        let rule_file = first_log.parent().context("a node has a folder")?.with_file_name("rules.yml");
+        self.environment.configure(&format!("{config}rule_files: ['{}']\n", rule_file.display()));
+        self.environment.notify_by([Alerting { alertmanager, rule_file, rules }])
+    }
+
     pub(super) fn log_step(&self, step: &str) {
         println!("{:7.1} s  {step}", self.recorder.elapsed_ns() as f64 / 1e9);
     }
@@ -62,7 +71,7 @@ impl<'a> Stage<'a> {
         self.record(Action::Observation { subject, expected, found });
     }
 
-    fn record(&self, action: Action) {
+    pub(super) fn record(&self, action: Action) {
         self.recorder.record(0, Kind::Info, action, EventDetails::default());
     }
 

@@ -27,6 +27,11 @@ impl Recorder {
         Ok(Self { started: Instant::now(), state: Arc::new(Mutex::new(state)) })
     }
 
+    /// Reads the events so far.
+    pub fn inspect<T>(&self, read: impl FnOnce(&[Event]) -> T) -> T {
+        read(&self.lock().events)
+    }
+
     /// Records an event. It is timestamped and written under one lock, so that events are ordered by time.
     pub fn record(&self, process: u32, kind: Kind, action: Action, about: EventDetails<'_>) {
         let mut state = self.lock();

@@ -9,6 +9,7 @@ mod leaders;
 mod witness;
 
 // One evaluation, from the start of an outage to its end.
+mod catch_up;
 mod head;
 mod plan;
 mod session;

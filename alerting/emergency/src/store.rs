@@ -100,6 +100,10 @@ impl Store for EmergencyStore {
         self.replicas.newest(matchers, range)
     }
 
+    fn catches_up_until(&self) -> Option<TimestampMs> {
+        Some(self.auditor.catches_up_until)
+    }
+
     fn lacks_recent_samples(&self) -> bool {
         true
     }

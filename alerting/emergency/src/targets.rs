@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use pharos_ingest::scrape::{Ownership, ScrapeStatus};
@@ -10,6 +11,7 @@ use pharos_model::{LabelSet, Layout, Matcher, PartitionId, TenantId, TimeRange, 
 use pharos_rules::store::Store;
 use tokio::sync::watch;
 
+use crate::catch_up;
 use crate::context::Host;
 use crate::head::TenantHead;
 
@@ -60,6 +62,8 @@ pub(crate) struct TargetState {
     pub scraper: Scraper,
     /// The time of the last stored scrape of each.
     pub last_stored: Vec<TimestampMs>,
+    /// Those of these times that are still current, because this node has yet to make the next scrape and is not late.
+    pub current: Vec<TimestampMs>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -100,6 +104,10 @@ impl Ownership for AffectedTargets {
     fn changes(&self) -> watch::Receiver<u64> {
         self.changes.subscribe()
     }
+
+    fn make_up_delay(&self, overdue: Duration) -> Option<Duration> {
+        catch_up::scrape_delay(overdue)
+    }
 }
 
 impl AffectedTargets {
@@ -139,7 +147,7 @@ impl Surveyor {
         let stored = replicas.newest(up_selector(), TimeRange::new(from, now)).await?;
         let discovered = self.targets.discovered.lock().get(tenant).cloned().unwrap_or_default();
         let mut targets: HashMap<_, _> = discovered.into_iter().map(|key| (key, TargetState::default())).collect();
-        self.add_own_scrapes(head, &mut targets)?;
+        let awaited = self.add_own_scrapes(head, &mut targets)?;
         let layout = self.targets.host.layout(tenant);
         let affected = self.targets.partitions.lock().clone();
         let pools = self.scrapes.pools();
@@ -148,6 +156,8 @@ impl Surveyor {
             let partition = layout.of_scrape_target(tenant, &up.labels);
             let Some(target) = targets.get_mut(&key(&up.labels)) else { continue };
             target.last_stored.push(up.ts);
+            let is_current = awaited.get(&up.labels).is_some_and(|valid_ms| now <= up.ts + valid_ms);
+            target.current.extend(is_current.then_some(up.ts));
             let pool = pools.get(up.labels.get_or_empty("job"));
             let is_overdue = pool.is_none_or(|pool| now > up.ts + pool.config.scrape_interval.0);
             if affected.contains(&partition) {
@@ -161,14 +171,25 @@ impl Surveyor {
         Ok(Survey { complete_until, targets, layout, affected })
     }
 
-    fn add_own_scrapes(&self, head: &TenantHead, targets: &mut HashMap<LabelSet, TargetState>) -> Result<(), String> {
+    /// Returns the `up` series of the targets that this node has not scraped yet, and for how long a scrape is current.
+    fn add_own_scrapes(
+        &self,
+        head: &TenantHead,
+        targets: &mut HashMap<LabelSet, TargetState>,
+    ) -> Result<HashMap<LabelSet, i64>, String> {
+        let mut awaited = HashMap::new();
         let first_scrapes = head.first_times(&up_selector())?;
         let pools = self.scrapes.pools();
         let active = pools.values().flat_map(|pool| &pool.active).map(|status| &status.target);
         for target in active.filter(|target| target.tenant == head.tenant) {
             let scraper = &mut targets.entry(key(&target.labels)).or_default().scraper;
             let own_interval_ms = target.interval.as_millis() as i64;
-            *scraper = match (*scraper, first_scrapes.get(&target.labels.with(METRIC_NAME, "up"))) {
+            let up = target.labels.with(METRIC_NAME, "up");
+            let first_scrape = first_scrapes.get(&up);
+            if first_scrape.is_none() {
+                awaited.insert(up, own_interval_ms + target.timeout.as_millis() as i64);
+            }
+            *scraper = match (*scraper, first_scrape) {
                 (Scraper::Awaited, _) | (_, None) => Scraper::Awaited,
                 (Scraper::ThisNode { since, interval_ms }, Some(first)) => {
                     Scraper::ThisNode { since: since.max(*first), interval_ms: interval_ms.min(own_interval_ms) }
@@ -176,7 +197,7 @@ impl Surveyor {
                 (_, Some(first)) => Scraper::ThisNode { since: *first, interval_ms: own_interval_ms },
             };
         }
-        Ok(())
+        Ok(awaited)
     }
 }
 

@@ -1,5 +1,6 @@
 //! The rule manager, which runs each configured group in its own task and applies configuration changes.
 
+mod extra;
 mod group_runner;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,6 +18,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use tracing::warn;
 
+pub use self::extra::EXTRA_EVALUATION_PAUSE_MS;
 use super::configured_group::ConfiguredGroup;
 use super::evaluate::EvaluationContext;
 use super::group::Group;

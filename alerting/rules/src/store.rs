@@ -65,6 +65,11 @@ pub trait Store: fmt::Debug + Send + Sync {
         false
     }
 
+    /// Returns until when groups are evaluated between their slots too, if this is the store of an emergency evaluation.
+    fn catches_up_until(&self) -> Option<TimestampMs> {
+        None
+    }
+
     /// Returns the alerts that an emergency evaluation has raised for the group with this key, which it must adopt.
     fn emergency_alerts(&self, _group: Arc<str>) -> BoxFuture<'_, Option<Arc<EmergencyAlerts>>> {
         Box::pin(async { None })

@@ -7,6 +7,7 @@
 //! The only state that moves with a target is the [list of its series](super::series_lists).
 
 use std::fmt;
+use std::time::Duration;
 
 use pharos_model::{LabelSet, TenantId};
 use tokio::sync::watch;
@@ -28,6 +29,11 @@ pub trait Ownership: fmt::Debug + Send + Sync {
     /// Each notification causes every target to be checked, so related changes should be announced together. Once the
     /// sender is dropped, ownership is assumed to be fixed.
     fn changes(&self) -> watch::Receiver<u64>;
+
+    /// Returns how soon a new target gets an additional scrape, if nobody has made the one that was due `_overdue` ago.
+    fn make_up_delay(&self, _overdue: Duration) -> Option<Duration> {
+        None
+    }
 
     /// Returns where the series of targets are listed for their next owners, if anywhere.
     fn list_log(&self) -> Option<&dyn ListLog> {

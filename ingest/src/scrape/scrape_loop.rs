@@ -167,6 +167,14 @@ impl ScrapeLoop {
         let now = self.options.context.clock.now_ms();
         let offset = self.offset(now);
         let first = Instant::now() + offset;
+        if let Some(delay) = self.make_up_delay(offset) {
+            if let Some(next) = self.wait(Instant::now() + delay).await {
+                return next;
+            }
+            self.next_tick = first;
+            let at = self.options.context.clock.now_ms();
+            self.scrape(at).await;
+        }
         if let Some(next) = self.wait(first).await {
             return next;
         }
@@ -185,6 +193,12 @@ impl ScrapeLoop {
                 }
             }
         }
+    }
+
+    /// Returns when to make up for the last slot, unless the next one follows soon after that.
+    fn make_up_delay(&self, offset: Duration) -> Option<Duration> {
+        let delay = self.options.ownership.make_up_delay(self.spec.target.interval.saturating_sub(offset))?;
+        (self.last_started.is_none() && 2 * delay < offset).then_some(delay)
     }
 
     /// Returns the time until the next scrape. A slot that has already been scraped is not repeated, however quickly

@@ -10,6 +10,7 @@ use pharos_model::vector::Element;
 use pharos_model::{Clock, LabelSet, TimeRange, TimestampMs};
 use pharos_rules::store::{NewSample, Store, markers};
 
+use crate::catch_up;
 use crate::coverage::{Doubt, Doubts, Gap};
 use crate::head::TenantHead;
 use crate::plan::{Plan, PlannedInput, RuleId};
@@ -30,6 +31,7 @@ pub(crate) struct Auditor {
     pub plan: Plan,
     pub head: TenantHead,
     pub replicas: Arc<dyn Store>,
+    pub catches_up_until: TimestampMs,
     surveyor: Surveyor,
     clock: Arc<dyn Clock>,
     started: Duration,
@@ -91,6 +93,7 @@ impl Auditor {
             head,
             replicas,
             surveyor,
+            catches_up_until: clock.now_ms() + catch_up::DURATION_MS,
             started: clock.monotonic(),
             clock,
             survey: Default::default(),
@@ -185,7 +188,10 @@ impl Auditor {
             Finding::Stored => {}
             Finding::Unknown { is_temporary } => doubts.add(input, Doubt { series: newest.labels, is_temporary }),
             Finding::Refreshed { since, interval_ms } => {
-                if (Gap { last_stored: newest.ts, resumed_at: since, interval_ms }).distorts(input, at) {
+                let gap = Gap { last_stored: newest.ts, resumed_at: since, interval_ms };
+                let is_irregular =
+                    catch_up::adds_samples(interval_ms, input.window(at).start_ms, self.catches_up_until);
+                if gap.distorts(input, at) || input.needs_all_samples && is_irregular {
                     return Err(format!("it reads the gap in the samples of {}", newest.labels));
                 }
                 if newest.ts < since && !evidence.first_times.contains_key(&newest.labels) {
@@ -211,7 +217,7 @@ impl Auditor {
     fn of_target(&self, newest: &NewSample, evidence: &Evidence<'_>) -> Finding {
         let no_target = TargetState::default();
         let target = evidence.survey.target_of(&newest.labels);
-        let TargetState { scraper, last_stored } = target.unwrap_or(&no_target);
+        let TargetState { scraper, last_stored, current } = target.unwrap_or(&no_target);
         // A sender may use the job and the instance of a target. The series is the target's if it has the timestamp of a
         // scrape, or if the target still exposes its metric.
         let was_scraped = last_stored.contains(&newest.ts);
@@ -226,6 +232,7 @@ impl Auditor {
                 let had_ended = last_stored.iter().min().is_some_and(|at| newest.ts < at - TIMESTAMP_LAG_MAX_MS);
                 if had_ended { Finding::Stored } else { Finding::Refreshed { since, interval_ms } }
             }
+            (Scraper::Awaited, None) if current.contains(&newest.ts) => Finding::Stored,
             (Scraper::Leader, None) if evidence.survey.has_quorum(&self.head.tenant, &newest.labels) => {
                 let stored_at = evidence.stored_families[&family];
                 let keeps_up = last_stored.iter().any(|scraped_at| stored_at >= scraped_at - TIMESTAMP_LAG_MAX_MS);

@@ -24,7 +24,7 @@ use super::super::slot::{Due, Slots};
 use super::super::state::GroupState;
 use super::super::state_log::SLOT_WRITTEN_EACH_MS;
 use super::super::status::GroupStatus;
-use super::{EvaluatedGroup, Ports, Settings};
+use super::{EvaluatedGroup, Ports, Settings, extra};
 
 /// Maximum number of missed slots that a new leader evaluates.
 const CATCH_UP_MAX: usize = 10;
@@ -196,6 +196,7 @@ impl GroupRunner {
         };
         self.take_over_moved_rules(&mut state).await;
         let mut last = self.last_slot(&state);
+        let mut evaluated_at = self.now();
         let mut warned_of_clock = false;
         let ahead_max = AHEAD_MAX_MS.max(*interval_ms);
         while !self.stop.is_cancelled() {
@@ -204,7 +205,10 @@ impl GroupRunner {
                 return;
             }
             let now = self.now();
-            if let Some(Due { slot, missed }) = self.slots.due(last, now) {
+            let catches_up_until = self.ports.store.catches_up_until();
+            let extra_at = catches_up_until.and_then(|until| extra::next(group, &state, evaluated_at, until));
+            let extra = extra_at.filter(|at| *at <= now).map(|_| Due { slot: now, missed: 0 });
+            if let Some(Due { slot, missed }) = self.slots.due(last, now).or(extra) {
                 metrics.missed(missed);
                 if !self.evaluate(&mut state, slot, &metrics).await {
                     info!(
@@ -215,7 +219,8 @@ impl GroupRunner {
                     self.set_known(None);
                     return self.wait(RESTORE_PAUSE, changes).await;
                 }
-                last = slot;
+                last = self.slots.newest(slot);
+                evaluated_at = slot;
                 self.remember(&state, true);
                 warned_of_clock = false;
             } else if last - now > ahead_max {
@@ -234,7 +239,8 @@ impl GroupRunner {
                         "the clock was set back: the group waits until the clock reaches its last evaluation time"
                     );
                 }
-                self.wait(until(self.slots.next(now), now), changes).await;
+                let next = self.slots.next(now).min(extra_at.unwrap_or(TimestampMs::MAX));
+                self.wait(until(next, now), changes).await;
             }
         }
     }
@@ -375,7 +381,8 @@ impl GroupRunner {
             *newest.lock() = notified;
         };
         // Alerting rules go on, because a long offset must not silence them.
-        let alerting = self.may_read_lost_samples(slot).then(|| only_alerting(&self.configured.group, &self.batches));
+        let skips_recording = self.may_read_lost_samples(slot) || self.is_only_for_timers(slot);
+        let alerting = skips_recording.then(|| only_alerting(&self.configured.group, &self.batches));
         let context = self.ports.context(&self.settings, &self.configured, alerting.as_ref().unwrap_or(&self.batches));
         let evaluation = context.evaluate(&self.configured.group, state, slot, &notify);
         let iteration: Option<Iteration> = self.while_notifying(&newest, evaluation).await;
@@ -383,6 +390,11 @@ impl GroupRunner {
             metrics.evaluated(state, iteration);
         }
         iteration.is_some()
+    }
+
+    /// Returns whether this is an extra evaluation after the catch-up, which must not add samples to recorded series.
+    fn is_only_for_timers(&self, at: TimestampMs) -> bool {
+        self.slots.newest(at) != at && self.ports.store.catches_up_until().is_some_and(|until| at > until)
     }
 
     /// Runs `work`, and resends the alerts at each slot that passes meanwhile. Recipients treat alerts that are not

@@ -1,6 +1,7 @@
 """History that outlives its raw samples. The release deleted every raw file that no merge had happened to downsample."""
 
 import pytest
+from nodes import start_with
 from samples import (
     ADMIN,
     HOUR,
@@ -112,3 +113,22 @@ def test_a_damaged_file_is_a_problem_and_holds_up_no_other(group, pharos):
     output(pharos, "store", "repair", f"--url={url(server)}", "--deep", "--yes")
     eventually("all is well", lambda: not problems(server), 30)
     assert count(server) == 4
+
+
+@pytest.mark.long
+def test_a_file_with_too_many_series_for_the_memory_is_downsampled_in_shards(group, pharos):
+    server = group.pharos(pharos, ONE_PARTITION, QUICK_SEALS, RETENTION, "--no-storage.downsampling").ready()
+    pods = 40_000
+    for first in range(0, pods, 2_000):
+        write(server, *(series(f"m{first}", [START + 1, START + 2], pod=f"{pod:01000}") for pod in range(first, first + 2_000)))
+    write(server, series("newest", [START + 12 * MINUTE + SEAL_DELAY]))
+    eventually("the series have left the head", lambda: metric(server, "prometheus_tsdb_head_series") == 1)
+    server.process.terminate()
+    server.process.wait()
+    server.command.remove("--no-storage.downsampling")
+
+    start_with(server, *FLAGS, "--memory.limit=256MB").ready()
+    eventually("the file is divided", lambda: metric(server, "pharos_storage_compactions_sharded_total") == 1)
+    write(server, series("newest", [MUCH_LATER]))
+    await_expiry(server, "m0")
+    assert [count(server, f"m{first}") for first in range(0, pods, 2_000)] == [4_000] * 20

@@ -7,8 +7,8 @@ import threading
 import pytest
 from mocks import CLAIM, STATIC_KEYS, ListedStore, Response, environment, mock_fixture, starts  # noqa: F401
 from nodes import log_of, owner_of, start_with, store_flag, store_of, wait_until_shipped, wipe
-from samples import ADMIN, HOUR, ONE_PARTITION, QUICK_SEALS, START, metric, minutes, output, series, total, url, write
-from servers import eventually
+from samples import ADMIN, HOUR, ONE_PARTITION, QUICK_SEALS, START, metric, minutes, output, push_document, series, total, url, write
+from servers import eventually, read_if_alive
 
 QUICK_SHIPPING = "--object-store.ship-interval=1s"
 
@@ -131,3 +131,31 @@ def test_a_deletion_just_after_shipping_was_turned_off_survives_a_restore(group,
 
     start_with(server, f"--object-store.restore-from={owner_of(store_of(group))}").ready()
     assert count(server, "deleted") == 0
+
+
+def test_a_recovery_takes_a_manifest_whose_pointer_object_is_missing(group, pharos):
+    """The release looked only at pointer objects, and went on without the newer data files."""
+    server = group.pharos(pharos, ONE_PARTITION, QUICK_SEALS, QUICK_SHIPPING, store_flag(group)).ready()
+    write(server, series("m", minutes(0, 2)))
+    copy_disk(server)
+    write(server, series("m", minutes(2, 5)), series("newest", minutes(72, 73)))
+    wait_until_sealed(server, 5)
+    wait_until_shipped(server)
+    put_copy_back(server)
+    shutil.rmtree(store_of(group) / "v1/anonymous/00000/pointers")
+
+    output(pharos, "cluster", "recover", "--yes", f"--storage.path={server.folder}/data", store_flag(group))
+    assert count(start_with(server).ready(), "m") == 5
+
+
+def test_a_catch_up_has_the_newer_documents_before_it_serves(group, pharos):
+    """The release served with the old ones until its first backup of the state."""
+    server = group.pharos(pharos, ONE_PARTITION, ADMIN, QUICK_SHIPPING, store_flag(group)).ready()
+    copy_disk(server)
+    push_document(server, "limits.yml", "# newer than the disk\n{}")
+    states = store_of(group) / "state"
+    eventually("the document is backed up", lambda: any("newer than the disk" in read_if_alive(path) for path in states.glob("*.jsonl")))
+    put_copy_back(server)
+
+    start_with(server, f"--object-store.restore-from={owner_of(store_of(group))}").ready()
+    assert b"newer than the disk" in server.ask("GET", "/api/v1/config/documents/limits.yml")[1]

@@ -42,7 +42,7 @@
 #                         SEED=7 runs one cluster and prints its events.
 #   make simulate-alerts  Simulates alerts and notifications, with the same variables. FROM=1000 SEEDS=500 starts at seed 1000.
 #   make simulate-nodes   Simulates whole nodes through writes, growth, restores and faults, with the same variables. A failure prints
-#                         the shortest history that still fails.
+#                         the shortest history that still fails. OPTIMIZED=1 needs another build, which pays from about 2,000 seeds on.
 #   make simulate-scale   Counts the calls per write and per query in a simulated cluster of NODES (100) nodes.
 #   make differential     Compares random PromQL queries with a simple evaluator and with Prometheus, for one minute.
 #   make fuzz             Runs each fuzz target for one minute.
@@ -122,8 +122,10 @@ check-deploy: $(if $(PHAROS),,release)
 test: peers
 	@tests/run.sh test-unit test-features
 
+# CI runs some parts earlier, and names them in EXCEPT.
+REST_TESTS = test-rest-unit test-rest-integration test-rest-regressions
 test-all:
-	@tests/run.sh test verify test-rest
+	@tests/run.sh $(filter-out $(EXCEPT),test verify $(REST_TESTS))
 
 test-long: peers-long
 	@SEEDS=$(or $(SEEDS),300) PHAROS_LONG_TESTS=1 AT_ONCE=1 PHAROS_RELEASED=$(abspath $(RELEASED)) \
@@ -159,7 +161,7 @@ test-features-regressions: $(if $(PHAROS),,debug)
 	@$(REGRESSIONS) -k '$(FEATURE_REGRESSIONS)'
 
 test-rest:
-	@tests/run.sh test-rest-unit test-rest-integration test-rest-regressions
+	@tests/run.sh $(REST_TESTS)
 
 test-rest-unit:
 	@$(WORKSPACE_TEST) --lib -- $(SLOW_UNIT_TESTS) $(LONG_TESTS:%=--skip %)
@@ -256,7 +258,8 @@ simulate:
 
 simulate-nodes:
 	PHAROS_SIM_SEEDS=$(or $(SEEDS),300) PHAROS_SIM_FIRST=$(or $(FROM),1) $(if $(SEED),PHAROS_SIM_SEED=$(SEED)) \
-		$(CARGO) test -p pharos -p pharos-simulation --lib -- --nocapture nodes_keep_their_promises
+		$(CARGO) $(if $(OPTIMIZED),--config tests/simulation/optimized.toml) \
+		test -p pharos -p pharos-simulation --lib -- --nocapture nodes_keep_their_promises
 
 simulate-scale:
 	PHAROS_SIM_NODES=$(or $(NODES),100) $(CARGO) test -p pharos -p pharos-cluster --lib -- --nocapture simulation::scale

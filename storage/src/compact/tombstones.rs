@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use pharos_model::TenantId;
 
+use super::backlog::Planned;
 use super::{CompactError, Compactor};
 use crate::manifest::{Edit, FileEntry, Manifest, WriterTerm};
 use crate::read::run_blocking;
@@ -23,7 +24,10 @@ impl Compactor {
         let now_ms = self.clock.now_ms();
         let is_copy_of_one = |copy: &FileEntry| manifest.files.iter().any(|file| copy.is_copy_of(file));
         let files = manifest.all_files().filter(|file| manifest.has_tombstone_for(file) && !is_copy_of_one(file));
-        let files: Vec<_> = files.filter(|file| self.catalog.may_compact(&file.key, now_ms)).cloned().collect();
+        let has_failed =
+            |planned: Planned<'_>| planned.files.iter().any(|file| !self.catalog.may_compact(&file.key, now_ms));
+        let files: Vec<_> =
+            files.filter(|file| !Planned::rewrite(manifest, &file.key).is_some_and(has_failed)).cloned().collect();
         let (mut found, mut keys) = (None, Vec::new());
         for file in files {
             match self.has_deleted(manifest, &file).await {

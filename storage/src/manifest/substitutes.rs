@@ -2,7 +2,7 @@
 
 use pharos_model::TimeRange;
 
-use super::{FileEntry, LostSamples, Manifest, imported_span};
+use super::{FileEntry, LostSamples, Manifest, imported_span, logical_files};
 
 impl Manifest {
     /// Replaces the `missing` files with those of `later` that have samples of their time. Returns false if they
@@ -10,6 +10,8 @@ impl Manifest {
     pub(crate) fn substitute(&mut self, missing: &[FileEntry], later: &Self) -> bool {
         let (complete_until_ms, lost_before) = (self.complete_until_ms(), self.lost.len());
         let times = |file: &FileEntry| TimeRange::new(file.min_ts, file.max_ts);
+        let incomplete = logical_files(&self.files).filter(|shards| shards.iter().any(|shard| missing.contains(shard)));
+        let incomplete: Vec<_> = incomplete.map(FileEntry::from_shards).collect();
         for files in [&mut self.files, &mut self.downsampled] {
             files.retain(|file| !missing.contains(file));
         }
@@ -24,12 +26,13 @@ impl Manifest {
                 self.insert(&file);
             }
         }
-        for gone in missing.iter().filter(|gone| gone.resolution_ms == 0) {
+        let substitutes: Vec<_> = logical_files(&later.files).map(FileEntry::from_shards).collect();
+        for gone in &incomplete {
             let contains = |file: &FileEntry| {
                 file.min_ts <= gone.min_ts && gone.max_ts <= file.max_ts && gone.samples <= file.samples
             };
             // A file that awaits a deletion shrinks when it is rewritten.
-            if !self.has_tombstone_for(gone) && !later.files.iter().any(contains) {
+            if !self.has_tombstone_for(gone) && !substitutes.iter().any(contains) {
                 self.lost.push(LostSamples { min_ts: gone.min_ts, max_ts: gone.max_ts, samples: gone.samples });
             }
         }

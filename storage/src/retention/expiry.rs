@@ -218,9 +218,11 @@ async fn delete(
 /// Returns whether a rewrite of the file leaves the precedence among files of the same time as it is. A rewrite can
 /// change the file's position in the manifest.
 fn keeps_precedence(manifest: &Manifest, file: &FileEntry) -> bool {
+    let is_own = |other: &FileEntry| other.key == file.key || other.is_sibling_of(file);
     let is_like = |other: &&FileEntry| (other.start_ms, other.level) == (file.start_ms, file.level);
-    manifest.files_in(TimeRange::new(file.min_ts, file.max_ts)).count() == 1
-        || (!file.is_imported() && manifest.files.iter().filter(is_like).count() == 1)
+    let mut shards = manifest.files.iter().filter(|other| is_own(other));
+    shards.all(|shard| manifest.files_in(TimeRange::new(shard.min_ts, shard.max_ts)).all(is_own))
+        || (!file.is_imported() && manifest.files.iter().filter(is_like).all(is_own))
 }
 
 /// Returns the expired downsampled files. They have their own retention, but are kept at least as long as the longest

@@ -127,9 +127,9 @@ fn past_raw<'a>(
 }
 
 /// Returns what the resolutions of the same samples have in common. Parts of the same time may have been imported at
-/// different resolutions, so each is a group of its own.
+/// different resolutions, and a shard may have lost one, so each is a group of its own.
 fn group_of(copy: &FileEntry) -> &str {
-    if copy.has_imported_windows() { origin(&copy.key) } else { stem(&copy.key) }
+    if copy.has_imported_windows() || copy.is_shard() { origin(&copy.key) } else { stem(&copy.key) }
 }
 
 /// Returns whether another raw file, or a downsampled file in `past_raw`, overlaps the raw `file` in time.

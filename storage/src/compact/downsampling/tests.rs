@@ -267,7 +267,11 @@ async fn a_merge_with_too_many_series_for_its_memory_writes_shards() {
     delete_at(&node, 1).await;
     assert_eq!(compact(&node, rule).await, 0);
     assert_eq!(node.metrics.compactions_sharded.get(), 3);
-    assert_eq!(expire(&node, KEEP).await, [0, 0, 4]);
+    assert_eq!(expire(&node, Keep { downsampled_ms: [Some(400 * DAY_MS); 2], ..KEEP }).await, [0, 4, 4]);
+    let hourly_with_m = node.manifest().await.downsampled[7].key.clone();
+    assert!(hourly_with_m.contains("-s0-r3600000"), "{hourly_with_m}");
+    commit(&node, Edit::TakeOut(vec![hourly_with_m])).await;
+    assert_eq!(expire(&node, KEEP).await, [0, 1, 3]);
     assert_eq!(count(&node).await, 3);
     assert_eq!(node.manifest().await.downsampled.iter().map(|file| file.rows).sum::<u64>(), 101);
 }

@@ -85,7 +85,7 @@ pub async fn copy(from: &Bucket, to: &Bucket, progress: &CopyProgress, now_ms: T
     let transfer = Transfer::open(from, before.guarded(), progress).await?;
     let previous = prepare_target(&transfer, &claim).await?;
     let (of_source, next) = (of_source.unwrap_or_default(), Inventory::default());
-    for key in &of_source.objects {
+    for key in of_source.keys() {
         if !from.exists(key).await? {
             return Err(BackupError::Damaged { key: key.clone() }.into());
         }
@@ -298,7 +298,8 @@ impl Run<'_> {
             needed.insert(key);
         }
         let chain_end = chain.last().map(ObjectName::to_string);
-        self.next.partitions.insert(partition.0, PartitionInventory { chain_end, manifests: versions });
+        let forks = manifests.iter().flat_map(|(_, manifest)| manifest.fork_keys()).collect();
+        self.next.partitions.insert(partition.0, PartitionInventory { chain_end, manifests: versions, forks });
         self.needed.insert(partition, needed);
         Ok(())
     }

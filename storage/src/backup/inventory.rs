@@ -35,6 +35,9 @@ pub(super) struct PartitionInventory {
     pub chain_end: Option<String>,
     /// The version of each tenant's manifest.
     pub manifests: BTreeMap<String, u64>,
+    /// The keys of the forks of those manifests, and of their data files.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub forks: Vec<String>,
 }
 
 impl Inventory {
@@ -59,12 +62,17 @@ impl Inventory {
             let reason = "the first copy to this location has not ended, so any data may be missing";
             holes.push(Hole::new(HoleKind::CopyIncomplete, reason.to_owned()));
         }
-        for key in &self.objects {
+        for key in self.keys() {
             if !bucket.exists(key).await? {
                 holes.push(Hole::new(HoleKind::State, format!("{key} is missing")));
             }
         }
         Ok(holes)
+    }
+
+    /// Returns the objects whose absence only the inventory shows.
+    pub(super) fn keys(&self) -> Vec<&String> {
+        self.objects.iter().chain(self.partitions.values().flat_map(|partition| &partition.forks)).collect()
     }
 
     pub(super) fn version(&self, partition: PartitionId, tenant: &str) -> Option<u64> {

@@ -16,14 +16,14 @@ pub(super) struct StoredManifest {
     pub is_committed: bool,
     text: String,
     /// The manifests that another cluster has committed in place of versions of this one. A restore joins them.
-    #[serde(skip)]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     forks: Vec<Fork>,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 struct Fork {
     key: String,
-    bytes: Bytes,
+    text: String,
     /// The files that only this fork has.
     files: Vec<FileEntry>,
 }
@@ -51,7 +51,7 @@ impl StoredManifest {
             let bytes = catalog.read_bytes(&pointer).await?;
             let fork = decode(&bytes, &pointer)?;
             let files = catalog.files_of_fork(&found.manifest, &fork).await?.into_iter().cloned().collect();
-            forks.push(Fork { key: pointer.key, bytes, files });
+            forks.push(Fork { key: pointer.key, text: String::from_utf8_lossy(&bytes).into_owned(), files });
         }
         match found.origin {
             Origin::Stored(newest) => {
@@ -109,6 +109,11 @@ impl StoredManifest {
         Ok(self.decode()?.all_files().chain(self.forks.iter().flat_map(|fork| &fork.files)).cloned().collect())
     }
 
+    /// Returns the keys that its forks need. Nothing else in a store shows that one of them is missing.
+    pub(super) fn fork_keys(&self) -> impl Iterator<Item = String> {
+        self.forks.iter().flat_map(|fork| fork.files.iter().map(|file| file.key.clone()).chain([copy_key(&fork.key)]))
+    }
+
     /// Returns the objects of the manifest and of its forks, in the order in which they must be written. Its copy and its
     /// pointer object are left out unless it is known to be committed, because they would make the store seem newer than
     /// the disks.
@@ -123,7 +128,7 @@ impl StoredManifest {
         }
         // A fork must never be the newest manifest, because some of its files may be gone.
         for fork in &self.forks {
-            objects.extend([fork.key.clone(), copy_key(&fork.key)].map(|key| (key, fork.bytes.clone())));
+            objects.extend([fork.key.clone(), copy_key(&fork.key)].map(|key| (key, fork.text.clone().into())));
         }
         objects
     }

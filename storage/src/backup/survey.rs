@@ -185,7 +185,9 @@ impl Survey<'_> {
         let lost = |reason: String| Hole::new(HoleKind::ManifestLost, reason);
         let mut manifest = Manifest::empty(tenant, partition);
         match catalog.find_joined(tenant).await {
-            Err(error @ CommitError::Manifest { .. }) => findings.holes.push(lost(with_causes(&error))),
+            Err(error @ (CommitError::Manifest { .. } | CommitError::Lost { .. })) => {
+                findings.holes.push(lost(with_causes(&error)))
+            }
             found => match found?.filter(|found| floor == 0 || found.manifest.version > floor) {
                 Some(Adoptable { manifest: rebuilt, origin: Origin::Lost(key), .. }) => {
                     findings.holes.push(lost(format!("{key} and its copy are lost, so data files may be missing too")));

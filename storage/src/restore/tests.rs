@@ -5,7 +5,7 @@ use object_store::memory::InMemory;
 use pharos_model::{Matcher, TimeRange};
 
 use super::*;
-use crate::backup::{CopyProgress, copy};
+use crate::backup::{CopyProgress, Inventory, copy};
 use crate::deletion::Deletion;
 use crate::manifest::{Catalog, PointerStore, WriterTerm};
 use crate::object::faults::Operation;
@@ -286,5 +286,10 @@ async fn a_backup_and_an_adoption_keep_the_files_of_both_clusters_that_have_comm
         new.sealer().run(&tenant(), owner(99), 0).await.unwrap();
         new.catalog.collect_garbage(&tenant(), 2 * GRACE_MS).await.unwrap();
         assert_eq!(new.dump().await, expected.dump().await);
+
+        let only_in_fork = original.manifest().await.files[3].key.clone();
+        new.bucket.delete(&only_in_fork).await.unwrap();
+        let holes = Inventory::read(&new.bucket).await.unwrap().unwrap().holes(&new.bucket).await.unwrap();
+        assert!(holes.iter().any(|hole| hole.reason.contains(&only_in_fork)), "{holes:?}");
     }
 }

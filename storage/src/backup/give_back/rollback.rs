@@ -67,8 +67,8 @@ impl Rollback {
             }
             Recorded::Manifest(recorded) => {
                 let manifest = recorded.decode()?;
-                let gone =
-                    manifest.all_files().filter(|file| keys.binary_search(&file.key).is_err()).cloned().collect();
+                let mut gone = recorded.files()?;
+                gone.retain(|file| keys.binary_search(&file.key).is_err());
                 (manifest, gone)
             }
         };

@@ -75,8 +75,12 @@ impl StoredManifests {
         let found = Catalog::of_store(partition, bucket).find_newest(tenant).await?;
         let Some(found) = found else { return Ok(Self::default()) };
         let is_newer = match &found.origin {
+            // A store that is older than the pointer is left to the comparison that reports it.
+            Origin::Stored(newest) if own.is_some_and(|own| own.version > newest.pointer.version) => false,
             Origin::Stored(newest) => {
-                own.is_none_or(|own| own.version < newest.pointer.version) || !found.forks(own).is_empty()
+                let is_other = |own: &ManifestPointer| newest.is_committed && *own != newest.pointer;
+                own.is_none_or(|own| own.version < newest.pointer.version || is_other(own))
+                    || !found.forks(own).is_empty()
             }
             Origin::Lost(_) | Origin::Files => false,
         };

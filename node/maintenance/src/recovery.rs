@@ -11,7 +11,7 @@ use std::sync::Arc;
 use pharos_cluster::lineage::supersedes;
 use pharos_cluster::metrics::Metrics;
 use pharos_cluster::node::{NodeError, Survivor, SurvivorError};
-use pharos_model::Clock;
+use pharos_model::TimestampMs;
 use pharos_model::clock::SystemClock;
 use pharos_replica::config::{CLUSTER_DIR, HEAD_DIR};
 use pharos_replica::host::Host;
@@ -95,14 +95,14 @@ impl Recovery {
     }
 
     /// Makes the node a cluster of one, and returns the id of that cluster.
-    pub async fn run(mut self) -> Result<String, RecoveryError> {
+    pub async fn run(mut self, now_ms: TimestampMs) -> Result<String, RecoveryError> {
         let cluster_id = self.survivor.begin(self.host.random_u64().map_err(OpenError::from)?)?;
         let claim = Claim::new(&cluster_id, &self.claim.mark, self.claim.restoring_from.clone());
         self.bucket.replace_claim(&claim).await.map_err(ClaimError::from)?;
 
         // The manifests are read after the takeover, because old members may have changed them until then.
         let mut pointers = NewestPointers::read(&self.survivor, &self.bucket).await?;
-        Box::pin(pointers.adopt(&self.bucket, self.survivor.node_id().0, SystemClock::default().now_ms())).await?;
+        Box::pin(pointers.adopt(&self.bucket, self.survivor.node_id().0, now_ms)).await?;
         let saved = SavedState::read(&self.bucket).await.map_err(OpenError::from)?;
         let eras = saved.eras_of_lost_cluster(self.survivor.topology().next_era.as_ref());
         self.survivor.restore_eras(eras).map_err(RecoveryError::Layouts)?;

@@ -9,6 +9,8 @@ use anyhow::Context;
 use clap::{Arg, ArgMatches, Command, value_parser};
 use pharos_cluster::node::{ReplicaCondition, Survivor};
 use pharos_maintenance::recovery::Recovery;
+use pharos_model::Clock;
+use pharos_model::clock::SystemClock;
 use pharos_node::log;
 use pharos_replica::host::RealHost;
 
@@ -55,7 +57,10 @@ pub(super) async fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
         return Ok(ExitCode::SUCCESS);
     }
     let partitions = recovery.survivor().cluster().partitions;
-    let cluster_id = recovery.run().await.context("the recovery did not finish: fix the cause and run it again")?;
+    let cluster_id = recovery
+        .run(SystemClock::default().now_ms())
+        .await
+        .context("the recovery did not finish: fix the cause and run it again")?;
     output.success(format_args!(
         "\nThe node is now the only member of cluster {cluster_id}.\n\
          Start it with its usual flags and --cluster.partitions={partitions}.\n\

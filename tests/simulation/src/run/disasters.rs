@@ -4,6 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use pharos_maintenance::recovery::Recovery;
+use pharos_model::Clock;
 use pharos_model::causes::with_causes;
 use pharos_storage::object::{Bucket, ObjectMetrics};
 use prometheus::Registry;
@@ -61,8 +62,9 @@ impl Run {
         self.restart_notice();
 
         let host = SimHost::new(&self.cluster.world, &self.cluster.machines[survivor].disk);
+        let now_ms = self.cluster.world.clock.now_ms();
         let recovering =
-            async { Recovery::open(host.clone(), Path::new(STORAGE_PATH), Some(STORE_URL)).await?.run().await };
+            async { Recovery::open(host.clone(), Path::new(STORAGE_PATH), Some(STORE_URL)).await?.run(now_ms).await };
         within("the recovery", recovering).await?.map_err(|error| with_causes(&error))?;
         host.link.send_replace(Link::Dead);
         self.cluster.crash(Crash { machine: survivor, loses_power: true });

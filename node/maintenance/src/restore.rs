@@ -115,7 +115,7 @@ impl Restore<'_> {
         found: Option<Claim>,
         unfinished: &mut BTreeSet<PartitionId>,
     ) -> Result<(), RestoreError> {
-        let Adopter { cluster, bucket, .. } = self.adopter;
+        let Adopter { cluster, bucket, clock, .. } = self.adopter;
         let meta = cluster.meta();
         let (state, keys) = preconditions::check(self.config, cluster.cluster().partitions, bucket).await?;
         if found.as_ref() != Some(&claim) {
@@ -131,9 +131,9 @@ impl Restore<'_> {
         for earlier in &claim.restoring_from {
             Knock::new(bucket, earlier).clear().await?;
         }
-        let eras = state.eras_of_lost_cluster(None);
+        state.apply(meta, &keys, clock.settled_ms()).await?;
         let occasion = Occasion::Restore { claim: &claim, unfinished };
-        let manifests = Box::pin(self.adopter.take_in(Some((&state, &keys)), eras, occasion)).await?;
+        let manifests = Box::pin(self.adopter.take_in(state.eras_of_lost_cluster(None), occasion)).await?;
         Box::pin(self.record_accepted_loss()).await?;
         meta.read_documents().await?;
         self.replace_claim(Some(&claim), &Claim::new(&claim.cluster, &claim.mark, Vec::new())).await?;

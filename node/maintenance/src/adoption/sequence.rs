@@ -13,7 +13,7 @@ use tracing::info;
 
 use super::Adopter;
 use crate::restore_error::RestoreError;
-use crate::state_backup::{SavedState, StateKeys, restore_eras};
+use crate::state_backup::{SavedState, restore_eras};
 
 /// Why a cluster takes in the store.
 #[derive(Debug)]
@@ -26,17 +26,9 @@ pub(crate) enum Occasion<'a> {
 }
 
 impl Adopter {
-    /// Takes in the documents and silences of `state`, the eras, the layouts, the deletions, the shipped WAL and the
-    /// manifests. Returns the number of adopted manifests.
-    pub(crate) async fn take_in(
-        &self,
-        state: Option<(&SavedState, &StateKeys)>,
-        eras: Arc<[Era]>,
-        mut occasion: Occasion<'_>,
-    ) -> Result<usize, RestoreError> {
-        if let Some((state, keys)) = state {
-            state.apply(self.cluster.meta(), keys, self.clock.settled_ms()).await?;
-        }
+    /// Takes in the eras, the layouts, the deletions, the shipped WAL and the manifests. Returns the number of adopted
+    /// manifests.
+    pub(crate) async fn take_in(&self, eras: Arc<[Era]>, mut occasion: Occasion<'_>) -> Result<usize, RestoreError> {
         restore_eras(&self.cluster, eras).await?;
         self.create_partitions().await?;
         let mut outdated = Vec::new();

@@ -55,9 +55,12 @@ impl StoreMonitor {
             if is_preparing { saved.eras.clone() } else { saved.eras_of_lost_cluster(topology.next_era.as_ref()) };
         // Without ledgers, only the counter can spare a current disk the replay of all chains.
         let may_skip = age == DiskAge::Current && !cluster.supports(Feature::ChainLedger);
-        // An old disk must not serve with credentials that were revoked, or notify alerts that were silenced, since then.
-        let state = (age != DiskAge::Current && saved.cluster == cluster.cluster().id).then_some((&saved, keys));
-        Box::pin(adopter.take_in(state, eras, Occasion::CatchUp { may_skip })).await?;
+        Box::pin(adopter.take_in(eras, Occasion::CatchUp { may_skip })).await?;
+        // An old disk must not serve with revoked credentials, or notify silenced alerts. This follows the deletions,
+        // which would drop the configuration of a tenant that has since been created again.
+        if saved.cluster == cluster.cluster().id {
+            Box::pin(saved.apply(cluster.meta(), keys, adopter.clock.settled_ms())).await?;
+        }
         if let Some(counter) = old_disk {
             counter.advance().await?;
         }

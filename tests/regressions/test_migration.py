@@ -181,7 +181,7 @@ def test_compare_names_each_fault(group, pharos, mock, tmp_path):
     line = '{"params": {"query": "vector(1)"}}\r\n'
     for content, damaged in [(line.encode("utf-8-sig"), 0), (line.encode("utf-16"), 0), (b"\0\0" + line.encode() + b'{"\xc3', 1)]:
         (tmp_path / "log").write_bytes(content)
-        results = json.loads(output(pharos, "compare", url(old), f"--url={url(new)}", *only_results))["checks"]["results"]
+        results = json.loads(run(pharos, "compare", url(old), f"--url={url(new)}", *only_results).stdout)["checks"]["results"]
         assert (results["equal"], len(results["not_checked"])) == (1, damaged)
 
     uploaded = json.dumps(json.loads((tmp_path / "rules.yml").read_text())["groups"][0]).encode()

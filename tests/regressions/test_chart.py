@@ -217,3 +217,9 @@ def test_annotated_pods_are_left_to_the_monitors_of_an_adopted_prometheus(render
 
     assert jobs(prometheus="stack/stack") == ["pharos"]
     assert jobs() == jobs(prometheus="stack/stack", annotatedPods=True) == ["pharos", "pods"]
+
+
+def test_the_second_scrape_of_a_pod_can_be_kept(render):
+    objects = render(monitors={"enabled": True, "scrapeTwice": True}, serviceMonitor={"enabled": True})
+    assert 'replacement: "true"' not in of_kind(objects, "ConfigMap")[0]["data"]["prometheus.yml"]
+    assert "relabelings" not in of_kind(objects, "ServiceMonitor")[0]["spec"]["endpoints"][0]

@@ -169,8 +169,10 @@ monitors:
   alertmanagerConfigs: false
   # A Prometheus object whose selectors and settings are adopted, as NAMESPACE/NAME.
   prometheus: ""
-  # With `prometheus`, the job `pods` is left out unless this is set. It always skips the URLs that a monitor scrapes.
+  # With `prometheus`, the job `pods` is left out unless this is set.
   annotatedPods: false
+  # The job `pods` and the chart's own ServiceMonitor skip the URLs that another job scrapes, unless this is set.
+  scrapeTwice: false
   # The namespaces, in addition to the release's, whose objects may use the files and the cloud identity of the nodes.
   trustedNamespaces: []
   # The namespaces in which nodes may read Secrets and ConfigMaps. Each must exist.

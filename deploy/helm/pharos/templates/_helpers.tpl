@@ -87,7 +87,7 @@ helm.sh/chart: {{ include "pharos.labelValue" (printf "%s-%s" .Chart.Name .Chart
 {{- if not (and (eq $job.job_name "pods") (contains "annotation_prometheus_io_scrape" (toJson $job))) }}
 {{- $jobs = append $jobs $job }}
 {{- else if or $.Values.monitors.annotatedPods (not $.Values.monitors.prometheus) }}
-{{- $fallback := dict "target_label" "__fallback_job__" "replacement" "true" }}
+{{- $fallback := dict "target_label" "__fallback_job__" "replacement" (not $.Values.monitors.scrapeTwice | toString) }}
 {{- $jobs = append $jobs (set $job "relabel_configs" (append $job.relabel_configs $fallback)) }}
 {{- end }}
 {{- end }}

@@ -16,7 +16,7 @@ spec:
     - port: http
       path: {{ include "pharos.prefix" . }}/metrics
       scheme: {{ include "pharos.scheme" . }}
-      {{- if (.Values.monitors).enabled }}
+      {{- if and (.Values.monitors).enabled (not (.Values.monitors).scrapeTwice) }}
       # Pharos reads this object too, and already has a job for its own pods.
       relabelings: [{action: replace, targetLabel: __fallback_job__, replacement: "true"}]
       {{- end }}

@@ -142,6 +142,8 @@ impl Assembly<'_> {
                 None => read(at, &mut layers[0].series)?,
             }
         }
+        // The finer of two layers with the same samples must win.
+        layers.sort_by_key(|layer| layer.resolution_ms);
         Ok(layers)
     }
 

@@ -13,6 +13,9 @@ use super::batch::DecodedSeries;
 use crate::downsample::window_end;
 use crate::read::{Aggregate, SampleColumns, SampleSlices};
 
+/// A source whose next sample is overdue by this long has ended. It is the default lookback delta.
+const OVERDUE_MS: i64 = 5 * 60_000;
+
 /// The samples of one series from one source.
 #[derive(Debug, Default)]
 pub(super) struct Layer {
@@ -32,6 +35,7 @@ struct Interval {
     from_ms: TimestampMs,
     ts: TimestampMs,
     value: f64,
+    start_ts: TimestampMs,
     left_out: i64,
     /// The number of represented samples within the requested range.
     weight: i64,
@@ -40,12 +44,23 @@ struct Interval {
 /// Merges `layers`, which were read for `range`, into the series being built. On a tie, the earlier layer wins.
 pub(super) fn merge_layers(layers: &[Layer], aggregate: Aggregate, range: TimeRange, batch: &mut DecodedSeries) {
     let mut all: Vec<_> = layers.iter().enumerate().flat_map(|(at, layer)| intervals(at, layer, range)).collect();
+    // An imported window has the raw sample at its start. Beside our own windows, that would join all into one group.
+    if layers.iter().all(|layer| layer.resolution_ms == 0 || layer.imported_from_ms.is_some()) {
+        all.iter_mut().filter(|it| layers[it.layer].imported_from_ms.is_some()).for_each(|it| it.from_ms -= 1);
+    }
     all.sort_by_key(|interval| interval.from_ms);
     let (mut floats, mut rest) = (SampleColumns::default(), &all[..]);
     while !rest.is_empty() {
         let (group, later) = rest.split_at(count_overlapping(rest));
-        append_fullest(group, layers.len(), aggregate, &mut floats);
+        append_fullest(group, layers, aggregate, &mut floats);
         rest = later;
+    }
+    // A batch takes only one of these two columns.
+    if aggregate == Aggregate::Last {
+        floats.left_out.clear();
+    }
+    if aggregate != Aggregate::Last || floats.start_ts.iter().all(|start_ts| *start_ts == 0) {
+        floats.start_ts.clear();
     }
     batch.merge(floats.slices());
     // Downsampled histograms have no aggregates, so their timestamps are enough to deduplicate them.
@@ -59,7 +74,8 @@ fn intervals(at: usize, layer: &Layer, range: TimeRange) -> impl Iterator<Item =
     let (samples, resolution_ms) = (layer.series.first_open(), layer.resolution_ms);
     samples.ts.iter().zip(&samples.values).enumerate().map(move |(i, (&ts, &value))| {
         let left_out = samples.left_out.get(i).copied().unwrap_or(0);
-        let point = Interval { layer: at, from_ms: ts, ts, value, left_out, weight: 1 + left_out };
+        let start_ts = samples.start_ts.get(i).copied().unwrap_or(0);
+        let point = Interval { layer: at, from_ms: ts, ts, value, start_ts, left_out, weight: 1 + left_out };
         if (left_out == 0 && layer.imported_from_ms.is_none()) || resolution_ms == 0 {
             return point;
         }
@@ -68,8 +84,7 @@ fn intervals(at: usize, layer: &Layer, range: TimeRange) -> impl Iterator<Item =
         // The other layers were read only within the range, so samples before it must not count for this one.
         let within_ms = ts - from_ms.max(range.start_ms) + 1;
         let weight = point.weight.saturating_mul(within_ms) / (ts - from_ms + 1);
-        // An imported window also has the millisecond before ours.
-        let from_ms = layer.imported_from_ms.map_or(from_ms, |first_ts| window_start_ms.max(first_ts) - 1);
+        let from_ms = layer.imported_from_ms.map_or(from_ms, |first_ts| window_start_ms.max(first_ts));
         Interval { from_ms, weight, ..point }
     })
 }
@@ -86,14 +101,20 @@ fn count_overlapping(intervals: &[Interval]) -> usize {
 }
 
 /// Appends the floats of the layer that has the most samples in `group`.
-fn append_fullest(group: &[Interval], layers: usize, aggregate: Aggregate, out: &mut SampleColumns) {
+fn append_fullest(group: &[Interval], layers: &[Layer], aggregate: Aggregate, out: &mut SampleColumns) {
     let of = |layer: usize| group.iter().filter(move |interval| interval.layer == layer);
     let weight = |layer: &usize| of(*layer).map(|interval| interval.weight).reduce(i64::saturating_add);
-    let fullest = (0..layers).rev().max_by_key(weight).expect("a series has a layer");
+    // Last values come without counts, so a few raw samples before an outage would outweigh a whole imported window.
+    let lacks_counts = matches!(aggregate, Aggregate::Last | Aggregate::Ends { .. });
+    let imported = group.iter().filter(|it| lacks_counts && layers[it.layer].imported_from_ms.is_some());
+    let end_ms = imported.map(|it| it.ts).max();
+    let rank = |layer: &usize| (end_ms.is_some_and(|end_ms| lasts_until(of(*layer), end_ms)), weight(layer));
+    let fullest = (0..layers.len()).rev().max_by_key(rank).expect("a series has a layer");
     let start = out.ts.len();
     for interval in of(fullest) {
         out.ts.push(interval.ts);
         out.values.push(interval.value);
+        out.start_ts.push(interval.start_ts);
         out.left_out.push(interval.left_out);
     }
     // Duplicates do not change an extreme, so all layers contribute to it.
@@ -109,4 +130,10 @@ fn append_fullest(group: &[Interval], layers: usize, aggregate: Aggregate, out: 
     {
         *last = extreme;
     }
+}
+
+fn lasts_until<'a>(mut intervals: impl DoubleEndedIterator<Item = &'a Interval>, end_ms: TimestampMs) -> bool {
+    let Some(last) = intervals.next_back() else { return false };
+    let spacing_ms = intervals.next_back().map_or(0, |before| last.ts - before.ts);
+    end_ms - last.ts < spacing_ms + OVERDUE_MS
 }

@@ -52,8 +52,12 @@ pub(super) fn courses(chunk: &AggregateChunk) -> Vec<Course> {
         let last = last.min(window.max).max(window.min);
         let peak = before + increase - last;
         let reset = if peak > error && peak >= before - error {
+            // A reset before the window shows by itself. A query may already have seen it in another replica.
+            let began_lower = before > window.max && (error..before - error).contains(&(peak - before));
+            let rises = peak > before + error;
+            let peak = if began_lower && rises { peak - before } else { peak };
             let low = if window.min < peak - error { window.min } else { 0.0 };
-            Some(Reset { peak: (peak > before + error).then_some(peak), low })
+            Some(Reset { peak: rises.then_some(peak), low })
         } else {
             // Without a corrected value, only the extremes can show a reset.
             (window.min < before).then_some(Reset { peak: None, low: window.min })

@@ -15,6 +15,11 @@ use pharos_tsdb_block::chunk::aggregate::{AggregateChunk, Window};
 
 use super::counters::{Course, Reset, courses};
 
+/// Bounds the memory of a series. A block would have to span ten years to reach it.
+const WINDOWS_MAX: usize = 1 << 20;
+/// A series that falls several times in this many windows, and in most, is a gauge whatever its name.
+const RESTLESS_WINDOWS_MIN: usize = 3;
+
 /// Collects the windows of one series whose timestamps are within a span.
 #[derive(Debug)]
 pub struct SeriesWindows<'a> {
@@ -22,9 +27,10 @@ pub struct SeriesWindows<'a> {
     span: BlockSpan,
     deleted: &'a [TimeRange],
     selected: Vec<Selected>,
-    /// These two count whole chunks, so that the type of the series does not depend on a few windows.
+    /// These three count whole chunks, so that the type of the series does not depend on a few windows.
     seen_windows: usize,
     seen_falls: usize,
+    restless_windows: usize,
     has_negative: bool,
     has_histograms: bool,
 }
@@ -46,6 +52,7 @@ impl<'a> SeriesWindows<'a> {
             selected: Vec::new(),
             seen_windows: 0,
             seen_falls: 0,
+            restless_windows: 0,
             has_negative: false,
             has_histograms: false,
         }
@@ -59,12 +66,13 @@ impl<'a> SeriesWindows<'a> {
         for (at, (window, course)) in chunk.windows.iter().zip(courses(&chunk)).enumerate() {
             self.seen_windows += 1;
             self.seen_falls += course.falls(window);
+            self.restless_windows += usize::from(course.falls(window) > 1);
             self.has_negative |= window.min < 0.0;
             if self.span.contains(window.ts) && !self.is_deleted(window) {
                 self.selected.push(Selected { window: *window, course, first: chunk.first.filter(|_| at == 0) });
             }
         }
-        Ok(())
+        if self.selected.len() > WINDOWS_MAX { Err(ChunkError::Damaged) } else { Ok(()) }
     }
 
     /// Returns whether chunks of native histograms were skipped.
@@ -74,7 +82,8 @@ impl<'a> SeriesWindows<'a> {
 
     /// Guesses the type of the series, which blocks do not record.
     pub fn is_counter(&self, labels: &LabelSet) -> bool {
-        !self.has_negative && may_be_counter(labels, || self.seen_falls, self.seen_windows)
+        let is_restless = self.restless_windows >= RESTLESS_WINDOWS_MIN.max(self.seen_windows / 2 + 1);
+        !self.has_negative && !is_restless && may_be_counter(labels, || self.seen_falls, self.seen_windows)
     }
 
     pub fn windows(&self) -> impl Iterator<Item = &Window> {
@@ -117,7 +126,7 @@ impl Row {
         let mean = mean(window);
         let mut rest = *window;
         for Sample { ts, value } in self.kept_apart(selected, from_ms) {
-            if rest.count > 1 && ts + 1 < window.ts {
+            if rest.count > 1 && ts + i64::from(rest.count - 1) <= window.ts {
                 // The value may be an estimate, which must not become an extreme of the window.
                 let alone =
                     Window { ts, count: 1, sum: mean, min: value.max(window.min), max: value.min(window.max), ..rest };
@@ -148,7 +157,12 @@ impl Row {
         if let Some(Reset { peak, low }) = course.reset {
             let starts_row = before.is_none() && kept.is_empty();
             // A peak lasts one millisecond, so that graphs do not show the sum of several.
-            let ts = if starts_row { from_ms } else { from_ms.midpoint(window.ts) + 1 };
+            let lacks_low = peak.is_some() && kept.len() + 2 == window.count as usize;
+            let ts = match (lacks_low, starts_row) {
+                (true, _) => (window.ts - 1).max(from_ms + 1),
+                (false, true) => from_ms,
+                (false, false) => from_ms.midpoint(window.ts) + 1,
+            };
             let values = peak.or(first.filter(|_| opening.is_none())).into_iter().chain([low]);
             kept.extend(values.zip(ts..).map(|(value, ts)| Sample { ts, value }));
         }

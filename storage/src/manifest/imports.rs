@@ -7,7 +7,7 @@
 use pharos_model::{BlockSpan, TimeRange, TimestampMs};
 use serde::{Deserialize, Serialize};
 
-use super::{Edit, FileEntry, Manifest};
+use super::{Copies, Edit, FileEntry, Manifest};
 use crate::downsample::RESOLUTIONS_MS;
 use crate::keys::{imported_block, is_ended, is_imported};
 
@@ -124,15 +124,31 @@ impl Manifest {
     /// Forgets the progress of the samples that these files may have had.
     pub(super) fn forget_imports_of<'a>(&mut self, removed: impl IntoIterator<Item = &'a FileEntry>) {
         let removed = Vec::from_iter(removed);
+        let still_hourly = Vec::from_iter(removed.iter().filter_map(|file| self.hourly_progress(file, &removed)));
         let is_removed = |name: ProgressName<'_>| {
             // Raw files are merged, so any file of its time may have a sample. Imported windows stay in their files.
             removed.iter().any(|file| {
                 file.resolution_ms == name.kind.resolution_ms()
                     && name.span.overlaps(TimeRange::new(file.min_ts, file.max_ts))
-                    && (file.resolution_ms == 0 || file.progress_name() == Some(name))
+                    && (file.resolution_ms == 0
+                        || file.progress_name().is_some_and(|own| (own.block, own.span) == (name.block, name.span)))
             })
         };
         self.imports.retain(|name, _| !ProgressName::decode(name).is_some_and(is_removed));
+        self.imports.extend(still_hourly);
+    }
+
+    /// Returns the progress that is left without an imported 5-minute file, if all hourly files of its span are listed.
+    fn hourly_progress(&self, gone: &FileEntry, removed: &[&FileEntry]) -> Option<(String, ImportPosition)> {
+        let is_finer = gone.resolution_ms == ProgressKind::FiveMinutes.resolution_ms();
+        let name = gone.progress_name().filter(|name| is_finer && name.kind == ProgressKind::FiveMinutes)?;
+        let position = self.import_position(&name.encode())?;
+        let copies = Copies::from_manifest(self);
+        let files = self.downsampled.iter().chain(removed.iter().copied());
+        let mut of_span = files.filter(|file| file.progress_name() == Some(name));
+        let kind = ProgressKind::Hourly;
+        let is_complete = of_span.all(|file| copies.get(file, kind.resolution_ms()).is_some());
+        is_complete.then(|| (ProgressName { kind, ..name }.encode(), position))
     }
 }
 

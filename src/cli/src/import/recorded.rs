@@ -13,8 +13,8 @@ use crate::spans::Spans;
 /// How many labels an earlier import is assumed to have removed at most. Names hold only a hash, so each choice is tried.
 const REPLICA_LABELS_MAX: usize = 3;
 
-/// Entries of progress, by partition and name.
-pub(super) type Records = BTreeSet<(u16, String)>;
+/// Entries of progress, by partition and span. Their kind changes when 5-minute files expire.
+pub(super) type Records = BTreeSet<(u16, BlockSpan)>;
 
 /// A span of a block that one partition lacks.
 #[derive(Clone, Debug)]
@@ -63,8 +63,8 @@ impl<'a> Recorded<'a> {
 
     /// Returns the entries that concern `spans`.
     pub(super) fn records(&self, spans: &Spans) -> Records {
-        let concerns = |name: &str| self.own(name).is_some_and(|name| !spans.within(&name.span.into()).is_empty());
-        self.names().filter(|(_, name)| concerns(name)).map(|(partition, name)| (partition, name.to_owned())).collect()
+        let all = self.names().filter_map(|(partition, name)| Some((partition, self.own(name)?.span)));
+        all.filter(|(_, span)| !spans.within(&Spans::from(*span)).is_empty()).collect()
     }
 
     /// Returns the times of which the cluster may have samples with these external labels.

@@ -147,7 +147,7 @@ impl Transfer<'_> {
                 parts = rest;
                 let bytes = part.len() as u64;
                 let samples = self.destination.send(part).await?;
-                self.sent.records.lock().insert((partition, piece.name.clone()));
+                self.sent.records.lock().insert((partition, piece.span));
                 self.sent.samples.fetch_add(samples, Ordering::Relaxed);
                 self.progress.add(samples, self.sent.bytes.fetch_add(bytes, Ordering::Relaxed) + bytes);
             }

@@ -54,6 +54,12 @@ def check(server, hours):
     assert set(graph(server, "up", 0.1, hours, 7 * MINUTE)) == {1}
 
 
+def keep_only_hourly(server):
+    write(server, series("newest", [at(100)]))
+    finer = ("pharos_storage_files", 'pharos_storage_downsampled_files{resolution="5m"}')
+    eventually("only hourly files are left", lambda: not any(metric(server, name) for name in finer), 60)
+
+
 def test_each_period_comes_at_its_finest_resolution_and_replicas_fill_outages(group, pharos, tmp_path):
     resets = [2.4, 5.2, 5.7, 7, 10.5, 19.9, 21.01, 33]
     outages = {"a": [(9.3, 12.6), (23.1, 24.9), (31, 32)], "b": [(15.5, 17.5), (27, 28), (35, 36)]}
@@ -85,6 +91,47 @@ def test_each_period_comes_at_its_finest_resolution_and_replicas_fill_outages(gr
     check(server, 40)
 
 
+def test_outages_are_filled_whichever_resolutions_the_replicas_have(group, pharos, tmp_path):
+    def write_replica(site, replica, resolution, outages, resets=()):
+        samples = scraped(12, 7000, outages, resets)
+        samples["sessions_count"] = samples["load"]
+        if site == "ruler":
+            del samples["up"]
+        write_block(tmp_path, samples, (at(0), at(12)), {"site": site, "replica": replica}, resolution)
+
+    cases = {
+        "raw": (0, HOUR, (3.3, 6), ()),
+        "brief": (FIVE_MINUTES, FIVE_MINUTES, (3.3, 3.7), ()),
+        "ruler": (HOUR, HOUR, (3, 6), ()),
+        "restarts": (HOUR, HOUR, (3, 6), (4.5, 6.5)),
+    }
+    for site, (first, second, outage, resets) in cases.items():
+        write_replica(site, "a", first, [outage], resets)
+        write_replica(site, "b", second, [], resets)
+    server = group.pharos(pharos, ONE_PARTITION, *FLAGS, HOURLY_FOR_A_YEAR, config=retention("40h")).ready()
+    assert imported(pharos, server, tmp_path, REPLICAS)[0] == 0
+    assert set(graph(server, 'up{site="raw"}', 0.1, 12, 7 * MINUTE)) == {1}
+    assert max(graph(server, 'rate(seconds_total{site="restarts"}[5h])', 5, 12)) < 1.25
+    assert graph(server, 'sessions_count{site="ruler"}', 1, 12) == graph(server, 'load{site="ruler"}', 1, 12)
+
+    keep_only_hourly(server)
+    for site in cases:
+        assert graph(server, f'count_over_time(load{{site="{site}"}}[1h])', 1, 12) == [60] * 12, site
+    again = json.loads(run(pharos, "import", tmp_path, REPLICAS, f"--url={url(server)}", "-o", "json").stdout)
+    finer = {file.parent.name for file in tmp_path.glob("*/meta.json") if "brief" in file.read_text()}
+    assert [block["message"].split(";")[0] for block in again["blocks"] if block["ulid"] in finer] == ["imported already"] * 2
+
+
+def test_a_backfilled_block_does_not_stand_in_for_the_downsampled_one(group, pharos, tmp_path):
+    samples = scraped(6)
+    write_block(tmp_path, {"up": samples["up"]}, (at(0), at(6)), {})
+    meta = write_block(tmp_path, samples, (at(0), at(6)), {}, HOUR) / "meta.json"
+    meta.write_text(meta.read_text().replace('"sources": [', f'"sources": ["{"1" * 26}",'))
+    server = group.pharos(pharos, ONE_PARTITION).ready()
+    assert imported(pharos, server, tmp_path)[0] == 0
+    check(server, 6)
+
+
 def test_the_retention_chooses_the_resolution_and_a_longer_one_refines_it(group, pharos, tmp_path):
     samples = scraped(30, resets=[3.2, 12.9, 22.1])
     write_block(tmp_path, samples, (at(0), at(10)), {}, FIVE_MINUTES)
@@ -100,9 +147,7 @@ def test_the_retention_chooses_the_resolution_and_a_longer_one_refines_it(group,
     assert total(server, "sum(count_over_time(up[10m]))", at(11.5)) == 10
     check(server, 30)
 
-    write(server, series("newest", [at(100)]))
-    finer = ("pharos_storage_files", 'pharos_storage_downsampled_files{resolution="5m"}')
-    eventually("only hourly files are left", lambda: not any(metric(server, name) for name in finer), 60)
+    keep_only_hourly(server)
     check(server, 30)
     assert "downsampled data without raw samples is not exported" in run(pharos, "store", "export", server.folder / "data", tmp_path / "out").stderr
 

@@ -77,10 +77,10 @@ impl Meta {
         labels.map(|(name, value)| (name.as_str(), value.as_str())).filter(move |(name, _)| !is_mimirs(name))
     }
 
-    /// Returns false if the two blocks are known to have been made from different blocks.
-    pub fn may_share_sources(&self, other: &Self) -> bool {
-        let both = self.compaction.sources.as_ref().zip(other.compaction.sources.as_ref());
-        both.is_none_or(|(own, others)| !own.is_disjoint(others))
+    /// Returns whether `others` together were made from all the blocks that this one was.
+    pub fn has_sources_in<'a>(&self, others: impl IntoIterator<Item = &'a Self>) -> bool {
+        let known = BTreeSet::from_iter(others.into_iter().flat_map(|other| other.compaction.sources.iter().flatten()));
+        self.compaction.sources.iter().flatten().all(|source| known.contains(source))
     }
 
     /// Returns the resolution of a block that Thanos has downsampled, in milliseconds, or 0 for raw samples.

@@ -2,14 +2,19 @@
 //!
 //! Unlike raw samples, a window may be taken from several blocks, because a query reads only the fullest of them.
 
-use super::plan::{GAP_MIN_MS, PlannedBlock};
+use pharos_storage::manifest::ProgressKind;
+
+use super::plan::{GAP_MIN_MS, Plan, PlannedBlock};
 use crate::spans::Spans;
 
 /// Each span of a block becomes files of its own, so a replica that fills more gaps also sends what is between them.
 const SPANS_MAX: usize = 16;
 
-#[derive(Debug, Default)]
-pub(super) struct Coverage<'a>(Vec<Covered<'a>>);
+#[derive(Debug)]
+pub(super) struct Coverage<'a> {
+    plan: &'a Plan,
+    earlier: Vec<Covered<'a>>,
+}
 
 /// What an import has made of one block.
 #[derive(Debug)]
@@ -22,22 +27,28 @@ pub(super) struct Covered<'a> {
 }
 
 impl<'a> Coverage<'a> {
-    pub(super) fn add(&mut self, covered: Covered<'a>) {
-        self.0.push(covered);
+    pub(super) fn new(plan: &'a Plan) -> Self {
+        Self { plan, earlier: Vec::new() }
     }
 
-    /// Returns the whole windows that are needed for these times of a block.
+    pub(super) fn add(&mut self, covered: Covered<'a>) {
+        self.earlier.push(covered);
+    }
+
+    /// Returns the hours that are needed for these times of a block. They are whole even for a 5-minute block, because
+    /// its hourly file may be all that is left later.
     pub(super) fn needed(&self, planned: &PlannedBlock, times: &Spans) -> Spans {
+        let finer = self.plan.finer(planned);
         let mut covered = Vec::new();
-        for earlier in self.0.iter().filter(|earlier| earlier.block.overlaps(planned)) {
+        for earlier in self.earlier.iter().filter(|earlier| earlier.block.overlaps(planned)) {
             if earlier.block.replica != planned.replica {
                 covered.extend(earlier.complete.iter());
-            } else if earlier.block.is_downsampled_in(planned) {
+            } else if finer.iter().any(|block| std::ptr::eq(*block, earlier.block)) {
                 covered.extend(earlier.supplied.iter());
             }
         }
         let open = times.without(&covered.into_iter().collect());
         let open = if open == *times { open } else { open.at_least(GAP_MIN_MS) };
-        open.widened(planned.resolution_ms()).joined_to(SPANS_MAX).within(&planned.span().into())
+        open.widened(ProgressKind::Hourly.resolution_ms()).joined_to(SPANS_MAX).within(&planned.span().into())
     }
 }

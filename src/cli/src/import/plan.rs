@@ -54,14 +54,6 @@ impl PlannedBlock {
         self.block.meta.resolution_ms()
     }
 
-    /// Returns whether `coarser` has samples of this block at a lower resolution.
-    pub(super) fn is_downsampled_in(&self, coarser: &Self) -> bool {
-        self.resolution_ms() < coarser.resolution_ms()
-            && self.overlaps(coarser)
-            && self.replica == coarser.replica
-            && self.block.meta.may_share_sources(&coarser.block.meta)
-    }
-
     /// Returns whether the blocks give their series the same labels, and have a time in common.
     pub(super) fn overlaps(&self, other: &Self) -> bool {
         self.span().start_ms < other.span().end_ms
@@ -120,23 +112,39 @@ impl Plan {
         without_short_gaps(&blocks.map(|it| it.selected).collect())
     }
 
-    /// Returns the selected times of a block for which its replica has no finer block.
-    pub(super) fn finest_times(&self, of: &PlannedBlock) -> Spans {
-        let finer = self.blocks.iter().filter(|other| other.is_downsampled_in(of));
-        Spans::from(of.selected).without(&without_short_gaps(&finer.map(|it| it.selected).collect()))
+    /// Returns the blocks of the same replica that have the samples of a block at a finer resolution.
+    pub(super) fn finer(&self, of: &PlannedBlock) -> Vec<&PlannedBlock> {
+        resolutions_ms().filter(|at_ms| *at_ms < of.resolution_ms()).flat_map(|at_ms| self.copies(of, at_ms)).collect()
     }
 
-    /// Returns the times at which a replica that comes later in the plan could stand in for a raw block.
+    /// Returns those that have them at a coarser resolution.
+    pub(super) fn coarser(&self, of: &PlannedBlock) -> Vec<&PlannedBlock> {
+        resolutions_ms().filter(|at_ms| *at_ms > of.resolution_ms()).flat_map(|at_ms| self.copies(of, at_ms)).collect()
+    }
+
+    fn copies(&self, of: &PlannedBlock, resolution_ms: i64) -> Vec<&PlannedBlock> {
+        let is_like =
+            |it: &&PlannedBlock| it.resolution_ms() == resolution_ms && it.overlaps(of) && it.replica == of.replica;
+        let copies = Vec::from_iter(self.blocks.iter().filter(is_like));
+        // After a backfill, blocks of the same time have different samples.
+        if of.block.meta.has_sources_in(copies.iter().map(|it| &it.block.meta)) { copies } else { Vec::new() }
+    }
+
+    /// Returns the selected times of a block for which its replica has no finer block.
+    pub(super) fn finest_times(&self, of: &PlannedBlock) -> Spans {
+        Spans::from(of.selected).without(&without_short_gaps(&self.finer(of).iter().map(|it| it.selected).collect()))
+    }
+
+    /// Returns the times at which the raw blocks of a replica that comes later in the plan could stand in for a block.
     pub(super) fn fallback(&self, of: &PlannedBlock) -> Spans {
-        let mut times = Vec::new();
-        for other in self.blocks.iter().filter(|other| other.overlaps(of) && other.replica != of.replica) {
-            if !other.is_raw() {
-                times.extend(self.finest_times(other).iter());
-            } else if other.replica > of.replica {
-                times.push(other.span());
-            }
-        }
-        without_short_gaps(&times.into_iter().collect())
+        let later = self.raw_blocks().filter(|other| other.labels == of.labels && other.replica > of.replica);
+        without_short_gaps(&later.map(PlannedBlock::span).collect())
+    }
+
+    /// Returns whether another replica has only downsampled blocks for some of these times of a block.
+    pub(super) fn has_downsampled_fallback(&self, of: &PlannedBlock, times: &Spans) -> bool {
+        let mut others = self.blocks.iter().filter(|it| !it.is_raw() && it.overlaps(of) && it.replica != of.replica);
+        others.any(|other| !self.finest_times(other).within(times).is_empty())
     }
 
     /// Returns a retention that keeps the periods of a resolution for at least another day, if there are any.

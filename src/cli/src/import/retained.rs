@@ -43,6 +43,9 @@ impl Retained<'_> {
 
     /// Describes the selected samples of a block that are kept at no resolution, if there are any.
     pub(super) fn shortfall(&self, planned: &PlannedBlock) -> Option<String> {
+        if !planned.is_raw() && !self.state.supports(Feature::DownsampledImports) {
+            return None;
+        }
         let kept = self.supplied_by(planned).with(&self.in_coarser(planned));
         // The finest block of a time speaks for it.
         let until = time(self.plan.finest_times(planned).without(&kept).iter().last()?.end_ms);
@@ -62,7 +65,7 @@ impl Retained<'_> {
     }
 
     fn in_coarser(&self, planned: &PlannedBlock) -> Spans {
-        let coarser = self.plan.blocks.iter().filter(|other| planned.is_downsampled_in(other));
+        let coarser = self.plan.coarser(planned).into_iter();
         coarser.fold(Spans::default(), |times, other| times.with(&self.supplied_by(other)))
     }
 }

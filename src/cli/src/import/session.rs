@@ -46,7 +46,7 @@ impl<'a> Session<'a> {
             destination,
             progress,
             assignment: Assignment::default(),
-            coverage: Coverage::default(),
+            coverage: Coverage::new(plan),
             targets: Targets::default(),
         }
     }
@@ -70,7 +70,9 @@ impl<'a> Session<'a> {
         let mut results = Vec::new();
         for (planned, mut outcome) in blocks.iter().zip(outcomes) {
             let ulid = &planned.block.meta.ulid;
-            if let Some(loss) = self.loss(planned, &outcome.records).await.context("check the imported blocks")? {
+            if outcome.is_complete
+                && let Some(loss) = self.loss(planned, &outcome.records).await.context("check the imported blocks")?
+            {
                 output.note(format_args!("{ulid}: {loss}"))?;
                 outcome = Outcome::incomplete(loss);
             }
@@ -100,9 +102,7 @@ impl<'a> Session<'a> {
         let Some(first) = self.plan.blocks.first() else { return Ok(()) };
         let state = self.destination.state(&first.block.meta.ulid, 0).await?;
         let retained = Retained { plan: self.plan, state: &state };
-        let mut blocks =
-            self.plan.blocks.iter().filter(|it| it.is_raw() || state.supports(Feature::DownsampledImports));
-        if let Some(reason) = blocks.find_map(|planned| retained.shortfall(planned)) {
+        if let Some(reason) = self.plan.blocks.iter().find_map(|planned| retained.shortfall(planned)) {
             let flags = self.plan.needed_flags(Utc::now().timestamp_millis()).join(" ");
             eprint_line(format_args!("warning: {reason}. All blocks need {flags} or more"));
         }
@@ -143,8 +143,9 @@ impl<'a> Session<'a> {
         let recorded = Recorded::new(planned, &state);
         let mut transfer = Transfer { planned, source, destination, progress, download: None, sent: Sent::default() };
         let replaceable = wanted.within(&plan.fallback(planned)).without(&recorded.begun(&planned.labels));
-        if !replaceable.is_empty() {
-            let outages = outages::read(&planned.block, &transfer.files().await?)?;
+        let mut outages = Spans::default();
+        if !replaceable.is_empty() || plan.has_downsampled_fallback(planned, &wanted) {
+            outages = outages::read(&planned.block, &transfer.files().await?)?;
             wanted = wanted.without(&outages.within(&replaceable).at_least(GAP_MIN_MS));
         }
         // A transfer that fails may have stored some series, so no other replica may take over from here on.
@@ -152,7 +153,7 @@ impl<'a> Session<'a> {
         let kind = if state.supports(Feature::ImportProgress) { ProgressKind::Raw } else { ProgressKind::Provisional };
         transfer.send(&state, kind, &wanted).await?;
         let supplied = retained.supplied_by(planned);
-        coverage.add(Covered { block: planned, complete: wanted.within(&supplied), supplied });
+        coverage.add(Covered { block: planned, complete: wanted.within(&supplied).without(&outages), supplied });
         if open.is_empty() {
             return Ok(
                 Outcome::complete("not needed: another replica covers its time", Records::new()).with_fault(lacking)
@@ -185,7 +186,8 @@ impl<'a> Session<'a> {
         let survey = Survey::read(planned, &transfer.files().await?, &wanted)?;
         let mut hourly = wanted.clone();
         if planned.resolution_ms() == ProgressKind::FiveMinutes.resolution_ms() {
-            let finer = wanted.within(&retained.at(planned.resolution_ms())).widened(planned.resolution_ms());
+            let kept = wanted.within(&retained.at(planned.resolution_ms()));
+            let finer = kept.widened(ProgressKind::Hourly.resolution_ms()).within(&wanted);
             transfer.send(&state, ProgressKind::FiveMinutes, &finer).await?;
             hourly = hourly.without(&finer);
         }
@@ -214,9 +216,6 @@ impl<'a> Session<'a> {
 
     /// Returns why an imported block is no longer complete. Under a size limit, later blocks displace earlier ones.
     async fn loss(&self, planned: &PlannedBlock, records: &Records) -> Result<Option<String>, ClientError> {
-        if records.is_empty() {
-            return Ok(None);
-        }
         let state = self.destination.state(&planned.block.meta.ulid, 0).await?;
         if state.progress.is_some()
             && !records.is_subset(&Recorded::new(planned, &state).records(&planned.span().into()))

@@ -1,6 +1,6 @@
 //! Reads a downsampled block for what its metadata does not say: the types of its series, and its outages.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use pharos_maintenance::import_part::SeriesWindows;
 use pharos_model::{BlockSpan, LabelSet, TimeRange};
@@ -9,8 +9,8 @@ use pharos_tsdb_block::{BlockError, BlockFiles, ChunkMeta, Reason};
 use super::plan::{GAP_MIN_MS, PlannedBlock};
 use crate::spans::Spans;
 
-/// A target with fewer windows may have no whole one, so its usual number of scrapes is unknown.
-const TARGET_WINDOWS_MIN: usize = 3;
+/// A series with fewer windows may have no whole one, so its usual number of samples is unknown.
+const SERIES_WINDOWS_MIN: usize = 3;
 
 #[derive(Debug, Default)]
 pub(super) struct Survey {
@@ -18,8 +18,8 @@ pub(super) struct Survey {
     gauges: u64,
     histograms: u64,
     first_histogram: Option<LabelSet>,
-    /// The windows in which some target has all its scrapes. It is `None` for a block without `up`.
-    scraped: Option<BTreeSet<BlockSpan>>,
+    /// From the series `up`, or from all series of a block without it, such as that of a ruler.
+    fullness: Fullness,
 }
 
 impl Survey {
@@ -33,17 +33,18 @@ impl Survey {
             reason: Reason::Malformed("a downsampled chunk cannot be decoded"),
         };
         let mut segments = planned.block.segments()?;
+        let has_targets = files.index.series().map_while(Result::ok).any(|(_, series)| is_target(&series.labels));
         let mut survey = Self::default();
         for series in files.index.series() {
             let (position, series) = series?;
-            let is_target = series.labels.metric_name() == Some("up");
+            let shows_outages = !has_targets || is_target(&series.labels);
             let mut windows =
                 SeriesWindows::new(planned.resolution_ms(), planned.span(), files.tombstones.of(position));
-            for chunk in series.chunks.iter().filter(|chunk| is_target || is_wanted(chunk)) {
+            for chunk in series.chunks.iter().filter(|chunk| is_target(&series.labels) || is_wanted(chunk)) {
                 windows.add(segments.read(chunk)?).map_err(damaged)?;
             }
-            if is_target {
-                survey.scraped.get_or_insert_default().extend(fully_scraped(&windows, planned.resolution_ms()));
+            if shows_outages {
+                survey.fullness.add(&windows, planned.resolution_ms());
             }
             survey.count(series.labels, &windows);
         }
@@ -52,7 +53,7 @@ impl Survey {
 
     /// Returns those of the times that have no outage.
     pub(super) fn without_outages(&self, times: &Spans) -> Spans {
-        self.scraped.as_ref().map_or_else(|| times.clone(), |scraped| times.within(&scraped.iter().copied().collect()))
+        times.within(&self.fullness.complete())
     }
 
     pub(super) fn guessed_types(&self) -> String {
@@ -77,17 +78,48 @@ impl Survey {
     }
 }
 
-/// Returns the windows in which a series `up` has no gap.
-fn fully_scraped(up: &SeriesWindows<'_>, resolution_ms: i64) -> Vec<BlockSpan> {
-    // A window can be divided between two chunks.
-    let mut counts = BTreeMap::<BlockSpan, i64>::new();
-    for window in up.windows() {
-        *counts.entry(BlockSpan::aligned(window.ts, resolution_ms)).or_default() += i64::from(window.count);
+fn is_target(labels: &LabelSet) -> bool {
+    labels.metric_name() == Some("up")
+}
+
+#[derive(Debug, Default)]
+struct Fullness(BTreeMap<BlockSpan, Tally>);
+
+/// The numbers of series that begin in a window, end in it, and have all their samples in it.
+#[derive(Debug, Default)]
+struct Tally {
+    begun: u64,
+    ended: u64,
+    full: u64,
+}
+
+impl Fullness {
+    fn add(&mut self, series: &SeriesWindows<'_>, resolution_ms: i64) {
+        // A window can be divided between two chunks.
+        let mut counts = BTreeMap::<BlockSpan, i64>::new();
+        for window in series.windows() {
+            *counts.entry(BlockSpan::aligned(window.ts, resolution_ms)).or_default() += i64::from(window.count);
+        }
+        let Some(usual) = counts.values().copied().max().filter(|_| counts.len() >= SERIES_WINDOWS_MIN) else { return };
+        // Unless the scrape interval divides the window, counts differ by one.
+        let missing_min = (usual / (resolution_ms / GAP_MIN_MS)).max(2);
+        for (at, (window, count)) in counts.iter().enumerate() {
+            let tally = self.0.entry(*window).or_default();
+            tally.begun += u64::from(at == 0);
+            tally.ended += u64::from(at + 1 == counts.len());
+            tally.full += u64::from(usual - count < missing_min);
+        }
     }
-    let Some(usual) = counts.values().copied().max().filter(|_| counts.len() >= TARGET_WINDOWS_MIN) else {
-        return Vec::new();
-    };
-    // Unless the scrape interval divides the window, counts differ by one.
-    counts.retain(|_, count| usual - *count <= 1 || usual - *count < usual / (resolution_ms / GAP_MIN_MS));
-    counts.into_keys().collect()
+
+    /// Returns the windows in which most series have all their samples.
+    fn complete(&self) -> Spans {
+        let mut complete = Vec::new();
+        let mut alive = 0;
+        for (window, tally) in &self.0 {
+            alive += tally.begun;
+            complete.extend((2 * tally.full > alive).then_some(*window));
+            alive -= tally.ended;
+        }
+        complete.into_iter().collect()
+    }
 }

@@ -171,8 +171,6 @@ pub(super) fn resolution(app: &App, params: &Params) -> Result<Resolution, ApiEr
         Some((name, text)) => {
             text.parse().map_err(|error: UnknownResolution| ApiError::invalid_parameter(name, error))?
         }
-        // With downsampling off, downsampled files exist only if it was enabled in an earlier run.
-        None if !app.flags.node.downsampling.is_on => Resolution::Raw,
         None => app.flags.query_resolution,
     };
     Ok(if app.node.has_downsampled() { wanted } else { Resolution::Raw })

@@ -1,6 +1,7 @@
 """Imports a bucket that a real Thanos has compacted, downsampled and expired, and compares with Thanos Query."""
 
 import json
+import statistics
 import subprocess
 
 import pytest
@@ -123,6 +124,7 @@ def test_queries_agree_with_thanos_query(group, pharos, bucket, flags, mock, tmp
     load = scraped(END)["load"][FIRST * 60 :]
     assert graph(server, "count_over_time(load[1h])", FIRST + 1, END) == by_hour(load, len)
     assert graph(server, "max_over_time(load[1h])", FIRST + 1, END) == by_hour(load, max)
+    assert graph(server, "avg_over_time(load[1h])", FIRST + 1, END) == pytest.approx(by_hour(load, statistics.fmean))
 
 
 def results(server):
@@ -137,8 +139,9 @@ def test_a_killed_import_gives_the_same_result_and_survives_a_restore(group, pha
 
     server = group.pharos(pharos, *flags, store_flag(group), "--object-store.ship-interval=1s").ready()
     command = [pharos, "import", bucket, REPLICAS, f"--url={url(server)}"]
+    listed = json.loads(output(*command, "--dry-run", "-o", "json"))["blocks"]
     # Each run gets one block further, and then both sides are killed.
-    for blocks in range(1, len(list(bucket.glob("*/meta.json")))):
+    for blocks in range(1, len(listed)):
         with subprocess.Popen(command, stdout=subprocess.PIPE) as client:
             assert all(client.stdout.readline() for _ in range(blocks))
             server.kill()

@@ -79,15 +79,17 @@ def test_a_missing_directory_is_named(pharos, tmp_path):
 
 
 def test_each_damaged_block_is_named_and_the_others_are_imported(group, pharos, tmp_path):
-    blocks = write_blocks(tmp_path, {"up": hours(0, 10)}, length="2h")
+    blocks = write_blocks(tmp_path, {"up": hours(0, 12)}, length="2h")
     (blocks[0] / "meta.json").unlink()
     (blocks[1] / "index").unlink()
     (blocks[2] / "meta.json").write_text("{")
     chunks = blocks[3] / "chunks/000001"
     chunks.write_bytes(chunks.read_bytes()[:20])
+    meta = blocks[4] / "meta.json"
+    meta.write_text(json.dumps(json.loads(meta.read_text()) | {"minTime": BEGIN - HOUR, "maxTime": BEGIN}))
     server = group.pharos(pharos, *FLAGS).ready()
     done = run(pharos, "import", tmp_path, f"--url={url(server)}")
-    assert done.returncode == 1 and "4 of the blocks" in done.stderr
+    assert done.returncode == 1 and "5 of the blocks" in done.stderr
     assert all(block.name in done.stdout + done.stderr for block in blocks)
     assert count(server) == 120
 

@@ -46,6 +46,21 @@ impl Block {
         Ok(BlockFiles { index, tombstones })
     }
 
+    /// Fails if the block has chunks, but none within its times. Readers would ignore all of its samples.
+    pub fn check_times(&self, files: &BlockFiles) -> Result<(), BlockError> {
+        let mut has_chunks = false;
+        for series in files.index.series() {
+            let (_, series) = series?;
+            if series.chunks.iter().any(|chunk| chunk.min_ts < self.meta.max_time && self.meta.min_time <= chunk.max_ts)
+            {
+                return Ok(());
+            }
+            has_chunks |= !series.chunks.is_empty();
+        }
+        let reason = Reason::Malformed("no sample is between minTime and maxTime, which must be in milliseconds");
+        if has_chunks { Err(reason.in_file(&self.path.join("meta.json"))) } else { Ok(()) }
+    }
+
     /// Opens the block's chunk files for use by one reader.
     pub fn segments(&self) -> Result<Segments<File>, BlockError> {
         let files = chunk_files(&self.path)?;

@@ -71,7 +71,9 @@ impl Transfer<'_> {
         if self.download.is_none() {
             self.download = self.source.fetch(&self.planned.block).await?;
         }
-        Ok(self.planned.block.files()?)
+        let files = self.planned.block.files()?;
+        self.planned.block.check_times(&files)?;
+        Ok(files)
     }
 
     /// Returns what has to be sent for `wanted` to be stored.

@@ -8,6 +8,7 @@ use pharos_model::causes::with_causes;
 use pharos_model::{TenantId, TimestampMs};
 use serde_json::Value;
 
+use super::progress::clear_bar;
 use crate::client::{Client, ClientError};
 use crate::eprint_line;
 use crate::fields::items;
@@ -79,6 +80,7 @@ async fn retried<T>(send: impl AsyncFn() -> Result<T, ClientError>) -> Result<T,
                 }
                 tokio::time::sleep(pause).await;
                 if pause < PAUSE_MAX && pause * 2 >= PAUSE_MAX {
+                    clear_bar();
                     eprint_line(format_args!("waiting: {}", with_causes(&error)));
                 }
                 pause = (pause * 2).min(PAUSE_MAX);

@@ -42,27 +42,37 @@ impl Progress {
     /// Counts newly imported samples and periodically prints the progress. `sent` is the number of bytes sent of the
     /// current block.
     pub(super) fn add(&self, samples: u64, sent: u64) {
-        let all = self.samples.fetch_add(samples, Ordering::Relaxed) + samples;
+        self.samples.fetch_add(samples, Ordering::Relaxed);
         let mut printed_at = self.printed_at.lock();
         if printed_at.elapsed() >= if self.has_bar { BAR_INTERVAL } else { INTERVAL } {
             *printed_at = Instant::now();
-            let done = self.bytes_done.load(Ordering::Relaxed) + sent;
-            let percent = (100 * done / self.bytes.max(1)).min(99);
-            if self.has_bar {
-                let bar = "#".repeat(percent as usize * BAR_WIDTH / 100);
-                redraw(&format!("[{bar:BAR_WIDTH$}] {percent} %, {all} samples"));
-            } else {
-                eprint_line(format_args!("{percent} %, {all} samples"));
-            }
+            self.print(sent);
+        }
+    }
+
+    /// Draws the bar at once, because a block may take minutes to download.
+    pub(super) fn begin_block(&self) {
+        if self.has_bar {
+            self.print(0);
         }
     }
 
     /// Also clears the bar, because the result of the block is printed next.
     pub(super) fn end_block(&self, bytes: u64) {
-        if self.has_bar {
-            redraw("");
-        }
+        clear_bar();
         self.bytes_done.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    fn print(&self, sent: u64) {
+        let done = self.bytes_done.load(Ordering::Relaxed) + sent;
+        let percent = (100 * done / self.bytes.max(1)).min(99);
+        let text = format!("{percent} %, {} samples", self.samples());
+        if self.has_bar {
+            let bar = "#".repeat(percent as usize * BAR_WIDTH / 100);
+            redraw(&format!("[{bar:BAR_WIDTH$}] {text}"));
+        } else {
+            eprint_line(text);
+        }
     }
 
     pub(super) fn samples(&self) -> u64 {
@@ -72,6 +82,13 @@ impl Progress {
     pub(super) fn summary(&self) -> String {
         let (samples, seconds) = (self.samples(), self.began.elapsed().as_secs_f64());
         format!("imported {samples} samples in {seconds:.1} s")
+    }
+}
+
+/// Frees the line of the bar for a message.
+pub(super) fn clear_bar() {
+    if io::stderr().is_terminal() {
+        redraw("");
     }
 }
 

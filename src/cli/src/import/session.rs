@@ -59,6 +59,7 @@ impl<'a> Session<'a> {
         let mut outcomes = Vec::new();
         for planned in blocks {
             let ulid = &planned.block.meta.ulid;
+            self.progress.begin_block();
             let outcome =
                 if planned.is_raw() { self.import_raw(planned).await } else { self.import_windows(planned).await };
             self.progress.end_block(expected_bytes(self.plan, planned));

@@ -8,7 +8,7 @@ import pytest
 from backup_copies import start_s3
 from mocks import STATIC_KEYS, ListedStore, environment, mock_fixture  # noqa: F401
 from nodes import owner_of, store_flag, store_of, wait_until_shipped
-from samples import HOUR, MINUTE, now, output, query, url
+from samples import HOUR, MINUTE, now, output, query, series, url, write
 from servers import eventually, free_port
 from test_import import BEGIN
 from test_import_downsampled import FIVE_MINUTES, REPLICAS, at, by_hour, graph, scraped
@@ -151,6 +151,8 @@ def test_a_killed_import_gives_the_same_result_and_survives_a_restore(group, pha
     output(*command)
     assert results(server) == expected
 
+    # A backup doubts a store that has no shipped WAL.
+    write(server, series("live", [at(END)]))
     wait_until_shipped(server)
     eventually("the state is backed up", lambda: any(store_of(group).rglob("*.jsonl")))
     copy = tmp_path / "copy"

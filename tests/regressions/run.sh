@@ -43,9 +43,12 @@ if [ -n "${PHAROS_LONG_TESTS:-}" ]; then
 	for program in curl thanos weed; do
 		ignore_without "$program" tests/regressions/test_real_thanos.py
 	done
+	for program in prometheus promtool thanos; do
+		ignore_without "$program" tests/regressions/test_compare_with_thanos.py
+	done
 else
-	# It has only long tests, so other runs need no Thanos.
-	ignored+=(--ignore=tests/regressions/test_real_thanos.py)
+	# They have only long tests, so other runs need no Thanos.
+	ignored+=(--ignore=tests/regressions/test_real_thanos.py --ignore=tests/regressions/test_compare_with_thanos.py)
 fi
 for program in etcd helm kube-apiserver openssl; do
 	ignore_without "$program" tests/regressions/test_real_api_server.py

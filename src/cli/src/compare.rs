@@ -11,6 +11,7 @@ mod report;
 mod results;
 mod settings;
 mod side;
+mod store_labels;
 
 use std::path::PathBuf;
 use std::process::ExitCode;

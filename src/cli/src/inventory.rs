@@ -21,15 +21,17 @@ pub(crate) fn rules(data: &Value) -> Inventory<'_> {
     let mut all = Inventory::new();
     for group in items(&data["groups"]) {
         for rule in items(&group["rules"]) {
-            // Versions of Prometheus print the same expression differently.
-            let written = text(&rule["query"]);
-            let query =
-                parse_expr(written, &ParserOptions::ALL).map_or_else(|_| written.to_owned(), |it| it.to_string());
-            let name = format!("{}/{}", text(&group["name"]), text(&rule["name"]));
-            all.insert(format!("rule {name} {}: {query}", labels(&rule["labels"])), rule);
+            all.insert(describe_rule(text(&group["name"]), rule), rule);
         }
     }
     all
+}
+
+pub(crate) fn describe_rule(group: &str, rule: &Value) -> String {
+    // Versions of Prometheus print the same expression differently.
+    let written = text(&rule["query"]);
+    let query = parse_expr(written, &ParserOptions::ALL).map_or_else(|_| written.to_owned(), |it| it.to_string());
+    format!("rule {group}/{} {}: {query}", text(&rule["name"]), labels(&rule["labels"]))
 }
 
 /// Describes the URLs that Pharos scrapes several times, and more often than the other server does.

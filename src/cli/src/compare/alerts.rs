@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use super::report::Findings;
 use super::side::{Side, Sides, Unanswered};
+use super::store_labels::StoreLabels;
 use crate::client::Transport;
 use crate::fields::{items, text};
 use crate::inventory::labels;
@@ -21,7 +22,8 @@ pub(super) struct OldAlertmanager {
 }
 
 pub(super) async fn states(sides: &Sides, found: &mut Findings) -> Result<(), Unanswered> {
-    let [old, new] = sides.get("alerts").await?;
+    let [old, mut new] = sides.get("alerts").await?;
+    StoreLabels::read(&sides.old).await.align_alerts(&old, &mut new);
     let [old, new] = [&old, &new].map(|data| by_labels(items(&data["alerts"])));
     for name in BTreeSet::from_iter(old.keys().chain(new.keys())) {
         let [old, new] = [&old, &new].map(|all| all.get(name).map_or("inactive", |alert| text(&alert["state"])));

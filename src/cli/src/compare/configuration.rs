@@ -4,6 +4,7 @@ use serde_json::Value;
 
 use super::report::Findings;
 use super::side::{Sides, Unanswered};
+use super::store_labels::StoreLabels;
 use crate::fields::{items, text};
 use crate::inventory::{self, Inventory};
 
@@ -18,7 +19,8 @@ pub(super) async fn targets(sides: &Sides, found: &mut Findings) -> Result<(), U
 }
 
 pub(super) async fn rules(sides: &Sides, found: &mut Findings) -> Result<(), Unanswered> {
-    let [old, new] = sides.get("rules").await?;
+    let [mut old, new] = sides.get("rules").await?;
+    StoreLabels::read(&sides.old).await.align_rules(&mut old, &new);
     let remedy = "Copy the rule files, check that rule_files matches them, and reload Pharos.";
     let schedule = |group: &Value| ["interval", "limit"].map(|field| group[field].as_f64().unwrap_or_default());
     for group in items(&old["groups"]) {

@@ -124,7 +124,8 @@ def test_each_document_is_converted_or_named(pharos, tmp_path):
     second = first.replace("web", "other")
     for text in [f"[{first}, {second}]", *(first + between + second for between in ["\n", "\r---\r", "\n...\n", "\n--- # next\n"])]:
         assert converted(text) == (0, 2, ""), text
-    for text, reason in [("", "the input is empty"), (f"{first}\n{second[:-1]}", "line 2,"), (f"{first}\n---\na: b\na: c", "line 4,")]:
+    failed_exports = [("", "the input is empty"), ("{kind: List, items: []}", "no monitor"), ("error: not logged in", "no monitor")]
+    for text, reason in [*failed_exports, (f"{first}\n{second[:-1]}", "line 2,"), (f"{first}\n---\na: b\na: c", "line 4,")]:
         code, jobs, said = converted(text)
         assert (code, jobs) == (1, 2) and reason in said
     for other, expected, reason in [

@@ -83,14 +83,21 @@ pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let folder = Folder::new(matches.get_one::<PathBuf>("output").expect("clap requires it"));
     let parser = features::parser_options(matches)?;
     let mut objects = Objects::new(input_options(matches));
-    let mut documents = 0;
     for file in files(matches) {
         let text = read_text(&Disk, file).map_err(|error| anyhow::anyhow!("{}: {error}", file.display()))?;
-        documents += objects.read(&text).map_err(|error| anyhow::anyhow!("{}: {error}", file.display()))?;
+        // What a failed `kubectl` leaves must not delete the jobs and rules of the last run.
+        anyhow::ensure!(
+            !text.trim().is_empty(),
+            "{}: the input is empty, so the output was left as it is",
+            file.display()
+        );
+        objects.read(&text).map_err(|error| anyhow::anyhow!("{}: {error}", file.display()))?;
     }
     if files(matches).next().is_some() {
-        // A failed `kubectl` prints nothing, which must not delete the rules of the last run.
-        anyhow::ensure!(documents > 0, "the input is empty, so the output was left as it is");
+        anyhow::ensure!(
+            !(objects.is_empty() && folder.has_content()),
+            "the input has no monitor and no rule, so the output was left as it is: delete it first if that is intended"
+        );
         return Ok(write(&folder, convert(&objects, parser), &mut Vec::new())?);
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;

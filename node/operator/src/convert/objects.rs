@@ -41,11 +41,15 @@ impl Objects {
         Self { options, ..Self::default() }
     }
 
-    /// Parses objects and lists of objects from JSON or YAML, and returns the number of documents.
-    pub fn read(&mut self, text: &str) -> Result<usize, ParseError> {
-        let documents = documents::read(text)?;
-        documents.iter().for_each(|document| self.add(document));
-        Ok(documents.len())
+    /// Parses objects and lists of objects from JSON or YAML, in one or more documents.
+    pub fn read(&mut self, text: &str) -> Result<(), ParseError> {
+        documents::read(text)?.iter().for_each(|document| self.add(document));
+        Ok(())
+    }
+
+    /// Returns whether there are neither monitors nor rules.
+    pub fn is_empty(&self) -> bool {
+        self.selectable.is_empty()
     }
 
     /// Adds an object or a list of objects. Other kinds than those that are converted are skipped.

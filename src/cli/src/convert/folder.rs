@@ -17,6 +17,12 @@ impl Folder {
         Self { path: path.to_owned() }
     }
 
+    /// Returns whether an earlier run has left jobs or rules.
+    pub(super) fn has_content(&self) -> bool {
+        std::fs::read_to_string(self.path.join("scrape_configs.yml")).is_ok_and(|text| text.contains("job_name"))
+            || std::fs::read_dir(self.path.join("rules")).is_ok_and(|mut files| files.next().is_some())
+    }
+
     /// Writes the converted files and deletes stale generated ones. Returns the number of files that changed.
     pub(super) fn write(&self, converted: &Converted) -> io::Result<usize> {
         let rules = self.path.join("rules");

@@ -226,7 +226,6 @@ impl Restorer<'_> {
             // A Prometheus, or another group from which the rule has moved, has other slots.
             let is_foreign = self.slots.newest(down_at) != down_at;
             let active_at = if is_foreign { *since as i64 * 1000 } else { self.active_at(*since) };
-            let until = if is_foreign { self.takeover_deadline() } else { self.resume_deadline() };
             let writers: Vec<usize> = writers(group, &sample.labels).collect();
             for &at in &writers {
                 let Rule::Alerting(rule) = &group.rules[at] else { continue };
@@ -240,6 +239,9 @@ impl Restorer<'_> {
                     after_outage(rule, active_at, down_at, self.now, self.outage)
                 };
                 if let Some(active_at) = active_at {
+                    // A pending alert that waited as long could fire without having been active for its `for`.
+                    let is_taken_over = is_foreign && active_at + rule.hold_ms <= down_at;
+                    let until = if is_taken_over { self.takeover_deadline() } else { self.resume_deadline() };
                     state.rules[at].restored_alerts.insert(labels.clone(), RestoredAlert { active_at, until });
                 }
             }

@@ -221,12 +221,12 @@ impl State {
         for (name, pool) in others {
             sync_pool(name, pool, &ScrapedUrls::default());
             if !fallbacks.is_empty() {
-                taken.extend(pool.targets());
+                taken.extend(pool.covered_targets());
             }
         }
         for (name, pool) in fallbacks {
             sync_pool(name, pool, &taken);
-            taken.extend(pool.targets());
+            taken.extend(pool.covered_targets());
         }
         if changed {
             self.publish();

@@ -107,8 +107,15 @@ impl ScrapePool {
         fallback::is_fallback(&self.config)
     }
 
+    /// Returns the targets that fallback jobs leave to this one. A job beyond its `target_limit` scrapes none, and
+    /// behind a proxy the same URL may be that of another machine.
+    pub(super) fn covered_targets(&self) -> impl Iterator<Item = &Target> {
+        let covers = self.forced.is_none() && self.config.http.proxy.url().is_none();
+        self.targets().filter(move |_| covers)
+    }
+
     /// Returns the targets, whichever node scrapes them.
-    pub(super) fn targets(&self) -> impl Iterator<Item = &Target> {
+    fn targets(&self) -> impl Iterator<Item = &Target> {
         let scraped = self.loops.iter().filter(|running| running.is_scraping());
         scraped.map(|running| &running.spec.target).chain(&self.elsewhere).map(Arc::as_ref)
     }

@@ -23,8 +23,10 @@ pub(crate) fn own_url(flags: &ServerFlags, external: &ExternalAddress) -> String
     let is_any = |host: &str| {
         host.is_empty() || host.trim_matches(['[', ']']).parse().is_ok_and(|ip: IpAddr| ip.is_unspecified())
     };
+    // A certificate usually covers only the host name.
+    let is_plain = flags.web_external_url.is_empty() && external.scheme == "http";
     let host = match flags.listen_addresses.first().and_then(|address| address.rsplit_once(':')) {
-        Some((host, _)) if flags.web_external_url.is_empty() && !is_any(host) => {
+        Some((host, _)) if is_plain && !is_any(host) => {
             format!("{host}:{}", external.listen_port)
         }
         _ => external.host.clone(),

@@ -415,6 +415,15 @@ def test_a_source_blocks_the_same_queries_through_a_view_as_directly(group, phar
         assert [error and "has blocked" in error for error in errors] == 4 * [True] + 2 * [None], errors
 
 
+def test_the_warning_of_a_source_is_masked_after_it_is_classified(group, pharos, mock):
+    body = {"status": "success", "data": {"resultType": "vector", "result": []}, "warnings": ["PromQL warning: hunter2%252Fhunter3"]}
+    source = mock(lambda _: Response(200, json.dumps(body)))
+    server = group.pharos(pharos, ADMIN, ONE_PARTITION).ready()
+    define(server, eu={"urls": [f"{source.url}?token=hunter2/hunter3&language=PromQL"]})
+    status, response = get(server, "query", query="x")
+    assert status == 200 and "hunter" not in str(response["warnings"]), response
+
+
 def test_a_reader_does_not_get_the_token_that_a_source_repeats(group, pharos, mock):
     token = "hunter2/hunter3+"
     responses = {

@@ -22,6 +22,8 @@ const PREFIX_CHARS_MIN: usize = 16;
 const ENTITY_BYTES_MAX: usize = 8;
 /// How much of a response is searched before it is shortened, so that the cut does not hide a secret from the search.
 const SEARCHED_BYTES_MAX: usize = 64 << 10;
+/// The parameters of lookups and listings, which Pharos writes itself.
+const OWN_PARAMETERS: [&str; 4] = ["end=", "match%5B%5D=", "prefix=", "start="];
 /// How the names of headers and fields with credentials end.
 const CREDENTIAL_ENDINGS: [&str; 7] = ["assertion", "authorization", "cookie", "key", "password", "secret", "token"];
 
@@ -63,10 +65,11 @@ impl SentSecrets {
         }
         for pair in url.query().into_iter().flat_map(|query| query.split('&')) {
             let query = format!("?{pair}");
-            if redact::url(&query) == query {
+            if redact::url(&query) == query || OWN_PARAMETERS.iter().any(|name| pair.starts_with(name)) {
                 continue;
             }
             insert(&mut self.parameters, pair);
+            insert(&mut self.parameters, &form_decoded(pair));
             if let Some((_, value)) = pair.split_once('=').filter(|(_, value)| value.len() >= PARAMETER_BYTES_MIN) {
                 insert(&mut self.parameters, value);
                 insert(&mut self.parameters, &form_decoded(value));
@@ -169,7 +172,9 @@ pub async fn quote_body(mut response: Response, chars_max: usize) -> String {
 }
 
 fn insert(secrets: &mut Vec<Secret>, secret: &str) {
-    if secret.len() >= SECRET_BYTES_MIN && secrets.iter().all(|known| known.expose() != secret) {
+    // Callers parse masked JSON, so its literals must stay.
+    let is_literal = matches!(secret, "true" | "false" | "null");
+    if secret.len() >= SECRET_BYTES_MIN && !is_literal && secrets.iter().all(|known| known.expose() != secret) {
         secrets.push(Secret::new(secret));
     }
 }
@@ -189,15 +194,20 @@ fn strip_secret<'t>(text: &'t str, secret: &str) -> Option<&'t str> {
     if let Some(rest) = text.strip_prefix(secret) {
         return Some(rest);
     }
-    let is_in_word = |it: char| !it.is_whitespace() && !matches!(it, '"' | '<');
     let mut rest = text;
     for (matched, wanted) in secret.chars().enumerate() {
         match strip_escape(rest, wanted).or_else(|| rest.strip_prefix(wanted)) {
             Some(after) => rest = after,
-            None => return (matched >= PREFIX_CHARS_MIN).then(|| rest.trim_start_matches(is_in_word)),
+            None => return (matched >= PREFIX_CHARS_MIN).then(|| strip_word(rest)),
         }
     }
     Some(rest)
+}
+
+/// Keeps the backslash of a closing quote, so that JSON stays valid.
+fn strip_word(text: &str) -> &str {
+    let word = text.split(|it: char| it.is_whitespace() || matches!(it, '"' | '<')).next().unwrap_or_default();
+    &text[word.trim_end_matches('\\').len()..]
 }
 
 /// Returns what follows an escape sequence for the character, if the text begins with one.
@@ -205,16 +215,25 @@ fn strip_escape(text: &str, wanted: char) -> Option<&str> {
     if wanted.is_ascii_alphanumeric() {
         return None;
     }
-    let escape: String = match text.as_bytes() {
-        [b'%', ..] => wanted.to_string().bytes().map(|byte| format!("%{byte:02x}")).collect(),
-        [b'\\', b'u', ..] => wanted.to_string().encode_utf16().map(|unit| format!("\\u{unit:04x}")).collect(),
-        [b'\\', ..] => format!("\\{wanted}"),
-        [b'+', ..] if wanted == ' ' => "+".to_owned(),
-        [b'&', ..] => return text.get(text.bytes().take(ENTITY_BYTES_MAX).position(|byte| byte == b';')? + 1..),
-        _ => return None,
+    let strip = |escape: String| {
+        let (start, rest) = text.split_at_checked(escape.len())?;
+        start.eq_ignore_ascii_case(&escape).then_some(rest)
     };
-    let (start, rest) = text.split_at_checked(escape.len())?;
-    start.eq_ignore_ascii_case(&escape).then_some(rest)
+    let of_url = |mark: &str| wanted.to_string().bytes().map(|byte| format!("{mark}{byte:02x}")).collect::<String>();
+    let of_json =
+        |mark: &str| wanted.to_string().encode_utf16().map(|unit| format!("{mark}u{unit:04x}")).collect::<String>();
+    // A URL within a URL, and JSON within JSON, are escaped twice.
+    match *text.as_bytes().first()? {
+        b'%' => [of_url("%"), of_url("%25")].into_iter().find_map(strip),
+        b'\\' => {
+            [of_json(r"\"), of_json(r"\\"), format!(r"\{wanted}"), format!(r"\\{wanted}"), format!(r"\\\{wanted}")]
+                .into_iter()
+                .find_map(strip)
+        }
+        b'+' if wanted == ' ' => text.get(1..),
+        b'&' => text.get(text.bytes().take(ENTITY_BYTES_MAX).position(|byte| byte == b';')? + 1..),
+        _ => None,
+    }
 }
 
 #[cfg(test)]
@@ -228,7 +247,9 @@ mod tests {
         secrets.add_fields(br#"{"user": {"name": "metrics", "password": "0123456789abcdefghij"}}"#);
         let basic = BASE64_STANDARD.encode("u:a/b+&ü");
         let escaped = ["a/b+&ü", "a%2Fb%2b%26%C3%BC", r"a\/b+\u0026\u00fc", "a/b&#43;&amp;ü", basic.as_str()];
-        for echo in escaped.into_iter().chain(["secret", "<secret>", "0123456789abcdefg..."]) {
+        for echo in
+            escaped.into_iter().chain(["a%252Fb+&ü", r"a\\\/b+&ü", "secret", "<secret>", "0123456789abcdefg..."])
+        {
             assert_eq!(secrets.mask(&format!("metrics: {echo} is wrong")), "metrics: <secret> is wrong", "{echo}");
         }
         assert_eq!(secrets.quote(b"bad 0123456789abcdefghij", 8), "bad <sec");

@@ -89,7 +89,21 @@ pub(super) fn query(body: &[u8], secrets: &SentSecrets) -> Result<SourceResponse
     };
     let series = data.result.unwrap_or_default().into_iter().map(|it| it.0).collect::<Result<Vec<_>, _>>();
     let series = series.map_err(SourceError::Refused)?;
-    SourceResponse { series, warnings: warnings.unwrap_or_default(), infos: infos.unwrap_or_default() }.if_complete()
+    let response = SourceResponse { series, warnings: warnings.unwrap_or_default(), infos: infos.unwrap_or_default() };
+    // Warnings are classified by their text, so they are masked only afterwards.
+    match response.if_complete() {
+        Ok(it) => Ok(SourceResponse {
+            warnings: masked(&it.warnings, secrets),
+            infos: masked(&it.infos, secrets),
+            series: it.series,
+        }),
+        Err(SourceError::Unavailable(problem)) => Err(SourceError::Unavailable(quote(problem.as_bytes(), secrets))),
+        Err(error) => Err(error),
+    }
+}
+
+fn masked(annotations: &[String], secrets: &SentSecrets) -> Vec<String> {
+    annotations.iter().map(|text| secrets.mask(text)).collect()
 }
 
 /// Returns the list of a lookup, and its warnings.
@@ -98,7 +112,7 @@ pub(super) fn list<T: DeserializeOwned>(
     secrets: &SentSecrets,
 ) -> Result<(Vec<T>, Vec<String>), SourceError> {
     let Envelope { data, warnings, .. } = envelope::<Vec<T>>(body, secrets)?;
-    Ok((data.unwrap_or_default(), warnings.unwrap_or_default()))
+    Ok((data.unwrap_or_default(), masked(&warnings.unwrap_or_default(), secrets)))
 }
 
 /// Returns the error for a response whose status is not 200.
@@ -121,7 +135,7 @@ fn quote(text: &[u8], secrets: &SentSecrets) -> String {
 }
 
 fn envelope<T: DeserializeOwned>(body: &[u8], secrets: &SentSecrets) -> Result<Envelope<T>, SourceError> {
-    let mut envelope: Envelope<T> = serde_json::from_slice(body).map_err(|error| {
+    let envelope: Envelope<T> = serde_json::from_slice(body).map_err(|error| {
         SourceError::Unavailable(format!("its response is invalid: {}", quote(error.to_string().as_bytes(), secrets)))
     })?;
     if envelope.status != "success" {
@@ -129,9 +143,6 @@ fn envelope<T: DeserializeOwned>(body: &[u8], secrets: &SentSecrets) -> Result<E
     }
     if envelope.is_partial == Some(true) {
         return Err(SourceError::Unavailable("its response is partial".to_owned()));
-    }
-    for annotation in envelope.warnings.iter_mut().chain(&mut envelope.infos).flatten() {
-        *annotation = secrets.mask(annotation);
     }
     Ok(envelope)
 }

@@ -28,6 +28,10 @@ impl Alertmanager {
     /// Raises alerts that this node has detected without a rule. They are posted, so each fires until its `ends_at`
     /// unless some node raises it again, and nodes that disagree do not resolve each other's alerts.
     pub async fn raise(&self, batch: &AlertBatch) {
+        // The caller repeats the alerts. Ones that waited here would be about to expire, and could be sent as resolved.
+        if !self.inspect(|view| view.dispatcher.accepts_alerts(view.ctx)) {
+            return;
+        }
         let alerts = self.0.alert_labels.read().alerts(batch, batch.slot);
         let posted = |alert: &Arc<Alert>| PostedAlert {
             labels: alert.labels.iter().map(|label| (label.name.to_owned(), label.value.to_owned())).collect(),

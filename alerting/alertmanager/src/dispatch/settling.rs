@@ -16,6 +16,8 @@ use crate::deliver::NodeId;
 
 /// A node that has not ticked for this long has stalled. Its peers considered it dead, and messages to it were lost.
 const STALL_MIN: Duration = Duration::from_secs(10);
+/// While `PharosNodeMissing` fires, a node waits no longer than this. What it lacks cannot arrive, and alerts are urgent.
+const OUTAGE_WAIT_MAX: Duration = Duration::from_secs(20);
 
 #[derive(Debug)]
 pub(super) struct Settling {
@@ -31,6 +33,8 @@ pub(super) struct Settling {
     /// Rule groups whose alerts have not arrived since settling began.
     pub missing_rule_groups: BTreeSet<Arc<str>>,
     had_quorum: bool,
+    /// Whether an outage has ended the wait.
+    has_given_up: bool,
     /// Posted alerts that were restored from disk and have not been reported since, with their validity on disk. They
     /// may have been resolved while this node was down, so they are not sent to peers.
     pub unconfirmed: BTreeMap<LabelSet, Validity>,
@@ -48,6 +52,7 @@ impl Settling {
             unsettled_peers: BTreeSet::new(),
             missing_rule_groups: BTreeSet::new(),
             had_quorum: ctx.as_of().has_quorum,
+            has_given_up: false,
             unconfirmed: BTreeMap::new(),
             read: BTreeMap::new(),
         }
@@ -63,7 +68,7 @@ impl Settling {
     /// state.
     pub(super) fn is_done(&self, ctx: &Context, timeout: Duration) -> bool {
         let has_all = self.missing_rule_groups.is_empty() && (self.has_log || ctx.members == 1);
-        has_all || ctx.monotonic >= self.since + timeout
+        has_all || self.has_given_up || ctx.monotonic >= self.since + timeout
     }
 }
 
@@ -127,6 +132,7 @@ impl Dispatcher {
             // Renewals have no sequence numbers, so all posted alerts must be fetched again.
             self.settling.read.values_mut().for_each(|read| read.alerts = 0);
             self.settling.since = ctx.monotonic;
+            self.settling.has_given_up = false;
             self.settling.missing_rule_groups = self.rule_groups.keys().cloned().collect();
         }
         self.settling.had_quorum = has_quorum;
@@ -149,6 +155,8 @@ impl Dispatcher {
 
     pub(super) fn gossip(&mut self, ctx: &Context, commands: &mut Vec<Command>) {
         self.detect_stall(ctx);
+        self.settling.has_given_up |=
+            self.stale_rules.are_nodes_missing && ctx.monotonic >= self.settling.since + OUTAGE_WAIT_MAX;
         if self.has_settled(ctx) {
             self.forget_unconfirmed(false, ctx);
         }

@@ -58,14 +58,31 @@ pub(crate) async fn respond(bucket: &Bucket, local: &LocalPartitions, clock: &dy
     let cluster = &local.cluster.cluster().id;
     let of_cluster = Knock::new(&bucket, cluster);
     let of_node = NodeKnock::new(&bucket, cluster, local.locator.own);
+    // A restore waits only briefly, so a slow response of the node must not delay that of the cluster.
+    let clearing = async {
+        loop {
+            drop(timeout(KNOCK_WAIT, of_cluster.clear()).await);
+            sleep(LISTEN_INTERVAL).await;
+        }
+    };
+    join(Box::pin(clearing), Box::pin(respond_for_node(&of_node, local, clock))).await;
+}
+
+async fn respond_for_node(knock: &NodeKnock, local: &LocalPartitions, clock: &dyn Clock) {
     let mut is_asked = false;
     for round in 0.. {
-        let responding = async {
-            if is_asked || may_be_missed(local, round) {
-                is_asked = of_node.respond(standing(local), clock.now_ms()).await.unwrap_or(is_asked);
+        if is_asked || may_be_missed(local, round) {
+            let standing = if local.cluster.led_partitions().is_empty() {
+                Standing::Follows
+            } else if is_asked && has_all_leaders(local).await {
+                Standing::Serves
+            } else {
+                Standing::Leads
+            };
+            if let Ok(Ok(has_responded)) = timeout(KNOCK_WAIT, knock.respond(standing, clock.now_ms())).await {
+                is_asked = has_responded;
             }
-        };
-        drop(timeout(KNOCK_WAIT, Box::pin(join(of_cluster.clear(), responding))).await);
+        }
         sleep(LISTEN_INTERVAL).await;
     }
 }
@@ -82,12 +99,6 @@ fn may_be_missed(local: &LocalPartitions, round: u64) -> bool {
         && (misses_peer || has_removed_members && round.is_multiple_of(ROUNDS_FOR_REMOVED_MEMBERS))
 }
 
-fn standing(local: &LocalPartitions) -> Standing {
-    if local.cluster.led_partitions().is_empty() {
-        Standing::Follows
-    } else if local.locator.reachability().lacks_quorum() {
-        Standing::Leads
-    } else {
-        Standing::Serves
-    }
+async fn has_all_leaders(local: &LocalPartitions) -> bool {
+    Box::pin(local.cluster.read_indexes(local.partitions(), LISTEN_INTERVAL)).await.values().all(Result::is_ok)
 }

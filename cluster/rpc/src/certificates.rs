@@ -4,7 +4,6 @@
 
 mod rotation;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -48,16 +47,14 @@ pub struct CertificateState {
 
 struct LoadedFiles {
     in_use: TlsOptions,
-    /// The files as they were last read, and the peers that have rejected them.
-    tried: Option<TlsOptions>,
-    rejecting: Mutex<BTreeSet<String>>,
+    /// The files that were last applied in full.
+    loaded: TlsOptions,
     warned_at: Option<Duration>,
 }
 
 impl Files {
     pub(super) fn new(read: ReadTls, in_use: TlsOptions) -> Self {
-        let seen =
-            tokio::sync::Mutex::new(LoadedFiles { in_use, tried: None, rejecting: Mutex::default(), warned_at: None });
+        let seen = tokio::sync::Mutex::new(LoadedFiles { loaded: in_use.clone(), in_use, warned_at: None });
         Self { read, seen, state: Mutex::default() }
     }
 
@@ -114,14 +111,11 @@ impl Shared {
     async fn reload(&self, files: &Files, seen: &mut LoadedFiles) -> Result<(), String> {
         let read = Arc::clone(&files.read);
         let content = spawn_blocking(move || read()).await.map_err(|error| error.to_string())??;
-        if seen.tried.as_ref() != Some(&content) {
-            seen.tried = Some(content.clone());
-            seen.rejecting.lock().clear();
-        }
-        if content != seen.in_use {
-            let rotation = Rotation { shared: self, rejecting: &seen.rejecting };
-            rotation.rotate(&mut seen.in_use, content).await.map_err(|error| error.to_string())?;
+        if content != seen.in_use || content != seen.loaded {
+            let rotation = Rotation { shared: self, loaded: &seen.loaded };
+            rotation.rotate(&mut seen.in_use, content.clone()).await.map_err(|error| error.to_string())?;
             info!("cluster certificates reloaded, new connections use them");
+            seen.loaded = content;
             seen.warned_at = None;
             files.state.lock().reloads += 1;
         }

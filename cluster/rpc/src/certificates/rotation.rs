@@ -3,11 +3,9 @@
 //! Files that would cost a peer are applied in part: first their authorities are trusted beside the old ones, and then
 //! their certificate is presented. Nodes that all get a new authority at once therefore move to it step by step.
 
-use std::collections::BTreeSet;
 use std::io;
 
 use futures::future::join_all;
-use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 
@@ -19,8 +17,18 @@ const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// Decides which part of the files is applied.
 pub(super) struct Rotation<'a> {
     pub(super) shared: &'a Shared,
-    /// The addresses of the peers that have rejected these files. One that is down would probably still do so.
-    pub(super) rejecting: &'a Mutex<BTreeSet<String>>,
+    /// The files that were last applied in full. Peers that are down are assumed to have the same authorities.
+    pub(super) loaded: &'a TlsOptions,
+}
+
+/// How a peer takes the new files.
+enum Reception {
+    Accepts,
+    /// It accepts only the certificates in use.
+    Rejects(TlsError),
+    /// This node is locked out already, and must be able to load other files.
+    RejectsBoth,
+    IsDown(TlsError),
 }
 
 impl Rotation<'_> {
@@ -61,21 +69,37 @@ impl Rotation<'_> {
                 attempts.push(self.try_on_peer(&candidate, address));
             }
         }
-        join_all(attempts).await.into_iter().collect()
+        let mut has_response = false;
+        let mut untried = None;
+        for reception in join_all(attempts).await {
+            match reception {
+                Reception::Accepts | Reception::RejectsBoth => has_response = true,
+                Reception::Rejects(error) => return Err(error),
+                Reception::IsDown(error) => untried = Some(error),
+            }
+        }
+        untried.filter(|_| !has_response && self.changes_authority(options)).map_or(Ok(()), Err)
     }
 
-    async fn try_on_peer(&self, candidate: &ConnectionSecurity, address: String) -> Result<(), TlsError> {
-        let Err(error) = self.handshake(candidate, &address).await else { return Ok(()) };
-        let is_lost = match self.handshake(&self.shared.guard, &address).await {
-            Ok(()) => true,
-            // The peer is down, or this node is locked out already and must be able to load other files.
-            Err(_) => self.rejecting.lock().contains(&address),
+    /// Returns whether the loaded files are still valid, and a node that has them could not talk to one with `options`.
+    fn changes_authority(&self, options: &TlsOptions) -> bool {
+        let trusts = |verifier: &TlsOptions, presenter: &TlsOptions| {
+            let mixed = Security::Mutual(TlsOptions { ca: verifier.ca.clone(), ..presenter.clone() });
+            ConnectionSecurity::new(&mixed).is_ok_and(|it| it.verify(&self.shared.identity.address).is_ok())
         };
-        if is_lost {
-            self.rejecting.lock().insert(address.clone());
-            return Err(TlsError::Lockout { address, reason: error.to_string() });
+        trusts(self.loaded, self.loaded) && !(trusts(self.loaded, options) && trusts(options, self.loaded))
+    }
+
+    async fn try_on_peer(&self, candidate: &ConnectionSecurity, address: String) -> Reception {
+        let Err(error) = self.handshake(candidate, &address).await else { return Reception::Accepts };
+        let in_use = self.handshake(&self.shared.guard, &address).await;
+        let lockout = TlsError::Lockout { address, reason: error.to_string() };
+        match in_use {
+            Ok(()) => Reception::Rejects(lockout),
+            // This is the kind of all errors of TLS.
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => Reception::RejectsBoth,
+            Err(_) => Reception::IsDown(lockout),
         }
-        Ok(())
     }
 
     async fn handshake(&self, security: &ConnectionSecurity, address: &str) -> io::Result<()> {

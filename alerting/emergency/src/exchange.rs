@@ -105,7 +105,7 @@ impl Exchange {
             let _ = timeout(ADOPTION_WAIT_MAX, self.ask(|peer| peer.is_none())).await;
         }
         let alerts = self.ledger.lock().get(tenant, group)?;
-        if !self.lacks_quorum() {
+        if self.view().affected.is_empty() {
             return Some(alerts);
         }
         // A leader whose rules fail would keep the timers of pending alerts that end later in the outage.
@@ -141,7 +141,13 @@ impl Exchange {
     /// Once an evaluation covers a partition, that stays affected until it has a leader.
     pub(crate) fn view(&self) -> ClusterView {
         let mut view = self.peers.view();
-        view.affected.extend(&self.state.lock().leaders.awaited);
+        let state = self.state.lock();
+        if view.affected.is_empty() && !state.leaders.awaited.is_empty() {
+            // A peer that is heard but cannot be called may have leaders, so the witness has to ask it.
+            let is_silent = |node: &NodeId| state.asked.get(node).is_none_or(|peer| peer.version.is_none());
+            view.missing.extend(view.reachable_peers.iter().copied().filter(is_silent));
+        }
+        view.affected.extend(&state.leaders.awaited);
         view
     }
 

@@ -108,13 +108,16 @@ impl Ledger {
         self.tenants.values_mut().flat_map(BTreeMap::values_mut).for_each(|entry| entry.outage_at = now);
     }
 
-    /// Records that all partitions have had leaders for `led_for_ms`, somewhere in the cluster. Alerts that have missed
-    /// their handover may have ended since, and the stored samples are current again.
+    /// Records that all partitions have had leaders for `led_for_ms`, somewhere in the cluster. Those have had the
+    /// time to raise the alerts that still hold, and the stored samples are current again.
     pub(crate) fn supersede(&mut self, led_for_ms: i64) {
         self.outage_at = self.outage_at.filter(|_| led_for_ms <= RECOVERY_MS);
         for entry in self.tenants.values_mut().flat_map(BTreeMap::values_mut) {
-            if led_for_ms > entry.handover_ms() && entry.state.alerts.iter().any(|alert| !alert.is_superseded) {
-                Arc::make_mut(&mut entry.state).alerts.iter_mut().for_each(|alert| alert.is_superseded = true);
+            let overdue_ms = led_for_ms - entry.handover_ms();
+            let is_due = |alert: &EmergencyAlert| !alert.is_superseded && overdue_ms > alert.hold_ms;
+            if entry.state.alerts.iter().any(is_due) {
+                let due = Arc::make_mut(&mut entry.state).alerts.iter_mut().filter(|alert| is_due(alert));
+                due.for_each(|alert| alert.is_superseded = true);
                 self.version += 1;
             }
         }
@@ -205,6 +208,7 @@ mod tests {
             labels: LabelSet::from_pairs([("alertname", name)]),
             annotations: Default::default(),
             active_at: 0,
+            hold_ms: if name == "slow" { 1000 } else { 0 },
             fired_at,
             is_superseded: false,
         });
@@ -236,6 +240,16 @@ mod tests {
         assert_eq!(sizes(&ledger), [2, 0]);
         ledger.add(tenant.as_str(), "g", entry(2, &[("a", Some(2)), ("b", None)]));
         assert_eq!(sizes(&ledger), [1, 1]);
+    }
+
+    #[test]
+    fn an_alert_is_superseded_only_once_the_leaders_could_have_raised_it() {
+        let mut ledger = Ledger::default();
+        ledger.add("t", "g", entry(1, &[("slow", Some(1))]));
+        for (overdue_ms, expected) in [(1000, false), (1001, true)] {
+            ledger.supersede(HANDOVER_MS + overdue_ms);
+            assert_eq!(ledger.tenants["t"]["g"].state.alerts[0].is_superseded, expected);
+        }
     }
 
     #[test]

@@ -197,6 +197,7 @@ fn new_alerts(configured: &ConfiguredGroup, state: &GroupState, outage: OutageSt
     let mut alerts = Vec::new();
     for (rule, state) in configured.group.rules.iter().zip(&state.rules) {
         let expression: Arc<str> = rule.query().into();
+        let Rule::Alerting(rule) = rule else { continue };
         for (labels, alert) in state.alerts.iter().filter(|(_, alert)| alert.is_active()) {
             let annotations = match alert.fired_at {
                 None if state.failing_since.is_some() && state.failing_since < confirmed_after => continue,
@@ -213,6 +214,7 @@ fn new_alerts(configured: &ConfiguredGroup, state: &GroupState, outage: OutageSt
                 labels: labels.clone(),
                 annotations,
                 active_at: alert.active_at,
+                hold_ms: rule.hold_ms,
                 fired_at: alert.fired_at,
                 is_superseded: false,
             });

@@ -112,9 +112,7 @@ impl Store for EmergencyStore {
     fn emergency_alerts(&self, group: Arc<str>) -> BoxFuture<'_, Option<Arc<EmergencyAlerts>>> {
         let alerts = self.exchange.ledger.lock().get(&self.auditor.head.tenant, &group);
         let is_first = !self.has_adopted.swap(true, Ordering::Relaxed);
-        // A superseded alert has to fire anew, because the leaders may have resolved it.
-        let current = alerts.filter(|_| is_first).map(|alerts| Arc::new(alerts.filter(|alert| !alert.is_superseded)));
-        Box::pin(async move { current })
+        Box::pin(async move { alerts.filter(|_| is_first) })
     }
 
     fn alert_account(&self) -> Option<&Account> {

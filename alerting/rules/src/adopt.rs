@@ -21,10 +21,10 @@ impl EmergencyAlerts {
         let has_new_timers =
             state.adopted_slot < Some(self.slot) && now - self.slot <= pause_max(configured.interval_ms);
         let until = now + (RESUME_INTERVALS * configured.interval_ms).max(RESUME_MIN_MS);
-        for alert in &self.alerts {
+        for alert in self.alerts.iter().filter(|alert| !alert.is_superseded) {
             match (alert.rule_in(configured), alert.fired_at) {
                 (Some(at), Some(fired_at)) => alert.adopt_firing(&mut state.rules[at], fired_at, now),
-                (Some(at), None) if has_new_timers && !alert.is_superseded => {
+                (Some(at), None) if has_new_timers => {
                     alert.adopt_pending(&mut state.rules[at], until);
                     state.adopted_slot = Some(self.slot);
                 }
@@ -52,10 +52,6 @@ impl EmergencyAlert {
     fn adopt_firing(&self, rule: &mut RuleState, fired_at: TimestampMs, now: TimestampMs) {
         let known = rule.alerts.get(&self.labels);
         if known.is_some_and(|known| known.resolved_at >= Some(fired_at)) {
-            return;
-        }
-        // The rule knows better than a superseded alert, except that it has missed the start of the timer.
-        if self.is_superseded && known.is_none_or(|known| known.state != AlertState::Pending) {
             return;
         }
         // A later start would make receivers take it for a new alert.

@@ -22,6 +22,8 @@ pub struct EmergencyAlert {
     pub labels: LabelSet,
     pub annotations: Annotations,
     pub active_at: TimestampMs,
+    /// The `for` of the rule, which a leader that does not know the alert needs to raise it.
+    pub hold_ms: i64,
     /// `None` while the alert is pending.
     pub fired_at: Option<TimestampMs>,
     /// Whether leaders have evaluated the rule since without knowing this alert, which may therefore have ended.

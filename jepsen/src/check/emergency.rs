@@ -17,9 +17,6 @@ struct Course<'a> {
     is_resolved: bool,
 }
 
-/// At most two sides of a network partition evaluate rules: one with leaders, and one with a witness.
-const SENDERS_MAX: usize = 2;
-
 pub fn check(events: &[Event], bounds: TimeBounds) -> Verdict {
     let mut verdict = Verdict::new("A-emergency");
     let courses = follow(events, &mut verdict);
@@ -42,10 +39,16 @@ pub fn check(events: &[Event], bounds: TimeBounds) -> Verdict {
 /// Returns the course of each fault, and reports the notifications that must not have been sent.
 fn follow<'a>(events: &'a [Event], verdict: &mut Verdict) -> BTreeMap<u32, Course<'a>> {
     let mut courses = BTreeMap::new();
+    let mut cut_off: &[String] = &[];
     for event in events {
-        if let Action::Alerts(op) = &event.action {
-            courses
-                .extend(op.fires.iter().map(|number| (*number, Course { began_ns: event.t_ns, ..Course::default() })));
+        match &event.action {
+            Action::Alerts(op) => {
+                let course = || Course { began_ns: event.t_ns, ..Course::default() };
+                courses.extend(op.fires.iter().map(|number| (*number, course())));
+            }
+            Action::Fault(partition) => cut_off = &partition.nodes,
+            Action::Heal(_) => cut_off = &[],
+            _ => {}
         }
         let Action::Notice(notice) = &event.action else { continue };
         for number in &notice.firing {
@@ -55,7 +58,9 @@ fn follow<'a>(events: &'a [Event], verdict: &mut Verdict) -> BTreeMap<u32, Cours
                 continue;
             };
             course.delay_ns.get_or_insert(event.t_ns - course.began_ns);
-            if !course.senders.insert(event.node.as_deref()) || course.senders.len() > SENDERS_MAX {
+            // Only a node that cannot reach the earlier senders may send it again.
+            let is_unaware = course.senders.iter().all(|sender| cut_off.iter().any(|node| Some(&**node) == *sender));
+            if !course.senders.insert(event.node.as_deref()) || !is_unaware {
                 verdict.violate("repeated", detail);
             }
         }

@@ -17,6 +17,7 @@ use crate::history::{Action, AlertOp, Event, EventDetails, FaultEvent, Kind};
 use crate::nemesis::Fault;
 use crate::receiver::{self, NUMBER, RECEIVERS};
 use crate::targets::{self, Control, FAULT_METRIC};
+use crate::workload::Family;
 
 const TARGETS: u32 = 12;
 const INTERVAL_SECONDS: u64 = 2;
@@ -37,19 +38,19 @@ pub(super) async fn split_of_three(stage: &mut Stage<'_>) -> Result<()> {
     scene.refuse_scrapes(&[0]);
     let (raised, ()) = tokio::join!(scene.raise_faults(), sleep(FALSE_PAGE_WITHIN));
     raised?;
-    scene.expect_evaluators(0).await;
+    scene.expect_evaluators(0).await?;
     scene.stage.log_step("take the object store away too");
     scene.store()?.sync_and_cut_power().await?;
     let (raised, ()) = tokio::join!(scene.raise_faults(), sleep(FALSE_PAGE_WITHIN));
     raised?;
-    scene.expect_evaluators(0).await;
+    scene.expect_evaluators(0).await?;
     scene.store()?.restore_power().await?;
     scene.heal().await?;
 
     scene.stage.log_step("cut all nodes off from each other");
     scene.isolate(&[0, 1, 2]).await?;
     let faults = scene.raise_faults().await?;
-    let evaluators = scene.expect_evaluators(1).await;
+    let evaluators = scene.expect_evaluators(1).await?;
 
     scene.stage.log_step("return the quorum without the evaluating node");
     // The leaders never see the first of these faults, and see the end of the second.
@@ -58,7 +59,7 @@ pub(super) async fn split_of_three(stage: &mut Stage<'_>) -> Result<()> {
     sleep(RECOVERY).await;
     scene.end_faults(vec![faults[1]]);
     sleep(HANDOVER).await;
-    scene.expect_evaluators(0).await;
+    scene.expect_evaluators(0).await?;
     scene.heal().await?;
     scene.finish().await
 }
@@ -107,14 +108,14 @@ impl<'a, 'b> Scene<'a, 'b> {
         self.refuse_scrapes(nodes);
         let (raised, ()) = tokio::join!(self.raise_faults(), sleep(FALSE_PAGE_WITHIN));
         raised?;
-        self.expect_evaluators(1).await;
+        self.expect_evaluators(1).await?;
         self.heal().await
     }
 
     /// Keeps the faults beyond the handover, in which a false resolution would be sent, and then ends them.
     async fn finish(&mut self) -> Result<()> {
         sleep(HANDOVER).await;
-        self.expect_evaluators(0).await;
+        self.expect_evaluators(0).await?;
         self.stage.log_step("end all faults");
         let faults = self.targets.lock().faults.iter().copied().collect();
         self.end_faults(faults);
@@ -183,14 +184,14 @@ impl<'a, 'b> Scene<'a, 'b> {
     }
 
     /// Returns the nodes that run an emergency evaluation.
-    async fn expect_evaluators(&self, count: usize) -> Vec<usize> {
+    async fn expect_evaluators(&self, count: usize) -> Result<Vec<usize>> {
         let mut evaluators = Vec::new();
         for at in self.stage.all() {
-            let metrics = self.stage.client.metrics(&self.stage.api(at)).await.unwrap_or_default();
+            let metrics = self.stage.client.metrics(&self.stage.api(at)).await.context("cannot read the metrics")?;
             evaluators.extend(metrics.contains("\npharos_emergency_evaluation_active 1").then_some(at));
         }
         self.stage.expect("nodes that evaluate in an emergency", count, evaluators.len());
-        evaluators
+        Ok(evaluators)
     }
 
     async fn quorum_of_a_partition(&self) -> Result<Vec<usize>> {
@@ -216,6 +217,7 @@ impl<'a, 'b> Scene<'a, 'b> {
 
 /// The last two rules fire if the scrapes of a node that is cut off, or missing data, decide anything.
 fn rules() -> String {
+    let pushed = Family::Set.metric();
     format!(
         "groups:
 - name: g
@@ -227,8 +229,8 @@ fn rules() -> String {
   - alert: TargetDown
     expr: up == 0
     labels: {{{NUMBER}: '{FALSE_ALERT}'}}
-  - alert: TooFewTargets
-    expr: count(up) < {TARGETS} and count({FAULT_METRIC}) > 0
+  - alert: NothingPushed
+    expr: absent_over_time({pushed}[20s]) and count({FAULT_METRIC}) > 0
     labels: {{{NUMBER}: '{FALSE_ALERT}'}}
 "
     )

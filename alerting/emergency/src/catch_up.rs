@@ -3,8 +3,12 @@
 
 use std::time::Duration;
 
-use pharos_model::TimestampMs;
+use pharos_rules::configured_group::ConfiguredGroup;
+use pharos_rules::group::Rule;
 use pharos_rules::manager::EXTRA_EVALUATION_PAUSE_MS;
+
+use crate::coverage::Gap;
+use crate::inputs::Input;
 
 /// A session starts within this time after the loss of a quorum.
 const MISSED_MAX: Duration = Duration::from_secs(20);
@@ -18,8 +22,47 @@ pub(crate) fn scrape_delay(overdue: Duration) -> Option<Duration> {
     Some(MISSED_MAX.checked_sub(overdue)? / SPEED)
 }
 
-/// Returns whether a series can have samples between its slots after `from`, which would falsify their count and their sum.
-/// `interval_ms` is 0 if it is unknown.
-pub(crate) fn adds_samples(interval_ms: i64, from: TimestampMs, catches_up_until: TimestampMs) -> bool {
-    from < catches_up_until && !(1..=EXTRA_EVALUATION_PAUSE_MS).contains(&interval_ms)
+/// Rounds each `for` up to whole intervals, as the slots do. An alert could otherwise fire on a single sample.
+pub(crate) fn with_whole_intervals(configured: &ConfiguredGroup) -> ConfiguredGroup {
+    let mut rounded = configured.clone();
+    for rule in &mut rounded.group.rules {
+        if let Rule::Alerting(rule) = rule {
+            rule.hold_ms = rule.hold_ms.saturating_add((-rule.hold_ms).rem_euclid(configured.interval_ms));
+        }
+    }
+    rounded
+}
+
+/// Returns whether samples between the slots of a series can falsify an `input` whose window includes the catch-up.
+pub(crate) fn distorts(input: &Input, gap: Gap, is_recorded: bool) -> bool {
+    if (1..=EXTRA_EVALUATION_PAUSE_MS).contains(&gap.interval_ms) {
+        return false;
+    }
+    if is_recorded {
+        return input.needs_all_samples || input.weighs_samples;
+    }
+    // A target has at most one such sample, which is its first. Half a second allows for scrapes that are late.
+    let phase_ms = (gap.resumed_at - gap.last_stored + 500).checked_rem_euclid(gap.interval_ms);
+    input.needs_all_samples && phase_ms.is_none_or(|ms| ms > 1000)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::inputs::of_expression;
+
+    #[test]
+    fn extra_samples_pause_only_the_rules_that_they_can_falsify() {
+        for (function, resumed_at, is_recorded, expected) in [
+            ("count_over_time", 60_000, false, false),
+            ("count_over_time", 70_000, false, true),
+            ("avg_over_time", 70_000, false, false),
+            ("avg_over_time", 60_000, true, true),
+            ("max_over_time", 70_000, true, false),
+        ] {
+            let input = &of_expression(&format!("{function}(x[5m])")).unwrap()[0];
+            let gap = Gap { last_stored: 0, resumed_at, interval_ms: 60_000 };
+            assert_eq!(distorts(input, gap, is_recorded), expected, "{function} {resumed_at}");
+        }
+    }
 }

@@ -39,6 +39,8 @@ pub(crate) struct Input {
     pub needs_all_samples: bool,
     /// Whether that holds only for a gap that covers most of the range.
     pub needs_most_samples: bool,
+    /// Whether the result depends on how the samples are spaced.
+    pub weighs_samples: bool,
     pub is_tested_for_absence: bool,
 }
 
@@ -131,9 +133,12 @@ impl Input {
             call.function.args.contains(&ValueType::Matrix) && !BRIDGING_FUNCTIONS.contains(&name);
         match name {
             "info" => return Err("it uses the function info".to_owned()),
-            "avg_over_time" | "max_over_time" | "min_over_time" | "quantile_over_time" => {
-                self.needs_most_samples = true
+            "max_over_time" | "min_over_time" => self.needs_most_samples = true,
+            "avg_over_time" | "quantile_over_time" => {
+                self.needs_most_samples = true;
+                self.weighs_samples = true;
             }
+            "delta" | "deriv" | "increase" | "irate" | "predict_linear" | "rate" => self.weighs_samples = true,
             "absent" | "absent_over_time" => {
                 self.preserved = LabelNames::NONE;
                 self.is_tested_for_absence = true;

@@ -19,6 +19,7 @@ use prometheus::Registry;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
+use crate::catch_up;
 use crate::context::Context;
 use crate::head::{Head, TenantHead};
 use crate::ledger::Entry;
@@ -44,6 +45,8 @@ struct Ruler {
     tenant: TenantId,
     regular: Arc<RuleManager>,
     manager: Arc<RuleManager>,
+    /// The groups as they were configured when the session started.
+    planned: HashMap<Arc<str>, Arc<ConfiguredGroup>>,
     /// The newest slot of each group whose alerts have been collected.
     collected: HashMap<Arc<str>, TimestampMs>,
     /// The results that are not in the ledger yet, oldest first. The session ends if they are not confirmed soon.
@@ -70,8 +73,13 @@ pub(crate) async fn run(context: Arc<Context>, outage: OutageStart, witness: Arc
     let mut prepared = Vec::new();
     for (tenant, regular) in regular {
         let head = TenantHead { head: head.clone(), tenant };
-        let surveyor =
-            Surveyor { targets: targets.clone(), scrapes: scraper.status(), outage, lookback_ms: context.lookback_ms };
+        let surveyor = Surveyor {
+            targets: targets.clone(),
+            scrapes: scraper.status(),
+            outage,
+            started_at: context.clock.now_ms(),
+            lookback_ms: context.lookback_ms,
+        };
         prepared.push((prepare(&context, &regular, head, surveyor), regular));
     }
     // The head must know what to keep before the first scrape, and the targets must be known before the first evaluation.
@@ -139,7 +147,8 @@ impl Ruler {
         // An alert from before the outage must not be taken for a new one, even if this evaluation starts late.
         settings.outage.tolerance_ms = settings.outage.tolerance_ms.max(context.clock.now_ms() - outage.earliest());
         let tenant = auditor.head.tenant.clone();
-        let groups = auditor.plan.groups.iter().map(|group| ConfiguredGroup::clone(group)).collect();
+        let groups = auditor.plan.groups.iter().map(|group| catch_up::with_whole_intervals(group)).collect();
+        let planned = auditor.plan.groups.iter().map(|group| (group.key(), group.clone())).collect();
         let manager = Arc::new(RuleManager::new(Ports {
             store: Arc::new(EmergencyStore::new(auditor, context.exchange.clone())),
             log: None,
@@ -151,7 +160,7 @@ impl Ruler {
         }));
         manager.apply(groups, &settings).await;
         context.exchange.managers.lock().insert(tenant.to_string(), Arc::downgrade(&manager));
-        Some(Self { tenant, regular, manager, collected: HashMap::new(), held: VecDeque::new() })
+        Some(Self { tenant, regular, manager, planned, collected: HashMap::new(), held: VecDeque::new() })
     }
 
     /// Takes the results of new evaluations, unless their groups have changed meanwhile.
@@ -159,7 +168,8 @@ impl Ruler {
         let current = self.regular.configured();
         for (configured, state) in self.manager.states() {
             let Some(slot) = state.evaluated_at.and(state.slot) else { continue };
-            if self.collected.insert(configured.key(), slot) != Some(slot) && current.contains(&configured) {
+            let is_current = || self.planned.get(&configured.key()).is_some_and(|planned| current.contains(planned));
+            if self.collected.insert(configured.key(), slot) != Some(slot) && is_current() {
                 let state = Arc::new(EmergencyAlerts { slot, alerts: new_alerts(&configured, &state, outage) });
                 let entry = Entry { interval_ms: configured.interval_ms, outage_at: context.clock.now_ms(), state };
                 let until = context.clock.monotonic() + HOLD_BACK;

@@ -129,6 +129,8 @@ pub(crate) struct Surveyor {
     pub targets: Arc<AffectedTargets>,
     pub scrapes: ScrapeStatus,
     pub outage: OutageStart,
+    /// When this node began to scrape.
+    pub started_at: TimestampMs,
     pub lookback_ms: i64,
 }
 
@@ -147,7 +149,7 @@ impl Surveyor {
         let stored = replicas.newest(up_selector(), TimeRange::new(from, now)).await?;
         let discovered = self.targets.discovered.lock().get(tenant).cloned().unwrap_or_default();
         let mut targets: HashMap<_, _> = discovered.into_iter().map(|key| (key, TargetState::default())).collect();
-        let awaited = self.add_own_scrapes(head, &mut targets)?;
+        let awaited = self.add_own_scrapes(head, &mut targets, now)?;
         let layout = self.targets.host.layout(tenant);
         let affected = self.targets.partitions.lock().clone();
         let pools = self.scrapes.pools();
@@ -156,7 +158,7 @@ impl Surveyor {
             let partition = layout.of_scrape_target(tenant, &up.labels);
             let Some(target) = targets.get_mut(&key(&up.labels)) else { continue };
             target.last_stored.push(up.ts);
-            let is_current = awaited.get(&up.labels).is_some_and(|valid_ms| now <= up.ts + valid_ms);
+            let is_current = awaited.get(&up.labels).is_some_and(|since| up.ts >= *since);
             target.current.extend(is_current.then_some(up.ts));
             let pool = pools.get(up.labels.get_or_empty("job"));
             let is_overdue = pool.is_none_or(|pool| now > up.ts + pool.config.scrape_interval.0);
@@ -171,12 +173,13 @@ impl Surveyor {
         Ok(Survey { complete_until, targets, layout, affected })
     }
 
-    /// Returns the `up` series of the targets that this node has not scraped yet, and for how long a scrape is current.
+    /// Returns the `up` series of the targets that this node has not scraped yet, and since when a stored scrape is current.
     fn add_own_scrapes(
         &self,
         head: &TenantHead,
         targets: &mut HashMap<LabelSet, TargetState>,
-    ) -> Result<HashMap<LabelSet, i64>, String> {
+        now: TimestampMs,
+    ) -> Result<HashMap<LabelSet, TimestampMs>, String> {
         let mut awaited = HashMap::new();
         let first_scrapes = head.first_times(&up_selector())?;
         let pools = self.scrapes.pools();
@@ -187,7 +190,8 @@ impl Surveyor {
             let up = target.labels.with(METRIC_NAME, "up");
             let first_scrape = first_scrapes.get(&up);
             if first_scrape.is_none() {
-                awaited.insert(up, own_interval_ms + target.timeout.as_millis() as i64);
+                let due_from = self.started_at.max(now - target.timeout.as_millis() as i64);
+                awaited.insert(up, due_from - own_interval_ms);
             }
             *scraper = match (*scraper, first_scrape) {
                 (Scraper::Awaited, _) | (_, None) => Scraper::Awaited,

@@ -184,14 +184,15 @@ impl Auditor {
         at: TimestampMs,
         doubts: &mut Doubts,
     ) -> Result<(), String> {
-        match self.of_recording(&newest, evidence).unwrap_or_else(|| self.of_target(&newest, evidence)) {
+        let recorded = self.of_recording(&newest, evidence);
+        let is_recorded = recorded.is_some();
+        match recorded.unwrap_or_else(|| self.of_target(&newest, evidence)) {
             Finding::Stored => {}
             Finding::Unknown { is_temporary } => doubts.add(input, Doubt { series: newest.labels, is_temporary }),
             Finding::Refreshed { since, interval_ms } => {
                 let gap = Gap { last_stored: newest.ts, resumed_at: since, interval_ms };
-                let is_irregular =
-                    catch_up::adds_samples(interval_ms, input.window(at).start_ms, self.catches_up_until);
-                if gap.distorts(input, at) || input.needs_all_samples && is_irregular {
+                let reads_catch_up = input.window(at).start_ms < self.catches_up_until;
+                if gap.distorts(input, at) || reads_catch_up && catch_up::distorts(input, gap, is_recorded) {
                     return Err(format!("it reads the gap in the samples of {}", newest.labels));
                 }
                 if newest.ts < since && !evidence.first_times.contains_key(&newest.labels) {

@@ -1,5 +1,7 @@
 //! Version and build information of this binary.
 
+use std::sync::LazyLock;
+
 /// Version of Pharos itself.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// The Prometheus version that the API reports. Grafana uses it to decide which parts of the Prometheus API it may
@@ -16,8 +18,13 @@ pub const REVISION: &str = match option_env!("PHAROS_REVISION") {
 pub const BRANCH: &str = concat!("pharos-", env!("CARGO_PKG_VERSION"));
 /// The `User-Agent` that scrape targets see.
 pub const USER_AGENT: &str = concat!("Pharos/", env!("CARGO_PKG_VERSION"));
-/// The text that `--version` prints.
-pub const LONG_VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), " (speaks Prometheus 3.16.0's API)");
+
+/// Returns what `--version` prints after the name of the program.
+pub fn long_version() -> &'static str {
+    static TEXT: LazyLock<String> =
+        LazyLock::new(|| format!("{VERSION} (speaks Prometheus {PROMETHEUS_VERSION}'s API), revision {REVISION}"));
+    &TEXT
+}
 
 /// Returns what `--version` prints if the binary is named after a program that it replaces. Deployment tools parse this
 /// line.
@@ -28,4 +35,25 @@ pub fn version_line(program: &str) -> Option<String> {
         _ => return None,
     };
     Some(format!("{program}, version {version} (branch: {BRANCH}, revision: {REVISION})"))
+}
+
+#[cfg(test)]
+mod tests {
+    use pharos_rpc::protocol::PROTOCOL;
+
+    use super::*;
+
+    /// Each version with its protocol version. Only the last row may be unreleased, so add a row instead of editing one.
+    const VERSIONS: [(&str, u32); 1] = [("0.2.0", 9)];
+
+    #[test]
+    fn a_new_protocol_version_has_a_new_version_number_and_upgrade_notes() {
+        assert_eq!(VERSIONS.last(), Some(&(VERSION, PROTOCOL)), "a new protocol version needs a new version number");
+        let notes = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/manual/upgrade.md")).unwrap();
+        for (at, (version, protocol)) in VERSIONS.into_iter().enumerate() {
+            assert!(VERSIONS[..at].iter().all(|(earlier, _)| *earlier != version), "{version} is listed twice");
+            let row = format!("| [{version}](#release-{}) | {protocol} |", version.replace('.', ""));
+            assert!(notes.contains(&row), "the upgrade page lacks the row {row}");
+        }
+    }
 }

@@ -103,3 +103,18 @@ fn the_service_has_few_rights() {
 fn the_chart_is_well_formed() {
     run("helm", &["lint", "--quiet", "deploy/helm/pharos", "--set", "objectStore.url=s3://bucket/prefix"]);
 }
+
+#[test]
+fn the_chart_the_image_and_the_manual_name_the_version_of_the_binary() {
+    let expected = BTreeSet::from([env!("CARGO_PKG_VERSION").to_owned()]);
+    for (file, before) in [
+        ("deploy/helm/pharos/Chart.yaml", "(?m)^(?:version|appVersion): "),
+        ("deploy/compose/compose.yml", "pharos:"),
+        ("docs/manual/helm.md", "pharos[-_:]"),
+        ("docs/manual/install.md", "pharos[-_:]"),
+        ("README.md", "This is version "),
+    ] {
+        let text = read_to_string(root().join(file)).unwrap();
+        assert_eq!(found(&format!(r"{before}(\d+\.\d+\.\d+)"), &text), expected, "{file}");
+    }
+}

@@ -103,7 +103,7 @@ fn dispatch(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
 fn command() -> Command {
     Command::new("amtool")
         .about("View and modify the alerts and silences of an Alertmanager, and check its configuration")
-        .version(pharos_node::build_info::LONG_VERSION)
+        .version(pharos_node::build_info::long_version())
         .subcommand_required(true)
         .arg_required_else_help(true)
         .args(session::flags())

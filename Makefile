@@ -6,6 +6,7 @@
 #   make release          Builds the binary to deploy, and a separate file of debug symbols, in target/dist.
 #   make packages         Builds a release archive, a .deb and an .rpm in target/dist/packages. ARCH=arm64 cross-compiles.
 #   make image            Builds the container image. ARCH=arm64 cross-compiles.
+#   make dist             Builds all files of a release in target/dist/packages: the packages, the image, the Helm chart and checksums.
 #
 # Everyday checks
 #   make test             Installs the test tools that it can, which as root includes Debian packages. Then runs test-unit and
@@ -85,7 +86,7 @@ export MALLOC_CONF ?= thp:always,metadata_thp:always
 # All debug builds share their compiled crates. That needs the same features, which depend on the selected packages and on whether
 # dev-dependencies are active. Commands therefore select `--workspace`, or `-p pharos`, whose dev-dependencies enable the same features.
 
-.PHONY: run demo debug release packages image check-deploy test test-long test-all test-unit test-features test-rest test-build test-node test-upgrade test-kubernetes test-regressions verify t quick fix reference peers peers-all peers-long bench versus fuzz differential simulate simulate-nodes simulate-scale simulate-alerts jepsen jepsen-short jepsen-disasters jepsen-bugs
+.PHONY: run demo debug release packages image dist check-deploy test test-long test-all test-unit test-features test-rest test-build test-node test-upgrade test-kubernetes test-regressions verify t quick fix reference peers peers-all peers-long bench versus fuzz differential simulate simulate-nodes simulate-scale simulate-alerts jepsen jepsen-short jepsen-disasters jepsen-bugs
 .PHONY: lint-crates test-features-node test-features-regressions test-rest-unit test-rest-integration test-rest-regressions
 
 DEBUG_NOTICE = This is the debug build, which is several times slower. Deploy the binary that `make release` builds.
@@ -114,6 +115,9 @@ packages: release
 
 image: release
 	PHAROS=$(DIST)/pharos deploy/image/build.sh
+
+dist: $(if $(PHAROS),,release)
+	PHAROS=$(or $(PHAROS),$(DIST)/pharos) OUT=$(DIST)/packages deploy/dist.sh
 
 check-deploy: $(if $(PHAROS),,release)
 	PHAROS=$(or $(PHAROS),$(DIST)/pharos) deploy/check.sh

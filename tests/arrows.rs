@@ -34,7 +34,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("storage/tsdb-block", &["model"]),
     ("storage/remote-read", &["config", "http-client", "model", "tsdb-block"]),
     ("storage/remote-write", &["config", "http-client", "model"]),
-    ("storage", &["append", "blocking", "fs", "http-client", "model", "watch"]),
+    ("storage", &["append", "blocking", "fs", "http-client", "memory", "model", "watch"]),
     ("query/promql", &["model"]),
     ("query", &["memory", "model", "promql", "storage"]),
     ("alerting/template", &["model"]),

@@ -8,6 +8,7 @@
 //! Invariants: all accounts together stay within the limit, no account holds more than half of it, and the last quarter
 //! is reserved for small accounts. Neither one huge request nor many large ones can therefore starve small requests.
 
+mod charge;
 mod loan;
 mod metrics;
 mod real_limit;
@@ -19,6 +20,7 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::{Mutex, RwLock};
 
+pub use self::charge::Charge;
 pub use self::loan::Loan;
 pub use self::metrics::Metrics;
 use self::waiting::Queue;

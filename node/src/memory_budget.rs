@@ -12,7 +12,6 @@ use pharos_memory::MemoryBudget;
 use pharos_model::metrics;
 use pharos_storage::compact::MergeLimits;
 use pharos_storage::copy_budget::CopyBudget;
-use pharos_storage::datafile::FILE_CACHE_BYTES_MAX;
 use prometheus::{IntGauge, Registry};
 use tracing::{info, warn};
 
@@ -83,7 +82,7 @@ impl MemoryShares {
             request_bodies: (limit / 16).min(REQUEST_BODIES_BYTES_MAX),
             scrape_bodies: (limit / 16).min(SCRAPE_BODIES_BYTES_MAX),
             series_cache: (limit / 25).min(SERIES_CACHE_LARGE_BYTES).max(limit / 50),
-            file_cache: (limit / 25).min(FILE_CACHE_BYTES_MAX + PAGE_CACHE_BYTES_MAX),
+            file_cache: limit / 25,
             wal_cache: (limit / 50).min(usize::from(partitions) * WAL_CACHE_PARTITION_BYTES_MAX),
             shipping_buffer: (limit / 32).min(SHIPPING_BUFFER_BYTES_MAX),
             head_copies: limit / 16,
@@ -101,7 +100,7 @@ impl MemoryShares {
 
     /// Returns the part of `file_cache` that is for indexes. The rest is for decompressed pages.
     pub fn index_cache(&self) -> usize {
-        (self.file_cache / 4 * 3).min(FILE_CACHE_BYTES_MAX)
+        (self.file_cache / 4 * 3).max(self.file_cache.saturating_sub(PAGE_CACHE_BYTES_MAX))
     }
 
     /// Returns the memory that one request may use. It is less than the default share of the queries, which lend it.
@@ -246,6 +245,13 @@ mod tests {
         let raised = MemoryShares::divide(2 * GIB, 24, Requested { heads: Some(8 * GIB), ..Requested::default() });
         assert_eq!(raised.real_limit(64 * GIB) / GIB, 9);
         assert_eq!(raised.real_limit(4 * GIB), 4 * GIB);
+    }
+
+    #[test]
+    fn the_index_cache_grows_with_a_large_node() {
+        let shares = |gib: usize| MemoryShares::divide(gib * GIB, 24, Requested::default());
+        assert_eq!([25, 100].map(|gib| shares(gib).index_cache()), [GIB / 4 * 3, 4 * GIB - GIB / 4]);
+        assert_eq!(shares(1_024).queries * 100 / (1_024 * GIB), 46);
     }
 
     #[test]

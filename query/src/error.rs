@@ -3,7 +3,7 @@
 use datafusion::common::DataFusionError;
 use pharos_memory::MemoryError;
 use pharos_model::partition::NoReplica;
-use pharos_storage::select::ReadError;
+use pharos_storage::select::{LookupError, ReadError};
 
 use crate::fetch_limits::FetchLimitError;
 use crate::functions::FunctionError;
@@ -103,5 +103,14 @@ pub(crate) fn fail(error: impl Into<QueryError>) -> DataFusionError {
 impl From<FunctionError> for QueryError {
     fn from(error: FunctionError) -> Self {
         Self::Execution(error.to_string())
+    }
+}
+
+impl From<LookupError> for QueryError {
+    fn from(error: LookupError) -> Self {
+        match error {
+            LookupError::Read(error) => error.into(),
+            LookupError::Memory(error) => error.into(),
+        }
     }
 }

@@ -8,7 +8,7 @@ use crate::read::SampleColumns;
 use crate::record::{self, AppendLimits, AppendRecordBuilder, AppendResponse, RecordTime, StartTimestampMode};
 use crate::select::PartitionReader;
 use crate::test_histograms::{counter, packed};
-use crate::test_node::{BLOCK_MS, TestNode, labels, owner, request, tenant};
+use crate::test_node::{BLOCK_MS, TestNode, labels, owner, request, tenant, up_to};
 
 const NEWEST_MS: TimestampMs = 3 * BLOCK_MS + 50_000;
 /// The window reaches back to -1,000 ms.
@@ -96,9 +96,9 @@ async fn samples_in_sealed_blocks_are_accepted_up_to_the_window() {
         assert_eq!(first_block(node, "up").await, [(0, 1.0), (10, 3.0), (20, 2.0)]);
         assert_eq!(first_block(node, "new").await, [(-1_000, 4.0)]);
         let all = request(Vec::new(), TimeRange::ALL);
-        let names = PartitionReader::label_values(vec![node.reader()], "__name__", &all).await.unwrap();
+        let names = PartitionReader::label_values(vec![node.reader()], "__name__", &all, &up_to(10)).await.unwrap();
         assert!(names.iter().any(|list| list.iter().any(|name| name == "new")));
-        assert_eq!(PartitionReader::series(vec![node.reader()], &all, 10).await.unwrap().len(), 2);
+        assert_eq!(PartitionReader::series(vec![node.reader()], &all, &up_to(10)).await.unwrap().len(), 2);
     })
     .await;
     assert_eq!(node.manifest().await.files.len(), 4, "one for each block");

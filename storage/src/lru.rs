@@ -44,6 +44,16 @@ impl<K: Clone + Eq + Hash, V> Lru<K, V> {
         self.by_use.values()
     }
 
+    /// Returns the logical time, which advances with each use of an entry.
+    pub fn now(&self) -> u64 {
+        self.uses
+    }
+
+    /// Returns whether every entry has been used after the given logical time.
+    pub fn are_all_used_since(&self, time: u64) -> bool {
+        self.by_use.first_key_value().is_none_or(|(used, _)| *used > time)
+    }
+
     /// Returns a value and marks it as the most recently used.
     pub fn get<Q: Eq + Hash + ?Sized>(&mut self, key: &Q) -> Option<&V>
     where

@@ -29,8 +29,8 @@ pub use batch::SeriesBatch;
 pub(crate) use files::{SelectedFile, open_files};
 pub(crate) use in_order::SeriesInOrder;
 pub use reader::{
-    BATCH_SAMPLES_MAX, BATCH_SERIES_MAX, FileStats, FilesReader, MergedPart, MergedReader, PartitionReader,
-    PartitionVersion, Selection,
+    BATCH_SAMPLES_MAX, BATCH_SERIES_MAX, FileStats, FilesReader, LookupError, LookupLimits, MergedPart, MergedReader,
+    PartitionReader, PartitionVersion, Selection,
 };
 pub use readers::Readers;
 pub use resolution::{PastRawSpan, ResolutionRead};

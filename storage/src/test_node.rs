@@ -8,6 +8,7 @@ use bytes::Bytes;
 use object_store::ObjectStore;
 use object_store::memory::InMemory;
 use pharos_fs::Disk;
+use pharos_memory::{MemoryBudget, MemoryKind};
 use pharos_model::clock::ManualClock;
 use pharos_model::histogram::packed::PackedHistogram;
 use pharos_model::{FloatHistogram, LabelSet, Matcher, PartitionId, TenantId, TimeRange, TimestampMs};
@@ -26,7 +27,7 @@ use crate::read::{ReadError, SampleColumns, SampleSlices, SelectRequest};
 use crate::record::{AppendLimits, AppendRecordBuilder, AppendResponse, StartTimestampMode};
 use crate::retention::Keep;
 use crate::seal::{HeadLog, HeadLogError, LateFlusher, OnDamage, SealError, Sealer};
-use crate::select::PartitionReader;
+use crate::select::{LookupLimits, PartitionReader};
 use crate::test_histograms::packed;
 
 /// Series with their samples as bits.
@@ -309,6 +310,11 @@ pub(crate) fn request(matchers: Vec<Matcher>, range: TimeRange) -> SelectRequest
         start_timestamps: true,
         downsampling: None,
     }
+}
+
+/// Returns the limits of a lookup that may use any amount of memory.
+pub(crate) fn up_to(results_max: usize) -> LookupLimits {
+    LookupLimits { results_max, memory: Arc::new(MemoryBudget::unlimited().account(MemoryKind::Metadata)) }
 }
 
 pub(crate) fn labels(pairs: &[(&str, &str)]) -> LabelSet {

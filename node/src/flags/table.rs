@@ -524,7 +524,7 @@ pub(super) const FLAGS: &[Flag] = &[
         "query.max-total-memory",
         "BYTES",
         "",
-        "Maximum total memory of all queries, label and series lookups, and the results cache, such as 4GB. A single one may use half of it. When the memory is in use, requests wait for up to 15 s. Default: 27% to 52% of --memory.limit, or up to three quarters if an explicit --query.max-memory requires it.",
+        "Maximum total memory of all queries, label and series lookups, and the results cache, such as 4GB. A single one may use half of it. When the memory is in use, requests wait for up to 15 s. Default: 27% to 46% of --memory.limit, or up to three quarters if an explicit --query.max-memory requires it.",
     ),
     text(
         "rules.alert.for-outage-tolerance",

@@ -16,7 +16,7 @@ use pharos_query::source::{Readers, SeriesSource};
 use pharos_replica::local_partitions::{LocalPartitions, Unconfirmed};
 use pharos_replica::off_thread;
 use pharos_replica::outage::Outage;
-use pharos_storage::select::{FilesReader, PartitionReader, ReadError, SelectRequest};
+use pharos_storage::select::{FilesReader, LookupError, LookupLimits, PartitionReader, SelectRequest};
 use serde::{Deserialize, Serialize};
 
 pub use self::newest::{Newest, NewestValue};
@@ -98,6 +98,10 @@ impl IndexRequest {
         }
     }
 
+    fn up_to(&self, results_max: usize) -> LookupLimits {
+        LookupLimits { results_max, memory: Arc::clone(&self.memory) }
+    }
+
     fn selects(&self, newest_only: bool) -> Vec<SelectRequest> {
         let select = |matchers| SelectRequest {
             tenant: self.tenant.clone(),
@@ -156,16 +160,18 @@ pub(crate) async fn run_index_query(
         _ if unconfirmed.is_empty() => local.readers_for(&request.tenant, partitions).await?,
         _ => local.readers_despite(unconfirmed, partitions).await?,
     };
+    let limits = &request.up_to(request.limit);
     let texts = |texts: Vec<StringList>| texts.into_iter().map(IndexResult::Texts).collect();
     let found: Vec<IndexResult> = match what {
         IndexQuery::LabelNames => {
-            let read =
-                |readers, select: SelectRequest| async move { PartitionReader::label_names(readers, &select).await };
+            let read = |readers, select: SelectRequest| async move {
+                PartitionReader::label_names(readers, &select, limits).await
+            };
             texts(of_groups(&readers, request, read).await?.into_iter().flatten().collect())
         }
         IndexQuery::LabelValues(name) => {
             let read = |readers, select: SelectRequest| async move {
-                PartitionReader::label_values(readers, name, &select).await
+                PartitionReader::label_values(readers, name, &select, limits).await
             };
             texts(of_groups(&readers, request, read).await?.into_iter().flatten().collect())
         }
@@ -181,7 +187,7 @@ pub(crate) async fn run_index_query(
             let groups = readers.len().div_ceil(GROUP_PARTITIONS) * request.matcher_sets.len().max(1);
             let read_up_to = |limit| {
                 let read = move |readers, select: SelectRequest| async move {
-                    PartitionReader::series(readers, &select, limit).await
+                    PartitionReader::series(readers, &select, &request.up_to(limit)).await
                 };
                 of_groups(&readers, request, read)
             };
@@ -218,13 +224,14 @@ pub(crate) async fn run_on_files(
     what: &IndexQuery,
     request: &IndexRequest,
 ) -> Result<Vec<IndexResult>, QueryError> {
+    let limits = request.up_to(request.limit);
     let mut found = Vec::new();
     for select in &request.selects(false) {
         let texts = match what {
-            IndexQuery::LabelNames => files.label_names(select).await?,
-            IndexQuery::LabelValues(name) => files.label_values(name, select).await?,
+            IndexQuery::LabelNames => files.label_names(select, &limits).await?,
+            IndexQuery::LabelValues(name) => files.label_values(name, select, &limits).await?,
             IndexQuery::Series => {
-                let read_up_to = |limit| async move { Ok(vec![files.series(select, limit).await?]) };
+                let read_up_to = |limit| async move { Ok(vec![files.series(select, &request.up_to(limit)).await?]) };
                 found.extend(series(1, request, read_up_to).await?);
                 continue;
             }
@@ -241,13 +248,13 @@ pub(crate) async fn run_on_files(
 
 /// Returns the label sets of the matching series. They may not fit in memory, so this starts with a small limit and
 /// repeats the read with a larger one while there are more. `read_up_to` returns a list for each of `groups`.
-async fn series<F: Future<Output = Result<Vec<BTreeSet<LabelSet>>, ReadError>>>(
+async fn series<F: Future<Output = Result<Vec<BTreeSet<LabelSet>>, LookupError>>>(
     groups: usize,
     request: &IndexRequest,
     read_up_to: impl Fn(usize) -> F,
 ) -> Result<Vec<IndexResult>, QueryError> {
-    // A larger reservation would be rejected even if there are only a few series.
-    let affordable = (request.memory.limit() / SERIES_BYTES / groups.max(1)).max(1);
+    // A larger reservation would be rejected even if there are only a few series. A quarter is left for the indexes.
+    let affordable = (request.memory.limit() / 4 * 3 / SERIES_BYTES / groups.max(1)).max(1);
     let mut limit = SERIES_FIRST.min(affordable).min(request.limit);
     loop {
         let estimated = limit.saturating_mul(groups).saturating_mul(SERIES_BYTES);
@@ -309,11 +316,11 @@ fn labels_bytes(labels: &LabelSet) -> usize {
 }
 
 /// Runs `read` for each matcher set and each group of partitions, with bounded concurrency.
-async fn of_groups<T, F: Future<Output = Result<T, ReadError>>>(
+async fn of_groups<T, F: Future<Output = Result<T, LookupError>>>(
     readers: &[PartitionReader],
     request: &IndexRequest,
     read: impl Fn(Vec<PartitionReader>, SelectRequest) -> F,
-) -> Result<Vec<T>, ReadError> {
+) -> Result<Vec<T>, LookupError> {
     let groups = || readers.chunks(GROUP_PARTITIONS);
     let selects = request.selects(false);
     let reads: Vec<_> =

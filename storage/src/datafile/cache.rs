@@ -1,58 +1,61 @@
-//! An in-memory LRU cache of open data files.
+//! Opens data files for all readers of a node, through the caches in memory and on disk.
 //!
-//! The cache holds the index of each file, which is all that is needed to locate and verify its pages. Queries hold
-//! their files by `Arc`, so the limit bounds only the memory retained for later queries. Tables that are identical
-//! across indexes are stored once.
+//! The memory cache holds the index of each file, which is all that is needed to locate and verify its pages. Queries hold
+//! their files by `Arc`, so its limit bounds only the memory retained for later queries. Readers that need an index at
+//! the same time share one load.
+
+mod open_files;
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
+use futures::future::{BoxFuture, Shared, WeakShared};
 use futures::{FutureExt, StreamExt, stream};
 use parking_lot::Mutex;
 use pharos_model::TenantId;
 use tracing::warn;
 
+use self::open_files::OpenFiles;
 use super::identity::FileIdentity;
-use super::index::SharedTables;
 use super::page_cache::PageCache;
 use super::reader::{DataFile, IndexOrigin};
 use super::schema::SampleColumn;
 use crate::disk_cache::{DiskCache, allocated};
 use crate::keys::ROOT;
-use crate::lru::Lru;
 use crate::metrics::StorageMetrics;
 use crate::object::{Bucket, ObjectError};
 use crate::read::{ReadError, run_blocking};
 
-/// Default memory limit of the cache, in bytes.
+/// A memory limit for tools and tests, in bytes. A node derives its limit from its memory budget.
 pub const FILE_CACHE_BYTES_MAX: usize = 256 << 20;
 /// Maximum number of files that are copied to the disk cache at the same time.
 const COPIES_AT_ONCE: usize = 4;
 
+/// The load of an index. It makes progress as long as any of its readers waits for it.
+type Load = BoxFuture<'static, Result<Arc<DataFile>, ReadError>>;
+
 /// The open data files of all partitions of a node.
 #[derive(Debug)]
 pub struct FileCache {
-    bytes_max: usize,
     metrics: StorageMetrics,
-    state: Mutex<CacheState>,
+    state: Arc<Mutex<CacheState>>,
     disk: Option<Arc<DiskCache>>,
     pages: Option<Arc<PageCache>>,
     /// The keys of unreadable downsampled files, each with the manifest version at which the read failed.
     unreadable: Mutex<HashMap<String, u64>>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct CacheState {
-    /// Each file counts without the tables that it may share with other files.
-    files: Lru<Arc<str>, Arc<DataFile>>,
-    tables: SharedTables,
-    /// The memory of `tables`, in bytes.
-    table_bytes: usize,
+    files: OpenFiles,
+    /// The loads in progress, by the key of the file.
+    loads: HashMap<String, WeakShared<Load>>,
 }
 
 impl FileCache {
     pub fn new(bytes_max: usize, metrics: StorageMetrics) -> Self {
-        Self { bytes_max, metrics, state: Mutex::default(), disk: None, pages: None, unreadable: Mutex::default() }
+        let state = CacheState { files: OpenFiles::new(bytes_max), loads: HashMap::new() };
+        Self { metrics, state: Arc::new(Mutex::new(state)), disk: None, pages: None, unreadable: Mutex::default() }
     }
 
     /// Adds a disk cache, which is checked after memory and before the bucket.
@@ -134,30 +137,55 @@ impl FileCache {
 
     /// Returns a file if it is open.
     pub(crate) fn get(&self, key: &str) -> Option<Arc<DataFile>> {
-        self.state.lock().files.get(key).cloned()
+        self.state.lock().files.get(key)
+    }
+
+    /// Returns a file like [`Self::get`], for a caller that reads it and would otherwise open it.
+    pub(crate) fn open_cached(&self, key: &str) -> Option<Arc<DataFile>> {
+        self.get(key).inspect(|_| self.metrics.index_cache_hits.inc())
     }
 
     /// Opens a file, or returns it from the cache.
     pub(crate) async fn open(&self, bucket: &Bucket, identity: &FileIdentity) -> Result<Arc<DataFile>, ReadError> {
-        if let Some(file) = self.get(&identity.key) {
-            self.metrics.index_cache_hits.inc();
-            return Ok(file);
-        }
-        self.metrics.index_cache_misses.inc();
-        let file = self.open_uncached(bucket, identity).await?;
-        let mut state = self.state.lock();
-        let file = state.insert(&identity.key, file, self.bytes_max);
-        self.metrics.index_cache_bytes.set(state.bytes() as i64);
-        Ok(file)
+        let load = {
+            let mut state = self.state.lock();
+            if let Some(file) = state.files.get(&identity.key) {
+                self.metrics.index_cache_hits.inc();
+                return Ok(file);
+            }
+            self.metrics.index_cache_misses.inc();
+            match state.loads.get(&identity.key).and_then(WeakShared::upgrade) {
+                Some(load) => load,
+                None => {
+                    let load = self.load(bucket, identity);
+                    state.loads.insert(identity.key.clone(), load.downgrade().expect("the load has not begun"));
+                    load
+                }
+            }
+        };
+        load.await
+    }
+
+    fn load(&self, bucket: &Bucket, identity: &FileIdentity) -> Shared<Load> {
+        let bucket = bucket.clone();
+        let disk = self.disk.clone();
+        let metrics = self.metrics.clone();
+        let listed = ListedLoad { state: Arc::clone(&self.state), identity: identity.clone() };
+        let load = async move {
+            let file = open_file(&bucket, disk.as_ref(), &listed.identity, &metrics).await?;
+            let mut state = listed.state.lock();
+            let file = state.files.offer(&listed.identity, file);
+            metrics.index_cache_bytes.set(state.files.bytes() as i64);
+            drop(state);
+            drop(listed);
+            Ok(file)
+        };
+        load.boxed().shared()
     }
 
     /// Opens a file without keeping it in memory, for a caller that accounts for the memory itself.
     pub(crate) async fn open_uncached(&self, bucket: &Bucket, identity: &FileIdentity) -> Result<DataFile, ReadError> {
-        let (file, origin) = DataFile::open(bucket, self.disk.as_ref(), identity).await?;
-        if origin == IndexOrigin::Rebuilt {
-            self.metrics.index_rebuilds.inc();
-        }
-        Ok(file)
+        open_file(bucket, self.disk.as_ref(), identity, &self.metrics).await
     }
 
     /// Marks a downsampled file as unreadable while this manifest version is current, so that queries read other files
@@ -183,10 +211,35 @@ impl FileCache {
     /// Evicts files that are no longer in any manifest.
     pub fn evict(&self, keys: &[String]) {
         let mut state = self.state.lock();
-        keys.iter().for_each(|key| state.remove(key));
+        keys.iter().for_each(|key| state.files.remove(key));
         self.unreadable.lock().retain(|key, _| !keys.contains(key));
-        self.metrics.index_cache_bytes.set(state.bytes() as i64);
+        self.metrics.index_cache_bytes.set(state.files.bytes() as i64);
     }
+}
+
+/// Removes a load from the list once it has ended or all of its readers have left.
+struct ListedLoad {
+    state: Arc<Mutex<CacheState>>,
+    identity: FileIdentity,
+}
+
+impl Drop for ListedLoad {
+    fn drop(&mut self) {
+        self.state.lock().loads.remove(&self.identity.key);
+    }
+}
+
+async fn open_file(
+    bucket: &Bucket,
+    disk: Option<&Arc<DiskCache>>,
+    identity: &FileIdentity,
+    metrics: &StorageMetrics,
+) -> Result<DataFile, ReadError> {
+    let (file, origin) = DataFile::open(bucket, disk, identity).await?;
+    if origin == IndexOrigin::Rebuilt {
+        metrics.index_rebuilds.inc();
+    }
+    Ok(file)
 }
 
 async fn copy_index(bucket: &Bucket, disk: &Arc<DiskCache>, file: &FileIdentity) -> Result<(), ReadError> {
@@ -201,32 +254,5 @@ async fn copy_index(bucket: &Bucket, disk: &Arc<DiskCache>, file: &FileIdentity)
     Ok(())
 }
 
-impl CacheState {
-    fn bytes(&self) -> u64 {
-        self.files.bytes() + self.table_bytes as u64
-    }
-
-    fn insert(&mut self, key: &str, mut file: DataFile, bytes_max: usize) -> Arc<DataFile> {
-        self.remove(key);
-        if file.memory_bytes() + key.len() > bytes_max {
-            return Arc::new(file);
-        }
-        let (own_bytes, new_table_bytes) = file.share_tables(&mut self.tables);
-        let own_bytes = own_bytes + key.len();
-        self.table_bytes += new_table_bytes;
-        while let Some((_, oldest)) =
-            self.files.evict_above(bytes_max.saturating_sub(own_bytes + self.table_bytes) as u64)
-        {
-            self.table_bytes -= self.tables.release(oldest.index());
-        }
-        let file = Arc::new(file);
-        self.files.insert(key.into(), Arc::clone(&file), own_bytes as u64);
-        file
-    }
-
-    fn remove(&mut self, key: &str) {
-        if let Some(file) = self.files.remove(key) {
-            self.table_bytes -= self.tables.release(file.index());
-        }
-    }
-}
+#[cfg(test)]
+mod tests;

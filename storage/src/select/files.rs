@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt, stream};
 use pharos_model::matcher::all_match;
 use pharos_model::{LabelSet, Matcher, TenantId, TimeRange};
@@ -11,10 +12,13 @@ use crate::datafile::{DataFile, FileCache, FileIdentity};
 use crate::downsample::window_end;
 use crate::manifest::{Catalog, FileEntry, LostSamples, Manifest, ManifestError, Tombstone};
 use crate::object::Bucket;
-use crate::read::{Aggregate, Downsampling, ReadError};
+use crate::read::{Aggregate, Downsampling, ReadError, SelectRequest};
 
 /// Maximum number of indexes that are opened concurrently.
 const OPENS_AT_ONCE: usize = 16;
+/// Estimated memory per index row, including its entry in a selection. An index object compresses to a fraction of
+/// this.
+const ROW_BYTES: u64 = 48;
 
 /// Number of index rows processed between cancellation checks, which takes a few milliseconds.
 pub(super) const ROWS_PER_CHECK: usize = 4_096;
@@ -106,19 +110,24 @@ pub(super) struct OpenedFiles {
     /// See [`ResolutionRead::is_past_raw`].
     pub is_past_raw: bool,
     pub lost: Vec<LostSamples>,
+    /// The coarsest resolution among the files that were left out because no row can match.
+    pub unmatched_resolution_ms: i64,
 }
 
 impl OpenedFiles {
-    /// Opens the files of a manifest that may have samples in the range, oldest first. An unreadable downsampled file is
+    /// Opens the files of a manifest that may have samples for the request, oldest first. An unreadable downsampled file is
     /// replaced by another file if there is one.
     pub(super) async fn open(
         bucket: &Bucket,
         cache: &FileCache,
         manifest: &Arc<Manifest>,
-        range: TimeRange,
+        request: &SelectRequest,
         downsampling: Option<Downsampling>,
         with_originals: bool,
     ) -> Result<Self, ReadError> {
+        let range = request.range;
+        // A downsampled file must stay beside its original.
+        let matchers = if with_originals { &[][..] } else { &request.matchers[..] };
         let files_of = || {
             let is_usable = |file: &FileEntry| cache.is_readable(&file.key, manifest.version);
             let (files, is_past_raw) = files_of(manifest, range, downsampling, is_usable);
@@ -126,10 +135,10 @@ impl OpenedFiles {
         };
         let (mut entries, mut is_past_raw) = files_of();
         loop {
-            match open_files(bucket, cache, manifest, entries.clone()).await {
-                Ok(files) => {
+            match Self::open_matching(bucket, cache, manifest, entries.clone(), matchers).await {
+                Ok(opened) => {
                     let lost = manifest.lost_in(range).collect();
-                    return Ok(Self { files, with_originals, is_past_raw, lost });
+                    return Ok(Self { with_originals, is_past_raw, lost, ..opened });
                 }
                 Err(error) => {
                     let others = files_of();
@@ -142,6 +151,26 @@ impl OpenedFiles {
         }
     }
 
+    /// Releases each index that cannot match at once, so that a narrow selector holds few of them in a long history.
+    async fn open_matching(
+        bucket: &Bucket,
+        cache: &FileCache,
+        manifest: &Arc<Manifest>,
+        entries: Vec<FileEntry>,
+        matchers: &[Matcher],
+    ) -> Result<Self, ReadError> {
+        let mut opened = Self::default();
+        let mut files = open_in_order(bucket, cache, manifest, entries);
+        while let Some(selected) = files.try_next().await? {
+            if selected.file.index().lacks_value_for(matchers) {
+                opened.unmatched_resolution_ms = opened.unmatched_resolution_ms.max(selected.resolution_ms);
+            } else {
+                opened.files.push(selected);
+            }
+        }
+        Ok(opened)
+    }
+
     /// Returns the downsampled file for which the file at `at` is included as the raw fallback.
     pub(super) fn copy_of(&self, at: usize) -> Option<&SelectedFile> {
         Some(&self.files[at.checked_sub(1)?]).filter(|before| self.with_originals && before.has_original)
@@ -152,7 +181,8 @@ impl OpenedFiles {
     pub(super) fn resolution(&self, rows: &[Vec<u32>]) -> ResolutionRead {
         let is_read = |at: &usize| !(self.with_originals && self.files[*at].has_original && rows[*at].is_empty());
         let coarsest_ms = (0..self.files.len()).filter(is_read).map(|at| self.files[at].resolution_ms).max();
-        ResolutionRead { coarsest_ms: coarsest_ms.unwrap_or_default(), is_past_raw: self.is_past_raw }
+        let coarsest_ms = coarsest_ms.unwrap_or_default().max(self.unmatched_resolution_ms);
+        ResolutionRead { coarsest_ms, is_past_raw: self.is_past_raw }
     }
 }
 
@@ -163,20 +193,38 @@ pub(crate) async fn open_files(
     manifest: &Arc<Manifest>,
     entries: Vec<FileEntry>,
 ) -> Result<Vec<SelectedFile>, ReadError> {
-    let opens = entries.into_iter().map(|entry| {
-        let manifest = Arc::clone(manifest);
-        async move {
-            let resolution_ms = entry.resolution_ms;
-            let opened = cache.open(bucket, &FileIdentity::from(&entry)).await;
-            let file = opened.inspect_err(|error| {
-                if resolution_ms > 0 {
-                    cache.set_unreadable(&entry.key, manifest.version, error);
-                }
-            })?;
-            SelectedFile::new(manifest, &entry, file)
+    open_in_order(bucket, cache, manifest, entries).try_collect().await
+}
+
+fn open_in_order<'a>(
+    bucket: &'a Bucket,
+    cache: &'a FileCache,
+    manifest: &'a Arc<Manifest>,
+    entries: Vec<FileEntry>,
+) -> BoxStream<'a, Result<SelectedFile, ReadError>> {
+    let opens = entries.into_iter().map(move |entry| open_file(bucket, cache, Arc::clone(manifest), entry));
+    stream::iter(opens).buffered(OPENS_AT_ONCE).boxed()
+}
+
+/// Opens one file of a manifest. A downsampled file that fails is marked as unreadable.
+pub(super) async fn open_file(
+    bucket: &Bucket,
+    cache: &FileCache,
+    manifest: Arc<Manifest>,
+    entry: FileEntry,
+) -> Result<SelectedFile, ReadError> {
+    let opened = cache.open(bucket, &FileIdentity::from(&entry)).await;
+    let file = opened.inspect_err(|error| {
+        if entry.resolution_ms > 0 {
+            cache.set_unreadable(&entry.key, manifest.version, error);
         }
-    });
-    stream::iter(opens).buffered(OPENS_AT_ONCE).try_collect().await
+    })?;
+    SelectedFile::new(manifest, &entry, file)
+}
+
+/// Estimates the memory that the index of a file takes once it is open.
+pub(super) fn index_memory_bytes(file: &FileEntry) -> u64 {
+    file.index_bytes.max(file.rows.saturating_mul(ROW_BYTES))
 }
 
 /// Marks a downsampled file of this catalog as unreadable if `error` refers to one.

@@ -1,7 +1,8 @@
 //! Queries on one partition: samples, series, label names and label values.
 
 mod bounds;
-mod file_labels;
+mod collectors;
+mod file_lookup;
 mod files_only;
 mod known_manifest;
 mod labels;
@@ -14,25 +15,23 @@ use futures::future::try_join_all;
 
 use pharos_model::{TenantId, TimeRange, TimestampMs};
 
+pub use self::file_lookup::{LookupError, LookupLimits};
 pub use self::files_only::FilesReader;
 use self::known_manifest::KnownManifest;
 pub use self::merged::{MergedPart, MergedReader};
 pub use self::selection::{BATCH_SAMPLES_MAX, BATCH_SERIES_MAX, Selection};
-use super::files::OpenedFiles;
+use super::files::{OpenedFiles, index_memory_bytes};
 use crate::change_log::Revision;
 use crate::datafile::FileCache;
 use crate::head::HeadSelection;
-use crate::manifest::{Catalog, FileEntry, Freshness, Manifest};
+use crate::manifest::{Catalog, Freshness, Manifest};
 use crate::partition::{Partition, QuickBudget};
 use crate::read::{CancelCheck, run_blocking_cancellable};
-use crate::read::{Downsampling, Projection, ReadError, SelectRequest};
+use crate::read::{Projection, ReadError, SelectRequest};
 
 /// Maximum memory for the indexes of selections that are created together, in bytes. The indexes are held until the
 /// last of those selections is read.
 const INDEX_BYTES_TOGETHER_MAX: u64 = 24 << 20;
-/// Estimated memory per index row, including its entry in a selection. An index object compresses to a fraction of
-/// this.
-const ROW_BYTES: u64 = 48;
 
 /// Maximum memory for head selections that are created together, in bytes. The last selection may exceed it.
 const HEAD_BYTES_TOGETHER_MAX: usize = 16 << 20;
@@ -139,7 +138,7 @@ impl PartitionReader {
         // Read the heads before the manifests: see the documentation of the `select` module.
         let heads = Self::select_heads(&readers, request, of_heads).await?;
         readers.truncate(heads.len());
-        let files = Self::open_many(&readers, request, request.downsampling, with_originals).await?;
+        let files = Self::open_many(&readers, request, with_originals).await?;
         if files.iter().zip(&heads).any(|(opened, head)| !opened.files.is_empty() && head.is_projected()) {
             return Ok(None);
         }
@@ -161,8 +160,7 @@ impl PartitionReader {
     /// Estimates the memory for the indexes of a selection, based on the cached manifest.
     fn known_index_bytes(&self, request: &SelectRequest) -> u64 {
         let manifest = self.catalog.known(&request.tenant);
-        let in_memory = |file: &FileEntry| file.index_bytes.max(file.rows * ROW_BYTES);
-        manifest.map_or(0, |manifest| manifest.files_in(request.range).map(in_memory).sum())
+        manifest.map_or(0, |manifest| manifest.files_in(request.range).map(index_memory_bytes).sum())
     }
 
     /// Selects from the heads of the longest prefix of `readers` that fits the memory limit.
@@ -216,21 +214,20 @@ impl PartitionReader {
     /// Opens the files that may have samples in the range, oldest first, for each of several partitions.
     async fn open_many(
         readers: &[Self],
-        SelectRequest { tenant, range, .. }: &SelectRequest,
-        downsampling: Option<Downsampling>,
+        request: &SelectRequest,
         with_originals: bool,
     ) -> Result<Vec<OpenedFiles>, ReadError> {
-        let manifests = Self::manifests(readers, tenant).await?;
+        let manifests = Self::manifests(readers, &request.tenant).await?;
         if manifests.iter().all(|manifest| manifest.all_files().next().is_none()) {
             let none = |manifest: &Arc<Manifest>| OpenedFiles {
-                lost: manifest.lost_in(*range).collect(),
+                lost: manifest.lost_in(request.range).collect(),
                 ..OpenedFiles::default()
             };
             return Ok(manifests.iter().map(none).collect());
         }
         let opens = readers.iter().cloned().zip(manifests).map(|(reader, manifest)| async move {
-            OpenedFiles::open(reader.catalog.bucket(), &reader.cache, &manifest, *range, downsampling, with_originals)
-                .await
+            let bucket = reader.catalog.bucket();
+            OpenedFiles::open(bucket, &reader.cache, &manifest, request, request.downsampling, with_originals).await
         });
         try_join_all(opens).await
     }

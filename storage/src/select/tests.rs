@@ -1,5 +1,6 @@
 mod downsampled;
 mod known_manifest;
+mod long_history;
 mod overlap;
 mod projection;
 mod start_timestamps;
@@ -15,7 +16,7 @@ use super::{PartitionReader, Projection, SampleColumns, SampleSlices, SelectRequ
 use crate::deletion::Deletion;
 use crate::manifest::Edit;
 use crate::test_histograms::{counter, packed};
-use crate::test_node::{BLOCK_MS, TestNode, labels, owner, request, tenant};
+use crate::test_node::{BLOCK_MS, TestNode, labels, owner, request, tenant, up_to};
 
 /// Returns a node with three blocks, the first two sealed. `old` is in the first block, `new` in the last, and `both`
 /// in all.
@@ -129,13 +130,14 @@ async fn names_values_and_series_come_from_head_and_files_within_the_range() {
     let node = sealed_node().await;
     let readers = || vec![node.reader()];
     let names = async |request: &SelectRequest| {
-        StringList::merge(&PartitionReader::label_names(readers(), request).await.unwrap(), 99)
+        StringList::merge(&PartitionReader::label_names(readers(), request, &up_to(99)).await.unwrap(), 99)
     };
     let values = async |label: &str, request: &SelectRequest| {
-        StringList::merge(&PartitionReader::label_values(readers(), label, request).await.unwrap(), 99)
+        StringList::merge(&PartitionReader::label_values(readers(), label, request, &up_to(99)).await.unwrap(), 99)
     };
-    let series =
-        async |request: &SelectRequest, limit| PartitionReader::series(readers(), request, limit).await.unwrap();
+    let series = async |request: &SelectRequest, limit| {
+        PartitionReader::series(readers(), request, &up_to(limit)).await.unwrap()
+    };
     let texts = |list: &[&str]| list.iter().copied().collect::<StringList>();
     let all = request(Vec::new(), TimeRange::ALL);
     assert_eq!(names(&all).await, texts(&["__name__", "job", "zone"]));
@@ -168,7 +170,7 @@ async fn a_tombstone_hides_only_earlier_files() {
     );
     let late = request(Vec::new(), TimeRange::new(60_000, BLOCK_MS - 1));
     let readers = vec![node.reader()];
-    let values = PartitionReader::label_values(readers, "__name__", &late).await.unwrap();
+    let values = PartitionReader::label_values(readers, "__name__", &late, &up_to(99)).await.unwrap();
     assert!(values.iter().all(StringList::is_empty), "{values:?}");
 
     // The deletion does not affect a block that is sealed after it.

@@ -51,10 +51,10 @@ fn check(index: &Index) {
     let (mut names, mut values) = (BTreeSet::new(), BTreeSet::new());
     index.names_of(&rows, &mut names);
     for name in names.iter().take(2) {
-        index.values_of(name, &rows, &mut values);
+        values.extend(index.values_of(name, &rows));
         for value in values.iter().take(2) {
             for op in [MatchOp::Equal, MatchOp::NotEqual] {
-                let matchers = [Matcher::new(op, name.as_str(), value.as_str()).expect("no pattern to compile")];
+                let matchers = [Matcher::new(op, name.as_str(), *value).expect("no pattern to compile")];
                 let selected = index.select(&matchers, TimeRange::ALL);
                 let selected: Vec<u32> = selected.into_iter().filter(|row| (*row as usize) < sets.len()).collect();
                 let matching = |row: &u32| all_match(&matchers, &sets[*row as usize]);

@@ -50,6 +50,14 @@ impl Index {
         })
     }
 
+    /// Returns whether a matcher needs a label value that no row has. This visits no rows, so it is quick.
+    pub(crate) fn lacks_value_for(&self, matchers: &[Matcher]) -> bool {
+        matchers.iter().any(|matcher| {
+            let needed = matcher.single_value().filter(|value| !value.is_empty());
+            needed.is_some_and(|value| self.column(&matcher.name).is_none_or(|it| it.values.find(value).is_none()))
+        })
+    }
+
     /// Returns a key that sorts first the matchers that leave the fewest rows: those for one value out of many.
     pub(super) fn rank(&self, matcher: &Matcher) -> Reverse<usize> {
         let value = matcher.single_value().filter(|value| !value.is_empty());
@@ -100,20 +108,16 @@ impl Index {
         }
     }
 
-    /// Adds the values that a label has among the given rows.
-    pub fn values_of(&self, name: &str, rows: &[u32], out: &mut BTreeSet<String>) {
-        let Some(column) = self.column(name) else { return };
+    /// Returns the sorted values that a label has among the given rows.
+    pub fn values_of(&self, name: &str, rows: &[u32]) -> Vec<&str> {
+        let Some(column) = self.column(name) else { return Vec::new() };
         let mut seen = vec![false; column.values.len()];
         column.visit(rows, |_, id| {
             if let Some(id) = id {
                 seen[id as usize] = true;
             }
         });
-        for (value, _) in column.values.iter().zip(&seen).filter(|(_, seen)| **seen) {
-            if !out.contains(value) {
-                out.insert(value.to_owned());
-            }
-        }
+        column.values.iter().zip(seen).filter_map(|(value, seen)| seen.then_some(value)).collect()
     }
 }
 

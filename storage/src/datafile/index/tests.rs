@@ -87,11 +87,9 @@ proptest! {
         prop_assert_eq!(&names, &expected);
         prop_assert!(index.names().eq(&expected));
         for name in expected {
-            let mut values = std::collections::BTreeSet::new();
-            index.values_of(&name, &all, &mut values);
-            let expected = rows.iter().filter_map(|labels| labels.get(&name).map(str::to_owned)).collect();
-            prop_assert!(index.values(&name).eq(&values));
-            prop_assert_eq!(values, expected);
+            let expected: std::collections::BTreeSet<_> = rows.iter().filter_map(|labels| labels.get(&name)).collect();
+            prop_assert!(index.values(&name).eq(expected.iter().copied()));
+            prop_assert_eq!(index.values_of(&name, &all), Vec::from_iter(expected));
         }
     }
 

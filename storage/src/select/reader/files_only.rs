@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use pharos_model::{LabelSet, StringList};
 
-use super::file_labels::{ANY_RESOLUTION, Collector, Names, Series, Values, collect_from};
+use super::collectors::{Collector, Names, Series, Values};
+use super::file_lookup::{LookupError, LookupLimits, PartitionFiles, look_up};
 use crate::datafile::FileCache;
 use crate::manifest::{Catalog, Freshness};
 use crate::read::{ReadError, SelectRequest};
-use crate::select::files::OpenedFiles;
 
 /// Reads the indexes of one partition's data files.
 #[derive(Clone, Debug)]
@@ -21,25 +21,40 @@ pub struct FilesReader {
 
 impl FilesReader {
     /// Returns the sorted label names of the matching series.
-    pub async fn label_names(&self, request: &SelectRequest) -> Result<StringList, ReadError> {
-        Ok(self.collect(request, Names::default()).await?.0.iter().map(String::as_str).collect())
+    pub async fn label_names(&self, request: &SelectRequest, limits: &LookupLimits) -> Result<StringList, LookupError> {
+        let names = self.collect(request, limits, || Names::new(limits.results_max)).await?;
+        Ok(names.0.found.iter().map(String::as_str).collect())
     }
 
     /// Returns the sorted values of one label among the matching series.
-    pub async fn label_values(&self, name: &str, request: &SelectRequest) -> Result<StringList, ReadError> {
-        Ok(self.collect(request, Values::new(name.into())).await?.found.iter().map(String::as_str).collect())
+    pub async fn label_values(
+        &self,
+        name: &str,
+        request: &SelectRequest,
+        limits: &LookupLimits,
+    ) -> Result<StringList, LookupError> {
+        let values = self.collect(request, limits, || Values::new(name.into(), limits.results_max)).await?;
+        Ok(values.texts.found.iter().map(String::as_str).collect())
     }
 
-    /// Returns up to `limit` label sets of the matching series.
-    pub async fn series(&self, request: &SelectRequest, limit: usize) -> Result<BTreeSet<LabelSet>, ReadError> {
-        Ok(self.collect(request, Series { found: BTreeSet::new(), limit }).await?.found)
+    /// Returns label sets of the matching series, up to the limit.
+    pub async fn series(
+        &self,
+        request: &SelectRequest,
+        limits: &LookupLimits,
+    ) -> Result<BTreeSet<LabelSet>, LookupError> {
+        Ok(self.collect(request, limits, || Series::new(limits.results_max)).await?.found)
     }
 
-    async fn collect<C: Collector>(&self, request: &SelectRequest, collector: C) -> Result<C, ReadError> {
-        let manifest = Catalog::manifests_of(&[&self.catalog], &request.tenant, self.freshness).await?.remove(0);
-        let bucket = self.catalog.bucket();
-        let opened =
-            OpenedFiles::open(bucket, &self.cache, &manifest, request.range, Some(ANY_RESOLUTION), false).await?;
-        collect_from(opened.files, request, collector).await
+    async fn collect<C: Collector>(
+        &self,
+        request: &SelectRequest,
+        limits: &LookupLimits,
+        new_collector: impl Fn() -> C,
+    ) -> Result<C, LookupError> {
+        let manifests = Catalog::manifests_of(&[&self.catalog], &request.tenant, self.freshness).await;
+        let manifest = manifests.map_err(ReadError::from)?.remove(0);
+        let files = PartitionFiles { bucket: self.catalog.bucket(), cache: &self.cache, manifest };
+        look_up(&[files], request, &limits.memory, new_collector).await
     }
 }

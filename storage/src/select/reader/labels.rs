@@ -7,7 +7,8 @@ use pharos_model::labels::METRIC_NAME;
 use pharos_model::{LabelSet, StringList, TenantId, TimeRange, TimestampMs};
 
 use super::PartitionReader;
-use super::file_labels::{Names, Series, Values};
+use super::collectors::{Collector, Names, Series, Values};
+use super::file_lookup::{LookupError, LookupLimits, PartitionFiles, look_up};
 use crate::datafile::FileIdentity;
 use crate::head::cardinality::SeriesCounts;
 use crate::partition::{Partition, QuickBudget};
@@ -15,10 +16,15 @@ use crate::read::{CancelCheck, ReadError, SelectRequest, run_blocking, run_block
 
 impl PartitionReader {
     /// Returns the label names of the matching series in several partitions, as sorted lists.
-    pub async fn label_names(readers: Vec<Self>, request: &SelectRequest) -> Result<Vec<StringList>, ReadError> {
+    pub async fn label_names(
+        readers: Vec<Self>,
+        request: &SelectRequest,
+        limits: &LookupLimits,
+    ) -> Result<Vec<StringList>, LookupError> {
         let quickly = |partition: &Partition, budget: &mut QuickBudget| partition.try_label_names(request, budget);
         let heads = Self::of_heads(&readers, request, quickly, Partition::label_names).await?;
-        Ok(with_files(heads, &Self::of_files(&readers, request, Names::default()).await?.0))
+        let names = Self::of_files(&readers, request, limits, || Names::new(limits.results_max)).await?;
+        Ok(with_files(heads, &names.0.found))
     }
 
     /// Returns the values of one label among the matching series in several partitions, as sorted lists.
@@ -26,24 +32,26 @@ impl PartitionReader {
         readers: Vec<Self>,
         name: &str,
         request: &SelectRequest,
-    ) -> Result<Vec<StringList>, ReadError> {
+        limits: &LookupLimits,
+    ) -> Result<Vec<StringList>, LookupError> {
         let label: Arc<str> = name.into();
         let quickly =
             |partition: &Partition, budget: &mut QuickBudget| partition.try_label_values(name, request, budget);
-        let values = Values::new(Arc::clone(&label));
         let of_head = move |partition: &Partition, request: &SelectRequest, caller: &CancelCheck| {
             partition.label_values(&label, request, caller)
         };
         let heads = Self::of_heads(&readers, request, quickly, of_head).await?;
-        Ok(with_files(heads, &Self::of_files(&readers, request, values).await?.found))
+        let values = Self::of_files(&readers, request, limits, || Values::new(name.into(), limits.results_max)).await?;
+        Ok(with_files(heads, &values.texts.found))
     }
 
-    /// Returns up to `limit` sorted label sets of the matching series in several partitions.
+    /// Returns sorted label sets of the matching series in several partitions, up to the limit.
     pub async fn series(
         readers: Vec<Self>,
         request: &SelectRequest,
-        limit: usize,
-    ) -> Result<BTreeSet<LabelSet>, ReadError> {
+        limits: &LookupLimits,
+    ) -> Result<BTreeSet<LabelSet>, LookupError> {
+        let limit = limits.results_max;
         // One sample shows that a series exists, and the newest needs no decoding. A series without samples has the
         // earliest possible time as its newest.
         let mut newest = SelectRequest { newest_only: true, ..request.clone() };
@@ -53,7 +61,7 @@ impl PartitionReader {
             partition.series(request, limit, caller)
         };
         let heads = Self::of_heads(&readers, &newest, quickly, of_head).await?;
-        let mut series = Self::of_files(&readers, request, Series { found: BTreeSet::new(), limit }).await?.found;
+        let mut series = Self::of_files(&readers, request, limits, || Series::new(limit)).await?.found;
         series.append(&mut heads.into_iter().flatten().collect());
         while series.len() > limit {
             series.pop_last();
@@ -89,6 +97,21 @@ impl PartitionReader {
             }
         }
         Ok(())
+    }
+
+    /// Gives the matching rows of every file to a collector.
+    async fn of_files<C: Collector>(
+        readers: &[Self],
+        request: &SelectRequest,
+        limits: &LookupLimits,
+        new_collector: impl Fn() -> C,
+    ) -> Result<C, LookupError> {
+        let manifests = Self::manifests(readers, &request.tenant).await?;
+        let mut partitions = Vec::with_capacity(readers.len());
+        for (reader, manifest) in readers.iter().zip(manifests) {
+            partitions.push(PartitionFiles { bucket: reader.catalog.bucket(), cache: &reader.cache, manifest });
+        }
+        look_up(&partitions, request, &limits.memory, new_collector).await
     }
 
     /// Reads every head, in no particular order. One blocking task reads those that `quickly` leaves. Call this before

@@ -72,8 +72,7 @@ impl MergedReader {
         let catalogs: Vec<_> = self.parts.iter().map(|part| &part.catalog).collect();
         let manifests = Catalog::manifests_of(&catalogs, &request.tenant, self.freshness).await?;
         let opens = self.parts.iter().zip(&manifests).map(|(part, manifest)| {
-            let (range, downsampling) = (part.request.range, request.downsampling);
-            OpenedFiles::open(&self.bucket, &self.cache, manifest, range, downsampling, with_originals)
+            OpenedFiles::open(&self.bucket, &self.cache, manifest, &part.request, request.downsampling, with_originals)
         });
         let opened = try_join_all(opens).await?;
         let (reader, request) = (self.clone(), request.clone());

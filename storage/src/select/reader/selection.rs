@@ -122,7 +122,8 @@ impl Selection {
         let head_min_ts = head.as_ref().and_then(HeadSelection::min_ts);
         let Some(rows) = rows_of(&opened, head_min_ts, request, caller)? else { return Ok(None) };
         let resolution = opened.resolution(&rows);
-        let rows = SelectedRows { files: opened.files, rows, resolution, lost: opened.lost };
+        let (files, rows) = opened.files.into_iter().zip(rows).filter(|(_, rows)| !rows.is_empty()).unzip();
+        let rows = SelectedRows { files, rows, resolution, lost: opened.lost };
         Ok(Some(Self { projection, ..Self::of_rows(Origin::Partition(reader), head, rows, request, caller)? }))
     }
 

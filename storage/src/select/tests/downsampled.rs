@@ -196,8 +196,9 @@ async fn a_raw_read_reports_that_only_downsampled_files_remain() {
     assert_eq!(all.resolution(), ResolutionRead { coarsest_ms: 0, is_past_raw: true });
     let recent = node.reader().select(&request(Vec::new(), TimeRange::new(DAY * BLOCK_MS, i64::MAX))).await.unwrap();
     assert_eq!(recent.resolution(), ResolutionRead::default());
-    let series =
-        PartitionReader::series(vec![node.reader()], &request(Vec::new(), TimeRange::new(0, 5)), 9).await.unwrap();
+    let series = PartitionReader::series(vec![node.reader()], &request(Vec::new(), TimeRange::new(0, 5)), &up_to(9))
+        .await
+        .unwrap();
     assert_eq!(series.len(), 1);
 }
 

@@ -110,7 +110,7 @@ async fn an_import_of_another_metric_hides_no_downsampled_data() {
     check(&node, &[("other", 10), ("up", SAMPLES)]).await;
     assert_eq!(totals(&node, Aggregate::Last).await["up"], last);
     let all = request(Vec::new(), TimeRange::ALL);
-    assert_eq!(PartitionReader::series(vec![node.reader()], &all, 9).await.unwrap().len(), 2);
+    assert_eq!(PartitionReader::series(vec![node.reader()], &all, &up_to(9)).await.unwrap().len(), 2);
     assert!(node.reader().select(&all).await.unwrap().resolution().is_past_raw, "a raw query gets a warning");
 }
 

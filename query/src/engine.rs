@@ -16,6 +16,7 @@ mod remote_read;
 mod result;
 mod run;
 mod samples;
+mod slices;
 mod sql;
 mod task;
 mod tenant_load;
@@ -136,6 +137,8 @@ pub struct QueryOptions {
     pub per_step_stats: bool,
     /// Whether to skip both reading from and writing to the results cache.
     pub bypass_cache: bool,
+    /// Evaluates a range query in time slices of this length. By default, only a query that is too large is sliced.
+    pub slice: Option<Duration>,
     /// Scans shared with other queries. A selector that these queries have in common is read only once
     /// ([`Engine::shared_scans`]).
     pub shared_scans: Option<Arc<SharedScans>>,

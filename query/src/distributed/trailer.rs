@@ -67,7 +67,7 @@ impl Failure {
     /// of the worker itself name the worker.
     pub(super) fn of(self, worker: &WorkerId) -> QueryError {
         match self {
-            Self::Execution(text) => QueryError::Execution(text),
+            Self::Execution(text) => parse_too_much(&text).map_or(QueryError::Execution(text), Into::into),
             Self::Timeout(Phase(phase)) => QueryError::Timeout { phase },
             Self::Canceled(Phase(phase)) => QueryError::Canceled { phase },
             Self::TooManySamples(Phase(phase)) => QueryError::TooManySamples { phase },
@@ -77,6 +77,12 @@ impl Failure {
             Self::Busy(limit_bytes) => MemoryError::Busy { limit_bytes }.into(),
         }
     }
+}
+
+/// Recognizes the error of a request that can never fit, which all releases send as its text.
+fn parse_too_much(text: &str) -> Option<MemoryError> {
+    let limit_bytes = text.split(' ').find_map(|word| word.parse().ok())?;
+    Some(MemoryError::TooMuch { limit_bytes }).filter(|error| error.to_string() == text)
 }
 
 wire_struct!(QueryReport { annotations, samples_read, samples_peak, samples_per_step, operators });
@@ -132,6 +138,14 @@ mod tests {
     use crate::annotation::Annotation;
     use crate::functions::function_annotation::Monotonicity;
     use crate::functions::{FunctionAnnotation, Severity};
+
+    #[test]
+    fn a_fragment_that_can_never_fit_fails_as_a_local_query_does() {
+        let worker = WorkerId::new("a").unwrap();
+        let sent = Failure::from_error(MemoryError::TooMuch { limit_bytes: 7 }.into(), 1);
+        assert!(matches!(sent.of(&worker), QueryError::Memory(MemoryError::TooMuch { limit_bytes: 7 })));
+        assert!(matches!(Failure::Execution("more than 7 bytes".into()).of(&worker), QueryError::Execution(_)));
+    }
 
     #[test]
     fn a_report_comes_back_as_it_was_sent() {

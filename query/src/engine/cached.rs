@@ -108,6 +108,14 @@ impl QueryRun<'_> {
             }
             self.engine.metrics.results_cache.count_request(Outcome::Bypass);
         }
+        if context.slice_ms.is_some()
+            && let Query::Rows(plan) = &query
+            && let Some(steps) = Steps::of(&self.times.grid())
+        {
+            let plan = passes::rewrite(plan.clone());
+            let (extent, sorting) = Box::pin(self.evaluate_steps(&plan, steps, context)).await?;
+            return Ok((Value::Matrix(Arc::unwrap_or_clone(extent.series)), sorting));
+        }
         self.value(&self.prepare(query, context).await?, context).await
     }
 
@@ -173,11 +181,8 @@ impl QueryRun<'_> {
         let mut computed = Vec::with_capacity(gaps.len());
         let mut sorting = Duration::ZERO;
         for gap in gaps {
-            context.fetch_counter.forget_series();
-            let prepared = self.prepare_rows(plan.clone(), gap.grid(), true, context).await?;
-            let (value, sorted_in) = self.value(&prepared, context).await?;
-            let Value::Matrix(series) = value else { unreachable!("the answer of steps is a matrix") };
-            computed.push(Extent { steps: gap, series: Arc::new(series) });
+            let (extent, sorted_in) = self.evaluate_steps(&plan, gap, context).await?;
+            computed.push(extent);
             sorting += sorted_in;
         }
 

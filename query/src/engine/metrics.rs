@@ -22,6 +22,7 @@ pub struct Metrics {
     pub(super) queue_refusals: IntCounter,
     samples: IntCounter,
     pub(super) retries: IntCounter,
+    pub(super) slice_retries: IntCounter,
     pub(super) background: IntCounter,
     pub(super) demotions: IntCounter,
     pub(super) inline_plans: IntCounter,
@@ -88,6 +89,11 @@ impl Metrics {
             retries: IntCounter::new(
                 "pharos_query_retries_total",
                 "Queries that were run again because a worker was lost.",
+            )
+            .expect(VALID),
+            slice_retries: IntCounter::new(
+                "pharos_query_slice_retries_total",
+                "Range queries that needed too much memory and were run again in shorter time slices.",
             )
             .expect(VALID),
             background: IntCounter::new(
@@ -161,7 +167,7 @@ impl Metrics {
         self.samples.inc_by(samples);
     }
 
-    fn parts(&self) -> [&dyn Collector; 16] {
+    fn parts(&self) -> [&dyn Collector; 17] {
         [
             &self.queries,
             &self.concurrent_max,
@@ -169,6 +175,7 @@ impl Metrics {
             &self.queue_refusals,
             &self.samples,
             &self.retries,
+            &self.slice_retries,
             &self.background,
             &self.demotions,
             &self.inline_plans,

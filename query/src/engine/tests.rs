@@ -5,6 +5,7 @@ mod leaving;
 mod memory;
 mod samples;
 mod sharing;
+mod slices;
 
 use std::sync::atomic::AtomicUsize;
 

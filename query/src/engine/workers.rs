@@ -12,6 +12,7 @@ use pharos_promql::Expr;
 
 use super::partitions::Assignment;
 use super::run::{Evaluated, QueryRun};
+use super::slices::Slicing;
 use crate::distributed::boundary::must_precompute;
 use crate::distributed::{DataVersion, TrackedVersion, track_changes_on_workers};
 use crate::error::QueryError;
@@ -23,8 +24,8 @@ use crate::plan::{FloatBits, Op, Plan};
 use crate::source::{ReadUnit, TrackedRange, partitions_since};
 
 impl QueryRun<'_> {
-    /// Runs the query, and retries it as its read plan allows. This is safe because no partial result has been returned
-    /// yet.
+    /// Runs the query, and retries it as its read plan allows, or in shorter time slices. This is safe because no partial
+    /// result has been returned yet.
     pub(super) async fn run_with_retries(
         &self,
         tree: &Expr,
@@ -32,9 +33,15 @@ impl QueryRun<'_> {
     ) -> Result<(Arc<QueryContext>, Evaluated), QueryError> {
         let mut plan = self.read_plan(&lowered.query);
         let mut assignment = self.assign(&plan, &lowered.query)?;
+        let mut slicing = self.slicing(&lowered.query);
         loop {
-            let (query, evaluated) = self.attempt(tree, lowered, assignment).await;
+            let (query, evaluated) = self.attempt(tree, lowered, assignment, &slicing).await;
             let Err(error) = evaluated else { return Ok((query, evaluated)) };
+            if slicing.shorten_after(&error) {
+                self.engine.metrics.slice_retries.inc();
+                assignment = self.assign(&plan, &lowered.query)?;
+                continue;
+            }
             assignment = match plan.retry(error, |plan| self.assign(plan, &lowered.query)).await {
                 Ok(assignment) => assignment,
                 Err(error) => return Ok((query, Err(error))),
@@ -42,9 +49,20 @@ impl QueryRun<'_> {
         }
     }
 
-    async fn attempt(&self, tree: &Expr, lowered: &Lowered, assignment: Assignment) -> (Arc<QueryContext>, Evaluated) {
+    async fn attempt(
+        &self,
+        tree: &Expr,
+        lowered: &Lowered,
+        assignment: Assignment,
+        slicing: &Slicing,
+    ) -> (Arc<QueryContext>, Evaluated) {
         let Assignment { partitions, snapshot } = assignment;
-        let query = Arc::new(self.context(snapshot));
+        let mut query = self.context(snapshot);
+        query.slice_ms = slicing.length_ms;
+        if let Some(bytes_max) = slicing.memory_bytes_max {
+            query.limits.memory_bytes_max = query.limits.memory_bytes_max.min(bytes_max);
+        }
+        let query = Arc::new(query);
         self.begun.listed.set_context(&query);
         let _waiting = query.cancel_on_drop();
         lowered.annotations.iter().for_each(|annotation| query.annotations.add(annotation.clone()));

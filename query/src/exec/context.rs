@@ -65,6 +65,8 @@ pub struct QueryContext {
     pub layout_epoch: u64,
     /// The resolution of the data files to read.
     pub resolution: Resolution,
+    /// The length of the time slices in which a range query is evaluated, or `None` for all steps together.
+    pub slice_ms: Option<i64>,
     /// The assignment of partitions to workers for this query, or `None` if the whole query runs locally.
     pub snapshot: Option<PlacementSnapshot>,
     /// Whether selectors keep exactly the matchers written in the query, without inferred ones.
@@ -111,6 +113,7 @@ impl QueryContext {
             type_and_unit_labels: false,
             use_start_timestamps: false,
             resolution: Resolution::default(),
+            slice_ms: None,
             snapshot: None,
             keeps_matchers: false,
             measures: false,
@@ -195,6 +198,11 @@ impl QueryContext {
         memory.try_grow(bytes)?;
         self.keep_for_result(memory);
         Ok(())
+    }
+
+    /// Returns the memory that is reserved for the finished parts of the result.
+    pub fn result_bytes(&self) -> usize {
+        self.result.lock().iter().map(MemoryReservation::size).sum()
     }
 
     /// Takes the result's reservations, which the caller holds for as long as the result exists.

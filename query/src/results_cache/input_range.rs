@@ -129,6 +129,8 @@ pub fn reach_of(plan: &Plan) -> Option<InputRange> {
         Op::Sources { .. } => None,
         // Whether any row is selected, and whether `k` is an error, depends on its values at all steps.
         Op::AggregateK { k: Param::Input(_), .. } => None,
+        // The warning about an invalid quantile names its extremes over all steps.
+        Op::Quantile { phi: Param::Input(_), .. } => None,
         Op::Constant(_)
         | Op::Time
         | Op::Empty
@@ -183,6 +185,7 @@ mod tests {
             "max_over_time(x[1h:range()])",
             "info(x)",
             "topk(scalar(k), x)",
+            "quantile(time(), x)",
             "rate({__name__=~\"a|b\"}[5m])",
         ] {
             assert_eq!(reach(text), None, "{text}");

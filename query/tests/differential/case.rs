@@ -81,12 +81,17 @@ impl Case {
         let alone = comparable(Reply::of_engine(self.run_engine(data).await, &expr));
         let spread = comparable(Reply::of_engine(self.run_workers(data).await, &expr));
         let (expected, is_open) = self.run_plain(&expr, data);
-        // If several errors are possible, each execution may find a different one, so both are compared with the list
+        // If several errors are possible, each execution may find a different one, so each is compared with the list
         // of all.
-        let found = difference(&expected, &alone, self.tolerance()).or_else(|| {
+        let mut found = difference(&expected, &alone, self.tolerance()).or_else(|| {
             let (expected, got) = difference(&expected, &spread, self.tolerance())?;
             Some((expected, format!("over workers (seed {}): {got}", self.seed)))
         });
+        if found.is_none() && self.step_ms.is_some() {
+            let sliced = comparable(Reply::of_engine(self.run_engine_with(data, self.in_slices()).await, &expr));
+            let differs = difference(&expected, &sliced, self.tolerance());
+            found = differs.map(|(expected, got)| (expected, format!("in slices: {got}")));
+        }
         let Some((shown, got)) = found else { return Verdict::Same };
         if is_open || self.hangs_on_order(&expr, data, &expected) || self.native && self.hangs_on_digits(&expr, data) {
             return Verdict::Open;
@@ -226,9 +231,19 @@ impl Case {
         }
     }
 
+    /// Returns the options that divide a range query into two to four time slices.
+    pub(crate) fn in_slices(&self) -> QueryOptions {
+        let length_ms = self.start_ms.abs_diff(self.end_ms) / (2 + self.seed % 3) + 1;
+        QueryOptions { slice: Some(Duration::from_millis(length_ms)), ..QueryOptions::default() }
+    }
+
     async fn run_engine(&self, data: &Data) -> Result<QueryOutcome, QueryError> {
+        self.run_engine_with(data, QueryOptions::default()).await
+    }
+
+    async fn run_engine_with(&self, data: &Data, options: QueryOptions) -> Result<QueryOutcome, QueryError> {
         let source = Arc::new(data.source(self.partitions));
-        self.evaluate(&Engine::new(source, self.options(), Arc::new(SystemClock::default()))?).await
+        self.evaluate_with(&Engine::new(source, self.options(), Arc::new(SystemClock::default()))?, options).await
     }
 
     /// Runs the query distributed over three workers, one of which fails in half of the cases.

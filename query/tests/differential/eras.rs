@@ -50,6 +50,13 @@ pub(crate) async fn run(seed: u64) -> Vec<(Data, Vec<(Case, Verdict)>)> {
         let mut verdict = case.verdict_between(&data, &reference, &tested, QueryOptions::default()).await;
         if let Verdict::Differs { got, .. } = &mut verdict {
             got.push_str(&format!("\n# read by {reader:?} in {schedule:?}"));
+        } else if case.step_ms.is_some() {
+            // A new engine has no cached results.
+            let tested = engine(&changed, schedule.partitions(), reader, case.options());
+            verdict = case.verdict_between(&data, &reference, &tested, case.in_slices()).await;
+            if let Verdict::Differs { got, .. } = &mut verdict {
+                got.push_str(&format!("\n# read in slices by {reader:?} in {schedule:?}"));
+            }
         }
         outcomes.push((case, verdict));
     }

@@ -10,6 +10,16 @@ test("prefix matches rank before substring and subsequence matches", () => {
   assert.deepEqual(bestNames(names, "", 2), ["a_http_x", "hat_top"]);
 });
 
+test("a lookup of names has a start time", async () => {
+  const starts: unknown[] = [];
+  const names = new Names(async (_, parameters) => {
+    starts.push(parameters?.start);
+    return { data: [] as never };
+  });
+  await Promise.all([names.metricNames(), names.labelNames("up"), names.labelValues("job"), names.series("up")]);
+  assert.deepEqual(starts.map((start) => Math.round((Date.now() / 1000 - Number(start)) / 86_400)), [7, 7, 7, 7]);
+});
+
 test("names are cached, but a failed request is retried", async () => {
   let asked = 0;
   const names = new Names(async () => {

@@ -8,6 +8,8 @@ export type Get = <T>(path: string, parameters?: Record<string, string | number 
 
 const KEPT_MS = 60_000;
 const VALUES_MAX = 10_000;
+/** Only recent series are suggested, because a lookup without a range reads the index of every data file. */
+const RECENT_SECONDS = 7 * 24 * 3600;
 /** The metadata of a classic histogram or summary is stored under the name without this suffix. */
 const SUFFIX = /_(bucket|count|sum|total)$/;
 
@@ -17,11 +19,11 @@ export class Names implements PrometheusClient {
   constructor(private readonly get: Get) {}
 
   /** Returns `otherwise` if the request fails, so that autocompletion keeps working. */
-  private ask<T>(path: string, parameters: Record<string, string | number | undefined>, otherwise: T): Promise<T> {
+  private ask<T>(path: string, parameters: Record<string, string | number | undefined>, otherwise: T, start?: number): Promise<T> {
     const key = `${path} ${JSON.stringify(parameters)}`;
     const known = this.kept.get(key);
     if (known && known.until > Date.now()) return known.answer as Promise<T>;
-    const answer = this.get<T>(path, parameters).then(({ data }) => data, () => {
+    const answer = this.get<T>(path, { ...parameters, start }).then(({ data }) => data, () => {
       this.kept.delete(key);
       return otherwise;
     });
@@ -29,18 +31,22 @@ export class Names implements PrometheusClient {
     return answer;
   }
 
+  private lookUp<T>(path: string, parameters: Record<string, string | number | undefined>): Promise<T[]> {
+    return this.ask<T[]>(path, parameters, [], Math.floor(Date.now() / 1000) - RECENT_SECONDS);
+  }
+
   async metricNames(prefix = ""): Promise<string[]> {
-    return bestNames(await this.ask<string[]>("label/__name__/values", {}, []), prefix);
+    return bestNames(await this.lookUp<string>("label/__name__/values", {}), prefix);
   }
 
   labelNames(metricName?: string): Promise<string[]> {
-    return this.ask("labels", { "match[]": metricName || undefined }, []);
+    return this.lookUp("labels", { "match[]": metricName || undefined });
   }
 
   labelValues(labelName: string, metricName?: string, matchers: Matcher[] = []): Promise<string[]> {
     const selector = labelMatchersToString(metricName ?? "", matchers, labelName);
     const match = selector === "{}" ? undefined : selector;
-    return this.ask(`label/${encodeURIComponent(labelName)}/values`, { "match[]": match, limit: VALUES_MAX }, []);
+    return this.lookUp(`label/${encodeURIComponent(labelName)}/values`, { "match[]": match, limit: VALUES_MAX });
   }
 
   metricMetadata(): Promise<Record<string, { type: string; help: string }[]>> {
@@ -55,7 +61,7 @@ export class Names implements PrometheusClient {
   }
 
   async series(metricName: string, matchers: Matcher[] = []): Promise<Map<string, string>[]> {
-    const found = await this.ask<Record<string, string>[]>("series", { "match[]": labelMatchersToString(metricName, matchers), limit: VALUES_MAX }, []);
+    const found = await this.lookUp<Record<string, string>>("series", { "match[]": labelMatchersToString(metricName, matchers), limit: VALUES_MAX });
     return found.map((labels) => new Map(Object.entries(labels)));
   }
 

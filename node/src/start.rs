@@ -205,6 +205,7 @@ async fn start_parts(
     let store = ClusterStore {
         engine: engine.clone(),
         node: node.clone(),
+        receiver: receiver.clone(),
         tenant,
         memory,
         sources: None,

@@ -4,6 +4,7 @@
 //! by their labels. Large bodies are decoded off the async threads.
 
 mod ha;
+mod labelled;
 
 use std::fmt;
 use std::sync::Arc;
@@ -73,6 +74,8 @@ impl ReceiverConfig {
 pub struct Receiver {
     decoder: Decoder,
     cache: Arc<SeriesCache>,
+    /// Hashes canonical labels. It has a seed of its own, so that no request can produce the same keys.
+    label_hasher: SeriesHasher,
     sink: Arc<dyn Sink>,
     metadata: Arc<MetadataStore>,
     clock: Arc<dyn Clock>,
@@ -102,6 +105,7 @@ impl Receiver {
             decoder: Decoder::new(cache.clone(), SeriesHasher::new(config.seed), config.limits)
                 .with_metadata_labels(config.metadata_labels),
             cache,
+            label_hasher: SeriesHasher::new(!config.seed),
             sink,
             metadata,
             clock,

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pharos_cluster::agreed_clock::{AgreedClock, ClockMetrics};
+use pharos_ingest::receive::{self, MetadataStore, Receiver, ReceiverConfig};
 use pharos_maintenance::retention::Retention;
 use pharos_memory::MemoryBudget;
 use pharos_model::clock::ManualClock;
@@ -178,9 +179,17 @@ impl Bench {
         let options = EngineOptions { memory: memory.clone(), ..EngineOptions::default() };
         let engine = Engine::new(node.source().clone(), options, agreed).unwrap();
         let engine = Arc::new(engine.with_runtime(threads.runtime().clone()));
+        let receiver = Receiver::new(
+            ReceiverConfig::new(1),
+            node.router().clone(),
+            Arc::new(MetadataStore::new(0)),
+            clock.clone(),
+            receive::Metrics::register(&registry).unwrap(),
+        );
         let store = ClusterStore {
             engine,
             node: node.clone(),
+            receiver,
             tenant: TenantId::anonymous(),
             memory,
             sources: None,

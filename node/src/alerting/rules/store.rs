@@ -2,11 +2,11 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures::future::BoxFuture;
 use pharos_alerting::budget::{Account, Use};
 use pharos_append::{FreshSample, RejectReason, SampleBatch, SamplePosition, Sink};
+use pharos_ingest::receive::Receiver;
 use pharos_memory::{MemoryBudget, MemoryKind};
 use pharos_model::histogram::packed::PackedHistogram;
 use pharos_model::tenant::ANONYMOUS;
@@ -35,6 +35,8 @@ const RECENT_MS: i64 = 3_600_000;
 pub struct ClusterStore {
     pub engine: Arc<Engine>,
     pub node: Arc<Node>,
+    /// Has the cache of series handles, through which samples are written.
+    pub receiver: Arc<Receiver>,
     pub tenant: TenantId,
     /// The tenants that the group's queries read instead of `tenant`.
     pub sources: Option<ReadScope>,
@@ -224,12 +226,7 @@ impl ClusterStore {
     }
 
     async fn append(&self, samples: Vec<NewSample>, in_order_only: bool) -> Result<Vec<RejectedSample>, String> {
-        let mut batch = SampleBatch {
-            tenant: self.tenant.clone(),
-            in_order_only,
-            linger: Duration::ZERO,
-            ..SampleBatch::default()
-        };
+        let mut batch = SampleBatch { tenant: self.tenant.clone(), in_order_only, ..SampleBatch::default() };
         // The index in `samples` of each sample in the batch.
         let mut indices = Vec::with_capacity(samples.len());
         let mut rejected = Vec::new();
@@ -251,7 +248,13 @@ impl ClusterStore {
             indices.push(index);
             batch.fresh.push(FreshSample { labels, sample: Sample { ts, value } });
         }
-        let outcome = self.node.router().append(Arc::new(batch)).await.map_err(|error| error.to_string())?;
+        // A staleness marker is the last sample of its series, so its handle is not worth caching.
+        let outcome = if in_order_only {
+            self.node.router().append(Arc::new(batch)).await
+        } else {
+            self.receiver.append_labelled(&batch).await
+        };
+        let outcome = outcome.map_err(|error| error.to_string())?;
         let stored = indices.len().saturating_sub(outcome.rejected.len());
         self.node.usage.rates.of_rules.add(&self.tenant, stored, self.node.clock().monotonic());
         rejected.extend(outcome.rejected.into_iter().filter_map(|(index, refusal)| match index {

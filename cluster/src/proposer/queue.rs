@@ -86,7 +86,7 @@ impl Queue {
         state.next_ticket += 1;
         state.bytes += bytes;
         state.waiting.push_back(PendingCommand { id, command, response });
-        let due = due(self.clock.monotonic(), linger);
+        let due = due(&*self.clock, linger);
         let sooner = state.due.is_none_or(|earliest| due < earliest);
         if sooner {
             state.due = Some(due);
@@ -210,14 +210,15 @@ impl Queue {
     }
 }
 
-/// Returns the due time of a command that arrives at `now` and may wait for `linger`. The time is rounded down to a
-/// multiple of `linger`, so that the entries of all groups on a node share one write and one sync.
-fn due(now: Duration, linger: Duration) -> Duration {
-    if linger.is_zero() {
+/// Returns the monotonic time at which a command that arrives now and may wait for `linger` is due. That is the next
+/// multiple of `linger` on the wall clock, so that the entries of all groups on all nodes share writes and syncs.
+fn due(clock: &dyn Clock, linger: Duration) -> Duration {
+    let now = clock.monotonic();
+    let linger_ms = i64::try_from(linger.as_millis()).unwrap_or(i64::MAX);
+    if linger_ms == 0 {
         return now;
     }
-    let latest = (now + linger).as_nanos();
-    Duration::from_nanos((latest - latest % linger.as_nanos()) as u64)
+    now + Duration::from_millis((linger_ms - clock.now_ms().rem_euclid(linger_ms)).unsigned_abs())
 }
 
 #[cfg(test)]
@@ -277,12 +278,14 @@ mod tests {
     }
 
     #[test]
-    fn commands_are_due_at_aligned_times_within_their_linger() {
-        let ms = Duration::from_millis;
-        assert_eq!(due(ms(1234), ms(0)), ms(1234));
-        for now in [1200, 1201, 1234, 1299] {
-            assert_eq!(due(ms(now), ms(100)), ms(1300), "{now}");
+    fn commands_are_due_at_the_same_time_on_nodes_that_started_apart() {
+        for started_ms in [0, 7, 1_150] {
+            for now_ms in [1_200, 1_201, 1_234, 1_299] {
+                let clock = ManualClock::at(now_ms - started_ms);
+                clock.set_by(started_ms);
+                let due_ms = |linger| now_ms + (due(&clock, linger) - clock.monotonic()).as_millis() as i64;
+                assert_eq!([due_ms(Duration::ZERO), due_ms(MS * 100)], [now_ms, 1_300]);
+            }
         }
-        assert_eq!(due(ms(1250), ms(50)), ms(1300));
     }
 }

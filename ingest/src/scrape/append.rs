@@ -31,7 +31,7 @@ const RETRY_AFTER_MIN: Duration = Duration::from_millis(100);
 /// Maximum time that a scrape waits to share its commit with others. A commit costs the same wake-ups and one sync for
 /// one scrape as for a hundred. In return, queries see the scrape this much later, and a crash can lose this much more
 /// unacknowledged data.
-const LINGER_MAX: Duration = Duration::from_millis(100);
+const LINGER_MAX: Duration = Duration::from_millis(512);
 
 /// Tracks the series of one target and appends its scrapes to the store.
 #[derive(Debug)]
@@ -249,13 +249,25 @@ pub(super) fn markers(tenant: TenantId, handles: &[SeriesHandle], ts: TimestampM
 }
 
 /// Returns how long a scrape may wait to share its commit with others. Only the target's next scrape waits for the
-/// result.
+/// result. Commits are due at multiples of their linger, so powers of two let scrapes of all intervals share them.
 fn linger_for(until_next_scrape: Duration) -> Duration {
-    LINGER_MAX.min(until_next_scrape / 10)
+    let allowed_ms = LINGER_MAX.min(until_next_scrape / 10).as_millis();
+    Duration::from_millis(allowed_ms.checked_ilog2().map_or(0, |exponent| 1 << exponent))
 }
 
 /// The parts of a scrape that must be resent.
 struct RetryBatch<'a> {
     body: Option<(SampleRules<'a>, Body<'a>)>,
     report: Option<(Values, bool)>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_linger_divides_all_longer_ones_and_takes_at_most_a_tenth_of_the_interval() {
+        let linger_ms = |interval_ms| linger_for(Duration::from_millis(interval_ms)).as_millis();
+        assert_eq!([60_000, 14_980, 4_990, 997, 930, 9].map(linger_ms), [512, 512, 256, 64, 64, 0]);
+    }
 }

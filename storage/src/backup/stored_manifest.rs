@@ -104,6 +104,20 @@ impl StoredManifest {
         decode(self.text.as_bytes(), &self.pointer)
     }
 
+    /// Returns the manifest with the files and the deletions of its forks, as a restore would adopt it.
+    pub(super) fn joined(&self) -> Result<Manifest, CommitError> {
+        let mut manifest = self.decode()?;
+        for Fork { key, text, files } in &self.forks {
+            let fork = Manifest::decode(text.as_bytes(), crc32fast::hash(text.as_bytes()));
+            let fork = fork.map_err(|source| CommitError::Manifest { key: key.clone(), source })?;
+            // Successive versions of a fork list the same files.
+            let is_new = |file: &&FileEntry| manifest.all_files().all(|known| known.key != file.key);
+            let files: Vec<_> = files.iter().filter(is_new).collect();
+            manifest.join_fork(&fork, &files);
+        }
+        Ok(manifest)
+    }
+
     /// Returns the files that a restore from this manifest needs.
     pub(super) fn files(&self) -> Result<Vec<FileEntry>, CommitError> {
         Ok(self.decode()?.all_files().chain(self.forks.iter().flat_map(|fork| &fork.files)).cloned().collect())

@@ -24,7 +24,7 @@ impl Manifest {
     }
 
     /// Adds these files of `fork`, and its deletions.
-    pub(super) fn join_fork(&mut self, fork: &Self, files: &[&FileEntry]) {
+    pub(crate) fn join_fork(&mut self, fork: &Self, files: &[&FileEntry]) {
         for &file in files {
             // Another file may have the block, so this one is added like a file of late samples.
             let span = imported_span(file.max_ts);

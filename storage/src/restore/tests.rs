@@ -5,7 +5,7 @@ use object_store::memory::InMemory;
 use pharos_model::{Matcher, TimeRange};
 
 use super::*;
-use crate::backup::{CopyProgress, Inventory, copy};
+use crate::backup::{CopyProgress, GiveBack, Inventory, Takeover, copy};
 use crate::deletion::Deletion;
 use crate::manifest::{Catalog, PointerStore, WriterTerm};
 use crate::object::faults::Operation;
@@ -254,18 +254,23 @@ async fn a_slow_writer_does_not_replace_newer_state() {
     assert_eq!(newest(&bucket).await.unwrap().unwrap(), "new");
 }
 
+/// Returns a node and its twin, which have each sealed other samples in the same version of the manifest.
+async fn forked_nodes(twin_blocks: i64) -> (TestNode, TestNode) {
+    let original = old_node().await;
+    let twin = original.successor();
+    let pointer = original.pointers.get(&tenant(), &[PARTITION]).await.unwrap().remove(0).unwrap();
+    twin.pointers.compare_and_swap(&tenant(), PARTITION, 0, pointer).await.unwrap();
+    append(&original, "kept", 4..5);
+    original.sealer().run(&tenant(), OLD, 0).await.unwrap();
+    append(&twin, "twin", 3..twin_blocks);
+    twin.sealer().run(&tenant(), WriterTerm { term: OLD.term + 1, ..OLD }, 0).await.unwrap();
+    (original, twin)
+}
+
 #[tokio::test]
 async fn a_backup_and_an_adoption_keep_the_files_of_both_clusters_that_have_committed_one_version() {
     for twin_blocks in [5, 6] {
-        let original = old_node().await;
-        let twin = original.successor();
-        let pointer = original.pointers.get(&tenant(), &[PARTITION]).await.unwrap().remove(0).unwrap();
-        twin.pointers.compare_and_swap(&tenant(), PARTITION, 0, pointer).await.unwrap();
-        append(&original, "kept", 4..5);
-        original.sealer().run(&tenant(), OLD, 0).await.unwrap();
-        append(&twin, "twin", 3..twin_blocks);
-        twin.sealer().run(&tenant(), WriterTerm { term: OLD.term + 1, ..OLD }, 0).await.unwrap();
-
+        let (original, twin) = forked_nodes(twin_blocks).await;
         let expected = TestNode::new();
         for block in 0..4 {
             append(&expected, "kept", block..block + 1);
@@ -292,4 +297,21 @@ async fn a_backup_and_an_adoption_keep_the_files_of_both_clusters_that_have_comm
         let holes = Inventory::read(&new.bucket).await.unwrap().unwrap().holes(&new.bucket).await.unwrap();
         assert!(holes.iter().any(|hole| hole.reason.contains(&only_in_fork)), "{holes:?}");
     }
+}
+
+#[tokio::test]
+async fn a_manifest_that_a_give_back_repairs_keeps_the_files_of_its_fork() {
+    let (original, _) = forked_nodes(5).await;
+    let files = original.manifest().await.files.clone();
+    let claim = Claim::new("ab", "mark", Vec::new());
+    let mut takeover = Takeover::new(claim, "cd".to_owned(), 0, Default::default());
+    takeover.update(&original.bucket).await.unwrap();
+    original.bucket.delete(&files[0].key).await.unwrap();
+    GiveBack::plan(&original.bucket, takeover).await.unwrap().run(&original.bucket).await.unwrap();
+
+    let previous = original.successor();
+    assert!(adopt(&previous, 0).await.unwrap());
+    let manifest = previous.manifest().await;
+    assert_eq!(manifest.lost_in(TimeRange::ALL).count(), 1);
+    assert!(manifest.files.iter().any(|file| file.key == files[3].key), "{:?}", manifest.files);
 }

@@ -66,9 +66,10 @@ impl Rollback {
                 (manifest, all)
             }
             Recorded::Manifest(recorded) => {
-                let manifest = recorded.decode()?;
-                let mut gone = recorded.files()?;
-                gone.retain(|file| keys.binary_search(&file.key).is_err());
+                // A repaired manifest is a new version, in which nothing shows that there were forks.
+                let manifest = recorded.joined()?;
+                let gone =
+                    manifest.all_files().filter(|file| keys.binary_search(&file.key).is_err()).cloned().collect();
                 (manifest, gone)
             }
         };

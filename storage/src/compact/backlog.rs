@@ -52,8 +52,12 @@ impl Compactor {
         let pending = PendingFiles { compaction: to_compact.len() as i64, downsampling: to_downsample.len() as i64 };
         self.metrics.set_pending_files(tenant, partition, pending);
 
-        to_compact.extend(manifest.all_files().filter(|file| manifest.has_tombstone_for(file)).map(|file| &file.key));
-        to_compact.extend(self.retention.iter().flat_map(|retention| &retention.rewrite));
+        let with_deleted = manifest.all_files().filter(|file| manifest.has_tombstone_for(file)).map(|file| &file.key);
+        for key in with_deleted.chain(self.retention.iter().flat_map(|retention| &retention.rewrite)) {
+            // Any of its sibling shards can make the rewrite of a file fail.
+            let inputs = Planned::rewrite(manifest, key).map_or(&[][..], |planned| planned.files);
+            to_compact.extend(inputs.iter().map(|file| &file.key).chain([key]));
+        }
         let mut failures = self.catalog.compaction_failures(tenant, manifest);
         failures.retain(|_, failure| failure.is_of_file || failure.count >= FAILURES_MIN);
         let report = |work, keys: &HashSet<&String>, obstacle: Option<Obstacle>| {

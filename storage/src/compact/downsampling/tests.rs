@@ -275,3 +275,24 @@ async fn a_merge_with_too_many_series_for_its_memory_writes_shards() {
     assert_eq!(count(&node).await, 3);
     assert_eq!(node.manifest().await.downsampled.iter().map(|file| file.rows).sum::<u64>(), 101);
 }
+
+#[tokio::test]
+async fn a_missing_shard_that_holds_up_a_deletion_in_its_sibling_is_reported() {
+    let mut node = TestNode::new();
+    node.resolutions_ms = RESOLUTIONS_MS.to_vec();
+    for pod in 0..100 {
+        node.append(&labels(&[("pod", &format!("{pod:01000}"))]), pod, 1.0);
+    }
+    node.append(&labels(&[("__name__", "newest")]), 2 * DAY_MS, 1.0);
+    node.sealer().run(&tenant(), owner(1), 0).await.unwrap();
+    import(&node, vec![1, 2]).await;
+    let rule = with_memory(0, 250_000);
+    assert_eq!(compact(&node, rule).await, 0);
+    // Only the first shard has `m`.
+    let missing = node.manifest().await.files[3].key.clone();
+    node.bucket.delete(&missing).await.unwrap();
+    delete_at(&node, 1).await;
+    assert_eq!(compact(&node, rule).await, 1);
+    let problems = node.metrics.stalls.problems();
+    assert!(problems.iter().any(|problem| problem.contains(&missing)), "{problems:?}");
+}

@@ -3,6 +3,7 @@
 //! It ends before the node serves, however long the store is down. Until then the node may lack eras and deletions,
 //! so the samples that it acknowledged could be misplaced, or deleted afterwards.
 
+use pharos_cluster::lineage::supersedes;
 use pharos_cluster::member::Phase;
 use pharos_model::Feature;
 use pharos_model::causes::with_causes;
@@ -58,7 +59,8 @@ impl StoreMonitor {
         Box::pin(adopter.take_in(eras, Occasion::CatchUp { may_skip })).await?;
         // An old disk must not serve with revoked credentials, or notify silenced alerts. This follows the deletions,
         // which would drop the configuration of a tenant that has since been created again.
-        if saved.cluster == cluster.cluster().id {
+        let own = &cluster.cluster().id;
+        if saved.cluster == *own || supersedes(own, &saved.cluster) {
             Box::pin(saved.apply(cluster.meta(), keys, adopter.clock.settled_ms())).await?;
         }
         if let Some(counter) = old_disk {

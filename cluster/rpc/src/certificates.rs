@@ -2,6 +2,7 @@
 //!
 //! Invariant: invalid certificates never replace valid ones.
 
+mod rejections;
 mod rotation;
 
 use std::sync::Arc;
@@ -13,6 +14,7 @@ use pharos_model::TimestampMs;
 use tokio::task::spawn_blocking;
 use tracing::{error, info, warn};
 
+use self::rejections::Rejections;
 use self::rotation::Rotation;
 use super::tls::{TlsOptions, Validity};
 use super::{Network, Shared};
@@ -49,13 +51,14 @@ struct LoadedFiles {
     in_use: TlsOptions,
     /// The files that were last applied in full.
     loaded: TlsOptions,
+    rejections: Mutex<Rejections>,
     warned_at: Option<Duration>,
 }
 
 impl Files {
     pub(super) fn new(read: ReadTls, in_use: TlsOptions) -> Self {
-        let seen = tokio::sync::Mutex::new(LoadedFiles { loaded: in_use.clone(), in_use, warned_at: None });
-        Self { read, seen, state: Mutex::default() }
+        let seen = LoadedFiles { loaded: in_use.clone(), in_use, rejections: Mutex::default(), warned_at: None };
+        Self { read, seen: tokio::sync::Mutex::new(seen), state: Mutex::default() }
     }
 
     /// Polls the files until the network is closed.
@@ -112,7 +115,7 @@ impl Shared {
         let read = Arc::clone(&files.read);
         let content = spawn_blocking(move || read()).await.map_err(|error| error.to_string())??;
         if content != seen.in_use || content != seen.loaded {
-            let rotation = Rotation { shared: self, loaded: &seen.loaded };
+            let rotation = Rotation { shared: self, loaded: &seen.loaded, rejections: &seen.rejections };
             rotation.rotate(&mut seen.in_use, content.clone()).await.map_err(|error| error.to_string())?;
             info!("cluster certificates reloaded, new connections use them");
             seen.loaded = content;

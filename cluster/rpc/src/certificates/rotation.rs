@@ -6,9 +6,11 @@
 use std::io;
 
 use futures::future::join_all;
+use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 
+use super::rejections::Rejections;
 use crate::tls::{ConnectionSecurity, Security, TlsError, TlsOptions};
 use crate::{PeerMembership, Shared};
 
@@ -19,12 +21,13 @@ pub(super) struct Rotation<'a> {
     pub(super) shared: &'a Shared,
     /// The files that were last applied in full. Peers that are down are assumed to have the same authorities.
     pub(super) loaded: &'a TlsOptions,
+    pub(super) rejections: &'a Mutex<Rejections>,
 }
 
 /// How a peer takes the new files.
 enum Reception {
     Accepts,
-    /// It accepts only the certificates in use.
+    /// It accepts only the certificates in use, or did so shortly before it went down.
     Rejects(TlsError),
     /// This node is locked out already, and must be able to load other files.
     RejectsBoth,
@@ -66,7 +69,7 @@ impl Rotation<'_> {
         let mut attempts = Vec::new();
         for node in nodes {
             if let PeerMembership::Member { address } = (self.shared.members)(node) {
-                attempts.push(self.try_on_peer(&candidate, address));
+                attempts.push(self.try_on_peer(&candidate, options, address));
             }
         }
         let mut has_response = false;
@@ -83,21 +86,37 @@ impl Rotation<'_> {
 
     /// Returns whether the loaded files are still valid, and a node that has them could not talk to one with `options`.
     fn changes_authority(&self, options: &TlsOptions) -> bool {
-        let trusts = |verifier: &TlsOptions, presenter: &TlsOptions| {
-            let mixed = Security::Mutual(TlsOptions { ca: verifier.ca.clone(), ..presenter.clone() });
-            ConnectionSecurity::new(&mixed).is_ok_and(|it| it.verify(&self.shared.identity.address).is_ok())
-        };
-        trusts(self.loaded, self.loaded) && !(trusts(self.loaded, options) && trusts(options, self.loaded))
+        self.trusts(self.loaded, self.loaded)
+            && !(self.trusts(self.loaded, options) && self.trusts(options, self.loaded))
     }
 
-    async fn try_on_peer(&self, candidate: &ConnectionSecurity, address: String) -> Reception {
-        let Err(error) = self.handshake(candidate, &address).await else { return Reception::Accepts };
+    /// Returns whether the certificate of `presenter` is valid now under the authorities of `verifier`.
+    fn trusts(&self, verifier: &TlsOptions, presenter: &TlsOptions) -> bool {
+        let mixed = Security::Mutual(TlsOptions { ca: verifier.ca.clone(), ..presenter.clone() });
+        ConnectionSecurity::new(&mixed).is_ok_and(|it| it.verify(&self.shared.identity.address).is_ok())
+    }
+
+    /// Returns whether a peer that is down has rejected `options` recently. Expired files are not worth keeping for it.
+    fn has_rejected(&self, address: &str, options: &TlsOptions) -> bool {
+        let is_recent = self.rejections.lock().contains(address, options, self.shared.clock.monotonic());
+        is_recent && self.trusts(self.loaded, self.loaded)
+    }
+
+    async fn try_on_peer(&self, candidate: &ConnectionSecurity, options: &TlsOptions, address: String) -> Reception {
+        let Err(error) = self.handshake(candidate, &address).await else {
+            self.rejections.lock().remove(&address, options);
+            return Reception::Accepts;
+        };
         let in_use = self.handshake(&self.shared.guard, &address).await;
-        let lockout = TlsError::Lockout { address, reason: error.to_string() };
+        let lockout = TlsError::Lockout { address: address.clone(), reason: error.to_string() };
         match in_use {
-            Ok(()) => Reception::Rejects(lockout),
+            Ok(()) => {
+                self.rejections.lock().insert(&address, options, self.shared.clock.monotonic());
+                Reception::Rejects(lockout)
+            }
             // This is the kind of all errors of TLS.
             Err(error) if error.kind() == io::ErrorKind::InvalidData => Reception::RejectsBoth,
+            Err(_) if self.has_rejected(&address, options) => Reception::Rejects(lockout),
             Err(_) => Reception::IsDown(lockout),
         }
     }

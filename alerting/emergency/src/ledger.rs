@@ -114,7 +114,10 @@ impl Ledger {
         self.outage_at = self.outage_at.filter(|_| led_for_ms <= RECOVERY_MS);
         for entry in self.tenants.values_mut().flat_map(BTreeMap::values_mut) {
             let overdue_ms = led_for_ms - entry.handover_ms();
-            let is_due = |alert: &EmergencyAlert| !alert.is_superseded && overdue_ms > alert.hold_ms;
+            // A pending alert is not kept for its `for`, because a leader would fire at once on its old timer.
+            let is_due = |alert: &EmergencyAlert| {
+                !alert.is_superseded && overdue_ms > alert.fired_at.map_or(0, |_| alert.hold_ms)
+            };
             if entry.state.alerts.iter().any(is_due) {
                 let due = Arc::make_mut(&mut entry.state).alerts.iter_mut().filter(|alert| is_due(alert));
                 due.for_each(|alert| alert.is_superseded = true);
@@ -250,6 +253,14 @@ mod tests {
             ledger.supersede(HANDOVER_MS + overdue_ms);
             assert_eq!(ledger.tenants["t"]["g"].state.alerts[0].is_superseded, expected);
         }
+    }
+
+    #[test]
+    fn a_pending_alert_is_superseded_without_waiting_for_its_timer() {
+        let mut ledger = Ledger::default();
+        ledger.add("t", "g", entry(1, &[("slow", None)]));
+        ledger.supersede(HANDOVER_MS + 1);
+        assert!(ledger.tenants["t"]["g"].state.alerts[0].is_superseded);
     }
 
     #[test]

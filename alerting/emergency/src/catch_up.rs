@@ -33,13 +33,15 @@ pub(crate) fn with_whole_intervals(configured: &ConfiguredGroup) -> ConfiguredGr
     rounded
 }
 
-/// Returns whether samples between the slots of a series can falsify an `input` whose window includes the catch-up.
-pub(crate) fn distorts(input: &Input, gap: Gap, is_recorded: bool) -> bool {
+/// Returns whether the extra evaluations of a rule can falsify an `input` that reads its series from the catch-up.
+pub(crate) fn distorts_recorded(input: &Input, interval_ms: i64) -> bool {
+    interval_ms > EXTRA_EVALUATION_PAUSE_MS && (input.needs_all_samples || input.weighs_samples)
+}
+
+/// Returns whether a scrape between the slots of a target can falsify an `input` whose window includes the catch-up.
+pub(crate) fn distorts_scraped(input: &Input, gap: Gap) -> bool {
     if (1..=EXTRA_EVALUATION_PAUSE_MS).contains(&gap.interval_ms) {
         return false;
-    }
-    if is_recorded {
-        return input.needs_all_samples || input.weighs_samples;
     }
     // A target has at most one such sample, which is its first. Half a second allows for scrapes that are late.
     let phase_ms = (gap.resumed_at - gap.last_stored + 500).checked_rem_euclid(gap.interval_ms);
@@ -56,13 +58,17 @@ mod tests {
         for (function, resumed_at, is_recorded, expected) in [
             ("count_over_time", 60_000, false, false),
             ("count_over_time", 70_000, false, true),
+            ("count_over_time", 60_000, true, true),
             ("avg_over_time", 70_000, false, false),
             ("avg_over_time", 60_000, true, true),
             ("max_over_time", 70_000, true, false),
         ] {
             let input = &of_expression(&format!("{function}(x[5m])")).unwrap()[0];
             let gap = Gap { last_stored: 0, resumed_at, interval_ms: 60_000 };
-            assert_eq!(distorts(input, gap, is_recorded), expected, "{function} {resumed_at}");
+            let distorts =
+                if is_recorded { distorts_recorded(input, gap.interval_ms) } else { distorts_scraped(input, gap) };
+            assert_eq!(distorts, expected, "{function} {resumed_at}");
+            assert!(!distorts_recorded(input, EXTRA_EVALUATION_PAUSE_MS));
         }
     }
 }

@@ -112,6 +112,9 @@ impl Auditor {
                 continue;
             }
             let recordings = self.check_producers(planned, window.end_ms, &mut doubts)?;
+            if window.start_ms < self.catches_up_until && self.is_distorted_by_extra_evaluations(planned) {
+                return Err("it reads the samples that rules have written between their slots".to_owned());
+            }
             // A series that nothing refreshes soon leaves the window, but must remain in doubt.
             let from =
                 survey.complete_until.saturating_sub(planned.input.range_ms).saturating_sub(self.surveyor.lookback_ms);
@@ -175,6 +178,13 @@ impl Auditor {
         Ok(starts)
     }
 
+    /// This goes by the rules and not by the stored series, because a series may have begun in the outage.
+    fn is_distorted_by_extra_evaluations(&self, PlannedInput { input, producers }: &PlannedInput) -> bool {
+        let distorts = |group: usize| catch_up::distorts_recorded(input, self.plan.groups[group].interval_ms);
+        let reads_alerts = input.allows(METRIC_NAME, "ALERTS");
+        producers.iter().any(|id| distorts(id.group)) || reads_alerts && (0..self.plan.groups.len()).any(distorts)
+    }
+
     /// Handles one stored series, of which `newest` is the last sample.
     fn account_for(
         &self,
@@ -184,15 +194,13 @@ impl Auditor {
         at: TimestampMs,
         doubts: &mut Doubts,
     ) -> Result<(), String> {
-        let recorded = self.of_recording(&newest, evidence);
-        let is_recorded = recorded.is_some();
-        match recorded.unwrap_or_else(|| self.of_target(&newest, evidence)) {
+        match self.of_recording(&newest, evidence).unwrap_or_else(|| self.of_target(&newest, evidence)) {
             Finding::Stored => {}
             Finding::Unknown { is_temporary } => doubts.add(input, Doubt { series: newest.labels, is_temporary }),
             Finding::Refreshed { since, interval_ms } => {
                 let gap = Gap { last_stored: newest.ts, resumed_at: since, interval_ms };
                 let reads_catch_up = input.window(at).start_ms < self.catches_up_until;
-                if gap.distorts(input, at) || reads_catch_up && catch_up::distorts(input, gap, is_recorded) {
+                if gap.distorts(input, at) || reads_catch_up && catch_up::distorts_scraped(input, gap) {
                     return Err(format!("it reads the gap in the samples of {}", newest.labels));
                 }
                 if newest.ts < since && !evidence.first_times.contains_key(&newest.labels) {

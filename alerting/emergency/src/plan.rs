@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use pharos_model::TimestampMs;
 use pharos_model::labels::METRIC_NAME;
 use pharos_rules::configured_group::ConfiguredGroup;
 use pharos_rules::group::{RecordingRule, Rule};
@@ -60,6 +61,13 @@ impl Plan {
             Rule::Recording(rule) => Some(rule),
             Rule::Alerting(_) => None,
         }
+    }
+
+    /// Returns whether a slot of the group reads and writes its samples at `ts`.
+    pub(crate) fn is_slot(&self, group: usize, ts: TimestampMs) -> bool {
+        let configured = &self.groups[group];
+        let slot = ts + configured.group.query_offset_ms.unwrap_or(0);
+        configured.slots().newest(slot) == slot
     }
 
     /// Returns each input, and how far before a slot its window starts.

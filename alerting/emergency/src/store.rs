@@ -11,7 +11,7 @@ use pharos_alerting::budget::Account;
 use pharos_model::vector::Element;
 use pharos_model::{Matcher, TimeRange, TimestampMs};
 use pharos_rules::emergency_alerts::EmergencyAlerts;
-use pharos_rules::group::Group;
+use pharos_rules::group::{Group, Rule};
 use pharos_rules::recording::recorded;
 use pharos_rules::store::{NewSample, RejectedSample, RuleInput, Store};
 
@@ -46,6 +46,12 @@ impl EmergencyStore {
             return Ok(RuleInput { elements: Vec::new(), lookback_warning: Some(warning) });
         };
         let doubts = Arc::new(self.auditor.doubts(inputs, at).await?);
+        // An extra evaluation shows a recorded value early, but only a slot replaces it. One sample could outlast a `for`.
+        let timed = rules.iter().find(|id| matches!(plan.rule(**id), Rule::Alerting(rule) if rule.hold_ms > 0));
+        let reads_recorded = inputs.iter().any(|input| !input.producers.is_empty());
+        if reads_recorded && timed.is_some_and(|id| !self.auditor.is_regular(id.group, inputs, at)) {
+            return Err("its `for` waits for the regular evaluations of the recording rules".to_owned());
+        }
         if let Some(doubt) = doubts.about_all_results() {
             return Err(doubt.reason());
         }

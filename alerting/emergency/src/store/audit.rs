@@ -46,6 +46,8 @@ struct Recording {
     since: TimestampMs,
     newest: TimestampMs,
     current_until: TimestampMs,
+    /// Since when the results are those of a healthy cluster, which come only from slots. `None` if the last one is not.
+    regular_since: Option<TimestampMs>,
     /// The doubts about the last results.
     doubts: Arc<Doubts>,
 }
@@ -137,12 +139,25 @@ impl Auditor {
     /// Publishes the results of a recording rule. The rule manager writes them too, but other groups must never find the
     /// rule evaluated before its series are there.
     pub(super) fn record(&self, id: RuleId, series: Vec<Element>, doubts: Arc<Doubts>, ts: TimestampMs) {
+        let inputs = self.plan.needed.get(&id).and_then(|inputs| inputs.as_deref().ok()).unwrap_or_default();
+        let is_regular = self.is_regular(id.group, inputs, ts);
         self.head.write(series.into_iter().map(|Element { labels, point }| NewSample { labels, ts, point }));
         let interval_ms = self.plan.groups[id.group].interval_ms;
         let current_until = ts + 2 * interval_ms + RECORDING_GRACE_MS;
         let mut recordings = self.recordings.lock();
         let since = recordings.get(&id).filter(|run| ts <= run.newest + interval_ms).map_or(ts, |run| run.since);
-        recordings.insert(id, Recording { since, newest: ts, current_until, doubts });
+        let regular_since = is_regular.then(|| recordings.get(&id).and_then(|run| run.regular_since).unwrap_or(ts));
+        recordings.insert(id, Recording { since, newest: ts, current_until, regular_since, doubts });
+    }
+
+    /// Returns whether an evaluation at `at` belongs to a slot of its group, and so do all recorded values that it reads.
+    pub(super) fn is_regular(&self, group: usize, inputs: &[PlannedInput], at: TimestampMs) -> bool {
+        let recordings = self.recordings.lock();
+        let reads_extra = |planned: &PlannedInput| {
+            let end_ms = planned.input.window(at).end_ms;
+            planned.producers.iter().filter_map(|id| recordings.get(id)).any(|run| run.is_extra_at(end_ms))
+        };
+        self.plan.is_slot(group, at) && !inputs.iter().any(reads_extra)
     }
 
     async fn survey(&self) -> Result<Arc<Survey>, String> {
@@ -215,10 +230,9 @@ impl Auditor {
     fn of_recording(&self, newest: &NewSample, evidence: &Evidence<'_>) -> Option<Finding> {
         evidence.recordings.iter().find_map(|&(id, since)| {
             let configured = &self.plan.groups[id.group];
-            let slot = newest.ts + configured.group.query_offset_ms.unwrap_or(0);
             let has_name = newest.labels.metric_name() == Some(self.plan.rule(id).name());
             let since = evidence.first_times.get(&newest.labels).map_or(since, |first| since.max(*first));
-            (has_name && configured.slots().newest(slot) == slot)
+            (has_name && self.plan.is_slot(id.group, newest.ts))
                 .then_some(Finding::Refreshed { since, interval_ms: configured.interval_ms })
         })
     }
@@ -260,6 +274,13 @@ impl Auditor {
     }
 }
 
+impl Recording {
+    /// Returns whether the value at `at` may come from an extra evaluation.
+    fn is_extra_at(&self, at: TimestampMs) -> bool {
+        (self.since..self.regular_since.unwrap_or(TimestampMs::MAX)).contains(&at)
+    }
+}
+
 impl<'a> Evidence<'a> {
     fn new(
         survey: &'a Survey,
@@ -276,5 +297,20 @@ impl<'a> Evidence<'a> {
         }
         let scraped_families = first_times.keys().map(family).collect();
         Self { survey, recordings, first_times, scraped_families, stored_families }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_recorded_value_is_extra_until_a_slot_replaces_it() {
+        for (regular_since, expected) in
+            [(None, [false, true, true]), (Some(20), [false, true, false]), (Some(10), [false; 3])]
+        {
+            let run = Recording { since: 10, newest: 20, current_until: 30, regular_since, doubts: Arc::default() };
+            assert_eq!([9, 19, 20].map(|at| run.is_extra_at(at)), expected);
+        }
     }
 }

@@ -157,13 +157,15 @@ impl Exchange {
 
     /// Records the partitions that have no leader, of which those in `affected` belong to the current outage.
     pub(crate) fn observe_leaders(&self, lacking: BTreeSet<PartitionId>, mut affected: BTreeSet<PartitionId>) {
-        let has_evaluation = self.has_evaluation();
-        let mut state = self.state.lock();
-        // If a peer reaches the leaders, the fault is in the links of this node.
-        if !has_evaluation || state.asked.values().any(|peer| peer.has_leaders) {
+        if !self.has_evaluation() || self.has_peer_with_leaders() {
             affected.clear();
         }
-        state.leaders.observe(lacking, &affected, self.clock.now_ms());
+        self.state.lock().leaders.observe(lacking, &affected, self.clock.now_ms());
+    }
+
+    /// Returns whether a peer reaches all leaders. An outage is then a fault in the links of this node.
+    pub(crate) fn has_peer_with_leaders(&self) -> bool {
+        self.state.lock().asked.values().any(|peer| peer.has_leaders)
     }
 
     /// Returns for how long all partitions have had leaders, if they have.

@@ -27,7 +27,7 @@ const SLOT_PRECISION_MS: i64 = 60_000;
 pub(crate) struct Ledger {
     /// Changes whenever the alerts do.
     pub version: u64,
-    /// When an outage that had an evaluation was last seen, unless the recovery from it is over.
+    /// When an outage that lasted or had an evaluation was last seen, unless the recovery from it is over.
     outage_at: Option<TimestampMs>,
     /// The entries by tenant and by the key of their group.
     tenants: BTreeMap<String, BTreeMap<String, Entry>>,
@@ -66,7 +66,7 @@ impl Ledger {
         self.outage_at.is_some_and(|at| (now - at).abs() <= RECOVERY_MS)
     }
 
-    /// Records an outage that has an evaluation, even if that has no alerts.
+    /// Records an outage from which the leaders have to recover, even if it has no alerts.
     pub(crate) fn note_outage(&mut self, at: TimestampMs) {
         self.version += u64::from(self.outage_at.is_none());
         self.outage_at = self.outage_at.max(Some(at));

@@ -122,10 +122,12 @@ impl Restorer<'_> {
         self.now + RESUME_INTERVALS * self.configured.interval_ms
     }
 
-    /// The same for an alert of another writer. If the scrapes have moved here too, its expression may need several of
-    /// them, however short the interval of its group is.
-    fn takeover_deadline(&self) -> TimestampMs {
-        self.resume_deadline().max(self.now + self.pause_max())
+    /// The same for an alert that another writer last evaluated at `down_at`. If the scrapes have moved here too, its
+    /// expression may need several of them, however short the interval of its group is.
+    fn takeover_deadline(&self, rule: &AlertingRule, active_at: TimestampMs, down_at: TimestampMs) -> TimestampMs {
+        // A pending alert that waited as long could fire without having been active for its `for`.
+        let was_firing = active_at + rule.hold_ms <= down_at;
+        if was_firing { self.resume_deadline().max(self.now + self.pause_max()) } else { self.resume_deadline() }
     }
 
     /// Returns the newest sample of each series that the group's alerting rules (`of_alerts`) or recording rules may
@@ -156,22 +158,30 @@ impl Restorer<'_> {
         let any = |label: &str, pattern: &str| Matcher::new(MatchOp::Regex, label, pattern).map_err(|e| e.to_string());
         let range =
             TimeRange::new(group.samples_at(self.now - self.pause_max() - self.configured.interval_ms), self.now);
-        let until = self.takeover_deadline();
-        let is_foreign = |slot: TimestampMs| self.slots.newest(slot) != slot;
         for names in names.chunks(NAMES_MAX) {
             let matchers = vec![any(METRIC_NAME, ALERTS_FOR_STATE)?, any(ALERT_NAME, &names.join("|"))?];
-            for sample in
-                store.abandoned(matchers, range).await?.iter().filter(|sample| is_foreign(self.slot_of(sample)))
-            {
-                let Point::Float(since) = &sample.point else { continue };
-                let labels = sample.labels.without(METRIC_NAME);
-                let alert = RestoredAlert { active_at: (*since as i64).clamp(0, self.now / 1000) * 1000, until };
-                for at in writers(group, &sample.labels) {
-                    state.rules[at].restored_alerts.insert(labels.clone(), alert);
-                }
+            for sample in store.abandoned(matchers, range).await? {
+                self.add_abandoned(state, &sample);
             }
         }
         Ok(())
+    }
+
+    /// Adds the alert of a last sample of `ALERTS_FOR_STATE` to `state`, unless this group wrote the sample.
+    fn add_abandoned(&self, state: &mut GroupState, sample: &NewSample) {
+        let group = &self.configured.group;
+        let down_at = self.slot_of(sample);
+        let Point::Float(since) = &sample.point else { return };
+        if self.slots.newest(down_at) == down_at {
+            return;
+        }
+        let labels = sample.labels.without(METRIC_NAME);
+        let active_at = (*since as i64).clamp(0, self.now / 1000) * 1000;
+        for at in writers(group, &sample.labels) {
+            let Rule::Alerting(rule) = &group.rules[at] else { continue };
+            let until = self.takeover_deadline(rule, active_at, down_at);
+            state.rules[at].restored_alerts.insert(labels.clone(), RestoredAlert { active_at, until });
+        }
     }
 
     fn state(&self, recorded: Vec<NewSample>, of_alerts: Vec<NewSample>) -> GroupState {
@@ -239,9 +249,11 @@ impl Restorer<'_> {
                     after_outage(rule, active_at, down_at, self.now, self.outage)
                 };
                 if let Some(active_at) = active_at {
-                    // A pending alert that waited as long could fire without having been active for its `for`.
-                    let is_taken_over = is_foreign && active_at + rule.hold_ms <= down_at;
-                    let until = if is_taken_over { self.takeover_deadline() } else { self.resume_deadline() };
+                    let until = if is_foreign {
+                        self.takeover_deadline(rule, active_at, down_at)
+                    } else {
+                        self.resume_deadline()
+                    };
                     state.rules[at].restored_alerts.insert(labels.clone(), RestoredAlert { active_at, until });
                 }
             }

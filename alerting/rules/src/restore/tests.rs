@@ -83,6 +83,25 @@ fn after_an_outage_pending_alerts_have_a_grace_period() {
 }
 
 #[test]
+fn only_a_firing_alert_of_a_prometheus_waits_for_the_first_scrapes() {
+    for (hold, wait_ms) in [("15m", PAUSE_MAX_MS), ("21m", RESUME_INTERVALS * MINUTE)] {
+        let configured = configured(&format!("{{alert: A, expr: x, for: {hold}}}"));
+        let ts = configured.slots().newest(1_700_000_000_000) + 1;
+        let point = Point::Float(((ts - 20 * MINUTE) / 1000) as f64);
+        let sample = NewSample { labels: LabelSet::from_pairs(SINCE.iter().copied()), ts, point };
+        let now = ts + 2 * MINUTE;
+        let restorer = Restorer { configured: &configured, slots: configured.slots(), now, outage: OUTAGE };
+        let mut after_reload = GroupState::new(&configured.group);
+        restorer.add_abandoned(&mut after_reload, &sample);
+        let after_stop = restorer.state(Vec::new(), vec![sample]);
+        for state in [after_reload, after_stop] {
+            let until = state.rules[0].restored_alerts.values().next().map(|alert| alert.until);
+            assert_eq!(until, Some(now + wait_ms), "for: {hold}");
+        }
+    }
+}
+
+#[test]
 fn names_are_found_whatever_they_are_made_of() {
     let name = "job:a.b_c{d}|e-f é";
     assert!(Matcher::new(MatchOp::Regex, "a", escaped(name)).unwrap().matches(name));

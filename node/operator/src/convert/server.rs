@@ -8,15 +8,23 @@ use crate::fields::Keys;
 use crate::policy::Policy;
 
 /// The fields that only `prometheus.yml` itself can express.
-const NOT_CONVERTED: [&str; 8] = [
+const NOT_CONVERTED: [&str; 16] = [
     "additionalScrapeConfigs",
+    "additionalAlertManagerConfigs",
     "additionalAlertRelabelConfigs",
     "alerting",
     "evaluationInterval",
+    "exemplars",
     "externalLabels",
+    "otlp",
+    "queryLogFile",
     "remoteRead",
     "remoteWrite",
     "ruleQueryOffset",
+    "runtime",
+    "scrapeFailureLogFile",
+    "tracingConfig",
+    "tsdb",
 ];
 
 /// The keys of a job that the object provides or enforces.

@@ -85,3 +85,12 @@ spec:
     let expected = json!({"groups": [{"name": "g", "rules": [{"alert": "A", "expr": "up == 0", "labels": {"severity": "page"}}, {"record": "r", "expr": 1}]}]});
     assert_eq!(pharos_config::load::parse::<Value>(file).unwrap().unwrap(), expected, "{file}");
 }
+
+#[test]
+fn the_settings_of_a_server_that_no_file_gets_are_named() {
+    for field in ["additionalAlertManagerConfigs", "tsdb"] {
+        let text = format!("{{kind: Prometheus, metadata: {{name: p, namespace: shop}}, spec: {{{field}: {{}}}}}}");
+        let warnings = converted(&text).warnings.join("\n");
+        assert!(warnings.contains(&format!("spec.{field} is not converted")), "{warnings}");
+    }
+}

@@ -5,6 +5,7 @@ import os
 import select
 import socket
 import socketserver
+import time
 from contextlib import suppress
 from pathlib import Path
 
@@ -16,6 +17,8 @@ from servers import eventually, free_port
 
 # The longest wait for something that takes half a minute on an idle machine.
 PATIENCE = 120
+# How many seconds later than a healthy cluster an emergency evaluation may notify.
+DELAY_MAX = 40
 ANNOTATION = "pharos_outage"
 ACTIVE = "pharos_emergency_evaluation_active"
 
@@ -30,11 +33,15 @@ def job(name, exporter, count):
     return {"job_name": name, "static_configs": targets}
 
 
-def start(group, pharos, receiver, jobs, rule_file, *, size=3, partitions=3, interval="2s", advertise=lambda address: address):
+def start(
+    group, pharos, receiver, jobs, rule_file, *, size=3, partitions=3, interval="2s", advertise=lambda it: it, repeat="4h", external=()
+):
+    """`repeat` is the `repeat_interval` of the built-in Alertmanager, and `external` has the addresses of others."""
     (group.folder / "rules.yml").write_text(rule_file)
-    (group.folder / "alertmanager.yml").write_text(webhook(receiver, group_by=["..."]))
+    (group.folder / "alertmanager.yml").write_text(webhook(receiver, group_by=["..."], repeat_interval=repeat))
     timing = {"scrape_interval": interval, "evaluation_interval": interval}
-    config = json.dumps({"global": timing, "scrape_configs": jobs, "rule_files": [f"{group.folder}/rules.yml"]})
+    alerting = {"alertmanagers": [{"static_configs": [{"targets": [address]}]} for address in external]}
+    config = json.dumps({"global": timing, "alerting": alerting, "scrape_configs": jobs, "rule_files": [f"{group.folder}/rules.yml"]})
     addresses = {address: advertise(address) for address in (f"127.0.0.1:{free_port()}" for _ in range(size))}
     common = [
         store_flag(group),
@@ -68,6 +75,17 @@ def notifications(receiver):
     """The alerts of all notifications, without the built-in ones."""
     alerts = [alert for request in list(receiver.requests) for alert in request.json()["alerts"]]
     return [alert for alert in alerts if not alert["labels"]["alertname"].startswith(("Pharos", "RuleGroup"))]
+
+
+def notified_at(receiver, name):
+    """The Unix time in seconds of the first notification of an alert, by instance."""
+    offset = time.time() - time.monotonic()
+    times = {}
+    for request in list(receiver.requests):
+        for alert in request.json()["alerts"]:
+            if alert["labels"]["alertname"] == name:
+                times.setdefault(alert["labels"]["instance"], request.at + offset)
+    return times
 
 
 def kill(nodes):

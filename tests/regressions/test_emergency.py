@@ -1,16 +1,35 @@
 """Without a quorum, no rule over all targets fired any more."""
 
 import json
+import os
+import time
 from contextlib import ExitStack
 
 import pytest
-from alerts import Receiver, serving, webhook
+from alerts import Receiver, from_now, serving, webhook
 from mocks import Response, mock_fixture  # noqa: F401
 from nodes import log_of, status, store_of
-from outages import ACTIVE, ANNOTATION, PATIENCE, Relay, exposition, job, kill, notifications, revive, rules_of, start, wait_for_evaluations
+from outages import (
+    ACTIVE,
+    ANNOTATION,
+    DELAY_MAX,
+    PATIENCE,
+    Relay,
+    exposition,
+    job,
+    kill,
+    notifications,
+    notified_at,
+    revive,
+    rules_of,
+    start,
+    wait_for_evaluations,
+)
 from samples import compressed, now, push_document, query, series, total, write
 from servers import eventually
 
+# Only the long run has the machine to itself, so only it measures delays.
+IS_TIMED = bool(os.environ.get("PHAROS_LONG_TESTS"))
 TARGETS = 12
 RECORDED = [{"record": "job:fault:sum", "expr": "sum by (job) (fault)"}]
 ALERTS = [
@@ -22,6 +41,9 @@ ALERTS = [
     {"alert": "Down", "expr": "up{job!='app'} == 0"},
     # This would fire after the first emergency scrape, and after the first scrape of a returning leader.
     {"alert": "FewSamples", "expr": "count_over_time(fault[10s]) == 1 and fault == 1"},
+    {"alert": "Silenced", "expr": "max(fault) == 1"},
+    # This is the same fault on the healthy cluster.
+    {"alert": "Baseline", "expr": "baseline == 1"},
 ]
 EXPECTED = ["AllBroken", "Down", *["Fault"] * TARGETS, "Heartbeat"]
 # The fault arms these rules, and missing data would then make each of them fire.
@@ -39,21 +61,45 @@ TRAPS = {
 class Scenario:
     def __init__(self, group, pharos, mock, receiver, **cluster):
         self.receiver = receiver
-        self.fault = self.armed = 0
+        self.fault = self.armed = self.baseline = 0
         traps = [{"alert": name, "expr": f"({expression}) and on () max(armed) == 1"} for name, expression in TRAPS.items()]
         groups = [{"name": name, "rules": rules} for name, rules in [("recorded", RECORDED), ("alerts", ALERTS), ("traps", traps)]]
         jobs = [job("app", mock(self.respond), TARGETS), job("other", mock(lambda _: Response(503 if self.fault else 200)), 1)]
         self.nodes = start(group, pharos, receiver, jobs, json.dumps({"groups": groups}), **cluster)
+        matchers = [{"name": "alertname", "value": "Silenced", "isRegex": False}]
+        silence = {"matchers": matchers, "startsAt": from_now(0), "endsAt": from_now(3600), "createdBy": "test", "comment": "test"}
+        request = ("POST", "/api/v2/silences", json.dumps(silence).encode(), {"Content-Type": "application/json"})
+        eventually("the silence is created", lambda: self.nodes[0].ask(*request)[0] == 200, PATIENCE)
         eventually("all targets are scraped", lambda: total(self.nodes[0], "count(fault) + count(job:fault:sum)") == TARGETS + 1, PATIENCE)
         eventually("the heartbeat is notified", lambda: receiver.notified("Heartbeat", "firing"), PATIENCE)
         write(self.nodes[0], series("pushed", [now()]), series("up", [now()], job="agent"))
         wait_for_evaluations(self.nodes[0], "Heartbeat", 1)
 
     def respond(self, _):
-        return exposition(f"fault {self.fault}\narmed {self.armed}\n" + ("" if self.fault else "only_while_healthy 1\n"))
+        values = f"fault {self.fault}\narmed {self.armed}\nbaseline {self.baseline}\n"
+        return exposition(values + ("" if self.fault else "only_while_healthy 1\n"))
 
     def notified(self, state):
-        return sorted(alert["labels"]["alertname"] for alert in notifications(self.receiver) if alert["status"] == state)
+        names = (alert["labels"]["alertname"] for alert in notifications(self.receiver) if alert["status"] == state)
+        return sorted(name for name in names if name != "Baseline")
+
+    def delay_of(self, name, since):
+        """Returns after how many seconds the alert had been notified for all targets."""
+        eventually(f"{name} is notified", lambda: len(notified_at(self.receiver, name)) == TARGETS, PATIENCE)
+        return max(notified_at(self.receiver, name).values()) - since
+
+    def kill_and_break_targets(self, dead):
+        """Waits for the alerts, and compares their delay with that on the healthy cluster."""
+        healthy = None
+        if IS_TIMED:
+            self.baseline = 1
+            healthy = self.delay_of("Baseline", time.time())
+        killed_at = kill(dead) / 1000
+        self.break_targets()
+        self.wait_for_alerts()
+        delay = self.delay_of("Fault", killed_at)
+        print(f"notified after {delay:.1f} s, and after {healthy} s on the healthy cluster")
+        assert healthy is None or delay <= healthy + DELAY_MAX
 
     def break_targets(self):
         self.fault = 1
@@ -68,7 +114,8 @@ class Scenario:
         survivor = next(node for node in self.nodes if node not in dead)
         self.armed = 0
         revive(dead)
-        eventually("the leaders have the alerts", lambda: total(survivor, "ALERTS{alertstate='firing'}") == len(EXPECTED), PATIENCE)
+        firing = "ALERTS{alertstate='firing', alertname!~'Baseline|Silenced'}"
+        eventually("the leaders have the alerts", lambda: total(survivor, firing) == len(EXPECTED), PATIENCE)
         wait_for_evaluations(survivor, "Fault", 2)
         assert (self.notified("firing"), self.notified("resolved")) == (EXPECTED, [])
 
@@ -82,11 +129,8 @@ def receiver():
 def test_the_last_of_three_nodes_notifies_a_new_fault_and_nothing_else(group, pharos, mock, receiver):
     scenario = Scenario(group, pharos, mock, receiver)
     survivor, *dead = scenario.nodes
-    killed_at = kill(dead)
-    scenario.break_targets()
-    scenario.wait_for_alerts()
-    notified_at = now()
-    print(f"notified after {notified_at - killed_at} ms")
+    scenario.kill_and_break_targets(dead)
+    in_outage = now()
     alert = receiver.notified("Fault", "firing")[0]
     assert set(alert["labels"]) == {"alertname", "job", "instance"}
     assert set(alert["annotations"]) == {"summary", ANNOTATION}
@@ -98,10 +142,11 @@ def test_the_last_of_three_nodes_notifies_a_new_fault_and_nothing_else(group, ph
         assert "emergency" in json.loads(survivor.ask("GET", path)[1])["warnings"][0]
     rules = rules_of(survivor)
     assert {name for name, rule in rules.items() if "not evaluated" in rule.get("lastError", "")} == left_out
+    assert rules["Silenced"]["state"] == "firing"
 
     scenario.end_outage(dead)
     assert rules_of(survivor)["Slow"]["alerts"][0]["activeAt"] == rules["Slow"]["alerts"][0]["activeAt"]
-    assert query(survivor, "fault[5s]", notified_at) == [], "nothing is written back"
+    assert query(survivor, "fault[5s]", in_outage) == [], "nothing is written back"
     assert survivor.metric(ACTIVE) == 0
 
 
@@ -116,10 +161,7 @@ def test_four_of_six_nodes_notify_a_new_fault_without_the_bucket(group, pharos, 
     store = store_of(group)
     hidden = store.rename(store.with_name("hidden"))
     store.touch()
-    killed_at = kill(dead)
-    scenario.break_targets()
-    scenario.wait_for_alerts()
-    print(f"notified after {now() - killed_at} ms")
+    scenario.kill_and_break_targets(dead)
     assert sum(node.metric(ACTIVE) for node in scenario.nodes) == 1
 
     store.unlink()
@@ -131,6 +173,30 @@ def test_four_of_six_nodes_notify_a_new_fault_without_the_bucket(group, pharos, 
     scenario.fault = 0
     eventually("the alerts are resolved", lambda: scenario.notified("resolved") == [it for it in EXPECTED if it != "Heartbeat"], PATIENCE)
     assert scenario.notified("firing") == EXPECTED
+
+
+@pytest.mark.long
+def test_the_heartbeat_is_neither_repeated_nor_sent_to_an_external_alertmanager(group, pharos, mock, receiver):
+    external = mock(lambda _: Response(200))
+
+    def posted(name):
+        return [alert for it in list(external.requests) for alert in json.loads(it.body) if alert["labels"]["alertname"] == name]
+
+    def heartbeats():
+        return len(receiver.notified("Heartbeat", "firing")), len(posted("Heartbeat"))
+
+    scenario = Scenario(group, pharos, mock, receiver, repeat="2s", external=[external.address])
+    eventually("the heartbeat is repeated and posted", lambda: heartbeats()[0] > 1 and posted("Heartbeat"), PATIENCE)
+    kill(scenario.nodes[1:])
+    scenario.break_targets()
+    eventually("the fault is posted", lambda: len(posted("Fault")) >= TARGETS, PATIENCE)
+    eventually("the outage is reported", lambda: receiver.notified("PharosNodeMissing", "firing"), PATIENCE)
+    wait_for_evaluations(scenario.nodes[0], "Fault", 2)
+    before = heartbeats()
+    assert all(ANNOTATION in alert["annotations"] for alert in posted("Fault"))
+    eventually("the resend delay has passed", lambda: len(posted("Fault")) >= 2 * TARGETS, PATIENCE)
+    assert heartbeats() == before
+    assert len(receiver.notified("Fault", "firing")) == TARGETS
 
 
 @pytest.mark.long

@@ -209,9 +209,10 @@ def test_a_definition_can_be_installed_while_the_node_runs(group, pharos, api, c
     assert not warnings(server)
 
 
-def test_discovery_follows_more_watches_than_one_connection_can_carry(group, pharos, api, create):
+@pytest.mark.parametrize("count", [120, pytest.param(2000, marks=pytest.mark.long)])
+def test_discovery_follows_more_watches_than_one_connection_can_carry(group, pharos, api, create, count):
     """The release queued the requests beyond 100 for minutes, and reported no failure."""
-    namespaces = [f"watched-{number}" for number in range(120)]
+    namespaces = [f"watched-{number}-of-{count}" for number in range(count)]
     entry = {"role": "service", "kubeconfig_file": str(api.kubeconfig), "namespaces": {"names": namespaces}}
     job = {"job_name": "j", "kubernetes_sd_configs": [entry], "relabel_configs": DROP}
     server = group.pharos(pharos, ONE_PARTITION, config=json.dumps({"scrape_configs": [job]})).ready()

@@ -138,3 +138,22 @@ def test_each_document_is_converted_or_named(pharos, tmp_path):
     ]:
         code, jobs, said = converted(f"{first}\n---\n{other}")
         assert (code, jobs) == (expected, 1) and reason in said
+
+
+def test_a_failed_export_of_one_kind_removes_no_file(pharos, tmp_path):
+    def converted(**texts):
+        for name, text in texts.items():
+            (tmp_path / name).write_text(text)
+        done = run(pharos, "convert", *(tmp_path / name for name in texts), f"--output={tmp_path}/out")
+        jobs = (tmp_path / "out/scrape_configs.yml").read_text().count("- job_name:")
+        return (done.returncode, jobs, len(list((tmp_path / "out/rules").iterdir()))), done.stderr
+
+    monitors = json.dumps(one("ServiceMonitor", {"endpoints": [{}]}))
+    rules = json.dumps(one("PrometheusRule", {"groups": []}))
+    assert converted(monitors=monitors, rules=rules, again=rules, secrets=json.dumps(one("Secret", None)))[0] == (0, 1, 1)
+    for text in ["{kind: List, items: []}", "error: not logged in", "{kind: Status, apiVersion: v1, metadata: {}, code: 401}"]:
+        result, said = converted(monitors=monitors, rules=text)
+        assert result == (1, 1, 1) and f"{tmp_path}/rules: " in said and "leave this file out" in said
+    result, said = converted(monitors=monitors.replace("spec", "sepc"))
+    assert result == (1, 1, 1) and "skipped: ServiceMonitor" in said and "left as it is" in said
+    assert converted(monitors=monitors)[0] == (0, 1, 0)

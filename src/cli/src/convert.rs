@@ -24,6 +24,9 @@ use super::{eprint_line, features, files, files_arg, print_line};
 use cluster::Cluster;
 use folder::Folder;
 
+const LEAVE_OUT: &str =
+    "if there really are no such objects, leave this file out, or delete the output if it is the only one";
+
 pub(crate) fn command() -> Command {
     let text = |name: &'static str, value: &'static str, help: &'static str| {
         Arg::new(name).long(name).value_name(value).help(help).conflicts_with("file")
@@ -88,10 +91,16 @@ pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
         // What a failed `kubectl` leaves must not delete the jobs and rules of the last run.
         anyhow::ensure!(
             !text.trim().is_empty(),
-            "{}: the input is empty, so the output was left as it is",
+            "{}: the input is empty, so the output was left as it is: {LEAVE_OUT}",
             file.display()
         );
+        let added_before = objects.added();
         objects.read(&text).map_err(|error| anyhow::anyhow!("{}: {error}", file.display()))?;
+        anyhow::ensure!(
+            objects.added() > added_before || !folder.has_content(),
+            "{}: it has no monitor, no rule and no other Kubernetes object, so the output was left as it is: {LEAVE_OUT}",
+            file.display()
+        );
     }
     if files(matches).next().is_some() {
         anyhow::ensure!(
@@ -134,13 +143,20 @@ async fn follow(matches: &ArgMatches, folder: &Folder, parser: &ParserOptions) -
 
 /// Writes the files and reports how many changed. Also reports what was left out if it differs from `known`.
 fn write(folder: &Folder, converted: Converted, known: &mut Vec<String>) -> std::io::Result<ExitCode> {
-    let changes = folder.write(&converted)?;
+    let is_all_skipped = !converted.problems.is_empty() && folder.would_be_emptied_by(&converted);
+    let changes = if is_all_skipped { 0 } else { folder.write(&converted)? };
     if changes > 0 {
         print_line(format_args!("{changes} files changed; {} rule files are there", converted.rule_files.len()))?;
     }
     let warnings = converted.warnings.iter().map(|warning| format!("warning: {warning}"));
-    let lines: Vec<_> =
+    let mut lines: Vec<_> =
         warnings.chain(converted.problems.iter().map(|problem| format!("skipped: {problem}"))).collect();
+    if is_all_skipped {
+        lines.push(
+            "error: no job and no rule is left, so the output was left as it is: delete it first if that is intended"
+                .to_owned(),
+        );
+    }
     if *known != lines {
         lines.iter().for_each(eprint_line);
     }

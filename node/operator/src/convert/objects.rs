@@ -26,6 +26,7 @@ pub struct Objects {
     /// Describes the input that may be a monitor or a rule, but cannot be read as one.
     pub(super) problems: Vec<String>,
     pub(super) options: InputOptions,
+    added: usize,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -52,6 +53,11 @@ impl Objects {
         self.selectable.is_empty()
     }
 
+    /// Returns how many objects with a kind and a name have been added, including repeated ones and other kinds.
+    pub fn added(&self) -> usize {
+        self.added
+    }
+
     /// Adds an object or a list of objects. Other kinds than those that are converted are skipped.
     pub fn add(&mut self, object: &Value) {
         self.add_as(object, "");
@@ -66,6 +72,7 @@ impl Objects {
         if let Some(of_items) = name.strip_suffix("List").filter(|of| !of.is_empty() || object["items"].is_array()) {
             return items(&object["items"]).for_each(|item| self.add_as(item, of_items));
         }
+        self.added += usize::from(!name.is_empty() && text(&object["metadata"]["name"]).is_some());
         let mut object = object.clone();
         if let Some(namespace) = &self.options.default_namespace
             && object["metadata"].is_object()

@@ -19,8 +19,12 @@ impl Folder {
 
     /// Returns whether an earlier run has left jobs or rules.
     pub(super) fn has_content(&self) -> bool {
-        std::fs::read_to_string(self.path.join("scrape_configs.yml")).is_ok_and(|text| text.contains("job_name"))
+        std::fs::read_to_string(self.path.join("scrape_configs.yml")).is_ok_and(|text| has_jobs(&text))
             || std::fs::read_dir(self.path.join("rules")).is_ok_and(|mut files| files.next().is_some())
+    }
+
+    pub(super) fn would_be_emptied_by(&self, converted: &Converted) -> bool {
+        converted.rule_files.is_empty() && !has_jobs(&converted.scrape_configs) && self.has_content()
     }
 
     /// Writes the converted files and deletes stale generated ones. Returns the number of files that changed.
@@ -44,6 +48,10 @@ impl Folder {
         changes += usize::from(replace(&self.path.join("scrape_configs.yml"), &converted.scrape_configs)?);
         Ok(changes)
     }
+}
+
+fn has_jobs(scrape_configs: &str) -> bool {
+    scrape_configs.contains("job_name")
 }
 
 /// Replaces the file if its content differs, and returns whether it did.

@@ -10,10 +10,11 @@ from pathlib import Path
 import alerts
 import pytest
 from blocks_of_promtool import write_blocks
-from mocks import Response, mock_fixture  # noqa: F401
+from mocks import Response, as_json, mock_fixture  # noqa: F401
 from nodes import log_of, start_with
 from samples import ADMIN, HOUR, LIFECYCLE, MINUTE, ONE_PARTITION, now, output, query, reload, run, series, total, url, write
 from servers import eventually
+from thanos_blocks import write_block
 
 PAGE = Path(__file__).parents[2] / "docs/manual/migration.md"
 GLOBAL = {"scrape_interval": "1s", "evaluation_interval": "1s", "external_labels": {"site": "eu"}}
@@ -196,6 +197,35 @@ def test_compare_names_each_fault(group, pharos, mock, tmp_path):
     assert run(pharos, "compare", stranger.url, f"--url={url(new)}", f"--token-file={tmp_path}/token").returncode == 1
     assert stranger.requests and not any(request.headers["Authorization"] for request in stranger.requests)
     assert "hunter2" not in run(*of_tenant, f"--alertmanager.url=http://ann:hunter2@{stranger.address}").stdout
+
+
+def test_compare_finds_that_downsampled_history_is_missing(group, pharos, mock, tmp_path):
+    begin = (now() // HOUR - 10) * HOUR
+    samples = {"up": [(at, 1) for at in range(begin + 7000, begin + 6 * HOUR, MINUTE)]}
+    write_block(tmp_path, samples, (begin, begin + 4 * HOUR), {}, HOUR)
+    raw = write_block(tmp_path, samples, (begin + 4 * HOUR, begin + 6 * HOUR), {})
+
+    def respond_as_thanos(request):
+        """Thanos reads downsampled blocks only on request, and counts their windows instead of their samples."""
+        form = request.form
+        counts = {hour: 60 if form.get("query", "").startswith("sum") else 1 for hour in [5, 6]}
+        if form.get("max_source_resolution") == "1h":
+            counts = dict.fromkeys(range(1, 5), 1) | counts
+        values = [[(begin + hour * HOUR) // 1000, str(count)] for hour, count in counts.items()]
+        result = [{"metric": {}, "values": values}] if request.path.endswith("query_range") else []
+        return as_json({"status": "success", "data": {"resultType": "matrix", "result": result}})
+
+    old = mock(respond_as_thanos)
+    new = group.pharos(pharos, ONE_PARTITION).ready()
+    times = [f"--since={(begin - 2 * HOUR) // 1000}", f"--until={(begin + 6 * HOUR) // 1000}"]
+    command = [pharos, "compare", old.url, f"--url={url(new)}", *times, "--skip=settings,targets,rules,results,selectors,alerts,notifications"]
+    hole = [time.strftime("%FT%TZ", time.gmtime((begin + hours * HOUR) // 1000)) for hours in [0, 4]]
+    output(pharos, "import", raw, f"--url={url(new)}")
+    done = run(*command)
+    assert done.returncode == 3 and f"are missing in Pharos from {hole[0]} to {hole[1]}\n" in done.stdout
+    output(pharos, "import", tmp_path, f"--url={url(new)}")
+    said = output(*command)
+    assert "history: 6 equal, 2 not checked" in said and f"results before {hole[1]}" in said
 
 
 def test_a_dry_run_in_the_directory_of_prometheus_warns_and_suppresses_nothing(group, pharos, mock, tmp_path):

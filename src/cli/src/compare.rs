@@ -18,12 +18,14 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
+use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use pharos_model::BlockSpan;
 use pharos_model::tenant::ANONYMOUS;
 
 use super::client::{self, Client, Transport, connection_args};
 use super::output::{self, Output};
+use super::table::time;
 use super::{duration, time_flag};
 use expressions::Expressions;
 use report::{Check, Findings};
@@ -96,9 +98,16 @@ async fn compare(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
             Check::Settings => settings::compare(&sides, range.end_ms, &mut found).await,
             Check::Targets => configuration::targets(&sides, &mut found).await,
             Check::Rules => configuration::rules(&sides, &mut found).await,
-            Check::History => {
-                history::compare(&sides, range, &mut found).await.map(|start_ms| range.start_ms = start_ms)
-            }
+            Check::History => history::compare(&sides, range, &mut found).await.map(|start_ms| {
+                let is_requested = matches.value_source("since") == Some(ValueSource::CommandLine);
+                if is_requested && start_ms - range.start_ms >= history::HOUR_MS {
+                    found.not_checked.push(format!(
+                        "the samples and results before {}: the old system has returned no older raw samples of up",
+                        time(start_ms)
+                    ));
+                }
+                range.start_ms = start_ms;
+            }),
             Check::Results => results::compare(&sides, &expressions, range, &mut found).await,
             Check::Selectors => results::blind_selectors(&sides, &expressions, range.end_ms, &mut found).await,
             Check::Alerts => alerts::states(&sides, &mut found).await,

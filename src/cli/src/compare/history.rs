@@ -1,4 +1,6 @@
 //! Compares the number of samples of `up`, by job and hour.
+//!
+//! In downsampled blocks, Thanos counts windows instead of samples, so there Pharos only has to have each job.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +10,7 @@ use super::report::Findings;
 use super::side::{Matrix, Side, Sides, Unanswered, number};
 use crate::spans::Spans;
 
-const HOUR_MS: i64 = 3_600_000;
+pub(super) const HOUR_MS: i64 = 3_600_000;
 const HOURS_PER_QUERY: i64 = 24;
 /// By how many scrapes of each target two scrapers may differ, because of their phases and of a restart.
 const SLACK_SCRAPES: f64 = 3.0;
@@ -28,18 +30,39 @@ struct Windows {
     length_ms: i64,
 }
 
-/// Returns the time at which the old system's history begins within the range.
+/// The numbers of samples in some windows, by job.
+#[derive(Debug, Default)]
+struct Counts {
+    old: Matrix,
+    /// The numbers of targets in the old system.
+    targets: Matrix,
+    /// The hours that the old system has only in downsampled blocks.
+    downsampled: Matrix,
+    new: Matrix,
+}
+
+/// Returns the time at which the old system's raw samples begin within the range.
 pub(super) async fn compare(sides: &Sides, range: BlockSpan, found: &mut Findings) -> Result<TimestampMs, Unanswered> {
     let mut faults = BTreeMap::<(Fault, LabelSet), Vec<BlockSpan>>::new();
     let mut start_ms = None;
+    let mut downsampled_hours = Vec::new();
     for windows in windows(range) {
         let span = BlockSpan::new(windows.ends.start_ms - windows.length_ms, windows.ends.end_ms);
-        let counts = found.record(&format!("the time {}", Spans::from(span)), counts(sides, windows).await);
+        let counts = found.record(&format!("the time {}", Spans::from(span)), Box::pin(counts(sides, windows)).await);
         if found.gives_up() {
             break;
         }
-        let [old, targets, new] = counts.unwrap_or_default();
-        for (end_ms, job) in old.iter().flat_map(|(end_ms, jobs)| jobs.keys().map(move |job| (*end_ms, job))) {
+        let Counts { old, targets, downsampled, new } = counts.unwrap_or_default();
+        for (end_ms, job) in entries(&downsampled) {
+            let hour = BlockSpan::new(end_ms - HOUR_MS, end_ms);
+            downsampled_hours.push(hour);
+            if new.get(&end_ms).is_some_and(|jobs| jobs.contains_key(job)) {
+                found.equal += 1;
+            } else {
+                faults.entry((Fault::Missing, job.clone())).or_default().push(hour);
+            }
+        }
+        for (end_ms, job) in entries(&old) {
             let window = BlockSpan::new(end_ms - windows.length_ms, end_ms);
             start_ms.get_or_insert(window.start_ms);
             let value = |of: &Matrix| of.get(&end_ms).and_then(|jobs| number(jobs.get(job)?)).unwrap_or_default();
@@ -62,22 +85,45 @@ pub(super) async fn compare(sides: &Sides, range: BlockSpan, found: &mut Finding
         };
         found.differ(format!("samples of up{job} are {state} in Pharos {}", Spans::from_iter(spans)), remedy);
     }
+    if !downsampled_hours.is_empty() {
+        let hours = Spans::from_iter(downsampled_hours);
+        found.not_checked.push(format!("the number of samples {hours}: the old system has only downsampled blocks, so only the jobs of each hour were compared"));
+    }
     start_ms.ok_or_else(|| {
-        Unanswered::Unsupported("the old system has returned no samples of up between --since and --until".to_owned())
+        Unanswered::Unsupported(
+            "the old system has returned no raw samples of up between --since and --until".to_owned(),
+        )
     })
 }
 
-/// Returns the samples and the targets of the old system, and the samples of Pharos.
-async fn counts(sides: &Sides, windows: Windows) -> Result<[Matrix; 3], Unanswered> {
+fn entries(matrix: &Matrix) -> impl Iterator<Item = (TimestampMs, &LabelSet)> {
+    matrix.iter().flat_map(|(end_ms, jobs)| jobs.keys().map(move |job| (*end_ms, job)))
+}
+
+async fn counts(sides: &Sides, windows: Windows) -> Result<Counts, Unanswered> {
     let old = count(&sides.old, "sum", windows).await?;
-    if old.is_empty() {
-        return Ok(Default::default());
+    let Windows { ends, length_ms } = windows;
+    let mut downsampled = Matrix::new();
+    if length_ms == HOUR_MS
+        && (ends.start_ms..=ends.end_ms).step_by(HOUR_MS as usize).any(|end_ms| !old.contains_key(&end_ms))
+    {
+        downsampled = sides.old.downsampled_range(&expression("sum", HOUR_MS), ends, HOUR_MS).await?;
+        downsampled.retain(|end_ms, _| !old.contains_key(end_ms));
     }
-    Ok([old, count(&sides.old, "count", windows).await?, count(&sides.new, "sum", windows).await?])
+    if old.is_empty() && downsampled.is_empty() {
+        return Ok(Counts::default());
+    }
+    let targets = if old.is_empty() { Matrix::new() } else { count(&sides.old, "count", windows).await? };
+    let new = count(&sides.new, "sum", windows).await?;
+    Ok(Counts { old, targets, downsampled, new })
+}
+
+fn expression(aggregation: &str, length_ms: i64) -> String {
+    format!("{aggregation} by (job) (count_over_time(up[{length_ms}ms]))")
 }
 
 async fn count(side: &Side, aggregation: &str, Windows { ends, length_ms }: Windows) -> Result<Matrix, Unanswered> {
-    let query = format!("{aggregation} by (job) (count_over_time(up[{length_ms}ms]))");
+    let query = expression(aggregation, length_ms);
     if length_ms == HOUR_MS {
         return side.range(&query, ends, HOUR_MS).await;
     }

@@ -12,6 +12,8 @@ use crate::client::{Client, ClientError};
 use crate::fields::{items, text};
 
 const ALERTING_PATHS: [&str; 3] = ["rules", "alerts", "status/notifications"];
+/// The parameter with which Thanos Query may read downsampled blocks.
+const RESOLUTION: &str = "max_source_resolution";
 
 /// The result of a query at one time. A value is the text of a number, or a histogram.
 pub(super) type Vector = BTreeMap<LabelSet, Value>;
@@ -92,7 +94,18 @@ impl Side {
 
     /// The times should be multiples of the step, because query frontends move them there.
     pub(super) async fn range(&self, query: &str, times: TimeRange, step_ms: i64) -> Result<Matrix, Unanswered> {
-        let form = vec![("start", seconds(times.start_ms)), ("end", seconds(times.end_ms)), ("step", seconds(step_ms))];
+        self.query("query_range", query, range_form(times, step_ms)).await
+    }
+
+    /// Like [`Self::range`], but Thanos also reads its downsampled blocks. Other systems ignore the difference.
+    pub(super) async fn downsampled_range(
+        &self,
+        query: &str,
+        times: TimeRange,
+        step_ms: i64,
+    ) -> Result<Matrix, Unanswered> {
+        let mut form = range_form(times, step_ms);
+        form.push((RESOLUTION, "1h".to_owned()));
         self.query("query_range", query, form).await
     }
 
@@ -113,7 +126,10 @@ impl Side {
         form.push(("limit", (self.series_max + 1).to_string()));
         if self.is_old {
             // Thanos may otherwise leave out stores, or read downsampled blocks.
-            form.extend([("partial_response", "false".to_owned()), ("max_source_resolution", "0s".to_owned())]);
+            form.push(("partial_response", "false".to_owned()));
+            if form.iter().all(|(name, _)| *name != RESOLUTION) {
+                form.push((RESOLUTION, "0s".to_owned()));
+            }
         }
         let response = Box::pin(self.client.post(path, &form)).await;
         if let Some(response) = response.as_ref().ok().filter(|response| response["data"]["resultType"] != "scalar") {
@@ -158,6 +174,10 @@ impl Side {
     fn name(&self) -> &'static str {
         if self.is_old { "the old system" } else { "Pharos" }
     }
+}
+
+fn range_form(times: TimeRange, step_ms: i64) -> Vec<(&'static str, String)> {
+    vec![("start", seconds(times.start_ms)), ("end", seconds(times.end_ms)), ("step", seconds(step_ms))]
 }
 
 fn seconds(ms: i64) -> String {

@@ -1,7 +1,9 @@
 """`pharos import` exits with 0 only if everything selected is stored, once."""
 
 import json
+import shutil
 
+import pytest
 from blocks_of_promtool import write_blocks
 from nodes import log_of
 from samples import ADMIN, HOUR, LIFECYCLE, MINUTE, QUICK_SEALS, output, push_document, reload, run, series, total, url, write
@@ -120,3 +122,51 @@ def test_each_time_of_a_thanos_bucket_comes_from_one_replica(group, pharos, tmp_
     write_blocks(tmp_path, {'up{instance="other"}': hours(0, 1)}, {"labels": {"site": "eu", "replica": "shard"}})
     sharded = run(pharos, "import", tmp_path, f"--url={url(server)}", flag, f"--since={hour(0)}")
     assert sharded.returncode == 1 and 'instance="other"' in sharded.stdout
+
+
+def write_thanos_block(folder, names, labels, resolution=0, times=hours(0, 4, 7000)):
+    write_block(folder, {name: [(time, 1) for time in times] for name in names}, (BEGIN, BEGIN + 4 * HOUR), labels, resolution)
+
+
+@pytest.mark.parametrize("resolution", [0, HOUR])
+def test_a_ruler_is_no_replica_of_a_prometheus(group, pharos, tmp_path, resolution):
+    # The last block is of a Prometheus whose replica label has another name.
+    sources = [("replica", "a", "up"), ("rule_replica", "0", "recorded"), ("rule_replica", "1", "recorded"), ("renamed", "b", "up")]
+    for second, (label, value, name) in enumerate(sources, 1):
+        write_thanos_block(tmp_path, [name], {"site": "eu", label: value}, resolution, hours(0, 4, 1000 * second))
+    server = group.pharos(pharos, *FLAGS).ready()
+    for _ in range(2):
+        assert imported(pharos, server, tmp_path, *(f"--replica-label={label}" for label, _, _ in sources))[0] == 0
+        assert [count(server), count(server, "recorded")] == [4 * 60] * 2
+
+
+@pytest.mark.parametrize(("resolution", "times"), [(0, hours(0, 4, 7000)), (0, [BEGIN + HOUR]), (HOUR, hours(0, 4, 7000))])
+def test_shards_without_targets_are_not_taken_for_replicas(group, pharos, tmp_path, resolution, times):
+    for shard in "ab":
+        write_thanos_block(tmp_path, [f"pushed_{shard}"], {"site": "eu", "replica": shard}, resolution, times)
+    server = group.pharos(pharos, *FLAGS).ready()
+    done = run(pharos, "import", tmp_path, f"--url={url(server)}", "--replica-label=replica")
+    assert done.returncode == 1 and "pushed_b" in done.stdout and "leave that label out" in done.stdout
+
+
+@pytest.mark.parametrize("resolution", [0, HOUR])
+@pytest.mark.parametrize(("first", "second"), [([], ["--replica-label=replica"]), (["--replica-label=replica"], [])])
+def test_other_replica_labels_are_refused_after_thanos_has_replaced_the_blocks(group, pharos, tmp_path, resolution, first, second):
+    bucket = tmp_path / "bucket"
+    labels = {"site": "eu", "replica": "a"}
+    write_thanos_block(bucket, ["up", "load"], labels, resolution)
+    server = group.pharos(pharos, *FLAGS).ready()
+    assert imported(pharos, server, bucket, *first)[0] == 0
+    shutil.rmtree(bucket)
+    write_thanos_block(bucket, ["up", "load"], labels, resolution)
+    doubling = run(pharos, "import", bucket, f"--url={url(server)}", *second)
+    assert doubling.returncode == 1 and "would count twice" in doubling.stderr
+    assert imported(pharos, server, bucket, *first)[0] == 0
+    assert count(server) == 4 * 60
+
+
+def test_series_of_other_sources_do_not_prevent_an_import(group, pharos, tmp_path):
+    server = group.pharos(pharos, *FLAGS).ready()
+    for at, (name, labels) in enumerate([("up", {}), ("recorded", {"site": "eu"}), ("up", {"site": "us"}), ("up", {"site": "eu", "replica": "a"})]):
+        write_thanos_block(tmp_path / str(at), [name], labels)
+        assert imported(pharos, server, tmp_path / str(at)) == (0, 4 * 60)

@@ -5,6 +5,7 @@
 
 mod coverage;
 mod destination;
+mod duplicates;
 mod listing;
 mod outages;
 mod outcome;

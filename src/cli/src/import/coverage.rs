@@ -35,13 +35,19 @@ impl<'a> Coverage<'a> {
         self.earlier.push(covered);
     }
 
+    /// Returns the blocks of other replicas that stand in for some of these times of a block.
+    pub(super) fn substitutes(&self, planned: &PlannedBlock, times: &Spans) -> Vec<&'a PlannedBlock> {
+        let replicas = self.earlier.iter().filter(|earlier| earlier.block.is_replica_of(planned));
+        replicas.filter(|earlier| !earlier.complete.within(times).is_empty()).map(|earlier| earlier.block).collect()
+    }
+
     /// Returns the hours that are needed for these times of a block. They are whole even for a 5-minute block, because
     /// its hourly file may be all that is left later.
     pub(super) fn needed(&self, planned: &PlannedBlock, times: &Spans) -> Spans {
         let finer = self.plan.finer(planned);
         let mut covered = Vec::new();
         for earlier in self.earlier.iter().filter(|earlier| earlier.block.overlaps(planned)) {
-            if earlier.block.replica != planned.replica {
+            if earlier.block.is_replica_of(planned) {
                 covered.extend(earlier.complete.iter());
             } else if finer.iter().any(|block| std::ptr::eq(*block, earlier.block)) {
                 covered.extend(earlier.supplied.iter());

@@ -5,13 +5,13 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use pharos_maintenance::import::ImportState;
 use pharos_model::causes::with_causes;
-use pharos_model::{TenantId, TimestampMs};
+use pharos_model::{BlockSpan, LabelSet, TenantId, TimestampMs};
 use serde_json::Value;
 
 use super::progress::clear_bar;
 use crate::client::{Client, ClientError};
 use crate::eprint_line;
-use crate::fields::items;
+use crate::fields::{items, text};
 
 /// How long a request is retried while the server is unreachable.
 const SILENCE_MAX: Duration = Duration::from_secs(180);
@@ -54,11 +54,32 @@ impl Destination {
             && self.state(newest_ulid, 0).await?.progress.iter().flatten().all(|entries| entries.is_empty()))
     }
 
+    /// Returns false only if the tenant has no sample in the span.
+    pub(super) async fn may_have_samples(&self, span: BlockSpan) -> Result<bool, ClientError> {
+        let path = format!("labels?start={}&end={}&limit=1", seconds(span.start_ms), seconds(span.end_ms - 1));
+        Ok(!items(&self.client.get(&path).await?["data"]).is_empty())
+    }
+
+    /// Returns the series that have all these labels, and a sample in the span. The series API is less exact about time.
+    pub(super) async fn series_with(&self, labels: &LabelSet, span: BlockSpan) -> Result<Vec<LabelSet>, ClientError> {
+        let query = format!("last_over_time({labels}[{}ms])", span.end_ms - span.start_ms);
+        let response = self.client.post("query", &[("query", query), ("time", seconds(span.end_ms - 1))]).await?;
+        let labels_of = |series: &Value| {
+            let pairs = series["metric"].as_object().into_iter().flatten();
+            LabelSet::from_pairs(pairs.map(|(name, value)| (name, text(value))))
+        };
+        Ok(items(&response["data"]["result"]).iter().map(labels_of).collect())
+    }
+
     /// Sends a part and returns the number of samples that it added. Sending a part is idempotent.
     pub(super) async fn send(&self, part: Bytes) -> Result<u64, ClientError> {
         let response: Value = retried(async || self.client.post_bytes("import", part.clone()).await).await?;
         Ok(response["data"]["samples"].as_u64().unwrap_or_default())
     }
+}
+
+fn seconds(ms: TimestampMs) -> String {
+    (ms as f64 / 1000.0).to_string()
 }
 
 pub(super) fn older_release(reason: impl std::fmt::Display) -> ClientError {

@@ -68,7 +68,7 @@ impl SeriesByPartition {
 }
 
 /// Adds the external labels. An external label overrides a series label of the same name.
-fn with_external(labels: &LabelSet, external: &LabelSet) -> LabelSet {
+pub(super) fn with_external(labels: &LabelSet, external: &LabelSet) -> LabelSet {
     if external.is_empty() {
         return labels.clone();
     }

@@ -1,7 +1,7 @@
 //! Plans an import from the metadata of its blocks. It reads no file and contacts no server.
 //!
-//! Invariant: each time of the raw samples with the same external labels is taken from one replica. Interleaved
-//! samples of two replicas would count twice, and their counters could appear to reset.
+//! Invariant: each time of the raw samples of a source is taken from one replica. Interleaved samples of two replicas
+//! would count twice, and their counters could appear to reset.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -59,6 +59,14 @@ impl PlannedBlock {
         self.span().start_ms < other.span().end_ms
             && other.span().start_ms < self.span().end_ms
             && self.labels == other.labels
+    }
+
+    /// Returns whether the blocks differ only in the values of their replica labels. A Prometheus and a Ruler often have
+    /// the same other labels, but name their replicas with different ones.
+    pub(super) fn is_replica_of(&self, other: &Self) -> bool {
+        self.labels == other.labels
+            && self.replica != other.replica
+            && self.replica.iter().map(|label| label.name).eq(other.replica.iter().map(|label| label.name))
     }
 }
 
@@ -137,13 +145,13 @@ impl Plan {
 
     /// Returns the times at which the raw blocks of a replica that comes later in the plan could stand in for a block.
     pub(super) fn fallback(&self, of: &PlannedBlock) -> Spans {
-        let later = self.raw_blocks().filter(|other| other.labels == of.labels && other.replica > of.replica);
+        let later = self.raw_blocks().filter(|other| other.is_replica_of(of) && other.replica > of.replica);
         without_short_gaps(&later.map(PlannedBlock::span).collect())
     }
 
     /// Returns whether another replica has only downsampled blocks for some of these times of a block.
     pub(super) fn has_downsampled_fallback(&self, of: &PlannedBlock, times: &Spans) -> bool {
-        let mut others = self.blocks.iter().filter(|it| !it.is_raw() && it.overlaps(of) && it.replica != of.replica);
+        let mut others = self.blocks.iter().filter(|it| !it.is_raw() && it.overlaps(of) && it.is_replica_of(of));
         others.any(|other| !self.finest_times(other).within(times).is_empty())
     }
 
@@ -189,11 +197,15 @@ impl Assignment {
         *assigned = assigned.with(spans);
     }
 
-    /// Returns the selected times of a block that belong to no other replica.
-    pub(super) fn open_to(&self, planned: &PlannedBlock) -> Spans {
-        let replicas = self.0.get(&planned.labels).into_iter().flatten();
-        let others = replicas.filter(|(replica, _)| **replica != planned.replica);
-        let others: Spans = others.flat_map(|(_, spans)| spans.iter()).collect();
+    /// Returns the selected times of a block that belong to its replica.
+    pub(super) fn times_of(&self, planned: &PlannedBlock) -> Spans {
+        let assigned = self.0.get(&planned.labels).and_then(|replicas| replicas.get(&planned.replica));
+        assigned.map(|spans| Spans::from(planned.selected).within(spans)).unwrap_or_default()
+    }
+
+    /// Returns the selected times of a block that belong to none of the `others`.
+    pub(super) fn open_to(&self, planned: &PlannedBlock, others: &[&PlannedBlock]) -> Spans {
+        let others = others.iter().fold(Spans::default(), |times, other| times.with(&self.times_of(other)));
         let selected = Spans::from(planned.selected);
         let open = selected.without(&others);
         if open == selected { open } else { open.at_least(GAP_MIN_MS) }

@@ -6,11 +6,13 @@ use anyhow::{Context as _, bail};
 use chrono::Utc;
 use pharos_maintenance::import::DOWNSAMPLED_UNSUPPORTED;
 use pharos_model::Feature;
+use pharos_model::causes::with_causes;
 use pharos_storage::manifest::ProgressKind;
 use serde_json::json;
 
 use super::coverage::{Coverage, Covered};
 use super::destination::Destination;
+use super::duplicates;
 use super::outages;
 use super::outcome::Outcome;
 use super::plan::{Assignment, GAP_MIN_MS, Plan, PlannedBlock};
@@ -19,7 +21,7 @@ use super::recorded::{Recorded, Records};
 use super::retained::Retained;
 use super::source::BlockSource;
 use super::survey::Survey;
-use super::targets::Targets;
+use super::targets;
 use super::transfer::{Sent, Transfer, TransferError};
 use crate::client::ClientError;
 use crate::eprint_line;
@@ -34,21 +36,12 @@ pub(super) struct Session<'a> {
     progress: Progress,
     assignment: Assignment,
     coverage: Coverage<'a>,
-    targets: Targets,
 }
 
 impl<'a> Session<'a> {
     pub(super) fn new(plan: &'a Plan, source: BlockSource, destination: Destination) -> Self {
         let progress = Progress::new(plan.blocks.iter().map(|planned| expected_bytes(plan, planned)).sum());
-        Self {
-            plan,
-            source,
-            destination,
-            progress,
-            assignment: Assignment::default(),
-            coverage: Coverage::new(plan),
-            targets: Targets::default(),
-        }
+        Self { plan, source, destination, progress, assignment: Assignment::default(), coverage: Coverage::new(plan) }
     }
 
     /// `failed` is the number of blocks that could not even be listed.
@@ -115,6 +108,7 @@ impl<'a> Session<'a> {
         if self.plan.blocks.iter().all(|planned| planned.labels.is_empty() && planned.replica.is_empty()) {
             return Ok(());
         }
+        let mut unrecorded = Vec::new();
         for planned in &self.plan.blocks {
             let ulid = &planned.block.meta.ulid;
             let state = self.destination.state(ulid, 0).await?;
@@ -126,16 +120,48 @@ impl<'a> Session<'a> {
                     planned.labels
                 );
             }
+            let begun = recorded.begun(&planned.labels);
             if planned.is_raw() {
-                self.assignment.assign(planned, &recorded.begun(&planned.labels));
+                self.assignment.assign(planned, &begun);
+            }
+            if !self.plan.finest_times(planned).without(&begun).is_empty() {
+                unrecorded.push(planned);
+            }
+        }
+        self.refuse_duplicates(&unrecorded).await
+    }
+
+    /// Fails if the cluster has the series of one of these blocks with other external labels.
+    async fn refuse_duplicates(&self, blocks: &[&PlannedBlock]) -> anyhow::Result<()> {
+        for planned in blocks.iter().filter(|planned| !planned.labels.is_empty() || !planned.replica.is_empty()) {
+            match Box::pin(duplicates::other_labels(&self.source, &self.destination, planned)).await {
+                Ok(Some(other)) => bail!(
+                    "the cluster has series of block {} with the external labels {other}, so its samples would count twice with {}. \
+                     Nothing was sent. Use the same --replica-label as before, or first remove the earlier import with `pharos series delete`. \
+                     If Pharos has scraped or received these series, pass the time at which it began as --until",
+                    planned.block.meta.ulid,
+                    planned.labels
+                ),
+                // The credentials of an import need not allow queries.
+                Err(TransferError::Server(error)) => {
+                    eprint_line(format_args!(
+                        "warning: cannot check for an earlier import with other replica labels, whose samples would count twice: {}",
+                        with_causes(&error)
+                    ));
+                    break;
+                }
+                // The import of the block reports why it cannot be read.
+                Ok(None) | Err(TransferError::Block(_) | TransferError::Download(_)) => {}
             }
         }
         Ok(())
     }
 
     async fn import_raw(&mut self, planned: &'a PlannedBlock) -> Result<Outcome, TransferError> {
-        let open = self.assignment.open_to(planned);
-        let lacking = self.lacking_target(planned, &Spans::from(planned.selected).without(&open)).await?;
+        let substitutes = self.raw_substitutes(planned).await?;
+        let open = self.assignment.open_to(planned, &substitutes);
+        let skipped = Spans::from(planned.selected).without(&open);
+        let lacking = Box::pin(targets::lacking(&self.source, planned, &skipped, &substitutes)).await?;
         let Self { plan, source, destination, progress, assignment, coverage, .. } = self;
         let bytes = if open.is_empty() { 0 } else { planned.block.bytes };
         let state = destination.state(&planned.block.meta.ulid, bytes).await?;
@@ -172,11 +198,9 @@ impl<'a> Session<'a> {
         let retained = Retained { plan: self.plan, state: &state };
         let supplied = retained.supplied_by(planned);
         let wanted = self.coverage.needed(planned, &supplied);
-        let mut lacking = None;
-        if !finest.is_empty() || !wanted.is_empty() {
-            let skipped = finest.without(&self.coverage.needed(planned, &finest));
-            lacking = self.lacking_target(planned, &skipped).await?;
-        }
+        let skipped = finest.without(&self.coverage.needed(planned, &finest));
+        let substitutes = self.coverage.substitutes(planned, &skipped);
+        let lacking = Box::pin(targets::lacking(&self.source, planned, &skipped, &substitutes)).await?;
         let Self { source, destination, progress, coverage, .. } = self;
         let mut transfer = Transfer { planned, source, destination, progress, download: None, sent: Sent::default() };
         if wanted.is_empty() {
@@ -198,21 +222,16 @@ impl<'a> Session<'a> {
         Ok(outcome.with_fault(survey.omission()).with_fault(lacking))
     }
 
-    /// Describes a target that a block has in the `skipped` times, and that the other replicas lack.
-    async fn lacking_target(
-        &mut self,
-        planned: &PlannedBlock,
-        skipped: &Spans,
-    ) -> Result<Option<String>, TransferError> {
-        if !self.plan.blocks.iter().any(|other| other.labels == planned.labels && other.replica != planned.replica) {
-            return Ok(None);
-        }
-        let _index = self.source.fetch_index(&planned.block).await?;
-        Ok(self.targets.add(planned, skipped)?.map(|target| {
-            format!(
-                "not imported as a whole: the other replica lacks {target}. --replica-label must not name a label that separates shards or clusters"
-            )
-        }))
+    /// Returns the raw blocks of other replicas to which some times of a block belong.
+    async fn raw_substitutes(&self, planned: &PlannedBlock) -> Result<Vec<&'a PlannedBlock>, TransferError> {
+        let plan: &'a Plan = self.plan;
+        let selected = Spans::from(planned.selected);
+        let others = plan.raw_blocks().filter(|other| other.overlaps(planned) && other.replica != planned.replica);
+        let owners = others.filter(|other| !self.assignment.times_of(other).within(&selected).is_empty());
+        let (mut replicas, rest): (Vec<_>, Vec<_>) = owners.partition(|other| other.is_replica_of(planned));
+        // A replica label may have been added or renamed, and the samples of a target must not count twice.
+        replicas.extend(Box::pin(targets::with_common_target(&self.source, planned, rest)).await?);
+        Ok(replicas)
     }
 
     /// Returns why an imported block is no longer complete. Under a size limit, later blocks displace earlier ones.

@@ -7,6 +7,7 @@ use pharos_model::{BlockSpan, LabelSet, TimeRange};
 use pharos_tsdb_block::{BlockError, BlockFiles, ChunkMeta, Reason};
 
 use super::plan::{GAP_MIN_MS, PlannedBlock};
+use super::targets::{has_targets, is_target};
 use crate::spans::Spans;
 
 /// A series with fewer windows may have no whole one, so its usual number of samples is unknown.
@@ -33,7 +34,7 @@ impl Survey {
             reason: Reason::Malformed("a downsampled chunk cannot be decoded"),
         };
         let mut segments = planned.block.segments()?;
-        let has_targets = files.index.series().map_while(Result::ok).any(|(_, series)| is_target(&series.labels));
+        let has_targets = has_targets(files);
         let mut survey = Self::default();
         for series in files.index.series() {
             let (position, series) = series?;
@@ -76,10 +77,6 @@ impl Survey {
             self.first_histogram.get_or_insert(labels);
         }
     }
-}
-
-fn is_target(labels: &LabelSet) -> bool {
-    labels.metric_name() == Some("up")
 }
 
 #[derive(Debug, Default)]

@@ -1,0 +1,73 @@
+//! Looks for the series of a block that the cluster already has with more or fewer of its external labels.
+//!
+//! The progress shows such an import only until Thanos replaces the block, or any series of its time is deleted. Whole
+//! label sets are compared, because other sources may share some of the external labels.
+
+use std::collections::BTreeSet;
+
+use pharos_model::{BlockSpan, LabelSet};
+use pharos_tsdb_block::BlockError;
+
+use super::destination::Destination;
+use super::parts::with_external;
+use super::plan::PlannedBlock;
+use super::source::BlockSource;
+use super::targets::life;
+use super::transfer::TransferError;
+use crate::spans::Spans;
+
+/// The number of series of a block that are looked up.
+const PROBES_MAX: usize = 8;
+
+/// Returns the other external labels with which the cluster has at least half of the probed series.
+pub(super) async fn other_labels(
+    source: &BlockSource,
+    destination: &Destination,
+    planned: &PlannedBlock,
+) -> Result<Option<LabelSet>, TransferError> {
+    // This saves a first import the download of each index.
+    if !destination.may_have_samples(planned.selected).await? {
+        return Ok(None);
+    }
+    let _index = source.fetch_index(&planned.block).await?;
+    let probes = probes(planned)?;
+    let external = LabelSet::from_pairs(planned.block.meta.external_labels());
+    let mut found = Vec::new();
+    for probe in &probes {
+        let selector = probe.filter(|name| external.get(name).is_none());
+        let stored = destination.series_with(&selector, planned.selected).await?;
+        let own = with_external(probe, &planned.labels);
+        let mut others = stored.iter().filter(|series| **series != own);
+        found.extend(others.find_map(|series| labels_of_copy(series, probe, &external)));
+    }
+    let is_duplicate = 2 * found.len() >= probes.len();
+    Ok(found.pop().filter(|_| is_duplicate))
+}
+
+/// Returns the series that last longest, because an earlier import may have had only a part of the time.
+fn probes(planned: &PlannedBlock) -> Result<Vec<LabelSet>, BlockError> {
+    let files = planned.block.files()?;
+    let selected = Spans::from(planned.selected);
+    let mut longest = BTreeSet::new();
+    for series in files.index.series() {
+        let (_, series) = series?;
+        let span = life(&series.chunks).within(&selected).iter().next();
+        if let Some(BlockSpan { start_ms, end_ms }) = span.filter(|_| series.labels.metric_name().is_some()) {
+            // Among those that last about as long, the hash picks series of different metrics.
+            let tenths = 10 * (end_ms - start_ms) / (planned.selected.end_ms - planned.selected.start_ms);
+            longest.insert((tenths, series.labels.hash64(), series.labels));
+        }
+        if longest.len() > PROBES_MAX {
+            longest.pop_first();
+        }
+    }
+    Ok(longest.into_iter().map(|(_, _, labels)| labels).collect())
+}
+
+/// Returns those of the `external` labels with which an import would have turned `probe` into `stored`, if any would.
+fn labels_of_copy(stored: &LabelSet, probe: &LabelSet, external: &LabelSet) -> Option<LabelSet> {
+    let kept = external.filter(|name| stored.get(name) == external.get(name));
+    // A series without any of them is usually one that Pharos has scraped or received itself.
+    let is_plausible = !kept.is_empty() || external.iter().all(|label| label.name.contains("replica"));
+    (is_plausible && with_external(probe, &kept) == *stored).then_some(kept)
+}

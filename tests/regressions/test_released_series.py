@@ -34,3 +34,17 @@ def test_every_replica_reads_released_series_without_the_bucket(group, pharos, m
     eventually("their files are copied", lambda: all(map(has_copied, nodes)), 30)
     is_down.set()
     assert [total(node, "sum(sum_over_time(m[30m]))") for node in nodes] == [201] * 3
+
+
+def test_released_series_beyond_the_disk_budget_are_reported_and_read_from_the_bucket(group, pharos, mock):
+    budget = 16 << 10
+    flags = [ONE_PARTITION, QUICK_SEALS, "--object-store=s3://right/p", f"--storage.cache.size={budget}B"]
+    config = "storage: {tsdb: {stale_series_compaction_threshold: 0.5}}"
+    server = group.pharos(pharos, *flags, config=config, environment=environment(group.folder, mock(ListedStore()), **STATIC_KEYS)).ready()
+    at = now() - MINUTE
+    pods = [str(pod) for pod in range(200)]
+    write(server, series("m", [at], pod="live"), *(series("m", [at], pod=pod) for pod in pods))
+    write(server, *(series("m", [at + 1], STALE, pod=pod) for pod in pods))
+    eventually("the file is reported", lambda: metric(server, "pharos_storage_disk_cache_missing_files") == 1, 30)
+    assert total(server, "sum(sum_over_time(m[30m]))") == 201
+    assert metric(server, "pharos_storage_disk_cache_bytes") <= budget

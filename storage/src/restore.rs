@@ -12,7 +12,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use pharos_model::{LabelSet, PartitionId, TenantId, partition};
 
 use crate::datafile::Index;
-use crate::keys::{ROOT, folder, version_of};
+use crate::keys::{ROOT, folder};
 pub use crate::manifest::newer_version;
 use crate::manifest::{Catalog, CommitError, ManifestPointer, Origin};
 use crate::object::{Bucket, ObjectError};
@@ -48,7 +48,8 @@ pub async fn adoptable_version(bucket: &Bucket, tenant: &TenantId, partition: Pa
 /// Returns whether two clusters have committed the same version of a manifest, and no adoption has joined them yet.
 pub async fn is_forked(bucket: &Bucket, tenant: &TenantId, partition: PartitionId) -> Result<bool, CommitError> {
     let copies = bucket.list(&format!("{}/copies", folder(tenant, partition))).await?;
-    if copies.windows(2).all(|pair| version_of(&pair[0]) != version_of(&pair[1])) {
+    // The versions need not be equal, because a backup has only the newest manifest beside those of its forks.
+    if copies.len() < 2 {
         return Ok(false);
     }
     let found = Catalog::of_store(partition, bucket).find_newest(tenant).await?;

@@ -7,6 +7,7 @@ use pharos_model::{Matcher, TimeRange};
 use super::*;
 use crate::backup::{CopyProgress, GiveBack, Inventory, Takeover, copy};
 use crate::deletion::Deletion;
+use crate::keys::version_of;
 use crate::manifest::{Catalog, PointerStore, WriterTerm};
 use crate::object::faults::Operation;
 use crate::object::{Claim, ClaimError, UnverifiedBucket};

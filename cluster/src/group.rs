@@ -7,6 +7,7 @@
 mod backlog;
 mod closing;
 mod error;
+mod heartbeat;
 mod leader_transfer;
 mod log_trimming;
 mod membership;
@@ -18,7 +19,7 @@ mod status;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -29,7 +30,7 @@ use pharos_rpc::peers::Peers;
 use pharos_wal::entry::{GroupId, LogId, META_GROUP};
 use pharos_wal::{GroupLog, Log};
 use pharos_watch::Latest;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinHandle;
 
 use crate::disk_speed::SharedDiskHealth;
@@ -126,6 +127,13 @@ pub struct Group {
     pub(crate) copies: SnapshotReceivers,
     clock: Arc<dyn Clock>,
     leader_contact: Mutex<Option<LeaderContact>>,
+    /// For this long after a heartbeat, a follower votes for no other leader.
+    lease: Duration,
+    /// The random time for which this replica waits after the lease before it starts an election.
+    election_timeout: Duration,
+    ticking: watch::Sender<bool>,
+    /// Whether the Raft core has yet to respond to a probe.
+    is_probing: Arc<AtomicBool>,
     switches: Arc<LeaderSwitches>,
     notices: Arc<CommitNotices>,
     /// The progress of the other members while this node is the leader.
@@ -133,13 +141,15 @@ pub struct Group {
     metrics: RaftMetrics,
 }
 
-/// The last append from a leader.
+/// The last append or heartbeat from a leader.
 #[derive(Clone, Copy, Debug)]
 struct LeaderContact {
     /// The monotonic time of its arrival.
     at: Duration,
     /// The leader's commit index.
     committed: Option<u64>,
+    /// Whether it was a shared heartbeat, which the Raft core has not seen.
+    is_shared: bool,
 }
 
 impl std::fmt::Debug for Group {
@@ -248,7 +258,8 @@ impl Group {
     pub(crate) fn record_leader_contact(&self, vote: &openraft::Vote<NodeId>, committed: Option<RaftLogId>) {
         if !self.has_newer_vote(vote.leader_id.node_id, vote.leader_id.term) {
             let committed = committed.map(|id| id.index);
-            *self.leader_contact.lock() = Some(LeaderContact { at: self.clock.monotonic(), committed });
+            *self.leader_contact.lock() =
+                Some(LeaderContact { at: self.clock.monotonic(), committed, is_shared: false });
         }
     }
 

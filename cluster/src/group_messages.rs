@@ -1,6 +1,7 @@
 //! Encodings of the group messages that are not openraft's own: leadership confirmations, read indexes, proposals and
 //! election requests. The layout is in `docs/format/wire.md`. Decoding never panics, whatever the input.
 
+mod heartbeat;
 mod vote_check;
 
 use std::time::Duration;
@@ -10,6 +11,7 @@ use pharos_model::NodeId;
 use pharos_model::binary::{Malformed, Reader, put_len32, put_prefixed32, put_u64, require};
 use pharos_wal::entry::GroupId;
 
+pub(crate) use self::heartbeat::{Heartbeat, decode_heartbeats, encode_heartbeats};
 pub(crate) use self::vote_check::{
     VoteCheck, VoteChecked, decode_vote_checks, decode_votes_checked, encode_vote_checks, encode_votes_checked,
 };

@@ -5,7 +5,7 @@
 //! Each node runs one monitor task. The decision about elections is in [`crate::election_gate`].
 
 use std::collections::BTreeMap;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,12 +16,12 @@ use pharos_rpc::peers::Peers;
 use pharos_wal::LogSpace;
 use pharos_wal::entry::GroupId;
 use tokio::sync::watch;
-use tokio::time::MissedTickBehavior;
 
 use crate::disk_speed::SharedDiskHealth;
 use crate::election_gate::{ElectionGate, ElectionGateTimes, FollowerView};
 use crate::group::{Group, GroupStatus};
 use crate::groups::Groups;
+use crate::heartbeats::SharedHeartbeats;
 use crate::links::SharedLinks;
 use crate::majority::has_quorum;
 use crate::metrics::RaftMetrics;
@@ -41,6 +41,7 @@ pub(crate) struct GroupMonitor {
     pub space: Arc<LogSpace>,
     pub disk: SharedDiskHealth,
     pub links: SharedLinks,
+    pub heartbeats: SharedHeartbeats,
     pub statuses: watch::Sender<GroupStatuses>,
     pub metrics: RaftMetrics,
 }
@@ -50,14 +51,15 @@ type Watched = Pin<Box<dyn Future<Output = Option<(Arc<Group>, crate::group::Sta
 
 impl GroupMonitor {
     pub(crate) async fn run(self: Arc<Self>, mut stopping: watch::Receiver<bool>) {
-        let mut tick = tokio::time::interval(self.tick);
-        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut tick = pharos_tick::ticks(self.tick);
+        let mut heartbeats = pin!(self.heartbeats.run());
         let mut opened = self.groups.changes();
         let mut gates: BTreeMap<GroupId, ElectionGate> = BTreeMap::new();
         let mut watched = self.watch_all();
         loop {
             tokio::select! {
                 _ = tick.tick() => self.update_elections(&mut gates),
+                () = &mut heartbeats => return,
                 Some(changed) = watched.next(), if !watched.is_empty() => {
                     if let Some((group, changes)) = changed {
                         self.publish_status(&group);
@@ -111,7 +113,7 @@ impl GroupMonitor {
                 self.publish_status(&group);
             }
             if status.is_sole_voter(self.own) || !status.is_voter(self.own) {
-                group.set_elections(status.is_voter(self.own));
+                set_elections(&group, &status, status.is_voter(self.own));
                 continue;
             }
             // Followers do not call each other, but they must be in contact to hold an election when the leader fails.
@@ -132,7 +134,8 @@ impl GroupMonitor {
                 lacks_committed_entries: group.lacks_committed_entries(),
                 disk_latency: disk.speed.peak(),
             };
-            group.set_elections(elects && writes && !yields && !follower.should_wait(self.times));
+            let waits = follower.should_wait(self.times) || group.awaits_shared_heartbeat();
+            set_elections(&group, &status, elects && writes && !yields && !waits);
             group.set_heartbeats(writes);
             shut += i64::from(!elects);
         }
@@ -141,6 +144,15 @@ impl GroupMonitor {
 
     fn is_alive(&self, node: NodeId) -> bool {
         self.peers.is_reachable(node, self.times.silence_max)
+    }
+}
+
+/// A follower needs its ticks only to start an election. [`SharedHeartbeats`] decides on those of a leader.
+fn set_elections(group: &Group, status: &GroupStatus, elects: bool) {
+    group.set_elections(elects);
+    if !status.is_leader {
+        // The core of a replica that yields may still be a leader.
+        group.set_ticking(elects || group.is_yielding());
     }
 }
 

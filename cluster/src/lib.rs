@@ -21,6 +21,7 @@ mod disk_speed;
 mod election_gate;
 mod group_monitor;
 mod groups;
+mod heartbeats;
 mod links;
 pub mod majority;
 pub mod quorum;
@@ -57,3 +58,5 @@ mod memory_network;
 mod simulation;
 
 pub use state_machine::{CheckpointError, Export, FinishCheckpoint, Import, StateMachine};
+#[cfg(test)]
+mod test_clock;

@@ -26,3 +26,5 @@ pub(crate) const PROBE_LINK: Method = Method(13);
 pub(crate) const CHECK_VOTES: Method = Method(14);
 /// Carries proposals for several groups; see [`crate::leader_router::Outbox`].
 pub(crate) const PROPOSE_MANY: Method = Method(15);
+/// Carries the heartbeats of several groups; see [`crate::heartbeats`].
+pub(crate) const HEARTBEATS: Method = Method(16);

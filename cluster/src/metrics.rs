@@ -54,6 +54,7 @@ pub struct RaftMetrics {
     pub read_fallbacks: IntCounter,
     pub confirm_calls: IntCounter,
     pub commit_notices_held: IntCounter,
+    pub resting_groups: IntGauge,
 }
 
 impl RaftMetrics {
@@ -168,6 +169,11 @@ impl RaftMetrics {
                 registry,
                 "pharos_raft_read_fallbacks_total",
                 "Read indexes that needed a search for the leader, because one call did not confirm them in time.",
+            )?,
+            resting_groups: gauge(
+                registry,
+                "pharos_raft_resting_groups",
+                "Groups that this node leads and that need no heartbeats of their own, because all members are in contact and up to date.",
             )?,
             commit_notices_held: counter(
                 registry,

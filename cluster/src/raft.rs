@@ -27,18 +27,17 @@ mod tests;
 use openraft::BasicNode;
 use pharos_model::NodeId;
 
-use runtime::Runtime;
 use snapshot::SnapshotData;
 
 pub(crate) use adapter::{RaftStateMachineAdapter, received_snapshot};
 pub(crate) use append::{LeaderSwitches, send_notice};
 pub(crate) use arrival::IncomingSnapshot;
-pub(crate) use codec::{AppliedState, to_log_id};
+pub(crate) use codec::{AppliedState, from_log_id, to_log_id};
 pub(crate) use commit_notice::CommitNotices;
 pub use config::RaftTimes;
 pub(crate) use config::{Commands, Responses, library_config};
 pub(crate) use network::GroupNetworkFactory;
-pub(crate) use runtime::TickGrid;
+pub(crate) use runtime::{Runtime, TickGrid};
 pub(crate) use send_window::SendWindows;
 pub(crate) use snapshot_retention::SnapshotReceivers;
 pub(crate) use state_machine::{Checkpoints, StateMachineDriver};

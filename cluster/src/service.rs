@@ -74,6 +74,7 @@ impl Service for GroupService {
         let serving = self.serving()?;
         match method {
             method::APPEND => serving.append(from, &body).await,
+            method::HEARTBEATS => serving.heartbeats(from, &body),
             method::VOTE => serving.vote(from, &body).await,
             method::CONFIRM => serving.confirm(from, &body),
             method::CHECK_VOTES => serving.check_votes(from, &body),
@@ -119,6 +120,13 @@ impl Serving {
         response.map(|response| encode_append_response(&response)).map_err(|error| rejected(error.to_string()))
     }
 
+    fn heartbeats(&self, from: NodeId, body: &Bytes) -> Result<Bytes, CallError> {
+        let accepted = readable(group_messages::decode_heartbeats(body))?.into_iter().map(|heartbeat| {
+            self.router.groups.get(heartbeat.group).is_some_and(|group| group.accept_shared_heartbeat(from, heartbeat))
+        });
+        Ok(group_messages::encode_bools(accepted))
+    }
+
     async fn vote(&self, from: NodeId, body: &Bytes) -> Result<Bytes, CallError> {
         let (group, request) = readable(decode_vote(body))?;
         check_sender(from, request.vote.leader_id.node_id)?;
@@ -129,6 +137,9 @@ impl Serving {
                 "the replica of {} on this node is still being copied and cannot vote",
                 group.id()
             )));
+        }
+        if group.is_within_shared_lease() {
+            return Err(rejected(format!("the leader of {} is still in contact with this node", group.id())));
         }
         let response = group.raft().vote(request).await;
         response.map(|response| encode_vote_response(&response)).map_err(|error| rejected(error.to_string()))

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
+use std::time::Duration;
 
 use futures::future::BoxFuture;
 use openraft::storage::StorageHelper;
@@ -13,6 +14,7 @@ use pharos_model::{NodeId, Opaque};
 use pharos_wal::GroupLog;
 use pharos_wal::entry::{GroupId, LogId};
 use pharos_watch::Latest;
+use tokio::sync::watch;
 use tracing::error;
 
 use super::closing::{stop_core, stop_log};
@@ -22,7 +24,7 @@ use super::{
 };
 use crate::proposer::{Proposer, RaftHandle};
 use crate::raft::{
-    CommitNotices, GroupNetworkFactory, LeaderSwitches, LogStore, RaftStateMachineAdapter, SnapshotReceivers,
+    CommitNotices, GroupNetworkFactory, LeaderSwitches, LogStore, RaftStateMachineAdapter, Runtime, SnapshotReceivers,
     StateMachineDriver, TypeConfig, library_config, reset_vote, resign,
 };
 
@@ -52,6 +54,8 @@ impl Group {
         let vote = log.hard_state().vote.filter(|vote| vote.committed && vote.node == context.node_id);
         let resumed_at = vote.zip(log.last()).map(|(vote, last)| LogId { term: vote.term, ..last });
         let config = Arc::new(library_config(id.0, context.times));
+        let election_timeout = Duration::from_millis(config.new_rand_election_timeout::<Runtime>());
+        let ticking = watch::Sender::new(true);
         let copies = SnapshotReceivers::default();
         let switches = Arc::new(LeaderSwitches::default());
         let notices = Arc::new(CommitNotices::default());
@@ -71,7 +75,7 @@ impl Group {
         let raft = Raft::new(context.node_id, config, network, store, RaftStateMachineAdapter(Arc::clone(&machine)));
         let raft = context
             .ticks
-            .apply_to(raft)
+            .apply_to(raft, ticking.subscribe(), election_timeout)
             .await
             .map_err(|error| GroupError::Core { group: id, reason: error.to_string() })?;
 
@@ -124,6 +128,10 @@ impl Group {
             copies,
             clock: Arc::clone(&context.clock),
             leader_contact: Mutex::new(None),
+            lease: context.times.election_max,
+            election_timeout,
+            ticking,
+            is_probing: Arc::default(),
             switches,
             notices,
             backlogs: Mutex::default(),

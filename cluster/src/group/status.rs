@@ -58,6 +58,11 @@ impl GroupStatus {
         self.is_sole_voter(node) && self.learners.is_empty()
     }
 
+    /// Returns the voters and learners. A voter appears once for each set that it is in.
+    pub(crate) fn members(&self) -> impl Iterator<Item = NodeId> {
+        self.voters.iter().flatten().chain(&self.learners).copied()
+    }
+
     /// Returns the union of all voter sets.
     pub fn all_voters(&self) -> BTreeSet<NodeId> {
         self.voters.iter().flatten().copied().collect()
@@ -96,7 +101,7 @@ impl Group {
             return;
         }
         let last = self.last().map(|last| last.index);
-        for &node in status.voters.iter().flatten().chain(&status.learners).filter(|node| **node != self.node_id) {
+        for node in status.members().filter(|node| *node != self.node_id) {
             let matched = self.matched(node).map(|matched| matched.index);
             backlogs.entry(node).or_insert_with(|| BacklogTracker::new(now)).sample(matched, last, now);
         }

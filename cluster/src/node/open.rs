@@ -24,6 +24,7 @@ use crate::election_gate::ElectionGateTimes;
 use crate::group::{Group, GroupContext, GroupError, RestoredStateMachine, StartMode, stop};
 use crate::group_monitor::{GroupMonitor, GroupStatuses};
 use crate::groups::Groups;
+use crate::heartbeats::SharedHeartbeats;
 use crate::leader_router::{LeaderRouter, Routes};
 use crate::links::Links;
 use crate::meta::{Cluster, FirstMember, MetaClient, MetaError, MetaStateMachine};
@@ -161,7 +162,7 @@ fn context(node_id: NodeId, log: Arc<Log>, had_others: bool, options: &NodeOptio
         node_id,
         peers: Arc::clone(&options.cluster.peers),
         times: options.cluster.times,
-        ticks: TickGrid::new(tokio::time::Instant::now(), options.cluster.times),
+        ticks: TickGrid::new(pharos_tick::last_tick(options.cluster.times.heartbeat), options.cluster.times),
         snapshots: Arc::new(Semaphore::new(SNAPSHOTS_MAX)),
         // A window is as large as the largest entry.
         windows: Arc::new(SendWindows::new(
@@ -198,6 +199,14 @@ fn monitor(
         space: Arc::clone(context.log.space()),
         disk: Arc::clone(&context.disk),
         links: Arc::clone(&context.links),
+        heartbeats: SharedHeartbeats {
+            own: context.node_id,
+            groups: Arc::clone(groups),
+            peers: Arc::clone(&context.peers),
+            interval: 2 * context.times.heartbeat,
+            protocol: Arc::clone(&context.protocol),
+            resting_groups: context.metrics.resting_groups.clone(),
+        },
         statuses,
         metrics: context.metrics.clone(),
     });

@@ -70,7 +70,7 @@ pub(crate) fn to_log_id(id: &LogId) -> entry::LogId {
     entry::LogId { term: id.leader_id.term, node: id.leader_id.node_id, index: id.index }
 }
 
-pub(super) fn from_log_id(id: entry::LogId) -> LogId {
+pub(crate) fn from_log_id(id: entry::LogId) -> LogId {
     LogId::new(CommittedLeaderId::new(id.term, id.node), id.index)
 }
 

@@ -31,7 +31,7 @@ impl fmt::Debug for Responses {
 /// a dead one.
 #[derive(Clone, Copy, Debug)]
 pub struct RaftTimes {
-    /// The heartbeat interval; the actual gap is at most 1.5 times as long. Default 250 ms.
+    /// The heartbeat interval; the actual gap is at most twice as long. Default 250 ms.
     pub heartbeat: Duration,
     /// The minimum election timeout. Default 750 ms.
     pub election_min: Duration,

@@ -1,17 +1,28 @@
-//! The async runtime of openraft. It is tokio, except that the groups of a node tick at common moments.
+//! The async runtime of openraft. It is tokio, except that the groups of a node tick at common moments, and only
+//! while they need to.
 //!
 //! A tick sends a group's heartbeats. If each group ticked on its own, each heartbeat would wake threads and fill a
-//! packet on its own, which would raise the CPU use of an idle node by more than half.
+//! packet on its own.
 
+use std::pin::Pin;
 use std::time::Duration;
 
 use openraft::{AsyncRuntime, OptionalSend, TokioRuntime};
+use pharos_watch::Latest;
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::RaftTimes;
 
 tokio::task_local! {
-    static TICKS: Option<TickGrid>;
+    static TICKS: Option<GroupTicks>;
+}
+
+#[derive(Clone, Debug)]
+struct GroupTicks {
+    grid: TickGrid,
+    is_enabled: watch::Receiver<bool>,
+    jitter: Duration,
 }
 
 /// The moments at which the groups of one node may tick.
@@ -28,19 +39,29 @@ impl TickGrid {
         Self { origin, step: times.heartbeat / 2 }
     }
 
-    /// Makes the Raft core that `starting` starts tick on this grid.
-    pub(crate) fn apply_to<F: Future>(self, starting: F) -> impl Future<Output = F::Output> {
-        TICKS.scope(Some(self), starting)
+    /// Makes the Raft core that `starting` starts tick on this grid. A tick waits until `is_enabled` is true, and then for
+    /// a part of a step that depends on the random `election_timeout`.
+    pub(crate) fn apply_to<F: Future>(
+        self,
+        starting: F,
+        is_enabled: watch::Receiver<bool>,
+        election_timeout: Duration,
+    ) -> impl Future<Output = F::Output> {
+        let jitter = self.remainder(election_timeout);
+        TICKS.scope(Some(GroupTicks { grid: self, is_enabled, jitter }), starting)
     }
 
     fn at_or_before(self, deadline: Instant) -> Instant {
-        let late = deadline.saturating_duration_since(self.origin).as_nanos().checked_rem(self.step.as_nanos());
-        deadline - Duration::from_nanos(late.unwrap_or(0) as u64)
+        deadline - self.remainder(deadline.saturating_duration_since(self.origin))
+    }
+
+    fn remainder(self, time: Duration) -> Duration {
+        Duration::from_nanos_u128(time.as_nanos().checked_rem(self.step.as_nanos()).unwrap_or(0))
     }
 }
 
-fn current_grid() -> Option<TickGrid> {
-    TICKS.try_with(|grid| *grid).ok().flatten()
+fn current_ticks() -> Option<GroupTicks> {
+    TICKS.try_with(Clone::clone).ok().flatten()
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -49,7 +70,7 @@ pub(crate) struct Runtime;
 impl AsyncRuntime for Runtime {
     type JoinError = <TokioRuntime as AsyncRuntime>::JoinError;
     type JoinHandle<T: OptionalSend + 'static> = <TokioRuntime as AsyncRuntime>::JoinHandle<T>;
-    type Sleep = <TokioRuntime as AsyncRuntime>::Sleep;
+    type Sleep = Pin<Box<dyn Future<Output = ()> + Send + Sync>>;
     type Instant = Instant;
     type TimeoutError = <TokioRuntime as AsyncRuntime>::TimeoutError;
     type Timeout<R, T: Future<Output = R> + OptionalSend> = <TokioRuntime as AsyncRuntime>::Timeout<R, T>;
@@ -66,16 +87,26 @@ impl AsyncRuntime for Runtime {
         T: Future + OptionalSend + 'static,
         T::Output: OptionalSend + 'static,
     {
-        TokioRuntime::spawn(TICKS.scope(current_grid(), future))
+        TokioRuntime::spawn(TICKS.scope(current_ticks(), future))
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {
-        TokioRuntime::sleep(duration)
+        Box::pin(TokioRuntime::sleep(duration))
     }
 
     /// Openraft uses this only for its ticks.
     fn sleep_until(deadline: Instant) -> Self::Sleep {
-        TokioRuntime::sleep_until(current_grid().map_or(deadline, |grid| grid.at_or_before(deadline)))
+        let Some(GroupTicks { grid, mut is_enabled, jitter }) = current_ticks() else {
+            return Box::pin(TokioRuntime::sleep_until(deadline));
+        };
+        Box::pin(async move {
+            TokioRuntime::sleep_until(grid.at_or_before(deadline)).await;
+            if !is_enabled.latest() {
+                drop(is_enabled.wait_for(|is_enabled| *is_enabled).await);
+                // All nodes enable their ticks at the same moments, but their followers should not campaign together.
+                TokioRuntime::sleep(jitter).await;
+            }
+        })
     }
 
     fn timeout<R, F: Future<Output = R> + OptionalSend>(duration: Duration, future: F) -> Self::Timeout<R, F> {
@@ -117,7 +148,9 @@ mod tests {
                 }
                 ticks
             };
-            grid.apply_to(async { Runtime::spawn(ticking).await }).await.unwrap()
+            grid.apply_to(async { Runtime::spawn(ticking).await }, watch::channel(true).1, Duration::ZERO)
+                .await
+                .unwrap()
         };
         assert_eq!(futures::future::join_all([3, 124, 130].map(ticks)).await, [[375, 750], [375, 750], [500, 875]]);
     }

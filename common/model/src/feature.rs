@@ -162,4 +162,6 @@ features! {
     EmergencyEvaluation = 9,
     /// The Raft log of a partition lists the live series of its scrape targets.
     SeriesLists = 9,
+    /// One message carries the heartbeats of all groups that a node leads.
+    SharedHeartbeats = 9,
 }

@@ -5,13 +5,13 @@ mod broken_links;
 use pharos_wal::LogOptions;
 use pharos_wal::entry::{GroupId, group_of};
 use pharos_watch::Latest;
-use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep};
 
 use super::slow_link::{LinkTransport, SlowLink};
 use super::*;
 use crate::determinism::Running;
 use crate::proposer::{ProposeError, ProposerOptions};
+use crate::test_clock::PausedClock;
 
 const SECOND: Duration = Duration::from_secs(1);
 const PORTS: [u16; 3] = [1, 2, 3];
@@ -19,22 +19,6 @@ const PORTS: [u16; 3] = [1, 2, 3];
 const SICK: u16 = 3;
 const BITS_PER_SECOND: u64 = 20_000_000;
 const ROUND_TRIP: Duration = Duration::from_millis(200);
-
-/// A clock that follows tokio's paused time.
-#[derive(Debug)]
-struct PausedClock(Instant, Handle);
-
-impl Clock for PausedClock {
-    fn now_ms(&self) -> i64 {
-        1_800_000_000_000 + self.monotonic().as_millis() as i64
-    }
-
-    fn monotonic(&self) -> Duration {
-        // The WAL's threads see the paused time only inside the runtime.
-        let _runtime = self.1.enter();
-        self.0.elapsed()
-    }
-}
 
 struct Scene {
     cluster: TestCluster,
@@ -52,7 +36,7 @@ impl Scene {
     async fn with_links(partitions: u16, others: Vec<SlowLink>) -> Self {
         let simulated = Running::with_seed(1);
         let link = SlowLink { address: address(SICK), ..SlowLink::default() };
-        let (shared, clock) = (link.clone(), Arc::new(PausedClock(Instant::now(), Handle::current())));
+        let (shared, clock) = (link.clone(), Arc::new(PausedClock::new()));
         let adjust = move |options: &mut MemberOptions| {
             let metrics = ClockMetrics::register(&Registry::new()).unwrap();
             options.clock = Arc::new(AgreedClock::new(Arc::clone(&clock) as _, metrics));

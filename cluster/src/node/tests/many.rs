@@ -2,6 +2,7 @@
 
 mod crashes;
 mod elections;
+mod heartbeats;
 mod members;
 mod proposals;
 mod reads;
@@ -170,6 +171,7 @@ async fn start_in(cluster: &TestCluster, sim: &Sim, id: NodeId, start: StartMode
     let removing = sim.clone();
     let mut options = options(cluster.partitions);
     options.fresh.node = id;
+    options.clock = Arc::new(crate::test_clock::PausedClock::new());
     options.leader_wait_max = SOON;
     options.drain_max = Duration::from_millis(50);
     options.cluster = ClusterOptions {

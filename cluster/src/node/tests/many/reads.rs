@@ -10,7 +10,7 @@ use crate::method;
 
 impl TestCluster {
     /// Makes the three nodes use the messages of a protocol version.
-    fn speak(&self, protocol: u32) {
+    pub(super) fn speak(&self, protocol: u32) {
         (1..=3).for_each(|node| self.node(NodeId(node)).context.protocol.store(protocol, Ordering::Relaxed));
     }
 

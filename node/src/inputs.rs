@@ -79,7 +79,7 @@ impl Monitor {
                 if self.app.node.cluster.supports(Feature::InputComparison) {
                     comparison = self.compare(comparison).await;
                 }
-                tokio::time::sleep(INTERVAL).await;
+                pharos_tick::tick(INTERVAL).await;
             }
         })
     }

@@ -55,7 +55,7 @@ async fn watch_leaders(context: &Context) {
             None => context.host.partitions_without_leader().await,
         };
         exchange.observe_leaders(lacking, affected);
-        sleep(CHECK_INTERVAL).await;
+        pharos_tick::tick(CHECK_INTERVAL).await;
     }
 }
 
@@ -100,7 +100,7 @@ impl Controller {
             self.start_or_stop(role);
             self.age_ledger(role);
             self.send_alerts(role);
-            sleep(CHECK_INTERVAL).await;
+            pharos_tick::tick(CHECK_INTERVAL).await;
         }
     }
 

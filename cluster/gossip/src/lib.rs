@@ -31,7 +31,7 @@ use parking_lot::{Mutex, RwLock};
 use pharos_model::{Clock, NodeId};
 use pharos_rpc::identity::Members;
 use tokio::net::{UdpSocket, lookup_host};
-use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
+use tokio::time::{sleep, timeout};
 use tracing::{debug, error, info};
 
 use metrics::GossipMetrics;
@@ -286,8 +286,7 @@ impl Gossip {
         let ended = handle.termination_watcher();
         tokio::pin!(ended);
         let mut round = GossipRun { random, load: LoadWindow::default(), published_at: None };
-        let mut looks = interval(self.options.times.refresh);
-        looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut looks = pharos_tick::ticks(self.options.times.refresh);
         loop {
             tokio::select! {
                 _ = looks.tick() => self.refresh(&handle, &mut round, leads).await?,

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use pharos_model::NodeId;
 use pharos_model::backoff::Backoff;
 use tokio::sync::{Notify, Semaphore};
-use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
+use tokio::time::{sleep, timeout};
 use tonic::{Request, Streaming};
 use tracing::{debug, info};
 
@@ -169,8 +169,7 @@ impl PeerConnection {
 
     /// Delivers responses to their callers until the connection closes. Returns the reason why it closed.
     async fn read_frames(&self, mut opened: OpenConnection, mut frames: Streaming<Frame>, address: &str) -> String {
-        let mut tick = interval(self.shared.options.ping_every / 2);
-        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut tick = pharos_tick::ticks(self.shared.options.ping_every / 2);
         loop {
             tokio::select! {
                 biased;

@@ -35,7 +35,7 @@ impl CertificateCheck {
     pub(super) async fn run(self: Arc<Self>) {
         loop {
             self.check().await;
-            tokio::time::sleep(CHECK_INTERVAL).await;
+            pharos_tick::tick(CHECK_INTERVAL).await;
         }
     }
 

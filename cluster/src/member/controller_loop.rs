@@ -82,7 +82,7 @@ impl<'a> InFlightSteps<'a> {
     /// is then likely.
     async fn pause(&mut self, pause: Duration, stepped: bool) {
         let part = pause / STEPPED_PAUSE_PART;
-        let mut until = Instant::now() + if stepped { part } else { pause };
+        let mut until = if stepped { Instant::now() + part } else { pharos_tick::next_tick(pause) };
         loop {
             tokio::select! {
                 biased;

@@ -10,7 +10,6 @@ use futures::stream::FuturesUnordered;
 use pharos_model::{Clock, Feature, NodeId};
 use pharos_rpc::peers::{CallError, Peers};
 use prometheus::IntGauge;
-use tokio::time::{MissedTickBehavior, interval};
 use tracing::{info, warn};
 
 use super::messages;
@@ -35,8 +34,7 @@ pub(super) struct LinkMonitor {
 impl LinkMonitor {
     pub(super) async fn run(self) {
         let links = self.node.links();
-        let mut tick = interval(SAMPLE_INTERVAL);
-        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut tick = pharos_tick::ticks(SAMPLE_INTERVAL);
         let mut probes = FuturesUnordered::new();
         loop {
             tokio::select! {

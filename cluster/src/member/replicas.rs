@@ -33,7 +33,7 @@ pub(super) async fn reconcile_replicas(node: Arc<RaftNode>, every: Duration) {
             }
         }
         // The metadata group has stopped, so the node is shutting down.
-        if let Ok(Err(_)) = tokio::time::timeout(every, topology.changed()).await {
+        if let Ok(Err(_)) = tokio::time::timeout_at(pharos_tick::next_tick(every), topology.changed()).await {
             return;
         }
     }

@@ -97,7 +97,7 @@ impl StopLeases {
                 }
             }
             // The metadata group has stopped, so the node is shutting down.
-            if let Ok(Err(_)) = timeout(interval, changes.changed()).await {
+            if let Ok(Err(_)) = tokio::time::timeout_at(pharos_tick::next_tick(interval), changes.changed()).await {
                 return;
             }
         }

@@ -10,7 +10,7 @@ use crate::node::RaftNode;
 
 pub(super) async fn count(node: Arc<RaftNode>, network: Arc<Network>, interval: Duration) {
     loop {
-        tokio::time::sleep(interval).await;
+        pharos_tick::tick(interval).await;
         let topology = node.meta().topology().latest();
         for peer in topology.current_members().map(|member| &member.spec) {
             network.count_zone_bytes(peer.id, &peer.zone, !topology.share_zone(node.node_id(), peer.id));

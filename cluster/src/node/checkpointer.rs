@@ -30,8 +30,7 @@ pub(super) struct Checkpointer {
 impl Checkpointer {
     pub(super) async fn run(self: Arc<Self>, mut stopping: watch::Receiver<bool>) {
         let mut last: BTreeMap<GroupId, LastCheckpoint> = BTreeMap::new();
-        let mut tick = tokio::time::interval(self.policy.tick);
-        tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut tick = pharos_tick::ticks(self.policy.tick);
         loop {
             tokio::select! {
                 _ = tick.tick() => {}

@@ -8,7 +8,6 @@ use pharos_model::Clock;
 use pharos_wal::Log;
 use prometheus::IntGauge;
 use tokio::sync::watch;
-use tokio::time::sleep;
 use tracing::{info, warn};
 
 use crate::disk_speed::SharedDiskHealth;
@@ -35,7 +34,7 @@ impl DiskMonitor {
 
     async fn watch_latency(&self) {
         loop {
-            sleep(LATENCY_INTERVAL).await;
+            pharos_tick::tick(LATENCY_INTERVAL).await;
             self.sample_latency();
         }
     }
@@ -63,7 +62,7 @@ impl DiskMonitor {
 
     async fn watch_space(&self) {
         loop {
-            sleep(SPACE_INTERVAL).await;
+            pharos_tick::tick(SPACE_INTERVAL).await;
             let check = self.log.free_space_check();
             if let Ok(low_space) = pharos_blocking::spawn(check).await {
                 self.health.lock().low_space = low_space;

@@ -89,7 +89,7 @@ impl OrphanSweeper {
                     known.note_unloaded(log, &is_unloaded);
                     self.sweep(log, &known).await;
                 }
-                tokio::time::sleep(SWEEP_INTERVAL).await;
+                pharos_tick::tick(SWEEP_INTERVAL).await;
             }
         })
     }

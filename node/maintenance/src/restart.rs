@@ -16,6 +16,7 @@ use pharos_storage::manifest::{Catalog, CommitError};
 use pharos_storage::record;
 use pharos_storage::shipping::{LogPosition, Replay, ReplayTarget};
 use pharos_wal::entry::LogId;
+use tokio::time::{Instant, sleep_until};
 use tracing::warn;
 
 /// Interval between checks for partitions to restart.
@@ -27,14 +28,14 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 /// next start.
 pub(crate) async fn restart_loop(local: Arc<LocalPartitions>) {
     loop {
-        let mut pause = CHECK_INTERVAL;
+        let mut next = pharos_tick::next_tick(CHECK_INTERVAL);
         for partition in local.cluster.pending_restarts() {
             if let Err(error) = restart(&local, partition).await {
                 warn!(%partition, error = with_causes(&*error), "cannot restart a lost partition yet, retrying");
-                pause = RETRY_INTERVAL;
+                next = Instant::now() + RETRY_INTERVAL;
             }
         }
-        tokio::time::sleep(pause).await;
+        sleep_until(next).await;
     }
 }
 

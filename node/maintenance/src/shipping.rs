@@ -18,7 +18,7 @@ use pharos_replica::peers::Handlers;
 use pharos_replica::peers::broadcast::ClusterResponse;
 use pharos_storage::shipping::Shipper;
 use serde::{Deserialize, Serialize};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 use tracing::info;
 
 use self::leadership::RaftLeadership;
@@ -111,7 +111,7 @@ async fn ship_all(local: &LocalPartitions) {
         let added = local.partitions().skip(shipping.len());
         shipping.extend(added.map(|partition| ship_while_leading(local, partition)));
         // None of them ends, so this only drives them for a while.
-        drop(timeout(CHECK_INTERVAL, shipping.next()).await);
+        drop(tokio::time::timeout_at(pharos_tick::next_tick(CHECK_INTERVAL), shipping.next()).await);
     }
 }
 
@@ -125,7 +125,7 @@ async fn ship_while_leading(local: &LocalPartitions, partition: PartitionId) {
     });
     loop {
         let Some((reader, owner)) = local.led_partition(partition) else {
-            sleep(CHECK_INTERVAL).await;
+            pharos_tick::tick(CHECK_INTERVAL).await;
             continue;
         };
         let (store, catalog) = (Arc::clone(reader.partition()), Arc::clone(reader.catalog()));
@@ -138,7 +138,7 @@ async fn ship_while_leading(local: &LocalPartitions, partition: PartitionId) {
         };
         let deposed = async {
             while is_same() {
-                sleep(CHECK_INTERVAL).await;
+                pharos_tick::tick(CHECK_INTERVAL).await;
             }
         };
         tokio::select! {
@@ -153,6 +153,6 @@ async fn update_gauges(local: &LocalPartitions) {
     loop {
         let age = local.shippers.statuses().into_values().map(|status| status.unshipped_age).max();
         local.shippers.context.observe(local.shippers.interval(), age.unwrap_or_default());
-        sleep(CHECK_INTERVAL).await;
+        pharos_tick::tick(CHECK_INTERVAL).await;
     }
 }

@@ -103,7 +103,7 @@ impl StateBackup {
         let backups = async {
             let (mut saved, mut receipt, mut is_failing) = (None, None, false);
             loop {
-                sleep(CHECK_INTERVAL).await;
+                pharos_tick::tick(CHECK_INTERVAL).await;
                 let current = self.local_contents();
                 // A cluster that had the store for a while has replaced the receipt.
                 let wanted_receipt = self.cluster.supports(Feature::ShippedWalFormat2).then(|| bucket.takeovers());

@@ -130,7 +130,7 @@ async fn keep(
     let mut statuses = cluster.statuses();
     loop {
         // The status channel closes when the node has shut down.
-        if let Ok(Err(_)) = tokio::time::timeout(CHECK_INTERVAL, statuses.changed()).await {
+        if let Ok(Err(_)) = tokio::time::timeout_at(pharos_tick::next_tick(CHECK_INTERVAL), statuses.changed()).await {
             return;
         }
         let now = Led::of(&cluster, &*clock, &led.load());

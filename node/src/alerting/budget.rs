@@ -101,7 +101,7 @@ impl BudgetMonitor {
             loan.resize(total.saturating_sub(self.shares.alerts_in_reserve()));
             metrics.limit.set(as_value(budget.limit()));
             metrics.refusals.inc_by(budget.take_refusals());
-            tokio::time::sleep(INTERVAL).await;
+            pharos_tick::tick(INTERVAL).await;
         }
     }
 }

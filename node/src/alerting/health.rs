@@ -96,7 +96,7 @@ impl HealthMonitor {
                 _ => {}
             }
             held.set(i64::from(is_held));
-            tokio::time::sleep(INTERVAL).await;
+            pharos_tick::tick(INTERVAL).await;
         }
     }
 

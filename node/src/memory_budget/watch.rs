@@ -14,12 +14,12 @@ use tracing::{info, warn};
 use super::{MemoryShares, available, resident};
 use crate::App;
 
-/// A query can fill about 100 MB in this time.
-const INTERVAL: Duration = Duration::from_millis(100);
+/// A query can fill about 125 MB in this time.
+const INTERVAL: Duration = Duration::from_millis(125);
 /// The limit and the child processes are read once in this many measurements.
-const LIMIT_EVERY: u64 = 10;
+const LIMIT_EVERY: u64 = 8;
 /// Shedding is reported until this many measurements in a row have found enough room.
-const CALM_MEASUREMENTS: u32 = 50;
+const CALM_MEASUREMENTS: u32 = 40;
 /// Queries may fill the memory up to this percentage of the limit.
 const USABLE_PERCENT: usize = 90;
 /// The node is shedding if queries have less than their share divided by this number, which loans never cause.
@@ -93,7 +93,12 @@ impl MemoryWatch {
             calm = if is_short { 0 } else { calm.saturating_add(1) };
             self.publish(&app, usage, calm < CALM_MEASUREMENTS);
             drop(app);
-            tokio::time::sleep(INTERVAL).await;
+            if round % LIMIT_EVERY == 0 && !children.is_empty() {
+                // The next tick may come at once.
+                tokio::time::sleep(INTERVAL).await;
+            } else {
+                pharos_tick::tick(INTERVAL).await;
+            }
         }
     }
 

@@ -45,6 +45,7 @@ pub fn run(flags: ServerFlags) -> LocalBoxFuture<'static, Result<(), ServerError
 async fn serve(flags: ServerFlags) -> Result<(), ServerError> {
     let clock: Arc<dyn Clock> = Arc::new(SystemClock::default());
     let started_ms = clock.now_ms();
+    pharos_tick::align(started_ms);
     info!(
         version = pharos_node::build_info::VERSION,
         revision = pharos_node::build_info::REVISION,

@@ -147,7 +147,9 @@ impl Shipper {
             loop {
                 let pause = self.step().await;
                 // A wake-up and the end of the pause both lead to the next step.
-                let _ = tokio::time::timeout(pause, self.wake.notified()).await;
+                let until =
+                    if pause == TICK { pharos_tick::next_tick(TICK) } else { tokio::time::Instant::now() + pause };
+                let _ = tokio::time::timeout_at(until, self.wake.notified()).await;
             }
         };
         futures::future::join(steps, self.keep_receipt()).await;

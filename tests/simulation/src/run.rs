@@ -32,6 +32,7 @@ use self::retention::Promise;
 use self::writes::Senders;
 use crate::c_library;
 use crate::cluster::{Cluster, Violation};
+use crate::host::BEGAN_MS;
 use crate::model::Model;
 use crate::network::Link;
 use crate::plan::{Crash, Plan, Step, TENANTS};
@@ -92,6 +93,7 @@ fn tenant_id(tenant: usize) -> TenantId {
 
 impl Run {
     fn new(plan: &Plan) -> Self {
+        pharos_tick::align(BEGAN_MS);
         Self {
             cluster: Cluster::new(plan),
             model: Model::default(),

@@ -9,7 +9,7 @@ use hyper::body::Incoming;
 use hyper::server::conn::http2::Builder;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use tokio::time::{MissedTickBehavior, interval, sleep};
+use tokio::time::sleep;
 use tonic::body::Body;
 use tonic::codegen::Service;
 use tonic::server::NamedService;
@@ -67,8 +67,7 @@ pub(super) async fn serve_connection(state: Arc<ServerState>, io: Box<dyn Io>) {
     }
     drop(slot);
     let _open = GaugeGuard::new(&shared.metrics.connections_in);
-    let mut tick = interval(shared.options.ping_every);
-    tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut tick = pharos_tick::ticks(shared.options.ping_every);
     loop {
         tokio::select! {
             biased;

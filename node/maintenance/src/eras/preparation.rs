@@ -64,7 +64,7 @@ impl Eras {
     pub(super) async fn prepare_eras(&self) {
         let (cluster, mut fenced, mut last_error) = (&self.local.cluster, None, String::new());
         loop {
-            sleep(CHECK_INTERVAL).await;
+            pharos_tick::tick(CHECK_INTERVAL).await;
             let (topology, is_leader) = (cluster.meta().topology().latest(), cluster.meta_group().status().is_leader);
             let Some(next) = topology.next_era.as_ref().filter(|_| is_leader) else {
                 cluster.set_era_obstacle(None);

@@ -88,7 +88,7 @@ impl RetentionCoordinator {
             tokio::select! {
                 Ok(()) = documents.changed() => {}
                 () = self.retention.changed.notified() => {}
-                () = sleep(CHECK_INTERVAL) => {}
+                () = pharos_tick::tick(CHECK_INTERVAL) => {}
             }
         }
     }

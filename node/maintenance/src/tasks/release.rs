@@ -25,9 +25,10 @@ const RELEASES_AT_ONCE: usize = 4;
 pub(super) async fn release_loop(maintenance: Arc<Maintenance>) {
     let (pause, mut last_round) = (look_pause(maintenance.seal_interval).min(LONG_PAUSE), Duration::ZERO);
     loop {
-        sleep(SHORT_PAUSE).await;
+        pharos_tick::tick(SHORT_PAUSE).await;
         let (rule, now) = (maintenance.router.release_rule(), maintenance.clock.monotonic());
-        let is_due = rule.is_memory_short || now.saturating_sub(last_round) >= pause;
+        // The times of ticks jitter, so the nearest one counts.
+        let is_due = rule.is_memory_short || now.saturating_sub(last_round) + SHORT_PAUSE / 2 >= pause;
         if is_due && maintenance.local.cluster.supports(Feature::EndedSeries) {
             last_round = now;
             let succeeded = maintenance.release_due(rule).await;

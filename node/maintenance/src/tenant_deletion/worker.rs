@@ -69,7 +69,7 @@ impl Worker {
     pub async fn run(mut self) {
         let (mut has_markers, mut was_failing) = (false, false);
         loop {
-            sleep(CHECK_INTERVAL).await;
+            pharos_tick::tick(CHECK_INTERVAL).await;
             if !self.local.cluster.meta_group().status().is_leader {
                 self.closed_at.clear();
                 continue;

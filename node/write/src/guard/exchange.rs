@@ -9,7 +9,7 @@ use pharos_replica::peers::{Handlers, client, rejected};
 use pharos_replica::{empty_message, peer_request};
 use pharos_watch::Latest;
 use tokio::task::JoinError;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::report::Report;
 use super::{MemoryGuard, counts, existing};
@@ -33,8 +33,9 @@ impl MemoryGuard {
             let (guard, reports) = (Arc::clone(&self), self.fetch_reports().await);
             pharos_blocking::spawn(move || guard.measure(reports)).await?;
             self.rounds.send_modify(|rounds| rounds.finished = rounds.begun);
-            sleep(PAUSE_MIN).await;
-            let _elapsed = timeout(PAUSE_MAX - PAUSE_MIN, self.wanted.notified()).await;
+            let earliest = Instant::now() + PAUSE_MIN;
+            let _elapsed = timeout_at(pharos_tick::next_tick(PAUSE_MAX), self.wanted.notified()).await;
+            sleep_until(earliest).await;
         }
     }
 

@@ -20,7 +20,7 @@ use pharos_storage::change_log;
 pub use pharos_storage::manifest::LostSamples;
 use pharos_storage::select::PartitionVersion;
 pub use pharos_storage::select::{
-    Estimate, PastRawSpan, Projection, ReadError, Readers, ResolutionRead, SampleColumns, SelectRequest,
+    Estimate, Omissions, PastRawSpan, Projection, ReadError, Readers, ResolutionRead, SampleColumns, SelectRequest,
 };
 
 pub use self::across_eras::AllPartitions;
@@ -52,6 +52,10 @@ pub trait SeriesBatch: fmt::Debug + Send + Sync {
     /// Returns whether series `i` is known to have only floats, and at most `samples_max` of them to decode.
     fn is_short(&self, _i: usize, _samples_max: usize) -> bool {
         false
+    }
+
+    fn omissions(&self, _i: usize) -> Omissions {
+        Omissions::default()
     }
 
     /// Returns the time ranges in which only downsampled samples of series `i` are left.

@@ -25,7 +25,7 @@ pub use crate::head::selection::{HEAD_COPY_BYTES_MAX, HeadCopy};
 pub use crate::read::{
     Aggregate, Downsampling, Estimate, Projection, ReadError, SampleColumns, SampleSlices, SelectRequest,
 };
-pub use batch::SeriesBatch;
+pub use batch::{Omissions, SeriesBatch};
 pub(crate) use files::{SelectedFile, open_files};
 pub(crate) use in_order::SeriesInOrder;
 pub use reader::{

@@ -10,7 +10,7 @@ use pharos_storage::select::{self, PartitionReader, PartitionVersion, Readers, S
 use super::across_eras::{AllPartitions, select_merged};
 use super::reader_cache::ReaderCache;
 use super::{
-    ChangesSince, Estimate, HistogramSamples, LostSamples, PastRawSpan, Projection, ReadError, ReadUnit,
+    ChangesSince, Estimate, HistogramSamples, LostSamples, Omissions, PastRawSpan, Projection, ReadError, ReadUnit,
     ResolutionRead, Revision, SampleColumns, Samples, SelectRequest, Selection, SeriesBatch, SeriesSamples,
     SeriesSource, TrackedRange, partitions_of,
 };
@@ -272,6 +272,10 @@ impl SeriesBatch for select::SeriesBatch {
 
     fn is_short(&self, i: usize, samples_max: usize) -> bool {
         self.is_short(i, samples_max)
+    }
+
+    fn omissions(&self, i: usize) -> Omissions {
+        self.omissions(i)
     }
 
     fn past_raw(&self, i: usize) -> &[PastRawSpan] {

@@ -21,6 +21,13 @@ pub enum SeriesBatch {
     Head(HeadSeries),
 }
 
+/// What a series lacks of the samples that are stored for it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Omissions {
+    /// Whether samples were left out of a sum because a downsampled window may include them.
+    pub may_undercount: bool,
+}
+
 impl SeriesBatch {
     pub fn len(&self) -> usize {
         match self {
@@ -71,6 +78,13 @@ impl SeriesBatch {
         }
     }
 
+    pub fn omissions(&self, i: usize) -> Omissions {
+        match self {
+            Self::Decoded(series) => series.ends[i].omissions,
+            Self::Head(_) => Omissions::default(),
+        }
+    }
+
     /// Returns the memory usage in bytes, excluding the memory of the selection.
     pub fn memory_bytes(&self) -> usize {
         match self {
@@ -95,6 +109,8 @@ pub struct DecodedSeries {
     ends: Vec<SeriesEnd>,
     samples: SampleColumns,
     past_raw: Vec<PastRawSpan>,
+    /// The omissions of the series being built.
+    pub(super) open_omissions: Omissions,
 }
 
 /// The end offsets of a series in the columns of its batch.
@@ -104,6 +120,7 @@ struct SeriesEnd {
     floats: usize,
     histograms: usize,
     past_raw: usize,
+    omissions: Omissions,
 }
 
 impl DecodedSeries {
@@ -203,10 +220,11 @@ impl DecodedSeries {
     pub(super) fn end_series(&mut self, labels: &[u8], past_raw: impl Iterator<Item = PastRawSpan>) {
         let start = self.open_start();
         let end = SeriesEnd { floats: self.samples.ts.len(), histograms: self.samples.histogram_ts.len(), ..start };
+        let omissions = std::mem::take(&mut self.open_omissions);
         if end.floats > start.floats || end.histograms > start.histograms {
             self.labels.extend_from_slice(labels);
             self.past_raw.extend(past_raw);
-            self.ends.push(SeriesEnd { labels: self.labels.len(), past_raw: self.past_raw.len(), ..end });
+            self.ends.push(SeriesEnd { labels: self.labels.len(), past_raw: self.past_raw.len(), omissions, ..end });
         }
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! Raw samples are deduplicated by timestamp. That is impossible for a downsampled sample, which represents the raw
 //! samples of an interval without their timestamps. Samples of other sources in that interval are therefore taken to be
-//! the same samples, and the source that has the most of them is read.
+//! the same samples, and the source that has the most of them is read. If the sources differ, the reader is told.
 //!
 //! Invariant: no raw sample is counted twice, and no minimum or maximum is lost.
 
@@ -15,6 +15,9 @@ use crate::read::{Aggregate, SampleColumns, SampleSlices};
 
 /// A source whose next sample is overdue by this long has ended. It is the default lookback delta.
 const OVERDUE_MS: i64 = 5 * 60_000;
+
+/// Sums of the same samples differ by less than this fraction, whatever the order of their terms.
+const SUM_TOLERANCE: f64 = 1e-12;
 
 /// The samples of one series from one source.
 #[derive(Debug, Default)]
@@ -53,6 +56,7 @@ pub(super) fn merge_layers(layers: &[Layer], aggregate: Aggregate, range: TimeRa
     while !rest.is_empty() {
         let (group, later) = rest.split_at(count_overlapping(rest));
         append_fullest(group, layers, aggregate, &mut floats);
+        batch.open_omissions.may_undercount |= aggregate == Aggregate::Sum && sums_differ(group, layers);
         rest = later;
     }
     // A batch takes only one of these two columns.
@@ -130,6 +134,22 @@ fn append_fullest(group: &[Interval], layers: &[Layer], aggregate: Aggregate, ou
     {
         *last = extreme;
     }
+}
+
+/// Returns whether the layers that have samples in `group` disagree on their last timestamp, their count or their sum.
+fn sums_differ(group: &[Interval], layers: &[Layer]) -> bool {
+    let live = |layer: usize| group.iter().filter(move |it| it.layer == layer && !is_stale(it.value));
+    let count = |layer: usize| live(layer).map(|it| 1 + it.left_out).sum::<i64>();
+    let sum = |layer: usize| live(layer).map(|it| it.value).sum::<f64>();
+    // The times of imported windows are only estimates.
+    let last_ts = |layer: usize| live(layer).map(|it| it.ts).max().filter(|_| layers[layer].imported_from_ms.is_none());
+    let mut present = (0..layers.len()).filter(|layer| count(*layer) > 0);
+    let Some(first) = present.next() else { return false };
+    present.any(|other| {
+        last_ts(first).zip(last_ts(other)).is_some_and(|(first, other)| first != other)
+            || count(first) != count(other)
+            || (sum(first) - sum(other)).abs() > sum(first).abs() * SUM_TOLERANCE
+    })
 }
 
 fn lasts_until<'a>(mut intervals: impl DoubleEndedIterator<Item = &'a Interval>, end_ms: TimestampMs) -> bool {

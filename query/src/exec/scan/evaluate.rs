@@ -20,6 +20,9 @@ use crate::plan::{NameRule, Op, Read, Scan, TimeShift};
 use crate::resolution::lookback::WideLookback;
 use crate::source::{SampleColumns, SeriesBatch};
 
+const MAY_UNDERCOUNT: &str = "PromQL warning: counts and sums may be too low: some samples arrived after the raw samples \
+                              of their time had expired, and cannot be told from duplicates";
+
 /// An evaluator that processes series one at a time.
 pub(super) struct Evaluator {
     call: OperatorContext,
@@ -114,6 +117,10 @@ impl Evaluator {
                 Ok(())
             }),
             Kernel::Range(range) => {
+                let omissions = series.omissions(i);
+                if omissions.may_undercount {
+                    query.annotations.warn(MAY_UNDERCOUNT.to_owned(), self.call.span);
+                }
                 let live = instant::without_stale(samples, &mut self.live);
                 self.builder.push_points(sent, marked, |out: PointsOut<'_>| range.eval(live, labels, out, &self.call))
             }

@@ -7,7 +7,8 @@ use pharos_model::scope::with_tenant;
 use pharos_model::{LabelSet, TenantId};
 
 use crate::source::{
-    Estimate, LostSamples, PastRawSpan, ReadError, ResolutionRead, SampleColumns, Selection, SeriesBatch, SeriesSamples,
+    Estimate, LostSamples, Omissions, PastRawSpan, ReadError, ResolutionRead, SampleColumns, Selection, SeriesBatch,
+    SeriesSamples,
 };
 
 #[derive(Debug, Default)]
@@ -102,6 +103,10 @@ impl SeriesBatch for TenantBatch {
 
     fn is_short(&self, i: usize, samples_max: usize) -> bool {
         self.stored.is_short(i, samples_max)
+    }
+
+    fn omissions(&self, i: usize) -> Omissions {
+        self.stored.omissions(i)
     }
 
     fn past_raw(&self, i: usize) -> &[PastRawSpan] {

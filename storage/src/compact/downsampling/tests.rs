@@ -296,3 +296,19 @@ async fn a_missing_shard_that_holds_up_a_deletion_in_its_sibling_is_reported() {
     let problems = node.metrics.stalls.problems();
     assert!(problems.iter().any(|problem| problem.contains(&missing)), "{problems:?}");
 }
+
+#[tokio::test]
+async fn samples_that_arrive_after_their_raw_file_has_expired_are_reported_unless_they_are_duplicates() {
+    let stored = Vec::from_iter((0..SAMPLES_PER_BLOCK).map(|at| 1 + at * BLOCK_MS / SAMPLES_PER_BLOCK));
+    let as_many_others = stored[1..].iter().map(|ts| ts - 1).collect();
+    for (late, may_undercount) in [(stored, false), (as_many_others, true), (vec![2], true), (vec![BLOCK_MS], false)] {
+        let node = sealed(1).await;
+        compact(&node, RULE).await;
+        assert_eq!(expire(&node, KEEP).await, [0, 0, 1]);
+        import(&node, late.clone()).await;
+        let downsampling = Some(Downsampling { aggregate: Aggregate::Sum, resolution_ms: 0 });
+        let all = SelectRequest { downsampling, ..request(vec![Matcher::equal("__name__", "m")], TimeRange::ALL) };
+        let batch = node.reader().select(&all).await.unwrap().next_batch().await.unwrap().unwrap();
+        assert_eq!(batch.omissions(0).may_undercount, may_undercount, "{late:?}");
+    }
+}

@@ -1,7 +1,7 @@
 //! What the aggregates of each hour must be, whichever resolution is left of it.
 //!
-//! Samples that arrive after the raw files of their time have expired cannot be told from duplicates, so a count has
-//! only an upper bound. Extremes are exact, and each write has a new value.
+//! Samples that arrive after the raw files of their time have expired cannot be told from duplicates, so a count may
+//! be too low if the query warns of that. Extremes are exact, and each write has a new value.
 
 use std::collections::BTreeMap;
 
@@ -15,6 +15,7 @@ pub(crate) const HOUR_MS: i64 = 3_600_000;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Totals {
     pub count: f64,
+    pub may_undercount: bool,
     pub min: f64,
     pub max: f64,
 }
@@ -51,7 +52,11 @@ impl Model {
             if totals.is_some_and(|it| it.count > samples.len() as f64 || !may_exist(it.min) || !may_exist(it.max)) {
                 return Err(format!("the hour up to {hour:?} has deleted or repeated samples: {totals:?}"));
             }
-            for sample in samples.iter().filter(|sample| sample.is_required && !sample.shares_hour_with_deletion) {
+            let required = || samples.iter().filter(|sample| sample.is_required && !sample.shares_hour_with_deletion);
+            if totals.is_some_and(|it| it.count < required().count() as f64 && !it.may_undercount) {
+                return Err(format!("the hour up to {hour:?} counts too few samples, without a warning: {totals:?}"));
+            }
+            for sample in required() {
                 if !totals.is_some_and(|it| (it.min..=it.max).contains(&(sample.value as f64))) {
                     return Err(format!("the hour up to {hour:?} has lost the value {}: {totals:?}", sample.value));
                 }

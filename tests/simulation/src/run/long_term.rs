@@ -27,15 +27,22 @@ impl Run {
     }
 
     async fn hourly_totals(&self, server: &Server, tenant: usize) -> Result<BTreeMap<Key, Totals>, String> {
-        let counts = self.hourly(server, tenant, "count").await?;
-        let mins = self.hourly(server, tenant, "min").await?;
-        let maxs = self.hourly(server, tenant, "max").await?;
-        let totals =
-            |(hour, count): (Key, f64)| Some((hour, Totals { count, min: *mins.get(&hour)?, max: *maxs.get(&hour)? }));
+        let (counts, may_undercount) = self.hourly(server, tenant, "count").await?;
+        let (mins, _) = self.hourly(server, tenant, "min").await?;
+        let (maxs, _) = self.hourly(server, tenant, "max").await?;
+        let totals = |(hour, count): (Key, f64)| {
+            Some((hour, Totals { count, may_undercount, min: *mins.get(&hour)?, max: *maxs.get(&hour)? }))
+        };
         Ok(counts.into_iter().filter_map(totals).collect())
     }
 
-    async fn hourly(&self, server: &Server, tenant: usize, function: &str) -> Result<BTreeMap<Key, f64>, String> {
+    /// Returns the values, and whether the query has warned that they may be too low.
+    async fn hourly(
+        &self,
+        server: &Server,
+        tenant: usize,
+        function: &str,
+    ) -> Result<(BTreeMap<Key, f64>, bool), String> {
         let text = format!("{function}_over_time({METRIC}[1h])");
         let end_ms = hour_end_ms(self.senders.newest_ms()) + HOUR_MS;
         let range = QueryRange { start_ms: hour_end_ms(FIRST_MS), end_ms, step: Duration::from_hours(1) };
@@ -50,6 +57,6 @@ impl Run {
             let instance = number("instance");
             found.extend(series.samples.iter().map(|sample| (Key { sender, instance, ts: sample.ts }, sample.value)));
         }
-        Ok(found)
+        Ok((found, outcome.warnings.iter().any(|warning| warning.contains("may be too low"))))
     }
 }

@@ -5,6 +5,7 @@
 //! tree, parallel partitions, the memory pool, cancellation by dropping the stream, and `EXPLAIN`. Its optimizer rules
 //! are disabled, because the plan has already been rewritten and its nodes are opaque to those rules.
 
+mod condensing;
 pub mod context;
 pub mod logical;
 pub mod operator_exec;

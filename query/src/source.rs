@@ -20,7 +20,8 @@ use pharos_storage::change_log;
 pub use pharos_storage::manifest::LostSamples;
 use pharos_storage::select::PartitionVersion;
 pub use pharos_storage::select::{
-    Estimate, Omissions, PastRawSpan, Projection, ReadError, Readers, ResolutionRead, SampleColumns, SelectRequest,
+    Condensing, Estimate, Omissions, PastRawSpan, Preserved, Projection, ReadError, Readers, ResolutionRead,
+    SampleColumns, SelectRequest,
 };
 
 pub use self::across_eras::AllPartitions;
@@ -86,6 +87,8 @@ pub trait Selection: fmt::Debug + Send {
     fn fetched_bytes(&self) -> u64 {
         0
     }
+    /// Allows later batches to have condensed samples in place of raw ones.
+    fn condense(&mut self, _condensing: Condensing) {}
     /// Returns a future that fetches what the next batch needs from a remote store, unless that exceeds `bytes_max`.
     fn fetch_ahead(&mut self, _bytes_max: u64) -> Option<BoxFuture<'_, ()>> {
         None

@@ -62,6 +62,8 @@ pub struct StorageMetrics {
     pub page_cache_hits: IntCounter,
     pub page_cache_misses: IntCounter,
     pub page_cache_bytes: IntGauge,
+    pub condensed_hits: IntCounter,
+    pub condensed_misses: IntCounter,
     pub index_rebuilds: IntCounter,
     pub files_with_deleted: IntGauge,
     /// Data files by level.
@@ -221,7 +223,15 @@ impl StorageMetrics {
             )?,
             page_cache_bytes: gauge(
                 "pharos_storage_page_cache_bytes",
-                "Memory used by decompressed pages of data files.",
+                "Memory used by decompressed pages and condensed rows of data files.",
+            )?,
+            condensed_hits: counter(
+                "pharos_storage_condensed_rows_hits_total",
+                "Rows of data files that a long window found condensed in the page cache.",
+            )?,
+            condensed_misses: counter(
+                "pharos_storage_condensed_rows_misses_total",
+                "Rows of data files that a long window had to read and condense.",
             )?,
             index_rebuilds: counter(
                 "pharos_storage_index_rebuilds_total",

@@ -1,6 +1,7 @@
 //! The read requests for heads and data files, and the sample columns that they return.
 
 mod blocking;
+mod condensed;
 pub(crate) mod histograms;
 mod projection;
 
@@ -12,6 +13,8 @@ use pharos_model::{FloatHistogram, Matcher, PartitionId, TenantId, TimeRange};
 use crate::start_timestamps;
 
 pub(crate) use blocking::{CancelCheck, run_blocking, run_blocking_cancellable, run_blocking_with_waits};
+pub(crate) use condensed::CondensedSample;
+pub use condensed::{Condensing, Preserved};
 pub(crate) use projection::NameTag;
 pub use projection::Projection;
 

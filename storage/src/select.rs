@@ -23,7 +23,8 @@ mod tests;
 pub use crate::head::cardinality::SeriesCounts;
 pub use crate::head::selection::{HEAD_COPY_BYTES_MAX, HeadCopy};
 pub use crate::read::{
-    Aggregate, Downsampling, Estimate, Projection, ReadError, SampleColumns, SampleSlices, SelectRequest,
+    Aggregate, Condensing, Downsampling, Estimate, Preserved, Projection, ReadError, SampleColumns, SampleSlices,
+    SelectRequest,
 };
 pub use batch::{Omissions, SeriesBatch};
 pub(crate) use files::{SelectedFile, open_files};

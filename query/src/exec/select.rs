@@ -11,6 +11,7 @@ use futures::{StreamExt, TryStreamExt};
 use pharos_model::schedule::ERAS_MAX;
 use pharos_model::{Clock, Matcher, TenantId};
 
+use super::condensing::condensing;
 use super::context::QueryContext;
 use super::inline;
 use super::operator_context::OperatorContext;
@@ -55,6 +56,9 @@ pub(super) fn selections(
     let (query, span) = (Arc::clone(&call.query), call.span);
     let is_instant = matches!(&*call.op, Op::Scan(scan) if !matches!(scan.read, Read::Range { .. }));
     let projection = call.projection;
+    // Whether a query exceeds its limit on fetched bytes must not depend on the rows that earlier queries have left.
+    let needs_samples = request.start_timestamps || query.counts_per_step() || source.fetched_bytes_max() < u64::MAX;
+    let condensing = condensing(&call.op, &call.grid).filter(|_| !needs_samples);
     let ahead_bytes = AHEAD_BYTES_MAX.min(query.limits.memory_bytes_max / AHEAD_SHARE / call.partitions);
     let planned_epoch = call.share.as_ref().map(|_| query.layout_epoch);
     let selects = futures::stream::try_unfold(own, move |mut left| {
@@ -88,6 +92,9 @@ pub(super) fn selections(
             }
             // A selector for one host matches nothing in most partitions.
             selections.retain(|it| it.series_count() > 0 || it.resolution() != ResolutionRead::default());
+            if let Some(condensing) = condensing {
+                selections.iter_mut().for_each(|selection| selection.condense(condensing));
+            }
             if query.fetch_counter.limits_bytes() {
                 // Counting bytes reads chunks.
                 inline::leave().await;

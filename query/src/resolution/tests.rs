@@ -1,5 +1,6 @@
 //! Tests that compare queries over downsampled data files with the same queries over raw samples.
 
+mod long_windows;
 mod past_raw;
 
 use std::sync::Arc;
@@ -57,6 +58,7 @@ struct Store {
     engine: Engine,
     source: Arc<Local>,
     catalog: Arc<Catalog>,
+    metrics: StorageMetrics,
     _dir: TempDir,
 }
 
@@ -172,7 +174,7 @@ impl Store {
         let compactor = Compactor {
             catalog: catalog.clone(),
             cache: cache.clone(),
-            metrics,
+            metrics: metrics.clone(),
             clock: Arc::new(ManualClock::default()),
             rule: MergeRule::for_blocks(BLOCK_MS),
             memory: CopyBudget::default(),
@@ -185,7 +187,7 @@ impl Store {
         let source = Arc::new(source.with_fetched_bytes_max(fetched_bytes_max));
         let options = EngineOptions { parser: ParserOptions::ALL, ..EngineOptions::default() };
         let engine = Engine::new(source.clone(), options, Arc::new(SystemClock::default())).unwrap();
-        Self { engine, source, catalog, _dir: dir }
+        Self { engine, source, catalog, metrics, _dir: dir }
     }
 
     async fn evaluate(&self, query: &str, steps: (i64, i64), resolution: Resolution) -> QueryOutcome {

@@ -10,8 +10,8 @@ use pharos_storage::select::{self, PartitionReader, PartitionVersion, Readers, S
 use super::across_eras::{AllPartitions, select_merged};
 use super::reader_cache::ReaderCache;
 use super::{
-    ChangesSince, Estimate, HistogramSamples, LostSamples, Omissions, PastRawSpan, Projection, ReadError, ReadUnit,
-    ResolutionRead, Revision, SampleColumns, Samples, SelectRequest, Selection, SeriesBatch, SeriesSamples,
+    ChangesSince, Condensing, Estimate, HistogramSamples, LostSamples, Omissions, PastRawSpan, Projection, ReadError,
+    ReadUnit, ResolutionRead, Revision, SampleColumns, Samples, SelectRequest, Selection, SeriesBatch, SeriesSamples,
     SeriesSource, TrackedRange, partitions_of,
 };
 
@@ -241,6 +241,10 @@ impl Selection for LocalSelection {
 
     fn fetched_bytes(&self) -> u64 {
         self.0.fetched_bytes()
+    }
+
+    fn condense(&mut self, condensing: Condensing) {
+        self.0.condense(condensing);
     }
 
     fn fetch_ahead(&mut self, bytes_max: u64) -> Option<BoxFuture<'_, ()>> {

@@ -1,4 +1,4 @@
-//! An in-memory cache of decompressed pages.
+//! An in-memory cache of decompressed pages, and of the rows that long windows have condensed.
 //!
 //! A page holds hundreds of series, and fetching and decompressing it takes far longer than reading one of them. The
 //! panels of a dashboard read neighbouring series, and other hosts' series are in the same pages.
@@ -12,8 +12,10 @@ use prometheus::{IntCounter, IntGauge};
 
 use super::page::DecompressedPage;
 use super::page::values::Values;
-use crate::disk_cache::{Piece, Policy};
+use crate::disk_cache::{Piece, Policy, allocated};
+use crate::lru::Lru;
 use crate::metrics::StorageMetrics;
+use crate::read::CondensedSample;
 
 /// A [`DecompressedPage`] of any column. Each reader takes a clone, which shares the bytes but has its own position.
 #[derive(Clone, Debug)]
@@ -31,6 +33,9 @@ pub(crate) struct PageCache {
     state: Mutex<State>,
     hits: IntCounter,
     misses: IntCounter,
+    condensed_bytes_max: u64,
+    condensed_hits: IntCounter,
+    condensed_misses: IntCounter,
     bytes: IntGauge,
 }
 
@@ -38,14 +43,48 @@ pub(crate) struct PageCache {
 struct State {
     policy: Policy,
     pages: HashMap<Piece, CachedPage>,
+    condensed: Lru<Piece, CondensedRows>,
+}
+
+pub(crate) type CondensedRow = Arc<[CondensedSample]>;
+
+/// What a condensed row takes beside its samples: its slot in a half-full table, and its reference counts.
+const ROW_BYTES: usize = 64;
+/// Condensed rows take at most one part in so many of the cache, so that a wide query leaves the pages of others alone.
+const CONDENSED_SHARE: u64 = 2;
+
+/// The rows of one file that were condensed in the same way. They are evicted together.
+#[derive(Debug, Default)]
+struct CondensedRows {
+    rows: HashMap<u32, CondensedRow>,
+    bytes: u64,
+}
+
+impl State {
+    /// Accounts for a piece that has been added or has grown, and evicts what no longer fits.
+    fn account(&mut self, piece: Piece, bytes: u64) {
+        // The policy would report a piece whose size has changed as evicted.
+        self.policy.remove(piece);
+        for (evicted, _) in self.policy.insert(piece, bytes) {
+            self.pages.remove(&evicted);
+            self.condensed.remove(&evicted);
+        }
+    }
 }
 
 impl PageCache {
     pub(super) fn new(bytes_max: usize, metrics: &StorageMetrics) -> Self {
         Self {
-            state: Mutex::new(State { policy: Policy::new(bytes_max as u64), pages: HashMap::new() }),
+            state: Mutex::new(State {
+                policy: Policy::new(bytes_max as u64),
+                pages: HashMap::new(),
+                condensed: Lru::default(),
+            }),
             hits: metrics.page_cache_hits.clone(),
             misses: metrics.page_cache_misses.clone(),
+            condensed_bytes_max: bytes_max as u64 / CONDENSED_SHARE,
+            condensed_hits: metrics.condensed_hits.clone(),
+            condensed_misses: metrics.condensed_misses.clone(),
             bytes: metrics.page_cache_bytes.clone(),
         }
     }
@@ -66,8 +105,30 @@ impl PageCache {
         }
         let mut state = self.state.lock();
         state.pages.insert(piece, CachedPage(Arc::new(page.clone())));
-        for (evicted, _) in state.policy.insert(piece, page.memory_bytes() as u64) {
-            state.pages.remove(&evicted);
+        state.account(piece, page.memory_bytes() as u64);
+        self.bytes.set(state.policy.bytes() as i64);
+    }
+
+    pub(crate) fn condensed(&self, piece: Piece, row: u32) -> Option<CondensedRow> {
+        let mut state = self.state.lock();
+        let samples = state.policy.touch(piece).and_then(|_| state.condensed.get(&piece)?.rows.get(&row).cloned());
+        if samples.is_some() { &self.condensed_hits } else { &self.condensed_misses }.inc();
+        samples
+    }
+
+    /// Keeps a row even if the cache is full, because it saves far more work than a page of its size does.
+    pub(crate) fn offer_condensed(&self, piece: Piece, row: u32, samples: CondensedRow) {
+        let mut state = self.state.lock();
+        let mut of_file = state.condensed.remove(&piece).unwrap_or_default();
+        let row_bytes = ROW_BYTES + size_of_val(&*samples);
+        if of_file.rows.insert(row, samples).is_none() {
+            of_file.bytes += row_bytes as u64;
+        }
+        let bytes = of_file.bytes;
+        state.condensed.insert(piece, of_file, allocated(bytes));
+        state.account(piece, bytes);
+        while let Some((evicted, _)) = state.condensed.evict_above(self.condensed_bytes_max) {
+            state.policy.remove(evicted);
         }
         self.bytes.set(state.policy.bytes() as i64);
     }

@@ -27,6 +27,12 @@ impl FileId {
     pub(crate) fn new(key: &str, crc: u32) -> Self {
         Self(XxHash3_128::oneshot_with_seed(u64::from(crc), key.as_bytes()))
     }
+
+    /// Identifies something that was computed from this file with the given parameters.
+    pub(crate) fn derive(self, parameters: &[i64]) -> Self {
+        let bytes = self.0.to_le_bytes().into_iter().chain(parameters.iter().flat_map(|it| it.to_le_bytes()));
+        Self(XxHash3_128::oneshot(&Vec::from_iter(bytes)))
+    }
 }
 
 impl Piece {
@@ -135,7 +141,7 @@ impl Policy {
         gone
     }
 
-    pub(super) fn remove(&mut self, piece: Piece) -> Option<(Piece, u64)> {
+    pub(crate) fn remove(&mut self, piece: Piece) -> Option<(Piece, u64)> {
         self.set_complete(piece.file, false);
         Some((piece, self.pieces_of(piece.file).remove(&piece)?))
     }

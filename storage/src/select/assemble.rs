@@ -78,7 +78,7 @@ impl Assembly<'_> {
 
     /// Builds every series. `from_file` merges one source into a series. It receives the position of the series in the
     /// batch and that of the source in the series.
-    fn assemble(
+    pub(super) fn assemble(
         &self,
         mut batch: DecodedSeries,
         mut from_file: impl FnMut(usize, usize, &[u8], &mut DecodedSeries) -> Result<(), ReadError>,
@@ -109,10 +109,7 @@ impl Assembly<'_> {
 
     /// Returns whether a downsampled row may represent samples that another source of the series also has.
     fn has_overlapping_aggregates(&self, sources: &[Source]) -> bool {
-        let times = |source: &Source| match self.files.get(source.origin as usize) {
-            Some(selected) => selected.file.index().row_range(source.row),
-            None => TimeRange::new(self.head.and_then(HeadSelection::min_ts).unwrap_or(i64::MIN), i64::MAX),
-        };
+        let times = |source: &Source| source.times(self.head, self.files);
         let overlaps_another = |source: &Source| {
             let own = times(source);
             sources.iter().any(|other| other.origin != source.origin && times(other).overlaps(own))

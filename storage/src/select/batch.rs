@@ -13,6 +13,7 @@ use crate::start_timestamps;
 
 /// Some series of a selection, each with all its samples.
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "a batch is returned and then boxed, and is never kept in a list")]
 pub enum SeriesBatch {
     /// Series from data files, merged with the head where it also has them. About 1 MiB, unless a single series is
     /// larger.
@@ -26,6 +27,8 @@ pub enum SeriesBatch {
 pub struct Omissions {
     /// Whether samples were left out of a sum because a downsampled window may include them.
     pub may_undercount: bool,
+    /// The number of samples that [`Condensing`](crate::select::Condensing) has left out.
+    pub condensed_samples: u64,
 }
 
 impl SeriesBatch {

@@ -1,7 +1,7 @@
 //! Groups the rows of files and the series of the head by their labels.
 
 use hashbrown::HashTable;
-use pharos_model::Grouped;
+use pharos_model::{Grouped, TimeRange};
 
 use super::files::{ROWS_PER_CHECK, SelectedFile};
 use crate::head::HeadSelection;
@@ -39,6 +39,16 @@ pub(super) fn group_sources(
 pub(super) struct Source {
     pub origin: u32,
     pub row: u32,
+}
+
+impl Source {
+    /// Returns a range that includes all samples of this source.
+    pub(super) fn times(self, head: Option<&HeadSelection>, files: &[SelectedFile]) -> TimeRange {
+        match files.get(self.origin as usize) {
+            Some(selected) => selected.file.index().row_range(self.row),
+            None => TimeRange::new(head.and_then(HeadSelection::min_ts).unwrap_or(i64::MIN), i64::MAX),
+        }
+    }
 }
 
 /// Groups the sources of each series, comparing hashes first and then the label bytes.

@@ -121,6 +121,10 @@ impl Evaluator {
                 if omissions.may_undercount {
                     query.annotations.warn(MAY_UNDERCOUNT.to_owned(), self.call.span);
                 }
+                if omissions.condensed_samples > 0 {
+                    // They are in the window of every step.
+                    self.call.count_read(omissions.condensed_samples * grid.n as u64);
+                }
                 let live = instant::without_stale(samples, &mut self.live);
                 self.builder.push_points(sent, marked, |out: PointsOut<'_>| range.eval(live, labels, out, &self.call))
             }

@@ -1,8 +1,9 @@
 //! Count-dependent range functions over downsampled data, where one sample represents several raw samples.
 
 use super::windows::{IsOver, Windows};
-use super::{RangeFunction, RangeKernel, Scratch, rate, sum};
+use super::{RangeFunction, RangeKernel, Scratch, rate};
 use crate::functions::grid::{Samples, StepWriter};
+use crate::functions::kahan::KahanSum;
 
 /// Returns whether the function depends on the number of raw samples.
 pub(super) fn counts(function: RangeFunction) -> bool {
@@ -35,11 +36,24 @@ impl RangeKernel {
             function => {
                 for window in windows.filter(|window| !window.is_empty()) {
                     let count = count(window.first, window.end);
-                    let mean = || sum(&samples.values[window.samples()]) / count;
+                    let mean = || mean(&samples.values[window.samples()], count);
                     out.set(window.step, if function == F::CountOverTime { count } else { mean() });
                 }
             }
         }
+    }
+}
+
+/// Divides like [`Mean`](crate::functions::kahan::Mean), which also survives an overflow of the sum.
+fn mean(sums: &[f64], count: f64) -> f64 {
+    let mut total = KahanSum::default();
+    sums.iter().for_each(|sum| total.add(*sum));
+    if total.sum.is_finite() {
+        total.sum / count + total.lost / count
+    } else {
+        // A mean cannot exceed its terms, although their rounding errors may add up to that.
+        let largest = sums.iter().fold(0.0, |largest, sum| sum.abs().max(largest));
+        sums.iter().map(|sum| sum / count).sum::<f64>().clamp(-largest, largest)
     }
 }
 

@@ -7,8 +7,8 @@ use pharos_model::scope::with_tenant;
 use pharos_model::{LabelSet, TenantId};
 
 use crate::source::{
-    Estimate, LostSamples, Omissions, PastRawSpan, ReadError, ResolutionRead, SampleColumns, Selection, SeriesBatch,
-    SeriesSamples,
+    Condensing, Estimate, LostSamples, Omissions, PastRawSpan, ReadError, ResolutionRead, SampleColumns, Selection,
+    SeriesBatch, SeriesSamples,
 };
 
 #[derive(Debug, Default)]
@@ -68,6 +68,10 @@ impl Selection for TenantSelections {
 
     fn fetched_bytes(&self) -> u64 {
         self.finished_bytes + self.unread.iter().map(|(_, part)| part.fetched_bytes()).sum::<u64>()
+    }
+
+    fn condense(&mut self, condensing: Condensing) {
+        self.unread.iter_mut().for_each(|(_, part)| part.condense(condensing));
     }
 
     async fn next_batch(&mut self) -> Result<Option<Box<dyn SeriesBatch>>, ReadError> {

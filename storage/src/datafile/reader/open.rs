@@ -9,7 +9,7 @@ use super::super::identity::FileIdentity;
 use super::super::index::{Index, SharedTables};
 use super::super::rebuild::rebuild_index;
 use super::super::schema::SampleColumn;
-use crate::disk_cache::{DiskCache, FileId};
+use crate::disk_cache::{DiskCache, FileId, Piece};
 use crate::object::{Bucket, ObjectError};
 use crate::read::{ReadError, run_blocking};
 
@@ -77,6 +77,11 @@ impl DataFile {
             firsts.collect()
         });
         Self { key: identity.key.clone(), index, page_firsts, id: identity.index_piece().file, disk: None }
+    }
+
+    /// Returns the cache key of something that was computed from this file with the given parameters.
+    pub(crate) fn derived_piece(&self, parameters: &[i64]) -> Piece {
+        Piece { file: self.id.derive(parameters), offset: Some(0) }
     }
 
     /// Returns the memory usage in bytes.

@@ -1,6 +1,7 @@
 //! A selection over the head and the data files: each matching series once, with its samples read in batches.
 
 mod read_batch;
+mod read_condensed;
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -9,6 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use parking_lot::Mutex;
 use pharos_model::TimeRange;
 
+use self::read_condensed::Condenser;
 use super::{MergedReader, PartitionReader};
 use crate::datafile::{FileCache, PageCache, RowReader};
 use crate::head::HeadSelection;
@@ -54,6 +56,9 @@ pub struct Selection {
     readers: Arc<Mutex<Vec<RowReader>>>,
     /// Set if the selection is small enough to use the cache of decompressed pages.
     page_cache: Option<Arc<PageCache>>,
+    /// The same cache, for the condensed rows of a selection of any size.
+    condensed_cache: Option<Arc<PageCache>>,
+    condenser: Option<Condenser>,
     /// The sources of each series, or `None` if all series are only in the head.
     series_sources: Option<SeriesSources>,
     next_series: usize,
@@ -154,6 +159,7 @@ impl Selection {
         let (bucket, cache) = origin.stores();
         let bucket = bucket.clone();
         let page_cache = cache.pages().filter(|_| series_sources.as_ref().is_some_and(is_small)).cloned();
+        let condensed_cache = cache.pages().filter(|_| !files.is_empty()).cloned();
         let origin = files.iter().any(SelectedFile::is_copy).then(|| Box::new((origin, request.clone())));
         Ok(Self {
             bucket,
@@ -165,6 +171,8 @@ impl Selection {
             files: Arc::new(files),
             readers: Arc::new(Mutex::new(readers)),
             page_cache,
+            condensed_cache,
+            condenser: None,
             series_sources,
             next_series: 0,
             resolution,
@@ -250,8 +258,13 @@ impl Selection {
         }
         let Some(series_sources) = &self.series_sources else { return Ok(self.next_of_head()) };
         while self.next_series < self.series_count() {
-            let end = self.batch_end(series_sources);
-            let batch = self.read_batch(series_sources, self.next_series..end).await?;
+            let (batch, end) = match &self.condenser {
+                Some(condenser) => Box::pin(self.read_condensed(condenser, series_sources)).await?,
+                None => {
+                    let end = self.batch_end(series_sources, self.next_series);
+                    (self.read_batch(series_sources, self.next_series..end).await?, end)
+                }
+            };
             self.next_series = end;
             if !batch.is_empty() {
                 return Ok(Some(SeriesBatch::Decoded(batch)));
@@ -268,14 +281,14 @@ impl Selection {
         (!rows.is_empty()).then_some(SeriesBatch::Head(HeadSeries { head, rows, range: self.range }))
     }
 
-    /// Returns the end of the batch that starts at the next series.
-    fn batch_end(&self, series_sources: &SeriesSources) -> usize {
+    /// Returns the end of the batch that starts at the series `first`.
+    fn batch_end(&self, series_sources: &SeriesSources, first: usize) -> usize {
         let in_head = head_samples(self.range);
         let mut samples = 0;
         let mut fetch_bytes = 0;
         let mut pages = vec![None; self.files.len()];
-        let last = self.series_count().min(self.next_series + BATCH_SERIES_MAX);
-        for series in self.next_series..last {
+        let last = self.series_count().min(first + BATCH_SERIES_MAX);
+        for series in first..last {
             for source in series_sources.of(series) {
                 let Some(selected) = self.files.get(source.origin as usize) else {
                     samples += in_head;

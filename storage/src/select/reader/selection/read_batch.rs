@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
-use pharos_model::TimestampMs;
+use pharos_model::{TimeRange, TimestampMs};
 
 use super::{OPEN_FILES_MAX, Selection};
 use crate::datafile::{RowReader, SampleColumn};
@@ -31,13 +31,14 @@ const QUICK_HEAD_SAMPLES_MAX: usize = 1_024;
 impl Selection {
     /// Returns whether reading a batch may have to wait for a remote object store.
     pub fn reads_remote_files(&self) -> bool {
-        self.series_sources.is_some() && !self.bucket.is_local()
+        // Condensed rows are usually cached, so fetching ahead would be in vain.
+        self.series_sources.is_some() && self.condenser.is_none() && !self.bucket.is_local()
     }
 
     /// Fetches the pages of the next batch, unless they exceed `bytes_max`. That batch reports an error.
     pub async fn fetch_ahead(&mut self, bytes_max: u64) {
         let Some(series_sources) = &self.series_sources else { return };
-        let plans = self.plan(series_sources, self.next_series..self.batch_end(series_sources));
+        let plans = self.plan(series_sources, self.next_series..self.batch_end(series_sources, self.next_series));
         let bytes_of = |plan: &FilePlan| {
             let (missing, bytes) = self.missing(&self.readers.lock()[plan.file], plan);
             bytes + self.files[plan.file].file.gap_bytes(&missing)
@@ -76,10 +77,7 @@ impl Selection {
             };
             return if is_quick { assemble() } else { run_blocking(assemble).await };
         }
-        let (mut parts, mut plans) = (Vec::new(), plans.into_iter().peekable());
-        while plans.peek().is_some() {
-            parts.extend(self.read_files(plans.by_ref().take(FILES_AT_ONCE).collect()).await?);
-        }
+        let parts = self.read_parts(plans).await?;
         run_blocking(move || {
             Assembly { head: head.as_deref(), files: &files, sources: &sources, range, aggregate, projection }
                 .of_parts(&parts)
@@ -105,14 +103,25 @@ impl Selection {
 
     /// Returns, for each file, the rows that this batch needs and those that the next batches will need.
     fn plan(&self, series_sources: &SeriesSources, series: std::ops::Range<usize>) -> Vec<FilePlan> {
+        self.plan_ranges(series_sources, series, |_, _| Some(self.range))
+    }
+
+    /// Plans to read from each row the range that `range_of` returns for the positions of its series and its source.
+    pub(super) fn plan_ranges(
+        &self,
+        series_sources: &SeriesSources,
+        series: std::ops::Range<usize>,
+        range_of: impl Fn(usize, usize) -> Option<TimeRange>,
+    ) -> Vec<FilePlan> {
         let ahead = series.end..self.series_count().min(series.end + AHEAD_SERIES_MAX);
         let mut plans: Vec<Option<FilePlan>> = self.files.iter().map(|_| None).collect();
         for (member, series) in series.enumerate() {
             let form = self.form(series_sources.of(series));
-            for source in series_sources.of(series).iter().filter(|source| source.origin != HEAD) {
+            for (at, source) in series_sources.of(series).iter().enumerate() {
+                let Some(range) = range_of(member, at).filter(|_| source.origin != HEAD) else { continue };
                 let file = source.origin as usize;
                 let plan = plans[file].get_or_insert_with(|| FilePlan { file, rows: Vec::new(), ahead: Vec::new() });
-                plan.rows.push(WantedRow { row: source.row, member, form });
+                plan.rows.push(WantedRow { row: source.row, member, form, range });
             }
         }
         for series in ahead {
@@ -177,11 +186,20 @@ impl Selection {
         stream::iter(fetches).buffered(FILES_AT_ONCE).try_collect().await
     }
 
+    /// Fetches and decodes the rows of all plans, a few files at a time.
+    pub(super) async fn read_parts(&self, plans: Vec<FilePlan>) -> Result<Vec<FileSamples>, ReadError> {
+        let mut parts = Vec::new();
+        let mut plans = plans.into_iter().peekable();
+        while plans.peek().is_some() {
+            parts.extend(self.read_files(plans.by_ref().take(FILES_AT_ONCE).collect()).await?);
+        }
+        Ok(parts)
+    }
+
     /// Fetches and decodes the rows of some files.
     async fn read_files(&self, plans: Vec<FilePlan>) -> Result<Vec<FileSamples>, ReadError> {
         let pages = self.fetch(&plans).await?;
         let readers = Arc::clone(&self.readers);
-        let range = self.range;
         run_blocking(move || {
             let mut readers = readers.lock();
             let mut parts = Vec::with_capacity(plans.len());
@@ -189,7 +207,7 @@ impl Selection {
                 let reader = &mut readers[plan.file];
                 reader.fetch_pages(pages);
                 let mut part = FileSamples::new(plan.file);
-                for WantedRow { row, member, form } in plan.rows {
+                for WantedRow { row, member, form, range } in plan.rows {
                     part.add(member, |samples| reader.read(row, HistogramRequest { range, form }, samples))?;
                 }
                 if plan.file >= OPEN_FILES_MAX {
@@ -205,7 +223,7 @@ impl Selection {
 
 /// The rows that a batch needs from one file.
 #[derive(Debug)]
-struct FilePlan {
+pub(super) struct FilePlan {
     file: usize,
     /// The rows of this batch, ascending.
     rows: Vec<WantedRow>,
@@ -219,4 +237,5 @@ struct WantedRow {
     /// The position of the series in the batch.
     member: usize,
     form: HistogramDetail,
+    range: TimeRange,
 }

@@ -24,6 +24,7 @@ mod plan;
 mod rewrite_downsampled;
 mod rule;
 mod run;
+mod summarize;
 mod tombstones;
 
 pub use compactor::{Compactor, LeftOut};

@@ -22,6 +22,9 @@ mod index;
 pub(crate) use index::SharedTables;
 pub use index::{INDEX_BYTES_MAX, Index, IndexError, Usage};
 
+mod label_summary;
+pub(crate) use label_summary::{FileLabels, LabelSummary, SummaryBuilder};
+
 mod identity;
 pub(crate) use identity::FileIdentity;
 

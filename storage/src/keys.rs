@@ -11,6 +11,9 @@ pub(crate) const ROOT: &str = "v1";
 /// would report its objects as garbage.
 pub(crate) const SHIPPED_ROOT: &str = "wal-v1";
 
+/// The root directory of the label summaries. It is outside [`ROOT`], because they are derived and no backup needs them.
+pub(crate) const SUMMARY_ROOT: &str = "summaries-v1";
+
 /// The [receipt](crate::receipt) of the store beside the tenants. No tenant can have its name.
 pub(crate) const STORE_RECEIPT_KEY: &str = "v1/@receipt.json";
 

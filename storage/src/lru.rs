@@ -54,6 +54,13 @@ impl<K: Clone + Eq + Hash, V> Lru<K, V> {
         self.by_use.first_key_value().is_none_or(|(used, _)| *used > time)
     }
 
+    pub fn contains<Q: Eq + Hash + ?Sized>(&self, key: &Q) -> bool
+    where
+        K: Borrow<Q>,
+    {
+        self.slots.contains_key(key)
+    }
+
     /// Returns a value and marks it as the most recently used.
     pub fn get<Q: Eq + Hash + ?Sized>(&mut self, key: &Q) -> Option<&V>
     where

@@ -20,6 +20,7 @@ mod overlap;
 mod pointer;
 mod shards;
 mod substitutes;
+mod summarized;
 mod totals;
 
 use std::collections::{BTreeMap, HashSet};
@@ -30,9 +31,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::datafile::FileIdentity;
 pub use crate::keys::{WriterTerm, data_key, index_key};
-pub(crate) use catalog::CompactionFailure;
 pub(crate) use catalog::{Adoptable, NO_TERM, Origin, VERSION_GAP};
 pub use catalog::{COMMIT_ATTEMPTS_MAX, Catalog, Change, CommitError, ManifestPeers, MissingManifest, newer_version};
+pub(crate) use catalog::{CompactionFailure, SummaryCheck};
 pub(crate) use copies::Copies;
 pub use format::ManifestFormat;
 pub(crate) use imports::imported_span;

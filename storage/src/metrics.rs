@@ -64,6 +64,8 @@ pub struct StorageMetrics {
     pub page_cache_bytes: IntGauge,
     pub condensed_hits: IntCounter,
     pub condensed_misses: IntCounter,
+    pub summary_failures: IntCounter,
+    pub summary_omitted_files: IntCounter,
     pub index_rebuilds: IntCounter,
     pub files_with_deleted: IntGauge,
     /// Data files by level.
@@ -211,7 +213,7 @@ impl StorageMetrics {
             )?,
             index_cache_bytes: gauge(
                 "pharos_storage_index_cache_bytes",
-                "Memory used by cached indexes of data files.",
+                "Memory used by cached indexes and label summaries of data files.",
             )?,
             page_cache_hits: counter(
                 "pharos_storage_page_cache_hits_total",
@@ -232,6 +234,14 @@ impl StorageMetrics {
             condensed_misses: counter(
                 "pharos_storage_condensed_rows_misses_total",
                 "Rows of data files that a long window had to read and condense.",
+            )?,
+            summary_failures: counter(
+                "pharos_storage_label_summaries_failed_total",
+                "Label summaries that were damaged, or could not be loaded in time or completed. Reads open indexes instead.",
+            )?,
+            summary_omitted_files: counter(
+                "pharos_storage_label_summaries_omitted_files_total",
+                "Data files that were left out of a label summary because it had reached its size limit.",
             )?,
             index_rebuilds: counter(
                 "pharos_storage_index_rebuilds_total",

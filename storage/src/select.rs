@@ -11,6 +11,7 @@ mod files;
 mod in_order;
 mod overlap;
 mod prefetch;
+mod pruning;
 mod reader;
 mod readers;
 mod resolution;

@@ -3,7 +3,7 @@
 use futures::{StreamExt, TryStreamExt, stream};
 use pharos_model::{PartitionId, TenantId};
 
-use crate::keys::ROOT;
+use crate::keys::{ROOT, SUMMARY_ROOT};
 use crate::object::{Bucket, ObjectError};
 use crate::shipping::deletions_of_tenant;
 
@@ -20,7 +20,7 @@ const DELETIONS_AT_ONCE: usize = 16;
 /// Returns the directories whose objects belong to the tenant alone.
 pub fn folders(tenant: &TenantId, partitions: u16) -> Vec<String> {
     let deletions = (0..partitions).map(|partition| deletions_of_tenant(PartitionId(partition), tenant));
-    deletions.chain([format!("{ROOT}/{tenant}")]).collect()
+    deletions.chain([format!("{ROOT}/{tenant}"), format!("{SUMMARY_ROOT}/{tenant}")]).collect()
 }
 
 pub async fn delete(bucket: &Bucket, keys: Vec<String>) -> Result<(), ObjectError> {

@@ -164,4 +164,8 @@ features! {
     SeriesLists = 9,
     /// One message carries the heartbeats of all groups that a node leads.
     SharedHeartbeats = 9,
+    /// Downsampled files are merged after their raw files have expired.
+    DownsampledMerges = 9,
+    /// Every leader keeps the summary of its data files free of deleted series, and deletes it with its tenant.
+    FileSummaries = 9,
 }

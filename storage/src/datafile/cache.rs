@@ -5,6 +5,7 @@
 //! the same time share one load.
 
 mod open_files;
+mod summaries;
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -16,12 +17,14 @@ use pharos_model::TenantId;
 use tracing::warn;
 
 use self::open_files::OpenFiles;
+use self::summaries::CachedSummary;
 use super::identity::FileIdentity;
 use super::page_cache::PageCache;
 use super::reader::{DataFile, IndexOrigin};
 use super::schema::SampleColumn;
 use crate::disk_cache::{DiskCache, allocated};
-use crate::keys::ROOT;
+use crate::keys::{ROOT, SUMMARY_ROOT};
+use crate::lru::Lru;
 use crate::metrics::StorageMetrics;
 use crate::object::{Bucket, ObjectError};
 use crate::read::{ReadError, run_blocking};
@@ -38,7 +41,9 @@ type Load = BoxFuture<'static, Result<Arc<DataFile>, ReadError>>;
 #[derive(Debug)]
 pub struct FileCache {
     metrics: StorageMetrics,
+    bytes_max: usize,
     state: Arc<Mutex<CacheState>>,
+    summary_loads: [tokio::sync::Mutex<()>; summaries::LOADS_AT_ONCE],
     disk: Option<Arc<DiskCache>>,
     pages: Option<Arc<PageCache>>,
     /// The keys of unreadable downsampled files, each with the manifest version at which the read failed.
@@ -50,12 +55,27 @@ struct CacheState {
     files: OpenFiles,
     /// The loads in progress, by the key of the file.
     loads: HashMap<String, WeakShared<Load>>,
+    summaries: Lru<Arc<str>, CachedSummary>,
+}
+
+impl CacheState {
+    fn bytes(&self) -> i64 {
+        self.files.bytes() as i64 + self.summaries.bytes() as i64
+    }
 }
 
 impl FileCache {
     pub fn new(bytes_max: usize, metrics: StorageMetrics) -> Self {
-        let state = CacheState { files: OpenFiles::new(bytes_max), loads: HashMap::new() };
-        Self { metrics, state: Arc::new(Mutex::new(state)), disk: None, pages: None, unreadable: Mutex::default() }
+        let state = CacheState { files: OpenFiles::new(bytes_max), loads: HashMap::new(), summaries: Lru::default() };
+        Self {
+            metrics,
+            bytes_max,
+            summary_loads: Default::default(),
+            state: Arc::new(Mutex::new(state)),
+            disk: None,
+            pages: None,
+            unreadable: Mutex::default(),
+        }
     }
 
     /// Adds a disk cache, which is checked after memory and before the bucket.
@@ -140,6 +160,11 @@ impl FileCache {
         self.state.lock().files.get(key)
     }
 
+    /// Returns whether a file is open, without counting that as a use.
+    pub(crate) fn is_open(&self, key: &str) -> bool {
+        self.state.lock().files.contains(key)
+    }
+
     /// Returns a file like [`Self::get`], for a caller that reads it and would otherwise open it.
     pub(crate) fn open_cached(&self, key: &str) -> Option<Arc<DataFile>> {
         self.get(key).inspect(|_| self.metrics.index_cache_hits.inc())
@@ -175,7 +200,7 @@ impl FileCache {
             let file = open_file(&bucket, disk.as_ref(), &listed.identity, &metrics).await?;
             let mut state = listed.state.lock();
             let file = state.files.offer(&listed.identity, file);
-            metrics.index_cache_bytes.set(state.files.bytes() as i64);
+            metrics.index_cache_bytes.set(state.bytes());
             drop(state);
             drop(listed);
             Ok(file)
@@ -206,6 +231,7 @@ impl FileCache {
         let keys: Vec<_> =
             self.state.lock().files.keys().filter(|key| key.starts_with(&folder)).map(|key| key.to_string()).collect();
         self.evict(&keys);
+        self.evict_summaries(&format!("{SUMMARY_ROOT}/{tenant}/"));
     }
 
     /// Evicts files that are no longer in any manifest.
@@ -213,7 +239,7 @@ impl FileCache {
         let mut state = self.state.lock();
         keys.iter().for_each(|key| state.files.remove(key));
         self.unreadable.lock().retain(|key, _| !keys.contains(key));
-        self.metrics.index_cache_bytes.set(state.files.bytes() as i64);
+        self.metrics.index_cache_bytes.set(state.bytes());
     }
 }
 

@@ -12,8 +12,8 @@ const BLOCK_BYTES: u64 = 4096;
 const REJECTED_MAX: usize = 16_384;
 
 /// Identifies the content of a data file by a hash of its key and checksum.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct FileId(u128);
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub(crate) struct FileId(pub u128);
 
 /// The index of a data file, or one of its pages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

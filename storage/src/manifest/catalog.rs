@@ -23,8 +23,8 @@ use pharos_model::{PartitionId, TenantId, TimeRange, TimestampMs};
 
 pub(crate) use self::adopt::{Adoptable, NO_TERM, Origin, VERSION_GAP};
 pub use self::change::{COMMIT_ATTEMPTS_MAX, Change};
-pub(crate) use self::compaction::CompactionFailure;
 use self::compaction::CompactionState;
+pub(crate) use self::compaction::{CompactionFailure, SummaryCheck};
 use self::garbage::Garbage;
 pub use self::local_cache::ManifestPeers;
 use self::local_cache::{LocalCache, Slot};

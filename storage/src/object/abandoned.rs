@@ -15,7 +15,7 @@ use tracing::{info, warn};
 use super::multipart::{MultipartClient, MultipartConfig, UnfinishedUpload};
 use super::redacted::redacted;
 use super::{Bucket, LocalRoot, ObjectError, within};
-use crate::keys::{ROOT, SHIPPED_ROOT, owner_of};
+use crate::keys::{ROOT, SHIPPED_ROOT, SUMMARY_ROOT, owner_of};
 
 /// The age after which an upload counts as abandoned. No active upload pauses for this long.
 const ABANDONED_AFTER_MS: i64 = 24 * 3_600_000;
@@ -33,7 +33,7 @@ impl Bucket {
             let is_own = owner_of(name).is_some_and(|owner| owner.node == node);
             Ok(is_own || now_ms.saturating_sub(files.modified_ms(path)?) >= ABANDONED_AFTER_MS)
         };
-        for root in [ROOT, SHIPPED_ROOT] {
+        for root in [ROOT, SHIPPED_ROOT, SUMMARY_ROOT] {
             remove_below(&**files, &dir.join(root), &is_abandoned);
         }
     }
@@ -111,7 +111,7 @@ fn remove_below(files: &dyn FileSystem, dir: &Path, is_abandoned: &impl Fn(&Path
             .filter(|(_, number)| !number.is_empty() && number.bytes().all(|byte| byte.is_ascii_digit()));
         let Some((name, _)) = staged else {
             // Objects have an extension. Of the directories, only those of tenants may have one.
-            if !name.contains('.') || dir.ends_with(ROOT) || dir.ends_with("deletions") {
+            if !name.contains('.') || [ROOT, SUMMARY_ROOT, "deletions"].iter().any(|parent| dir.ends_with(parent)) {
                 remove_below(files, &path, is_abandoned);
             }
             continue;

@@ -4,7 +4,7 @@
 use pharos_model::metrics;
 use prometheus::{IntCounter, IntCounterVec, IntGauge, Registry};
 
-use crate::keys::ROOT;
+use crate::keys::{ROOT, SUMMARY_ROOT};
 use crate::tenant_labels::TenantLabels;
 
 /// The tenant label of objects that belong to no tenant.
@@ -84,7 +84,7 @@ impl ObjectMetrics {
     fn tenant_of<'a>(&self, key: &'a str) -> &'a str {
         let mut parts = key.split('/');
         let tenant = match (parts.next(), parts.next(), parts.next()) {
-            (Some(ROOT), Some(tenant), Some(_)) => tenant,
+            (Some(ROOT | SUMMARY_ROOT), Some(tenant), Some(_)) => tenant,
             _ => NO_TENANT,
         };
         self.tenants.of(tenant)

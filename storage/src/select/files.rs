@@ -7,6 +7,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use pharos_model::matcher::all_match;
 use pharos_model::{LabelSet, Matcher, TenantId, TimeRange};
 
+use super::pruning::{prune, summary_for};
 use super::resolution::{self, ResolutionRead, files_of, original_of};
 use crate::datafile::{DataFile, FileCache, FileIdentity};
 use crate::downsample::window_end;
@@ -156,10 +157,16 @@ impl OpenedFiles {
         bucket: &Bucket,
         cache: &FileCache,
         manifest: &Arc<Manifest>,
-        entries: Vec<FileEntry>,
+        mut entries: Vec<FileEntry>,
         matchers: &[Matcher],
     ) -> Result<Self, ReadError> {
         let mut opened = Self::default();
+        if !matchers.is_empty()
+            && let Some(summary) = summary_for(bucket, cache, manifest, &entries).await
+        {
+            let pruned = prune(&summary, matchers, &mut entries);
+            opened.unmatched_resolution_ms = pruned.iter().map(|file| file.resolution_ms).max().unwrap_or_default();
+        }
         let mut files = open_in_order(bucket, cache, manifest, entries);
         while let Some(selected) = files.try_next().await? {
             if selected.file.index().lacks_value_for(matchers) {

@@ -4,6 +4,7 @@ mod long_history;
 mod overlap;
 mod projection;
 mod start_timestamps;
+mod summaries;
 mod totals;
 
 use std::sync::Arc;

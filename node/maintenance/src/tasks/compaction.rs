@@ -105,7 +105,8 @@ impl Maintenance {
         let (mut large, mut small) = (Vec::new(), Vec::new());
         let (retention, available_bytes) = (self.retention.wanted().rule(), self.retention.available_bytes());
         let newest = NewestSamples::default();
-        for (reader, _) in self.local.led_partitions() {
+        let summarizes = self.local.cluster.supports(Feature::FileSummaries);
+        for (reader, owner) in self.local.led_partitions() {
             // If the tenants cannot be listed or a manifest cannot be read, sealing logs the error.
             let versions = reader.catalog().versions().await.unwrap_or_default();
             let tenants = versions.len().max(reader.partition().tenant_count());
@@ -119,6 +120,7 @@ impl Maintenance {
                 // Retention by series is always evaluated, because the manifest does not show what has expired.
                 if self.retention.enforced().of_series(&tenant).is_some()
                     || compactor.has_work(&tenant, &manifest, closed_until_ms(&reader, &tenant))
+                    || (summarizes && compactor.is_summary_due(&tenant, &manifest, owner))
                 {
                     let is_small = manifest
                         .all_files()
@@ -183,11 +185,15 @@ impl Maintenance {
         let mut compactor = self.compactor(reader, &retention, *shares, self.retention.available_bytes());
         compactor.retention = left_out;
         compactor.rule.overdue_until_ms = *overdue_until_ms;
-        match compactor.run(tenant, owner, closed_until_ms(reader, tenant)).await {
+        let has_more = match compactor.run(tenant, owner, closed_until_ms(reader, tenant)).await {
             Ok(compacted) => compacted.is_some(),
             // The failure has been logged and is retried later. The other files need not wait for a damaged one.
             Err(error) => error.file().is_some(),
+        };
+        if !has_more && self.local.cluster.supports(Feature::FileSummaries) {
+            compactor.summarize(tenant, owner).await;
         }
+        has_more
     }
 
     fn compactor(

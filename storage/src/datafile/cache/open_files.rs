@@ -47,6 +47,10 @@ impl OpenFiles {
         self.files.keys()
     }
 
+    pub(super) fn contains(&self, key: &str) -> bool {
+        self.files.contains(key)
+    }
+
     pub(super) fn get(&mut self, key: &str) -> Option<Arc<DataFile>> {
         self.files.get(key).cloned()
     }
@@ -65,14 +69,23 @@ impl OpenFiles {
             self.table_bytes -= self.tables.release(file.index());
             return Arc::new(file);
         }
-        while let Some((_, oldest)) =
-            self.files.evict_above(self.bytes_max.saturating_sub(own_bytes + self.table_bytes) as u64)
-        {
-            self.table_bytes -= self.tables.release(oldest.index());
-        }
+        self.make_room(own_bytes);
         let file = Arc::new(file);
         self.files.insert(key.into(), Arc::clone(&file), own_bytes as u64);
         file
+    }
+
+    pub(super) fn resize(&mut self, bytes_max: usize) {
+        self.bytes_max = bytes_max;
+        self.make_room(0);
+    }
+
+    fn make_room(&mut self, bytes: usize) {
+        while let Some((_, oldest)) =
+            self.files.evict_above(self.bytes_max.saturating_sub(bytes + self.table_bytes) as u64)
+        {
+            self.table_bytes -= self.tables.release(oldest.index());
+        }
     }
 
     /// Returns whether a file is needed more often than the one that it would evict. Otherwise records its refusal.

@@ -32,11 +32,27 @@ pub(super) struct CompactionState {
     failures: Mutex<HashMap<TenantId, BTreeMap<String, CompactionFailure>>>,
     /// The time at which the last import part arrived.
     imported_at_ms: AtomicI64,
+    summaries: Mutex<HashMap<TenantId, SummaryCheck>>,
+}
+
+/// The last attempt of a leader to update a label summary.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct SummaryCheck {
+    pub owner: WriterTerm,
+    /// Identifies the files that the summary was to have.
+    pub digest: u128,
+    /// The time of the next attempt, unless the files change before.
+    pub next_ms: TimestampMs,
 }
 
 impl CompactionState {
     pub(super) fn new(failing: Retries<String>) -> Self {
-        Self { failing, failures: Mutex::default(), imported_at_ms: AtomicI64::new(TimestampMs::MIN) }
+        Self {
+            failing,
+            failures: Mutex::default(),
+            summaries: Mutex::default(),
+            imported_at_ms: AtomicI64::new(TimestampMs::MIN),
+        }
     }
 
     pub(super) fn resign(&self) {
@@ -65,6 +81,14 @@ impl Catalog {
     /// Returns whether a job may read this file, or is still backing off.
     pub(crate) fn may_compact(&self, key: &str, now_ms: TimestampMs) -> bool {
         self.compaction.failing.is_due(&key.to_owned(), now_ms)
+    }
+
+    pub(crate) fn summary_check(&self, tenant: &TenantId) -> Option<SummaryCheck> {
+        self.compaction.summaries.lock().get(tenant).copied()
+    }
+
+    pub(crate) fn record_summary_check(&self, tenant: &TenantId, check: SummaryCheck) {
+        self.compaction.summaries.lock().insert(tenant.clone(), check);
     }
 
     pub(crate) fn record_importing(&self, now_ms: TimestampMs) {

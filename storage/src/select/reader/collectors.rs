@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use pharos_model::LabelSet;
+use roaring::RoaringBitmap;
 
-use crate::datafile::{DataFile, Index};
+use crate::datafile::{DataFile, FileLabels, Index, LabelSummary};
 
 /// What a string takes in a set beside its text: its slot in a half-full node, and the rounding of its allocation.
 const TEXT_BYTES: usize = 56;
@@ -18,6 +19,14 @@ pub(super) trait Collector: Send + 'static {
     fn add_file(&mut self, _file: &Arc<DataFile>) -> bool {
         false
     }
+
+    /// Returns whether a summary has all that [`Self::add_file`] would add.
+    fn can_use(&self, _summary: &LabelSummary, _file: &FileLabels) -> bool {
+        false
+    }
+
+    /// Adds such files, given the union of what they list.
+    fn add_listed(&mut self, _summary: &LabelSummary, _listed: &RoaringBitmap) {}
 
     /// Returns the number of items that a whole file has.
     fn items(&self, index: &Index) -> usize;
@@ -73,6 +82,14 @@ impl Names {
 }
 
 impl Collector for Names {
+    fn can_use(&self, _: &LabelSummary, _: &FileLabels) -> bool {
+        true
+    }
+
+    fn add_listed(&mut self, summary: &LabelSummary, listed: &RoaringBitmap) {
+        self.0.add_sorted(summary.names(listed));
+    }
+
     fn add_rows(&mut self, index: &Index, rows: &[u32]) {
         let mut names = BTreeSet::new();
         index.names_of(rows, &mut names);
@@ -107,6 +124,14 @@ impl Values {
 }
 
 impl Collector for Values {
+    fn can_use(&self, summary: &LabelSummary, file: &FileLabels) -> bool {
+        summary.lists_values(file, &self.label)
+    }
+
+    fn add_listed(&mut self, summary: &LabelSummary, listed: &RoaringBitmap) {
+        self.texts.add_sorted(summary.values(listed, &self.label));
+    }
+
     fn add_rows(&mut self, index: &Index, rows: &[u32]) {
         self.texts.add_sorted(index.values_of(&self.label, rows).into_iter());
     }

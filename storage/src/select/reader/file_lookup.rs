@@ -7,14 +7,16 @@ use std::sync::Arc;
 
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use pharos_memory::{Account, Charge, MemoryError};
+use roaring::RoaringBitmap;
 
 use super::collectors::Collector;
-use crate::datafile::FileCache;
+use crate::datafile::{FileCache, LabelSummary};
 use crate::manifest::{FileEntry, Manifest};
 use crate::object::Bucket;
 use crate::partition::QuickBudget;
 use crate::read::{Aggregate, CancelCheck, Downsampling, ReadError, SelectRequest, run_blocking_cancellable};
 use crate::select::files::{ROWS_PER_CHECK, SelectedFile, index_memory_bytes, open_file};
+use crate::select::pruning::{prune, summary_for};
 use crate::select::resolution::files_of;
 
 /// Series whose raw samples have expired may still exist in downsampled files.
@@ -25,6 +27,8 @@ const BATCH_BYTES_MAX: usize = 4 << 20;
 const BATCH_SHARE: usize = 32;
 /// Maximum number of indexes that are requested at the same time.
 const LOADS_AT_ONCE: usize = 64;
+/// Maximum number of label summaries that a lookup holds at the same time.
+const SUMMARIES_AT_ONCE: usize = 8;
 
 /// What a lookup may return and allocate.
 #[derive(Clone, Debug)]
@@ -103,15 +107,15 @@ async fn visit_all<C: Collector>(
     files: &[ListedFile],
     request: &SelectRequest,
     memory: &Arc<Account>,
-    progress: Progress<C>,
+    mut progress: Progress<C>,
 ) -> Result<Progress<C>, LookupError> {
     let mut cached = Vec::new();
     let mut uncached = Vec::new();
-    for file in files {
+    for file in visit_summaries(partitions, files, request, &mut progress).await? {
         let PartitionFiles { cache, manifest, .. } = &partitions[file.partition];
         match cache.open_cached(&file.entry.key) {
             Some(open) => cached.push(SelectedFile::new(Arc::clone(manifest), &file.entry, open)?),
-            None => uncached.push(file.clone()),
+            None => uncached.push(file),
         }
     }
     let mut progress = progress.visit(cached, request).await?;
@@ -127,6 +131,32 @@ async fn visit_all<C: Collector>(
         progress = progress.visit(opened, request).await?;
     }
     Ok(progress)
+}
+
+/// Collects what the label summaries know, and returns the files whose indexes are still needed.
+async fn visit_summaries<C: Collector>(
+    partitions: &[PartitionFiles<'_>],
+    files: &[ListedFile],
+    request: &SelectRequest,
+    progress: &mut Progress<C>,
+) -> Result<Vec<ListedFile>, LookupError> {
+    let mut loads = Vec::new();
+    for of_partition in files.chunk_by(|a, b| a.partition == b.partition) {
+        let partition = of_partition[0].partition;
+        let PartitionFiles { bucket, cache, manifest } = &partitions[partition];
+        let entries: Vec<_> = of_partition.iter().map(|file| file.entry.clone()).collect();
+        loads.push(async move { (partition, summary_for(bucket, cache, manifest, &entries).await, entries) }.boxed());
+    }
+    let mut loads = stream::iter(loads).buffered(SUMMARIES_AT_ONCE).boxed();
+    let mut left = Vec::new();
+    while let Some((partition, summary, mut entries)) = loads.next().await {
+        if let Some(summary) = summary {
+            prune(&summary, &request.matchers, &mut entries);
+            progress.collect_whole_files(&summary, &partitions[partition].manifest, request, &mut entries)?;
+        }
+        left.extend(entries.into_iter().map(|entry| ListedFile { partition, entry }));
+    }
+    Ok(left)
 }
 
 /// Returns how many leading files fit into `bytes_max` together, but at least one.
@@ -155,6 +185,25 @@ impl ListedFile {
 }
 
 impl<C: Collector> Progress<C> {
+    /// Collects and removes the files whose series all match, as far as the summary has what the collector needs.
+    fn collect_whole_files(
+        &mut self,
+        summary: &LabelSummary,
+        manifest: &Manifest,
+        request: &SelectRequest,
+        files: &mut Vec<FileEntry>,
+    ) -> Result<(), LookupError> {
+        let mut listed = RoaringBitmap::new();
+        files.retain(|file| {
+            let is_within = request.range.contains(file.min_ts) && request.range.contains(file.max_ts);
+            let is_whole = request.matchers.is_empty() && is_within && !manifest.has_tombstone_for(file);
+            let labels = summary.file(file.id()).filter(|labels| is_whole && self.collector.can_use(summary, labels));
+            labels.inspect(|labels| listed |= &labels.listed).is_none()
+        });
+        self.collector.add_listed(summary, &listed);
+        Ok(self.charge.try_resize(self.collector.memory_bytes())?)
+    }
+
     /// Collects the matching rows of `files`. One blocking task does that, unless they are few.
     async fn visit(self, files: Vec<SelectedFile>, request: &SelectRequest) -> Result<Self, LookupError> {
         if QuickBudget::default().covers(files.iter().map(|file| cost(file, request, &self.collector))) {

@@ -12,12 +12,12 @@ const PODS_PER_FILE: usize = 100;
 /// Enough for a few indexes, but not for all of them or for all names of pods.
 const REQUEST_BYTES_MAX: usize = 64 << 10;
 
-fn pod(file: i64, number: usize) -> String {
+pub(super) fn pod(file: i64, number: usize) -> String {
     format!("pod-{file:02}-{number:03}")
 }
 
 /// Returns a node that caches no index, and whose files each have other pods.
-async fn churned_node() -> TestNode {
+pub(super) async fn churned_node() -> TestNode {
     let mut node = TestNode::new();
     for file in 0..FILES {
         for number in 0..PODS_PER_FILE {
@@ -31,7 +31,7 @@ async fn churned_node() -> TestNode {
     node
 }
 
-async fn values(
+pub(super) async fn values(
     node: &TestNode,
     label: &str,
     results_max: usize,

@@ -13,6 +13,7 @@
 
 mod backlog;
 mod compactor;
+mod downsampled_plan;
 mod downsampling;
 mod encode;
 mod error;

@@ -29,7 +29,7 @@ pub use crate::read::{
 };
 pub use batch::{Omissions, SeriesBatch};
 pub(crate) use files::{SelectedFile, open_files};
-pub(crate) use in_order::SeriesInOrder;
+pub(crate) use in_order::{DownsampledRow, SeriesInOrder};
 pub use reader::{
     BATCH_SAMPLES_MAX, BATCH_SERIES_MAX, FileStats, FilesReader, LookupError, LookupLimits, MergedPart, MergedReader,
     PartitionReader, PartitionVersion, Selection,

@@ -7,6 +7,7 @@ use std::ops::Range;
 
 use pharos_model::{TenantId, TimestampMs};
 
+use super::downsampled_plan::downsampled_merges;
 use super::downsampling::{Obstacle, due_groups, next_job};
 use super::{Compactor, Merge, MergeRule, merges};
 use crate::manifest::{FileEntry, Manifest, logical_files, overlapping_groups};
@@ -45,9 +46,15 @@ impl Compactor {
         let to_downsample: HashSet<_> = groups.iter().cloned().flat_map(keys).collect();
         let with_space = MergeRule { space_bytes_max: u64::MAX, ..self.rule };
         let due = merges(&manifest.files, closed_until_ms, &with_space);
-        let lacks_space = !due.is_empty() && merges(&manifest.files, closed_until_ms, &self.rule).is_empty();
+        let of_downsampled = |rule| downsampled_merges(manifest, closed_until_ms, rule, |_| true);
+        let due_downsampled = of_downsampled(&with_space);
+        let lacks_space = (!due.is_empty() && merges(&manifest.files, closed_until_ms, &self.rule).is_empty())
+            || (!due_downsampled.is_empty() && of_downsampled(&self.rule).is_empty());
         // A file can appear in merges of several levels, so count it only once.
         let mut to_compact: HashSet<_> = due.into_iter().flat_map(|merge| keys(merge.files)).collect();
+        for merge in due_downsampled {
+            to_compact.extend(manifest.downsampled[merge.files].iter().map(|file| &file.key));
+        }
         let partition = self.catalog.partition();
         let pending = PendingFiles { compaction: to_compact.len() as i64, downsampling: to_downsample.len() as i64 };
         self.metrics.set_pending_files(tenant, partition, pending);
@@ -88,14 +95,21 @@ impl Compactor {
             .find(|planned| self.may_run(planned))
     }
 
+    /// Returns the next job that downsamples raw files, or else one that merges downsampled files.
     pub(super) fn next_downsampling<'a>(
         &self,
+        tenant: &TenantId,
         manifest: &'a Manifest,
         closed_until_ms: TimestampMs,
     ) -> Option<Planned<'a>> {
         let groups = due_groups(manifest, &self.resolutions_ms, closed_until_ms, &self.rule);
         let jobs = groups.into_iter().filter_map(|group| next_job(&manifest.files, &group, &self.rule).ok());
-        jobs.map(|merge| Planned::merge(&manifest.files, merge)).find(|planned| self.may_run(planned))
+        let failures = self.failing_files(tenant, manifest);
+        let is_usable = |file: &FileEntry| !failures.contains(&file.key);
+        let merges = downsampled_merges(manifest, closed_until_ms, &self.rule, is_usable);
+        jobs.map(|merge| Planned::merge(&manifest.files, merge))
+            .chain(merges.into_iter().map(|merge| Planned::merge(&manifest.downsampled, merge)))
+            .find(|planned| self.may_run(planned))
     }
 
     /// Returns whether no input has failed recently or belongs to an import in progress.
@@ -109,12 +123,18 @@ impl Compactor {
             .all(|file| self.catalog.may_compact(&file.key, now_ms) && !(is_importing && file.is_imported()))
     }
 
-    /// Returns the runs of raw files between those that have recently made a job fail.
-    fn usable_runs<'a>(&self, tenant: &TenantId, manifest: &'a Manifest) -> Vec<&'a [FileEntry]> {
+    /// Returns the keys of the files that have themselves made a job fail recently.
+    fn failing_files(&self, tenant: &TenantId, manifest: &Manifest) -> HashSet<String> {
         let mut failures = self.catalog.compaction_failures(tenant, manifest);
         failures.retain(|key, failure| failure.is_of_file && !self.catalog.may_compact(key, self.clock.now_ms()));
+        failures.into_keys().collect()
+    }
+
+    /// Returns the runs of raw files between those that have recently made a job fail.
+    fn usable_runs<'a>(&self, tenant: &TenantId, manifest: &'a Manifest) -> Vec<&'a [FileEntry]> {
+        let failures = self.failing_files(tenant, manifest);
         let is_failing =
-            |group: &Range<usize>| manifest.files[group.clone()].iter().any(|file| failures.contains_key(&file.key));
+            |group: &Range<usize>| manifest.files[group.clone()].iter().any(|file| failures.contains(&file.key));
         let groups = overlapping_groups(&manifest.files);
         groups.split(is_failing).filter_map(|run| Some(&manifest.files[run.first()?.start..run.last()?.end])).collect()
     }

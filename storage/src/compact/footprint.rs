@@ -34,6 +34,10 @@ pub(super) struct Footprint {
     /// The hashes of the distinct series.
     series: HashSet<u64>,
     rows_max: usize,
+    /// The hashes of the series that have histograms in a downsampled input.
+    histogram_series: HashSet<u64>,
+    /// Whether one of those has only floats in another input. A row with histograms cannot hold aggregates of floats.
+    mixes_types: bool,
 }
 
 impl Footprint {
@@ -46,6 +50,8 @@ impl Footprint {
             output: OutputFootprint::default(),
             series: HashSet::new(),
             rows_max: 0,
+            histogram_series: HashSet::new(),
+            mixes_types: false,
         }
     }
 
@@ -67,8 +73,13 @@ impl Footprint {
         let mut labels = Vec::new();
         for row in 0..index.len() as u32 {
             index.label_bytes(row, &mut labels);
-            if self.series.insert(XxHash3_64::oneshot(&labels)) {
+            let hash = XxHash3_64::oneshot(&labels);
+            let has_histograms = index.is_downsampled() && index.row_layout(row).histograms;
+            if self.series.insert(hash) {
                 self.output.add_series(&labels);
+                self.histogram_series.extend(has_histograms.then_some(hash));
+            } else {
+                self.mixes_types |= has_histograms != self.histogram_series.contains(&hash);
             }
         }
     }
@@ -87,6 +98,7 @@ impl Footprint {
     /// Returns whether a job should leave the last input to the next job, if it can.
     pub(super) fn exceeds_target(&self) -> bool {
         self.shard_bytes().is_some()
+            || self.mixes_types
             || self.bytes() > self.limits.memory_bytes_target
             || self.series.len() > CHURNED_SERIES_MAX.max(2 * self.rows_max)
     }

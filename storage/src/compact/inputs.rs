@@ -7,6 +7,7 @@ use std::sync::Arc;
 use futures::{StreamExt, TryStreamExt, stream};
 
 use super::backlog::Planned;
+use super::downsampled_plan::resolution_count;
 use super::footprint::Footprint;
 use super::{CompactError, Compactor, Merge};
 use crate::copy_budget::CopyCharge;
@@ -101,6 +102,9 @@ impl Compactor {
 
 /// Returns the fewest inputs with which a job makes progress.
 fn inputs_min(planned: Planned<'_>) -> usize {
+    if planned.files[0].resolution_ms > 0 {
+        return resolution_count(planned.files);
+    }
     let is_alone = overlapping_groups(planned.files)[0].len() == logical_end(planned.files, 1);
     logical_end(planned.files, if is_alone && raises_level(planned) { 1 } else { 2 })
 }
@@ -110,8 +114,12 @@ fn raises_level(planned: Planned<'_>) -> bool {
 }
 
 /// Returns the merge to run if only the first `count` inputs fit. It separates overlapping files only if it has to, and
-/// then raises no level, so that the rest can still join the output. It never separates sibling shards.
+/// then raises no level, so that the rest can still join the output. It never separates sibling shards, or the
+/// resolutions of the same samples.
 fn cut(planned: Planned<'_>, count: usize) -> Merge {
+    if planned.files[0].resolution_ms > 0 {
+        return Merge { level: planned.level, files: 0..count - count % resolution_count(planned.files) };
+    }
     let mut end = 0;
     for shards in logical_files(planned.files) {
         if end + shards.len() > count {

@@ -41,7 +41,13 @@ impl Job {
         let span = BlockSpan::new(files[0].start_ms, end_ms);
         let (partition, version) = (PartitionId(manifest.partition), manifest.version);
         if files[0].resolution_ms > 0 {
-            let key = rewritten_key(&files[0].key, files[0].resolution_ms, owner, version);
+            let key = if level == files[0].level {
+                rewritten_key(&files[0].key, files[0].resolution_ms, owner, version)
+            } else if files[0].is_imported() {
+                imported_key(tenant, partition, span, level, SEVERAL_BLOCKS, owner, version)
+            } else {
+                compacted_key(tenant, partition, span, level, owner, version)
+            };
             return Self { manifest: Arc::clone(manifest), files, level, begun_keys: Vec::new(), key, owner, span };
         }
         let is_merge = logical_files(&files).count() > 1;
@@ -69,9 +75,20 @@ impl Job {
         keys
     }
 
-    /// Returns the entries of the files that were written to the keys from [`Self::begin_output`].
-    pub(super) fn entries(&self, keys: Vec<String>, written: &[FileSummary], resolutions_ms: &[i64]) -> Vec<FileEntry> {
-        let resolutions_ms = std::iter::once(self.files[0].resolution_ms).chain(resolutions_ms.iter().copied());
+    /// Returns the key of the output at one resolution, for a job whose inputs are downsampled.
+    pub(super) fn begin_downsampled_output(&mut self, resolution_ms: i64) -> String {
+        let key = if self.is_rewrite() { self.key.clone() } else { downsampled_key(&self.key, resolution_ms) };
+        self.begun_keys.push(key.clone());
+        key
+    }
+
+    /// Returns the entries of the files that were written to `keys`, which have these resolutions.
+    pub(super) fn entries(
+        &self,
+        keys: Vec<String>,
+        written: &[FileSummary],
+        resolutions_ms: impl IntoIterator<Item = i64>,
+    ) -> Vec<FileEntry> {
         let entries = written.iter().zip(keys).zip(resolutions_ms).map(|((summary, key), resolution_ms)| FileEntry {
             level: self.level,
             resolution_ms,
@@ -80,12 +97,12 @@ impl Job {
         entries.collect()
     }
 
-    /// Returns the input file if this job rewrites a downsampled file whose raw file has expired.
-    pub(super) fn lone_downsampled_file(&self) -> Option<&FileEntry> {
-        self.files.first().filter(|file| file.resolution_ms > 0)
+    /// Returns whether a job with downsampled inputs only removes the deleted samples of one file.
+    pub(super) fn is_rewrite(&self) -> bool {
+        self.level == self.files[0].level
     }
 
-    /// Returns the span to record in the manifest for a raw output whose last sample is at `max_ts`.
+    /// Returns the span to record in the manifest for a merged output whose last sample is at `max_ts`.
     pub(super) fn span(&self, max_ts: TimestampMs) -> BlockSpan {
         if is_imported(&self.key) && !is_ended(&self.key) { imported_span(max_ts) } else { self.span }
     }
@@ -94,7 +111,7 @@ impl Job {
     /// number: the inputs do not overlap in time and no tombstone applies to them.
     pub(super) fn check(&self, found: u64, left_out: u64) -> Result<(), CompactError> {
         let logical: Vec<_> = logical_files(&self.files).map(FileEntry::from_shards).collect();
-        let are_apart = logical.is_sorted_by(|a, b| a.max_ts < b.min_ts);
+        let are_apart = self.files[0].resolution_ms > 0 || logical.is_sorted_by(|a, b| a.max_ts < b.min_ts);
         let expected = self.files.iter().map(|file| file.samples).sum::<u64>() - left_out;
         if found == expected || !are_apart || self.files.iter().any(|file| self.manifest.has_tombstone_for(file)) {
             Ok(())

@@ -28,8 +28,8 @@ impl Compactor {
         opened: Vec<SelectedFile>,
         shard_bytes: Option<usize>,
     ) -> Result<Output, CompactError> {
-        if job.lone_downsampled_file().is_some() {
-            return Ok(Output { files: self.rewrite_downsampled(job, opened).await?, expired_samples: 0 });
+        if job.files[0].resolution_ms > 0 {
+            return Ok(Output { files: self.write_downsampled(job, opened).await?, expired_samples: 0 });
         }
         let cutoff = self.retention.as_ref().map(|retention| &retention.cutoff);
         let cutoff_of = |file| cutoff.filter(|cutoff| !cutoff.protects(&job.manifest, file)).cloned();
@@ -37,12 +37,7 @@ impl Compactor {
         let (opened, expired_samples) = leave_out(cutoffs, opened).await?;
         let series = SeriesInOrder::new(self.catalog.bucket().clone(), Handle::current(), opened);
         let mut files = self.write_series(job, series, shard_bytes).await?;
-        // One span makes the shards stay adjacent in the manifest, and expire together.
-        let span = job.span(files.iter().map(|file| file.max_ts).max().unwrap_or_default());
-        for file in &mut files {
-            file.start_ms = span.start_ms;
-            file.end_ms = span.end_ms;
-        }
+        set_span(job, &mut files);
         Ok(Output { files, expired_samples })
     }
 
@@ -67,28 +62,44 @@ impl Compactor {
                 Ok(summaries)
             };
             let written = write_together::<CompactError>(self.catalog.bucket(), &keys, encode).await?;
-            files.extend(job.entries(keys, &written, &self.resolutions_ms));
+            files.extend(job.entries(keys, &written, [&[0], &self.resolutions_ms[..]].concat()));
             remaining = receiver.await.expect("an encoder that succeeds returns the remaining series");
             shard += 1;
         }
         Ok(files)
     }
 
-    /// The file keeps its span, so that it stays as old as the others of its raw file.
-    async fn rewrite_downsampled(
+    /// Writes one file for each resolution of the inputs.
+    async fn write_downsampled(
         &self,
         job: &mut Job,
-        opened: Vec<SelectedFile>,
+        mut opened: Vec<SelectedFile>,
     ) -> Result<Vec<FileEntry>, CompactError> {
-        let bucket = self.catalog.bucket().clone();
-        let runtime = Handle::current();
-        let encode = move |sinks: Vec<UploadWriter>, caller: &CancelCheck| {
-            let rewrite = |(copy, sink)| rewrite_downsampled::rewrite(&bucket, &runtime, copy, sink, caller);
-            opened.iter().zip(sinks).map(rewrite).collect()
-        };
-        let keys = job.begin_output(None, &[]);
-        let written = write_together::<CompactError>(self.catalog.bucket(), &keys, encode).await?;
-        Ok(job.entries(keys, &written, &[]))
+        let mut files = Vec::new();
+        while let Some(resolution_ms) = opened.first().map(|file| file.resolution_ms) {
+            let inputs: Vec<_> = opened.extract_if(.., |file| file.resolution_ms == resolution_ms).collect();
+            let series = SeriesInOrder::from_downsampled(self.catalog.bucket().clone(), Handle::current(), inputs);
+            let encode = move |mut sinks: Vec<UploadWriter>, caller: &CancelCheck| {
+                Ok(vec![rewrite_downsampled::rewrite(series, resolution_ms, sinks.remove(0), caller)?])
+            };
+            let keys = vec![job.begin_downsampled_output(resolution_ms)];
+            let written = write_together::<CompactError>(self.catalog.bucket(), &keys, encode).await?;
+            files.extend(job.entries(keys, &written, [resolution_ms]));
+        }
+        // A rewritten file keeps its span, so that it stays as old as the other resolutions of its samples.
+        if !job.is_rewrite() {
+            set_span(job, &mut files);
+        }
+        Ok(files)
+    }
+}
+
+/// One span makes the files of a job stay adjacent in the manifest, and its shards expire together.
+fn set_span(job: &Job, files: &mut [FileEntry]) {
+    let span = job.span(files.iter().map(|file| file.max_ts).max().unwrap_or_default());
+    for file in files {
+        file.start_ms = span.start_ms;
+        file.end_ms = span.end_ms;
     }
 }
 

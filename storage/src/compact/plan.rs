@@ -171,7 +171,7 @@ fn split<'a>(
 }
 
 /// Returns whether the files are within the limits of one compaction.
-fn fits(files: &[FileEntry], rule: &MergeRule, series_samples_max: u64) -> bool {
+pub(super) fn fits(files: &[FileEntry], rule: &MergeRule, series_samples_max: u64) -> bool {
     let sum = |of: fn(&FileEntry) -> u64| files.iter().map(of).sum::<u64>();
     let series = files.iter().map(|file| file.rows).max().unwrap_or_default();
     let times = files.iter().map(|file| file.min_ts).min().zip(files.iter().map(|file| file.max_ts).max());

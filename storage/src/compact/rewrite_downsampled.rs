@@ -1,49 +1,65 @@
-//! Rewrites a downsampled file without its deleted samples when its raw file has already expired.
+//! Writes downsampled files whose raw files have expired into one file, without their deleted samples.
 
-use std::sync::Arc;
-
-use pharos_model::{LabelSet, TimeRange, TimestampMs};
-use tokio::runtime::Handle;
+use pharos_model::{TimeRange, TimestampMs};
 
 use super::CompactError;
 use super::encode::{columns_of, flush, of_copy, span_ms};
-use crate::datafile::{Aggregates, FileSummary, RowReader, UploadWriter, Writer};
-use crate::object::Bucket;
+use crate::datafile::{Aggregates, FileSummary, UploadWriter, Writer};
 use crate::read::{CancelCheck, SampleColumns, histograms};
-use crate::select::SelectedFile;
+use crate::select::{DownsampledRow, SeriesInOrder};
 
-/// Read-ahead limits: the compressed bytes to prefetch, and the rows to consider for it.
-const AHEAD_BYTES_MAX: u64 = 4 << 20;
-const AHEAD_ROWS_MAX: usize = 256;
-
-/// Writes the visible samples of a downsampled file to `sink`. This is CPU-bound, but blocks while input pages are
-/// fetched and output is uploaded.
+/// The files must follow each other in time. This is CPU-bound, but blocks while input pages are fetched and output is
+/// uploaded.
 pub(super) fn rewrite(
-    bucket: &Bucket,
-    runtime: &Handle,
-    copy: &SelectedFile,
+    mut series: SeriesInOrder,
+    resolution_ms: i64,
     sink: UploadWriter,
     caller: &CancelCheck,
 ) -> Result<FileSummary, CompactError> {
-    let index = copy.file.index();
-    let mut writer = Writer::new(sink, of_copy(columns_of([index]), span_ms([index]), copy.resolution_ms))?;
-    let mut reader = RowReader::with_all_aggregates(Arc::clone(&copy.file));
-    let (rows, mut label_bytes) = ((0..index.len() as u32).collect::<Vec<_>>(), Vec::new());
-    for (at, &row) in rows.iter().enumerate() {
+    let mut writer =
+        Writer::new(sink, of_copy(columns_of(series.indexes()), span_ms(series.indexes()), resolution_ms))?;
+    while let Some((labels, mut rows)) = series.next_downsampled()? {
         caller.check()?;
-        let missing = reader.missing(&rows[at..rows.len().min(at + AHEAD_ROWS_MAX)], 1, AHEAD_BYTES_MAX);
-        if !missing.is_empty() {
-            reader.fetch_pages(pharos_blocking::wait(runtime, copy.file.fetch(bucket, missing))?);
-        }
-        index.label_bytes(row, &mut label_bytes);
-        let labels = LabelSet::from_canonical_trusted(&label_bytes);
-        let (mut samples, mut aggregates) = reader.read_whole(row)?;
-        leave_out(&copy.deleted_ranges(labels.as_bytes()), &mut samples, &mut aggregates);
-        if !samples.is_empty() {
-            writer.append_downsampled(&labels, &samples, &aggregates)?;
+        rows.iter_mut().for_each(|row| leave_out(&row.hidden, &mut row.samples, &mut row.aggregates));
+        if let Some(row) = rows.into_iter().filter(|row| !row.samples.is_empty()).reduce(concatenate) {
+            writer.append_downsampled(&labels, &row.samples, &row.aggregates)?;
         }
     }
     flush(writer.finish()?)
+}
+
+/// The first sample of a row represents no earlier one, so all aggregates stay as they are.
+fn concatenate(mut row: DownsampledRow, later: DownsampledRow) -> DownsampledRow {
+    let DownsampledRow { samples, aggregates, .. } = &mut row;
+    extend_optional(&mut samples.start_ts, samples.ts.len(), later.samples.start_ts);
+    extend_optional(&mut samples.histogram_start_ts, samples.histogram_ts.len(), later.samples.histogram_start_ts);
+    samples.ts.extend(later.samples.ts);
+    samples.values.extend(later.samples.values);
+    samples.histogram_ts.extend(later.samples.histogram_ts);
+    samples.histograms.extend(later.samples.histograms);
+    samples.complete_start_timestamps();
+
+    let Aggregates { counts, sums, mins, maxs, histogram_counts, durations_ms, tail_secs } = later.aggregates;
+    aggregates.counts.extend(counts);
+    aggregates.sums.extend(sums);
+    aggregates.mins.extend(mins);
+    aggregates.maxs.extend(maxs);
+    aggregates.histogram_counts.extend(histogram_counts);
+    aggregates.durations_ms.extend(durations_ms);
+    aggregates.tail_secs = aggregates.tail_secs.min(tail_secs);
+    // A series is a counter only if it was one in every file.
+    if aggregates.durations_ms.len() != samples.ts.len() {
+        aggregates.durations_ms.clear();
+    }
+    row
+}
+
+/// Extends a column that is empty if all of its `len` values are 0.
+fn extend_optional(column: &mut Vec<i64>, len: usize, more: Vec<i64>) {
+    if !more.is_empty() {
+        column.resize(len, 0);
+        column.extend(more);
+    }
 }
 
 /// Removes the samples in the `hidden` ranges. The rest is what queries read while the tombstones applied, except for

@@ -3,6 +3,7 @@
 use pharos_model::TimestampMs;
 
 use crate::datafile::{FILE_SPAN_MS_MAX, INDEX_BYTES_MAX};
+use crate::downsample::RESOLUTIONS_MS;
 
 /// The window width of each level above level 0, in blocks. Windows are aligned to their width. With blocks of 2 h, the
 /// widths are a day, a week and four weeks.
@@ -17,6 +18,8 @@ pub struct MergeRule {
     pub block_ms: i64,
     /// Maximum time span of a merge by level. It is limited because a file is retained in full until its end has expired.
     pub span_ms_max: i64,
+    /// The same for the files of each downsampled resolution, once their raw files have expired.
+    pub downsampled_span_ms_max: [i64; RESOLUTIONS_MS.len()],
     /// Maximum size of such a merge. It is limited for the same reason when retention is by size.
     pub bytes_max: u64,
     /// The disk space that one merge may use.
@@ -65,6 +68,7 @@ impl MergeRule {
         Self {
             block_ms,
             span_ms_max: i64::MAX,
+            downsampled_span_ms_max: [i64::MAX; RESOLUTIONS_MS.len()],
             bytes_max: u64::MAX,
             space_bytes_max: u64::MAX,
             shortens_first_level: false,

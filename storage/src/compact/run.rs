@@ -45,7 +45,7 @@ impl Compactor {
         let mut with_deleted = None;
         if self.next_merge(tenant, &known, closed_until_ms).is_none() {
             with_deleted = self.next_with_deleted(tenant, &known, owner).await?;
-            if with_deleted.is_none() && self.next_downsampling(&known, closed_until_ms).is_none() {
+            if with_deleted.is_none() && self.next_downsampling(tenant, &known, closed_until_ms).is_none() {
                 return Ok(None);
             }
         }
@@ -84,7 +84,7 @@ impl Compactor {
         let with_deleted = with_deleted.and_then(|key| Planned::rewrite(manifest, key));
         self.next_merge(tenant, manifest, closed_until_ms)
             .or_else(|| with_deleted.filter(|planned| self.may_run(planned)))
-            .or_else(|| self.next_downsampling(manifest, closed_until_ms))
+            .or_else(|| self.next_downsampling(tenant, manifest, closed_until_ms))
     }
 
     fn record_failure(&self, tenant: &TenantId, planned: Planned<'_>, error: &CompactError) {
@@ -131,7 +131,7 @@ impl Compactor {
         let Job { files, level, begun_keys, .. } = job;
         let bytes = output.files.iter().map(|file| file.bytes).sum();
         let (by, downsampled): (Vec<_>, Vec<_>) =
-            output.files.into_iter().partition(|file| file.resolution_ms == files[0].resolution_ms);
+            output.files.into_iter().partition(|file| file.resolution_ms == 0 || files[0].resolution_ms > 0);
         let samples = by.iter().map(|file| file.samples).sum();
         job.check(samples, output.expired_samples)
             .inspect_err(|_| self.catalog.discard_compacted(tenant, begun_keys))?;
@@ -149,7 +149,7 @@ impl Compactor {
         }
         self.cache.evict(&keys);
         let read: u64 = files.iter().map(|file| file.bytes).sum();
-        self.metrics.compactions_sharded.inc_by(u64::from(by.len() > 1));
+        self.metrics.compactions_sharded.inc_by(u64::from(by.len() > 1 && by[0].resolution_ms == 0));
         self.metrics.compaction_read_bytes.inc_by(read);
         self.metrics.compaction_written_bytes.inc_by(bytes);
         self.metrics.observe(tenant, self.catalog.partition(), done.totals());

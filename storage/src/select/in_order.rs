@@ -15,7 +15,7 @@ use tokio::runtime::Handle;
 use super::batch::DecodedSeries;
 use super::file_samples::merge_visible;
 use super::files::SelectedFile;
-use crate::datafile::{Index, RowReader};
+use crate::datafile::{Aggregates, Index, RowReader};
 use crate::object::Bucket;
 use crate::read::histograms::{HistogramDetail, HistogramRequest};
 use crate::read::{Aggregate, ReadError, SampleColumns};
@@ -48,6 +48,15 @@ struct Input {
     labels: Option<LabelSet>,
 }
 
+/// The row of a series in one downsampled file.
+#[derive(Debug)]
+pub(crate) struct DownsampledRow {
+    pub samples: SampleColumns,
+    pub aggregates: Aggregates,
+    /// The deleted time ranges, whose samples are still included.
+    pub hidden: Vec<TimeRange>,
+}
+
 impl SeriesInOrder {
     /// Creates a cursor over `files`, each with the rows to skip. They must be in manifest order, because the first
     /// file wins for a duplicate timestamp.
@@ -55,6 +64,16 @@ impl SeriesInOrder {
         let inputs = files.into_iter().map(|(file, left_out)| Input::new(file, left_out)).collect();
         let (series, scratch) = (DecodedSeries::default(), SampleColumns::default());
         Self { bucket, runtime, inputs, range: TimeRange::ALL, series, scratch }
+    }
+
+    /// Creates a cursor for [`Self::next_downsampled`].
+    pub(crate) fn from_downsampled(bucket: Bucket, runtime: Handle, files: Vec<SelectedFile>) -> Self {
+        let mut cursor =
+            Self::new(bucket, runtime, files.into_iter().map(|file| (file, RoaringBitmap::new())).collect());
+        for input in &mut cursor.inputs {
+            input.reader = RowReader::with_all_aggregates(Arc::clone(&input.selected.file));
+        }
+        cursor
     }
 
     /// Restricts the samples to `range`.
@@ -86,10 +105,7 @@ impl SeriesInOrder {
 
     /// Advances to the next series that has samples, or returns `None` at the end.
     pub(crate) fn next(&mut self) -> Result<Option<LabelSet>, ReadError> {
-        while let Some(labels) = self.inputs.iter().filter_map(|input| input.labels.as_ref()).min().cloned() {
-            let has_it = |input: &Input| input.labels.as_ref() == Some(&labels);
-            let members: Vec<usize> = (0..self.inputs.len()).filter(|at| has_it(&self.inputs[*at])).collect();
-            self.fetch(&members)?;
+        while let Some((labels, members)) = self.fetch_next()? {
             self.series.clear();
             let wanted = HistogramRequest { range: self.range, form: HistogramDetail::Whole };
             for at in members {
@@ -109,6 +125,30 @@ impl SeriesInOrder {
             }
         }
         Ok(None)
+    }
+
+    /// Advances to the next series, and returns its rows in the order of the files.
+    pub(crate) fn next_downsampled(&mut self) -> Result<Option<(LabelSet, Vec<DownsampledRow>)>, ReadError> {
+        let Some((labels, members)) = self.fetch_next()? else { return Ok(None) };
+        let mut rows = Vec::with_capacity(members.len());
+        for at in members {
+            let input = &mut self.inputs[at];
+            let (samples, aggregates) = input.reader.read_whole(input.row)?;
+            rows.push(DownsampledRow { samples, aggregates, hidden: input.selected.deleted_ranges(labels.as_bytes()) });
+            input.advance();
+        }
+        Ok(Some((labels, rows)))
+    }
+
+    /// Fetches the pages of the next series. Returns its labels and the inputs that have it.
+    fn fetch_next(&mut self) -> Result<Option<(LabelSet, Vec<usize>)>, ReadError> {
+        let Some(labels) = self.inputs.iter().filter_map(|input| input.labels.as_ref()).min().cloned() else {
+            return Ok(None);
+        };
+        let has_it = |input: &Input| input.labels.as_ref() == Some(&labels);
+        let members: Vec<usize> = (0..self.inputs.len()).filter(|at| has_it(&self.inputs[*at])).collect();
+        self.fetch(&members)?;
+        Ok(Some((labels, members)))
     }
 
     /// Returns the samples of the series that [`Self::next`] returned last.

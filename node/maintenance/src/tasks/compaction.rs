@@ -213,6 +213,7 @@ impl Maintenance {
             metrics: self.metrics.clone(),
             clock: self.clock.clone(),
             rule: MergeRule {
+                downsampled_span_ms_max: self.downsampled_span_ms_max(),
                 shortens_first_level: needs_downsampling,
                 may_shard: self.local.cluster.supports(Feature::FileShards),
                 limits: self.merge_limits,
@@ -225,6 +226,14 @@ impl Maintenance {
                 false => Vec::new(),
             },
         }
+    }
+
+    fn downsampled_span_ms_max(&self) -> [i64; RESOLUTIONS_MS.len()] {
+        let merges = self.local.cluster.supports(Feature::DownsampledMerges);
+        self.retention
+            .wanted()
+            .downsampled_ms()
+            .map(|keep_ms| keep_ms.filter(|_| merges).unwrap_or(0) / RETENTION_PARTS)
     }
 
     /// Drops the files whose series have all expired. Returns the data to omit from newly written files, or `None` if

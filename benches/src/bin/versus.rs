@@ -1,5 +1,6 @@
 //! Compares Pharos with the peer systems that are installed. Run it with `make versus`.
 
+use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -99,6 +100,13 @@ struct Arguments {
     /// Number of hosts in the history part, with 507 series each. The part does not run by default.
     #[arg(long, default_value_t = 20)]
     history_hosts: usize,
+    /// Makes the history part use a Kubernetes cluster with this many running pods, which are replaced every few days.
+    /// This needs no recorded scrapes.
+    #[arg(long)]
+    history_pods: Option<NonZeroUsize>,
+    /// A further flag of Pharos in the history part, such as `--memory.limit=1GB`. It may be repeated.
+    #[arg(long, allow_hyphen_values = true)]
+    history_flag: Vec<String>,
     /// Days of data in the history part.
     #[arg(long, default_value_t = 365)]
     history_days: i64,
@@ -151,13 +159,17 @@ async fn main() -> Result<()> {
                 let (warm, window) = (Duration::from_secs(warm), Duration::from_secs(window));
                 report::print("scraping", &scrape::run(&kinds, folder, arguments.targets, warm, window).await?);
             }
-            "disk" | "history" | "dashboards" if scrapes_dir.is_none() => {
+            "disk" | "history" | "dashboards"
+                if scrapes_dir.is_none() && (part != "history" || arguments.history_pods.is_none()) =>
+            {
                 println!("{part}: skipped, PHAROS_SCRAPES is not set")
             }
             "disk" => report::print("at rest", &disk::run(&kinds, folder, &scrapes, now_ms).await?),
             "history" => {
                 let plan = history::Plan {
                     hosts: arguments.history_hosts,
+                    pods: arguments.history_pods,
+                    flags: arguments.history_flag.clone(),
                     days: arguments.history_days,
                     interval_ms: arguments.history_interval_secs * 1000,
                     object_store: arguments.history_store.clone(),

@@ -1,16 +1,21 @@
 //! The history benchmark, which measures the stored size, compaction cost and dashboard query cost of months of data,
 //! compared with VictoriaMetrics and Thanos.
 
+mod churn;
+mod churn_queries;
 mod load;
 mod queries;
 mod series;
 mod thanos;
 
+use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 use pharos_model::TimestampMs;
 
+use self::churn::Churn;
+use self::load::Workload;
 use super::process::{Kind, Server};
 use super::report::{self, Figure};
 use super::scrapes::read_scrapes;
@@ -25,12 +30,18 @@ const PHAROS_FLAGS: [&str; 3] =
 /// Flags that shorten how long old manifests are retained for queries, because an import waits while there are many of
 /// them.
 const LOADING_FLAGS: [&str; 2] = ["--query.timeout=20s", "--object-store.delete-delay=21s"];
-const VICTORIA_METRICS_FLAGS: [&str; 2] = ["-search.maxQueryDuration=1h", "-search.maxSamplesPerQuery=0"];
+/// All requests but those of a rule bypass the cache by a parameter.
+const VICTORIA_METRICS_FLAGS: [&str; 3] =
+    ["-search.disableCache=false", "-search.maxQueryDuration=1h", "-search.maxSamplesPerQuery=0"];
 
 #[derive(Debug)]
 pub struct Plan {
     /// The number of hosts, with 507 series each.
     pub hosts: usize,
+    /// The number of running pods. If it is set, a Kubernetes cluster takes the place of the hosts.
+    pub pods: Option<NonZeroUsize>,
+    /// Further flags of Pharos.
+    pub flags: Vec<String>,
     pub days: i64,
     pub interval_ms: i64,
     /// The URL of the object store. If it is `None`, data files are stored in a local directory.
@@ -67,24 +78,39 @@ pub async fn run(kinds: &[Kind], archive: &Path, plan: &Plan, now_ms: TimestampM
         servers.push(thanos::start(plan).await?);
     }
     if kinds.contains(&Kind::Pharos) {
-        report::print("queries of history", &queries::run(&mut servers, plan, end_ms).await?);
+        let figures = match churn_of(plan, end_ms) {
+            Some(churn) => churn_queries::run(&mut servers, &churn.recent_pod(), plan.days, end_ms).await?,
+            None => queries::run(&mut servers, plan, end_ms).await?,
+        };
+        report::print("queries of history", &figures);
     }
     Ok(())
 }
 
+fn churn_of(plan: &Plan, end_ms: TimestampMs) -> Option<Churn> {
+    plan.pods.map(|pods| Churn::new(pods.get(), end_ms - plan.days * DAY_MS..end_ms))
+}
+
 async fn start(kind: Kind, plan: &Plan, pharos_flags: &[&str]) -> Result<Server> {
     let store = plan.object_store.as_ref().map(|url| format!("--object-store={url}"));
+    let chosen = store.iter().chain(&plan.flags).map(String::as_str);
     let flags: Vec<_> = match kind {
-        Kind::Pharos => PHAROS_FLAGS.iter().chain(pharos_flags).copied().chain(store.as_deref()).collect(),
+        Kind::Pharos => PHAROS_FLAGS.iter().chain(pharos_flags).copied().chain(chosen).collect(),
         _ => VICTORIA_METRICS_FLAGS.into(),
     };
     Server::start(kind, &plan.folder, "global: {}\n", &flags).await
 }
 
 async fn fill(server: &Server, archive: &Path, plan: &Plan, end_ms: TimestampMs) -> Result<Vec<Figure>> {
-    let mut series = series::of_hosts(&read_scrapes(archive)?, plan.hosts, plan.interval_ms);
-    let samples = load::feed(server, &mut series, plan, end_ms).await? as f64;
-    println!("{} series, {samples} samples", series.len());
+    let mut workload: Box<dyn Workload> = match churn_of(plan, end_ms) {
+        Some(churn) => Box::new(churn),
+        None => {
+            let series = series::of_hosts(&read_scrapes(archive)?, plan.hosts, plan.interval_ms);
+            Box::new(series::Hosts { series, interval_ms: plan.interval_ms })
+        }
+    };
+    let samples = load::feed(server, &mut *workload, plan, end_ms).await? as f64;
+    println!("{samples} samples");
     if server.kind != Kind::Pharos {
         let bytes = load::merged_bytes(server).await? as f64;
         let values = [(server.kind, bytes / samples)].into();

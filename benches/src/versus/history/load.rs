@@ -1,15 +1,15 @@
 //! Loads the history into the servers: as blocks through `pharos import`, and through remote write for VictoriaMetrics.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use pharos_model::TimestampMs;
+use pharos_model::{LabelSet, TimestampMs};
 use pharos_tsdb_block::chunk::SeriesSamples;
 use pharos_tsdb_block::{BlockWriter, ulid};
 
-use super::series::Series;
 use super::{DAY_MS, Plan};
 use crate::versus::data::{label_fields, series_fields};
 use crate::versus::process::{Kind, Server};
@@ -24,46 +24,78 @@ const QUIET: Duration = Duration::from_secs(400);
 const INDEX_FLUSH: Duration = Duration::from_secs(20);
 const POLL: Duration = Duration::from_secs(5);
 
+/// A request of remote write is sent once it has this size.
+const REQUEST_BYTES: usize = 1 << 20;
+
+/// Generates a history block by block: [`super::series::Hosts`] or [`super::churn::Churn`].
+pub(super) trait Workload {
+    /// Returns the sorted series that have samples in the next block.
+    fn begin_block(&mut self, block: &Range<TimestampMs>) -> Vec<LabelSet>;
+    /// Returns the timestamps and values of one of them.
+    fn samples(&mut self, at: usize, block: &Range<TimestampMs>) -> (Vec<TimestampMs>, Vec<f64>);
+}
+
 /// Loads the history into `server` and returns the number of samples.
-pub(super) async fn feed(server: &Server, series: &mut [Series], plan: &Plan, end_ms: TimestampMs) -> Result<u64> {
+pub(super) async fn feed(
+    server: &Server,
+    workload: &mut dyn Workload,
+    plan: &Plan,
+    end_ms: TimestampMs,
+) -> Result<usize> {
     let mut samples = 0;
     for start_ms in (end_ms - plan.days * DAY_MS..end_ms).step_by(BLOCK_MS as usize) {
-        let ts: Vec<_> = (start_ms..end_ms.min(start_ms + BLOCK_MS)).step_by(plan.interval_ms as usize).collect();
-        match server.kind {
-            Kind::Pharos => as_block(server, series, &ts, plan).await?,
-            _ => by_remote_write(server, series, &ts).await?,
-        }
-        samples += (series.len() * ts.len()) as u64;
-        println!("{}: {} days to go", server.kind.name(), (end_ms - start_ms - BLOCK_MS).max(0) / DAY_MS);
+        let times = start_ms..end_ms.min(start_ms + BLOCK_MS);
+        samples += match server.kind {
+            Kind::Pharos => as_block(server, workload, &times, plan).await?,
+            _ => by_remote_write(server, workload, &times).await?,
+        };
+        println!("{}: {} days to go", server.kind.name(), (end_ms - times.end) / DAY_MS);
     }
     Ok(samples)
 }
 
-async fn by_remote_write(server: &Server, series: &mut [Series], ts: &[TimestampMs]) -> Result<()> {
-    for series in series {
-        let labels = label_fields(series.labels.iter().map(|label| (label.name, label.value)));
-        let mut body = Vec::new();
-        series_fields(&mut body, &labels, ts.iter().map(|ts| (*ts, series.next_value())));
-        server.write_patiently(snap::raw::Encoder::new().compress_vec(&body)?.into()).await?;
+async fn by_remote_write(server: &Server, workload: &mut dyn Workload, times: &Range<TimestampMs>) -> Result<usize> {
+    let series = workload.begin_block(times);
+    let mut body = Vec::new();
+    let mut samples = 0;
+    for (at, labels) in series.iter().enumerate() {
+        let (ts, values) = workload.samples(at, times);
+        samples += ts.len();
+        let labels = label_fields(labels.iter().map(|label| (label.name, label.value)));
+        series_fields(&mut body, &labels, ts.into_iter().zip(values));
+        if body.len() >= REQUEST_BYTES || at + 1 == series.len() {
+            server.write_patiently(snap::raw::Encoder::new().compress_vec(&body)?.into()).await?;
+            body.clear();
+        }
     }
-    Ok(())
+    Ok(samples)
 }
 
-async fn as_block(server: &Server, series: &mut [Series], ts: &[TimestampMs], plan: &Plan) -> Result<()> {
-    let texts = series.iter().flat_map(|it| it.labels.iter()).flat_map(|label| [label.name, label.value]);
-    let texts: BTreeSet<_> = texts.map(str::to_owned).collect();
-    let (blocks, name) = (plan.folder.join("blocks"), ulid(ts[0] as u64, [0; 10]));
+async fn as_block(
+    server: &Server,
+    workload: &mut dyn Workload,
+    times: &Range<TimestampMs>,
+    plan: &Plan,
+) -> Result<usize> {
+    let series = workload.begin_block(times);
+    let texts: BTreeSet<_> =
+        series.iter().flat_map(LabelSet::iter).flat_map(|label| [label.name, label.value]).collect();
+    let texts: BTreeSet<_> = texts.into_iter().map(str::to_owned).collect();
+    let blocks = plan.folder.join("blocks");
+    let name = ulid(times.start as u64, [0; 10]);
     let mut block = BlockWriter::create(&blocks, name.clone(), texts)?;
-    for series in series {
-        let values: Vec<_> = ts.iter().map(|_| series.next_value()).collect();
-        block.append(&series.labels, SeriesSamples { ts, values: &values, ..SeriesSamples::default() })?;
+    let mut samples = 0;
+    for (at, labels) in series.iter().enumerate() {
+        let (ts, values) = workload.samples(at, times);
+        samples += ts.len();
+        block.append(labels, SeriesSamples { ts: &ts, values: &values, ..SeriesSamples::default() })?;
     }
     block.finish()?;
     import(server, &blocks.join(&name)).await?;
     if !plan.is_kept {
         std::fs::remove_dir_all(blocks.join(name))?;
     }
-    Ok(())
+    Ok(samples)
 }
 
 async fn import(server: &Server, block: &Path) -> Result<()> {

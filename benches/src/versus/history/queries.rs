@@ -12,7 +12,7 @@ use crate::versus::queries::seconds;
 use crate::versus::report::Figure;
 
 /// The time that a server is given to finish its startup work.
-const SETTLE: Duration = Duration::from_secs(3);
+pub(super) const SETTLE: Duration = Duration::from_secs(3);
 /// The allowed relative difference between the mean results of a peer and of Pharos. Peers compute `rate` differently.
 const TOLERANCE: f64 = 0.05;
 
@@ -108,7 +108,7 @@ impl Figures {
 }
 
 /// Returns the number of object store requests so far, and the bytes that they transferred.
-async fn store_use(server: &Server) -> Result<(f64, f64)> {
+pub(super) async fn store_use(server: &Server) -> Result<(f64, f64)> {
     if let Some(store) = &server.backend {
         let requests = store.counter("thanos_objstore_bucket_operations_total").await?;
         return Ok((requests, store.counter("thanos_objstore_bucket_operation_fetched_bytes_total").await?));

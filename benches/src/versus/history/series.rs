@@ -4,15 +4,34 @@
 //! series takes values drawn from its real values. The sequences do not repeat, so compression cannot exploit a period.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
-use pharos_model::LabelSet;
+use pharos_model::{LabelSet, TimestampMs};
 
+use super::load::Workload;
 use crate::versus::data::mix;
 use crate::versus::scrapes::{INTERVAL_MS, samples_of};
 
 /// The maximum number of decimal places of an increasing value.
 const PLACES_MAX: i32 = 9;
+
+/// Hosts whose series never change.
+#[derive(Debug)]
+pub(super) struct Hosts {
+    pub series: Vec<Series>,
+    pub interval_ms: i64,
+}
+
+impl Workload for Hosts {
+    fn begin_block(&mut self, _: &Range<TimestampMs>) -> Vec<LabelSet> {
+        self.series.iter().map(|series| series.labels.clone()).collect()
+    }
+
+    fn samples(&mut self, at: usize, block: &Range<TimestampMs>) -> (Vec<TimestampMs>, Vec<f64>) {
+        block.clone().step_by(self.interval_ms as usize).map(|ts| (ts, self.series[at].next_value())).unzip()
+    }
+}
 
 #[derive(Debug)]
 enum Model {

@@ -8,6 +8,7 @@ pub mod dashboards;
 pub mod data;
 pub mod day;
 pub mod disk;
+mod exporter;
 pub mod history;
 pub mod process;
 pub mod queries;

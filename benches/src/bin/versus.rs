@@ -58,6 +58,12 @@ struct Arguments {
     /// Seed for the cluster of the kube-prometheus part.
     #[arg(long, default_value_t = 1)]
     kube_seed: u64,
+    /// Numbers of nodes in the steady part, which scrapes `--kube-pods` pods in real time and does not run by default.
+    #[arg(long, value_delimiter = ',', default_value = "1,3,9")]
+    steady_sizes: Vec<usize>,
+    /// Number of periods of 30 s for which each phase of the steady part is measured.
+    #[arg(long, default_value_t = 4)]
+    steady_periods: u32,
     /// Number of series in the selectors part.
     #[arg(long, default_value_t = 1_000_000)]
     selector_series: usize,
@@ -82,7 +88,7 @@ struct Arguments {
     /// Number of series with a year of samples in the query-node part. Twenty times as many are being written.
     #[arg(long, default_value_t = 1_000)]
     year_series: usize,
-    /// Another Pharos binary that the cluster, dashboards and kube-prometheus parts compare with this one.
+    /// Another Pharos binary that the cluster, dashboards, kube-prometheus and steady parts compare with this one.
     #[arg(long, alias = "cluster-before")]
     before: Option<PathBuf>,
     /// Duration in seconds of the soak part, which measures only Pharos and does not run by default.
@@ -200,6 +206,16 @@ async fn main() -> Result<()> {
                 };
                 dashboards::kube::run(&kinds, folder, &plan, now_ms).await?;
             }
+            "steady" => {
+                let plan = dashboards::kube::steady::Plan {
+                    manifests: std::env::var_os("PHAROS_KUBE_PROMETHEUS").map(PathBuf::from),
+                    pods: arguments.kube_pods,
+                    sizes: arguments.steady_sizes.clone(),
+                    periods: arguments.steady_periods,
+                    before: arguments.before.clone(),
+                };
+                dashboards::kube::steady::run(&kinds, folder, &plan).await?;
+            }
             "queries" => {
                 let figures =
                     queries::run(&kinds, folder, arguments.query_series, arguments.query_rounds, now_ms).await?;
@@ -257,7 +273,7 @@ async fn main() -> Result<()> {
             }
             other => {
                 bail!(
-                    "unknown part `{other}`: remote-write, scrape, disk, history, dashboards, kube-prometheus, queries, selectors, day, cluster, large-head, huge-target, query-node, soak, alerts, rules"
+                    "unknown part `{other}`: remote-write, scrape, disk, history, dashboards, kube-prometheus, steady, queries, selectors, day, cluster, large-head, huge-target, query-node, soak, alerts, rules"
                 )
             }
         }

@@ -207,7 +207,7 @@ pub(super) async fn start(root: &Path, size: usize, program: Option<&Path>) -> R
     start_with(root, size, program, "global: {}\n", &[]).await
 }
 
-/// Starts nodes like [`start`], with a configuration and more flags.
+/// Starts nodes like [`start`], with a configuration and more flags. In those, `ZONE` stands for one of three zones.
 pub(super) async fn start_with(
     root: &Path,
     size: usize,
@@ -225,8 +225,10 @@ pub(super) async fn start_with(
         let flags = [objects.clone(), "--cluster.name=versus".into(), listen, list.clone()];
         let folder = root.join(at.to_string());
         async move {
-            let flags: Vec<&str> = if size == 1 { Vec::new() } else { flags.iter().map(String::as_str).collect() };
-            Server::start_program(Kind::Pharos, program, &folder, config, &[&flags, more].concat()).await
+            let more: Vec<_> = more.iter().map(|flag| flag.replace("ZONE", &format!("zone-{}", at % COPIES))).collect();
+            let mut flags: Vec<&str> = if size == 1 { Vec::new() } else { flags.iter().map(String::as_str).collect() };
+            flags.extend(more.iter().map(String::as_str));
+            Server::start_program(Kind::Pharos, program, &folder, config, &flags).await
         }
     });
     let servers = try_join_all(starts).await?;

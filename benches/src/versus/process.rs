@@ -321,6 +321,14 @@ impl Server {
         walk(&self.folder, keep)
     }
 
+    /// Replaces the configuration file, and makes the server load it.
+    pub fn reload(&self, config: &str) -> Result<()> {
+        fs::write(self.folder.join("config.yml"), config)?;
+        let status = Command::new("kill").args(["-HUP", &self.child.id().to_string()]).status()?;
+        anyhow::ensure!(status.success(), "{} is not running", self.kind.name());
+        Ok(())
+    }
+
     /// Kills the process and starts it again. Returns how long it took to become ready.
     pub async fn kill_and_restart(&mut self) -> Result<Duration> {
         self.child.kill()?;

@@ -1,6 +1,5 @@
 //! The scrape benchmark, which serves many targets from this process and measures the scraper's CPU time per sample.
 
-use std::convert::Infallible;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -8,13 +7,9 @@ use std::time::Duration;
 
 use anyhow::Result;
 use bytes::Bytes;
-use http_body_util::Full;
-use hyper::service::service_fn;
-use hyper_util::rt::{TokioExecutor, TokioIo};
-use hyper_util::server::conn::auto;
-use tokio::net::TcpListener;
 
 use super::data::{Fleet, SERIES_PER_HOST, labels};
+use super::exporter;
 use super::process::{Kind, Server};
 use super::report::Figure;
 
@@ -26,11 +21,10 @@ const PAGES: usize = 8;
 
 /// Lets every server scrape the same targets, one server after the other.
 pub async fn run(kinds: &[Kind], root: &Path, targets: usize, warm: Duration, window: Duration) -> Result<Vec<Figure>> {
-    let pages: Arc<Vec<Bytes>> = Arc::new((0..PAGES).map(page).collect());
+    let pages: Vec<Bytes> = (0..PAGES).map(page).collect();
     let served = Arc::new(AtomicUsize::new(0));
-    let listener = TcpListener::bind("127.0.0.1:0").await?;
-    let port = listener.local_addr()?.port();
-    tokio::spawn(serve(listener, pages, served.clone()));
+    let counter = Arc::clone(&served);
+    let port = exporter::start(move |_| pages[counter.fetch_add(1, Ordering::Relaxed) % PAGES].clone()).await?;
 
     let config = config(port, targets);
     let mut cpu = Figure::new("scraped sample", "CPU-us");
@@ -76,23 +70,4 @@ fn page(round: usize) -> Bytes {
         out.push_str(&format!("{name}{{{}}} {}\n", rest.join(","), fleet.value(i, round)));
     }
     out.into()
-}
-
-async fn serve(listener: TcpListener, pages: Arc<Vec<Bytes>>, served: Arc<AtomicUsize>) {
-    while let Ok((stream, _)) = listener.accept().await {
-        let (pages, served) = (pages.clone(), served.clone());
-        tokio::spawn(async move {
-            let service = service_fn(|_| {
-                let page = pages[served.fetch_add(1, Ordering::Relaxed) % PAGES].clone();
-                async move {
-                    let response = http::Response::builder()
-                        .header("content-type", "text/plain; version=0.0.4")
-                        .body(Full::new(page))
-                        .expect("a fixed response");
-                    Ok::<_, Infallible>(response)
-                }
-            });
-            let _ = auto::Builder::new(TokioExecutor::new()).serve_connection(TokioIo::new(stream), service).await;
-        });
-    }
 }

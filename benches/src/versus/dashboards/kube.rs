@@ -5,6 +5,8 @@ mod expressions;
 mod metrics;
 mod pods;
 mod series;
+pub mod steady;
+mod targets;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;

@@ -18,7 +18,7 @@ const DASHBOARDS: [&str; 5] = ["pod", "namespace", "workload", "node", "cluster"
 /// A rule is about pods or containers if its expression contains one of these.
 const RULE_METRICS: [&str; 2] = ["kube_pod_", "container_"];
 /// The panels ask for a step of at least a minute.
-const STEP_MS: i64 = 60_000;
+pub(super) const STEP_MS: i64 = 60_000;
 
 /// The queries of one dashboard, or the rules.
 pub(super) struct Group {
@@ -62,18 +62,34 @@ impl Query {
 
 /// Returns the dashboards and the rules in the folder `manifests`.
 pub(super) fn read(manifests: &Path) -> Result<Vec<Group>> {
-    let read_file = |name: &str| -> Result<Value> {
-        let path = manifests.join(name);
-        let text = fs::read_to_string(&path).with_context(|| format!("read {}", path.display()))?;
-        parse_yaml(&text).with_context(|| format!("parse {}", path.display()))
-    };
-    let config_maps = read_file(DASHBOARDS_FILE)?;
-    let mut groups = DASHBOARDS.iter().map(|name| dashboard(&config_maps, name)).collect::<Result<Vec<_>>>()?;
-    groups.push(rules(&read_file(RULES_FILE)?));
+    let mut groups = dashboards(manifests)?;
+    groups.push(rules(&read_yaml(&manifests.join(RULES_FILE))?));
     for group in &groups {
         ensure!(!group.queries.is_empty(), "{} has no queries for the {}", manifests.display(), group.name);
     }
     Ok(groups)
+}
+
+pub(super) fn dashboards(manifests: &Path) -> Result<Vec<Group>> {
+    let config_maps = read_yaml(&manifests.join(DASHBOARDS_FILE))?;
+    DASHBOARDS.iter().map(|name| dashboard(&config_maps, name)).collect()
+}
+
+/// Returns a rule file with the groups of all manifests.
+pub(super) fn rule_file(manifests: &Path) -> Result<Value> {
+    let mut groups = Vec::new();
+    for entry in fs::read_dir(manifests).with_context(|| format!("list {}", manifests.display()))? {
+        let path = entry?.path();
+        if path.to_string_lossy().ends_with("-prometheusRule.yaml") {
+            groups.extend(items(&read_yaml(&path)?["spec"]["groups"]).cloned());
+        }
+    }
+    Ok(serde_json::json!({"groups": groups}))
+}
+
+fn read_yaml(path: &Path) -> Result<Value> {
+    let text = fs::read_to_string(path).with_context(|| format!("read {}", path.display()))?;
+    parse_yaml(&text).with_context(|| format!("parse {}", path.display()))
 }
 
 fn parse_yaml(text: &str) -> Result<Value> {

@@ -6,6 +6,7 @@ use std::ops::Range;
 
 use anyhow::Result;
 use bytes::Bytes;
+use pharos_model::LabelSet;
 use pharos_model::sample::stale_nan;
 
 use super::metrics::Shape::{Constant, Counter, FractionalCounter, Gauge};
@@ -21,6 +22,7 @@ const ONE: Shape = Constant(1.0);
 struct Series {
     /// The encoded labels.
     labels: Box<[u8]>,
+    label_set: LabelSet,
     shape: Shape,
     rounds: Range<usize>,
 }
@@ -49,6 +51,12 @@ impl Cluster {
 
     pub(super) fn series(&self) -> usize {
         self.series.len()
+    }
+
+    /// Returns the series that targets expose, which are those that no rule records.
+    pub(super) fn scraped(&self) -> impl Iterator<Item = (&LabelSet, Shape)> {
+        let all = self.series.iter().map(|series| (&series.label_set, series.shape));
+        all.filter(|(labels, _)| !labels.get_or_empty("__name__").contains(':'))
     }
 
     /// Returns the number of samples in the first `rounds` rounds, including staleness markers.
@@ -86,8 +94,10 @@ impl Cluster {
             let pairs = text.split(' ').map(|pair| pair.split_once('=').expect("a label is written as name=value"));
             let mut sorted = BTreeMap::<&str, &str>::new();
             sorted.extend(pairs);
-            let labels = label_fields(sorted.into_iter().filter(|(_, value)| !value.is_empty())).into();
-            self.series.push(Series { labels, shape, rounds: rounds.clone() });
+            sorted.retain(|_, value| !value.is_empty());
+            let label_set = LabelSet::from_pairs(sorted.clone());
+            let labels = label_fields(sorted).into();
+            self.series.push(Series { labels, label_set, shape, rounds: rounds.clone() });
         }
     }
 

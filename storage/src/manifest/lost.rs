@@ -59,7 +59,7 @@ impl Manifest {
     }
 
     /// Removes the files with these keys and returns their number. Their objects are kept because they may be partly
-    /// readable. Removing a downsampled file records a loss only if it was the last file of imported windows.
+    /// readable. Removing a downsampled file records a loss only if it was the last file with its samples.
     pub(super) fn take_out(&mut self, keys: &[String]) -> usize {
         let (lost, kept): (Vec<FileEntry>, Vec<_>) = self.files.drain(..).partition(|file| keys.contains(&file.key));
         self.files = kept;
@@ -73,13 +73,13 @@ impl Manifest {
         lost.len() + copies.len()
     }
 
-    /// Records the imported windows of the `removed` files as lost, unless another file of their part is listed.
-    pub(super) fn record_lost_windows(&mut self, removed: &[FileEntry]) {
-        for gone in removed.iter().filter(|gone| gone.has_imported_windows()) {
-            let loss = LostSamples::uncounted(Some(gone.min_ts), gone.max_ts);
-            let is_last = self.downsampled.iter().all(|file| origin(&file.key) != origin(&gone.key));
-            if is_last && !self.lost.contains(&loss) {
-                self.lost.push(loss);
+    /// Records the `removed` downsampled files as lost, unless another resolution of their samples is listed.
+    pub(super) fn record_lost_windows<'a>(&mut self, removed: impl IntoIterator<Item = &'a FileEntry>) {
+        for gone in removed.into_iter().filter(|gone| gone.resolution_ms > 0) {
+            let is_last = self.all_files().all(|file| origin(&file.key) != origin(&gone.key));
+            let is_recorded = self.lost.iter().any(|lost| lost.min_ts <= gone.min_ts && gone.max_ts <= lost.max_ts);
+            if is_last && !is_recorded {
+                self.lost.push(LostSamples::uncounted(Some(gone.min_ts), gone.max_ts));
             }
         }
     }

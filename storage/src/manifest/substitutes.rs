@@ -36,7 +36,15 @@ impl Manifest {
                 self.lost.push(LostSamples { min_ts: gone.min_ts, max_ts: gone.max_ts, samples: gone.samples });
             }
         }
-        self.record_lost_windows(missing);
+        let is_replaced = |gone: &FileEntry| {
+            let contains = |file: &FileEntry| file.min_ts <= gone.min_ts && gone.max_ts <= file.max_ts;
+            missing.iter().any(|raw| gone.is_copy_of(raw))
+                || self.has_tombstone_for(gone)
+                || later.all_files().any(contains)
+        };
+        let unreplaced: Vec<_> =
+            missing.iter().filter(|gone| gone.has_imported_windows() || !is_replaced(gone)).collect();
+        self.record_lost_windows(unreplaced);
         self.forget_imports_of(missing);
         self.lost.len() == lost_before
     }

@@ -312,3 +312,16 @@ async fn samples_that_arrive_after_their_raw_file_has_expired_are_reported_unles
         assert_eq!(batch.omissions(0).may_undercount, may_undercount, "{late:?}");
     }
 }
+
+#[tokio::test]
+async fn the_loss_of_the_last_resolution_is_recorded() {
+    let node = sealed(1).await;
+    compact(&node, RULE).await;
+    assert_eq!(expire(&node, Keep { downsampled_ms: [KEEP.downsampled_ms[1]; 2], ..KEEP }).await, [0, 1, 1]);
+    let whole = node.manifest().await;
+    for losses in [0, 1] {
+        commit(&node, Edit::TakeOut(vec![node.manifest().await.downsampled[0].key.clone()])).await;
+        assert_eq!(node.manifest().await.lost_in(TimeRange::ALL).count(), losses);
+    }
+    assert!(!(*whole).clone().substitute(&whole.downsampled, &*node.manifest().await));
+}

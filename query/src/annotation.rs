@@ -30,8 +30,15 @@ impl Annotation {
 
 /// The severity and text, which together identify an annotation.
 type AnnotationKey = (Severity, String);
-/// The span that an annotation is reported at, and its monotonicity details, if any.
-type AnnotationPosition = (Span, Option<Monotonicity>);
+
+#[derive(Debug)]
+struct AnnotationPosition {
+    /// The span that the annotation is reported at.
+    span: Span,
+    /// The span of the expression that has raised it.
+    raised_by: Span,
+    monotonicity: Option<Monotonicity>,
+}
 
 /// The annotations of one query. As in Prometheus, annotations with the same text are merged and reported at the span
 /// that is evaluated last.
@@ -47,21 +54,37 @@ pub(crate) fn last_evaluated(a: Span, b: Span) -> Span {
     std::cmp::max_by_key(a, b, |span| (span.end, Reverse(span.start)))
 }
 
+/// Returns a span that has the place of a call in the order of evaluation, given the span of its last argument.
+pub(crate) fn call_ending_with(argument: Span) -> Span {
+    Span { end: argument.end.saturating_add(1), ..argument }
+}
+
 /// Maximum number of distinct annotations stored per query. The API returns fewer.
 const ANNOTATIONS_MAX: usize = 10_000;
 
 impl Annotations {
     pub fn add(&self, annotation: Annotation) {
+        let span = annotation.span;
+        self.add_for(annotation, span);
+    }
+
+    /// Adds an annotation about an argument of the expression at `raised_by`, which is evaluated after all its arguments.
+    pub fn add_for(&self, annotation: Annotation, raised_by: Span) {
         let Annotation { note, span } = annotation;
         let mut seen = self.seen.lock();
         let full = seen.len() >= ANNOTATIONS_MAX;
         let key = (note.severity, note.text);
         match seen.get_mut(&key) {
             None if full => {}
-            None => drop(seen.insert(key, (span, note.monotonicity))),
-            Some((index, details)) => {
-                *index = last_evaluated(*index, span);
-                if let (Some(sum), Some(more)) = (details, note.monotonicity) {
+            None => drop(seen.insert(key, AnnotationPosition { span, raised_by, monotonicity: note.monotonicity })),
+            Some(known) => {
+                if known.raised_by == raised_by {
+                    known.span = last_evaluated(known.span, span);
+                } else if last_evaluated(known.raised_by, raised_by) == raised_by {
+                    known.span = span;
+                    known.raised_by = raised_by;
+                }
+                if let (Some(sum), Some(more)) = (&mut known.monotonicity, note.monotonicity) {
                     sum.merge(more);
                 }
             }
@@ -80,7 +103,7 @@ impl Annotations {
     pub fn add_function_annotations(&self, annotations: FunctionAnnotations, arg_spans: &[Span]) {
         for note in annotations.into_vec() {
             let span = arg_spans.get(usize::from(note.argument)).copied().unwrap_or_default();
-            self.add(Annotation { note, span });
+            self.add_for(Annotation { note, span }, call_ending_with(arg_spans.last().copied().unwrap_or(span)));
         }
     }
 
@@ -91,10 +114,14 @@ impl Annotations {
     /// Returns all annotations collected so far, so that they can be merged into another collection.
     pub fn list(&self) -> Vec<Annotation> {
         let seen = self.seen.lock();
-        let entry = |((severity, text), (span, details)): (&AnnotationKey, &AnnotationPosition)| {
-            let note =
-                FunctionAnnotation { severity: *severity, text: text.clone(), argument: 0, monotonicity: *details };
-            Annotation { note, span: *span }
+        let entry = |((severity, text), position): (&AnnotationKey, &AnnotationPosition)| {
+            let note = FunctionAnnotation {
+                severity: *severity,
+                text: text.clone(),
+                argument: 0,
+                monotonicity: position.monotonicity,
+            };
+            Annotation { note, span: position.span }
         };
         seen.iter().map(entry).collect()
     }

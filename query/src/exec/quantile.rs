@@ -2,6 +2,7 @@
 
 use datafusion::common::{DataFusionError, Result};
 use hashbrown::HashMap;
+use pharos_promql::Span;
 
 use super::RowStream;
 use super::collected_rows::CollectedRows;
@@ -9,7 +10,7 @@ use super::context::QueryContext;
 use super::input::{BatchWriter, once, scalar_values};
 use super::operator_context::OperatorContext;
 use super::topk::bounds;
-use crate::annotation::Annotation;
+use crate::annotation::{Annotation, call_ending_with};
 use crate::batch::{Row, RowId};
 use crate::functions::quantile::quantile;
 use crate::functions::{ScalarArg, StepWriter, annotations};
@@ -19,7 +20,7 @@ pub(super) fn run(call: OperatorContext) -> Result<RowStream> {
     Ok(once(async move {
         let Op::Quantile { grouping, phi, vector } = &*call.op else { unreachable!("planned as a quantile") };
         let phi = call.param(*phi).await?;
-        warn_outside(&phi, &call);
+        warn_outside(&phi, call_ending_with(*vector), &call);
         let input = CollectedRows::from_input(&call, 0).await?;
         let mut groups: HashMap<Vec<u8>, (bool, Vec<RowId>)> = HashMap::new();
         let mut key = Vec::new();
@@ -62,9 +63,11 @@ fn is_float(row: &Row<'_>, step: usize) -> bool {
     row.float_word(step / 64) >> (step % 64) & 1 == 1
 }
 
-fn warn_outside(phi: &ScalarArg, call: &OperatorContext) {
+fn warn_outside(phi: &ScalarArg, whole: Span, call: &OperatorContext) {
     let warn = |value: f64| {
-        call.query.annotations.add(Annotation { note: annotations::invalid_quantile(value), span: call.span });
+        call.query
+            .annotations
+            .add_for(Annotation { note: annotations::invalid_quantile(value), span: call.span }, whole);
     };
     if scalar_values(phi).iter().any(|value| value.is_nan()) {
         return warn(f64::NAN);

@@ -11,6 +11,7 @@ use datafusion::common::Result;
 use datafusion::execution::memory_pool::MemoryReservation;
 use futures::TryStreamExt;
 use pharos_model::number::format_g;
+use pharos_promql::Span;
 
 use super::RowStream;
 use super::collected_rows::CollectedRows;
@@ -44,7 +45,7 @@ pub(super) fn run(call: OperatorContext) -> Result<RowStream> {
         let Op::AggregateK { kind, grouping, k, whole } = &*call.op else { unreachable!("planned as a pick of rows") };
         let k = call.param(*k).await?;
         let usable = match kind {
-            TopKKind::LimitRatio => check_ratio(&k, &call),
+            TopKKind::LimitRatio => check_ratio(&k, *whole, &call),
             _ => check_count(&k),
         };
         let pick = |rows: &RowBuffer| match kind {
@@ -105,13 +106,15 @@ fn check_count(k: &ScalarArg) -> Result<bool, QueryError> {
     }
 }
 
-fn check_ratio(ratio: &ScalarArg, call: &OperatorContext) -> Result<bool, QueryError> {
+fn check_ratio(ratio: &ScalarArg, whole: Span, call: &OperatorContext) -> Result<bool, QueryError> {
     if scalar_values(ratio).iter().any(|value| value.is_nan()) {
         return Err(QueryError::Execution("Ratio value is NaN".into()));
     }
     let (min, max) = bounds(ratio);
     let warn = |value: f64, used: f64| {
-        call.query.annotations.add(Annotation { note: annotations::invalid_ratio(value, used), span: call.span });
+        call.query
+            .annotations
+            .add_for(Annotation { note: annotations::invalid_ratio(value, used), span: call.span }, whole);
     };
     if max > 1.0 {
         warn(max, 1.0);

@@ -172,6 +172,11 @@ fn share_of(seeds: usize) -> usize {
     if from_environment("PHAROS_LONG_TESTS").is_some() { seeds } else { seeds / 3 }
 }
 
+/// Returns the seed that each test adds to its kept ones. CI fixes it, so that a commit always has the same result.
+fn extra_seed() -> u64 {
+    from_environment("PROPTEST_RNG_SEED").map_or_else(new_seed, |seed| Rng::with_seed(seed).u64(..1 << 32))
+}
+
 fn new_seed() -> u64 {
     Rng::new().u64(..1 << 32)
 }
@@ -187,7 +192,7 @@ fn check(run: impl Future<Output = Tally> + Send + 'static) {
 fn engine_and_plain_evaluator_agree() {
     check(async {
         let mut tally = Tally::default();
-        let new = new_seed();
+        let new = extra_seed();
         println!("new seed {new}");
         for seed in seeds(parse_seeds(KEPT).into_iter().chain([new])) {
             tally.take(seed).await;
@@ -203,7 +208,7 @@ fn engine_and_plain_evaluator_agree() {
 fn engine_and_plain_evaluator_agree_on_native_histograms() {
     check(async {
         let mut tally = Tally::default();
-        let new = new_seed();
+        let new = extra_seed();
         println!("new seed {new}");
         for seed in seeds(parse_seeds(KEPT_NATIVE).into_iter().chain([new])) {
             tally.take_native(seed).await;
@@ -219,7 +224,7 @@ fn engine_and_plain_evaluator_agree_on_native_histograms() {
 fn engine_and_results_cache_agree() {
     check(async {
         let mut tally = Tally::default();
-        let new = new_seed();
+        let new = extra_seed();
         println!("new seed {new}");
         let kept = parse_seeds(KEPT);
         for seed in seeds(kept.iter().copied().take(share_of(kept.len())).chain([new])) {
@@ -240,7 +245,7 @@ fn engine_and_results_cache_agree() {
 fn a_cluster_that_has_grown_agrees_with_one_that_has_not() {
     check(async {
         let mut tally = Tally::default();
-        let new = new_seed();
+        let new = extra_seed();
         println!("new seed {new}");
         for seed in seeds((0..share_of(ERA_SEEDS) as u64).chain([new])) {
             for (data, outcomes) in eras::run(seed).await {

@@ -201,7 +201,8 @@ fn a_restore_checks_its_flags_resumes_after_a_failure_and_stops_the_old_node() {
     // If it is accepted as lost, a manifest of a later release stops the restore after it has replaced the claim.
     let mut checksum = flate2::Crc::new();
     checksum.update(b"{}");
-    let obstacle = format!("v1/anonymous/00001/manifests/{:020}-{:08x}-n1-t1.json", 99, checksum.sum());
+    // With an earlier term than its own, the running node could delete it as the leftover of another leader.
+    let obstacle = format!("v1/anonymous/00001/manifests/{:020}-{:08x}-n1-t99.json", 99, checksum.sum());
     fs::write(store.path.join(&obstacle), "{}").unwrap();
     let flags = with(&flags, "--object-store.state-key-file=/dev/null");
     setup.assert_refused("new", &flags, "is still running");

@@ -68,7 +68,11 @@ impl ReferenceTimes<'_> {
     /// Returns each step with its reference time. The times never decrease, so one pass over the samples serves all
     /// steps.
     fn iter(self) -> impl Iterator<Item = (usize, TimestampMs)> {
-        (0..self.grid.n).map(move |step| (step, self.shift.reference(self.grid.at(step))))
+        (0..self.grid.n).map(move |step| (step, self.at(step)))
+    }
+
+    fn at(self, step: usize) -> TimestampMs {
+        self.shift.reference(self.grid.at(step))
     }
 }
 
@@ -166,10 +170,16 @@ fn newest(
 
 /// Does what [`newest`] does for a series of raw floats, which nearly all series are.
 fn newest_floats(floats: Samples<'_>, times: ReferenceTimes<'_>, lookback_ms: i64, out: &mut PointsOut<'_>) {
-    let (mut next, mut references) = (0, times.iter());
-    for (word, values) in out.present.iter_mut().zip(out.values.chunks_mut(64)) {
+    let (Some(&first_ms), Some(&last_ms)) = (floats.ts.first(), floats.ts.last()) else { return };
+    let mut next = 0;
+    for (first, (word, values)) in (0..).step_by(64).zip(out.present.iter_mut().zip(out.values.chunks_mut(64))) {
+        // In a long range, most series exist for few of the steps.
+        if times.at(first + values.len() - 1) < first_ms || times.at(first).saturating_sub(lookback_ms) >= last_ms {
+            continue;
+        }
         let mut bits = 0;
-        for (value, (step, reference)) in values.iter_mut().zip(&mut references) {
+        for (value, step) in values.iter_mut().zip(first..) {
+            let reference = times.at(step);
             let Some(at) = last_until(floats.ts, &mut next, reference) else { continue };
             *value = floats.values[at];
             bits |=

@@ -1,5 +1,6 @@
 //! The grid of evaluation steps, and rows of values on that grid.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use pharos_model::{TimeRange, TimestampMs};
@@ -30,6 +31,13 @@ impl Grid {
             Some(last) => TimeRange::new(self.start_ms, self.at(last)),
             None => TimeRange::new(self.start_ms, self.start_ms - 1),
         }
+    }
+
+    /// Returns steps that include all those within `times`. There may be others, at most one if no time overflows.
+    pub fn steps_covering(&self, times: TimeRange) -> Range<usize> {
+        let step_of = |ts: TimestampMs| Some(ts.checked_sub(self.start_ms)?.max(0).checked_div(self.step_ms)? as usize);
+        let start = step_of(times.start_ms).unwrap_or(0).min(self.n);
+        start..step_of(times.end_ms).map_or(self.n, |last| last.saturating_add(1).clamp(start, self.n))
     }
 
     /// Returns the number of words in a `present` bitmap.

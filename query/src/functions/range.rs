@@ -193,7 +193,8 @@ impl RangeKernel {
     ) -> Result<(), FunctionError> {
         use RangeFunction as F;
         self.samples_read = 0;
-        let windows = Windows::new(samples.ts, &self.grid, &self.window, &mut self.samples_read).until(is_over);
+        let windows =
+            Windows::new(samples.ts, &self.grid, &self.window, &mut self.samples_read).within_samples().until(is_over);
         let Scratch { rate, counts, values, queue, .. } = &mut self.scratch;
         let range_secs = self.window.range_secs();
         let selection = self.window.selection;

@@ -22,7 +22,8 @@ impl RangeKernel {
     ) {
         use RangeFunction as F;
         self.samples_read = 0;
-        let windows = Windows::new(samples.ts, &self.grid, &self.window, &mut self.samples_read).until(is_over);
+        let windows =
+            Windows::new(samples.ts, &self.grid, &self.window, &mut self.samples_read).within_samples().until(is_over);
         let Scratch { rate, totals, .. } = &mut self.scratch;
         count_up(left_out, totals);
         let count = |first: usize, end: usize| (totals[end] - totals[first]) as f64;

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::ops::Range;
 
-use pharos_model::TimestampMs;
+use pharos_model::{TimeRange, TimestampMs};
 
 use super::{RangeWindow, Selection};
 use crate::functions::grid::Grid;
@@ -76,6 +76,19 @@ impl<'a> Windows<'a> {
             first: 0,
             end: 0,
         }
+    }
+
+    /// Leaves out the empty windows before the first sample and after the last. In a long range, that is nearly all
+    /// windows of a pod.
+    pub(super) fn within_samples(mut self) -> Self {
+        let (Some(first_ms), Some(last_ms)) = (self.ts.first(), self.ts.last()) else { return self };
+        let ends = Grid { start_ms: self.next_end_ms, step_ms: self.step_ms, n: self.steps };
+        let until_ms = last_ms.saturating_add(self.range_ms).saturating_add(self.before_ms);
+        let steps = ends.steps_covering(TimeRange::new(first_ms.saturating_sub(self.after_ms), until_ms));
+        self.next_step = steps.start;
+        self.next_end_ms = ends.at(steps.start);
+        self.steps = steps.end;
+        self
     }
 
     /// Makes the iteration stop once the query is canceled or times out. Many steps with millions of samples each could

@@ -62,6 +62,8 @@ pub struct StorageMetrics {
     pub page_cache_hits: IntCounter,
     pub page_cache_misses: IntCounter,
     pub page_cache_bytes: IntGauge,
+    pub excerpt_hits: IntCounter,
+    pub excerpt_misses: IntCounter,
     pub condensed_hits: IntCounter,
     pub condensed_misses: IntCounter,
     pub summary_failures: IntCounter,
@@ -226,6 +228,14 @@ impl StorageMetrics {
             page_cache_bytes: gauge(
                 "pharos_storage_page_cache_bytes",
                 "Memory used by decompressed pages and condensed rows of data files.",
+            )?,
+            excerpt_hits: counter(
+                "pharos_storage_excerpt_hits_total",
+                "Data files whose selected rows a long query found in the page cache.",
+            )?,
+            excerpt_misses: counter(
+                "pharos_storage_excerpt_misses_total",
+                "Data files whose selected rows a long query had to decode, and then offered to the page cache.",
             )?,
             condensed_hits: counter(
                 "pharos_storage_condensed_rows_hits_total",

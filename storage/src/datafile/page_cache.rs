@@ -1,4 +1,4 @@
-//! An in-memory cache of decompressed pages, and of the rows that long windows have condensed.
+//! An in-memory cache of decompressed pages, of excerpts from files, and of the rows that long windows have condensed.
 //!
 //! A page holds hundreds of series, and fetching and decompressing it takes far longer than reading one of them. The
 //! panels of a dashboard read neighbouring series, and other hosts' series are in the same pages.
@@ -33,6 +33,8 @@ pub(crate) struct PageCache {
     state: Mutex<State>,
     hits: IntCounter,
     misses: IntCounter,
+    excerpt_hits: IntCounter,
+    excerpt_misses: IntCounter,
     condensed_bytes_max: u64,
     condensed_hits: IntCounter,
     condensed_misses: IntCounter,
@@ -42,6 +44,7 @@ pub(crate) struct PageCache {
 #[derive(Debug)]
 struct State {
     policy: Policy,
+    /// The pages and the excerpts.
     pages: HashMap<Piece, CachedPage>,
     condensed: Lru<Piece, CondensedRows>,
 }
@@ -82,6 +85,8 @@ impl PageCache {
             }),
             hits: metrics.page_cache_hits.clone(),
             misses: metrics.page_cache_misses.clone(),
+            excerpt_hits: metrics.excerpt_hits.clone(),
+            excerpt_misses: metrics.excerpt_misses.clone(),
             condensed_bytes_max: bytes_max as u64 / CONDENSED_SHARE,
             condensed_hits: metrics.condensed_hits.clone(),
             condensed_misses: metrics.condensed_misses.clone(),
@@ -96,9 +101,14 @@ impl PageCache {
         page
     }
 
-    /// Keeps a page if there is room, or if it has been offered before.
+    /// Returns whether there is room for a piece, or it has been offered before.
+    pub(super) fn admits(&self, piece: Piece, bytes: usize) -> bool {
+        self.state.lock().policy.admits(piece, bytes as u64)
+    }
+
+    /// Keeps a page if it is admitted.
     pub(super) fn offer<V: Values>(&self, piece: Piece, page: &mut DecompressedPage<V>) {
-        let is_admitted = self.state.lock().policy.admits(piece, page.memory_bytes() as u64);
+        let is_admitted = self.admits(piece, page.memory_bytes());
         // If the page is damaged, the read of an affected row reports that.
         if !is_admitted || page.values.prepare_seeking().is_err() {
             return;
@@ -106,6 +116,21 @@ impl PageCache {
         let mut state = self.state.lock();
         state.pages.insert(piece, CachedPage(Arc::new(page.clone())));
         state.account(piece, page.memory_bytes() as u64);
+        self.bytes.set(state.policy.bytes() as i64);
+    }
+
+    pub(super) fn excerpt<T: Any + Send + Sync>(&self, piece: Piece) -> Option<Arc<T>> {
+        let mut state = self.state.lock();
+        let excerpt = state.policy.touch(piece).and_then(|_| Arc::clone(&state.pages.get(&piece)?.0).downcast().ok());
+        if excerpt.is_some() { &self.excerpt_hits } else { &self.excerpt_misses }.inc();
+        excerpt
+    }
+
+    /// Keeps an excerpt even if the cache is full, because it saves more work than a page of its size does.
+    pub(super) fn keep_excerpt<T: Any + Send + Sync>(&self, piece: Piece, bytes: usize, excerpt: T) {
+        let mut state = self.state.lock();
+        state.pages.insert(piece, CachedPage(Arc::new(excerpt)));
+        state.account(piece, bytes as u64);
         self.bytes.set(state.policy.bytes() as i64);
     }
 

@@ -7,6 +7,7 @@
 mod aggregates;
 mod decoded;
 mod ends;
+mod excerpt;
 mod fetch;
 mod held_pages;
 mod mixed;
@@ -22,6 +23,7 @@ use std::sync::Arc;
 
 use self::aggregates::AggregatePages;
 use self::decoded::RowPage;
+use self::excerpt::ExcerptUse;
 use self::held_pages::HeldPage;
 use self::whole_copy::AllAggregatePages;
 use super::index::Index;
@@ -45,6 +47,7 @@ pub(crate) struct RowReader {
     fetched: [BTreeMap<usize, HeldPage>; SampleColumn::ALL.len()],
     /// The cache to which decompressed pages are offered.
     cache: Option<Arc<PageCache>>,
+    excerpt: ExcerptUse,
     timestamps: Option<RowPage<DeltaBinaryPacked>>,
     mantissas: Option<RowPage<ByteStreamSplit>>,
     doubles: Option<RowPage<Plain>>,
@@ -71,6 +74,7 @@ impl RowReader {
             aggregate,
             fetched: Default::default(),
             cache: None,
+            excerpt: ExcerptUse::None,
             timestamps: None,
             mantissas: None,
             doubles: None,
@@ -153,6 +157,7 @@ impl RowReader {
             + self.histograms.as_ref().map_or(0, RowPage::memory_bytes)
             + self.start_timestamps.as_ref().map_or(0, RowPage::memory_bytes)
             + self.aggregates.memory_bytes()
+            + self.excerpt.memory_bytes()
             + self.durations.as_ref().map_or(0, RowPage::memory_bytes)
     }
 
@@ -174,7 +179,14 @@ impl RowReader {
         wanted: HistogramRequest,
         out: &mut SampleColumns,
     ) -> Result<(), ReadError> {
-        self.read_row(row, wanted, out).map_err(|reason| self.file.error(reason))
+        let start = out.ts.len();
+        let read = match &self.excerpt {
+            ExcerptUse::Cached(excerpt) => excerpt.read(row, out),
+            _ => self.read_row(row, wanted, out),
+        };
+        read.map_err(|reason| self.file.error(reason))?;
+        self.excerpt.record(row, out, start);
+        Ok(())
     }
 
     fn read_row(&mut self, row: u32, wanted: HistogramRequest, out: &mut SampleColumns) -> Result<(), String> {

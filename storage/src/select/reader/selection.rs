@@ -35,6 +35,8 @@ const HEAD_INTERVAL_MS: i64 = 15_000;
 const OPEN_FILES_MAX: usize = 32;
 /// Maximum number of series in a selection that uses the cache of decompressed pages.
 const CACHED_SERIES_MAX: usize = 2_048;
+/// Only a longer range keeps excerpts of its files. A shorter one has few pages, and usually cuts through its files.
+const EXCERPT_RANGE_MS_MIN: i64 = 24 * 3_600_000;
 /// Maximum compressed size that a batch may fetch beyond one page per file, in bytes. Scattered series therefore give
 /// smaller batches.
 const BATCH_FETCH_BYTES_MAX: u64 = 16 << 20;
@@ -140,23 +142,14 @@ impl Selection {
         request: &SelectRequest,
         caller: &CancelCheck,
     ) -> Result<Self, ReadError> {
+        let (bucket, cache) = origin.stores();
+        let readers = files.iter().zip(&rows).map(|(file, rows)| reader_of(file, rows, request, cache)).collect();
         // Each series appears once in a head, so there is nothing to group without rows from files.
         let needs_sources = head.is_none() || rows.iter().any(|rows| !rows.is_empty());
         let series_sources = needs_sources.then(|| group_sources(head.as_ref(), &files, rows, caller)).transpose()?;
         // The head needs its buckets, because its first histogram is compared with the last one of a file.
         let head = head.map(|head| if series_sources.is_some() { head.with_buckets() } else { head });
-        let readers = files
-            .iter()
-            .map(|selected| {
-                RowReader::new(
-                    Arc::clone(&selected.file),
-                    request.start_timestamps,
-                    selected.aggregate(request.downsampling),
-                )
-            })
-            .collect();
         let is_small = |of: &SeriesSources| of.group_count() <= CACHED_SERIES_MAX && files.len() <= OPEN_FILES_MAX;
-        let (bucket, cache) = origin.stores();
         let bucket = bucket.clone();
         let page_cache = cache.pages().filter(|_| series_sources.as_ref().is_some_and(is_small)).cloned();
         let condensed_cache = cache.pages().filter(|_| !files.is_empty()).cloned();
@@ -310,6 +303,15 @@ impl Selection {
     pub fn fetched_bytes(&self) -> u64 {
         self.fetched_bytes.load(Ordering::Relaxed)
     }
+}
+
+fn reader_of(selected: &SelectedFile, rows: &[u32], request: &SelectRequest, cache: &FileCache) -> RowReader {
+    let SelectRequest { range, start_timestamps, downsampling, .. } = *request;
+    let mut reader = RowReader::new(Arc::clone(&selected.file), start_timestamps, selected.aggregate(downsampling));
+    if let Some(cache) = cache.pages().filter(|_| range.end_ms.saturating_sub(range.start_ms) > EXCERPT_RANGE_MS_MIN) {
+        reader.use_excerpt(cache, rows, range);
+    }
+    reader
 }
 
 /// Estimates the number of samples of a head series in a range.

@@ -171,9 +171,7 @@ impl Selection {
                 let (mut missing, bytes) = self.missing(reader, plan);
                 // Cached pages count too, so that the limit of a query does not depend on earlier queries.
                 self.fetched_bytes.fetch_add(bytes, Ordering::Relaxed);
-                if let Some(cache) = &self.page_cache {
-                    reader.take_cached(cache, &mut missing);
-                }
+                reader.take_cached(self.page_cache.as_ref(), &mut missing);
                 (Arc::clone(reader.file()), missing)
             });
             missing.collect()

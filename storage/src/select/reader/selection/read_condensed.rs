@@ -9,6 +9,7 @@ use std::sync::Arc;
 use pharos_model::{BlockSpan, TimeRange};
 
 use super::{BATCH_SAMPLES_MAX, BATCH_SERIES_MAX, Selection, head_samples};
+use crate::datafile::RowReader;
 use crate::datafile::{CondensedRow, PageCache};
 use crate::disk_cache::Piece;
 use crate::read::{Condensing, ReadError, SampleColumns, run_blocking};
@@ -86,6 +87,8 @@ impl Selection {
             matches!(files.get(at), Some(Some(file)) if file.suits(&self.files[at], source.row))
         };
         if files.iter().any(Option::is_some) && sources.items().iter().any(suits) {
+            // Condensed rows are read beyond the range of the selection.
+            self.readers.lock().iter_mut().for_each(RowReader::forget_excerpt);
             self.condenser = Some(Condenser { cache: Arc::clone(cache), files });
         }
     }

@@ -373,6 +373,8 @@ fn engine(
         timeout: flags.query_timeout,
         max_concurrency: flags.query_concurrency_max,
         max_queued_per_tenant: flags.query_queued_per_tenant_max,
+        // A waiting query holds a connection, and pushes and probes need the rest.
+        max_backlog: flags.web_connections_max.div_ceil(4) as usize,
         max_samples: flags.query_samples_max,
         memory_limit: flags.query_memory_bytes_max,
         results_cache_bytes: flags.query_results_cache_bytes,

@@ -77,6 +77,8 @@ pub struct EngineOptions {
     pub max_concurrency: usize,
     /// Maximum number of a tenant's waiting queries, other than those of rules. Unlimited by default.
     pub max_queued_per_tenant: Option<usize>,
+    /// Maximum number of all such queries, except during a short burst. Unlimited by default.
+    pub max_backlog: usize,
     /// Maximum number of samples that one query may hold in memory. Default 50 million.
     pub max_samples: u64,
     /// Maximum number of bytes that the operators of one query may buffer. Default 1 GiB.
@@ -110,6 +112,7 @@ impl Default for EngineOptions {
             timeout: Duration::from_secs(120),
             max_concurrency: 20,
             max_queued_per_tenant: None,
+            max_backlog: usize::MAX,
             max_samples: 50_000_000,
             memory_limit: 1 << 30,
             memory: MemoryBudget::unlimited(),
@@ -259,7 +262,8 @@ impl Engine {
             threads: None,
             background_threads: None,
             loads: TenantLoads::default(),
-            gate: Gate::new(options.max_concurrency, options.max_queued_per_tenant, Some(&metrics)),
+            gate: Gate::new(options.max_concurrency, options.max_queued_per_tenant, Some(&metrics))
+                .with_backlog_max(options.max_backlog),
             active: ActiveQueries::default(),
             usage: MetricUsage::default(),
             observer: None,

@@ -25,6 +25,8 @@ pub enum QueryError {
     Canceled { phase: &'static str },
     #[error("this tenant already has {limit} queries waiting on this node (--query.max-queued-per-tenant)")]
     QueueFull { limit: usize },
+    #[error("this node is overloaded: {waiting} queries are waiting, and more would use up --web.max-connections")]
+    Overloaded { waiting: usize },
     #[error("query processing would load too many samples into memory in {phase}")]
     TooManySamples { phase: &'static str },
     #[error("the query needs more than its memory limit of {limit_bytes} bytes (--query.max-memory)")]

@@ -12,10 +12,12 @@ mod requests;
 mod tests;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use pharos_model::TenantId;
 use prometheus::IntCounter;
+use tokio::time::Instant;
 
 use self::queue::{FairQueue, Ticket};
 pub use self::requests::{GatedRequest, RequestGate};
@@ -24,6 +26,8 @@ use crate::error::QueryError;
 
 /// The limit divided by this number is guaranteed to each class.
 const GUARANTEE_DIVISOR: usize = 4;
+/// A queue that empties within this time was only a burst, whatever its length.
+const BURST_MAX: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Class {
@@ -46,6 +50,8 @@ pub(super) struct Gate {
     state: Arc<Mutex<State>>,
     /// Maximum number of waiting requests of one tenant. Waiting rules are bounded by the number of their groups.
     queued_max: Option<usize>,
+    /// Maximum number of waiting requests of all tenants, once the queue has outlasted a burst.
+    backlog_max: usize,
     refused: Option<IntCounter>,
 }
 
@@ -55,6 +61,8 @@ struct State {
     rules: FairQueue,
     requests: FairQueue,
     background: FairQueue,
+    /// The last time at which a request found no other waiting.
+    backlog_since: Instant,
 }
 
 /// A place in the queue that becomes a permit. Dropping it gives up whichever it is.
@@ -74,9 +82,14 @@ impl Gate {
             rules: queue("rule"),
             requests: queue("request"),
             background: queue("background"),
+            backlog_since: Instant::now(),
         };
         let refused = metrics.map(|metrics| metrics.queue_refusals.clone());
-        Self { state: Arc::new(Mutex::new(state)), queued_max, refused }
+        Self { state: Arc::new(Mutex::new(state)), queued_max, backlog_max: usize::MAX, refused }
+    }
+
+    pub(super) fn with_backlog_max(self, backlog_max: usize) -> Self {
+        Self { backlog_max, ..self }
     }
 
     /// Waits for a permit. Dropping the permit releases it, and dropping the future leaves the queue.
@@ -88,11 +101,14 @@ impl Gate {
                 state.queue(class).start(tenant);
                 return Ok(permit(None));
             }
-            if let (Class::Request | Class::Background, Some(limit)) = (class, self.queued_max)
-                && state.requests.waiting(tenant) + state.background.waiting(tenant) >= limit
+            if state.backlog() == 0 {
+                state.backlog_since = Instant::now();
+            }
+            if matches!(class, Class::Request | Class::Background)
+                && let Some(error) = self.refusal(&state, tenant)
             {
                 self.refused.iter().for_each(IntCounter::inc);
-                return Err(QueryError::QueueFull { limit });
+                return Err(error);
             }
             state.queue(class).push(tenant)
         };
@@ -100,9 +116,25 @@ impl Gate {
         started.await.expect("a waiter stays in the queue until it starts or its permit is dropped");
         Ok(permit)
     }
+
+    fn refusal(&self, state: &State, tenant: &TenantId) -> Option<QueryError> {
+        let own = state.requests.waiting(tenant) + state.background.waiting(tenant);
+        if let Some(limit) = self.queued_max.filter(|limit| own >= *limit) {
+            return Some(QueryError::QueueFull { limit });
+        }
+        let waiting = state.backlog();
+        let is_overloaded = waiting >= self.backlog_max && state.backlog_since.elapsed() > BURST_MAX;
+        // A tenant below its share of the backlog does not pay for the others.
+        let tenants = state.requests.waiting_tenants() + state.background.waiting_tenants();
+        (is_overloaded && own * tenants >= self.backlog_max).then_some(QueryError::Overloaded { waiting })
+    }
 }
 
 impl State {
+    fn backlog(&self) -> usize {
+        self.requests.all_waiting() + self.background.all_waiting()
+    }
+
     fn queue(&mut self, class: Class) -> &mut FairQueue {
         match class {
             Class::Rule => &mut self.rules,

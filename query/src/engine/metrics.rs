@@ -78,7 +78,7 @@ impl Metrics {
             .expect(VALID),
             queue_refusals: IntCounter::new(
                 "pharos_query_queue_refusals_total",
-                "Queries that were refused because of --query.max-queued-per-tenant.",
+                "Queries that were refused because of --query.max-queued-per-tenant, or because the node is overloaded.",
             )
             .expect(VALID),
             samples: IntCounter::new(

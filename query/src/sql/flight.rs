@@ -194,6 +194,7 @@ impl From<QueryError> for Status {
             | QueryError::Worker { .. }
             | QueryError::SourceUnavailable(_)
             | QueryError::OutdatedLayout { .. }
+            | QueryError::Overloaded { .. }
             | QueryError::Memory(MemoryError::Busy { .. }) => Code::Unavailable,
             QueryError::QueueFull { .. }
             | QueryError::TooManySamples { .. }

@@ -153,6 +153,7 @@ impl From<QueryError> for ApiError {
             QueryError::QueueFull { .. } => ErrorType::TooManyRequests,
             QueryError::Read(error) => return error.clone().into(),
             QueryError::Unplaced(_)
+            | QueryError::Overloaded { .. }
             | QueryError::Worker { .. }
             | QueryError::SourceUnavailable(_)
             | QueryError::OutdatedLayout { .. }
@@ -166,7 +167,8 @@ impl From<QueryError> for ApiError {
             | QueryError::FetchLimit(_)
             | QueryError::Memory(MemoryError::TooMuch { .. }) => ErrorType::Execution,
         };
-        Self::new(kind, error.to_string())
+        let may_be_overload = matches!(error, QueryError::Timeout { .. } | QueryError::QueueFull { .. });
+        Self { retry_after: may_be_overload.then_some(RETRY_AFTER), ..Self::new(kind, error.to_string()) }
     }
 }
 
@@ -330,5 +332,13 @@ mod tests {
         assert!(conflict.message.contains("version 7"), "{}", conflict.message);
         let overtaken = ApiError::from(DocumentError::Overtaken { name: "a".to_owned(), current: 17 });
         assert_eq!(overtaken.status().as_u16(), 503, "it may have been written");
+    }
+
+    #[test]
+    fn every_sign_of_overload_says_when_to_retry() {
+        let timeout = QueryError::Timeout { phase: "query queue" };
+        for error in [timeout, QueryError::QueueFull { limit: 1 }, QueryError::Overloaded { waiting: 1 }] {
+            assert_eq!(ApiError::from(error).retry_after, Some(RETRY_AFTER));
+        }
     }
 }

@@ -21,6 +21,7 @@ pub(super) struct FairQueue {
     /// The tenants that have waiting queries.
     by_rank: BTreeMap<Rank, TenantId>,
     running: usize,
+    waiting: usize,
     last_ticket: Ticket,
     queued: Option<IntGauge>,
 }
@@ -41,11 +42,26 @@ impl Queries {
 
 impl FairQueue {
     pub(super) fn new(queued: Option<IntGauge>) -> Self {
-        Self { tenants: HashMap::new(), by_rank: BTreeMap::new(), running: 0, last_ticket: Ticket(0), queued }
+        Self {
+            tenants: HashMap::new(),
+            by_rank: BTreeMap::new(),
+            running: 0,
+            waiting: 0,
+            last_ticket: Ticket(0),
+            queued,
+        }
     }
 
     pub(super) fn running(&self) -> usize {
         self.running
+    }
+
+    pub(super) fn all_waiting(&self) -> usize {
+        self.waiting
+    }
+
+    pub(super) fn waiting_tenants(&self) -> usize {
+        self.by_rank.len()
     }
 
     pub(super) fn waiting(&self, tenant: &TenantId) -> usize {
@@ -99,7 +115,8 @@ impl FairQueue {
         true
     }
 
-    fn count_queued(&self, change: i64) {
+    fn count_queued(&mut self, change: i64) {
+        self.waiting = self.waiting.saturating_add_signed(change as isize);
         if let Some(queued) = &self.queued {
             queued.add(change);
         }

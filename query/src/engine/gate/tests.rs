@@ -86,3 +86,19 @@ fn a_full_queue_refuses_only_the_requests_of_its_tenant() {
     assert!(gate.enter(&b, Class::Request).now_or_never().is_none());
     assert_eq!(gate.refused.as_ref().unwrap().get(), 1);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_lasting_backlog_refuses_its_tenant_but_neither_others_nor_rules_nor_the_next_burst() {
+    let gate = Gate::new(1, None, None).with_backlog_max(4);
+    let [busy, other] = ["busy", "other"].map(|name| TenantId::new(name).unwrap());
+    let _running = [gate.enter(&busy, Class::Request).await, gate.enter(&busy, Class::Rule).await];
+    for _ in 0..2 {
+        let mut burst: Vec<_> = (0..6).map(|_| Box::pin(gate.enter(&busy, Class::Request))).collect();
+        assert!(burst.iter_mut().all(|query| query.now_or_never().is_none()));
+        tokio::time::advance(2 * BURST_MAX).await;
+        let refused = gate.enter(&busy, Class::Request).now_or_never();
+        assert!(matches!(refused, Some(Err(QueryError::Overloaded { waiting: 6 }))));
+        assert!(gate.enter(&other, Class::Request).now_or_never().is_none());
+        assert!(gate.enter(&busy, Class::Rule).now_or_never().is_none());
+    }
+}

@@ -8,7 +8,8 @@
 //! - `trailer` and `receive` return annotations, statistics and errors in a trailer at the end of each stream.
 //! - `worker_request` defines the other requests to workers: estimates, and the change tracking that `data_version`
 //!   does for the results cache.
-//! - `channel` and `worker` are the two ends of the connection. A transport implements [`Channels`].
+//! - `channel` and `worker` are the two ends of the connection. `resolver` connects the library to the first, and
+//!   `recent_reads` lets the requests of a query share their read indexes at the second.
 //!
 //! Joins, sorts and other operators that need all rows run on the coordinator, the node that received the query. If a
 //! worker is lost, the query fails with [`crate::QueryError::Worker`]. Its [`crate::read_plan`] then retries it once
@@ -24,7 +25,9 @@ mod fragment;
 mod in_process;
 mod inline_shared;
 mod receive;
+mod recent_reads;
 mod remote;
+mod resolver;
 mod scope;
 mod trailer;
 mod transport;
@@ -34,8 +37,7 @@ mod worker_request;
 pub use crate::placement::{
     FixedPlacement, Placement, PlacementSnapshot, WorkerId, WorkerIdError, WorkerPartitions, WorkerUnits,
 };
-pub(crate) use channel::WithWorkerName;
-pub use channel::{Channels, WorkerChannel};
+pub use channel::{Channels, FragmentBatches, PlannedFragment};
 pub(crate) use codec::PlanCodec;
 pub use data_version::{DataVersion, WorkerVersion};
 pub(crate) use data_version::{TrackedVersion, track_changes_on_workers};
@@ -45,6 +47,7 @@ pub(crate) use inline_shared::inline_shared;
 pub(crate) use receive::ReceiveExec;
 pub use remote::Remote;
 pub(crate) use remote::scan_on_worker;
+pub(crate) use resolver::{HeldPlans, Resolver};
 pub use transport::{ByteStream, Transport};
 pub use worker::Worker;
 pub(crate) use worker_request::estimate_on_worker;

@@ -4,7 +4,6 @@
 //! to [`crate::distributed`].
 
 mod planner;
-mod small_scan;
 mod stages;
 
 use std::sync::Arc;
@@ -18,8 +17,8 @@ use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_plan::ExecutionPlan;
 use pharos_model::Opaque;
 
-use crate::distributed::Channels;
 use crate::distributed::boundary::reads_series;
+use crate::distributed::{Channels, HeldPlans};
 use crate::exec::{QueryContext, query_task};
 use planner::RowsPlanner;
 use stages::Stages;
@@ -76,7 +75,10 @@ impl Session {
 
     /// Returns the task context in which a query's plans are executed.
     pub(crate) fn task(&self, query: Arc<QueryContext>) -> Arc<TaskContext> {
-        let config = self.stages.as_ref().map_or(self.state.config(), Stages::config);
+        let config = match self.stages.as_ref().filter(|_| query.snapshot.is_some()) {
+            Some(stages) => &stages.config().clone().with_extension(Arc::new(HeldPlans::default())),
+            None => self.state.config(),
+        };
         Arc::new(query_task(config, self.state.runtime_env(), query))
     }
 }

@@ -140,8 +140,12 @@ pub trait SeriesSource: fmt::Debug + Send + Sync {
     async fn catch_up(&self, _tenant: &TenantId, _partitions: &[PartitionId]) -> Result<(), ReadError> {
         Ok(())
     }
-    /// Returns an upper bound of the matching series, if one is known at once.
-    fn series_bound(&self, _request: &SelectRequest) -> Option<usize> {
+    /// Lets a view wait now for the local replicas that [`Self::select`] would wait for, if those serve all units.
+    async fn prepare(&self, _units: &[ReadUnit], _request: &SelectRequest) -> Result<(), ReadError> {
+        Ok(())
+    }
+    /// Returns an upper bound of the matching series in some units, if one is known at once.
+    fn series_bound(&self, _units: &[ReadUnit], _request: &SelectRequest) -> Option<usize> {
         None
     }
     /// Returns one selection for each unit in a prefix of `units`, in order. It returns at least one

@@ -168,4 +168,6 @@ features! {
     DownsampledMerges = 9,
     /// Every leader keeps the summary of its data files free of deleted series, and deletes it with its tenant.
     FileSummaries = 9,
+    /// One request runs a query fragment, and the requests of a query share their read indexes on each worker.
+    SingleRequestFragments = 9,
 }

@@ -28,10 +28,10 @@ pub(crate) fn serve_worker(handlers: &Handlers, worker: &Worker, threads: Handle
         response.await.map(|bytes| Raw(bytes.into())).map_err(|panicked| rejected(panicked.to_string()))
     });
     handlers.serve_stream(&foreground, |(worker, threads), FragmentRequest(request)| async move {
-        Ok(run_fragment(worker, request, &threads))
+        Ok(run_fragment(worker, request, &threads).await)
     });
     handlers.serve_stream(&background, |(worker, threads), BackgroundFragmentRequest(request)| async move {
-        Ok(run_fragment(worker, request, &threads))
+        Ok(run_fragment(worker, request, &threads).await)
     });
 }
 
@@ -56,8 +56,8 @@ fn charged_stream(response: Bytes, memory: Arc<Account>) -> ByteStream {
 }
 
 /// Runs a query fragment on `threads`. Dropping the stream cancels it.
-fn run_fragment(worker: Worker, request: Bytes, threads: &Handle) -> ByteStream {
-    let (sender, receiver) = mpsc::channel(PIECES_AHEAD);
+async fn run_fragment(worker: Worker, request: Bytes, threads: &Handle) -> ByteStream {
+    let (sender, mut receiver) = mpsc::channel(PIECES_AHEAD);
     let work = threads.spawn(async move {
         let mut pieces = match worker.serve(&request).await {
             Ok(pieces) => pieces,
@@ -70,8 +70,10 @@ fn run_fragment(worker: Worker, request: Bytes, threads: &Handle) -> ByteStream 
         }
     });
     let work = AbortOnDropHandle::new(work);
-    stream::unfold((receiver, work), |(mut receiver, work)| async move {
+    // The headers of the response wait for its first piece, so that a small response wakes the caller once.
+    let first = receiver.recv().await;
+    let rest = stream::unfold((receiver, work), |(mut receiver, work)| async move {
         receiver.recv().await.map(|piece| (piece, (receiver, work)))
-    })
-    .boxed()
+    });
+    stream::iter(first).chain(rest).boxed()
 }

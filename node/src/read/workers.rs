@@ -134,6 +134,10 @@ fn known(worker: &WorkerId) -> Result<NodeId, String> {
 
 #[async_trait]
 impl Transport for PeerTransport {
+    fn protocol(&self) -> u32 {
+        self.cluster.protocol()
+    }
+
     async fn call(&self, worker: &WorkerId, request: Vec<u8>) -> Result<Vec<u8>, String> {
         let response =
             client::call(&*self.peers, known(worker)?, &WorkerRequest(request.into()), RESPONSE_TIMEOUT).await;

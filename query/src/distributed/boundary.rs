@@ -156,7 +156,7 @@ pub(crate) fn collect_at_coordinator(
 fn cross(plan: &Arc<dyn ExecutionPlan>, query: &QueryContext) -> Result<Arc<dyn ExecutionPlan>> {
     let shares = shares_below(plan)?;
     let fragment = Arc::new(FragmentExec::new(
-        Arc::clone(plan),
+        together(plan),
         Settings::of(query),
         query.resolution,
         query.scope().cloned(),

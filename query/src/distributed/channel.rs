@@ -5,56 +5,73 @@ use std::sync::Arc;
 
 use arrow::array::RecordBatch;
 use async_trait::async_trait;
-use datafusion::common::{DataFusionError, Result};
+use bytes::Bytes;
+use datafusion::common::{DataFusionError, Result, internal_err};
 use datafusion::execution::TaskContext;
-use datafusion::physical_plan::metrics::ExecutionPlanMetricsSet;
-pub use datafusion_distributed::WorkerChannel;
-use datafusion_distributed::{
-    ChannelResolver, CoordinatorToWorkerMsg, ExecuteTaskRequest, GetWorkerInfoRequest, GetWorkerInfoResponse,
-    SetPlanRequest, WorkerToCoordinatorMsg,
-};
+use datafusion_distributed::{MaybeEncoded, SetPlanRequest};
+use datafusion_proto::bytes::physical_plan_to_bytes_with_extension_codec;
 use futures::stream::BoxStream;
-use futures::{StreamExt, TryStreamExt};
 use http::HeaderMap;
-use url::Url;
+use pharos_model::Feature;
 
+use super::codec::PlanCodec;
 use super::transport::Transport;
 use crate::error::QueryError;
-use crate::error::fail;
+use crate::exec::{QueryContext, ReadId};
 use crate::placement::WorkerId;
+use crate::wire::wire_struct;
 
-/// A source of channels to workers: [`super::InProcess`] for local workers, or a transport for remote ones.
+/// The batches that a worker sends for a fragment, of which the last is the trailer.
+pub type FragmentBatches = BoxStream<'static, Result<RecordBatch>>;
+
+/// The way to the workers: [`super::InProcess`] for local ones, or [`super::Remote`] over a transport.
 #[async_trait]
 pub trait Channels: fmt::Debug + Send + Sync {
-    /// Returns a channel to a worker. It is called once per request, so the implementation is responsible for reusing
-    /// connections.
-    async fn channel(&self, worker: &WorkerId) -> Result<Box<dyn WorkerChannel>>;
+    /// Runs a fragment on a worker. Dropping the stream cancels it.
+    async fn run(&self, worker: &WorkerId, fragment: PlannedFragment) -> Result<FragmentBatches>;
     /// Sends a request other than a plan fragment to the worker's [`super::Worker::respond`] and returns the response.
     async fn call(&self, worker: &WorkerId, request: Vec<u8>) -> Result<Vec<u8>>;
-
     /// Returns the transport to workers in other processes, if there are any. Scans of SQL tables use it directly.
     fn transport(&self) -> Option<Arc<dyn Transport>> {
         None
     }
-}
-
-/// A channel resolver that attributes every channel error to the worker. The query's own errors arrive in stream
-/// trailers ([`super::trailer`]), so any other error comes from the worker or the transport.
-#[derive(Debug)]
-pub(crate) struct WithWorkerName(pub(crate) Arc<dyn Channels>);
-
-#[async_trait]
-impl ChannelResolver for WithWorkerName {
-    async fn get_worker_client_for_url(&self, url: &Url) -> Result<Box<dyn WorkerChannel>> {
-        let worker = WorkerId::of_url(url).map_err(|error| DataFusionError::External(Box::new(error)))?;
-        let inner = self.0.channel(&worker).await.map_err(lost(&worker))?;
-        Ok(Box::new(NamedChannel { worker, inner }))
+    /// Returns whether all workers know a feature.
+    fn supports(&self, feature: Feature) -> bool {
+        self.transport().is_none_or(|transport| feature.is_in(transport.protocol()))
     }
 }
 
-fn lost(worker: &WorkerId) -> impl Fn(DataFusionError) -> DataFusionError + Send + 'static {
-    let worker = worker.clone();
-    move |error| fail(error_of(&worker, &error))
+/// A fragment as `datafusion-distributed` has prepared it for one worker.
+pub struct PlannedFragment {
+    pub(super) headers: HeaderMap,
+    pub(super) request: SetPlanRequest,
+    pub(super) task: Arc<TaskContext>,
+}
+
+/// A request to run a fragment and return its rows.
+#[derive(Debug)]
+pub(super) struct RunRequest {
+    pub read: ReadId,
+    pub plan: Bytes,
+}
+
+wire_struct!(RunRequest { read, plan });
+wire_struct!(ReadId { high, low });
+
+impl PlannedFragment {
+    pub(super) fn into_request(self) -> Result<RunRequest> {
+        let MaybeEncoded::Decoded(plan) = self.request.plan else {
+            return internal_err!("a fragment was encoded before it reached its channel");
+        };
+        let plan = physical_plan_to_bytes_with_extension_codec(plan, &PlanCodec)?;
+        Ok(RunRequest { read: QueryContext::of(&self.task)?.read_id(), plan })
+    }
+}
+
+impl fmt::Debug for PlannedFragment {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("PlannedFragment").field("key", &self.request.task_key).finish_non_exhaustive()
+    }
 }
 
 /// Converts an error in communicating with a worker into a query error that names the worker.
@@ -64,39 +81,4 @@ pub(super) fn error_of(worker: &WorkerId, error: &DataFusionError) -> QueryError
         own => own.to_string(),
     };
     QueryError::from_worker(worker.clone(), reason)
-}
-
-struct NamedChannel {
-    worker: WorkerId,
-    inner: Box<dyn WorkerChannel>,
-}
-
-#[async_trait]
-impl WorkerChannel for NamedChannel {
-    async fn coordinator_channel(
-        &mut self,
-        headers: HeaderMap,
-        request: SetPlanRequest,
-        messages: BoxStream<'static, CoordinatorToWorkerMsg>,
-        metrics: ExecutionPlanMetricsSet,
-        task: &Arc<TaskContext>,
-    ) -> Result<BoxStream<'static, Result<WorkerToCoordinatorMsg>>> {
-        let responses = self.inner.coordinator_channel(headers, request, messages, metrics, task).await;
-        Ok(responses.map_err(lost(&self.worker))?.map_err(lost(&self.worker)).boxed())
-    }
-
-    async fn execute_task(
-        &mut self,
-        headers: HeaderMap,
-        request: ExecuteTaskRequest,
-        metrics: ExecutionPlanMetricsSet,
-        task: &Arc<TaskContext>,
-    ) -> Result<Vec<BoxStream<'static, Result<RecordBatch>>>> {
-        let streams = self.inner.execute_task(headers, request, metrics, task).await.map_err(lost(&self.worker))?;
-        Ok(streams.into_iter().map(|stream| stream.map_err(lost(&self.worker)).boxed()).collect())
-    }
-
-    async fn get_worker_info(&mut self, request: GetWorkerInfoRequest) -> Result<GetWorkerInfoResponse> {
-        self.inner.get_worker_info(request).await.map_err(lost(&self.worker))
-    }
 }

@@ -8,11 +8,12 @@
 use std::sync::Arc;
 
 use futures::future::try_join_all;
-use pharos_model::{TenantId, TimeRange, TimestampMs};
+use pharos_model::{Feature, TimeRange, TimestampMs};
 
 use super::channel::Channels;
 use super::worker_request::{WorkerRequest, WorkerResponse, WorkerRevision, call, unexpected_response};
 use crate::error::QueryError;
+use crate::exec::QueryContext;
 use crate::placement::WorkerUnits;
 use crate::source::{Revision, TrackedRange};
 
@@ -59,17 +60,21 @@ pub(crate) struct TrackedVersion {
 pub(crate) async fn track_changes_on_workers(
     channels: &dyn Channels,
     shares: &[WorkerUnits],
-    tenant: &TenantId,
+    query: &QueryContext,
     until_ms: TimestampMs,
     since: Option<&DataVersion>,
 ) -> Result<TrackedVersion, QueryError> {
     let earlier = since.map(|since| earlier_of(since, shares));
     let calls = shares.iter().enumerate().map(|(at, share)| {
         let units = share.units.to_vec();
-        let tracked = TrackedRange { tenant: tenant.clone(), units, until_ms };
+        let tracked = TrackedRange { tenant: query.tenant.clone(), units, until_ms };
         let since = earlier.as_ref().and_then(|earlier| earlier[at].cloned());
+        let request = match channels.supports(Feature::SingleRequestFragments) {
+            true => WorkerRequest::TrackChangesForRead { read: query.read_id(), tracked, since },
+            false => WorkerRequest::TrackChanges { tracked, since },
+        };
         async move {
-            match call(channels, &share.worker, &WorkerRequest::TrackChanges { tracked, since }).await? {
+            match call(channels, &share.worker, &request).await? {
                 WorkerResponse::Changes { worker_revision, changed } => {
                     Ok((WorkerVersion { share: share.clone(), worker_revision }, changed))
                 }

@@ -16,7 +16,7 @@ use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_plan::stream::{RecordBatchReceiverStream, RecordBatchStreamAdapter};
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, PlanProperties};
-use futures::{StreamExt, TryStreamExt};
+use futures::{StreamExt, TryFutureExt, TryStreamExt};
 use pharos_memory::{MemoryBudget, MemoryKind};
 use pharos_model::{Clock, ReadScope, TenantId};
 
@@ -26,6 +26,7 @@ use crate::error::{QueryError, fail};
 use crate::exec::context::{Limits, QueryContext};
 use crate::exec::input::rows;
 use crate::exec::operator_exec::OperatorExec;
+use crate::exec::small_scan::fit_fragment;
 use crate::exec::{OperatorStats, QueryReport, RowStream, measured, query_task};
 use crate::functions::Grid;
 use crate::resolution::Resolution;
@@ -172,7 +173,44 @@ impl FragmentExec {
         &self.settings
     }
 
-    fn running(&self, task: &TaskContext) -> Result<Arc<Running>> {
+    /// Runs the whole fragment on a view of the worker's series.
+    pub(super) fn run_on(&self, view: Arc<dyn SeriesSource>, task: &TaskContext) -> Result<SendableRecordBatchStream> {
+        if self.input.output_partitioning().partition_count() != 1 {
+            return internal_err!("invalid plan: a fragment has several outputs");
+        }
+        let running = self.running(task, Some(view))?;
+        let input = Arc::clone(&self.input);
+        let shared = Arc::clone(&running);
+        let started = async move { rows(&fit_fragment(input, &shared.query).await?, 0, &shared.task, &shared.query) };
+        self.with_trailer(started.try_flatten_stream().boxed(), running)
+    }
+
+    /// Ends the rows with a trailer, which also takes the place of any error.
+    fn with_trailer(&self, rows: RowStream, running: Arc<Running>) -> Result<SendableRecordBatchStream> {
+        let steps = steps_of(&self.schema())
+            .ok_or_else(|| fail(QueryError::Internal("the plan fragment does not produce series rows".into())))?;
+        let has_ended = Arc::new(AtomicBool::new(false));
+        let mut partition =
+            Partition { running: Arc::clone(&running), rows: Some(rows), steps, has_ended: Arc::clone(&has_ended) };
+        // Produce batches on a separate task, so that the consumer stays free to notice cancellation.
+        let mut made = RecordBatchReceiverStream::builder(self.schema(), BATCHES_AHEAD);
+        let sender = made.tx();
+        made.spawn(async move {
+            while let Some(record) = partition.next().await? {
+                if sender.send(Ok(record)).await.is_err() {
+                    break;
+                }
+            }
+            Ok(())
+        });
+        let taker = ConsumerGuard { running, records: made.build(), has_ended };
+        let records = futures::stream::try_unfold(taker, |mut taker| async move {
+            Ok(taker.records.try_next().await?.map(|record| (record, taker)))
+        });
+        Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), records)))
+    }
+
+    fn running(&self, task: &TaskContext, view: Option<Arc<dyn SeriesSource>>) -> Result<Arc<Running>> {
         if let Some(running) = self.running.get() {
             return Ok(Arc::clone(running));
         }
@@ -180,6 +218,10 @@ impl FragmentExec {
         let worker_context =
             worker_context.ok_or_else(|| internal_datafusion_err!("a fragment runs outside of a worker"))?;
         let mut query = self.settings.context(&worker_context)?;
+        if let Some(view) = view {
+            query.source = view;
+        }
+        query.is_fragment = true;
         query.resolution = self.resolution;
         query.layout_epoch = self.layout_epoch;
         if let Some(scope) = &self.scope {
@@ -292,31 +334,9 @@ impl ExecutionPlan for FragmentExec {
     }
 
     fn execute(&self, partition: usize, task: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
-        let running = self.running(&task)?;
-        let steps = steps_of(&self.schema())
-            .ok_or_else(|| fail(QueryError::Internal("the plan fragment does not produce series rows".into())))?;
-        // An error at startup is reported as the trailer of an empty stream.
-        let rows = rows(&self.input, partition, &running.task, &running.query)
-            .unwrap_or_else(|error| futures::stream::once(std::future::ready(Err(error))).boxed());
-        let has_ended = Arc::new(AtomicBool::new(false));
-        let mut partition =
-            Partition { running: Arc::clone(&running), rows: Some(rows), steps, has_ended: Arc::clone(&has_ended) };
-        // Produce batches on a separate task, so that the consumer stays free to notice cancellation.
-        let mut made = RecordBatchReceiverStream::builder(self.schema(), BATCHES_AHEAD);
-        let sender = made.tx();
-        made.spawn(async move {
-            while let Some(record) = partition.next().await? {
-                if sender.send(Ok(record)).await.is_err() {
-                    break;
-                }
-            }
-            Ok(())
-        });
-        let taker = ConsumerGuard { running, records: made.build(), has_ended };
-        let records = futures::stream::try_unfold(taker, |mut taker| async move {
-            Ok(taker.records.try_next().await?.map(|record| (record, taker)))
-        });
-        Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), records)))
+        let running = self.running(&task, None)?;
+        let started = std::future::ready(rows(&self.input, partition, &running.task, &running.query));
+        self.with_trailer(started.try_flatten_stream().boxed(), running)
     }
 }
 

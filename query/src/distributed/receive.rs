@@ -10,7 +10,7 @@ use datafusion::common::{Result, internal_err};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
-use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, PlanProperties};
+use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties};
 use futures::TryStreamExt;
 use parking_lot::Mutex;
 
@@ -23,7 +23,7 @@ use crate::exec::context::{QueryContext, evaluations_of};
 use crate::placement::{WorkerId, WorkerUnits};
 use crate::wire::WireFormat;
 
-/// The plan node that receives rows from workers. Its output partitions are those of all workers, concatenated.
+/// The plan node that receives rows from workers. It has one output partition for each task.
 #[derive(Debug)]
 pub(crate) struct ReceiveExec {
     input: Arc<dyn ExecutionPlan>,
@@ -34,7 +34,7 @@ pub(crate) struct ReceiveExec {
     figures: Arc<Mutex<Vec<Vec<OperatorStats>>>>,
 }
 
-/// The incoming rows of one partition of a worker.
+/// The incoming rows of one worker.
 struct Received {
     records: Option<SendableRecordBatchStream>,
     worker: WorkerId,
@@ -50,10 +50,6 @@ impl ReceiveExec {
     pub(super) fn new(input: Arc<dyn ExecutionPlan>, shares: Arc<[WorkerUnits]>) -> Self {
         let figures = Arc::new(Mutex::new(vec![Vec::new(); shares.len()]));
         Self { input, shares, figures }
-    }
-
-    fn task_of(&self, partition: usize) -> usize {
-        partition / (self.input.output_partitioning().partition_count() / self.shares.len())
     }
 
     /// Returns the tasks that have partitions to read, each with its worker and those partitions. If there are none,
@@ -143,8 +139,10 @@ impl ExecutionPlan for ReceiveExec {
     fn execute(&self, partition: usize, task: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
         let query = QueryContext::of(&task)?;
         let evaluations = evaluations_of(&task);
-        let records = Some(self.input.execute(partition, task)?);
-        let task = self.task_of(partition);
+        // A task that only pads the list is never sent.
+        let is_needed = partition == 0 || !self.shares[partition].units.is_empty();
+        let records = is_needed.then(|| self.input.execute(partition, task)).transpose()?;
+        let task = partition;
         let (worker, figures) = (self.shares[task].worker.clone(), Arc::clone(&self.figures));
         let received = Received { records, worker, task, figures, query, evaluations };
         let records = futures::stream::try_unfold(received, |mut received| async move {

@@ -1,26 +1,19 @@
 mod layouts;
+mod requests;
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
-use arrow::array::RecordBatch;
 use async_trait::async_trait;
 use datafusion::execution::TaskContext;
-use datafusion::physical_plan::metrics::ExecutionPlanMetricsSet;
 use datafusion::physical_plan::{ExecutionPlan, displayable};
-use datafusion_distributed::{
-    CoordinatorToWorkerMsg, ExecuteTaskRequest, GetWorkerInfoRequest, GetWorkerInfoResponse, SetPlanRequest,
-    WorkerToCoordinatorMsg,
-};
 use datafusion_proto::bytes::{
     physical_plan_from_bytes_with_extension_codec, physical_plan_to_bytes_with_extension_codec,
 };
 use datafusion_proto::physical_plan::{DefaultPhysicalProtoConverter, PhysicalExtensionCodec};
 use futures::StreamExt;
-use futures::stream::BoxStream;
-use http::HeaderMap;
 use pharos_memory::{MemoryBudget, MemoryKind};
 use pharos_model::clock::ManualClock;
 use pharos_model::{Clock, LabelSet, PartitionId, Sample, TenantId};
@@ -192,9 +185,13 @@ fn check_chain(text: &str, above: &[&str], below: &[&str]) {
 
 #[test]
 fn the_boundary_lies_where_rows_of_partitions_meet() {
-    check_chain("x", &[], &["DistributedLeafExec"]);
-    check_chain("rate(x[5m]) * 2 > 1", &[], &["Map", "Map", "DistributedLeafExec"]);
-    check_chain("max_over_time(rate(x[1m])[5m:])", &[], &["RangeOverSubquery", "DistributedLeafExec"]);
+    check_chain("x", &[], &["CoalescePartitionsExec", "DistributedLeafExec"]);
+    check_chain("rate(x[5m]) * 2 > 1", &[], &["CoalescePartitionsExec", "Map", "Map", "DistributedLeafExec"]);
+    check_chain(
+        "max_over_time(rate(x[1m])[5m:])",
+        &[],
+        &["CoalescePartitionsExec", "RangeOverSubquery", "DistributedLeafExec"],
+    );
     let states = ["Aggregate:Combine", "CoalescePartitionsExec", "Aggregate:Partial", "DistributedLeafExec"];
     check_chain("sum by (a) (rate(x[5m]))", &["Aggregate:Final"], &states);
     check_chain("stddev(x)", &["Aggregate:Final"], &states);
@@ -202,7 +199,7 @@ fn the_boundary_lies_where_rows_of_partitions_meet() {
     check_chain("topk(2, x)", &["AggregateK"], &picks);
     let seen = ["Absent:Combine", "CoalescePartitionsExec", "Absent:Partial", "DistributedLeafExec"];
     check_chain("absent(x)", &["Absent:Final"], &seen);
-    check_chain("limit_ratio(0.5, x)", &[], &["AggregateK", "DistributedLeafExec"]);
+    check_chain("limit_ratio(0.5, x)", &[], &["CoalescePartitionsExec", "AggregateK", "DistributedLeafExec"]);
     // These operators need all rows of a group, so they run on the coordinator.
     for (text, above) in [
         ("quantile(0.5, x)", "Quantile"),
@@ -210,7 +207,7 @@ fn the_boundary_lies_where_rows_of_partitions_meet() {
         ("sort(x)", "Sort"),
         ("histogram_quantile(0.9, x)", "Histogram"),
     ] {
-        check_chain(text, &[above], &["DistributedLeafExec"]);
+        check_chain(text, &[above], &["CoalescePartitionsExec", "DistributedLeafExec"]);
     }
     // The single value of a pinned selector is copied to all steps on the coordinator, not on the workers.
     let range = "x @ 10";
@@ -496,11 +493,6 @@ struct Watched {
     given_up: mpsc::Sender<()>,
 }
 
-struct WatchedChannel {
-    inner: Box<dyn WorkerChannel>,
-    given_up: mpsc::Sender<()>,
-}
-
 struct GivenUp(mpsc::Sender<()>);
 
 impl Drop for GivenUp {
@@ -511,50 +503,14 @@ impl Drop for GivenUp {
 
 #[async_trait]
 impl Channels for Watched {
-    async fn channel(&self, worker: &WorkerId) -> datafusion::common::Result<Box<dyn WorkerChannel>> {
-        let inner = self.inner.channel(worker).await?;
-        Ok(Box::new(WatchedChannel { inner, given_up: self.given_up.clone() }))
+    async fn run(&self, worker: &WorkerId, fragment: PlannedFragment) -> datafusion::common::Result<FragmentBatches> {
+        let both = (self.inner.run(worker, fragment).await?, GivenUp(self.given_up.clone()));
+        let next = |mut both: (FragmentBatches, GivenUp)| async move { Some((both.0.next().await?, both)) };
+        Ok(futures::stream::unfold(both, next).boxed())
     }
 
     async fn call(&self, worker: &WorkerId, request: Vec<u8>) -> datafusion::common::Result<Vec<u8>> {
         self.inner.call(worker, request).await
-    }
-}
-
-#[async_trait]
-impl WorkerChannel for WatchedChannel {
-    async fn coordinator_channel(
-        &mut self,
-        headers: HeaderMap,
-        request: SetPlanRequest,
-        messages: BoxStream<'static, CoordinatorToWorkerMsg>,
-        metrics: ExecutionPlanMetricsSet,
-        task: &Arc<TaskContext>,
-    ) -> datafusion::common::Result<BoxStream<'static, datafusion::common::Result<WorkerToCoordinatorMsg>>> {
-        self.inner.coordinator_channel(headers, request, messages, metrics, task).await
-    }
-
-    async fn execute_task(
-        &mut self,
-        headers: HeaderMap,
-        request: ExecuteTaskRequest,
-        metrics: ExecutionPlanMetricsSet,
-        task: &Arc<TaskContext>,
-    ) -> datafusion::common::Result<Vec<BoxStream<'static, datafusion::common::Result<RecordBatch>>>> {
-        let streams = self.inner.execute_task(headers, request, metrics, task).await?;
-        let watched = |stream: BoxStream<'static, _>| {
-            let both = (stream, GivenUp(self.given_up.clone()));
-            let next = |mut both: (BoxStream<'static, _>, GivenUp)| async move { Some((both.0.next().await?, both)) };
-            futures::stream::unfold(both, next).boxed()
-        };
-        Ok(streams.into_iter().map(watched).collect())
-    }
-
-    async fn get_worker_info(
-        &mut self,
-        request: GetWorkerInfoRequest,
-    ) -> datafusion::common::Result<GetWorkerInfoResponse> {
-        self.inner.get_worker_info(request).await
     }
 }
 
@@ -573,9 +529,7 @@ fn a_workers_work_that_does_not_wait_ends_where_it_is() {
             assert!(futures::poll!(&mut query).is_pending());
             tokio::task::block_in_place(|| gate.wait());
             drop(query);
-            // Two streams are dropped: that of the task that reads the series, and that of the idle task which keeps
-            // the network boundary from being optimized away.
-            tokio::task::block_in_place(|| (0..2).for_each(|_| gives_up.recv().unwrap()));
+            tokio::task::block_in_place(|| gives_up.recv().unwrap());
             assert_eq!(gate.open(), 1, "{text}");
         });
     }

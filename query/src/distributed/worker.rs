@@ -2,24 +2,32 @@
 
 use std::sync::Arc;
 
-use datafusion::execution::{SessionState, SessionStateBuilder};
+use datafusion::common::internal_err;
+use datafusion::execution::{SendableRecordBatchStream, SessionState, SessionStateBuilder, TaskContext};
 use datafusion_distributed::{DistributedExt, WorkerQueryContext};
+use datafusion_proto::bytes::physical_plan_from_bytes_with_extension_codec;
 use pharos_memory::MemoryBudget;
-use pharos_model::{Clock, TimeRange};
+use pharos_model::{Clock, Opaque, TimeRange};
 
+use super::channel::RunRequest;
 use super::codec::PlanCodec;
-use super::fragment::WorkerContext;
+use super::fragment::{FragmentExec, WorkerContext};
+use super::recent_reads::RecentReads;
 use super::trailer::Failure;
 use super::worker_request::{WorkerRequest, WorkerResponse, WorkerRevision, decode, encode};
 use crate::error::QueryError;
 use crate::exec::check_units;
-use crate::source::{ChangesSince, ReadUnit, SeriesSource, estimate};
+use crate::source::{ChangesSince, ReadUnit, SeriesSource, TrackedRange, estimate};
 
 /// A worker that runs plan fragments over the partitions that its node holds. Cheap to clone.
 #[derive(Clone)]
 pub struct Worker {
+    /// Holds the plans of coordinators that send a fragment in two requests.
     pub(super) inner: datafusion_distributed::Worker,
     pub(super) worker_context: Arc<WorkerContext>,
+    /// The context from which each fragment derives its own.
+    task: Opaque<Arc<TaskContext>>,
+    reads: Arc<RecentReads>,
     incarnation: u64,
 }
 
@@ -43,6 +51,8 @@ impl Worker {
         let of_sessions = Arc::clone(&worker_context);
         // Build the base state once, because every fragment of every query needs a session.
         let base = bare_state();
+        let task = TaskContext::from(&base)
+            .with_session_config(base.config().clone().with_extension(Arc::clone(&worker_context)));
         let session = move |mut query: WorkerQueryContext| {
             let mut state = base.clone();
             let config = query.builder.config().take().unwrap_or_default();
@@ -50,7 +60,22 @@ impl Worker {
                 config.with_extension(Arc::clone(&of_sessions)).with_distributed_user_codec(PlanCodec);
             std::future::ready(Ok(state))
         };
-        Self { inner: datafusion_distributed::Worker::from_session_builder(session), worker_context, incarnation }
+        Self {
+            inner: datafusion_distributed::Worker::from_session_builder(session),
+            worker_context,
+            task: Opaque::new(Arc::new(task)),
+            reads: Arc::default(),
+            incarnation,
+        }
+    }
+
+    /// Starts a fragment. Dropping the stream cancels it.
+    pub(super) fn run(&self, request: &RunRequest) -> datafusion::common::Result<SendableRecordBatchStream> {
+        let plan = physical_plan_from_bytes_with_extension_codec(&request.plan, &self.task, &PlanCodec)?;
+        let Some(fragment) = plan.downcast_ref::<FragmentExec>() else {
+            return internal_err!("invalid plan: its root is {}", plan.name());
+        };
+        fragment.run_on(self.reads.view(request.read, &self.worker_context.source), &self.task)
     }
 
     /// Handles a request that was sent with [`super::Channels::call`]. Errors are encoded in the response. Dropping the
@@ -68,24 +93,34 @@ impl Worker {
     async fn execute(&self, request: WorkerRequest) -> Result<WorkerResponse, QueryError> {
         let source = &self.worker_context.source;
         match request {
-            WorkerRequest::TrackChanges { tracked, since } => {
-                self.check(&tracked.units)?;
-                let earlier = since.as_ref().filter(|since| since.incarnation == self.incarnation);
-                let ChangesSince { revision, mut changed } =
-                    source.track_changes(&tracked, earlier.map(|earlier| &earlier.revision)).await?;
-                if since.is_some() && earlier.is_none() {
-                    changed.push(TimeRange::ALL);
-                }
-                Ok(WorkerResponse::Changes {
-                    worker_revision: WorkerRevision { incarnation: self.incarnation, revision },
-                    changed,
-                })
+            WorkerRequest::TrackChanges { tracked, since } => self.track_changes(&**source, &tracked, since).await,
+            WorkerRequest::TrackChangesForRead { read, tracked, since } => {
+                self.track_changes(&*self.reads.view(read, source), &tracked, since).await
             }
             WorkerRequest::Estimate { request, units } => {
                 self.check(&units)?;
                 Ok(WorkerResponse::Estimated(estimate(&**source, &units, &request).await?))
             }
         }
+    }
+
+    async fn track_changes(
+        &self,
+        source: &dyn SeriesSource,
+        tracked: &TrackedRange,
+        since: Option<WorkerRevision>,
+    ) -> Result<WorkerResponse, QueryError> {
+        self.check(&tracked.units)?;
+        let earlier = since.as_ref().filter(|since| since.incarnation == self.incarnation);
+        let ChangesSince { revision, mut changed } =
+            source.track_changes(tracked, earlier.map(|earlier| &earlier.revision)).await?;
+        if since.is_some() && earlier.is_none() {
+            changed.push(TimeRange::ALL);
+        }
+        Ok(WorkerResponse::Changes {
+            worker_revision: WorkerRevision { incarnation: self.incarnation, revision },
+            changed,
+        })
     }
 
     /// Rejects units that do not exist.

@@ -7,6 +7,7 @@ use pharos_storage::select::PartitionVersion;
 use super::channel::{Channels, error_of};
 use super::trailer::Failure;
 use crate::error::QueryError;
+use crate::exec::ReadId;
 use crate::placement::{WorkerId, WorkerUnits};
 use crate::source::{Estimate, ReadUnit, Revision, SelectRequest, TrackedRange};
 use crate::wire::{WireError, WireFormat, wire_enum, wire_struct};
@@ -20,6 +21,8 @@ pub(super) enum WorkerRequest {
     TrackChanges { tracked: TrackedRange, since: Option<WorkerRevision> },
     /// Estimates the cost of reading from the given units.
     Estimate { request: SelectRequest, units: Vec<ReadUnit> },
+    /// Replaces `TrackChanges` from protocol version 9.
+    TrackChangesForRead { read: ReadId, tracked: TrackedRange, since: Option<WorkerRevision> },
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -38,7 +41,11 @@ pub(super) struct WorkerRevision {
     pub revision: Revision,
 }
 
-wire_enum!(WorkerRequest { 0 = TrackChanges { tracked, since }, 1 = Estimate { request, units } });
+wire_enum!(WorkerRequest {
+    0 = TrackChanges { tracked, since },
+    1 = Estimate { request, units },
+    2 = TrackChangesForRead { read, tracked, since },
+});
 wire_enum!(WorkerResponse { 0 = Changes { worker_revision, changed }, 1 = Estimated(estimate), 2 = Failed(failure) });
 wire_struct!(WorkerRevision { incarnation, revision });
 wire_struct!(TrackedRange { tenant, units, until_ms });

@@ -154,7 +154,7 @@ impl QueryRun<'_> {
         query.type_and_unit_labels = engine.options.type_and_unit_labels;
         query.use_start_timestamps = engine.options.use_start_timestamps;
         query.resolution = self.options.resolution;
-        query.shared_scans = self.options.shared_scans.clone().filter(|_| snapshot.is_none());
+        query.shared_scans = self.options.shared_scans.clone();
         query.snapshot = snapshot;
         if self.options.per_step_stats {
             query.count_per_step(self.times.grid());

@@ -89,7 +89,7 @@ impl QueryRun<'_> {
         if let (Some(snapshot), Some(workers)) = (&query.snapshot, &self.engine.workers) {
             let own = partitions_since(&*self.engine.source, self.tenant, &[], TimestampMs::MIN);
             let shares = snapshot.of_replicas().divide(units(own));
-            return track_changes_on_workers(&*workers.channels, &shares, self.tenant, until_ms, since).await;
+            return track_changes_on_workers(&*workers.channels, &shares, query, until_ms, since).await;
         }
         let (tenant, units) = (self.tenant.clone(), units(self.partitions_of_plan(plan)).collect());
         let earlier = match since {

@@ -2,8 +2,8 @@
 //!
 //! Operators get it from an extension of DataFusion's session configuration, so plans hold no state.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use datafusion::common::{Result, internal_datafusion_err};
@@ -14,6 +14,7 @@ use pharos_memory::Account;
 use pharos_model::{Clock, Matcher, ReadScope, TenantId};
 
 use super::inline;
+use super::read_id::ReadId;
 use super::report::QueryReport;
 use super::shared_scans::SharedScans;
 use crate::annotation::Annotations;
@@ -69,12 +70,15 @@ pub struct QueryContext {
     pub slice_ms: Option<i64>,
     /// The assignment of partitions to workers for this query, or `None` if the whole query runs locally.
     pub snapshot: Option<PlacementSnapshot>,
+    /// Whether this is the context of a fragment on a worker.
+    pub is_fragment: bool,
     /// Whether selectors keep exactly the matchers written in the query, without inferred ones.
     pub keeps_matchers: bool,
     /// Whether fragments report statistics for each of their operators.
     pub measures: bool,
-    /// Local scans shared with other queries.
+    /// The view and the scans that are shared with other queries.
     pub shared_scans: Option<Arc<SharedScans>>,
+    read_id: OnceLock<ReadId>,
     /// The evaluation times and the series of each fetch from the sources of a view.
     pub(crate) responses: Vec<(Grid, Arc<[Series]>)>,
     /// The account that all of the query's memory is charged to.
@@ -115,9 +119,11 @@ impl QueryContext {
             resolution: Resolution::default(),
             slice_ms: None,
             snapshot: None,
+            is_fragment: false,
             keeps_matchers: false,
             measures: false,
             shared_scans: None,
+            read_id: OnceLock::new(),
             responses: Vec::new(),
             memory,
             result: Mutex::default(),
@@ -141,6 +147,10 @@ impl QueryContext {
         self.source = Arc::new(ScopedSource::new(&self.source, scope.clone()));
         self.fetch_counter = FetchCounter::new(scope.limits);
         self.scope = Some(scope);
+    }
+
+    pub(crate) fn read_id(&self) -> ReadId {
+        *self.shared_scans.as_ref().map_or(&self.read_id, |shared| &shared.read_id).get_or_init(ReadId::unique)
     }
 
     pub fn scope(&self) -> Option<&ReadScope> {

@@ -108,6 +108,11 @@ impl OperatorExec {
         Self { shared, ..self }
     }
 
+    /// Returns a copy with one partition, over inputs that have one each. It shares this node's statistics.
+    pub(super) fn with_one_partition(&self, inputs: Vec<Arc<dyn ExecutionPlan>>) -> Self {
+        Self { metrics: self.metrics.clone(), ..Self::new(Operator { partitions: 1, ..self.operator.clone() }, inputs) }
+    }
+
     pub fn op(&self) -> &Op {
         &self.operator.op
     }
@@ -118,7 +123,7 @@ impl OperatorExec {
 
     /// Starts the operator, unless another query of its group has left the rows.
     fn run(&self, call: OperatorContext) -> Result<RowStream> {
-        let shared = call.query.shared_scans.clone();
+        let shared = call.query.shared_scans.clone().filter(|_| call.query.snapshot.is_none());
         let Some((shared, ops)) = shared.and_then(|shared| Some((shared, self.sharable_ops()?))) else {
             return dispatch::run(call, self.shared.clone());
         };

@@ -8,7 +8,7 @@
 //! read the same selector concurrently both read it. Annotations about samples, and statistics, go only to the query
 //! that did the read.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use datafusion::common::Result;
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryPool};
@@ -20,6 +20,7 @@ use pharos_model::{TenantId, TenantScope};
 use prometheus::IntCounterVec;
 
 use super::RowStream;
+use super::read_id::ReadId;
 use crate::batch::RowBuffer;
 use crate::functions::Grid;
 use crate::memory::QueryPool;
@@ -31,6 +32,8 @@ use crate::source::SeriesSource;
 pub struct SharedScans {
     /// The view of the source that all queries of the group read.
     pub(crate) source: Arc<dyn SeriesSource>,
+    /// Lets workers give the group one view too.
+    pub(super) read_id: OnceLock<ReadId>,
     kept: Mutex<HashMap<ScanKey, Arc<RowBuffer>>>,
     pool: Arc<dyn MemoryPool>,
     outcomes: IntCounterVec,
@@ -57,7 +60,13 @@ impl SharedScans {
         memory: Account,
         outcomes: IntCounterVec,
     ) -> Self {
-        Self { source, kept: Mutex::default(), pool: Arc::new(QueryPool::new(bytes_max, Arc::new(memory))), outcomes }
+        Self {
+            source,
+            read_id: OnceLock::new(),
+            kept: Mutex::default(),
+            pool: Arc::new(QueryPool::new(bytes_max, Arc::new(memory))),
+            outcomes,
+        }
     }
 
     /// Empties the cache to free memory for a query.

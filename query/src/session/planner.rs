@@ -7,7 +7,6 @@ use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties};
 use datafusion_distributed::DistributedLeafExec;
 
-use super::small_scan::is_small;
 use crate::distributed::boundary::{
     InputScope, collect_at_coordinator, has_depth_left, is_spread, shares_of, together,
 };
@@ -15,6 +14,7 @@ use crate::exec::context::QueryContext;
 use crate::exec::logical::QueryNode;
 use crate::exec::operator_context::SharedScalars;
 use crate::exec::operator_exec::{Operator, OperatorExec, Stage};
+use crate::exec::small_scan::is_small;
 use crate::placement::WorkerUnits;
 use crate::plan::Op;
 

@@ -17,7 +17,7 @@ use pharos_model::Opaque;
 
 use super::planner::RowsPlanner;
 use crate::distributed::boundary::shares_below;
-use crate::distributed::{Channels, PlanCodec, WithWorkerName};
+use crate::distributed::{Channels, PlanCodec, Resolver};
 use crate::exec::context::QueryContext;
 
 /// The planner for distributed queries.
@@ -54,7 +54,7 @@ impl Stages {
             .with_query_planner(Arc::new(Inner(planner)))
             .with_distributed_planner()
             .with_distributed_user_codec(PlanCodec)
-            .with_distributed_channel_resolver(WithWorkerName(channels))
+            .with_distributed_channel_resolver(Resolver(channels))
             .with_distributed_route_tasks_handler(route)
             // With metrics collection, every query would wait for the operator metrics at its end.
             .with_distributed_metrics_collection(false)?

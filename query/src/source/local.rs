@@ -12,7 +12,7 @@ use super::reader_cache::ReaderCache;
 use super::{
     ChangesSince, Condensing, Estimate, HistogramSamples, LostSamples, Omissions, PastRawSpan, Projection, ReadError,
     ReadUnit, ResolutionRead, Revision, SampleColumns, Samples, SelectRequest, Selection, SeriesBatch, SeriesSamples,
-    SeriesSource, TrackedRange, partitions_of,
+    SeriesSource, TrackedRange,
 };
 
 /// A source that reads the partitions that this node holds, and others if it has [`AllPartitions`].
@@ -141,11 +141,18 @@ impl SeriesSource for Local {
         self.readers(tenant, &local).await.map(drop)
     }
 
-    fn series_bound(&self, request: &SelectRequest) -> Option<usize> {
+    async fn prepare(&self, units: &[ReadUnit], request: &SelectRequest) -> Result<(), ReadError> {
+        if self.count_direct(units, request) == units.len() {
+            self.readers_of_units(&request.tenant, units).await?;
+        }
+        Ok(())
+    }
+
+    fn series_bound(&self, units: &[ReadUnit], request: &SelectRequest) -> Option<usize> {
         if self.era_at(request.range.start_ms) != self.era_at(request.range.end_ms) {
             return None;
         }
-        let readers = self.cache.as_ref()?.cached(partitions_of(self, request).map(ReadUnit::partition))?;
+        let readers = self.cache.as_ref()?.cached(units.iter().copied().map(ReadUnit::partition))?;
         PartitionReader::series_bound(&readers, request)
     }
 

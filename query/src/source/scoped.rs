@@ -114,9 +114,16 @@ impl SeriesSource for ScopedSource {
         self.sources[0].catch_up(self.scope.first(), partitions).await
     }
 
-    fn series_bound(&self, request: &SelectRequest) -> Option<usize> {
+    async fn prepare(&self, units: &[ReadUnit], request: &SelectRequest) -> Result<(), ReadError> {
+        match (self.sources.as_slice(), scoped_requests(&self.scope, request).as_slice()) {
+            ([source], [(_, only)]) => source.prepare(units, only).await,
+            _ => Ok(()),
+        }
+    }
+
+    fn series_bound(&self, units: &[ReadUnit], request: &SelectRequest) -> Option<usize> {
         let requests = scoped_requests(&self.scope, request);
-        requests.iter().map(|(at, request)| self.sources[*at].series_bound(request)).sum()
+        requests.iter().map(|(at, request)| self.sources[*at].series_bound(units, request)).sum()
     }
 
     async fn select(

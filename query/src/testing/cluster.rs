@@ -9,23 +9,15 @@ use arrow::array::RecordBatch;
 use async_trait::async_trait;
 use bytes::Bytes;
 use datafusion::common::{DataFusionError, Result, exec_datafusion_err};
-use datafusion::execution::TaskContext;
-use datafusion::physical_plan::metrics::ExecutionPlanMetricsSet;
-use datafusion_distributed::{
-    CoordinatorToWorkerMsg, ExecuteTaskRequest, GetWorkerInfoRequest, GetWorkerInfoResponse, SetPlanRequest,
-    WorkerToCoordinatorMsg,
-};
-use futures::StreamExt;
-use futures::stream::{self, BoxStream};
-use http::HeaderMap;
+use futures::{StreamExt, stream};
 use parking_lot::Mutex;
 use pharos_model::partition::NoReplica;
 use pharos_model::{Clock, PartitionId};
 
 use super::{SplitSource, random};
 use crate::distributed::{
-    ByteStream, Channels, FixedPlacement, InProcess, Placement, PlacementSnapshot, Remote, Transport, Worker,
-    WorkerChannel, WorkerId,
+    ByteStream, Channels, FixedPlacement, FragmentBatches, InProcess, Placement, PlacementSnapshot, PlannedFragment,
+    Remote, Transport, Worker, WorkerId,
 };
 use crate::engine::{Engine, EngineOptions};
 use crate::error::QueryError;
@@ -136,10 +128,12 @@ impl Placement for Cluster {
 
 #[async_trait]
 impl Channels for Cluster {
-    async fn channel(&self, worker: &WorkerId) -> Result<Box<dyn WorkerChannel>> {
-        let inner = self.transport_to(worker).channel(worker).await?;
+    async fn run(&self, worker: &WorkerId, fragment: PlannedFragment) -> Result<FragmentBatches> {
         self.check(worker)?;
-        Ok(Box::new(MortalChannel { cluster: self.clone(), worker: worker.clone(), inner }))
+        let batches = self.transport_to(worker).run(worker, fragment).await?;
+        let cluster = self.clone();
+        let worker = worker.clone();
+        Ok(batches.map(move |batch| cluster.sent(&worker, batch)).boxed())
     }
 
     async fn call(&self, worker: &WorkerId, request: Vec<u8>) -> Result<Vec<u8>> {
@@ -154,6 +148,10 @@ struct Wires(BTreeMap<WorkerId, Worker>);
 
 #[async_trait]
 impl Transport for Wires {
+    fn protocol(&self) -> u32 {
+        u32::MAX
+    }
+
     async fn call(&self, worker: &WorkerId, request: Vec<u8>) -> Result<Vec<u8>, String> {
         Ok(self.0[worker].respond(&request).await)
     }
@@ -203,43 +201,4 @@ impl Cluster {
 
 fn dead() -> DataFusionError {
     exec_datafusion_err!("connection reset")
-}
-
-struct MortalChannel {
-    cluster: Cluster,
-    worker: WorkerId,
-    inner: Box<dyn WorkerChannel>,
-}
-
-#[async_trait]
-impl WorkerChannel for MortalChannel {
-    async fn coordinator_channel(
-        &mut self,
-        headers: HeaderMap,
-        request: SetPlanRequest,
-        messages: BoxStream<'static, CoordinatorToWorkerMsg>,
-        metrics: ExecutionPlanMetricsSet,
-        task: &Arc<TaskContext>,
-    ) -> Result<BoxStream<'static, Result<WorkerToCoordinatorMsg>>> {
-        self.inner.coordinator_channel(headers, request, messages, metrics, task).await
-    }
-
-    async fn execute_task(
-        &mut self,
-        headers: HeaderMap,
-        request: ExecuteTaskRequest,
-        metrics: ExecutionPlanMetricsSet,
-        task: &Arc<TaskContext>,
-    ) -> Result<Vec<BoxStream<'static, Result<RecordBatch>>>> {
-        let streams = self.inner.execute_task(headers, request, metrics, task).await?;
-        let mortal = |stream: BoxStream<'static, Result<RecordBatch>>| {
-            let (cluster, worker) = (self.cluster.clone(), self.worker.clone());
-            stream.map(move |batch| cluster.sent(&worker, batch)).boxed()
-        };
-        Ok(streams.into_iter().map(mortal).collect())
-    }
-
-    async fn get_worker_info(&mut self, request: GetWorkerInfoRequest) -> Result<GetWorkerInfoResponse> {
-        self.inner.get_worker_info(request).await
-    }
 }

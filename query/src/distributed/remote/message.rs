@@ -10,6 +10,7 @@ use pharos_model::ReadScope;
 use url::Url;
 use uuid::Uuid;
 
+use crate::distributed::channel::RunRequest;
 use crate::distributed::fragment::Settings;
 use crate::source::ReadUnit;
 use crate::table_scan::TableScan;
@@ -21,6 +22,8 @@ pub(super) enum Request {
     Task(TaskRequest),
     /// Added in protocol version 7.
     Scan(ScanRequest),
+    /// Replaces `Plan` and `Task` from protocol version 9.
+    Run(RunRequest),
 }
 
 /// A request to read some partitions of a SQL table.
@@ -59,7 +62,7 @@ struct Header {
     value: Vec<u8>,
 }
 
-wire_enum!(Request { 0 = Plan(plan), 1 = Task(task), 2 = Scan(scan) });
+wire_enum!(Request { 0 = Plan(plan), 1 = Task(task), 2 = Scan(scan), 3 = Run(run) });
 wire_struct!(ScanRequest { settings, scope, scan, units });
 wire_struct!(PlanRequest { headers, key, task_count, plan, worker_url, begun_ns });
 wire_struct!(TaskRequest { key, partition });
@@ -117,8 +120,8 @@ impl PlanRequest {
 }
 
 impl TaskRequest {
-    pub(super) fn new(request: &ExecuteTaskRequest, partition: usize) -> Self {
-        Self { key: Key(request.task_key), partition }
+    pub(super) fn new(key: TaskKey) -> Self {
+        Self { key: Key(key), partition: 0 }
     }
 }
 

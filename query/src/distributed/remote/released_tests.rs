@@ -7,7 +7,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures::TryStreamExt;
+use datafusion_distributed::ExecuteTaskRequest;
+use futures::{TryStreamExt, future, stream};
 use parking_lot::Mutex;
 use pharos_model::clock::ManualClock;
 use pharos_model::{Clock, CounterResetHint, FloatHistogram, LabelSet, Sample, TenantId};
@@ -22,6 +23,8 @@ use crate::value::Value;
 
 /// One recording for each version whose messages differ from those of earlier versions.
 const RECORDINGS: &[(&str, &[u8])] = &[("1", include_bytes!("../../../testdata/wire/1.snappy"))];
+/// The last protocol version with the messages of the first recording.
+const RELEASED_PROTOCOL: u32 = 8;
 /// Environment variable that names a file to record this version's messages to.
 const KEEP: &str = "PHAROS_KEEP_WIRE";
 
@@ -109,6 +112,7 @@ fn purpose(request: &[u8]) -> (usize, usize, Option<usize>) {
             let task = ExecuteTaskRequest::from(task);
             (task.task_key.stage_id, task.task_key.task_number, Some(task.target_partition_start))
         }
+        Request::Run(_) => panic!("a released worker does not know this request"),
         Request::Scan(_) => panic!("PromQL scans no tables"),
     }
 }
@@ -131,6 +135,10 @@ impl Recording {
 
 #[async_trait]
 impl Transport for Recording {
+    fn protocol(&self) -> u32 {
+        RELEASED_PROTOCOL
+    }
+
     async fn call(&self, worker: &WorkerId, request: Vec<u8>) -> Result<Vec<u8>, String> {
         let response = self.workers[worker].respond(&request).await;
         self.exchanges.lock().push((request, response.clone()));
@@ -161,6 +169,10 @@ struct Replaying(Vec<Exchange>);
 
 #[async_trait]
 impl Transport for Replaying {
+    fn protocol(&self) -> u32 {
+        RELEASED_PROTOCOL
+    }
+
     async fn call(&self, _: &WorkerId, request: Vec<u8>) -> Result<Vec<u8>, String> {
         let recorded = self.0.iter().find(|(recorded, _)| *recorded == request);
         Ok(recorded.unwrap_or_else(|| panic!("a question that was not asked before: {request:?}")).1.clone())

@@ -9,9 +9,10 @@ use arrow::buffer::Buffer;
 use arrow_ipc::reader::StreamDecoder;
 use arrow_ipc::writer::StreamWriter;
 use bytes::{Bytes, BytesMut};
-use datafusion::common::{DataFusionError, Result, exec_err};
+use datafusion::common::{DataFusionError, Result, exec_datafusion_err, exec_err};
 use datafusion::execution::SendableRecordBatchStream;
 use futures::{Stream, StreamExt, stream};
+use lz4_flex::block;
 use twox_hash::XxHash3_64;
 
 use super::ByteStream;
@@ -21,28 +22,63 @@ use super::ByteStream;
 const FRAME_BYTES_MAX: usize = 128 << 10;
 /// Size of the frame header: the content length (4 bytes) and the checksum (8 bytes), both little-endian.
 const HEADER_BYTES: usize = 12;
+/// Maximum size of the content of a frame before compression, which leaves room for LZ4 to expand it.
+const UNCOMPRESSED_BYTES_MAX: usize = 112 << 10;
 
-/// Encodes batches into frames as they arrive.
-pub(super) fn write(batches: SendableRecordBatchStream) -> impl Stream<Item = Result<Bytes, String>> {
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Framing {
+    /// Each batch is sent as soon as it arrives.
+    Plain,
+    /// Small batches wait for the next, so that most fragments need one frame. Its content is an LZ4 block after its size.
+    Compressed,
+}
+
+impl Framing {
+    fn frames(self, bytes: &[u8]) -> Vec<Bytes> {
+        match self {
+            Self::Plain => bytes.chunks(FRAME_BYTES_MAX - HEADER_BYTES).map(framed).collect(),
+            Self::Compressed => {
+                bytes.chunks(UNCOMPRESSED_BYTES_MAX).map(|part| framed(&block::compress_prepend_size(part))).collect()
+            }
+        }
+    }
+
+    fn open(self, content: Bytes) -> Result<Buffer> {
+        if self == Self::Plain {
+            return Ok(content.into());
+        }
+        let invalid = |error: block::DecompressError| exec_datafusion_err!("a frame cannot be decompressed: {error}");
+        let (size, compressed) = block::uncompressed_size(&content).map_err(invalid)?;
+        if size > UNCOMPRESSED_BYTES_MAX {
+            return exec_err!("a frame of {size} bytes exceeds the size limit");
+        }
+        Ok(block::decompress(compressed, size).map_err(invalid)?.into())
+    }
+}
+
+/// Encodes batches into frames.
+pub(super) fn write(batches: SendableRecordBatchStream, framing: Framing) -> impl Stream<Item = Result<Bytes, String>> {
     let schema = batches.schema();
     let writer = StreamWriter::try_new(Vec::new(), &schema).map_err(DataFusionError::from);
     let batches = batches.map(Some).chain(stream::once(std::future::ready(None)));
-    let pieces = batches.scan(Some(writer), |state, batch| {
+    let pieces = batches.scan(Some(writer), move |state, batch| {
         let written = state.take().map(|writer| {
             let mut writer = writer?;
+            let may_wait = batch.is_some() && framing == Framing::Compressed;
             match batch {
                 Some(batch) => writer.write(&batch?)?,
                 None => writer.finish()?,
             }
-            let bytes = std::mem::take(writer.get_mut());
+            let waits = may_wait && writer.get_ref().len() < UNCOMPRESSED_BYTES_MAX;
+            let bytes = if waits { Vec::new() } else { std::mem::take(writer.get_mut()) };
             *state = Some(Ok(writer));
             Ok(bytes)
         });
         std::future::ready(written)
     });
-    pieces.flat_map(|written: Result<Vec<u8>>| {
+    pieces.flat_map(move |written: Result<Vec<u8>>| {
         let cut: Vec<_> = match written {
-            Ok(bytes) => bytes.chunks(FRAME_BYTES_MAX - HEADER_BYTES).map(|part| Ok(framed(part))).collect(),
+            Ok(bytes) => framing.frames(&bytes).into_iter().map(Ok).collect(),
             Err(error) => vec![Err(error.to_string())],
         };
         stream::iter(cut)
@@ -77,14 +113,15 @@ fn take_frame(came: &mut BytesMut) -> Result<Option<Bytes>> {
 }
 
 /// Decodes the output of `write`. Fails if the stream ends in the middle of a frame or an Arrow message.
-pub(super) fn read(pieces: ByteStream) -> impl Stream<Item = Result<RecordBatch>> {
+pub(super) fn read(pieces: ByteStream, framing: Framing) -> impl Stream<Item = Result<RecordBatch>> {
     let rest = Buffer::from(Vec::<u8>::new());
-    let reader = Reader { pieces, came: BytesMut::new(), decoder: StreamDecoder::new(), rest };
+    let reader = Reader { pieces, framing, came: BytesMut::new(), decoder: StreamDecoder::new(), rest };
     stream::try_unfold(reader, |mut reader| async move { Ok(reader.next().await?.map(|batch| (batch, reader))) })
 }
 
 struct Reader {
     pieces: ByteStream,
+    framing: Framing,
     /// Received bytes that do not form a complete frame yet.
     came: BytesMut,
     decoder: StreamDecoder,
@@ -99,7 +136,7 @@ impl Reader {
                 return Ok(Some(batch));
             }
             if let Some(frame) = take_frame(&mut self.came)? {
-                self.rest = Buffer::from(frame);
+                self.rest = self.framing.open(frame)?;
                 continue;
             }
             match self.pieces.next().await {
@@ -136,12 +173,16 @@ mod tests {
     }
 
     fn pieces(batches: Vec<Result<RecordBatch>>) -> Vec<Result<Bytes, String>> {
+        pieces_with(batches, Framing::Plain)
+    }
+
+    fn pieces_with(batches: Vec<Result<RecordBatch>>, framing: Framing) -> Vec<Result<Bytes, String>> {
         let batches = RecordBatchStreamAdapter::new(schema(), stream::iter(batches));
-        block_on(write(Box::pin(batches)).collect())
+        block_on(write(Box::pin(batches), framing).collect())
     }
 
     fn came(pieces: Vec<Result<Bytes, String>>) -> Result<Vec<RecordBatch>> {
-        block_on(read(stream::iter(pieces).boxed()).try_collect())
+        block_on(read(stream::iter(pieces).boxed(), Framing::Plain).try_collect())
     }
 
     #[test]
@@ -156,6 +197,28 @@ mod tests {
                 assert_eq!(came(rebuilt).unwrap(), sent, "pieces of {cut}");
             }
         }
+    }
+
+    #[test]
+    fn small_batches_share_a_compressed_frame_and_noise_still_fits() {
+        let frame_sizes = |sent: Vec<RecordBatch>| {
+            let pieces = pieces_with(sent.iter().cloned().map(Ok).collect(), Framing::Compressed);
+            let received = read(stream::iter(pieces.clone()).boxed(), Framing::Compressed);
+            assert_eq!(block_on(received.try_collect::<Vec<_>>()).unwrap(), sent);
+            pieces.iter().flatten().map(Bytes::len).collect::<Vec<_>>()
+        };
+        assert!(matches!(frame_sizes(vec![batch(20, 1_000), batch(1, 9)])[..], [..2_000]));
+
+        let mut noise = vec![0; 2 * FRAME_BYTES_MAX];
+        fastrand::Rng::with_seed(1).fill(&mut noise);
+        let columns = vec![Arc::new(BinaryArray::from_iter_values([noise])) as _, batch(1, 0).column(1).clone()];
+        assert_eq!(frame_sizes(vec![RecordBatch::try_new(schema(), columns).unwrap(), batch(3, 3)]).len(), 4);
+    }
+
+    #[test]
+    fn a_frame_cannot_claim_an_unbounded_size() {
+        let error = Framing::Compressed.open(Bytes::from_static(&[0xff; 8])).unwrap_err();
+        assert!(error.to_string().contains("exceeds the size limit"), "{error}");
     }
 
     #[test]

@@ -14,6 +14,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use tokio::runtime::Handle;
 
 use super::message::{Request, ScanRequest};
+use super::rows::Framing;
 use super::{ByteStream, Transport, rows};
 use crate::distributed::fragment::Settings;
 use crate::distributed::trailer::Failure;
@@ -63,7 +64,7 @@ pub(crate) async fn scan_on_worker(
         units: share.units.to_vec(),
     });
     let pieces = transport.stream(&share.worker, request.to_bytes()).await.map_err(lost)?;
-    let mut batches = pin!(rows::read(pieces));
+    let mut batches = pin!(rows::read(pieces, Framing::Plain));
     while let Some(batch) = batches.try_next().await.map_err(|error| lost(error.to_string()))? {
         match Message::from_batch(&batch).ok_or_else(|| lost("the response cannot be decoded".into()))? {
             Message::Rows(chunk) => out.send(chunk).await?,
@@ -106,6 +107,6 @@ impl Worker {
             };
             Some((last.to_batch(), None))
         });
-        Ok(rows::write(Box::pin(RecordBatchStreamAdapter::new(Message::schema(), batches))).boxed())
+        Ok(rows::write(Box::pin(RecordBatchStreamAdapter::new(Message::schema(), batches)), Framing::Plain).boxed())
     }
 }

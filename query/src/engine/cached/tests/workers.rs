@@ -7,7 +7,8 @@ use pharos_model::partition::NoReplica;
 use super::*;
 use crate::QueryError;
 use crate::distributed::{
-    Channels, FixedPlacement, InProcess, Placement, PlacementSnapshot, Worker, WorkerChannel, WorkerId,
+    Channels, FixedPlacement, FragmentBatches, InProcess, Placement, PlacementSnapshot, PlannedFragment, Worker,
+    WorkerId,
 };
 use crate::source::{
     ChangesSince, Projection, ReadError, ReadUnit, Revision, SelectRequest, Selection, SeriesSource, TrackedRange,
@@ -62,9 +63,9 @@ impl Placement for Movable {
 
 #[async_trait]
 impl Channels for Movable {
-    async fn channel(&self, worker: &WorkerId) -> datafusion::common::Result<Box<dyn WorkerChannel>> {
+    async fn run(&self, worker: &WorkerId, fragment: PlannedFragment) -> datafusion::common::Result<FragmentBatches> {
         let workers = self.workers.lock().clone();
-        workers.channel(worker).await
+        workers.run(worker, fragment).await
     }
 
     async fn call(&self, worker: &WorkerId, request: Vec<u8>) -> datafusion::common::Result<Vec<u8>> {

@@ -1,0 +1,101 @@
+//! The views that a worker keeps for the next requests of the same read.
+//!
+//! A new view waits for read indexes, which takes a call to every node that leads one of the worker's partitions. All
+//! requests of a read follow its start, so the view of its first request has every write that the read must see.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, sleep};
+
+use crate::exec::ReadId;
+use crate::source::SeriesSource;
+
+/// A view keeps data files from being deleted, so it is dropped after once to twice this time.
+const KEPT_FOR: Duration = Duration::from_secs(1);
+/// Beyond this many reads, the oldest view is dropped. Its read then only gets its read indexes again.
+const READS_MAX: usize = 256;
+
+#[derive(Debug, Default)]
+pub(super) struct RecentReads(Arc<Mutex<State>>);
+
+#[derive(Debug, Default)]
+struct State {
+    /// The oldest comes first.
+    reads: VecDeque<RecentRead>,
+    /// Runs only while there are reads, so that an idle worker stays asleep.
+    expiry: Option<JoinHandle<()>>,
+}
+
+#[derive(Debug)]
+struct RecentRead {
+    id: ReadId,
+    began: Instant,
+    view: Arc<dyn SeriesSource>,
+}
+
+impl RecentReads {
+    /// Returns the view of `source` that belongs to a read.
+    pub(super) fn view(&self, id: ReadId, source: &Arc<dyn SeriesSource>) -> Arc<dyn SeriesSource> {
+        let mut state = self.0.lock();
+        if let Some(read) = state.reads.iter().rfind(|read| read.id == id) {
+            return Arc::clone(&read.view);
+        }
+        let Some(view) = source.view() else { return Arc::clone(source) };
+        if state.reads.len() == READS_MAX {
+            state.reads.pop_front();
+        }
+        state.reads.push_back(RecentRead { id, began: Instant::now(), view: Arc::clone(&view) });
+        state.expiry.get_or_insert_with(|| tokio::spawn(expire(Arc::clone(&self.0))));
+        view
+    }
+}
+
+async fn expire(state: Arc<Mutex<State>>) {
+    loop {
+        sleep(KEPT_FOR).await;
+        // The views are dropped after the lock, because this task may run at a low priority.
+        let mut expired = Vec::new();
+        let mut state = state.lock();
+        let count = state.reads.partition_point(|read| read.began.elapsed() >= KEPT_FOR);
+        expired.extend(state.reads.drain(..count));
+        if state.reads.is_empty() {
+            state.expiry = None;
+            return;
+        }
+    }
+}
+
+impl Drop for RecentReads {
+    fn drop(&mut self) {
+        let state = std::mem::take(&mut *self.0.lock());
+        if let Some(expiry) = state.expiry {
+            expiry.abort();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use pharos_storage::select::PartitionReader;
+
+    use super::*;
+    use crate::source::Local;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_read_has_its_own_view_until_that_is_old_or_displaced() {
+        let source: Arc<dyn SeriesSource> = Arc::new(Local::new(Arc::new(Vec::<PartitionReader>::new())));
+        let reads = RecentReads::default();
+        let view = |low: usize| Arc::downgrade(&reads.view(ReadId { high: 0, low: low as u64 }, &source));
+        for _ in 0..2 {
+            let all: Vec<_> = (0..=READS_MAX).map(view).collect();
+            assert_eq!(all[0].strong_count(), 0);
+            assert!(all[1].ptr_eq(&view(1)) && !all[1].ptr_eq(&view(2)));
+            sleep(2 * KEPT_FOR).await;
+            assert!(all.iter().all(|view| view.strong_count() == 0));
+        }
+    }
+}

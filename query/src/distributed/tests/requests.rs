@@ -1,0 +1,78 @@
+//! Counts what a distributed query costs: requests to workers, and their waits for read indexes.
+
+use pharos_model::Schedule;
+use pharos_storage::select::PartitionReader;
+
+use super::*;
+use crate::source::{Local, Readers};
+use crate::testing::stores::Stores;
+
+/// Real partitions that count how often a node would request read indexes.
+#[derive(Debug)]
+struct CountedReaders {
+    stores: Arc<Stores>,
+    rounds: AtomicUsize,
+}
+
+#[async_trait]
+impl Readers for CountedReaders {
+    fn schedule(&self) -> Schedule {
+        self.stores.schedule()
+    }
+
+    async fn readers(&self, partitions: &[PartitionId]) -> Result<Vec<PartitionReader>, ReadError> {
+        self.rounds.fetch_add(1, Ordering::Relaxed);
+        self.stores.readers(partitions).await
+    }
+}
+
+#[derive(Debug)]
+struct CountedTransport {
+    worker: Worker,
+    streams: AtomicUsize,
+}
+
+#[async_trait]
+impl Transport for CountedTransport {
+    fn protocol(&self) -> u32 {
+        u32::MAX
+    }
+
+    async fn call(&self, _: &WorkerId, request: Vec<u8>) -> Result<Vec<u8>, String> {
+        Ok(self.worker.respond(&request).await)
+    }
+
+    async fn stream(&self, _: &WorkerId, request: Vec<u8>) -> Result<ByteStream, String> {
+        self.streams.fetch_add(1, Ordering::Relaxed);
+        self.worker.serve(&request).await
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_worker_gets_one_request_per_selector_and_waits_once_per_query_or_batch_of_rules() {
+    let stores = Stores::of(&series(20), Schedule::fixed(6)).await.unwrap();
+    let readers = Arc::new(CountedReaders { stores, rounds: AtomicUsize::new(0) });
+    let clock: Arc<dyn Clock> = Arc::new(ManualClock::at(10_000_000));
+    let remote = Worker::new(Arc::new(Local::new(readers.clone())), clock.clone(), 0);
+    let transport = Arc::new(CountedTransport { worker: remote, streams: AtomicUsize::new(0) });
+    let placement = FixedPlacement { replicas: vec![vec![worker("a")]; 6], local_worker: None };
+    let options = EngineOptions { parallelism: 4, results_cache_bytes: 1 << 20, ..EngineOptions::default() };
+    let engine = Engine::new(Arc::new(MemorySource::new(6)), options, clock).unwrap();
+    let engine = engine.with_workers(Arc::new(placement), Arc::new(Remote(transport.clone()))).unwrap();
+    let cost = || [&transport.streams, &readers.rounds].map(|count| count.swap(0, Ordering::Relaxed));
+    let tenant = TenantId::anonymous();
+
+    // The results cache checks for changes before this query runs.
+    let range = QueryRange { start_ms: 0, end_ms: 100_000, step: Duration::from_secs(10) };
+    engine.range(&tenant, "m / on () group_left sum(m offset 1s)", range, QueryOptions::default()).await.unwrap();
+    assert_eq!(cost(), [2, 1]);
+
+    for (shared_scans, rounds) in [(None, 3), (Some(engine.shared_scans()), 1)] {
+        for (text, expected) in [("sum(m)", 190.0), ("max(m)", 19.0), ("topk(1, m * 2)", 38.0)] {
+            let options = QueryOptions { shared_scans: shared_scans.clone(), ..QueryOptions::default() };
+            let Value::Vector(found) = engine.instant(&tenant, text, 0, options).await.unwrap().value else { panic!() };
+            assert_eq!(found[0].point, Point::Float(expected));
+        }
+        assert_eq!(cost(), [3, rounds]);
+    }
+}

@@ -69,7 +69,9 @@ pub(super) fn run(call: OperatorContext) -> Result<RowStream> {
                 rest_bytes = PICK_BYTES.max(2 * gathered.rows.bytes());
             }
         }
-        if !usable.map_err(fail)? {
+        // An error in the input of any partition comes first, so the stage that merges them reports the parameter.
+        let is_merged_later = (call.partitions > 1 || call.query.is_fragment) && *kind != TopKKind::LimitRatio;
+        if usable.is_err() && is_merged_later || !usable.map_err(fail)? {
             return Ok(Vec::new());
         }
         if let Some(name) = ignores_histograms(*kind)

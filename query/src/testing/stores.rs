@@ -51,7 +51,8 @@ pub(crate) const WRITER: WriterTerm = WriterTerm { node: 1, term: 1 };
 pub(crate) struct Stores {
     schedule: Schedule,
     pub readers: Vec<PartitionReader>,
-    cache: Arc<FileCache>,
+    pub cache: Arc<FileCache>,
+    pub metrics: StorageMetrics,
     _dir: TempDir,
 }
 
@@ -90,6 +91,14 @@ pub(crate) fn random_schedule(rng: &mut Rng, jobs: &[&str]) -> Schedule {
 
 impl Stores {
     pub(crate) async fn of(memory: &MemorySource, schedule: Schedule) -> Result<Arc<Self>, ReadError> {
+        Self::with_blocks(memory, schedule, RULE.block_ms).await
+    }
+
+    pub(crate) async fn with_blocks(
+        memory: &MemorySource,
+        schedule: Schedule,
+        block_ms: i64,
+    ) -> Result<Arc<Self>, ReadError> {
         let (dir, registry) = (folder().expect("a folder"), Registry::new());
         let pointers = Arc::new(MemoryPointers::default());
         let objects = format!("file://{}", dir.path().join("objects").display());
@@ -105,7 +114,7 @@ impl Stores {
             PartitionReader::new(Arc::new(opened.expect("an empty folder").partition), catalog, cache.clone())
         };
         let readers = (0..schedule.partitions()).map(PartitionId).map(open).collect();
-        let stores = Self { schedule, readers, cache, _dir: dir };
+        let stores = Self { schedule, readers, cache, metrics, _dir: dir };
         stores.append(memory, IN_ORDER).await?;
         for reader in &stores.readers {
             let sealer = Sealer {
@@ -113,8 +122,8 @@ impl Stores {
                 catalog: reader.catalog().clone(),
                 cache: stores.cache.clone(),
                 log: Arc::new(DirectLog(reader.partition().clone())),
-                metrics: metrics.clone(),
-                rule: RULE,
+                metrics: stores.metrics.clone(),
+                rule: SealRule { block_ms, ..RULE },
                 retention: Keep::default(),
                 damage: OnDamage::Fail,
             };

@@ -23,6 +23,7 @@ mod compare;
 mod data;
 mod eras;
 mod generate;
+mod history;
 mod plain;
 mod prometheus;
 mod shrink;
@@ -52,6 +53,8 @@ const KEPT_NATIVE: &str = include_str!("native_seeds.txt");
 const PROMETHEUS_SEEDS: usize = 5;
 /// The number of fixed seeds for clusters that have grown.
 const ERA_SEEDS: usize = 24;
+/// The number of fixed seeds for long histories.
+const HISTORY_SEEDS: usize = 6;
 /// The number of seeds for views.
 const VIEW_SEEDS: u64 = 12;
 /// The stack size of the test threads. Deep expressions produce deep plans, and unoptimised stack frames are large.
@@ -254,6 +257,17 @@ fn a_cluster_that_has_grown_agrees_with_one_that_has_not() {
             if tally.failures.len() >= FAILURES_MAX {
                 break;
             }
+        }
+        tally
+    });
+}
+
+#[test]
+fn long_queries_agree_with_warm_caches_and_in_slices_while_the_files_change() {
+    check(async {
+        let mut tally = Tally::default();
+        for seed in seeds((0..share_of(HISTORY_SEEDS) as u64).chain([extra_seed()])) {
+            tally.same += history::run(seed).await;
         }
         tally
     });

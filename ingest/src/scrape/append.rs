@@ -31,7 +31,7 @@ const RETRY_AFTER_MIN: Duration = Duration::from_millis(100);
 /// Maximum time that a scrape waits to share its commit with others. A commit costs the same wake-ups and one sync for
 /// one scrape as for a hundred. In return, queries see the scrape this much later, and a crash can lose this much more
 /// unacknowledged data.
-const LINGER_MAX: Duration = Duration::from_millis(512);
+const LINGER_MAX: Duration = Duration::from_secs(1);
 
 /// Tracks the series of one target and appends its scrapes to the store.
 #[derive(Debug)]
@@ -217,7 +217,10 @@ impl Appender {
 
     /// Appends the batch, retrying until the store accepts it or the deadline would pass. Retrying is always safe.
     async fn send(&self, mut batch: SampleBatch, deadline: Instant) -> Result<AppendOutcome, AppendError> {
-        batch.linger = linger_for(deadline.saturating_duration_since(Instant::now()));
+        // Staleness markers do not wait, because a series counts beside its replacement until they arrive.
+        if !batch.in_order_only {
+            batch.linger = linger_for(deadline.saturating_duration_since(Instant::now()));
+        }
         let batch = Arc::new(batch);
         loop {
             let error = match self.sink.append(Arc::clone(&batch)).await {
@@ -249,10 +252,11 @@ pub(super) fn markers(tenant: TenantId, handles: &[SeriesHandle], ts: TimestampM
 }
 
 /// Returns how long a scrape may wait to share its commit with others. Only the target's next scrape waits for the
-/// result. Commits are due at multiples of their linger, so powers of two let scrapes of all intervals share them.
+/// result. Commits are due at multiples of their linger, and each linger divides the longer ones, so scrapes of all
+/// intervals share commits. The longest also share their wake-ups with heartbeats.
 fn linger_for(until_next_scrape: Duration) -> Duration {
-    let allowed_ms = LINGER_MAX.min(until_next_scrape / 10).as_millis();
-    Duration::from_millis(allowed_ms.checked_ilog2().map_or(0, |exponent| 1 << exponent))
+    let lingers = [1, 2, 4, 20, 100].map(|parts| LINGER_MAX / parts);
+    lingers.into_iter().find(|linger| *linger <= until_next_scrape / 10).unwrap_or_default()
 }
 
 /// The parts of a scrape that must be resent.
@@ -268,6 +272,6 @@ mod tests {
     #[test]
     fn a_linger_divides_all_longer_ones_and_takes_at_most_a_tenth_of_the_interval() {
         let linger_ms = |interval_ms| linger_for(Duration::from_millis(interval_ms)).as_millis();
-        assert_eq!([60_000, 14_980, 4_990, 997, 930, 9].map(linger_ms), [512, 512, 256, 64, 64, 0]);
+        assert_eq!([60_000, 14_980, 4_990, 997, 930, 9].map(linger_ms), [1_000, 1_000, 250, 50, 50, 0]);
     }
 }

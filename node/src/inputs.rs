@@ -33,11 +33,15 @@ const INTERVAL: Duration = Duration::from_secs(5);
 const RESPONSE_BYTES_MAX: usize = 64 << 20;
 const REQUESTS_AT_ONCE: usize = 8;
 
+/// The digests of the caller's items.
 #[derive(Serialize, Deserialize)]
-struct InputsRequest {
-    digests: Vec<u64>,
+#[serde(rename_all = "snake_case")]
+enum InputsRequest {
+    /// One digest of all items, which usually agrees. Otherwise the response is `None`.
+    Total(u64),
+    Buckets(Vec<u64>),
 }
-peer_request!(InputsRequest: Download(Inputs) -> NodeInputs);
+peer_request!(InputsRequest: Download(Inputs) -> Option<NodeInputs>);
 
 /// The inputs of this node, and the partitions that it led when it gathered them.
 #[derive(Clone)]
@@ -61,10 +65,17 @@ pub(crate) fn start(app: &Arc<App>) -> prometheus::Result<()> {
     let failures = metrics::counter(&app.registry, "pharos_inputs_request_failures_total", help)?;
     if app.node.member.is_some() && !app.flags.node.is_query_node() {
         let monitor = Monitor { app: Arc::clone(app), served: Arc::default(), differing, failures };
-        app.node.handlers.serve_download(&monitor.served, |served, InputsRequest { digests }| async move {
+        app.node.handlers.serve_download(&monitor.served, |served, request: InputsRequest| async move {
             let own = served.lock().clone();
             let OwnInputs { items, led } = own.ok_or_else(|| rejected("it has not gathered its inputs yet"))?;
-            Ok(NodeInputs { led, buckets: off_thread(move || items.differing_from(&digests)).await })
+            Ok(match request {
+                InputsRequest::Total(digest) => {
+                    (digest == items.total_digest()).then(|| NodeInputs { led, ..NodeInputs::default() })
+                }
+                InputsRequest::Buckets(digests) => {
+                    Some(NodeInputs { led, buckets: off_thread(move || items.differing_from(&digests)).await })
+                }
+            })
         });
         app.tasks.spawn("inputs", Need::Optional, monitor, Monitor::run);
     }
@@ -106,16 +117,23 @@ impl Monitor {
 
     /// Leaves out the peers that do not respond.
     async fn inputs_of_peers(&self, peers: &[NodeId], own: &Items) -> Vec<(NodeId, NodeInputs)> {
-        let request = InputsRequest { digests: own.digests() };
-        let requests: Vec<_> = peers.iter().copied().map(|peer| self.request(peer, &request).boxed()).collect();
+        let requests: Vec<_> = peers.iter().copied().map(|peer| self.request(peer, own).boxed()).collect();
         stream::iter(requests).buffer_unordered(REQUESTS_AT_ONCE).filter_map(std::future::ready).collect().await
     }
 
-    async fn request(&self, peer: NodeId, request: &InputsRequest) -> Option<(NodeId, NodeInputs)> {
+    async fn request(&self, peer: NodeId, own: &Items) -> Option<(NodeId, NodeInputs)> {
         let peers = &**self.app.node.local.locator.peers();
-        let download = client::download_up_to(peers, peer, request, RESPONSE_BYTES_MAX);
+        let send = |request: InputsRequest| async move {
+            client::download_up_to(peers, peer, &request, RESPONSE_BYTES_MAX).await
+        };
+        let download = async {
+            match send(InputsRequest::Total(own.total_digest())).await? {
+                None => send(InputsRequest::Buckets(own.digests())).await,
+                same => Ok(same),
+            }
+        };
         let error = match tokio::time::timeout(INTERVAL, download).await {
-            Ok(Ok(inputs)) => return Some((peer, inputs)),
+            Ok(Ok(inputs)) => return Some((peer, inputs?)),
             Ok(Err(error)) => error.to_string(),
             Err(timeout) => timeout.to_string(),
         };

@@ -86,6 +86,10 @@ impl Items {
         &self.buckets
     }
 
+    pub(super) fn total_digest(&self) -> u64 {
+        self.digests.iter().copied().fold(0, u64::wrapping_add)
+    }
+
     pub(super) fn digests(&self) -> Vec<u64> {
         self.digests.clone()
     }

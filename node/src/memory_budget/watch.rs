@@ -16,6 +16,9 @@ use crate::App;
 
 /// A query can fill about 125 MB in this time.
 const INTERVAL: Duration = Duration::from_millis(125);
+/// While the node has no child process and uses less than half of a limit of at least this size, it measures less often.
+const AMPLE_LIMIT_BYTES_MIN: usize = 2 << 30;
+const AMPLE_INTERVAL: Duration = Duration::from_millis(500);
 /// The limit and the child processes are read once in this many measurements.
 const LIMIT_EVERY: u64 = 8;
 /// Shedding is reported until this many measurements in a row have found enough room.
@@ -46,6 +49,10 @@ impl Usage {
     /// Returns how much the queries may hold in total.
     fn room_for_queries(self) -> usize {
         (self.limit / 100 * USABLE_PERCENT).saturating_add(self.queries).saturating_sub(self.resident)
+    }
+
+    fn is_ample(self) -> bool {
+        self.limit >= AMPLE_LIMIT_BYTES_MIN && self.resident < self.limit / 2
     }
 
     fn is_short(self, queries_share: usize) -> bool {
@@ -96,6 +103,8 @@ impl MemoryWatch {
             if round % LIMIT_EVERY == 0 && !children.is_empty() {
                 // The next tick may come at once.
                 tokio::time::sleep(INTERVAL).await;
+            } else if children.is_empty() && calm >= CALM_MEASUREMENTS && usage.is_ample() {
+                pharos_tick::tick(AMPLE_INTERVAL).await;
             } else {
                 pharos_tick::tick(INTERVAL).await;
             }

@@ -17,6 +17,10 @@ use super::{MemoryGuard, counts, existing};
 /// The shortest and the longest pause between two measurements.
 const PAUSE_MIN: Duration = Duration::from_millis(25);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
+/// While every node uses less than this part of its budget, reports are exchanged only this often. A sudden growth
+/// reaches the ceiling of its partition, and then asks for an exchange.
+const AMPLE_BELOW: f64 = 0.5;
+const AMPLE_PAUSE: Duration = Duration::from_secs(5);
 /// Timeout for a peer's report. Its previous report is used if it does not respond.
 const REPORT_MAX: Duration = Duration::from_secs(1);
 
@@ -28,13 +32,20 @@ peer_request!(ReportRequest: Call(MemoryReport) -> Report);
 impl MemoryGuard {
     /// Renews the plan until the future is dropped. Fails if a measurement panics.
     pub async fn run(self: Arc<Self>) -> Result<(), JoinError> {
+        let mut next_exchange = Instant::now();
+        let mut is_wanted = false;
         loop {
-            self.rounds.send_modify(|rounds| rounds.begun += 1);
-            let (guard, reports) = (Arc::clone(&self), self.fetch_reports().await);
+            let mut reports = Vec::new();
+            if is_wanted || Instant::now() >= next_exchange || !self.has_ample_room() {
+                next_exchange = pharos_tick::next_tick(AMPLE_PAUSE);
+                self.rounds.send_modify(|rounds| rounds.begun += 1);
+                reports = self.fetch_reports().await;
+            }
+            let guard = Arc::clone(&self);
             pharos_blocking::spawn(move || guard.measure(reports)).await?;
             self.rounds.send_modify(|rounds| rounds.finished = rounds.begun);
             let earliest = Instant::now() + PAUSE_MIN;
-            let _elapsed = timeout_at(pharos_tick::next_tick(PAUSE_MAX), self.wanted.notified()).await;
+            is_wanted = timeout_at(pharos_tick::next_tick(PAUSE_MAX), self.wanted.notified()).await.is_ok();
             sleep_until(earliest).await;
         }
     }
@@ -48,6 +59,12 @@ impl MemoryGuard {
         });
         counts::serve_peers(handlers, &self.local);
         existing::serve_peers(handlers, self);
+    }
+
+    fn has_ample_room(&self) -> bool {
+        let plan = self.plan();
+        plan.ratio() < AMPLE_BELOW
+            && plan.covers(self.local.cluster.meta().topology().latest().current_members().count())
     }
 
     async fn fetch_reports(&self) -> Vec<(NodeId, Report)> {

@@ -108,6 +108,11 @@ impl Plan {
         Self { allowances, nodes, ..Self::default() }
     }
 
+    /// Returns whether all of so many nodes have reported, and every partition has a ceiling.
+    pub(super) fn covers(&self, nodes: usize) -> bool {
+        self.nodes.len() >= nodes && self.allowances.iter().all(Option::is_some)
+    }
+
     pub(super) fn fullest_node(&self) -> (Load, Ending) {
         self.nodes.iter().copied().max_by(|a, b| a.0.ratio().total_cmp(&b.0.ratio())).unwrap_or_default()
     }

@@ -223,7 +223,8 @@ impl PeerConnection {
         if silence > options.silence_max {
             return Err(format!("no contact for {silence:?}"));
         }
-        if silence >= options.ping_every / 2 {
+        // This is a little more than the time between checks, so that heartbeats at every other check need no ping.
+        if silence >= options.ping_every * 5 / 8 {
             let mut state = self.state.lock();
             state.calls.ping();
             wake(state.sender.take());

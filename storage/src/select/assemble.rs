@@ -3,7 +3,7 @@
 use pharos_model::TimeRange;
 
 use super::batch::DecodedSeries;
-use super::file_samples::{FileSamples, RowSamples, merge_visible};
+use super::file_samples::{FileSamples, merge_visible, rows_by_series};
 use super::files::SelectedFile;
 use super::overlap::{Layer, merge_layers};
 use super::resolution::PastRawSpan;
@@ -27,12 +27,8 @@ pub(super) struct Assembly<'a> {
 impl Assembly<'_> {
     /// Assembles the batch from rows that were already decoded file by file.
     pub(super) fn of_parts(&self, parts: &[FileSamples]) -> Result<DecodedSeries, ReadError> {
-        let mut of_series: Vec<Vec<(&FileSamples, &RowSamples)>> = vec![Vec::new(); self.sources.len()];
-        for part in parts {
-            part.rows.iter().for_each(|(member, piece)| of_series[*member].push((part, piece)));
-        }
+        let of_series = rows_by_series(parts, self.sources.len());
         self.assemble(DecodedSeries::default(), |member, at, labels, batch| {
-            // The parts are in file order, as are the sources of each series.
             let (part, piece) = of_series[member][at];
             merge_visible(batch, part.samples(piece), &self.files[part.file].deleted_ranges(labels));
             Ok(())

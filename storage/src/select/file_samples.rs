@@ -68,3 +68,12 @@ pub(super) fn merge_visible(batch: &mut DecodedSeries, samples: SampleSlices<'_>
     visible.left_out = left_out.map(|(_, left_out)| *left_out).collect();
     batch.merge(visible.slices());
 }
+
+/// Returns the decoded rows of each series of a batch. The parts are in file order, as are the sources of each series.
+pub(super) fn rows_by_series(parts: &[FileSamples], series: usize) -> Vec<Vec<(&FileSamples, &RowSamples)>> {
+    let mut rows = vec![Vec::new(); series];
+    for part in parts {
+        part.rows.iter().for_each(|(member, row)| rows[*member].push((part, row)));
+    }
+    rows
+}

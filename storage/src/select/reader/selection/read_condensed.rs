@@ -9,13 +9,12 @@ use std::sync::Arc;
 use pharos_model::{BlockSpan, TimeRange};
 
 use super::{BATCH_SAMPLES_MAX, BATCH_SERIES_MAX, Selection, head_samples};
-use crate::datafile::RowReader;
-use crate::datafile::{CondensedRow, PageCache};
+use crate::datafile::{CondensedRow, PageCache, RowReader};
 use crate::disk_cache::Piece;
 use crate::read::{Condensing, ReadError, SampleColumns, run_blocking};
 use crate::select::assemble::Assembly;
 use crate::select::batch::DecodedSeries;
-use crate::select::file_samples::{FileSamples, RowSamples, merge_visible};
+use crate::select::file_samples::{FileSamples, merge_visible, rows_by_series};
 use crate::select::files::SelectedFile;
 use crate::select::series_sources::{HEAD, SeriesSources, Source};
 
@@ -176,15 +175,11 @@ fn assemble(
     parts: &[FileSamples],
     cache: &PageCache,
 ) -> Result<DecodedSeries, ReadError> {
-    // The parts are in file order, as are the sources of each series, so each series takes its rows from the back.
-    let mut decoded: Vec<Vec<(&FileSamples, &RowSamples)>> = vec![Vec::new(); supplies.len()];
-    for part in parts.iter().rev() {
-        part.rows.iter().for_each(|(member, row)| decoded[*member].push((part, row)));
-    }
+    let mut decoded: Vec<_> = rows_by_series(parts, supplies.len()).into_iter().map(Vec::into_iter).collect();
     let mut scratch = SampleColumns::default();
     assembly.assemble(DecodedSeries::default(), |member, at, labels, batch| {
         let source = assembly.sources[member][at];
-        let mut samples = || decoded[member].pop().map(|(part, row)| part.samples(row)).expect("the row was planned");
+        let mut samples = || decoded[member].next().map(|(part, row)| part.samples(row)).expect("the row was planned");
         match &supplies[member][at] {
             Supply::Plain => {
                 merge_visible(batch, samples(), &assembly.files[source.origin as usize].deleted_ranges(labels));

@@ -59,11 +59,20 @@ struct Arguments {
     #[arg(long, default_value_t = 1)]
     kube_seed: u64,
     /// Numbers of nodes in the steady part, which scrapes `--kube-pods` pods in real time and does not run by default.
-    #[arg(long, value_delimiter = ',', default_value = "1,3,9")]
+    #[arg(long, value_delimiter = ',', num_args = 0.., default_value = "1,3,9")]
     steady_sizes: Vec<usize>,
     /// Number of periods of 30 s for which each phase of the steady part is measured.
     #[arg(long, default_value_t = 4)]
     steady_periods: u32,
+    /// The other systems in the steady part.
+    #[arg(long, value_delimiter = ',', num_args = 0.., default_value = "prometheus,prometheus-pair,victoria-metrics-cluster,thanos-receive")]
+    steady_peers: Vec<dashboards::kube::steady::Peer>,
+    /// A further flag of Pharos in the steady part, such as those for TLS. It may be repeated.
+    #[arg(long, allow_hyphen_values = true)]
+    steady_flag: Vec<String>,
+    /// The CPU quota of each node in the steady part, which then needs root and measures only the whole load.
+    #[arg(long)]
+    steady_millicores: Option<u32>,
     /// Number of series in the selectors part.
     #[arg(long, default_value_t = 1_000_000)]
     selector_series: usize,
@@ -113,6 +122,9 @@ struct Arguments {
     /// A further flag of Pharos in the history part, such as `--memory.limit=1GB`. It may be repeated.
     #[arg(long, allow_hyphen_values = true)]
     history_flag: Vec<String>,
+    /// Number of Pharos nodes in the history part. Memory is measured on the one that receives the queries.
+    #[arg(long, default_value = "1")]
+    history_nodes: NonZeroUsize,
     /// Days of data in the history part.
     #[arg(long, default_value_t = 365)]
     history_days: i64,
@@ -122,8 +134,7 @@ struct Arguments {
     /// An empty bucket for the history part, in the URL format of `--object-store`.
     #[arg(long)]
     history_store: Option<String>,
-    /// Directory in which the history part persists its data, so that the next run only queries. If this is set and
-    /// Thanos is on the PATH, Thanos is measured too.
+    /// Directory in which the history part persists its data, so that the next run only queries.
     #[arg(long)]
     history_dir: Option<PathBuf>,
     /// Number of targets in the scrape part. Each has 800 samples and is scraped every 2 s.
@@ -175,12 +186,13 @@ async fn main() -> Result<()> {
                 let plan = history::Plan {
                     hosts: arguments.history_hosts,
                     pods: arguments.history_pods,
+                    nodes: arguments.history_nodes,
+                    with_thanos: !arguments.without.iter().any(|name| name == Kind::Thanos.name()),
                     flags: arguments.history_flag.clone(),
                     days: arguments.history_days,
                     interval_ms: arguments.history_interval_secs * 1000,
                     object_store: arguments.history_store.clone(),
                     folder: arguments.history_dir.clone().unwrap_or_else(|| folder.to_owned()),
-                    is_kept: arguments.history_dir.is_some(),
                 };
                 history::run(&kinds, &scrapes, &plan, now_ms).await?;
             }
@@ -212,6 +224,9 @@ async fn main() -> Result<()> {
                     pods: arguments.kube_pods,
                     sizes: arguments.steady_sizes.clone(),
                     periods: arguments.steady_periods,
+                    peers: arguments.steady_peers.clone(),
+                    flags: arguments.steady_flag.clone(),
+                    millicores: arguments.steady_millicores,
                     before: arguments.before.clone(),
                 };
                 dashboards::kube::steady::run(&kinds, folder, &plan).await?;

@@ -2,7 +2,6 @@
 //! sample over all nodes, traffic between nodes, the cost of idle nodes, and how the load per node falls as nodes are
 //! added. All nodes run on one machine, so CPU seconds are meaningful and elapsed time is not.
 
-use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -12,7 +11,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use serde_json::Value;
 
 use super::data::Fleet;
-use super::process::{Kind, Server};
+use super::process::{Kind, Server, free_port};
 use super::remote_write::{INTERVAL_MS, median};
 use super::report::Figure;
 
@@ -215,14 +214,14 @@ pub(super) async fn start_with(
     config: &str,
     more: &[&str],
 ) -> Result<Vec<Server>> {
-    let ports = (0..size).map(|_| Ok(TcpListener::bind("127.0.0.1:0")?.local_addr()?.port()));
-    let addresses: Vec<String> =
-        ports.map(|port: Result<u16>| Ok(format!("127.0.0.1:{}", port?))).collect::<Result<_>>()?;
+    let addresses = addresses(root, size)?;
     let list = format!("--cluster.initial-nodes={}", addresses.join(","));
-    let objects = format!("--object-store=file://{}", root.join("objects").display());
+    let has_store = more.iter().any(|flag| flag.starts_with("--object-store="));
+    let objects = (!has_store).then(|| format!("--object-store=file://{}", root.join("objects").display()));
     let starts = addresses.iter().enumerate().map(|(at, address)| {
         let listen = format!("--cluster.listen-address={address}");
-        let flags = [objects.clone(), "--cluster.name=versus".into(), listen, list.clone()];
+        let flags: Vec<_> =
+            objects.iter().cloned().chain(["--cluster.name=versus".into(), listen, list.clone()]).collect();
         let folder = root.join(at.to_string());
         async move {
             let more: Vec<_> = more.iter().map(|flag| flag.replace("ZONE", &format!("zone-{}", at % COPIES))).collect();
@@ -236,8 +235,21 @@ pub(super) async fn start_with(
     Ok(servers)
 }
 
+/// Returns the addresses of the nodes, which stay the same if a later run starts them again.
+fn addresses(root: &Path, size: usize) -> Result<Vec<String>> {
+    let file = root.join("addresses");
+    if !file.exists() {
+        let lines = (0..size).map(|_| Ok(format!("127.0.0.1:{}\n", free_port()?))).collect::<Result<String>>()?;
+        std::fs::create_dir_all(root)?;
+        std::fs::write(&file, lines)?;
+    }
+    let addresses: Vec<_> = std::fs::read_to_string(file)?.lines().map(str::to_owned).collect();
+    ensure!(addresses.len() == size, "{} has the data of {} nodes", root.display(), addresses.len());
+    Ok(addresses)
+}
+
 /// Waits until every node holds its share of the replicas and every partition is led by its preferred leader.
-async fn wait_at_rest(server: &Server, size: usize) -> Result<()> {
+pub(super) async fn wait_at_rest(server: &Server, size: usize) -> Result<()> {
     let begun = Instant::now();
     while begun.elapsed() < REST_TIMEOUT {
         let status = server.get("/api/v1/status/cluster").await?;

@@ -15,7 +15,8 @@ use anyhow::Result;
 use pharos_model::TimestampMs;
 
 use self::churn::Churn;
-use self::load::Workload;
+use self::load::{BLOCK_MS, Workload};
+use super::cluster;
 use super::process::{Kind, Server};
 use super::report::{self, Figure};
 use super::scrapes::read_scrapes;
@@ -25,11 +26,13 @@ const DAY_MS: i64 = 86_400_000;
 const END_FILE: &str = "end_ms";
 /// The marker file in the directory of a server that has loaded the whole history.
 const DONE_FILE: &str = "done";
-const PHAROS_FLAGS: [&str; 3] =
-    ["--storage.downsampling", "--storage.tsdb.retention.time=10y", "--query.max-samples=100000000000"];
+const PHAROS_FLAGS: [&str; 2] = ["--storage.tsdb.retention.time=10y", "--query.max-samples=100000000000"];
 /// Flags that shorten how long old manifests are retained for queries, because an import waits while there are many of
 /// them.
 const LOADING_FLAGS: [&str; 2] = ["--query.timeout=20s", "--object-store.delete-delay=21s"];
+/// Pods are written a block at a time, one series after another.
+const WRITING_FLAGS: [&str; 1] = ["--storage.seal-interval=14d"];
+const PHAROS_CONFIG: &str = "storage: {tsdb: {out_of_order_time_window: 15d}}";
 /// All requests but those of a rule bypass the cache by a parameter.
 const VICTORIA_METRICS_FLAGS: [&str; 3] =
     ["-search.disableCache=false", "-search.maxQueryDuration=1h", "-search.maxSamplesPerQuery=0"];
@@ -40,6 +43,9 @@ pub struct Plan {
     pub hosts: usize,
     /// The number of running pods. If it is set, a Kubernetes cluster takes the place of the hosts.
     pub pods: Option<NonZeroUsize>,
+    pub nodes: NonZeroUsize,
+    /// Whether Thanos is measured, if it is installed.
+    pub with_thanos: bool,
     /// Further flags of Pharos.
     pub flags: Vec<String>,
     pub days: i64,
@@ -47,31 +53,31 @@ pub struct Plan {
     /// The URL of the object store. If it is `None`, data files are stored in a local directory.
     pub object_store: Option<String>,
     pub folder: PathBuf,
-    /// Whether the directory and the blocks are preserved after the run, so that the next run only queries.
-    pub is_kept: bool,
 }
 
 pub async fn run(kinds: &[Kind], archive: &Path, plan: &Plan, now_ms: TimestampMs) -> Result<()> {
     let end_file = plan.folder.join(END_FILE);
     if !end_file.exists() {
         std::fs::create_dir_all(&plan.folder)?;
-        std::fs::write(&end_file, (now_ms / DAY_MS * DAY_MS - DAY_MS).to_string())?;
+        std::fs::write(&end_file, (now_ms / BLOCK_MS * BLOCK_MS - BLOCK_MS).to_string())?;
     }
     let end_ms = std::fs::read_to_string(end_file)?.trim().parse()?;
     let mut servers = Vec::new();
     for &kind in kinds.iter().filter(|kind| **kind != Kind::Prometheus) {
         let done_file = plan.folder.join(kind.name()).join(DONE_FILE);
         if !done_file.exists() {
-            let server = start(kind, plan, &LOADING_FLAGS).await?;
-            report::print("history at rest", &fill(&server, archive, plan, end_ms).await?);
+            report::print("history at rest", &fill(kind, archive, plan, end_ms).await?);
             std::fs::write(done_file, "")?;
         }
         servers.push(start(kind, plan, &["--query.timeout=1h"]).await?);
     }
-    // Thanos is loaded from the blocks that were preserved after the import into Pharos.
-    if kinds.contains(&Kind::Pharos) && plan.is_kept && Kind::Thanos.program().is_some() {
+    if kinds.contains(&Kind::Pharos) && plan.with_thanos && Kind::Thanos.program().is_some() {
         let done_file = plan.folder.join(format!("{}-{DONE_FILE}", Kind::Thanos.name()));
         if !done_file.exists() {
+            let mut workload = workload_of(archive, plan, end_ms)?;
+            for times in load::blocks(plan, end_ms) {
+                load::write_block(&mut *workload, &times, plan)?;
+            }
             thanos::fill(plan)?;
             std::fs::write(done_file, "")?;
         }
@@ -92,32 +98,46 @@ fn churn_of(plan: &Plan, end_ms: TimestampMs) -> Option<Churn> {
 }
 
 async fn start(kind: Kind, plan: &Plan, pharos_flags: &[&str]) -> Result<Server> {
+    if kind != Kind::Pharos {
+        return Server::start(kind, &plan.folder, "{}", &VICTORIA_METRICS_FLAGS).await;
+    }
     let store = plan.object_store.as_ref().map(|url| format!("--object-store={url}"));
     let chosen = store.iter().chain(&plan.flags).map(String::as_str);
-    let flags: Vec<_> = match kind {
-        Kind::Pharos => PHAROS_FLAGS.iter().chain(pharos_flags).copied().chain(chosen).collect(),
-        _ => VICTORIA_METRICS_FLAGS.into(),
-    };
-    Server::start(kind, &plan.folder, "global: {}\n", &flags).await
+    let downsampling = plan.pods.is_none().then_some("--storage.downsampling");
+    let flags: Vec<_> = PHAROS_FLAGS.iter().chain(pharos_flags).copied().chain(downsampling).chain(chosen).collect();
+    let mut nodes =
+        cluster::start_with(&plan.folder.join(kind.name()), plan.nodes.get(), None, PHAROS_CONFIG, &flags).await?;
+    let mut queried = nodes.remove(0);
+    queried.backends = nodes;
+    Ok(queried)
 }
 
-async fn fill(server: &Server, archive: &Path, plan: &Plan, end_ms: TimestampMs) -> Result<Vec<Figure>> {
-    let mut workload: Box<dyn Workload> = match churn_of(plan, end_ms) {
+fn workload_of(archive: &Path, plan: &Plan, end_ms: TimestampMs) -> Result<Box<dyn Workload>> {
+    Ok(match churn_of(plan, end_ms) {
         Some(churn) => Box::new(churn),
         None => {
             let series = series::of_hosts(&read_scrapes(archive)?, plan.hosts, plan.interval_ms);
             Box::new(series::Hosts { series, interval_ms: plan.interval_ms })
         }
-    };
-    let samples = load::feed(server, &mut *workload, plan, end_ms).await? as f64;
+    })
+}
+
+async fn fill(kind: Kind, archive: &Path, plan: &Plan, end_ms: TimestampMs) -> Result<Vec<Figure>> {
+    let mut server = start(kind, plan, if plan.pods.is_some() { &WRITING_FLAGS } else { &LOADING_FLAGS }).await?;
+    let samples = load::feed(&server, &mut *workload_of(archive, plan, end_ms)?, plan, end_ms).await? as f64;
     println!("{samples} samples");
     if server.kind != Kind::Pharos {
-        let bytes = load::merged_bytes(server).await? as f64;
+        let bytes = load::merged_bytes(&server).await? as f64;
         let values = [(server.kind, bytes / samples)].into();
         return Ok(vec![Figure { values, ..Figure::new("a sample, index included", "bytes") }]);
     }
-    let imported = server.cpu_seconds()?;
-    let peak_bytes = load::wait_until_compacted(server).await?;
+    let loading_seconds = server.cpu_seconds()?;
+    if plan.pods.is_some() {
+        load::seal(&server, samples, end_ms).await?;
+        drop(server);
+        server = start(kind, plan, &LOADING_FLAGS).await?;
+    }
+    let (compaction_seconds, peak_bytes) = server.cpu_of(load::wait_until_compacted(&server, plan)).await?;
     let of_5m = server.counter(r#"pharos_storage_downsampled_bytes{resolution="5m"}"#).await?;
     let of_1h = server.counter(r#"pharos_storage_downsampled_bytes{resolution="1h"}"#).await?;
     let raw = server.counter("prometheus_tsdb_storage_blocks_bytes").await? - of_5m - of_1h;
@@ -126,8 +146,8 @@ async fn fill(server: &Server, archive: &Path, plan: &Plan, end_ms: TimestampMs)
         Figure::of_pharos("a sample, index included", "bytes", raw / samples),
         Figure::of_pharos("downsampled to 5 minutes", "of all samples", of_5m / raw),
         Figure::of_pharos("downsampled to 1 hour", "of all samples", of_1h / raw),
-        Figure::of_pharos("import, a sample", "CPU-us", imported * 1e6 / samples),
-        Figure::of_pharos("compaction, a sample", "CPU-us", (server.cpu_seconds()? - imported) * 1e6 / samples),
+        Figure::of_pharos("loading, a sample", "CPU-us", loading_seconds * 1e6 / samples),
+        Figure::of_pharos("compaction, a sample", "CPU-us", compaction_seconds * 1e6 / samples),
         Figure::of_pharos("compaction, memory at its peak", "MB", peak_bytes as f64 / 1e6),
     ])
 }

@@ -39,6 +39,9 @@ pub enum Kind {
     /// benchmark.
     Thanos,
     ThanosStore,
+    /// One program of a clustered peer. The caller gives all its arguments, in which `ADDRESS`, `CONFIG` and `DATA` are
+    /// replaced.
+    Part(&'static str),
 }
 
 impl Kind {
@@ -52,6 +55,7 @@ impl Kind {
             Self::Alertmanager => "prometheus-alertmanager",
             Self::Thanos => "thanos",
             Self::ThanosStore => "thanos-store",
+            Self::Part(program) => program,
         }
     }
 
@@ -68,7 +72,9 @@ impl Kind {
 
     fn ready_path(self) -> &'static str {
         match self {
-            Self::Pharos | Self::Prometheus | Self::Alertmanager | Self::Thanos | Self::ThanosStore => "/-/ready",
+            Self::Pharos | Self::Prometheus | Self::Alertmanager | Self::Thanos | Self::ThanosStore | Self::Part(_) => {
+                "/-/ready"
+            }
             Self::VictoriaMetrics => "/health",
         }
     }
@@ -85,9 +91,10 @@ pub struct CpuMeter {
 #[derive(Debug)]
 pub struct Server {
     pub kind: Kind,
-    /// A process that this server queries. It is restarted with this server, and its CPU time is added to this
-    /// server's.
-    pub backend: Option<Box<Server>>,
+    /// The other processes of this system. They are restarted with this one, and add to its CPU time and its counters.
+    pub backends: Vec<Server>,
+    /// What comes before `/api` in the paths of the query API.
+    pub api_prefix: &'static str,
     child: Child,
     program: PathBuf,
     port: u16,
@@ -119,8 +126,18 @@ impl Server {
         let extra: Vec<String> = extra.iter().map(|&arg| arg.to_owned()).collect();
         let child = spawn(kind, &program, &folder, port, config, &extra)?;
         let client = reqwest::Client::builder().build()?;
-        let server =
-            Self { kind, backend: None, child, program, port, folder, config: config.to_owned(), extra, client };
+        let server = Self {
+            kind,
+            backends: Vec::new(),
+            api_prefix: "",
+            child,
+            program,
+            port,
+            folder,
+            config: config.to_owned(),
+            extra,
+            client,
+        };
         server.wait_ready().await?;
         Ok(server)
     }
@@ -137,8 +154,13 @@ impl Server {
         bail!("{} was not ready within {READY_TIMEOUT:?}; see {}", self.kind.name(), self.folder.join("log").display())
     }
 
+    pub fn process_id(&self) -> u32 {
+        self.child.id()
+    }
+
     pub fn url(&self, path: &str) -> String {
-        format!("http://127.0.0.1:{}{path}", self.port)
+        let prefix = if path.starts_with("/api/") { self.api_prefix } else { "" };
+        format!("http://127.0.0.1:{}{prefix}{path}", self.port)
     }
 
     /// Sends a compressed remote-write body. Any status other than success is an error.
@@ -245,14 +267,14 @@ impl Server {
         Ok(())
     }
 
-    /// Returns the user and system CPU seconds used so far, including those of the backend.
+    /// Returns the user and system CPU seconds used so far, including those of the backends.
     pub fn cpu_seconds(&self) -> Result<f64> {
         let stat = fs::read_to_string(format!("/proc/{}/stat", self.child.id()))?;
         // The command name, in parentheses, may hold spaces.
         let fields: Vec<&str> = stat.rsplit(')').next().unwrap_or_default().split_whitespace().collect();
         let ticks: u64 = fields.iter().skip(11).take(2).map(|field| field.parse::<u64>().unwrap_or(0)).sum();
-        let of_backend = self.backend.as_ref().map_or(Ok(0.0), |backend| backend.cpu_seconds())?;
-        Ok(ticks as f64 / TICKS_PER_SECOND + of_backend)
+        let of_backends = self.backends.iter().map(Self::cpu_seconds).sum::<Result<f64>>()?;
+        Ok(ticks as f64 / TICKS_PER_SECOND + of_backends)
     }
 
     /// Runs `work`, and returns the CPU seconds that the server used meanwhile together with the result.
@@ -272,13 +294,17 @@ impl Server {
         let since =
             |(thread, ns): (&PathBuf, &u64)| ns.saturating_sub(meter.threads_ns.get(thread).copied().unwrap_or(0));
         let fine = self.thread_cpu_ns()?.iter().map(since).sum::<u64>() as f64 / 1e9;
-        Ok(fine.max(self.cpu_seconds()? - meter.seconds - 2.0 / TICKS_PER_SECOND))
+        let rounding = 2.0 * (1 + self.backends.len()) as f64 / TICKS_PER_SECOND;
+        Ok(fine.max(self.cpu_seconds()? - meter.seconds - rounding))
     }
 
     fn thread_cpu_ns(&self) -> Result<BTreeMap<PathBuf, u64>> {
         let threads = fs::read_dir(format!("/proc/{}/task", self.child.id()))?.flatten().map(|entry| entry.path());
         let ns = |thread: &Path| fs::read_to_string(thread.join("schedstat")).ok()?.split(' ').next()?.parse().ok();
-        let mut all = self.backend.as_ref().map_or(Ok(BTreeMap::new()), |backend| backend.thread_cpu_ns())?;
+        let mut all = BTreeMap::new();
+        for backend in &self.backends {
+            all.extend(backend.thread_cpu_ns()?);
+        }
         all.extend(threads.filter_map(|thread| Some((thread.clone(), ns(&thread)?))));
         Ok(all)
     }
@@ -286,7 +312,10 @@ impl Server {
     /// Returns the sum over all series of a counter that the server exposes. If `name` ends with a label in braces,
     /// only that series counts.
     pub async fn counter(&self, name: &str) -> Result<f64> {
-        let text = self.client.get(self.url("/metrics")).send().await?.text().await?;
+        let mut text = String::new();
+        for process in self.backends.iter().chain([self]) {
+            text += &self.client.get(process.url("/metrics")).send().await?.text().await?;
+        }
         let of_name = |line: &&str| line.strip_prefix(name).is_some_and(|rest| rest.starts_with(['{', ' ']));
         let values = text.lines().filter(of_name).filter_map(|line| line.rsplit_once(' ')?.1.parse::<f64>().ok());
         // The sum of an empty sequence is -0, and adding 0 turns it into 0.
@@ -331,22 +360,33 @@ impl Server {
 
     /// Kills the process and starts it again. Returns how long it took to become ready.
     pub async fn kill_and_restart(&mut self) -> Result<Duration> {
-        self.child.kill()?;
-        self.child.wait()?;
+        self.kill()?;
+        self.backends.iter_mut().try_for_each(Self::kill)?;
         let started = Instant::now();
-        if let Some(backend) = &mut self.backend {
-            Box::pin(backend.kill_and_restart()).await?;
+        self.backends.iter_mut().try_for_each(Self::respawn)?;
+        for backend in &self.backends {
+            backend.wait_ready().await?;
         }
-        self.child = spawn(self.kind, &self.program, &self.folder, self.port, &self.config, &self.extra)?;
+        self.respawn()?;
         self.wait_ready().await?;
         Ok(started.elapsed())
+    }
+
+    fn kill(&mut self) -> Result<()> {
+        self.child.kill()?;
+        self.child.wait()?;
+        Ok(())
+    }
+
+    fn respawn(&mut self) -> Result<()> {
+        self.child = spawn(self.kind, &self.program, &self.folder, self.port, &self.config, &self.extra)?;
+        Ok(())
     }
 }
 
 impl Drop for Server {
     fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+        let _ = self.kill();
     }
 }
 
@@ -376,6 +416,13 @@ fn spawn(kind: Kind, program: &Path, folder: &Path, port: u16, config: &str, ext
             command.arg(format!("--storage.path={}", data.display()));
             command.arg(format!("--config.file={}", config_file.display()));
             command.arg(format!("--web.listen-address={address}")).arg("--cluster.listen-address=");
+        }
+        Kind::Part(_) => {
+            let paths = |text: String| {
+                text.replace("=CONFIG", &format!("={}", config_file.display()))
+                    .replace("=DATA", &format!("={}", data.display()))
+            };
+            command.args(extra.iter().map(|argument| paths(argument.replace("ADDRESS", &address))));
         }
         Kind::Thanos => _ = command.arg("query").arg(format!("--http-address={address}")).args(extra),
         Kind::ThanosStore => {

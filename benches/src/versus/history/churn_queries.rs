@@ -3,26 +3,37 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Result, ensure};
+use futures::future::try_join_all;
 use pharos_model::TimestampMs;
 use serde_json::Value;
 
 use super::DAY_MS;
 use super::churn::HOUR_MS;
 use super::queries::{SETTLE, store_use};
+use crate::versus::cluster::wait_at_rest;
 use crate::versus::process::{Kind, Server};
 use crate::versus::queries::{by_series, results_agree, seconds};
 use crate::versus::remote_write::median;
 use crate::versus::report::Figure;
 
-const WARM_RUNS: i64 = 5;
+const WARM_RUNS: i64 = 7;
+const LOOKUPS_AT_ONCE: usize = 8;
 const RULE_INTERVAL_MS: i64 = 30_000;
 const RULE: &str = r#"sum(increase(slo_requests_total{code="500"}[30d])) / sum(increase(slo_requests_total[30d]))"#;
 const JOIN: &str = "sum by (workload) (last_over_time(container_memory_working_set_bytes[2h]) \
                     * on (namespace, pod) group_left (workload) last_over_time(kube_pod_owner[2h]))";
 
 enum Request {
-    Range { expression: String, days: i64 },
-    Lookup { path: &'static str, selector: Option<String> },
+    Range {
+        expression: String,
+        days: i64,
+    },
+    Lookup {
+        path: &'static str,
+        selector: Option<String>,
+    },
+    /// Lists all pods several times at once, which needs the index of every file.
+    ConcurrentLookups,
     Rule,
 }
 
@@ -60,12 +71,16 @@ fn requests(pod: &str, days: i64) -> Vec<(&'static str, Request)> {
         ("memory by workload, all days", Request::Range { expression: JOIN.to_owned(), days }),
         ("metric names", Request::Lookup { path: "/api/v1/label/__name__/values", selector: None }),
         ("series of one pod", Request::Lookup { path: "/api/v1/series", selector: Some(format!("{{{pod}}}")) }),
+        ("all pods, eight times at once", Request::ConcurrentLookups),
         ("rule over 30 days", Request::Rule),
     ]
 }
 
 async fn measure(server: &mut Server, request: &Request, days: i64, end_ms: TimestampMs) -> Result<([f64; 4], Value)> {
     server.kill_and_restart().await?;
+    if server.kind == Kind::Pharos {
+        wait_at_rest(server, 1 + server.backends.len()).await?;
+    }
     tokio::time::sleep(SETTLE).await;
     let server = &*server;
     let send = |run: i64| server.cpu_of(request.send(server, days, end_ms, run));
@@ -93,9 +108,14 @@ impl Request {
             }
             Self::Lookup { path, selector } => {
                 // Without a range, VictoriaMetrics would search only one day.
-                let mut parameters = range(all_days);
+                let mut parameters = if server.kind == Kind::VictoriaMetrics { range(all_days) } else { Vec::new() };
                 parameters.extend(selector.clone().map(|selector| ("match[]", selector)));
                 Ok(serde_json::from_slice::<Value>(&server.fetch(path, &parameters).await?)?["data"].take())
+            }
+            Self::ConcurrentLookups => {
+                let lookup = Self::Lookup { path: "/api/v1/label/pod/values", selector: None };
+                let lookups = (0..LOOKUPS_AT_ONCE).map(|_| Box::pin(lookup.send(server, all_days, end_ms, run)));
+                Ok(try_join_all(lookups).await?.swap_remove(0))
             }
             // Each evaluation has a new time, so every system may use its caches.
             Self::Rule => {

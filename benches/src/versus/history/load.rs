@@ -1,8 +1,8 @@
-//! Loads the history into the servers: as blocks through `pharos import`, and through remote write for VictoriaMetrics.
+//! Loads the history into the servers by remote write. Pharos imports the hosts as blocks instead, and Thanos reads blocks.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -15,15 +15,18 @@ use crate::versus::data::{label_fields, series_fields};
 use crate::versus::process::{Kind, Server};
 
 /// The time range of a block, equal to that of the largest Thanos blocks.
-const BLOCK_MS: i64 = 14 * DAY_MS;
-/// The idle time after which compaction counts as finished. It exceeds both a node's delay after an import and the
-/// interval between its checks for files to compact.
-const QUIET: Duration = Duration::from_secs(400);
+pub(super) const BLOCK_MS: i64 = 14 * DAY_MS;
+/// The idle time after which compaction counts as finished. It exceeds the interval between a node's checks for
+/// files to compact, and then also its delay after an import.
+const QUIET: Duration = Duration::from_secs(100);
+const QUIET_AFTER_IMPORT: Duration = Duration::from_secs(400);
 /// The time that VictoriaMetrics needs to flush its index to disk. It is killed afterwards, and would otherwise lose
 /// the series of the last days.
 const INDEX_FLUSH: Duration = Duration::from_secs(20);
 const POLL: Duration = Duration::from_secs(5);
 
+/// So many targets reach every partition.
+const SEALING_HOSTS: usize = 500;
 /// A request of remote write is sent once it has this size.
 const REQUEST_BYTES: usize = 1 << 20;
 
@@ -43,15 +46,35 @@ pub(super) async fn feed(
     end_ms: TimestampMs,
 ) -> Result<usize> {
     let mut samples = 0;
-    for start_ms in (end_ms - plan.days * DAY_MS..end_ms).step_by(BLOCK_MS as usize) {
-        let times = start_ms..end_ms.min(start_ms + BLOCK_MS);
+    for times in blocks(plan, end_ms) {
         samples += match server.kind {
-            Kind::Pharos => as_block(server, workload, &times, plan).await?,
+            Kind::Pharos if plan.pods.is_none() => as_block(server, workload, &times, plan).await?,
             _ => by_remote_write(server, workload, &times).await?,
         };
         println!("{}: {} days to go", server.kind.name(), (end_ms - times.end) / DAY_MS);
     }
     Ok(samples)
+}
+
+/// Returns the time ranges of the history, divided at multiples of the length of a block.
+pub(super) fn blocks(plan: &Plan, end_ms: TimestampMs) -> impl Iterator<Item = Range<TimestampMs>> {
+    let first_ms = end_ms - plan.days * DAY_MS;
+    let starts = (first_ms - first_ms % BLOCK_MS..end_ms).step_by(BLOCK_MS as usize);
+    starts.map(move |start_ms| start_ms.max(first_ms)..end_ms.min(start_ms + BLOCK_MS))
+}
+
+/// Writes a later sample to every partition, and waits until that has moved all earlier ones to data files.
+pub(super) async fn seal(server: &Server, samples: f64, end_ms: TimestampMs) -> Result<()> {
+    let mut body = Vec::new();
+    for host in 0..SEALING_HOSTS {
+        let labels = label_fields([("__name__", "node_load1"), ("instance", &host.to_string()), ("job", "node")]);
+        series_fields(&mut body, &labels, [(end_ms + BLOCK_MS - 1, 0.0)]);
+    }
+    server.write_patiently(snap::raw::Encoder::new().compress_vec(&body)?.into()).await?;
+    while server.counter("pharos_storage_samples_sealed_total").await? < samples {
+        tokio::time::sleep(POLL).await;
+    }
+    Ok(())
 }
 
 async fn by_remote_write(server: &Server, workload: &mut dyn Workload, times: &Range<TimestampMs>) -> Result<usize> {
@@ -77,6 +100,18 @@ async fn as_block(
     times: &Range<TimestampMs>,
     plan: &Plan,
 ) -> Result<usize> {
+    let (block, samples) = write_block(workload, times, plan)?;
+    import(server, &block).await?;
+    std::fs::remove_dir_all(block)?;
+    Ok(samples)
+}
+
+/// Returns the folder of the block and its number of samples.
+pub(super) fn write_block(
+    workload: &mut dyn Workload,
+    times: &Range<TimestampMs>,
+    plan: &Plan,
+) -> Result<(PathBuf, usize)> {
     let series = workload.begin_block(times);
     let texts: BTreeSet<_> =
         series.iter().flat_map(LabelSet::iter).flat_map(|label| [label.name, label.value]).collect();
@@ -91,11 +126,7 @@ async fn as_block(
         block.append(labels, SeriesSamples { ts: &ts, values: &values, ..SeriesSamples::default() })?;
     }
     block.finish()?;
-    import(server, &blocks.join(&name)).await?;
-    if !plan.is_kept {
-        std::fs::remove_dir_all(blocks.join(name))?;
-    }
-    Ok(samples)
+    Ok((blocks.join(name), samples))
 }
 
 async fn import(server: &Server, block: &Path) -> Result<()> {
@@ -107,12 +138,13 @@ async fn import(server: &Server, block: &Path) -> Result<()> {
 }
 
 /// Waits until the node has compacted nothing for a while, and returns its peak memory in bytes.
-pub(super) async fn wait_until_compacted(server: &Server) -> Result<u64> {
+pub(super) async fn wait_until_compacted(server: &Server, plan: &Plan) -> Result<u64> {
+    let quiet_min = if plan.pods.is_some() { QUIET } else { QUIET_AFTER_IMPORT };
     let compacted = async {
         let (mut done, mut quiet, began) = (-1.0, Duration::ZERO, Instant::now());
         // A node pauses after compacting for as long as it has worked, so the required idle time grows with the elapsed
         // time.
-        while quiet < QUIET.max(began.elapsed() / 4) {
+        while quiet < quiet_min.max(began.elapsed() / 4) {
             tokio::time::sleep(POLL).await;
             let now = server.counter("pharos_storage_compaction_written_bytes_total").await?;
             (done, quiet) = (now, if now == done { quiet + POLL } else { Duration::ZERO });

@@ -109,7 +109,7 @@ impl Figures {
 
 /// Returns the number of object store requests so far, and the bytes that they transferred.
 pub(super) async fn store_use(server: &Server) -> Result<(f64, f64)> {
-    if let Some(store) = &server.backend {
+    if let (Kind::Thanos, [store]) = (server.kind, &server.backends[..]) {
         let requests = store.counter("thanos_objstore_bucket_operations_total").await?;
         return Ok((requests, store.counter("thanos_objstore_bucket_operation_fetched_bytes_total").await?));
     }

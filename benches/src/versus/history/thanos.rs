@@ -1,4 +1,4 @@
-//! Runs Thanos on the blocks that Pharos has imported, in the same object store. Its compactor downsamples them, and
+//! Runs Thanos on blocks of the same samples, in the same object store. Its compactor downsamples them, and
 //! its store gateway and querier read them.
 
 use std::path::Path;
@@ -40,7 +40,7 @@ pub(super) async fn start(plan: &Plan) -> Result<Server> {
     let store = Server::start(Kind::ThanosStore, &plan.folder, &store_config(plan)?, &flags).await?;
     let flags = [&format!("--endpoint={address}"), "--grpc-address=127.0.0.1:0", "--query.timeout=1h"];
     let mut querier = Server::start(Kind::Thanos, &plan.folder, "", &flags).await?;
-    querier.backend = Some(Box::new(store));
+    querier.backends = vec![store];
     Ok(querier)
 }
 

@@ -2,6 +2,9 @@
 //!
 //! Each phase adds work: scraping a generated Kubernetes cluster, the rules of kube-prometheus, and its dashboards.
 
+mod peers;
+mod quota;
+
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -9,22 +12,26 @@ use anyhow::{Context, Result, ensure};
 use comfy_table::{Table, presets};
 use futures::future::{join, try_join_all};
 use futures::{StreamExt, TryStreamExt, stream};
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::time::{interval, sleep};
 
+pub use self::peers::Peer;
+use self::peers::System;
+use self::quota::Quota;
 use super::MANIFESTS_MISSING;
-use super::expressions::{self, Group};
+use super::expressions::{self, Group, Query};
 use super::pods::{self, PODS_MIN, Pod};
 use super::series::Cluster;
 use super::targets::{SCRAPE_INTERVAL, Targets};
 use crate::versus::cluster;
 use crate::versus::process::{Kind, Server};
+use crate::versus::queries::{by_series, results_agree};
 use crate::versus::report::number;
 
 /// The interval of rules and of the refreshes of a dashboard.
 const PERIOD: Duration = Duration::from_secs(30);
 /// New series and the first results of `rate` have been written by then.
-const WARM_UP: Duration = Duration::from_secs(45);
+const WARM_UP: Duration = Duration::from_secs(60);
 /// Each dashboard is open this many times, and a browser sends this many of its queries at a time.
 const VIEWERS: usize = 2;
 const QUERIES_AT_ONCE: usize = 6;
@@ -33,11 +40,14 @@ const VIEWED_MS: i64 = 3_600_000;
 const PARTITIONS_MIN: usize = 24;
 const PARTITIONS_PER_NODE: usize = 8;
 /// The title and the metric of each rate.
-const RATES: [(&str, &str); 3] = [
+const RATES: [(&str, &str); 4] = [
     ("bytes/s between nodes", "pharos_rpc_sent_bytes_total"),
     ("calls/s, sent plus served", "pharos_rpc_calls_total"),
+    ("Raft entries/s", "pharos_raft_entries_total"),
     ("WAL syncs/s", "pharos_log_batches_total"),
 ];
+const MISSED: [&str; 2] = ["prometheus_rule_group_iterations_missed_total", "vmalert_iteration_missed_total"];
+const FAILED: [&str; 2] = ["prometheus_rule_evaluation_failures_total", "vmalert_execution_errors_total"];
 
 #[derive(Debug)]
 pub struct Plan {
@@ -50,6 +60,11 @@ pub struct Plan {
     pub periods: u32,
     /// Another build of Pharos to compare with.
     pub before: Option<PathBuf>,
+    pub peers: Vec<Peer>,
+    /// Further flags of Pharos.
+    pub flags: Vec<String>,
+    /// The CPU quota of each node. With one, only the last phase is measured.
+    pub millicores: Option<u32>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -78,13 +93,30 @@ pub async fn run(kinds: &[Kind], root: &Path, plan: &Plan) -> Result<()> {
         for (build, program) in before.into_iter().chain([("pharos", None)]) {
             let name = format!("{build} x{size}");
             let partitions = format!("--cluster.partitions={}", PARTITIONS_MIN.max(size * PARTITIONS_PER_NODE));
-            let flags = if size == 1 { &[][..] } else { &[&partitions, "--cluster.zone=ZONE"] };
-            let nodes = cluster::start_with(&root.join(&name), size, program, "{}", flags).await?;
-            workload.run_on(&name, &nodes).await?;
+            let mut flags = if size == 1 { Vec::new() } else { vec![&partitions, "--cluster.zone=ZONE"] };
+            flags.extend(plan.flags.iter().map(String::as_str));
+            // The quotas are declared first, so that they outlive their nodes.
+            let mut quotas = Vec::new();
+            let queried = cluster::start_with(&root.join(&name), size, program, "{}", &flags).await?;
+            let system = System { queried, others: Vec::new() };
+            for node in &system.queried {
+                quotas.extend(plan.millicores.map(|quota| Quota::new(node.process_id(), quota)).transpose()?);
+            }
+            let first = if quotas.is_empty() { Phase::Idle } else { Phase::Dashboards };
+            workload.run_on(&name, &system, first).await?;
+            if kinds.contains(&Kind::Prometheus) {
+                workload.compare(&system.queried, &root.join(&name)).await?;
+            }
         }
     }
-    if kinds.contains(&Kind::Prometheus) {
-        workload.run_on("prometheus", &[Server::start(Kind::Prometheus, root, "{}", &[]).await?]).await?;
+    for peer in &plan.peers {
+        let name = format!("{peer:?}");
+        if peer.is_installed() {
+            let system = peer.start(&root.join(&name), workload.config(Phase::Dashboards)).await?;
+            workload.run_on(&name, &system, Phase::Dashboards).await?;
+        } else {
+            println!("{name} is not installed: skipped");
+        }
     }
     Ok(())
 }
@@ -99,51 +131,83 @@ impl Workload {
         Ok(Self { targets, rule_file, dashboards: expressions::dashboards(manifests)?, pods, periods: plan.periods })
     }
 
-    async fn run_on(&self, name: &str, nodes: &[Server]) -> Result<()> {
+    /// Goes through all phases, and measures those from `first` on. A peer starts with its whole configuration.
+    async fn run_on(&self, name: &str, system: &System, first: Phase) -> Result<()> {
         let mut table = Table::new();
-        let titles = ["phase", "millicores", "busiest node", "% of scrapes"].into_iter().chain(RATES.map(|it| it.0));
-        table.load_preset(presets::ASCII_MARKDOWN).set_header(titles);
+        let titles =
+            ["phase", "millicores", "busiest process", "MB", "scrapes per due scrape, %", "missed evaluations"];
+        table.load_preset(presets::ASCII_MARKDOWN).set_header(titles.into_iter().chain(RATES.map(|it| it.0)));
         for phase in [Phase::Idle, Phase::Scraping, Phase::Rules, Phase::Dashboards] {
             if matches!(phase, Phase::Scraping | Phase::Rules) {
-                nodes.iter().try_for_each(|node| node.reload(&self.config(phase)))?;
-                sleep(WARM_UP).await;
+                let mut nodes = system.processes().filter(|node| node.kind == Kind::Pharos);
+                nodes.try_for_each(|node| node.reload(&self.config(phase).to_string()))?;
+                sleep(if phase == Phase::Scraping { 2 * SCRAPE_INTERVAL } else { WARM_UP }).await;
             }
-            let values = self.measure(nodes, phase).await?;
-            table.add_row([format!("{phase:?}")].into_iter().chain(values.into_iter().map(number)));
+            if phase >= first {
+                let values = self.measure(system, phase).await?;
+                table.add_row([format!("{phase:?}")].into_iter().chain(values.into_iter().map(number)));
+            }
         }
         println!("\n## {name}\n{table}");
-        let recorded = nodes[0].query("/api/v1/query", &[("query", r#"count({__name__=~".*:.*"})"#.into())]).await?;
-        let recorded = recorded[0]["value"][1].as_str().context("the rules have recorded nothing")?;
-        let missed = sum(nodes, "prometheus_rule_group_iterations_missed_total").await?;
-        let failed = sum(nodes, "prometheus_rule_evaluation_failures_total").await?;
-        println!("{recorded} recorded series, {missed} missed and {failed} failed evaluations");
+        let recorded = value(&system.queried[0], r#"count({__name__=~".*:.*"})"#).await?;
+        let window = PERIOD * self.periods;
+        let fewest =
+            value(&system.queried[0], &format!("min(sum_over_time(up[{window:?}] offset {SCRAPE_INTERVAL:?}))"))
+                .await?;
+        let due = window.div_duration_f64(SCRAPE_INTERVAL);
+        println!("{recorded} recorded series and {} failed evaluations", sum(system, &FAILED).await?);
+        println!("every target has at least {fewest} of {due} successful scrapes");
         Ok(())
     }
 
-    fn config(&self, phase: Phase) -> String {
+    /// Lets a Prometheus evaluate the dashboards on the same samples, which it gets by remote read.
+    async fn compare(&self, nodes: &[Server], root: &Path) -> Result<()> {
+        let config = json!({"remote_read": [{"url": nodes[0].url("/api/v1/read"), "read_recent": true}]});
+        let prometheus = peers::prometheus(root, 0, &config).await?;
+        // No scrape or rule still writes samples this old.
+        let end_ms = now_ms()? - PERIOD.as_millis() as i64;
+        let pod = &self.pods[self.pods.len() - 1];
+        let mut series = 0;
+        for (query, node) in self.dashboards.iter().flat_map(|it| &it.queries).zip(nodes.iter().cycle()) {
+            let expected = by_series(&send(&prometheus, query, pod, end_ms).await?);
+            let found = by_series(&send(node, query, pod, end_ms).await?);
+            ensure!(results_agree(&found, &expected), "the result differs from Prometheus's: {}", query.expression);
+            series += found.len();
+        }
+        ensure!(series > 0, "the dashboards are empty");
+        println!("all {series} series of the dashboards equal Prometheus's");
+        Ok(())
+    }
+
+    fn config(&self, phase: Phase) -> Value {
         let global =
             json!({"scrape_interval": format!("{SCRAPE_INTERVAL:?}"), "evaluation_interval": format!("{PERIOD:?}")});
         let rule_files = Vec::from_iter((phase >= Phase::Rules).then_some(&self.rule_file));
-        json!({"global": global, "scrape_configs": [self.targets.job], "rule_files": rule_files}).to_string()
+        json!({"global": global, "scrape_configs": [self.targets.job], "rule_files": rule_files})
     }
 
-    async fn measure(&self, nodes: &[Server], phase: Phase) -> Result<Vec<f64>> {
+    async fn measure(&self, system: &System, phase: Phase) -> Result<Vec<f64>> {
         // Serving the counters costs CPU too, so they are read outside the measurement.
-        let counters = || try_join_all(RATES.map(|(_, metric)| sum(nodes, metric)));
+        let counters = || try_join_all(RATES.iter().map(|(_, metric)| sum(system, std::slice::from_ref(metric))));
+        let missed_before = sum(system, &MISSED).await?;
         let before = counters().await?;
-        let meters = nodes.iter().map(Server::cpu_meter).collect::<Result<Vec<_>>>()?;
+        let meters = system.processes().map(Server::cpu_meter).collect::<Result<Vec<_>>>()?;
         let scrapes_before = self.targets.scrapes();
         let began = Instant::now();
         let viewers = if phase == Phase::Dashboards { VIEWERS * self.dashboards.len() } else { 0 };
-        let viewing = try_join_all((0..viewers).map(|viewer| self.view(nodes, viewer, viewers)));
+        let viewing = try_join_all((0..viewers).map(|viewer| self.view(&system.queried, viewer, viewers)));
         join(viewing, sleep(PERIOD * self.periods)).await.0?;
 
         let seconds = began.elapsed().as_secs_f64();
-        let millicores = nodes.iter().zip(&meters).map(|(node, meter)| Ok(node.cpu_since(meter)? * 1e3 / seconds));
+        let millicores =
+            system.processes().zip(&meters).map(|(node, meter)| Ok(node.cpu_since(meter)? * 1e3 / seconds));
         let millicores = millicores.collect::<Result<Vec<f64>>>()?;
         let due = self.targets.count as f64 * seconds / SCRAPE_INTERVAL.as_secs_f64();
         let scraped_percent = (self.targets.scrapes() - scrapes_before) as f64 * 100.0 / due;
-        let mut values = vec![millicores.iter().sum(), millicores.iter().copied().fold(0.0, f64::max), scraped_percent];
+        let busiest = millicores.iter().copied().fold(0.0, f64::max);
+        let megabytes = system.processes().map(Server::anonymous_bytes).sum::<Result<u64>>()? as f64 / 1e6;
+        let missed = sum(system, &MISSED).await? - missed_before;
+        let mut values = vec![millicores.iter().sum(), busiest, megabytes, scraped_percent, missed];
         values.extend(counters().await?.iter().zip(before).map(|(after, before)| (after - before) / seconds));
         Ok(values)
     }
@@ -155,15 +219,11 @@ impl Workload {
         let mut refreshes = interval(PERIOD);
         for refresh in 0..self.periods as usize {
             refreshes.tick().await;
-            let now_ms = SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis() as i64;
+            let now_ms = now_ms()?;
             // Grafana aligns a range with its step.
             let end_ms = now_ms - now_ms % expressions::STEP_MS;
             let queries = self.dashboards[viewer / VIEWERS].queries.iter().enumerate().map(|(at, query)| async move {
-                let request = query.request(pod, end_ms - VIEWED_MS, end_ms);
-                let node = &nodes[(viewer + refresh + at) % nodes.len()];
-                let response = node.run_query(&request.path, &request.parameters.into_iter().collect()).await?;
-                ensure!(response["status"] == "success", "{}: {response}", query.title);
-                Ok(())
+                send(&nodes[(viewer + refresh + at) % nodes.len()], query, pod, end_ms).await.map(drop)
             });
             stream::iter(queries).buffer_unordered(QUERIES_AT_ONCE).try_collect::<()>().await?;
         }
@@ -171,6 +231,23 @@ impl Workload {
     }
 }
 
-async fn sum(nodes: &[Server], metric: &str) -> Result<f64> {
-    Ok(try_join_all(nodes.iter().map(|node| node.counter(metric))).await?.iter().sum())
+async fn send(node: &Server, query: &Query, pod: &Pod, end_ms: i64) -> Result<Value> {
+    let request = query.request(pod, end_ms - VIEWED_MS, end_ms);
+    let mut response = node.run_query(&request.path, &request.parameters.into_iter().collect()).await?;
+    ensure!(response["status"] == "success", "{}: {response}", query.title);
+    Ok(response["data"]["result"].take())
+}
+
+async fn value(node: &Server, expression: &str) -> Result<String> {
+    let result = node.query("/api/v1/query", &[("query", expression.into())]).await?;
+    Ok(result[0]["value"][1].as_str().with_context(|| format!("{expression} is empty"))?.to_owned())
+}
+
+async fn sum(system: &System, metrics: &[&str]) -> Result<f64> {
+    let counters = system.processes().flat_map(|process| metrics.iter().map(|metric| process.counter(metric)));
+    Ok(try_join_all(counters).await?.iter().sum())
+}
+
+fn now_ms() -> Result<i64> {
+    Ok(SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis() as i64)
 }

@@ -18,6 +18,8 @@ pub(super) const SCRAPE_INTERVAL: Duration = Duration::from_secs(15);
 /// One of so many pods is a small target of its own.
 const PODS_PER_TARGET: usize = 3;
 const SERIES_PER_POD: usize = 60;
+/// A node exporter has about this many series that no rule or dashboard of the workload reads.
+const UNREAD_SERIES_PER_MACHINE: usize = 420;
 
 /// The lines of a page without their values.
 type Page = Vec<(String, Shape)>;
@@ -67,6 +69,10 @@ fn pages(cluster: &Cluster, pods: usize) -> BTreeMap<[String; 2], Page> {
             .entry(["job", "instance"].map(|name| labels.get_or_empty(name).to_owned()))
             .or_default()
             .push((line, shape));
+    }
+    for (_, page) in pages.iter_mut().filter(|([job, _], _)| job == "node-exporter") {
+        let line = |at| (format!(r#"node_other_{}_total{{device="d{}"}}"#, at / 4, at % 4), Shape::Counter(20.0));
+        page.extend((0..UNREAD_SERIES_PER_MACHINE).map(line));
     }
     for pod in 0..pods / PODS_PER_TARGET {
         let line = |at| (format!(r#"http_requests_total{{handler="/api/{at}"}}"#), Shape::Counter(20.0));

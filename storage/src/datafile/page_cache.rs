@@ -161,10 +161,13 @@ impl PageCache {
 
 #[cfg(test)]
 mod tests {
+    use pharos_model::TimeRange;
+
     use super::*;
     use crate::datafile::{FILE_CACHE_BYTES_MAX, FileCache};
     use crate::object::faults::Operation;
-    use crate::test_node::{BLOCK_MS, Dump, TestNode, labels, owner, tenant};
+    use crate::read::{Condensing, Preserved};
+    use crate::test_node::{BLOCK_MS, Dump, TestNode, labels, owner, request, tenant};
 
     /// Returns a node with three data files, and its samples as the head had them.
     async fn sealed(cache_bytes: usize) -> (TestNode, Dump) {
@@ -186,6 +189,30 @@ mod tests {
         node.faults.reject(Operation::Get, "/data/");
         assert_eq!(node.dump().await, expected);
         assert_eq!(node.metrics.page_cache_hits.get(), node.metrics.page_cache_misses.get());
+    }
+
+    #[tokio::test]
+    async fn the_pages_of_a_long_window_do_not_evict_its_condensed_rows() {
+        let mut node = TestNode::new();
+        for ts in (0..5 * BLOCK_MS).step_by(10) {
+            node.append(&labels(&[("__name__", "double")]), ts, (ts as f64).sqrt());
+        }
+        node.sealer().run(&tenant(), owner(1), 0).await.unwrap();
+        // This holds the condensed rows of all files, but not their pages.
+        node.cache = Arc::new(FileCache::new(FILE_CACHE_BYTES_MAX, node.metrics.clone()).with_pages(112 << 10));
+        let middle = TimeRange::new(-100 * BLOCK_MS, 100 * BLOCK_MS);
+        let mut request = request(Vec::new(), middle);
+        request.start_timestamps = false;
+        let mut misses = Vec::new();
+        for _ in 0..8 {
+            for preserved in [Preserved::Increase, Preserved::Sum, Preserved::Max] {
+                let mut selection = node.reader().select(&request).await.unwrap();
+                selection.condense(Condensing { preserved, middle });
+                while selection.next_batch().await.unwrap().is_some() {}
+            }
+            misses.push(node.metrics.condensed_misses.get());
+        }
+        assert!(misses[0] > 0 && misses[2] == misses[7], "{misses:?}");
     }
 
     #[tokio::test]

@@ -334,7 +334,7 @@ impl Ord for LabelSet {
 }
 
 /// Compares two encodings label by label. Strings are compared as bytes, which gives the same order as `str`.
-fn cmp_canonical(mut a: &[u8], mut b: &[u8]) -> Ordering {
+pub fn cmp_canonical(mut a: &[u8], mut b: &[u8]) -> Ordering {
     // The strings within a common prefix are equal, and label sets that are compared usually have a long one.
     let words = a.as_chunks::<8>().0.iter().zip(b.as_chunks::<8>().0);
     let unequal_len = a.len() - 8 * words.take_while(|(a, b)| a == b).count();

@@ -164,10 +164,8 @@ impl HeadSelection {
     /// Sorts the series by label set, which is the order of rows in a data file.
     pub fn sort_by_labels(&mut self) {
         let labels = &self.labels;
-        let of = |series: &SelectedSeries| {
-            pharos_model::labels::iter_canonical(&labels[series.labels_at..][..series.labels_len as usize])
-        };
-        self.series.sort_unstable_by(|a, b| of(a).cmp(of(b)));
+        let of = |series: &SelectedSeries| &labels[series.labels_at..][..series.labels_len as usize];
+        self.series.sort_unstable_by(|a, b| pharos_model::labels::cmp_canonical(of(a), of(b)));
     }
 
     /// Returns the memory usage in bytes, which counts against the query's memory limit.

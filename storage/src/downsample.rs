@@ -13,11 +13,10 @@
 
 mod series;
 
-/// The resolutions at which each raw file is downsampled, ascending. Each divides the next.
-pub const RESOLUTIONS_MS: [i64; 2] = [300_000, 3_600_000];
-
 pub use series::may_be_counter;
 pub(crate) use series::{Downsampled, window_end};
+
+pub use crate::read::RESOLUTIONS_MS;
 
 #[cfg(test)]
 mod tests;

@@ -62,6 +62,9 @@ pub struct Downsampling {
     pub resolution_ms: i64,
 }
 
+/// The resolutions at which each raw file is downsampled, ascending. Each divides the next.
+pub const RESOLUTIONS_MS: [i64; 2] = [300_000, 3_600_000];
+
 /// The value that represents the samples of a window. All variants except [`Self::Last`] also fill
 /// [`SampleColumns::left_out`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -15,8 +15,7 @@ use super::super::page_cache::PageCache;
 use super::super::schema::SampleColumn;
 use super::RowReader;
 use crate::disk_cache::Piece;
-use crate::downsample::RESOLUTIONS_MS;
-use crate::read::{Aggregate, SampleColumns};
+use crate::read::{Aggregate, RESOLUTIONS_MS, SampleColumns};
 use crate::start_timestamps;
 
 /// Rows with more samples take longer to decode than their pages take to open.

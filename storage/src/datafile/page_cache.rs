@@ -2,6 +2,8 @@
 //!
 //! A page holds hundreds of series, and fetching and decompressing it takes far longer than reading one of them. The
 //! panels of a dashboard read neighbouring series, and other hosts' series are in the same pages.
+//!
+//! Invariant: pages and excerpts never evict condensed rows, on which the cost of rules depends.
 
 use std::any::Any;
 use std::collections::HashMap;
@@ -31,11 +33,11 @@ impl CachedPage {
 #[derive(Debug)]
 pub(crate) struct PageCache {
     state: Mutex<State>,
+    bytes_max: u64,
     hits: IntCounter,
     misses: IntCounter,
     excerpt_hits: IntCounter,
     excerpt_misses: IntCounter,
-    condensed_bytes_max: u64,
     condensed_hits: IntCounter,
     condensed_misses: IntCounter,
     bytes: IntGauge,
@@ -43,6 +45,7 @@ pub(crate) struct PageCache {
 
 #[derive(Debug)]
 struct State {
+    /// Divides the room that the condensed rows leave.
     policy: Policy,
     /// The pages and the excerpts.
     pages: HashMap<Piece, CachedPage>,
@@ -64,14 +67,18 @@ struct CondensedRows {
 }
 
 impl State {
-    /// Accounts for a piece that has been added or has grown, and evicts what no longer fits.
-    fn account(&mut self, piece: Piece, bytes: u64) {
+    /// Adds a page or an excerpt, and evicts those that no longer fit.
+    fn insert(&mut self, piece: Piece, page: CachedPage, bytes: usize) {
+        self.pages.insert(piece, page);
         // The policy would report a piece whose size has changed as evicted.
         self.policy.remove(piece);
-        for (evicted, _) in self.policy.insert(piece, bytes) {
+        for (evicted, _) in self.policy.insert(piece, bytes as u64) {
             self.pages.remove(&evicted);
-            self.condensed.remove(&evicted);
         }
+    }
+
+    fn bytes(&self) -> u64 {
+        self.policy.bytes() + self.condensed.bytes()
     }
 }
 
@@ -83,11 +90,11 @@ impl PageCache {
                 pages: HashMap::new(),
                 condensed: Lru::default(),
             }),
+            bytes_max: bytes_max as u64,
             hits: metrics.page_cache_hits.clone(),
             misses: metrics.page_cache_misses.clone(),
             excerpt_hits: metrics.excerpt_hits.clone(),
             excerpt_misses: metrics.excerpt_misses.clone(),
-            condensed_bytes_max: bytes_max as u64 / CONDENSED_SHARE,
             condensed_hits: metrics.condensed_hits.clone(),
             condensed_misses: metrics.condensed_misses.clone(),
             bytes: metrics.page_cache_bytes.clone(),
@@ -114,9 +121,8 @@ impl PageCache {
             return;
         }
         let mut state = self.state.lock();
-        state.pages.insert(piece, CachedPage(Arc::new(page.clone())));
-        state.account(piece, page.memory_bytes() as u64);
-        self.bytes.set(state.policy.bytes() as i64);
+        state.insert(piece, CachedPage(Arc::new(page.clone())), page.memory_bytes());
+        self.bytes.set(state.bytes() as i64);
     }
 
     pub(super) fn excerpt<T: Any + Send + Sync>(&self, piece: Piece) -> Option<Arc<T>> {
@@ -129,14 +135,12 @@ impl PageCache {
     /// Keeps an excerpt even if the cache is full, because it saves more work than a page of its size does.
     pub(super) fn keep_excerpt<T: Any + Send + Sync>(&self, piece: Piece, bytes: usize, excerpt: T) {
         let mut state = self.state.lock();
-        state.pages.insert(piece, CachedPage(Arc::new(excerpt)));
-        state.account(piece, bytes as u64);
-        self.bytes.set(state.policy.bytes() as i64);
+        state.insert(piece, CachedPage(Arc::new(excerpt)), bytes);
+        self.bytes.set(state.bytes() as i64);
     }
 
     pub(crate) fn condensed(&self, piece: Piece, row: u32) -> Option<CondensedRow> {
-        let mut state = self.state.lock();
-        let samples = state.policy.touch(piece).and_then(|_| state.condensed.get(&piece)?.rows.get(&row).cloned());
+        let samples = self.state.lock().condensed.get(&piece).and_then(|of_file| of_file.rows.get(&row).cloned());
         if samples.is_some() { &self.condensed_hits } else { &self.condensed_misses }.inc();
         samples
     }
@@ -151,11 +155,12 @@ impl PageCache {
         }
         let bytes = of_file.bytes;
         state.condensed.insert(piece, of_file, allocated(bytes));
-        state.account(piece, bytes);
-        while let Some((evicted, _)) = state.condensed.evict_above(self.condensed_bytes_max) {
-            state.policy.remove(evicted);
+        while state.condensed.evict_above(self.bytes_max / CONDENSED_SHARE).is_some() {}
+        let room = self.bytes_max - state.condensed.bytes();
+        for (evicted, _) in state.policy.resize(room) {
+            state.pages.remove(&evicted);
         }
-        self.bytes.set(state.policy.bytes() as i64);
+        self.bytes.set(state.bytes() as i64);
     }
 }
 
@@ -165,6 +170,7 @@ mod tests {
 
     use super::*;
     use crate::datafile::{FILE_CACHE_BYTES_MAX, FileCache};
+    use crate::disk_cache::FileId;
     use crate::object::faults::Operation;
     use crate::read::{Condensing, Preserved};
     use crate::test_node::{BLOCK_MS, Dump, TestNode, labels, owner, request, tenant};
@@ -213,6 +219,20 @@ mod tests {
             misses.push(node.metrics.condensed_misses.get());
         }
         assert!(misses[0] > 0 && misses[2] == misses[7], "{misses:?}");
+    }
+
+    #[tokio::test]
+    async fn other_queries_do_not_evict_condensed_rows() {
+        let metrics = TestNode::new().metrics.clone();
+        let cache = PageCache::new(64 << 10, &metrics);
+        let piece = |file| Piece { file: FileId(file), offset: Some(0) };
+        let flood = || (1..100).for_each(|file| cache.keep_excerpt(piece(file), 4096, ()));
+        flood();
+        cache.offer_condensed(piece(0), 7, Arc::new([]));
+        assert_eq!(metrics.page_cache_bytes.get(), 64 << 10);
+        flood();
+        assert!(cache.condensed(piece(0), 7).is_some());
+        assert_eq!(cache.state.lock().pages.len(), 15);
     }
 
     #[tokio::test]

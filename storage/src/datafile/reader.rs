@@ -47,7 +47,6 @@ pub(crate) struct RowReader {
     fetched: [BTreeMap<usize, HeldPage>; SampleColumn::ALL.len()],
     /// The cache to which decompressed pages are offered.
     cache: Option<Arc<PageCache>>,
-    offers_pages: bool,
     excerpt: ExcerptUse,
     timestamps: Option<RowPage<DeltaBinaryPacked>>,
     mantissas: Option<RowPage<ByteStreamSplit>>,
@@ -75,7 +74,6 @@ impl RowReader {
             aggregate,
             fetched: Default::default(),
             cache: None,
-            offers_pages: true,
             excerpt: ExcerptUse::None,
             timestamps: None,
             mantissas: None,

@@ -131,13 +131,25 @@ impl Policy {
             gone.push((piece, len));
             return gone;
         };
-        while let Some((evicted, len)) = self.pinned_pieces.evict_above(others_max) {
+        gone.extend(self.evict_above(others_max));
+        self.pieces_of(piece.file).insert(piece, len, allocated(len));
+        gone
+    }
+
+    /// Changes the limit and returns the evicted pieces.
+    pub(crate) fn resize(&mut self, bytes_max: u64) -> Vec<(Piece, u64)> {
+        self.bytes_max = bytes_max;
+        self.evict_above(bytes_max)
+    }
+
+    fn evict_above(&mut self, bytes_max: u64) -> Vec<(Piece, u64)> {
+        let mut gone = Vec::new();
+        while let Some((evicted, len)) = self.pinned_pieces.evict_above(bytes_max) {
             self.set_complete(evicted.file, false);
             gone.push((evicted, len));
         }
-        let unpinned_max = others_max - self.pinned_pieces.bytes();
+        let unpinned_max = bytes_max - self.pinned_pieces.bytes();
         gone.extend(std::iter::from_fn(|| self.pieces.evict_above(unpinned_max)));
-        self.pieces_of(piece.file).insert(piece, len, allocated(len));
         gone
     }
 

@@ -40,11 +40,6 @@ impl RowReader {
         }
     }
 
-    /// The reader still takes the pages that the cache has.
-    pub(crate) fn stop_offering_pages(&mut self) {
-        self.offers_pages = false;
-    }
-
     /// Takes those of the `missing` pages that `cache` has, and removes them from the list. The others are offered to
     /// the cache once they are decompressed.
     pub(crate) fn take_cached(&mut self, cache: Option<&Arc<PageCache>>, missing: &mut Vec<(SampleColumn, usize)>) {
@@ -87,7 +82,7 @@ impl RowReader {
         };
         let rows = self.file.index().pages(column)[page].rows;
         let mut open = DecompressedPage::new(column, bytes, rows).map_err(|error| error.to_string())?;
-        if let Some(cache) = self.cache.as_ref().filter(|_| self.offers_pages) {
+        if let Some(cache) = &self.cache {
             cache.offer(self.file.piece(column, page), &mut open);
         }
         Ok(open)

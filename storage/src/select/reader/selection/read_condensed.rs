@@ -101,7 +101,6 @@ impl Selection {
         let supplies = self.next_supplies(condenser, series_sources);
         let series = self.next_series..self.next_series + supplies.len();
         let sources: Vec<Vec<Source>> = series.clone().map(|series| series_sources.of(series).to_vec()).collect();
-        self.withhold_pages(&sources, &supplies);
         let parts = self.read_uncached(series_sources, series.clone(), &supplies).await?;
         let head = self.head.clone();
         let files = Arc::clone(&self.files);
@@ -153,17 +152,6 @@ impl Selection {
             return Supply::Plain;
         }
         condenser.cache.condensed(file.piece, source.row).map_or(Supply::Condense(file), Supply::Cache)
-    }
-
-    /// Keeps the pages of the rows that are being condensed out of the cache. They would evict the far smaller
-    /// condensed rows before the next evaluation.
-    fn withhold_pages(&self, sources: &[Vec<Source>], supplies: &[Vec<Supply>]) {
-        let mut readers = self.readers.lock();
-        for (source, supply) in sources.iter().flatten().zip(supplies.iter().flatten()) {
-            if matches!(supply, Supply::Condense(_)) {
-                readers[source.origin as usize].stop_offering_pages();
-            }
-        }
     }
 
     async fn read_uncached(

@@ -45,7 +45,8 @@ const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
 /// A leader that cannot provide a read index within this time returns an error.
 const READ_INDEX_TIMEOUT: Duration = Duration::from_secs(5);
 /// A read that has waited this long for one node also searches for the leader, so that a stalled node delays it little.
-const PAIR_WAIT: Duration = Duration::from_millis(50);
+/// A CPU quota pauses each of the two nodes for up to 100 ms, and the calls of a search would only add to their load.
+const PAIR_WAIT: Duration = Duration::from_millis(200);
 
 type ReadIndexes = BTreeMap<GroupId, Result<u64, ReadError>>;
 type Confirms = CallBatcher<(GroupId, u64), bool, CallError>;

@@ -14,17 +14,18 @@ use pharos_model::clock::ManualClock;
 use pharos_model::{Clock, CounterResetHint, FloatHistogram, LabelSet, Sample, TenantId};
 
 use super::*;
-use crate::distributed::worker_request::{WorkerResponse, WorkerRevision, decode};
+use crate::distributed::worker_request::{WorkerRequest, WorkerResponse, WorkerRevision, decode, encode};
 use crate::distributed::{FixedPlacement, WorkerId};
 use crate::engine::{Engine, EngineOptions, ExplainRequest, ExplainTimes, QueryOptions, QueryRange};
+use crate::exec::ReadId;
 use crate::memory_source::{MemorySample, MemorySource};
 use crate::source::Revision;
 use crate::value::Value;
 
-/// One recording for each version whose messages differ from those of earlier versions.
-const RECORDINGS: &[(&str, &[u8])] = &[("1", include_bytes!("../../../testdata/wire/1.snappy"))];
-/// The last protocol version with the messages of the first recording.
-const RELEASED_PROTOCOL: u32 = 8;
+/// One recording for each version whose messages differ from those of earlier versions, with a protocol version
+/// that has them.
+const RECORDINGS: &[(u32, &[u8])] =
+    &[(8, include_bytes!("../../../testdata/wire/1.snappy")), (9, include_bytes!("../../../testdata/wire/9.snappy"))];
 /// Environment variable that names a file to record this version's messages to.
 const KEEP: &str = "PHAROS_KEEP_WIRE";
 
@@ -100,26 +101,43 @@ fn alone(text: &str) -> Value {
     evaluate(&Engine::new(Arc::new(source()), options(), clock()).unwrap(), text)
 }
 
-/// Returns the stage, task and partition of a request. They are the same in every run of a query, regardless of the
-/// query ID.
-fn purpose(request: &[u8]) -> (usize, usize, Option<usize>) {
+/// The part of a request that is the same in every run of a query, regardless of its IDs.
+#[derive(Debug, PartialEq)]
+enum Purpose {
+    Plan { stage: usize, task: usize },
+    Task { stage: usize, task: usize, partition: usize },
+    Run { plan: Vec<u8> },
+}
+
+fn purpose(request: &[u8]) -> Purpose {
     match Request::from_bytes(request).unwrap() {
         Request::Plan(plan) => {
             let key = plan.into_parts().unwrap().1.task_key;
-            (key.stage_id, key.task_number, None)
+            Purpose::Plan { stage: key.stage_id, task: key.task_number }
         }
         Request::Task(task) => {
-            let task = ExecuteTaskRequest::from(task);
-            (task.task_key.stage_id, task.task_key.task_number, Some(task.target_partition_start))
+            let ExecuteTaskRequest { task_key: key, target_partition_start: partition, .. } = task.into();
+            Purpose::Task { stage: key.stage_id, task: key.task_number, partition }
         }
-        Request::Run(_) => panic!("a released worker does not know this request"),
+        Request::Run(run) => Purpose::Run { plan: run.plan.to_vec() },
         Request::Scan(_) => panic!("PromQL scans no tables"),
+    }
+}
+
+/// Clears the random part of a call.
+fn without_read_id(request: &[u8]) -> Vec<u8> {
+    match decode(request) {
+        Ok(WorkerRequest::TrackChangesForRead { tracked, since, .. }) => {
+            encode(&WorkerRequest::TrackChangesForRead { read: ReadId { high: 0, low: 0 }, tracked, since })
+        }
+        _ => request.to_vec(),
     }
 }
 
 /// Workers of the current version that record their exchanges.
 #[derive(Debug)]
 struct Recording {
+    protocol: u32,
     workers: BTreeMap<WorkerId, Worker>,
     exchanges: Mutex<Vec<Exchange>>,
     /// Recorded requests that are delivered to the workers instead of those that the coordinator sends.
@@ -127,16 +145,16 @@ struct Recording {
 }
 
 impl Recording {
-    fn new(instead: Vec<Exchange>) -> Self {
+    fn new(protocol: u32, instead: Vec<Exchange>) -> Self {
         let worker = |name| (WorkerId::new(name).unwrap(), Worker::new(Arc::new(source()), clock(), 7));
-        Self { workers: ["a", "b"].map(worker).into(), exchanges: Mutex::default(), instead }
+        Self { protocol, workers: ["a", "b"].map(worker).into(), exchanges: Mutex::default(), instead }
     }
 }
 
 #[async_trait]
 impl Transport for Recording {
     fn protocol(&self) -> u32 {
-        RELEASED_PROTOCOL
+        self.protocol
     }
 
     async fn call(&self, worker: &WorkerId, request: Vec<u8>) -> Result<Vec<u8>, String> {
@@ -151,7 +169,7 @@ impl Transport for Recording {
         let recorded = streams.map(|(request, _)| request).find(|request| purpose(request) == at);
         let request = recorded.cloned().unwrap_or(request);
         let mut pieces = self.workers[worker].serve(&request).await?;
-        if at.2.is_none() {
+        if matches!(at, Purpose::Plan { .. }) {
             // A plan stream stays open as long as the query runs.
             let taken = pieces.try_next().await?.unwrap();
             self.exchanges.lock().push((request, taken.to_vec()));
@@ -165,26 +183,30 @@ impl Transport for Recording {
 
 /// Workers of a released version, simulated by replaying their recorded responses.
 #[derive(Debug)]
-struct Replaying(Vec<Exchange>);
+struct Replaying {
+    protocol: u32,
+    exchanges: Vec<Exchange>,
+}
 
 #[async_trait]
 impl Transport for Replaying {
     fn protocol(&self) -> u32 {
-        RELEASED_PROTOCOL
+        self.protocol
     }
 
     async fn call(&self, _: &WorkerId, request: Vec<u8>) -> Result<Vec<u8>, String> {
-        let recorded = self.0.iter().find(|(recorded, _)| *recorded == request);
+        let recorded =
+            self.exchanges.iter().find(|(recorded, _)| without_read_id(recorded) == without_read_id(&request));
         Ok(recorded.unwrap_or_else(|| panic!("a question that was not asked before: {request:?}")).1.clone())
     }
 
     async fn stream(&self, _: &WorkerId, request: Vec<u8>) -> Result<ByteStream, String> {
         let at = purpose(&request);
-        let mut streams = self.0.iter().filter(|(request, _)| Request::from_bytes(request).is_ok());
+        let mut streams = self.exchanges.iter().filter(|(request, _)| Request::from_bytes(request).is_ok());
         let (recorded, response) =
             streams.find(|(request, _)| purpose(request) == at).expect("a part that was asked for before");
         assert_eq!(plan_of(&request), plan_of(recorded), "the plan is written as it was");
-        let lasts = at.2.is_none().then(stream::pending);
+        let lasts = matches!(at, Purpose::Plan { .. }).then(stream::pending);
         let response = stream::once(future::ready(Ok(response.clone().into())));
         Ok(response.chain(stream::iter(lasts).flatten()).boxed())
     }
@@ -195,7 +217,7 @@ fn plan_of(request: &[u8]) -> Option<Vec<u8>> {
     Some(plan.into_parts().unwrap().1.plan.encode(&Arc::default()).unwrap())
 }
 
-fn recorded() -> impl Iterator<Item = (&'static str, ReleasedExchanges)> {
+fn recorded() -> impl Iterator<Item = (u32, ReleasedExchanges)> {
     let read =
         |bytes| ReleasedExchanges::from_bytes(&snap::raw::Decoder::new().decompress_vec(bytes).unwrap()).unwrap();
     RECORDINGS.iter().map(move |(version, bytes)| (*version, read(*bytes)))
@@ -220,7 +242,7 @@ fn workers_respond_to_released_coordinators() {
                 let worker = Worker::new(Arc::new(source()), clock(), 7);
                 assert_eq!(lasting(&block_on(worker.respond(request))), lasting(response), "version {version}, {text}");
             }
-            let workers = Arc::new(Recording::new(exchanges));
+            let workers = Arc::new(Recording::new(version, exchanges));
             assert_eq!(evaluate(&engine(workers), &text), alone(&text), "version {version}, {text}");
         }
     }
@@ -230,7 +252,7 @@ fn workers_respond_to_released_coordinators() {
 fn released_workers_get_their_own_request_format_and_are_understood() {
     for (version, recorded) in recorded() {
         for (text, exchanges) in recorded {
-            let workers = Arc::new(Replaying(exchanges));
+            let workers = Arc::new(Replaying { protocol: version, exchanges });
             assert_eq!(evaluate(&engine(workers), &text), alone(&text), "version {version}, {text}");
         }
     }
@@ -239,10 +261,11 @@ fn released_workers_get_their_own_request_format_and_are_understood() {
 #[test]
 fn recorded_exchanges_can_be_replayed() {
     let record = |text: &str| {
-        let workers = Arc::new(Recording::new(Vec::new()));
+        let workers = Arc::new(Recording::new(u32::MAX, Vec::new()));
         assert_eq!(evaluate(&engine(Arc::clone(&workers) as _), text), alone(text), "{text}");
         let exchanges = std::mem::take(&mut *workers.exchanges.lock());
-        assert_eq!(evaluate(&engine(Arc::new(Replaying(exchanges.clone()))), text), alone(text), "{text}");
+        let replaying = Replaying { protocol: u32::MAX, exchanges: exchanges.clone() };
+        assert_eq!(evaluate(&engine(Arc::new(replaying)), text), alone(text), "{text}");
         (text.to_owned(), exchanges)
     };
     let recorded: ReleasedExchanges = EXPRESSIONS.iter().chain([&SAMPLES]).map(|text| record(text)).collect();

@@ -347,5 +347,7 @@ fn worker(source: &Arc<dyn SeriesSource>, cluster: &Arc<RaftNode>, context: &Nod
         memory: context.memory.clone(),
         protocol: Box::new(move || cluster.protocol()),
     };
-    Ok(Worker::at(worker_context, context.host.random_u64()?))
+    let worker = Worker::at(worker_context, context.host.random_u64()?);
+    context.registry.register(worker.collector())?;
+    Ok(worker)
 }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use prometheus::IntCounter;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
@@ -19,8 +20,11 @@ const KEPT_FOR: Duration = Duration::from_secs(1);
 /// Beyond this many reads, the oldest view is dropped. Its read then only gets its read indexes again.
 const READS_MAX: usize = 256;
 
-#[derive(Debug, Default)]
-pub(super) struct RecentReads(Arc<Mutex<State>>);
+#[derive(Debug)]
+pub(super) struct RecentReads {
+    state: Arc<Mutex<State>>,
+    pub evictions: IntCounter,
+}
 
 #[derive(Debug, Default)]
 struct State {
@@ -37,19 +41,28 @@ struct RecentRead {
     view: Arc<dyn SeriesSource>,
 }
 
+impl Default for RecentReads {
+    fn default() -> Self {
+        let help = "Read indexes that a worker forgot early, because too many queries had started within a second.";
+        let evictions = IntCounter::new("pharos_query_read_index_evictions_total", help).expect("the name is valid");
+        Self { state: Arc::default(), evictions }
+    }
+}
+
 impl RecentReads {
     /// Returns the view of `source` that belongs to a read.
     pub(super) fn view(&self, id: ReadId, source: &Arc<dyn SeriesSource>) -> Arc<dyn SeriesSource> {
-        let mut state = self.0.lock();
+        let mut state = self.state.lock();
         if let Some(read) = state.reads.iter().rfind(|read| read.id == id) {
             return Arc::clone(&read.view);
         }
         let Some(view) = source.view() else { return Arc::clone(source) };
         if state.reads.len() == READS_MAX {
             state.reads.pop_front();
+            self.evictions.inc();
         }
         state.reads.push_back(RecentRead { id, began: Instant::now(), view: Arc::clone(&view) });
-        state.expiry.get_or_insert_with(|| tokio::spawn(expire(Arc::clone(&self.0))));
+        state.expiry.get_or_insert_with(|| tokio::spawn(expire(Arc::clone(&self.state))));
         view
     }
 }
@@ -71,7 +84,7 @@ async fn expire(state: Arc<Mutex<State>>) {
 
 impl Drop for RecentReads {
     fn drop(&mut self) {
-        let state = std::mem::take(&mut *self.0.lock());
+        let state = std::mem::take(&mut *self.state.lock());
         if let Some(expiry) = state.expiry {
             expiry.abort();
         }
@@ -97,5 +110,6 @@ mod tests {
             sleep(2 * KEPT_FOR).await;
             assert!(all.iter().all(|view| view.strong_count() == 0));
         }
+        assert_eq!(reads.evictions.get(), 2);
     }
 }

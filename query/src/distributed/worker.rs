@@ -8,6 +8,7 @@ use datafusion_distributed::{DistributedExt, WorkerQueryContext};
 use datafusion_proto::bytes::physical_plan_from_bytes_with_extension_codec;
 use pharos_memory::MemoryBudget;
 use pharos_model::{Clock, Opaque, TimeRange};
+use prometheus::core::Collector;
 
 use super::channel::RunRequest;
 use super::codec::PlanCodec;
@@ -67,6 +68,11 @@ impl Worker {
             reads: Arc::default(),
             incarnation,
         }
+    }
+
+    /// Returns the collector for the node's metrics registry.
+    pub fn collector(&self) -> Box<dyn Collector> {
+        Box::new(self.reads.evictions.clone())
     }
 
     /// Starts a fragment. Dropping the stream cancels it.

@@ -49,7 +49,6 @@ use pharos_write::router::{SeriesLimits, WriteRouter, WriteRules};
 use pharos_write::tenant_limits::TenantLimits;
 use pharos_write::tenant_usage::UsageSource;
 use prometheus::Registry;
-use tokio::runtime::Handle;
 use tokio::sync::watch;
 
 use crate::Node;
@@ -57,6 +56,7 @@ use crate::memory_budget::MemoryShares;
 use crate::peers::formation::{is_empty, wait_after_catch_up};
 use crate::peers::load;
 use crate::peers::membership::{ClusterOpener, OpenedCluster};
+use crate::query_threads::QueryRuntimes;
 use crate::read::all_partitions::ClusterPartitions;
 use crate::read::partial::PartialReads;
 use crate::read::peer_handlers::{serve_lookups, serve_worker};
@@ -75,9 +75,7 @@ pub struct NodeContext {
     pub registry: Registry,
     /// Restarts the node's tasks when they fail.
     pub supervisor: Supervisor,
-    /// The runtime for the query fragments that other nodes request.
-    pub query_threads: Handle,
-    pub background_threads: Handle,
+    pub query_runtimes: QueryRuntimes,
     /// The memory budget for the requests of this node's clients and of other nodes' clients.
     pub memory: MemoryBudget,
     pub shares: MemoryShares,
@@ -145,8 +143,7 @@ impl Node {
         let source = Local::new(local.clone()).with_all_partitions(Arc::new(all));
         let source: Arc<dyn SeriesSource> = Arc::new(source.with_fetched_bytes_max(fetched_bytes_max));
         let worker = worker(&source, &cluster, &context)?;
-        let NodeContext { supervisor, query_threads: threads, background_threads, memory, shares, registry, .. } =
-            context;
+        let NodeContext { supervisor, query_runtimes, memory, shares, registry, .. } = context;
         let guard =
             MemoryGuard::new(local.clone(), locator.liveness.clone(), clock.clone(), shares.heads as u64, &registry)?;
         let tasks = Tasks::new(supervisor.clone());
@@ -164,7 +161,7 @@ impl Node {
         pharos_write::serve_peers(&handlers, &guard, &usage);
         pharos_maintenance::serve_peers(&handlers, &local);
         serve_lookups(&handlers, &local, &memory);
-        serve_worker(&handlers, &worker, threads, background_threads);
+        serve_worker(&handlers, &worker, query_runtimes);
 
         let write_rules = WriteRules {
             limits: SeriesLimits { default: config.series_limit, ..SeriesLimits::default() },

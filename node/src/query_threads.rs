@@ -1,7 +1,8 @@
 //! Dedicated threads for queries.
 //!
 //! A query does not yield while its operators compute. On the threads that serve HTTP it would block all other
-//! requests, and a disconnect of its client would go unnoticed.
+//! requests, and a disconnect of its client would go unnoticed. For the same reason, rules do not share their
+//! threads with requests.
 
 use std::cell::Cell;
 use std::io;
@@ -13,43 +14,65 @@ use tracing::warn;
 use crate::owned_runtime::OwnedRuntime;
 
 thread_local! {
-    static IS_BACKGROUND: Cell<bool> = const { Cell::new(false) };
+    static CLASS: Cell<ThreadClass> = const { Cell::new(ThreadClass::Requests) };
 }
 
-/// Two runtimes with one thread per core each. The kernel interrupts the second for all other work.
+/// The queries that a thread runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ThreadClass {
+    Requests,
+    Rules,
+    Background,
+}
+
+impl ThreadClass {
+    /// Returns the class of the calling thread. Work that it sends to other nodes should keep that class.
+    pub(crate) fn current() -> Self {
+        CLASS.get()
+    }
+}
+
+/// The runtimes for whole queries, and for the fragments that other nodes request.
+#[derive(Clone, Debug)]
+pub struct QueryRuntimes {
+    pub requests: Handle,
+    pub rules: Handle,
+    /// Runs the requests of busy tenants. The kernel interrupts its threads for all other work.
+    pub background: Handle,
+}
+
+/// Owns the [`QueryRuntimes`], each of which has one thread per core.
 #[derive(Debug)]
 pub(crate) struct QueryThreads {
-    normal: OwnedRuntime,
+    requests: OwnedRuntime,
+    rules: OwnedRuntime,
     background: OwnedRuntime,
 }
 
 impl QueryThreads {
     pub(crate) fn start() -> io::Result<Self> {
+        let start = |name: &str, on_start: fn()| {
+            OwnedRuntime::start(Builder::new_multi_thread().thread_name(name).on_thread_start(on_start))
+        };
         Ok(Self {
-            normal: OwnedRuntime::start(Builder::new_multi_thread().thread_name("query"))?,
-            background: OwnedRuntime::start(
-                Builder::new_multi_thread().thread_name("query-background").on_thread_start(lower_priority),
-            )?,
+            requests: start("query", || CLASS.set(ThreadClass::Requests))?,
+            rules: start("query-rules", || CLASS.set(ThreadClass::Rules))?,
+            background: start("query-background", lower_priority)?,
         })
     }
 
-    pub(crate) fn runtime(&self) -> &Handle {
-        self.normal.handle()
+    pub(crate) fn runtimes(&self) -> QueryRuntimes {
+        QueryRuntimes {
+            requests: self.requests.handle().clone(),
+            rules: self.rules.handle().clone(),
+            background: self.background.handle().clone(),
+        }
     }
-
-    pub(crate) fn background(&self) -> &Handle {
-        self.background.handle()
-    }
-}
-
-/// Returns whether the caller runs on a background thread. Work that it sends to other nodes should then do so too.
-pub(crate) fn is_background() -> bool {
-    IS_BACKGROUND.get()
 }
 
 fn lower_priority() {
     static WARNED: Once = Once::new();
-    IS_BACKGROUND.set(true);
+    CLASS.set(ThreadClass::Background);
     if let Err(error) = schedule_when_idle() {
         WARNED.call_once(
             || warn!(%error, "cannot set SCHED_IDLE, so the queries of busy tenants keep their CPU priority"),
@@ -76,10 +99,13 @@ mod tests {
             let stat = std::fs::read_to_string("/proc/thread-self/stat").unwrap();
             // The scheduling policy is the 39th field after the thread's name.
             let policy = stat.rsplit(')').next().unwrap().split_whitespace().nth(38).unwrap();
-            (is_background(), policy.parse::<i32>().unwrap())
+            (ThreadClass::current(), policy.parse::<i32>().unwrap())
         };
-        let (before, threads) = (priority(), QueryThreads::start().unwrap());
-        assert_eq!(threads.background().spawn(async move { priority() }).await.unwrap(), (true, libc::SCHED_IDLE));
-        assert_eq!(threads.runtime().spawn(async move { priority() }).await.unwrap(), before);
+        let normal = priority().1;
+        let threads = QueryThreads::start().unwrap();
+        let on = async |runtime: Handle| runtime.spawn(async move { priority() }).await.unwrap();
+        assert_eq!(on(threads.runtimes().background).await, (ThreadClass::Background, libc::SCHED_IDLE));
+        assert_eq!(on(threads.runtimes().rules).await, (ThreadClass::Rules, normal));
+        assert_eq!(on(threads.runtimes().requests).await, (ThreadClass::Requests, normal));
     }
 }

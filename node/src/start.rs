@@ -122,6 +122,7 @@ async fn start_parts(
     retention.register(&registry)?;
     FixedBound::register(&registry)?;
     let query_threads = QueryThreads::start().map_err(StartError::Threads)?;
+    let runtimes = query_threads.runtimes();
     let shares = MemoryShares::of(&flags);
     shares.publish(&registry)?;
     let budget = MemoryBudget::new(shares.queries);
@@ -132,8 +133,7 @@ async fn start_parts(
         clock: agreed_clock,
         registry: registry.clone(),
         supervisor: Supervisor::register(&registry, clock.clone(), tokio::time::sleep)?,
-        query_threads: query_threads.runtime().clone(),
-        background_threads: query_threads.background().clone(),
+        query_runtimes: runtimes.clone(),
         memory: budget.clone(),
         shares,
         phase: begun.phase,
@@ -162,8 +162,9 @@ async fn start_parts(
     let remote_read_clients = Arc::new(RemoteReadClients { stores, node: node.clone(), clock: clock.clone() });
     let engine = engine(&flags, loaded, &budget, &node, &clock)?
         .with_observer(reads.clone())
-        .with_runtime(query_threads.runtime().clone())
-        .with_background_runtime(flags.query_demotes_busy_tenants.then(|| query_threads.background().clone()))
+        .with_runtime(runtimes.requests)
+        .with_rule_runtime(runtimes.rules)
+        .with_background_runtime(flags.query_demotes_busy_tenants.then_some(runtimes.background))
         .with_views(views.clone())
         .with_remote_stores(remote_read_clients.clone());
     registry.register(Box::new(engine.metrics().clone()))?;

@@ -188,6 +188,8 @@ pub struct Engine {
     inline_turn: Mutex<()>,
     /// A dedicated runtime for queries. If `None`, queries run on the caller's threads.
     threads: Option<Handle>,
+    /// The runtime for the queries of rules. If `None`, they share that of other queries.
+    rule_threads: Option<Handle>,
     /// The runtime for the requests of busy tenants. If `None`, no tenant counts as busy.
     background_threads: Option<Handle>,
     loads: TenantLoads,
@@ -260,6 +262,7 @@ impl Engine {
             views: None,
             inline_turn: Mutex::default(),
             threads: None,
+            rule_threads: None,
             background_threads: None,
             loads: TenantLoads::default(),
             gate: Gate::new(options.max_concurrency, options.max_queued_per_tenant, Some(&metrics))
@@ -301,6 +304,11 @@ impl Engine {
     /// The runtime's threads need stacks of [`crate::THREAD_STACK_BYTES`].
     pub fn with_runtime(self, threads: Handle) -> Self {
         Self { threads: Some(threads), ..self }
+    }
+
+    /// Makes the queries of rules run on this runtime, so that their tasks do not queue behind those of requests.
+    pub fn with_rule_runtime(self, rule_threads: Handle) -> Self {
+        Self { rule_threads: Some(rule_threads), ..self }
     }
 
     /// Makes the requests of tenants that keep the node busy run on this runtime, whose threads should have a low

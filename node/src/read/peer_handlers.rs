@@ -13,21 +13,27 @@ use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 
+use crate::query_threads::QueryRuntimes;
 use crate::read::all_partitions::CopyRequest;
 use crate::read::index_query::{self, WireRequest};
-use crate::read::workers::{BackgroundFragmentRequest, FragmentRequest, WorkerRequest};
+use crate::read::workers::{BackgroundFragmentRequest, FragmentRequest, RuleFragmentRequest, WorkerRequest};
 
 /// Number of response pieces that are produced ahead of the reader.
 const PIECES_AHEAD: usize = 2;
 
 /// Starts serving the requests for the query worker. They run on the same runtimes as whole queries.
-pub(crate) fn serve_worker(handlers: &Handlers, worker: &Worker, threads: Handle, background_threads: Handle) {
-    let (foreground, background) = ((worker.clone(), threads), (worker.clone(), background_threads));
+pub(crate) fn serve_worker(handlers: &Handlers, worker: &Worker, runtimes: QueryRuntimes) {
+    let foreground = (worker.clone(), runtimes.requests);
+    let rules = (worker.clone(), runtimes.rules);
+    let background = (worker.clone(), runtimes.background);
     handlers.serve_call(&foreground, |(worker, threads), WorkerRequest(request)| async move {
         let response = AbortOnDropHandle::new(threads.spawn(async move { worker.respond(&request).await }));
         response.await.map(|bytes| Raw(bytes.into())).map_err(|panicked| rejected(panicked.to_string()))
     });
     handlers.serve_stream(&foreground, |(worker, threads), FragmentRequest(request)| async move {
+        Ok(run_fragment(worker, request, &threads).await)
+    });
+    handlers.serve_stream(&rules, |(worker, threads), RuleFragmentRequest(request)| async move {
         Ok(run_fragment(worker, request, &threads).await)
     });
     handlers.serve_stream(&background, |(worker, threads), BackgroundFragmentRequest(request)| async move {

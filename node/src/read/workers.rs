@@ -23,7 +23,7 @@ use pharos_rpc::peers::Peers;
 use pharos_watch::Latest;
 use twox_hash::XxHash64;
 
-use crate::query_threads;
+use crate::query_threads::ThreadClass;
 
 /// Returns the query worker id of a node.
 pub(crate) fn worker_of(node: NodeId) -> WorkerId {
@@ -116,6 +116,11 @@ pub(super) struct FragmentRequest(pub Bytes);
 raw_message!(FragmentRequest);
 peer_request!(FragmentRequest: Download(Fragment) -> Raw);
 
+/// A request to run a query fragment on the threads for rules.
+pub(super) struct RuleFragmentRequest(pub Bytes);
+raw_message!(RuleFragmentRequest);
+peer_request!(RuleFragmentRequest: Download(RuleFragment) -> Raw);
+
 /// A request to run a query fragment at a low priority.
 pub(super) struct BackgroundFragmentRequest(pub Bytes);
 raw_message!(BackgroundFragmentRequest);
@@ -145,11 +150,15 @@ impl Transport for PeerTransport {
     }
 
     async fn stream(&self, worker: &WorkerId, request: Vec<u8>) -> Result<ByteStream, String> {
-        let is_background = query_threads::is_background() && self.cluster.supports(Feature::BackgroundFragments);
-        let pieces = if is_background {
-            client::open_download(&*self.peers, known(worker)?, &BackgroundFragmentRequest(request.into())).await
-        } else {
-            client::open_download(&*self.peers, known(worker)?, &FragmentRequest(request.into())).await
+        let node = known(worker)?;
+        let pieces = match ThreadClass::current() {
+            ThreadClass::Rules if self.cluster.supports(Feature::SingleRequestFragments) => {
+                client::open_download(&*self.peers, node, &RuleFragmentRequest(request.into())).await
+            }
+            ThreadClass::Background if self.cluster.supports(Feature::BackgroundFragments) => {
+                client::open_download(&*self.peers, node, &BackgroundFragmentRequest(request.into())).await
+            }
+            _ => client::open_download(&*self.peers, node, &FragmentRequest(request.into())).await,
         };
         Ok(pieces.map_err(|error| error.to_string())?.map_err(|error| error.to_string()).boxed())
     }

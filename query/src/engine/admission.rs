@@ -40,6 +40,7 @@ impl Engine {
             deadline: started + timeout,
             listed,
             usage: Once::new(),
+            class: Class::of(options.origin.as_deref()),
             is_background: AtomicBool::new(false),
             is_demoted: AtomicBool::new(false),
             _counted: self.metrics.begin(),
@@ -55,13 +56,12 @@ impl Engine {
         options: &QueryOptions,
     ) -> Result<QueryPermit<'a>, QueryError> {
         let arrived = self.clock.monotonic();
-        let class = Class::of(options.origin.as_deref());
         let (loads, is_demoted) = (self.loads_for(options), begun.is_demoted.load(Ordering::Relaxed));
         let is_busy = |now| is_demoted || loads.is_some_and(|loads| loads.is_busy(tenant, now));
         let class = match (is_demoted, is_busy(arrived)) {
             (true, _) => Class::Demoted,
             (false, true) => Class::Background,
-            (false, false) => class,
+            (false, false) => begun.class,
         };
         let entered = self.gate.enter(tenant, class);
         let permit = tokio::time::timeout_at(begun.ends, entered).await.map_err(over_time(PHASE_QUEUE))??;
@@ -89,6 +89,8 @@ pub(super) struct RegisteredQuery {
     pub listed: Listed,
     /// Ensures that metric usage is recorded once, however often the query is retried.
     pub usage: Once,
+    /// Its class while its tenant is not busy.
+    pub class: Class,
     /// Whether its tenant was busy when it got its permit.
     pub is_background: AtomicBool,
     /// Whether it was started again because its tenant became busy.

@@ -12,6 +12,7 @@ use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 use tracing::Instrument;
 
+use super::gate::Class;
 use super::{Engine, RegisteredQuery};
 use crate::error::QueryError;
 use crate::exec::context::PHASE_EVALUATION;
@@ -26,6 +27,8 @@ impl Engine {
     pub(super) fn threads_of(&self, query: &RegisteredQuery) -> Option<&Handle> {
         if query.is_background.load(Ordering::Relaxed) {
             self.background_threads.as_ref()
+        } else if query.class == Class::Rule {
+            self.rule_threads.as_ref().or(self.threads.as_ref())
         } else {
             self.threads.as_ref()
         }
@@ -40,7 +43,7 @@ impl Engine {
     ) -> Result<T, QueryError> {
         let mut work = Box::pin(work);
         let is_background = query.is_background.load(Ordering::Relaxed);
-        let done = if is_background { None } else { self.start_inline(plan, work.as_mut()) };
+        let done = if is_background { None } else { self.start_inline(query, plan, work.as_mut()) };
         let Some(done) = done else {
             return on_task(self.threads_of(query), work).await;
         };
@@ -52,10 +55,15 @@ impl Engine {
         done
     }
 
-    fn start_inline<F: Future>(&self, plan: &dyn ExecutionPlan, work: Pin<&mut F>) -> Option<F::Output> {
+    fn start_inline<F: Future>(
+        &self,
+        query: &RegisteredQuery,
+        plan: &dyn ExecutionPlan,
+        work: Pin<&mut F>,
+    ) -> Option<F::Output> {
         let _turn = self.inline_turn.try_lock().filter(|_| may_start_inline(plan))?;
         // Tasks that the plan spawns belong on the query threads.
-        let _entered = self.threads.as_ref().map(Handle::enter);
+        let _entered = self.threads_of(query).map(Handle::enter);
         inline::start(work, &*self.clock)
     }
 }

@@ -43,6 +43,7 @@ methods! {
     Usage = 297,
     DropTenant = 298,
     BackgroundFragment = 320,
+    RuleFragment = 321,
     CopyHead = 336,
     SentBefore = 337,
     Manifest = 338,

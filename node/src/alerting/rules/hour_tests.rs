@@ -168,8 +168,7 @@ impl Bench {
             clock: agreed.clone(),
             registry: registry.clone(),
             supervisor: Supervisor::register(&registry, agreed.clone(), tokio::time::sleep).unwrap(),
-            query_threads: threads.runtime().clone(),
-            background_threads: threads.background().clone(),
+            query_runtimes: threads.runtimes(),
             memory: memory.clone(),
             shares: crate::MemoryShares::of(&flags),
             phase: watch::Sender::default(),
@@ -178,7 +177,7 @@ impl Bench {
         let node = Box::pin(Node::open(&flags.node, Retention::new(&flags.node), context)).await.unwrap();
         let options = EngineOptions { memory: memory.clone(), ..EngineOptions::default() };
         let engine = Engine::new(node.source().clone(), options, agreed).unwrap();
-        let engine = Arc::new(engine.with_runtime(threads.runtime().clone()));
+        let engine = Arc::new(engine.with_runtime(threads.runtimes().rules));
         let receiver = Receiver::new(
             ReceiverConfig::new(1),
             node.router().clone(),
@@ -377,8 +376,8 @@ fn an_hour_of_rules_is_as_with_prometheus() {
     let threads = QueryThreads::start().unwrap();
     for folder in scenarios() {
         let of_folder = folder.clone();
-        let run = threads.runtime().spawn(async move { Box::pin(run(&of_folder)).await });
-        let differences = threads.runtime().block_on(run).unwrap();
+        let run = threads.runtimes().rules.spawn(async move { Box::pin(run(&of_folder)).await });
+        let differences = threads.runtimes().rules.block_on(run).unwrap();
         assert!(differences.is_empty(), "{}:\n{}", folder.display(), differences.join("\n"));
     }
 }

@@ -1,4 +1,4 @@
-//! Tests that running queries move to the background threads when their tenant becomes busy.
+//! Tests that busy tenants move to the background threads, and that rules have threads of their own.
 
 use futures::future::join_all;
 
@@ -38,4 +38,18 @@ async fn a_flood_starts_again_in_the_background_once() {
 async fn no_query_is_repeated_after_much_work_or_without_another_tenant() {
     assert_eq!(flood(true, Duration::from_secs(2)).await, (0, 0));
     assert_eq!(flood(false, Duration::from_millis(250)).await, (0, 0));
+}
+
+#[tokio::test]
+async fn a_rule_is_evaluated_while_requests_hold_all_their_threads() {
+    // Nothing drives this runtime, so its tasks wait as they would behind a long query.
+    let held = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
+    let engine = engine(series(20_000), EngineOptions::default());
+    let engine = engine.with_runtime(held.handle().clone()).with_rule_runtime(Handle::current());
+    let origin = QueryOrigin::RuleGroup { file: "rules.yml".into(), name: "group".into() };
+    let options = QueryOptions { origin: Some(Arc::new(origin)), ..QueryOptions::default() };
+    let long_text = format!("scalar(count(m)){}", " ".repeat(5_000));
+    let outcome = engine.instant(&TenantId::anonymous(), &long_text, 0, options).await;
+    held.shutdown_background();
+    assert_eq!(outcome.unwrap().value, Value::Scalar(Sample { ts: 0, value: 20_000.0 }));
 }

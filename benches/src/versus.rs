@@ -20,3 +20,9 @@ pub mod scrape;
 pub mod scrapes;
 pub mod selectors;
 pub mod soak;
+
+use std::time::{SystemTime, UNIX_EPOCH};
+
+pub fn now_ms() -> anyhow::Result<i64> {
+    Ok(SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis() as i64)
+}

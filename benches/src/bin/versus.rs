@@ -2,14 +2,14 @@
 
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use anyhow::{Result, bail};
 use clap::Parser;
 use pharos_benches::versus::process::Kind;
 use pharos_benches::versus::{
-    alerts, cluster, dashboards, day, disk, history, queries, remote_write, report, rules, scale, scrape, selectors,
-    soak,
+    alerts, cluster, dashboards, day, disk, history, now_ms, queries, remote_write, report, rules, scale, scrape,
+    selectors, soak,
 };
 
 /// Sends the same bytes to Pharos and to the installed peers, checks that their results agree, and prints cost ratios.
@@ -160,7 +160,7 @@ async fn main() -> Result<()> {
             None => println!("{} is not installed: skipped", kind.name()),
         }
     }
-    let now_ms = SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis() as i64;
+    let now_ms = now_ms()?;
     let scrapes_dir = std::env::var_os("PHAROS_SCRAPES").map(PathBuf::from);
     let scrapes = scrapes_dir.clone().unwrap_or_default().join("node_exporter-240x2s.tar.xz");
     for part in &arguments.parts {

@@ -11,7 +11,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use serde_json::Value;
 
 use super::data::Fleet;
-use super::process::{Kind, Server, free_port};
+use super::process::{Kind, Server, free_address};
 use super::remote_write::{INTERVAL_MS, median};
 use super::report::Figure;
 
@@ -239,7 +239,7 @@ pub(super) async fn start_with(
 fn addresses(root: &Path, size: usize) -> Result<Vec<String>> {
     let file = root.join("addresses");
     if !file.exists() {
-        let lines = (0..size).map(|_| Ok(format!("127.0.0.1:{}\n", free_port()?))).collect::<Result<String>>()?;
+        let lines = (0..size).map(|_| Ok(free_address()? + "\n")).collect::<Result<String>>()?;
         std::fs::create_dir_all(root)?;
         std::fs::write(&file, lines)?;
     }

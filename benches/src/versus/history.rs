@@ -84,11 +84,10 @@ pub async fn run(kinds: &[Kind], archive: &Path, plan: &Plan, now_ms: TimestampM
         servers.push(thanos::start(plan).await?);
     }
     if kinds.contains(&Kind::Pharos) {
-        let figures = match churn_of(plan, end_ms) {
+        match churn_of(plan, end_ms) {
             Some(churn) => churn_queries::run(&mut servers, &churn.recent_pod(), plan.days, end_ms).await?,
-            None => queries::run(&mut servers, plan, end_ms).await?,
-        };
-        report::print("queries of history", &figures);
+            None => report::print("queries of history", &queries::run(&mut servers, plan, end_ms).await?),
+        }
     }
     Ok(())
 }

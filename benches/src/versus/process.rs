@@ -394,6 +394,10 @@ pub fn free_port() -> Result<u16> {
     Ok(TcpListener::bind("127.0.0.1:0")?.local_addr()?.port())
 }
 
+pub fn free_address() -> Result<String> {
+    Ok(format!("127.0.0.1:{}", free_port()?))
+}
+
 fn spawn(kind: Kind, program: &Path, folder: &Path, port: u16, config: &str, extra: &[String]) -> Result<Child> {
     let config_file = folder.join("config.yml");
     fs::write(&config_file, config)?;

@@ -9,7 +9,7 @@ use tokio::time::sleep;
 
 use super::cluster::start_with;
 use super::data::Fleet;
-use super::process::{Kind, Server, free_port};
+use super::process::{Kind, Server, free_address};
 use super::remote_write::{INTERVAL_MS, median};
 use super::report::Figure;
 
@@ -167,7 +167,7 @@ pub async fn query_node(root: &Path, series: usize, now_ms: i64) -> Result<Vec<F
     let mut figures = load.compare(["no query", "query on the replicas"], &servers[0]).await?;
     let own = [
         format!("--object-store=file://{}", root.join("objects").display()),
-        format!("--cluster.listen-address=127.0.0.1:{}", free_port()?),
+        format!("--cluster.listen-address={}", free_address()?),
         join,
     ];
     let all = own.iter().map(String::as_str).chain(["--cluster.name=versus", "--cluster.role=query"]).chain(flags);

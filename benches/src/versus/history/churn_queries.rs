@@ -14,9 +14,12 @@ use crate::versus::cluster::wait_at_rest;
 use crate::versus::process::{Kind, Server};
 use crate::versus::queries::{by_series, results_agree, seconds};
 use crate::versus::remote_write::median;
-use crate::versus::report::Figure;
+use crate::versus::report::{self, Figure};
 
-const WARM_RUNS: i64 = 7;
+/// A cheap request is repeated until it has taken some CPU time, because background work would distort a few runs.
+const WARM_RUNS_MIN: i64 = 3;
+const WARM_RUNS_MAX: i64 = 50;
+const WARM_CPU_MS: f64 = 1_000.0;
 const LOOKUPS_AT_ONCE: usize = 8;
 const RULE_INTERVAL_MS: i64 = 30_000;
 const RULE: &str = r#"sum(increase(slo_requests_total{code="500"}[30d])) / sum(increase(slo_requests_total[30d]))"#;
@@ -37,15 +40,22 @@ enum Request {
     Rule,
 }
 
-/// Measures each request on each server. The first server must be Pharos.
-pub(super) async fn run(servers: &mut [Server], pod: &str, days: i64, end_ms: TimestampMs) -> Result<Vec<Figure>> {
+/// Measures each request on each server, and prints the figures of those that succeed.
+pub(super) async fn run(servers: &mut [Server], pod: &str, days: i64, end_ms: TimestampMs) -> Result<()> {
     let mut all = Vec::new();
+    let mut failures = Vec::new();
     for (name, request) in requests(pod, days) {
         let units = [("cold", "requests"), ("cold", "CPU-ms"), ("cold", "MB of memory"), ("warm", "CPU-ms")];
         let mut figures = units.map(|(when, unit)| Figure::new(format!("{name}, {when}"), unit));
         let mut ours = None;
         for server in &mut *servers {
-            let (values, result) = measure(server, &request, days, end_ms).await?;
+            let (values, result) = match measure(server, &request, days, end_ms).await {
+                Ok(measured) => measured,
+                Err(error) => {
+                    failures.push(format!("{name}: {}: {error:#}", server.kind.name()));
+                    continue;
+                }
+            };
             for (figure, value) in figures.iter_mut().zip(values) {
                 figure.values.insert(server.kind, value);
             }
@@ -53,7 +63,9 @@ pub(super) async fn run(servers: &mut [Server], pod: &str, days: i64, end_ms: Ti
         }
         all.extend(figures);
     }
-    Ok(all)
+    report::print("queries of history", &all);
+    ensure!(failures.is_empty(), "some requests failed:\n{}", failures.join("\n"));
+    Ok(())
 }
 
 fn requests(pod: &str, days: i64) -> Vec<(&'static str, Request)> {
@@ -89,10 +101,16 @@ async fn measure(server: &mut Server, request: &Request, days: i64, end_ms: Time
     let (peak_bytes, (cold_seconds, mut result)) = server.peak_bytes(send(0)).await?;
     let requests = store_use(server).await?.0 - requests_before;
     let mut warm_ms = Vec::new();
-    for run in 1..=WARM_RUNS {
-        let cpu_seconds;
-        (cpu_seconds, result) = send(run).await?;
+    for run in 1..=WARM_RUNS_MAX {
+        let (cpu_seconds, warm_result) = send(run).await?;
         warm_ms.push(cpu_seconds * 1e3);
+        // The result of a rule depends on the run, and all servers make this one.
+        if run == WARM_RUNS_MIN {
+            result = warm_result;
+        }
+        if run >= WARM_RUNS_MIN && warm_ms.iter().sum::<f64>() >= WARM_CPU_MS {
+            break;
+        }
     }
     Ok(([requests, cold_seconds * 1e3, peak_bytes.saturating_sub(bytes_before) as f64 / 1e6, median(&warm_ms)], result))
 }

@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use serde_json::json;
 
 use super::Plan;
-use crate::versus::process::{Kind, Server, free_port};
+use crate::versus::process::{Kind, Server, free_address};
 
 /// Uploads the blocks and has them downsampled.
 pub(super) fn fill(plan: &Plan) -> Result<()> {
@@ -35,7 +35,7 @@ fn run(arguments: &[&str]) -> Result<()> {
 }
 
 pub(super) async fn start(plan: &Plan) -> Result<Server> {
-    let address = format!("127.0.0.1:{}", free_port()?);
+    let address = free_address()?;
     let flags = [&format!("--grpc-address={address}"), "--consistency-delay=0s"];
     let store = Server::start(Kind::ThanosStore, &plan.folder, &store_config(plan)?, &flags).await?;
     let flags = [&format!("--endpoint={address}"), "--grpc-address=127.0.0.1:0", "--query.timeout=1h"];

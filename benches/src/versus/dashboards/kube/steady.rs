@@ -6,7 +6,7 @@ mod peers;
 mod quota;
 
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use comfy_table::{Table, presets};
@@ -23,10 +23,10 @@ use super::expressions::{self, Group, Query};
 use super::pods::{self, PODS_MIN, Pod};
 use super::series::Cluster;
 use super::targets::{SCRAPE_INTERVAL, Targets};
-use crate::versus::cluster;
 use crate::versus::process::{Kind, Server};
 use crate::versus::queries::{by_series, results_agree};
 use crate::versus::report::number;
+use crate::versus::{cluster, now_ms};
 
 /// The interval of rules and of the refreshes of a dashboard.
 const PERIOD: Duration = Duration::from_secs(30);
@@ -134,16 +134,26 @@ impl Workload {
     /// Goes through all phases, and measures those from `first` on. A peer starts with its whole configuration.
     async fn run_on(&self, name: &str, system: &System, first: Phase) -> Result<()> {
         let mut table = Table::new();
-        let titles =
-            ["phase", "millicores", "busiest process", "MB", "scrapes per due scrape, %", "missed evaluations"];
+        let titles = [
+            "phase",
+            "millicores",
+            "busiest process",
+            "MB",
+            "scrapes per due scrape, %",
+            "missed evaluations",
+            "failed evaluations",
+            "slowest refresh, s",
+        ];
         table.load_preset(presets::ASCII_MARKDOWN).set_header(titles.into_iter().chain(RATES.map(|it| it.0)));
         for phase in [Phase::Idle, Phase::Scraping, Phase::Rules, Phase::Dashboards] {
             if matches!(phase, Phase::Scraping | Phase::Rules) {
+                eprintln!("{name}: warming up");
                 let mut nodes = system.processes().filter(|node| node.kind == Kind::Pharos);
                 nodes.try_for_each(|node| node.reload(&self.config(phase).to_string()))?;
                 sleep(if phase == Phase::Scraping { 2 * SCRAPE_INTERVAL } else { WARM_UP }).await;
             }
             if phase >= first {
+                eprintln!("{name}: measuring {phase:?}");
                 let values = self.measure(system, phase).await?;
                 table.add_row([format!("{phase:?}")].into_iter().chain(values.into_iter().map(number)));
             }
@@ -155,7 +165,7 @@ impl Workload {
             value(&system.queried[0], &format!("min(sum_over_time(up[{window:?}] offset {SCRAPE_INTERVAL:?}))"))
                 .await?;
         let due = window.div_duration_f64(SCRAPE_INTERVAL);
-        println!("{recorded} recorded series and {} failed evaluations", sum(system, &FAILED).await?);
+        println!("{recorded} recorded series, and {} failed evaluations since the start", sum(system, &FAILED).await?);
         println!("every target has at least {fewest} of {due} successful scrapes");
         Ok(())
     }
@@ -190,13 +200,15 @@ impl Workload {
         // Serving the counters costs CPU too, so they are read outside the measurement.
         let counters = || try_join_all(RATES.iter().map(|(_, metric)| sum(system, std::slice::from_ref(metric))));
         let missed_before = sum(system, &MISSED).await?;
+        let failed_before = sum(system, &FAILED).await?;
         let before = counters().await?;
         let meters = system.processes().map(Server::cpu_meter).collect::<Result<Vec<_>>>()?;
         let scrapes_before = self.targets.scrapes();
         let began = Instant::now();
         let viewers = if phase == Phase::Dashboards { VIEWERS * self.dashboards.len() } else { 0 };
         let viewing = try_join_all((0..viewers).map(|viewer| self.view(&system.queried, viewer, viewers)));
-        join(viewing, sleep(PERIOD * self.periods)).await.0?;
+        let refreshes = join(viewing, sleep(PERIOD * self.periods)).await.0?;
+        let slowest = refreshes.into_iter().max().unwrap_or_default().as_secs_f64();
 
         let seconds = began.elapsed().as_secs_f64();
         let millicores =
@@ -207,18 +219,21 @@ impl Workload {
         let busiest = millicores.iter().copied().fold(0.0, f64::max);
         let megabytes = system.processes().map(Server::anonymous_bytes).sum::<Result<u64>>()? as f64 / 1e6;
         let missed = sum(system, &MISSED).await? - missed_before;
-        let mut values = vec![millicores.iter().sum(), busiest, megabytes, scraped_percent, missed];
+        let failed = sum(system, &FAILED).await? - failed_before;
+        let mut values = vec![millicores.iter().sum(), busiest, megabytes, scraped_percent, missed, failed, slowest];
         values.extend(counters().await?.iter().zip(before).map(|(after, before)| (after - before) / seconds));
         Ok(values)
     }
 
     /// Refreshes one dashboard in each period. Its queries go to the nodes in turn, as behind a load balancer.
-    async fn view(&self, nodes: &[Server], viewer: usize, viewers: usize) -> Result<()> {
+    /// Returns the time of the slowest refresh.
+    async fn view(&self, nodes: &[Server], viewer: usize, viewers: usize) -> Result<Duration> {
         sleep(PERIOD * viewer as u32 / viewers as u32).await;
         let pod = &self.pods[self.pods.len() - 1 - viewer * self.pods.len() / viewers];
         let mut refreshes = interval(PERIOD);
+        let mut slowest = Duration::ZERO;
         for refresh in 0..self.periods as usize {
-            refreshes.tick().await;
+            let due = refreshes.tick().await;
             let now_ms = now_ms()?;
             // Grafana aligns a range with its step.
             let end_ms = now_ms - now_ms % expressions::STEP_MS;
@@ -226,8 +241,9 @@ impl Workload {
                 send(&nodes[(viewer + refresh + at) % nodes.len()], query, pod, end_ms).await.map(drop)
             });
             stream::iter(queries).buffer_unordered(QUERIES_AT_ONCE).try_collect::<()>().await?;
+            slowest = slowest.max(due.elapsed());
         }
-        Ok(())
+        Ok(slowest)
     }
 }
 
@@ -246,8 +262,4 @@ async fn value(node: &Server, expression: &str) -> Result<String> {
 async fn sum(system: &System, metrics: &[&str]) -> Result<f64> {
     let counters = system.processes().flat_map(|process| metrics.iter().map(|metric| process.counter(metric)));
     Ok(try_join_all(counters).await?.iter().sum())
-}
-
-fn now_ms() -> Result<i64> {
-    Ok(SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis() as i64)
 }

@@ -8,7 +8,7 @@ use anyhow::Result;
 use clap::ValueEnum;
 use serde_json::{Value, json};
 
-use crate::versus::process::{Kind, Server, free_port};
+use crate::versus::process::{Kind, Server, free_address};
 
 const REPLICAS: usize = 3;
 const PAIR: usize = 2;
@@ -127,7 +127,7 @@ impl System {
 }
 
 fn addresses() -> Result<Vec<String>> {
-    (0..REPLICAS).map(|_| Ok(format!("127.0.0.1:{}", free_port()?))).collect()
+    (0..REPLICAS).map(|_| free_address()).collect()
 }
 
 pub(super) async fn prometheus(root: &Path, at: usize, config: &Value) -> Result<Server> {

@@ -178,7 +178,7 @@ def output_of_a_node(group, pharos, addresses, variables):
     # The configuration and the targets are shown as Prometheus shows them.
     routes = (ROOT / "docs/manual/http-api.md").read_text()
     statuses = set(re.findall(r"`(/api/v1/status/[\w/]+)`", routes)) - {"/api/v1/status/config"}
-    for path in [*statuses, "/metrics", "/api/v1/rules", "/api/v1/alertmanagers", "/api/v1/notifications", "/api/v2/alerts"]:
+    for path in [*statuses, "/metrics", "/api/v1/rules", "/api/v1/alertmanagers", "/api/v1/notifications", "/api/v2/alerts", "/api/v2/status"]:
         yield path, get(path)
     assert f"/metrics?p={SECRET}" in "".join(it["lastError"] for it in server.data("/api/v1/targets")["activeTargets"])
     (server.folder / "config").write_text(f"remote_write: [{{url: '{secret_url(addresses[0])}', headers: {{X-Api-Key: {SECRET}}}, typo: 1}}]")
@@ -283,7 +283,9 @@ def output_of_commands(folder, pharos, addresses):
     certificate = {"client_id": ID, "tenant_id": "t", "certificate_password": SECRET}
     files += [("config", {"remote_write": [{"url": f"http://{addresses[0]}", "azuread": {"certificate": certificate}}]})]
     files += [("views", {"views": {"v": {"label": "l", "sources": {"s": {"urls": [secret_url(addresses[0])], "typo": 1}}}}})]
-    for receiver in [{"pushover_configs": [{"user_key": SECRET, "token": SECRET, "typo": 1}]}, {"slack_configs": [{"api_url": f"htp://h/{SECRET}"}]}]:
+    wrong_urls = [f"htp://h/{SECRET}", f"https://user:{SECRET}/x@host"]
+    files += [("config", {"remote_write": [{"url": wrong_urls[1]}]})]
+    for receiver in [{"pushover_configs": [{"user_key": SECRET, "token": SECRET, "typo": 1}]}, *({"slack_configs": [{"api_url": it}]} for it in wrong_urls)]:
         files += [("alertmanager", {"route": {"receiver": "r"}, "receivers": [{"name": "r", **receiver}]})]
     for at, (kind, content) in enumerate(files):
         (folder / f"{at}.yml").write_text(json.dumps(content))

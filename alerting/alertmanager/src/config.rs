@@ -95,6 +95,13 @@ impl Config {
     pub fn to_yaml(&self) -> String {
         self.to_yaml_value().to_yaml()
     }
+
+    /// Like [`Self::to_yaml`], but also masks the credentials in URLs, because any reader may see a status.
+    pub fn to_status_yaml(&self) -> String {
+        let mut value = self.to_yaml_value();
+        value.redact_urls("");
+        value.to_yaml()
+    }
 }
 
 impl ToYamlValue for Config {

@@ -4,8 +4,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use pharos_model::duration;
+use pharos_config::error::MASK;
 use pharos_model::labels::quote;
+use pharos_model::{duration, redact};
 use pharos_yaml::{Content, Value, first_document};
 
 /// A YAML value to be printed.
@@ -26,6 +27,22 @@ pub(super) trait ToYamlValue {
 }
 
 impl YamlValue {
+    /// Masks the credentials in the values of all keys that name a URL. `key` is the key of this value.
+    pub(super) fn redact_urls(&mut self, key: &str) {
+        match self {
+            // Routes hold labels, with which `amtool config routes test` matches.
+            Self::Map(_) if key == "route" => {}
+            // These are the parameters of `token_url`.
+            Self::Map(keys) if key == "endpoint_params" => {
+                keys.iter_mut().for_each(|(_, value)| *value = Self::Text(MASK.to_owned()));
+            }
+            Self::Text(text) if key == "url" || key.ends_with("_url") => *text = redact::url(text),
+            Self::Plain(_) | Self::Text(_) => {}
+            Self::List(items) => items.iter_mut().for_each(|item| item.redact_urls(key)),
+            Self::Map(keys) => keys.iter_mut().for_each(|(key, value)| value.redact_urls(key)),
+        }
+    }
+
     /// Formats this value as a YAML document.
     pub(super) fn to_yaml(&self) -> String {
         let mut out = String::new();

@@ -1,20 +1,27 @@
 //! Scalar configuration values: secrets, URLs and durations.
 
 use std::borrow::Cow;
+use std::fmt;
 use std::time::Duration;
 
 use pharos_config::Secret;
 use pharos_config::error::MASK;
-use pharos_model::go_duration;
 use pharos_model::labels::quote;
+use pharos_model::{go_duration, redact};
 use pharos_yaml::decode::{Abort, Decode, Decoded, Decoder};
 use pharos_yaml::{Content, Node, Value};
 
 use super::print::{ToYamlValue, YamlValue};
 
 /// An `http` or `https` URL, exactly as it was written.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct Url(String);
+
+impl fmt::Debug for Url {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Url").field(&redact::url(&self.0)).finish()
+    }
+}
 
 impl Url {
     /// Validates a URL. Errors never include the URL, because it may contain a secret.
@@ -40,6 +47,8 @@ impl Url {
         }
         let port = host.rsplit(']').next().and_then(|end| end.split_once(':')).map_or("", |(_, port)| port);
         if port.contains(|c: char| !c.is_ascii_digit()) {
+            // An unescaped delimiter in a password ends the authority, so that its start looks like a port.
+            let port = if text.contains('@') { MASK } else { port };
             return Err(format!("invalid port {} after host", quote(&format!(":{port}"))));
         }
         Ok(Self(text.to_owned()))

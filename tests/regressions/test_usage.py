@@ -341,6 +341,17 @@ def test_a_drop_by_namespace_conflicts_only_with_the_rules_that_read_its_series(
     assert push(pharos, server, """drop: [{tenant: anonymous, match: '{namespace="test"}'}]""").returncode == 0
 
 
+def test_rules_without_series_do_not_hide_the_rule_that_a_drop_affects(group, pharos, tmp_path):
+    rules = tmp_path / "rules.yml"
+    alerts = [*({"alert": f"Absent{at}", "expr": f"absent{at} > 5"} for at in range(12)), {"alert": "RunnerStuck", "expr": "runner_jobs > 5"}]
+    rules.write_text(json.dumps({"groups": [{"name": "g", "rules": alerts}]}))
+    server = group.pharos(pharos, ADMIN, ONE_PARTITION, config=f"rule_files: [{rules}]").ready()
+    write(server, series("runner_jobs", [now()], namespace="ci"))
+    eventually("the rules are loaded", lambda: server.data("/api/v1/rules")["groups"], 30)
+    refused = push(pharos, server, """drop: [{tenant: anonymous, match: '{namespace="ci"}'}]""")
+    assert refused.returncode == 1 and "RunnerStuck" in refused.stderr and "and 3 more" in refused.stderr, refused
+
+
 def test_a_query_is_blocked_by_its_expression_and_its_times(group, pharos):
     """The release compared texts, and knew none of Mimir's conditions."""
 

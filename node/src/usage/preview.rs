@@ -13,7 +13,7 @@ use serde::Serialize;
 
 use super::index::Index;
 use super::standing_readers::{RuleRead, is_forwarded, rule_reads};
-use super::stored_drops::StoredDrops;
+use super::stored_drops::{Conflict, StoredDrops};
 use crate::App;
 use crate::dropping::DropDocument;
 
@@ -106,14 +106,17 @@ async fn conflicts(app: &App, tenant: &TenantId, added: &TenantDrops) -> Vec<Str
             Some(names) => names.iter().any(|name| is_forwarded(app, tenant, Some(name.as_str()))),
             None => is_forwarded(app, tenant, None),
         };
-        found.extend(is_sent.then(|| format!("remote_write forwards {}", selector_text(rule))));
+        found.extend(is_sent.then(|| (Conflict::Certain, format!("remote_write forwards {}", selector_text(rule)))));
     }
     let stored = StoredDrops::read(Index::of_active_series(&app.reads, tenant), added).await;
     for RuleRead { rule, selector } in rule_reads(app, tenant).await {
-        if added.may_affect(&selector) && stored.is_affected(&selector).await {
-            found.insert(format!("the rule {rule} reads {}", selector_text(&selector)));
+        if added.may_affect(&selector)
+            && let Some(conflict) = stored.conflict(&selector).await
+        {
+            found.insert((conflict, format!("the rule {rule} reads {}", selector_text(&selector))));
         }
     }
     let more = found.len().saturating_sub(CONFLICTS_MAX);
-    found.into_iter().take(CONFLICTS_MAX).chain((more > 0).then(|| format!("and {more} more"))).collect()
+    let listed = found.into_iter().take(CONFLICTS_MAX).map(|(_, text)| text);
+    listed.chain((more > 0).then(|| format!("and {more} more"))).collect()
 }

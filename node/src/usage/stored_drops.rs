@@ -14,6 +14,14 @@ use super::limits_name;
 /// Long enough to include the series of a weekly job.
 const LATELY_MS: i64 = 8 * 24 * 3_600_000;
 
+/// How sure it is that a drop affects a selector. The surest comes first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Conflict {
+    Certain,
+    /// The metric has no series yet, or they cannot be looked up.
+    Possible,
+}
+
 pub(super) struct StoredDrops<'a> {
     index: Index<'a>,
     drops: &'a TenantDrops,
@@ -32,16 +40,16 @@ impl<'a> StoredDrops<'a> {
         Self { index, drops, matched }
     }
 
-    pub(super) async fn is_affected(&self, selector: &[Matcher]) -> bool {
+    pub(super) async fn conflict(&self, selector: &[Matcher]) -> Option<Conflict> {
         let is_named = selector.iter().any(limits_name);
         // The other matchers of an alert often select series that exist only during a fault.
         let wanted: Vec<Matcher> = selector.iter().filter(|it| !is_named || it.name == METRIC_NAME).cloned().collect();
-        let Some(stored) = names(self.index, wanted).await else { return true };
-        let lacks_series = stored.len() < names_of(selector).map_or(1, <[String]>::len);
-        if is_named && (lacks_series || self.drops.covers(selector)) {
-            return true;
+        let Some(stored) = names(self.index, wanted).await else { return Some(Conflict::Possible) };
+        if is_named && self.drops.covers(selector) || stored.iter().any(|name| self.affects_metric(selector, name)) {
+            return Some(Conflict::Certain);
         }
-        stored.iter().any(|name| self.affects_metric(selector, name))
+        let lacks_series = stored.len() < names_of(selector).map_or(1, <[String]>::len);
+        (is_named && lacks_series).then_some(Conflict::Possible)
     }
 
     fn affects_metric(&self, selector: &[Matcher], name: &str) -> bool {

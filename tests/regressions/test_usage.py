@@ -385,6 +385,12 @@ def test_suggest_keeps_what_a_selector_without_a_name_selects(group, pharos, tmp
     eventually("both are unused", lambda: suggested("up") == ["of_db", "of_shop"], 30)
     assert suggested('topk(5, {job="shop", instance=~"$instance"})') == ["of_db"]
     assert suggested('{job="$job"}') == []
+    for expression in ["rate(of_sh${suffix}[5m])", '{"__name__"=~"of_s.*"}', "'{__name__=~''of_s.*''}'", '{"o${part}p"}']:
+        assert suggested(expression) == ["of_db"], expression
+    for lookup in ["metrics(of)", 'label_values({job="shop"}, __name__)']:
+        (tmp_path / "variable.json").write_text(json.dumps({"query": lookup, "values": ["a", "$b", "c"]}))
+        assert suggested("up / $m") == [] and suggested("up") == ["of_db", "of_shop"], lookup
+    (tmp_path / "variable.json").unlink()
     assert suggested('{kind="<shop>"}') == ["of_db"]
     for expression in ["$m > 0", "100 * $m", "abs($m)", "sum($m / 2)", 'up / $m {job="a"}', "up or $m", "histogram_quantile(0.9, $m)"]:
         assert suggested(expression) == [], expression

@@ -7,7 +7,7 @@ use pharos_model::labels::{METRIC_NAME, is_legacy_metric_name};
 use pharos_model::{MatchOp, Matcher};
 use pharos_node::usage::words;
 
-use super::nameless;
+use super::nameless::{self, QUOTES, quoted};
 use super::operands::has_variable_operand;
 
 /// What a variable becomes in a pattern.
@@ -30,7 +30,11 @@ impl<'a> Dashboards<'a> {
         let plain = with_short_variables(&without_escapes(text));
         let nameless = nameless::selectors(&plain);
         let any = (nameless.contains("") || has_variable_operand(&plain)).then_some(ANY);
-        let patterns: BTreeSet<&str> = names_with_variables(&plain).chain(name_matchers(&plain)).chain(any).collect();
+        let patterns: BTreeSet<&str> = names_with_variables(&plain)
+            .chain(quoted_names_with_variables(&plain))
+            .chain(name_matchers(&plain))
+            .chain(any)
+            .collect();
         let compile = |pattern: &str| Matcher::new(MatchOp::Regex, METRIC_NAME, pattern.replace('$', ANY).as_str());
         let patterns = patterns.into_iter().flat_map(|pattern| compile(pattern).or_else(|_| compile(ANY))).collect();
         Self { text, words: words(text), patterns, nameless, selected: BTreeSet::new() }
@@ -78,12 +82,26 @@ fn names_with_variables(text: &str) -> impl Iterator<Item = &str> {
     })
 }
 
+/// Returns the names of selectors such as `{"http.$.count"}`. As patterns, their dots match themselves too.
+fn quoted_names_with_variables(text: &str) -> impl Iterator<Item = &str> {
+    let insides = text.split('{').skip(1).filter_map(|rest| Some(rest.split_once('}')?.0));
+    // An object of JSON begins with a key, and the items of its arrays are not names.
+    let is_object =
+        |inside: &str| quoted(inside.trim_start()).is_some_and(|(_, rest)| rest.trim_start().starts_with(':'));
+    let parts = insides.filter(move |inside| !is_object(inside)).flat_map(|inside| inside.split(','));
+    parts
+        .filter_map(|part| quoted(part.trim()))
+        .filter(|(name, rest)| rest.is_empty() && name.contains('$'))
+        .map(|(name, _)| name)
+}
+
 /// Returns the values of the matchers `__name__=` and `__name__=~`.
 fn name_matchers(text: &str) -> impl Iterator<Item = &str> {
     text.split(METRIC_NAME).skip(1).filter_map(|rest| {
-        let rest = rest.trim_start().strip_prefix('=')?.trim_start_matches(['~', ' ']);
-        let quote = rest.chars().next().filter(|it| "\"'`".contains(*it))?;
-        rest[1..].split(quote).next()
+        let rest = rest.trim_start_matches(QUOTES).trim_start().strip_prefix('=')?.trim_start_matches('~').trim_start();
+        // YAML doubles the single quotes in a string that has them around it.
+        let value = rest.strip_prefix("''").map_or_else(|| quoted(rest), |rest| rest.split_once("''"));
+        Some(value.map_or(ANY, |(value, _)| value))
     })
 }
 
@@ -104,6 +122,9 @@ mod tests {
             ("$f(topk by (a) ($n, clamp_max(load{a='b', $more}, $max))) $op 2 * $limit", "load"),
             ("sum by ($label) (node_$kind)", "node_load1"),
             (r#"{__name__ =~ "cpu\\d+_(user|$mode)",job="$job"}"#, "cpu12_idle"),
+            (r#"{"__name__"=~"node_.*"}"#, "node_load1"),
+            ("'{__name__=~''node_.*''}'", "node_load1"),
+            (r#"{"http.${kind}.count", job="a"}"#, "http.server.count"),
         ] {
             let text = panel(expression);
             let dashboards = Dashboards::from_text(&text);
@@ -123,6 +144,7 @@ mod tests {
             "topk(5, $metric)",
             "sum by (job) ($metric)",
             r#"{__name__="$metric"}"#,
+            "{__name__=${metric:doublequote}}",
         ] {
             assert!(Dashboards::from_text(&panel(expression)).may_select_all(), "{expression}");
         }

@@ -9,6 +9,7 @@ use pharos_model::{MatchOp, Matcher};
 
 /// The words that can stand before a selector without being its name.
 const KEYWORDS: [&str; 7] = ["and", "or", "unless", "atan2", "bool", "group_left", "group_right"];
+pub(super) const QUOTES: [char; 3] = ['"', '\'', '`'];
 const OPERATORS: [(&str, MatchOp); 4] =
     [("=~", MatchOp::Regex), ("!~", MatchOp::NotRegex), ("!=", MatchOp::NotEqual), ("=", MatchOp::Equal)];
 
@@ -69,8 +70,8 @@ fn comparison(text: &str) -> Option<(MatchOp, &str, &str)> {
     Some((op, value, rest))
 }
 
-fn quoted(text: &str) -> Option<(&str, &str)> {
-    let quote = text.chars().next().filter(|it| "\"'`".contains(*it))?;
+pub(super) fn quoted(text: &str) -> Option<(&str, &str)> {
+    let quote = text.chars().next().filter(|it| QUOTES.contains(it))?;
     text[1..].split_once(quote)
 }
 

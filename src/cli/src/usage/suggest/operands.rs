@@ -1,10 +1,12 @@
 //! Finds variables that stand for a whole metric. The text has `$` in place of each variable.
 //!
-//! A variable to the right of a metric and an operator, as in `load > $limit`, is taken for a number.
+//! A variable to the right of a metric and an operator, as in `load > $limit`, is taken for a number, unless the values
+//! of some variable are the names of metrics.
 
+use pharos_model::labels::METRIC_NAME;
 use pharos_promql::{Function, ValueType};
 
-use super::nameless::is_word;
+use super::nameless::{QUOTES, is_word};
 
 const AGGREGATIONS: [&str; 14] = [
     "sum",
@@ -25,11 +27,23 @@ const AGGREGATIONS: [&str; 14] = [
 const SET_OPERATORS: [&str; 3] = ["and", "or", "unless"];
 const MATCHING_KEYWORDS: [&str; 4] = ["on", "ignoring", "group_left", "group_right"];
 const OPERATOR_SIGNS: [char; 10] = ['+', '-', '*', '/', '%', '^', '<', '>', '=', '!'];
-const QUOTES: [char; 2] = ['"', '\''];
 
 pub(super) fn has_variable_operand(text: &str) -> bool {
-    let has_metric = |text: &str| text.match_indices('$').any(|(at, _)| is_metric(&text[..at], &text[at + 1..]));
+    let has_names = lists_metric_names(text);
+    let is_operand = |before: &str| {
+        has_names && before.trim_end_matches(|it: char| it == '(' || it.is_whitespace()).ends_with(OPERATOR_SIGNS)
+    };
+    let has_metric = |text: &str| {
+        text.match_indices('$').any(|(at, _)| is_operand(&text[..at]) || is_metric(&text[..at], &text[at + 1..]))
+    };
     expressions(text).any(has_metric) || text.match_indices("$)").any(|(at, _)| is_aggregated(&text[..at]))
+}
+
+/// Returns whether Grafana fills a variable with `metrics(...)` or `label_values(..., __name__)`.
+fn lists_metric_names(text: &str) -> bool {
+    let ends_lookup =
+        |(at, _)| enclosing_call(&text[..at]).is_some_and(|(callee, _)| last_word(callee) == "label_values");
+    text.contains("metrics(") || text.match_indices(METRIC_NAME).any(ends_lookup)
 }
 
 /// Returns the text from each key `expr` to the next key. Elsewhere, `up and $host` may be a title.

@@ -12,7 +12,7 @@
 //!   `recent_reads` lets the requests of a query share their read indexes at the second.
 //!
 //! Joins, sorts and other operators that need all rows run on the coordinator, the node that received the query. If a
-//! worker is lost, the query fails with [`crate::QueryError::Worker`]. Its [`crate::read_plan`] then retries it once
+//! worker is lost, the query fails with [`crate::QueryError::Worker`]. Its [`crate::read_plan`] then retries it
 //! without that worker, before any result has been returned.
 
 pub(crate) mod boundary;

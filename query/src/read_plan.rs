@@ -31,11 +31,11 @@ pub enum ReadKind {
 }
 
 impl ReadKind {
-    /// Returns how many failed nodes a read tolerates. The more work a retry repeats, the fewer there are.
+    /// Returns how many failed nodes a read tolerates. One would not be enough, because a swap of replicas leaves two
+    /// nodes behind at once.
     fn failed_nodes_max(self) -> usize {
         match self {
-            Self::Query | Self::SqlScan => 1,
-            Self::Lookup => 2,
+            Self::Query | Self::SqlScan | Self::Lookup => 2,
             Self::HeadCopy => usize::MAX,
         }
     }

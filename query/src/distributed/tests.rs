@@ -563,11 +563,12 @@ impl SeriesSource for Broken {
     }
 }
 
-/// Returns an engine over one partition. Worker `a` fails to read it, and worker `b` can read it if it is a replica.
+/// Returns an engine over one partition. Workers `a` and `c` fail to read it, and worker `b` can read it if it is a replica.
 fn over_broken(replicas: &[&str]) -> Engine {
     let whole = MemorySource::new(1);
     whole.append(&LabelSet::from_pairs([("__name__", "m")]), [Sample { ts: 0, value: 3.0 }]);
-    let sources: [(&str, Arc<dyn SeriesSource>); 2] = [("a", Arc::new(Broken)), ("b", Arc::new(whole))];
+    let sources: [(&str, Arc<dyn SeriesSource>); 3] =
+        [("a", Arc::new(Broken)), ("b", Arc::new(whole)), ("c", Arc::new(Broken))];
     let workers = sources.map(|(name, source)| (worker(name), Worker::new(source, clock(), 0)));
     let replicas = vec![replicas.iter().map(|name| worker(name)).collect()];
     let placement = FixedPlacement { replicas, local_worker: None };
@@ -581,6 +582,8 @@ fn a_worker_that_cannot_read_is_named_or_stood_in_for() {
         |engine: Engine| block_on(engine.instant(&TenantId::anonymous(), "sum(m)", 0, QueryOptions::default()));
     let error = evaluate(over_broken(&["a"])).unwrap_err();
     assert_eq!(error.to_string(), "worker a: data file f: checksum");
-    let Value::Vector(found) = evaluate(over_broken(&["a", "b"])).unwrap().value else { panic!("a vector") };
-    assert_eq!(found[0].point, Point::Float(3.0));
+    for replicas in [&["a", "b"][..], &["a", "c", "b"]] {
+        let Value::Vector(found) = evaluate(over_broken(replicas)).unwrap().value else { panic!("a vector") };
+        assert_eq!(found[0].point, Point::Float(3.0));
+    }
 }

@@ -25,7 +25,7 @@ fn next(plan: &mut ReadPlan, error: QueryError) -> Result<String, String> {
 #[test]
 fn each_kind_tolerates_its_number_of_failed_nodes_and_then_reports_the_last() {
     use ReadKind::{HeadCopy, Lookup, Query, SqlScan};
-    for (kind, last) in [(Query, "b"), (SqlScan, "b"), (Lookup, "c"), (HeadCopy, "d")] {
+    for (kind, last) in [(Query, "c"), (SqlScan, "c"), (Lookup, "c"), (HeadCopy, "d")] {
         let (mut plan, mut node) = (plan(kind), Ok("a".to_owned()));
         while let Ok(name) = &node {
             node = next(&mut plan, QueryError::Worker { worker: worker(name), reason: "down".into() });

@@ -22,6 +22,11 @@ fn a_data_folder_of_protocol_version_6_opens_whole() {
 }
 
 #[test]
+fn a_data_folder_of_protocol_version_8_opens_whole() {
+    check("6894342b", |_| {});
+}
+
+#[test]
 fn recovering_a_data_folder_of_a_release_keeps_it_whole() {
     let recover = |data: &Path| {
         let output = binary().args(["cluster", "recover", "--yes", "--storage.path"]).arg(data).output().unwrap();

@@ -93,7 +93,7 @@ DEBUG_NOTICE = This is the debug build, which is several times slower. Deploy th
 run: debug
 	@echo '$(DEBUG_NOTICE)'
 	python3 deploy/webhook.py $$$$ & exec $(DEBUG_PHAROS) server --config.file=deploy/prometheus.yml \
-		--alertmanager.config.file=deploy/alertmanager.yml --alerts.history --storage.path=./data --web.listen-address=$(LISTEN)
+		--alertmanager.config.file=deploy/alertmanager.yml --alerts.history --query.record-usage --storage.path=./data --web.listen-address=$(LISTEN)
 
 demo: debug
 	@echo '$(DEBUG_NOTICE)'

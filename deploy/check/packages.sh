@@ -8,7 +8,7 @@ WAY="$1"
 . "$DEPLOY/check/machine.sh"
 . "$DEPLOY/check/upgrade.sh"
 
-skip_without "$CHECK" curl jq ip
+skip_without "$CHECK" curl jq ip python3
 [ -z "${EMULATOR:-}" ] || skip "$CHECK" "the program is built for another architecture"
 case "$WAY" in
 archive) heading="Install from the archive" ;;
@@ -45,6 +45,15 @@ fi
 
 typed "test -s /usr/share/man/man1/pharos-server.1.gz -a -s /usr/share/bash-completion/completions/pharos"
 get /api/v2/receivers | jq --exit-status '.[0].name == "default"' >/dev/null || fail "the built-in Alertmanager is off"
+SECONDS=0
+python3 "$DEPLOY/webhook.py" $$ >"$WORK/notifications" &
+typed "cd /etc/pharos
+	echo 'groups: [{name: check, interval: 1s, rules: [{alert: Scraped, expr: up == 1}]}]' >rules/check.yml
+	sed --in-place 's/^    # /    /; s/localhost:5001/127.0.0.1:9199/; s/^route:/&\n  group_wait: 0s/' alertmanager.yml
+	systemctl reload pharos"
+await grep --fixed-strings '[firing] Scraped' "$WORK/notifications"
+typed "rm /etc/pharos/rules/check.yml"
+took "$WAY: notified"
 upgrade_and_go_back
 
 typed "$(manager) remove pharos"

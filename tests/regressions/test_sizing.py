@@ -1,4 +1,4 @@
-"""The examples of sizing.md had drifted from the constants on the same page."""
+"""The examples of sizing.md had drifted from its constants, and those from the measurements."""
 
 import re
 from pathlib import Path
@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 PAGE = (Path(__file__).parents[2] / "docs/manual/sizing.md").read_text()
+MEASURED = (Path(__file__).parents[2] / "docs/performance.md").read_text()
 DAY_SECONDS = 86_400
 
 
@@ -35,3 +36,28 @@ def test_the_examples_follow_from_the_constants(column):
         "Raw data files": [samples * constant(r"retention \* ([\d.]+) bytes") / 1e9],
     }.items():
         assert cell(row, column) == pytest.approx(expected, rel=0.03), row
+
+
+def measured(row, column):
+    """Returns the number so many cells after each cell of performance.md that has the text `row`."""
+    rests = re.findall(rf"\| {re.escape(row)} \|(.*)", MEASURED)
+    return [numbers(rest.split("|")[column])[0] for rest in rests]
+
+
+def test_the_constants_are_the_measured_ones():
+    def stated(pattern):
+        return numbers(re.search(pattern, PAGE)[0])
+
+    of_one = measured("Memory per series, bytes", 0)
+    of_three = measured("Memory per series, bytes", 3)[:2]
+    for found, expected in [
+        (cell("[Remote write]", 0), measured("CPU per sample, µs", 0)),
+        (cell("[Remote write]", 1), measured("CPU per sample, µs", 3)),
+        (cell("[Scrapes, rules", 0), measured("Pharos, one node, without redundancy", 0)),
+        (cell("[Scrapes, rules", 1), measured("Pharos, three nodes", 0)),
+        (stated(r"\d+ to \d+ bytes per series"), [min(of_one), max(of_one)]),
+        (stated(r"each node of a cluster \d+\sto\s\d+"), [total / 3 for total in of_three]),
+        (stated(r"[\d.]+ to [\d.]+ bytes per sample"), measured("By target", 0) + measured("Shuffled", 0)),
+        (stated(r"retention \* [\d.]+"), numbers(re.search(r"a sample takes\s[\d.]+", MEASURED)[0])),
+    ]:
+        assert found == pytest.approx(expected, rel=0.03)

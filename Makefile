@@ -36,7 +36,7 @@
 #                         and jepsen-disasters. Jepsen uses a release build and the promised time bounds, so the machine must be idle.
 #   make test-upgrade RELEASED=FILE   Upgrades a cluster under load, node by node, from the released binary FILE to this version.
 #   make test-kubernetes RELEASED=FILE   Installs, upgrades, drains and scales the Helm chart on three kubelets in throwaway namespaces,
-#                         which needs root. FILE is the binary of 1bc0052a. PHAROS=FILE uses a binary that is already built.
+#                         which needs root. FILE is the binary of COMMIT (6894342b). PHAROS=FILE uses a binary that is already built.
 #   make check-deploy     Installs the packages and the image in throwaway namespaces, which needs root, and validates the Helm chart.
 #                         PHAROS=FILE uses a binary that is already built.
 #   make simulate         Runs SEEDS (300) clusters on simulated time and the model of the controller, in up to five minutes.

@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Runs the tests in pods/ on a Kubernetes cluster that exists only in namespaces of its own. It needs root. Arguments go to pytest.
 #   PHAROS    the binary under test
-#   RELEASED  the binary of the release 1bc0052a, whose chart and image are upgraded
+#   RELEASED  the binary of the release that is upgraded
+#   COMMIT    the commit of that release, which has its chart and its image, by default 6894342b
 #   OUT       a folder that receives the logs of all servers and pods, as logs.tar.gz
 set -euo pipefail
 PHAROS="$(realpath --canonicalize-existing "${PHAROS:?set PHAROS to the binary under test}")"
@@ -12,7 +13,7 @@ cd "$(dirname "$0")/../.."
 . tests/kubernetes/pods/cgroups.sh
 
 check="the tests on Kubernetes"
-release=1bc0052a
+release="${COMMIT:-6894342b}"
 python="${PYTHON:-python3}"
 skip_without "$check" buildah cc containerd coredns ctr etcd helm ip iptables kube-apiserver kube-controller-manager kube-proxy \
 	kube-scheduler kubectl kubelet openssl ptp runc strip weed

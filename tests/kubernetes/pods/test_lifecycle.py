@@ -40,7 +40,7 @@ def test_an_installation_scrapes_and_alerts(step, client):
     assert sorted(node["zone"] for node in members(client)) == [f"machine-{number}" for number in (1, 2, 3)]
 
 
-def test_an_upgrade_replaces_the_sidecars(step, release, client):
+def test_an_upgrade_keeps_the_rules_and_leaves_no_sidecars(step, release, client):
     with step():
         release.upgrade(image={"tag": "new"})
         wait_until("the nodes read the objects", lambda: "prometheusRule/shop/shop" in json.dumps(client.data("/api/v1/rules")))

@@ -23,6 +23,7 @@ use pharos_maintenance::tasks::{Damage, Maintenance, RaftHeadLog, merges_at_once
 use pharos_memory::MemoryBudget;
 use pharos_model::supervisor::Need;
 use pharos_model::{Clock, Supervisor};
+use pharos_query::QueryRuntimes;
 use pharos_query::distributed::{Worker, WorkerContext};
 use pharos_query::source::{Local, SeriesSource};
 use pharos_replica::catalogs::{Catalogs, Fallback};
@@ -56,7 +57,6 @@ use crate::memory_budget::MemoryShares;
 use crate::peers::formation::{is_empty, wait_after_catch_up};
 use crate::peers::load;
 use crate::peers::membership::{ClusterOpener, OpenedCluster};
-use crate::query_threads::QueryRuntimes;
 use crate::read::all_partitions::ClusterPartitions;
 use crate::read::partial::PartialReads;
 use crate::read::peer_handlers::{serve_lookups, serve_worker};

@@ -8,7 +8,8 @@ use std::cell::Cell;
 use std::io;
 use std::sync::Once;
 
-use tokio::runtime::{Builder, Handle};
+use pharos_query::QueryRuntimes;
+use tokio::runtime::Builder;
 use tracing::warn;
 
 use crate::owned_runtime::OwnedRuntime;
@@ -30,15 +31,6 @@ impl ThreadClass {
     pub(crate) fn current() -> Self {
         CLASS.get()
     }
-}
-
-/// The runtimes for whole queries, and for the fragments that other nodes request.
-#[derive(Clone, Debug)]
-pub struct QueryRuntimes {
-    pub requests: Handle,
-    pub rules: Handle,
-    /// Runs the requests of busy tenants. The kernel interrupts its threads for all other work.
-    pub background: Handle,
 }
 
 /// Owns the [`QueryRuntimes`], each of which has one thread per core.
@@ -103,7 +95,7 @@ mod tests {
         };
         let normal = priority().1;
         let threads = QueryThreads::start().unwrap();
-        let on = async |runtime: Handle| runtime.spawn(async move { priority() }).await.unwrap();
+        let on = async |runtime: tokio::runtime::Handle| runtime.spawn(async move { priority() }).await.unwrap();
         assert_eq!(on(threads.runtimes().background).await, (ThreadClass::Background, libc::SCHED_IDLE));
         assert_eq!(on(threads.runtimes().rules).await, (ThreadClass::Rules, normal));
         assert_eq!(on(threads.runtimes().requests).await, (ThreadClass::Requests, normal));

@@ -162,9 +162,7 @@ async fn start_parts(
     let remote_read_clients = Arc::new(RemoteReadClients { stores, node: node.clone(), clock: clock.clone() });
     let engine = engine(&flags, loaded, &budget, &node, &clock)?
         .with_observer(reads.clone())
-        .with_runtime(runtimes.requests)
-        .with_rule_runtime(runtimes.rules)
-        .with_background_runtime(flags.query_demotes_busy_tenants.then_some(runtimes.background))
+        .with_runtimes(runtimes)
         .with_views(views.clone())
         .with_remote_stores(remote_read_clients.clone());
     registry.register(Box::new(engine.metrics().clone()))?;
@@ -375,6 +373,7 @@ fn engine(
         max_concurrency: flags.query_concurrency_max,
         max_queued_per_tenant: flags.query_queued_per_tenant_max,
         // A waiting query holds a connection, and pushes and probes need the rest.
+        demotes_busy_tenants: flags.query_demotes_busy_tenants,
         max_backlog: flags.web_connections_max.div_ceil(4) as usize,
         max_samples: flags.query_samples_max,
         memory_limit: flags.query_memory_bytes_max,

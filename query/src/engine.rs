@@ -33,7 +33,6 @@ use parking_lot::{Mutex, RwLock};
 use pharos_memory::{MemoryBudget, MemoryKind};
 use pharos_model::{Clock, ReadScope, TenantId, TimestampMs};
 use pharos_promql::{Expr, ParserOptions};
-use tokio::runtime::Handle;
 
 use self::active::ActiveQueries;
 pub use self::active::{ActiveQuery, SlowQuery};
@@ -48,6 +47,7 @@ pub use self::metrics::Metrics;
 pub use self::observer::{ReadObserver, Reader};
 use self::run::QueryRun;
 pub use self::sql::SqlRequest;
+pub use self::task::QueryRuntimes;
 use self::tenant_load::TenantLoads;
 use self::usage::MetricUsage;
 pub use self::usage::MetricUse;
@@ -79,6 +79,8 @@ pub struct EngineOptions {
     pub max_queued_per_tenant: Option<usize>,
     /// Maximum number of all such queries, except during a short burst. Unlimited by default.
     pub max_backlog: usize,
+    /// Whether the requests of tenants that keep the node busy run on the background threads. Off by default.
+    pub demotes_busy_tenants: bool,
     /// Maximum number of samples that one query may hold in memory. Default 50 million.
     pub max_samples: u64,
     /// Maximum number of bytes that the operators of one query may buffer. Default 1 GiB.
@@ -113,6 +115,7 @@ impl Default for EngineOptions {
             max_concurrency: 20,
             max_queued_per_tenant: None,
             max_backlog: usize::MAX,
+            demotes_busy_tenants: false,
             max_samples: 50_000_000,
             memory_limit: 1 << 30,
             memory: MemoryBudget::unlimited(),
@@ -186,12 +189,8 @@ pub struct Engine {
     views: Option<Arc<dyn Views>>,
     /// Held while a plan runs on its caller's thread, so that queries occupy at most one of those threads.
     inline_turn: Mutex<()>,
-    /// A dedicated runtime for queries. If `None`, queries run on the caller's threads.
-    threads: Option<Handle>,
-    /// The runtime for the queries of rules. If `None`, they share that of other queries.
-    rule_threads: Option<Handle>,
-    /// The runtime for the requests of busy tenants. If `None`, no tenant counts as busy.
-    background_threads: Option<Handle>,
+    /// If `None`, queries run on the caller's threads.
+    runtimes: Option<QueryRuntimes>,
     loads: TenantLoads,
     gate: Gate,
     active: ActiveQueries,
@@ -261,9 +260,7 @@ impl Engine {
             remote_stores: None,
             views: None,
             inline_turn: Mutex::default(),
-            threads: None,
-            rule_threads: None,
-            background_threads: None,
+            runtimes: None,
             loads: TenantLoads::default(),
             gate: Gate::new(options.max_concurrency, options.max_queued_per_tenant, Some(&metrics))
                 .with_backlog_max(options.max_backlog),
@@ -300,21 +297,9 @@ impl Engine {
         Self { views: Some(views), ..self }
     }
 
-    /// Makes queries run on a dedicated runtime, so that the caller's threads stay free to notice client disconnects.
-    /// The runtime's threads need stacks of [`crate::THREAD_STACK_BYTES`].
-    pub fn with_runtime(self, threads: Handle) -> Self {
-        Self { threads: Some(threads), ..self }
-    }
-
-    /// Makes the queries of rules run on this runtime, so that their tasks do not queue behind those of requests.
-    pub fn with_rule_runtime(self, rule_threads: Handle) -> Self {
-        Self { rule_threads: Some(rule_threads), ..self }
-    }
-
-    /// Makes the requests of tenants that keep the node busy run on this runtime, whose threads should have a low
-    /// priority.
-    pub fn with_background_runtime(self, background_threads: Option<Handle>) -> Self {
-        Self { background_threads, ..self }
+    /// Makes queries run on dedicated threads, so that the caller's threads stay free to notice client disconnects.
+    pub fn with_runtimes(self, runtimes: QueryRuntimes) -> Self {
+        Self { runtimes: Some(runtimes), ..self }
     }
 
     /// Returns the collectors for the node's metrics registry.
@@ -443,7 +428,7 @@ impl Engine {
                 tokio::select! {
                     biased;
                     outcome = waits().attempts(|memory| self.attempt(run(memory))) => return outcome,
-                    () = self.demote_if_busy(&begun, tenant, &options) => {}
+                    () = self.demote_if_busy(&begun, tenant) => {}
                 }
             }
         };
@@ -464,7 +449,7 @@ impl Engine {
             return run.evaluate_view(view).await;
         }
         let begun = run.begun;
-        let turn = self.turn(begun, run.tenant, run.options).await?;
+        let turn = self.turn(begun, run.tenant).await?;
         let evaluated = tokio::time::timeout_at(begun.ends, run.evaluate()).await;
         let evaluated = evaluated.map_err(over_time(PHASE_EVALUATION))?;
         if let (Err(QueryError::Memory(_)), Some(shared)) = (&evaluated, &run.options.shared_scans) {

@@ -41,7 +41,7 @@ pub mod testing;
 /// Stack size for threads that run queries. It fits the recursion for the deepest expression that the parser accepts.
 pub const THREAD_STACK_BYTES: usize = 16 << 20;
 
-pub use engine::{Engine, EngineOptions, QueryOptions, QueryRange};
+pub use engine::{Engine, EngineOptions, QueryOptions, QueryRange, QueryRuntimes};
 pub use error::QueryError;
 pub use exec::SharedScans;
 pub use resolution::Resolution;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 use pharos_memory::{Account, MemoryBudget, MemoryKind};
+use pharos_query::QueryRuntimes;
 use pharos_query::distributed::Worker;
 use pharos_replica::local_partitions::LocalPartitions;
 use pharos_replica::peers::{Handlers, Message, Raw, rejected, to_stream};
@@ -13,7 +14,6 @@ use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::query_threads::QueryRuntimes;
 use crate::read::all_partitions::CopyRequest;
 use crate::read::index_query::{self, WireRequest};
 use crate::read::workers::{BackgroundFragmentRequest, FragmentRequest, RuleFragmentRequest, WorkerRequest};

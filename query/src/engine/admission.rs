@@ -53,10 +53,9 @@ impl Engine {
         &'a self,
         begun: &'a RegisteredQuery,
         tenant: &'a TenantId,
-        options: &QueryOptions,
     ) -> Result<QueryPermit<'a>, QueryError> {
         let arrived = self.clock.monotonic();
-        let (loads, is_demoted) = (self.loads_for(options), begun.is_demoted.load(Ordering::Relaxed));
+        let (loads, is_demoted) = (self.loads_for(begun), begun.is_demoted.load(Ordering::Relaxed));
         let is_busy = |now| is_demoted || loads.is_some_and(|loads| loads.is_busy(tenant, now));
         let class = match (is_demoted, is_busy(arrived)) {
             (true, _) => Class::Demoted,

@@ -11,7 +11,7 @@ use pharos_model::TenantId;
 
 use super::gate::Class;
 use super::tenant_load::TenantLoads;
-use super::{Engine, QueryOptions, RegisteredQuery};
+use super::{Engine, RegisteredQuery};
 
 const CHECK_EVERY: Duration = Duration::from_millis(100);
 /// A query that is older than these checks take keeps its priority, so that little work is lost.
@@ -19,14 +19,13 @@ const CHECKS_MAX: usize = 10;
 
 impl Engine {
     /// Returns the loads of the tenants, unless the query is exempt from demotion.
-    pub(super) fn loads_for(&self, options: &QueryOptions) -> Option<&TenantLoads> {
-        let is_request = Class::of(options.origin.as_deref()) == Class::Request;
-        Some(&self.loads).filter(|_| is_request && self.background_threads.is_some())
+    pub(super) fn loads_for(&self, query: &RegisteredQuery) -> Option<&TenantLoads> {
+        Some(&self.loads).filter(|_| query.class == Class::Request && self.options.demotes_busy_tenants)
     }
 
     /// Returns when the query should start again in the background. It stays there, so this happens at most once.
-    pub(super) async fn demote_if_busy(&self, query: &RegisteredQuery, tenant: &TenantId, options: &QueryOptions) {
-        if let Some(loads) = self.loads_for(options).filter(|loads| loads.is_shared()) {
+    pub(super) async fn demote_if_busy(&self, query: &RegisteredQuery, tenant: &TenantId) {
+        if let Some(loads) = self.loads_for(query).filter(|loads| loads.is_shared()) {
             for _ in 0..CHECKS_MAX {
                 tokio::time::sleep(CHECK_EVERY).await;
                 let has_normal_priority = query.listed.runs() && !query.is_background.load(Ordering::Relaxed);

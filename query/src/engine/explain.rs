@@ -90,7 +90,7 @@ impl Engine {
                     let explained = tokio::time::timeout_at(begun.ends, run.explain_view(view, request.analyze)).await;
                     return explained.map_err(over_time(PHASE_EVALUATION))?;
                 }
-                let _turn = self.turn(&begun, tenant, &options).await?;
+                let _turn = self.turn(&begun, tenant).await?;
                 let explained = tokio::time::timeout_at(begun.ends, run.explain(request.analyze)).await;
                 explained.map_err(over_time(PHASE_EVALUATION))?
             };

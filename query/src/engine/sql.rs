@@ -93,7 +93,7 @@ impl Statement {
         // This wait comes first, so that it holds no slot that PromQL could use.
         let entered = timeout_at(begun.ends, engine.sql_processes.enter(&request.tenant));
         let _slot = entered.await.map_err(over_time(PHASE_QUEUE))??;
-        let turn = engine.turn(begun, &request.tenant, &request.options).await?;
+        let turn = engine.turn(begun, &request.tenant).await?;
         let context = Arc::new(self.context(memory));
         let query = Arc::clone(&context.query);
         begun.listed.set_context(&query);
@@ -113,13 +113,13 @@ impl Statement {
     async fn run_in_process(&self, context: Arc<SqlContext>) -> Result<(), QueryError> {
         let Self { engine, request, times, begun, out } = self;
         engine.source.refresh_layouts().await?;
-        let SqlRequest { tenant, text, rows_max, format, options, .. } = request;
+        let SqlRequest { tenant, text, rows_max, format, .. } = request;
         let threads = engine.options.parallelism.max(1);
         let job = Job { text: text.clone(), now_ms: times.start_ms, rows_max: *rows_max, format: *format, threads };
         let is_background = begun.is_background.load(Ordering::Relaxed);
         let demoted = async {
             if !is_background {
-                engine.demote_if_busy(begun, tenant, options).await;
+                engine.demote_if_busy(begun, tenant).await;
             }
         };
         let mut process = engine.sql_processes.take(is_background)?;

@@ -22,16 +22,35 @@ use crate::exec::operator_exec::OperatorExec;
 /// What a plan on the caller's thread takes of the 128 units after which tokio makes a task yield.
 const INLINE_BUDGET_UNITS: usize = 48;
 
+/// The runtimes for whole queries, and for the fragments that other nodes request. Their threads need stacks of
+/// [`crate::THREAD_STACK_BYTES`].
+#[derive(Clone, Debug)]
+pub struct QueryRuntimes {
+    pub requests: Handle,
+    /// Keeps the tasks of rules from queueing behind those of requests.
+    pub rules: Handle,
+    /// Runs the requests of busy tenants. Its threads should have a low priority.
+    pub background: Handle,
+}
+
+impl QueryRuntimes {
+    /// Runs all queries on one runtime.
+    pub fn shared(runtime: &Handle) -> Self {
+        Self { requests: runtime.clone(), rules: runtime.clone(), background: runtime.clone() }
+    }
+}
+
 impl Engine {
     /// Returns the runtime for a query that has its permit.
     pub(super) fn threads_of(&self, query: &RegisteredQuery) -> Option<&Handle> {
-        if query.is_background.load(Ordering::Relaxed) {
-            self.background_threads.as_ref()
+        let runtimes = self.runtimes.as_ref()?;
+        Some(if query.is_background.load(Ordering::Relaxed) {
+            &runtimes.background
         } else if query.class == Class::Rule {
-            self.rule_threads.as_ref().or(self.threads.as_ref())
+            &runtimes.rules
         } else {
-            self.threads.as_ref()
-        }
+            &runtimes.requests
+        })
     }
 
     /// Runs `work`, which executes `plan`. A small plan finishes on the caller's thread; see [`inline`].

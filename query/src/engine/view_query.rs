@@ -81,7 +81,7 @@ impl QueryRun<'_> {
 
     async fn outcome_of(&self, view: &Arc<View>, gathered: Gathered) -> Result<QueryOutcome, QueryError> {
         let Gathered { plan, parts, mut warnings, mut infos, memory: _memory } = gathered;
-        let turn = self.engine.turn(self.begun, self.tenant, self.options).await?;
+        let turn = self.engine.turn(self.begun, self.tenant).await?;
         let (context, prepared) = self.prepare_view(view, &plan, parts).await?;
         let _waiting = context.cancel_on_drop();
         let value = self.view_value(&prepared, &context).await?;
@@ -137,7 +137,7 @@ impl QueryRun<'_> {
         if self.options.staleness_markers || self.options.overlay.is_some() {
             return Err(QueryError::Execution(format!("view {} has no stored samples to read", view.name)));
         }
-        let _turn = self.engine.turn(self.begun, self.tenant, self.options).await?;
+        let _turn = self.engine.turn(self.begun, self.tenant).await?;
         let (tree, lowered) = self.lowered().await?;
         // The sources cannot be told to leave out old samples.
         if !self.lookback_warnings(&lowered.query).is_empty() {

@@ -18,7 +18,8 @@ use pharos_model::causes::with_causes;
 use pharos_node::flags::ServerFlags;
 use pharos_node::usage::Reads;
 use pharos_node::views::ClusterViews;
-use pharos_node::{DeletionTasks, LookupGate, MemoryShares, Node, NodeContext, QueryRuntimes, client_context};
+use pharos_node::{DeletionTasks, LookupGate, MemoryShares, Node, NodeContext, client_context};
+use pharos_query::QueryRuntimes;
 use pharos_query::{Engine, EngineOptions};
 use pharos_replica::applied_version::AppliedVersion;
 use pharos_replica::tasks::Tasks;
@@ -116,11 +117,7 @@ impl Server {
             clock: clock.clone(),
             supervisor: Supervisor::register(&registry, clock.clone(), sleep)?,
             registry: registry.clone(),
-            query_runtimes: QueryRuntimes {
-                requests: Handle::current(),
-                rules: Handle::current(),
-                background: Handle::current(),
-            },
+            query_runtimes: QueryRuntimes::shared(&Handle::current()),
             memory: memory.clone(),
             shares,
             phase: watch::Sender::default(),

@@ -177,7 +177,7 @@ impl Bench {
         let node = Box::pin(Node::open(&flags.node, Retention::new(&flags.node), context)).await.unwrap();
         let options = EngineOptions { memory: memory.clone(), ..EngineOptions::default() };
         let engine = Engine::new(node.source().clone(), options, agreed).unwrap();
-        let engine = Arc::new(engine.with_runtime(threads.runtimes().rules));
+        let engine = Arc::new(engine.with_runtimes(threads.runtimes()));
         let receiver = Receiver::new(
             ReceiverConfig::new(1),
             node.router().clone(),

@@ -1,6 +1,7 @@
 //! Tests that busy tenants move to the background threads, and that rules have threads of their own.
 
 use futures::future::join_all;
+use tokio::runtime::Handle;
 
 use super::*;
 
@@ -9,8 +10,8 @@ async fn flood(has_neighbour: bool, busy_after: Duration) -> (u64, u64) {
     let source = Waiting { inner: MemorySource::new(1), go: Arc::default(), selecting: Arc::default() };
     source.inner.append(&LabelSet::from_pairs([("__name__", "m")]), [Sample { ts: 0, value: 7.0 }]);
     let (go, selecting, clock) = (source.go.clone(), source.selecting.clone(), Arc::new(ManualClock::default()));
-    let engine = Engine::new(Arc::new(source), EngineOptions::default(), clock.clone()).unwrap();
-    let engine = engine.with_background_runtime(Some(Handle::current()));
+    let options = EngineOptions { demotes_busy_tenants: true, ..EngineOptions::default() };
+    let engine = Engine::new(Arc::new(source), options, clock.clone()).unwrap();
     let (noisy, quiet) = (TenantId::anonymous(), TenantId::new("quiet").unwrap());
     if has_neighbour {
         engine.instant(&quiet, "1", 0, QueryOptions::default()).await.unwrap();
@@ -45,7 +46,8 @@ async fn a_rule_is_evaluated_while_requests_hold_all_their_threads() {
     // Nothing drives this runtime, so its tasks wait as they would behind a long query.
     let held = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
     let engine = engine(series(20_000), EngineOptions::default());
-    let engine = engine.with_runtime(held.handle().clone()).with_rule_runtime(Handle::current());
+    let engine =
+        engine.with_runtimes(QueryRuntimes { rules: Handle::current(), ..QueryRuntimes::shared(held.handle()) });
     let origin = QueryOrigin::RuleGroup { file: "rules.yml".into(), name: "group".into() };
     let options = QueryOptions { origin: Some(Arc::new(origin)), ..QueryOptions::default() };
     let long_text = format!("scalar(count(m)){}", " ".repeat(5_000));

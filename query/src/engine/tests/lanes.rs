@@ -23,7 +23,7 @@ fn the_result_is_bit_identical_for_any_number_of_threads() {
     let evaluate = |parallelism: usize, text: &str| {
         let engine = engine(source.clone(), EngineOptions { parallelism, ..EngineOptions::default() });
         let threads = tokio::runtime::Builder::new_multi_thread().worker_threads(3).enable_time().build().unwrap();
-        let outcome = range(&engine.with_runtime(threads.handle().clone()), text).unwrap();
+        let outcome = range(&engine.with_runtimes(QueryRuntimes::shared(threads.handle())), text).unwrap();
         (outcome.value, outcome.infos, outcome.stats.total_queryable_samples)
     };
     for text in ["sum(m)", "avg by (g) (rate(m[20s]))", "stddev(m)", "m > 5", "topk by (g) (2, m)", "rate(m[1m])"] {
@@ -153,7 +153,7 @@ fn a_large_selection_is_evaluated_side_by_side() {
     let source = Rendezvous { state: Arc::clone(&state), series_count: 10_000 };
     let engine = engine(source, EngineOptions { parallelism: 2, ..EngineOptions::default() });
     let threads = tokio::runtime::Builder::new_multi_thread().worker_threads(3).enable_time().build().unwrap();
-    instant(&engine.with_runtime(threads.handle().clone()), "m").unwrap();
+    instant(&engine.with_runtimes(QueryRuntimes::shared(threads.handle())), "m").unwrap();
     assert_eq!((*state.arrived.lock().unwrap(), state.estimates.load(Ordering::SeqCst)), (2, 1));
 }
 

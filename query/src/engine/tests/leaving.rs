@@ -77,7 +77,7 @@ fn work_that_does_not_wait_ends_where_it_is() {
     for text in ["m", "rate(m[1m])", "m[1m]", "sum(m)", "m + on () group_left () vector(scalar(m))"] {
         let (source, gate) = gated();
         let threads = threads();
-        let engine = engine(source, EngineOptions::default()).with_runtime(threads.handle().clone());
+        let engine = engine(source, EngineOptions::default()).with_runtimes(QueryRuntimes::shared(threads.handle()));
         block_on(async {
             let tenant = TenantId::anonymous();
             let mut query = Box::pin(engine.instant(&tenant, text, 0, QueryOptions::default()));
@@ -93,7 +93,7 @@ fn work_that_does_not_wait_ends_where_it_is() {
 fn work_that_does_not_wait_ends_with_the_querys_timeout() {
     let (source, gate) = gated();
     let threads = threads();
-    let engine = engine(source, EngineOptions::default()).with_runtime(threads.handle().clone());
+    let engine = engine(source, EngineOptions::default()).with_runtimes(QueryRuntimes::shared(threads.handle()));
     block_on(async {
         // The timeout is long enough for the read to start on a busy machine. The query then blocks until it times out.
         let options = QueryOptions { timeout: Some(Duration::from_secs(3)), ..QueryOptions::default() };

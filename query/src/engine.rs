@@ -53,8 +53,8 @@ use self::usage::MetricUsage;
 pub use self::usage::MetricUse;
 use crate::distributed::{Channels, Placement};
 use crate::error::QueryError;
-use crate::exec::SharedScans;
 use crate::exec::context::PHASE_EVALUATION;
+use crate::exec::{ConcurrentJoins, SharedScans};
 use crate::functions::Grid;
 use crate::memory::{MEMORY_WAIT_MAX, MemoryWaits};
 pub use crate::range::QueryRange;
@@ -206,6 +206,7 @@ pub struct Engine {
 struct Workers {
     placement: Arc<dyn Placement>,
     channels: Arc<dyn Channels>,
+    concurrent_joins: Arc<ConcurrentJoins>,
 }
 
 /// The text of a query, and optionally its syntax tree if the caller has already parsed or modified it.
@@ -280,7 +281,8 @@ impl Engine {
         let memory = self.options.memory_limit;
         let session = self.session.with_workers(Arc::clone(&channels));
         let session = session.map_err(|e| QueryError::from_datafusion(&e, memory))?;
-        Ok(Self { session, workers: Some(Workers { placement, channels }), ..self })
+        let concurrent_joins = Arc::new(ConcurrentJoins::new(self.metrics.sequential_joins.clone()));
+        Ok(Self { session, workers: Some(Workers { placement, channels, concurrent_joins }), ..self })
     }
 
     /// Makes queries include the series of remote stores. A store that fails to respond adds a warning to the query.

@@ -49,6 +49,7 @@ mod sources;
 mod topk;
 
 pub use context::{Limits, QueryContext};
+pub(crate) use join::concurrent::ConcurrentJoins;
 pub use matrix_selector::{raw_request, unpack as unpack_raw};
 pub use merge::SAME_LABELSET;
 pub use operator_metrics::{OperatorStats, OperatorTotals, measured};

@@ -22,6 +22,7 @@ pub struct Metrics {
     pub(super) queue_refusals: IntCounter,
     samples: IntCounter,
     pub(super) retries: IntCounter,
+    pub(super) sequential_joins: IntCounter,
     pub(super) slice_retries: IntCounter,
     pub(super) background: IntCounter,
     pub(super) demotions: IntCounter,
@@ -89,6 +90,11 @@ impl Metrics {
             retries: IntCounter::new(
                 "pharos_query_retries_total",
                 "Queries that were run again because a worker was lost.",
+            )
+            .expect(VALID),
+            sequential_joins: IntCounter::new(
+                "pharos_query_sequential_joins_total",
+                "Joins that read their sides from workers in turn, because too many others were reading both at once.",
             )
             .expect(VALID),
             slice_retries: IntCounter::new(
@@ -167,7 +173,7 @@ impl Metrics {
         self.samples.inc_by(samples);
     }
 
-    fn parts(&self) -> [&dyn Collector; 17] {
+    fn parts(&self) -> [&dyn Collector; 18] {
         [
             &self.queries,
             &self.concurrent_max,
@@ -175,6 +181,7 @@ impl Metrics {
             &self.queue_refusals,
             &self.samples,
             &self.retries,
+            &self.sequential_joins,
             &self.slice_retries,
             &self.background,
             &self.demotions,

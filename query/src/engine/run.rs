@@ -155,6 +155,8 @@ impl QueryRun<'_> {
         query.use_start_timestamps = engine.options.use_start_timestamps;
         query.resolution = self.options.resolution;
         query.shared_scans = self.options.shared_scans.clone();
+        let workers = engine.workers.as_ref().filter(|_| snapshot.is_some());
+        query.concurrent_joins = workers.map(|workers| Arc::clone(&workers.concurrent_joins));
         query.snapshot = snapshot;
         if self.options.per_step_stats {
             query.count_per_step(self.times.grid());

@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 use pharos_memory::Account;
 use pharos_model::{Clock, Matcher, ReadScope, TenantId};
 
+use super::ConcurrentJoins;
 use super::inline;
 use super::read_id::ReadId;
 use super::report::QueryReport;
@@ -70,6 +71,8 @@ pub struct QueryContext {
     pub slice_ms: Option<i64>,
     /// The assignment of partitions to workers for this query, or `None` if the whole query runs locally.
     pub snapshot: Option<PlacementSnapshot>,
+    /// Set if the query reads from workers.
+    pub(crate) concurrent_joins: Option<Arc<ConcurrentJoins>>,
     /// Whether this is the context of a fragment on a worker.
     pub is_fragment: bool,
     /// Whether selectors keep exactly the matchers written in the query, without inferred ones.
@@ -119,6 +122,7 @@ impl QueryContext {
             resolution: Resolution::default(),
             slice_ms: None,
             snapshot: None,
+            concurrent_joins: None,
             is_fragment: false,
             keeps_matchers: false,
             measures: false,

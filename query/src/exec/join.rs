@@ -5,6 +5,7 @@
 //! Instead, the rows of both sides are collected by match group, and each pair is evaluated at the steps where both
 //! have a value (the AND of their bitmaps).
 
+pub(crate) mod concurrent;
 mod elements;
 mod labels;
 mod points;
@@ -18,7 +19,6 @@ use self::labels::ResultLabels;
 use self::points::Points;
 use self::sides::{Group, Sides};
 use super::RowStream;
-use super::collected_rows::CollectedRows;
 use super::context::QueryContext;
 use super::input::once;
 use super::keys::StepsByKey;
@@ -37,8 +37,7 @@ const UNRESERVED_BYTES_MAX: usize = 16 << 10;
 
 pub(super) fn run(call: OperatorContext) -> Result<RowStream> {
     Ok(once(async move {
-        let left = CollectedRows::from_input(&call, 0).await?;
-        let right = CollectedRows::from_input(&call, 1).await?;
+        let (left, right) = concurrent::collect_sides(&call).await?;
         let Op::Match { op, matching, return_bool, names } = &*call.op else { unreachable!("planned as a match") };
         let mut sides = Sides::new(&left.rows, &right.rows, matching, call.grid.words());
         let duplicate = sides.first_duplicate();

@@ -7,6 +7,8 @@ use super::*;
 use crate::source::{Local, Readers};
 use crate::testing::stores::Stores;
 
+const ROUND_TRIP: Duration = Duration::from_millis(100);
+
 /// Real partitions that count how often a node would request read indexes.
 #[derive(Debug)]
 struct CountedReaders {
@@ -44,6 +46,7 @@ impl Transport for CountedTransport {
 
     async fn stream(&self, _: &WorkerId, request: Vec<u8>) -> Result<ByteStream, String> {
         self.streams.fetch_add(1, Ordering::Relaxed);
+        tokio::time::sleep(ROUND_TRIP).await;
         self.worker.serve(&request).await
     }
 }
@@ -74,5 +77,28 @@ async fn a_worker_gets_one_request_per_selector_and_waits_once_per_query_or_batc
             assert_eq!(found[0].point, Point::Float(expected));
         }
         assert_eq!(cost(), [3, rounds]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_selectors_of_joins_share_a_round_trip_up_to_the_limit() {
+    let remote = Worker::new(Arc::new(series(20)), clock(), 0);
+    let transport = Arc::new(CountedTransport { worker: remote, streams: AtomicUsize::new(0) });
+    let placement = FixedPlacement { replicas: vec![vec![worker("a")]; 6], local_worker: None };
+    let engine = alone(MemorySource::new(6), EngineOptions::default());
+    let engine = engine.with_workers(Arc::new(placement), Arc::new(Remote(transport))).unwrap();
+    let tenant = TenantId::anonymous();
+    // Each query has four joins.
+    let text = "(sum(m) + max(m offset 1ms)) / (count(m offset 2ms) - min(m offset 3ms)) * count(m offset 4ms)";
+    let local = alone(series(20), EngineOptions::default());
+    let expected = local.instant(&tenant, text, 10, QueryOptions::default()).await.unwrap().value;
+
+    for (queries, is_one_round_trip) in [(8, true), (9, false), (1, true)] {
+        let began = tokio::time::Instant::now();
+        let running = (0..queries).map(|_| engine.instant(&tenant, text, 10, QueryOptions::default()));
+        for outcome in futures::future::join_all(running).await {
+            assert_eq!(outcome.unwrap().value, expected);
+        }
+        assert_eq!(began.elapsed() < 2 * ROUND_TRIP, is_one_round_trip, "{queries} queries");
     }
 }

@@ -2,6 +2,7 @@
 
 use datafusion::common::DataFusionError;
 use pharos_memory::MemoryError;
+use pharos_model::PartitionId;
 use pharos_model::partition::NoReplica;
 use pharos_storage::select::{LookupError, ReadError};
 
@@ -69,6 +70,18 @@ impl QueryError {
             Self::OutdatedLayout { worker: Some(worker) }
         } else {
             Self::Worker { worker, reason }
+        }
+    }
+
+    /// Returns the partition whose replica could not be read. Workers report that as text.
+    pub(crate) fn unreadable_replica(&self) -> Option<PartitionId> {
+        match self {
+            Self::Read(ReadError::Elsewhere { partition, .. }) => Some(*partition),
+            Self::Worker { reason, .. } => {
+                let (subject, _) = reason.split_once(" cannot be read on this node now")?;
+                subject.rsplit(' ').next()?.parse().ok().map(PartitionId)
+            }
+            _ => None,
         }
     }
 

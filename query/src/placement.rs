@@ -52,6 +52,9 @@ pub trait Placement: fmt::Debug + Send + Sync {
     /// Returns the local node's worker ID, if it is a worker.
     fn local_worker(&self) -> Option<WorkerId>;
 
+    /// Notes that a replica could not be read, so that later reads can prefer another.
+    fn avoid_replica(&self, _worker: &WorkerId, _partition: PartitionId) {}
+
     /// Returns whether the cluster has workers that hold no replicas and only run queries.
     fn has_query_nodes(&self) -> bool {
         false

@@ -63,6 +63,12 @@ impl Placement for WorkerPlacement {
         Some(worker_of(self.0.own))
     }
 
+    fn avoid_replica(&self, worker: &WorkerId, partition: PartitionId) {
+        if let Some(node) = node_of(worker) {
+            self.0.avoid_replica(node, partition);
+        }
+    }
+
     fn has_query_nodes(&self) -> bool {
         self.0.topology.latest().query_nodes().next().is_some()
     }

@@ -51,3 +51,31 @@ fn a_local_error_is_retried_only_if_another_replica_can_help() {
     assert_eq!(retried(ReadKind::Query, ReadError::ObjectStore("unreachable".into())), None);
     assert_eq!(retried(ReadKind::Lookup, ReadError::Stopped("no quorum".into())), None);
 }
+
+#[derive(Debug, Default)]
+struct Avoiding(parking_lot::Mutex<Vec<(WorkerId, PartitionId)>>);
+
+impl Placement for Avoiding {
+    fn snapshot(&self, _: &[PartitionId], _: &[WorkerId]) -> Result<Option<PlacementSnapshot>, NoReplica> {
+        Ok(None)
+    }
+
+    fn local_worker(&self) -> Option<WorkerId> {
+        Some(worker("a"))
+    }
+
+    fn avoid_replica(&self, worker: &WorkerId, partition: PartitionId) {
+        self.0.lock().push((worker.clone(), partition));
+    }
+}
+
+#[test]
+fn the_placement_learns_of_each_lagging_replica_even_if_the_read_fails() {
+    let behind = |id| ReadError::Elsewhere { partition: PartitionId(id), reason: "it is catching up".into() };
+    let placement = Arc::new(Avoiding::default());
+    let mut plan = ReadPlan::new(ReadKind::Query, Some(placement.clone()));
+    next(&mut plan, behind(3).into()).unwrap();
+    next(&mut plan, QueryError::from_worker(worker("b"), "down".into())).unwrap();
+    next(&mut plan, QueryError::from_worker(worker("c"), behind(17).to_string())).unwrap_err();
+    assert_eq!(*placement.0.lock(), [(worker("a"), PartitionId(3)), (worker("c"), PartitionId(17))]);
+}

@@ -91,13 +91,13 @@ impl Config {
         Ok(config)
     }
 
-    /// Formats the configuration as YAML, with defaults filled in and secrets masked.
-    pub fn to_yaml(&self) -> String {
-        self.to_yaml_value().to_yaml()
+    /// Returns the size of the configuration as YAML, with its URLs at their full length.
+    pub(crate) fn yaml_bytes(&self) -> usize {
+        self.to_yaml_value().to_yaml().len()
     }
 
-    /// Like [`Self::to_yaml`], but also masks the credentials in URLs, because any reader may see a status.
-    pub fn to_status_yaml(&self) -> String {
+    /// Formats the configuration as YAML, with defaults filled in. Secrets and the credentials in URLs are masked.
+    pub fn to_yaml(&self) -> String {
         let mut value = self.to_yaml_value();
         value.redact_urls("");
         value.to_yaml()

@@ -28,6 +28,7 @@ pub(super) trait ToYamlValue {
 
 impl YamlValue {
     /// Masks the credentials in the values of all keys that name a URL. `key` is the key of this value.
+    /// The type of a setting cannot decide, because a URL that may be a template is a plain string.
     pub(super) fn redact_urls(&mut self, key: &str) {
         match self {
             // Routes hold labels, with which `amtool config routes test` matches.

@@ -26,7 +26,7 @@ pub(super) fn of_config(config: &Config) -> usize {
     };
     let clients = integrations.iter().enumerate().filter(has_own_client).count();
     let senders = integrations.len() * INTEGRATION_BYTES + clients * CLIENT_BYTES;
-    ALERTMANAGER_BYTES + senders + of_route(&config.route, 0) + PARSED_FACTOR * config.to_yaml().len()
+    ALERTMANAGER_BYTES + senders + of_route(&config.route, 0) + PARSED_FACTOR * config.yaml_bytes()
 }
 
 pub(super) fn of_templates(files: &BTreeMap<String, String>) -> usize {

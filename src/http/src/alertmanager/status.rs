@@ -26,7 +26,7 @@ pub(super) async fn status(
     let alertmanager = &instance.alertmanager;
     let (config, cluster) =
         alertmanager.inspect(|view| (view.dispatcher.active_config().clone(), cluster(&app, &view, &tenant)));
-    Ok(shown(&app, &cluster, &config.config.to_status_yaml()))
+    Ok(shown(&app, &cluster, &config.config.to_yaml()))
 }
 
 pub(super) fn shown(app: &App, cluster: &Value, config: &str) -> Response {

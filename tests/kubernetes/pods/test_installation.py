@@ -24,7 +24,8 @@ def release(api, shop, operator_token):
         "web": {"routePrefix": "/pharos", "tls": {"existingSecret": release.create_certificate(HOST)}},
         "auth": {"existingSecret": "pharos-operator", "required": True},
         "serviceMonitor": {"enabled": True},
-        "monitors": {"enabled": True, "secretNamespaces": ["fresh"]},
+        # The chart's own monitor would otherwise leave the nodes to the job `pharos`.
+        "monitors": {"enabled": True, "scrapeTwice": True, "secretNamespaces": ["fresh"]},
     }
     release.install(CHART, "new", **values)
     yield release

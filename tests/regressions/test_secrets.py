@@ -13,6 +13,7 @@ from mocks import Certificate, Response, Store, environment, mock_fixture  # noq
 from nodes import log_of, start_with, wait_until_shipped
 from samples import ADMIN, LIFECYCLE, ONE_PARTITION, now, push_document, run, series, write
 from servers import eventually, free_port
+from test_oidc import encoded
 
 ROOT = Path(__file__).parents[2]
 # Some keys accept only a UUID.
@@ -225,6 +226,35 @@ def output_of_flags(group, pharos):
         yield name, log_of(server)
 
 
+def output_of_logins(group, pharos, address):
+    """Plants the secret in auth.yml, in the token for a provider, and in the credentials of requests."""
+    token, operator = group.folder / "provider.token", group.folder / "operator.token"
+    token.write_text(SECRET)
+    operator.write_text(run(pharos, "auth", "token").stdout)
+    as_operator = {"Authorization": f"Bearer {operator.read_text().strip()}"}
+    server = group.pharos(pharos, ONE_PARTITION, ADMIN, "--log.level=debug", f"--auth.operator-token-file={operator}").ready()
+    grants = [{"roles": ["read"], "tenants": ["a"]}]
+    provider = {"issuer": f"http://{address}", "audience": "pharos", "claim_grants": [{"claims": {"sub": "s"}, "grants": grants}]}
+    wrong = [{"identities": [{"name": "n", key: SECRET, "grants": grants}]} for key in ["token", "token_sha256"]]
+    wrong += [{"oidc": [provider | {"issuer": f"htp://user:{SECRET}@{address}"}]}]
+    right = {"oidc": [provider | {"bearer_token_file": str(token)}]}
+    for document in [*wrong, right]:
+        status, body = server.ask("PUT", "/api/v1/config/documents/auth.yml?expected=0", json.dumps(document).encode(), as_operator)
+        assert (status == 200) == (document is right), body
+        yield "auth.yml", body.decode()
+
+    claims = {"iss": provider["issuer"], "aud": "pharos", "sub": "s", "exp": now() // 1000 + 600}
+    unsigned = ".".join(encoded(json.dumps(part).encode()) for part in [{"alg": "RS256", "kid": "1"}, claims])
+    for credentials in [f"Bearer {SECRET}", f"Bearer {unsigned}.{SECRET}", f"Basic {base64.b64encode(f'u:{SECRET}'.encode()).decode()}"]:
+        status, body = server.ask("GET", "/api/v1/labels", headers={"Authorization": credentials})
+        assert status in (401, 503), body
+        yield "login", body.decode()
+    eventually("the provider's refusal is logged", lambda: re.search(rf"{address}.*403", log_of(server)), 30)
+    yield "status with a provider", server.ask("GET", "/api/v1/status/cluster", headers=as_operator)[1].decode()
+    server.kill()
+    yield "log of logins", log_of(server)
+
+
 def secret_keys(folder):
     """Reads the keys from the source, so that a new one cannot be forgotten here."""
     declared = "".join(file.read_text() for file in (ROOT / folder).rglob("*.rs"))
@@ -305,6 +335,7 @@ def test_no_secret_reaches_a_log_an_error_or_a_status(group, pharos, mock):
         *output_of_commands(group.folder, pharos, addresses),
         *output_of_syntax_errors(group.folder, pharos),
         *output_of_flags(group, pharos),
+        *output_of_logins(group, pharos, refusing.address),
         *output_of_stores(group, pharos, refusing.address, variables),
         *output_of_a_node(group, pharos, addresses, variables),
         *output_of_a_refused_deletion(group, pharos, mock, variables),

@@ -11,11 +11,11 @@ python="${PYTHON:-python3}"
 	skip tests/regressions "$python lacks one of the packages adbc-driver-flightsql, cramjam, pyarrow, pytest and pytest-xdist, which make peers installs"
 
 ignored=()
-# ignore_without PROGRAM FILE
+# ignore_without PROGRAM FILE[::TEST]
 ignore_without() {
 	command -v "$1" >/dev/null && return
 	record_skip "$2" "$1 is not installed"
-	ignored+=("--ignore=$2")
+	if [[ "$2" = *::* ]]; then ignored+=("--deselect=$2"); else ignored+=("--ignore=$2"); fi
 }
 ignore_without faketime tests/regressions/test_clocks.py
 ignore_without helm tests/regressions/test_chart.py
@@ -26,8 +26,8 @@ ignore_without openssl tests/regressions/test_secrets.py
 ignore_without openssl tests/regressions/test_tls.py
 ignore_without prometheus tests/regressions/test_failover.py
 ignore_without prometheus-alertmanager tests/regressions/test_failover.py
-ignore_without prometheus tests/regressions/test_usage.py
-ignore_without prometheus tests/regressions/test_views.py
+ignore_without prometheus tests/regressions/test_usage.py::test_senders_see_no_failure_if_everything_is_dropped
+ignore_without prometheus tests/regressions/test_views.py::test_two_clusters_and_a_prometheus_agree_with_their_union
 ignore_without promtool tests/regressions/test_import.py
 for program in curl prometheus prometheus-alertmanager promtool; do
 	ignore_without "$program" tests/regressions/test_migration.py

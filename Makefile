@@ -188,6 +188,7 @@ else
 	PHAROS_RELEASED=$(abspath $(RELEASED)) $(CARGO) test --workspace --test upgrade -- --nocapture
 	PHAROS_RELEASED=$(abspath $(RELEASED)) PHAROS=$(abspath $(DEBUG_PHAROS)) PYTHONPATH=tests/regressions:tests/compat \
 		$(PYTHON) -B -m pytest -p no:cacheprovider --quiet tests/upgrade
+	$(PYTHON) -B tests/compat/released_data.py $(abspath $(RELEASED)) $(abspath $(DEBUG_PHAROS))
 endif
 
 test-kubernetes: $(if $(PHAROS),,release)

@@ -138,7 +138,13 @@ impl Node {
 
         let fetched_bytes_max = config.query_store_bytes_max.unwrap_or(u64::MAX);
         let locator = local.locator.clone();
-        let all = ClusterPartitions::new(local.clone(), locator.clone(), config.is_query_node(), &context.registry)?;
+        let all = ClusterPartitions::new(
+            local.clone(),
+            locator.clone(),
+            config.is_query_node(),
+            context.memory.clone(),
+            &context.registry,
+        )?;
         let partial_reads = PartialReads::new(all.clone(), &context.registry)?;
         let source = Local::new(local.clone()).with_all_partitions(Arc::new(all));
         let source: Arc<dyn SeriesSource> = Arc::new(source.with_fetched_bytes_max(fetched_bytes_max));

@@ -4,6 +4,7 @@
 
 pub(crate) mod active_queries;
 pub(crate) mod all_partitions;
+mod cluster_index;
 pub(crate) mod head_stats;
 pub(crate) mod heads;
 pub(crate) mod index;

@@ -6,6 +6,7 @@ mod in_memory;
 mod local;
 mod overlay;
 mod reader_cache;
+mod rehashed;
 mod remote_scope;
 mod remote_stores;
 mod scoped;

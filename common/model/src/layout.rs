@@ -8,7 +8,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::labels::LabelSet;
-use crate::matcher::Matcher;
+use crate::matcher::{MatchOp, Matcher};
 use crate::partition::{PartitionId, fixed_target, pick, series_key, spread_key, target_key};
 use crate::tenant::TenantId;
 
@@ -44,9 +44,14 @@ impl SpreadTarget {
 
     /// Returns whether a series of this target may satisfy the matchers.
     pub(crate) fn may_match(&self, matchers: &[Matcher]) -> bool {
+        // Regular expressions are not run, because compiling one can be expensive.
+        let allows = |matcher: &Matcher, value: &str| match matcher.op {
+            MatchOp::NotEqual => matcher.value != value,
+            _ => matcher.single_value().is_none_or(|only| only == value),
+        };
         matchers.iter().all(|matcher| match (matcher.name.as_str(), &self.instance) {
-            ("job", _) => matcher.single_value().is_none_or(|job| job == self.job),
-            ("instance", Some(own)) => matcher.single_value().is_none_or(|instance| instance == own),
+            ("job", _) => allows(matcher, &self.job),
+            ("instance", Some(own)) => allows(matcher, own),
             _ => true,
         })
     }
@@ -120,8 +125,20 @@ impl Layout {
     }
 
     /// Returns the partition that has all series of a target, or `None` if the target is spread.
-    pub(crate) fn of_target(&self, tenant: &TenantId, job: &str, instance: &str) -> Option<PartitionId> {
+    pub fn of_target(&self, tenant: &TenantId, job: &str, instance: &str) -> Option<PartitionId> {
         (!self.spreads(job, instance)).then(|| self.of_key(target_key(tenant, job, instance)))
+    }
+
+    /// Returns the targets that only one of two layouts spreads.
+    pub(crate) fn rehashed_targets<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = &'a SpreadTarget> {
+        let in_either = self.spread().iter().chain(other.spread());
+        in_either.filter(|target| self.spread().contains(target) != other.spread().contains(target))
+    }
+
+    /// Returns whether both layouts assign each series that satisfies the matchers to the same partition.
+    pub(crate) fn agrees_with(&self, other: &Self, matchers: &[Matcher]) -> bool {
+        (self.count, &self.shard) == (other.count, &other.shard)
+            && !self.rehashed_targets(other).any(|target| target.may_match(matchers))
     }
 
     pub(crate) fn spread(&self) -> &[SpreadTarget] {

@@ -174,9 +174,22 @@ impl Layouts {
         changes
     }
 
-    /// Returns whether all samples in `range` were routed by the layout of `era`.
-    pub fn is_uniform(&self, era: usize, range: TimeRange) -> bool {
-        self.schedule.eras_in(range).all(|other| other == era || self.in_era(other) == self.in_era(era))
+    /// Returns whether all matching samples in `range` are where the layout of `era` would have routed them.
+    pub fn is_uniform(&self, era: usize, matchers: &[Matcher], range: TimeRange) -> bool {
+        self.schedule
+            .eras_in(range)
+            .all(|other| other == era || self.in_era(other).agrees_with(&self.in_era(era), matchers))
+    }
+
+    /// Returns the jobs that may have matching series, and that are not spread as in `era` during all of `range`.
+    pub fn rehashed_jobs(&self, era: usize, matchers: &[Matcher], range: TimeRange) -> BTreeSet<String> {
+        let dividing = self.in_era(era);
+        let mut jobs = BTreeSet::new();
+        for other in self.schedule.eras_in(range).map(|other| self.in_era(other)) {
+            let targets = dividing.rehashed_targets(&other).filter(|target| target.may_match(matchers));
+            jobs.extend(targets.map(|target| target.job.clone()));
+        }
+        jobs
     }
 
     /// Returns the partitions that can have samples in `range` of series that satisfy the matchers.
@@ -215,7 +228,7 @@ impl Layouts {
                 continue;
             }
             layout.overlapping(&dividing, home).into_iter().for_each(|partition| add(partition, None));
-            let jobs = self.rehashed_jobs(&dividing, &layout, home, matchers);
+            let jobs = self.rehashed_jobs_at(&dividing, &layout, home, matchers);
             if !jobs.is_empty() {
                 layout.partitions().for_each(|partition| add(partition, Some(&jobs)));
             }
@@ -224,19 +237,17 @@ impl Layouts {
     }
 
     /// Returns the jobs that may have matching series at `home` in `dividing`, and whose keys differ in `other`.
-    fn rehashed_jobs(
+    fn rehashed_jobs_at(
         &self,
         dividing: &Layout,
         other: &Layout,
         home: PartitionId,
         matchers: &[Matcher],
     ) -> BTreeSet<String> {
-        let in_one = dividing.spread().iter().chain(other.spread());
-        let in_one = in_one.filter(|target| dividing.spread().contains(target) != other.spread().contains(target));
         let may_be_at_home = |target: &&SpreadTarget| {
             let only = target.instance.as_ref().and_then(|it| dividing.of_target(&self.tenant, &target.job, it));
             only.is_none_or(|only| only == home) && target.may_match(matchers)
         };
-        in_one.filter(may_be_at_home).map(|target| target.job.clone()).collect()
+        dividing.rehashed_targets(other).filter(may_be_at_home).map(|target| target.job.clone()).collect()
     }
 }

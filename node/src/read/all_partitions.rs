@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use pharos_memory::{MemoryBudget, MemoryKind};
 use pharos_model::partition::NoReplica;
-use pharos_model::{Matcher, NodeId, PartitionId, SeriesFilter, TenantId, TimeRange};
+use pharos_model::{Matcher, NodeId, PartitionId, SeriesFilter, StringList, TenantId, TimeRange};
 use pharos_query::QueryError;
 use pharos_query::read_plan::{ReadKind, ReadPlan};
 use pharos_query::source::{AllPartitions, ReadError, SelectRequest};
@@ -22,14 +23,25 @@ use pharos_storage::select::{HEAD_COPY_BYTES_MAX, HeadCopy};
 use pharos_watch::Latest;
 use prometheus::{IntCounter, Registry};
 use serde::{Deserialize, Serialize};
+use tokio::sync::{Semaphore, SemaphorePermit};
+use tracing::debug;
 
+use crate::read::cluster_index::ClusterIndex;
+use crate::read::index_query::{IndexQuery, IndexRequest};
 use crate::read::workers::worker_of;
+
+/// Maximum number of copies and lookups that a node requests at a time. Further ones wait, because a transfer fails if
+/// a node already has 128 with its peer.
+const REQUESTS_MAX: usize = 48;
 
 #[derive(Clone, Debug)]
 pub(crate) struct ClusterPartitions {
     local: Arc<LocalPartitions>,
     locator: PartitionLocator,
     is_query_node: bool,
+    memory: MemoryBudget,
+    requests: Arc<Semaphore>,
+    waits: IntCounter,
     copied_bytes: IntCounter,
     /// Set for a read that accepts a partial result.
     outage: Option<Arc<Outage>>,
@@ -56,6 +68,7 @@ impl ClusterPartitions {
         local: Arc<LocalPartitions>,
         locator: PartitionLocator,
         is_query_node: bool,
+        memory: MemoryBudget,
         registry: &Registry,
     ) -> Result<Self, prometheus::Error> {
         let copied_bytes = pharos_model::metrics::counter(
@@ -63,14 +76,26 @@ impl ClusterPartitions {
             "pharos_query_remote_head_bytes_total",
             "Bytes of recent samples that queries on this node have fetched from the heads of other nodes.",
         )?;
-        Ok(Self { local, locator, is_query_node, copied_bytes, outage: None })
+        let waits = pharos_model::metrics::counter(
+            registry,
+            "pharos_query_remote_head_waits_total",
+            "Copies of heads, and lookups of spread targets, that had to wait because too many others were running.",
+        )?;
+        let requests = Arc::new(Semaphore::new(REQUESTS_MAX));
+        Ok(Self { local, locator, is_query_node, memory, requests, waits, copied_bytes, outage: None })
     }
 
     pub(crate) fn during(&self, outage: Arc<Outage>) -> Self {
         Self { outage: Some(outage), ..self.clone() }
     }
 
+    async fn request_permit(&self) -> SemaphorePermit<'_> {
+        self.waits.inc_by((self.requests.available_permits() == 0).into());
+        self.requests.acquire().await.expect("the semaphore is never closed")
+    }
+
     async fn download(&self, node: NodeId, request: &CopyRequest) -> Result<HeadCopy, CallError> {
+        let _permit = self.request_permit().await;
         let Raw(bytes) = client::download_up_to(&**self.locator.peers(), node, request, HEAD_COPY_BYTES_MAX).await?;
         self.copied_bytes.inc_by(bytes.len() as u64);
         Ok(HeadCopy(bytes))
@@ -131,6 +156,21 @@ impl AllPartitions for ClusterPartitions {
             "cannot read the recent samples of partition {partition}: {}",
             reasons.join("; ")
         )))
+    }
+
+    async fn label_values(&self, name: &str, request: &SelectRequest) -> Option<StringList> {
+        let request = IndexRequest {
+            tenant: request.tenant.clone(),
+            matcher_sets: vec![request.matchers.clone()],
+            range: request.range,
+            limit: usize::MAX,
+            memory: Arc::new(self.memory.account(MemoryKind::Metadata)),
+            outage: self.outage.clone(),
+        };
+        let _permit = self.request_permit().await;
+        let index = ClusterIndex { local: &self.local };
+        let values = index.texts(IndexQuery::LabelValues(name.to_owned()), &request).await;
+        values.inspect_err(|error| debug!(%error, "cannot look up the spread targets of a selector")).ok()
     }
 
     fn catalog(&self, partition: PartitionId) -> Arc<Catalog> {

@@ -8,11 +8,12 @@ use async_trait::async_trait;
 use futures::future::try_join_all;
 use futures::{StreamExt, TryStreamExt, stream};
 use pharos_model::schedule::PartitionRead;
-use pharos_model::{Layouts, Matcher, PartitionId, SeriesFilter};
+use pharos_model::{Layouts, Matcher, PartitionId, SeriesFilter, StringList, TenantId};
 use pharos_storage::datafile::FileCache;
 use pharos_storage::manifest::{Catalog, Freshness};
 use pharos_storage::select::{HeadCopy, MergedPart, MergedReader, Selection};
 
+use super::rehashed::RehashedSeries;
 use super::{ReadError, ReadUnit, Readers, SelectRequest};
 
 /// Maximum number of units that are selected together, and of heads that one unit copies at a time.
@@ -33,6 +34,10 @@ pub trait AllPartitions: fmt::Debug + Send + Sync {
         filter: Option<&SeriesFilter>,
     ) -> Result<HeadCopy, ReadError>;
 
+    /// Returns the values of a label among the matching series of all partitions, including those of all writes that
+    /// were acknowledged before this call. Returns `None` if they cannot be looked up.
+    async fn label_values(&self, name: &str, request: &SelectRequest) -> Option<StringList>;
+
     fn catalog(&self, partition: PartitionId) -> Arc<Catalog>;
 
     fn file_cache(&self) -> Arc<FileCache>;
@@ -43,27 +48,32 @@ pub trait AllPartitions: fmt::Debug + Send + Sync {
     }
 }
 
-/// Returns a selection for each of the first few units.
-pub(super) async fn select_merged(
-    readers: &dyn Readers,
-    all: &dyn AllPartitions,
-    units: &[ReadUnit],
-    request: &SelectRequest,
-) -> Result<Vec<Selection>, ReadError> {
+/// Returns layouts that cover all writes which were acknowledged before this call.
+pub(super) async fn current_layouts(readers: &dyn Readers, tenant: &TenantId) -> Result<Layouts, ReadError> {
     readers.refresh_layouts().await?;
-    let tenant = &request.tenant;
     // A tenant that is neither registered nor awaited has no samples, so any layout will do.
     let is_new = !readers.awaits_census(tenant);
     let layouts = readers.layouts(tenant).or_else(|| is_new.then(|| readers.schedule().of_wide_tenant(tenant)));
-    let layouts = layouts.ok_or_else(|| {
+    layouts.ok_or_else(|| {
         ReadError::Stopped(format!("the cluster is still searching for the partitions of tenant {tenant}: retry later"))
-    })?;
-    try_join_all(units.iter().take(UNITS_AT_ONCE).map(|unit| select_unit(all, &layouts, *unit, request))).await
+    })
+}
+
+/// Returns a selection for each of the first few units.
+pub(super) async fn select_merged(
+    all: &dyn AllPartitions,
+    layouts: &Layouts,
+    rehashed: &RehashedSeries,
+    units: &[ReadUnit],
+    request: &SelectRequest,
+) -> Result<Vec<Selection>, ReadError> {
+    try_join_all(units.iter().take(UNITS_AT_ONCE).map(|unit| select_unit(all, layouts, rehashed, *unit, request))).await
 }
 
 async fn select_unit(
     all: &dyn AllPartitions,
     layouts: &Layouts,
+    rehashed: &RehashedSeries,
     unit: ReadUnit,
     request: &SelectRequest,
 ) -> Result<Selection, ReadError> {
@@ -71,9 +81,10 @@ async fn select_unit(
     if era > layouts.schedule().newest_era() || home.0 >= layouts.schedule().partitions() {
         return Err(ReadError::Stopped(format!("partition {home} does not exist in era {era}")));
     }
-    let is_uniform = layouts.is_uniform(era, request.range);
+    let is_uniform = layouts.is_uniform(era, &request.matchers, request.range);
     let filter = (!is_uniform).then(|| SeriesFilter { layout: layouts.in_era(era), partition: home.0 });
-    let reads = layouts.reads_of(era, home, &request.matchers, request.range);
+    let mut reads = layouts.reads_of(era, home, &request.matchers, request.range);
+    reads.retain(|read| read.jobs.is_none() || rehashed.has_target_in(home));
     let copies: Vec<_> = reads.into_iter().map(|read| read_head(all, read, request, filter.as_ref())).collect();
     let parts = stream::iter(copies).buffered(HEADS_AT_ONCE).try_collect().await?;
     let bucket = all.catalog(home).bucket().clone();

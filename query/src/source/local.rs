@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use futures::future::{BoxFuture, try_join_all};
-use pharos_model::{Layout, PartitionId, TenantId, TimeRange, TimestampMs};
+use pharos_model::{Layout, Layouts, PartitionId, TenantId, TimeRange, TimestampMs};
 use pharos_storage::select::{self, PartitionReader, PartitionVersion, Readers, SampleSlices};
 
-use super::across_eras::{AllPartitions, select_merged};
+use super::across_eras::{AllPartitions, current_layouts, select_merged};
 use super::reader_cache::ReaderCache;
+use super::rehashed::RehashedSeries;
 use super::{
     ChangesSince, Condensing, Estimate, HistogramSamples, LostSamples, Omissions, PastRawSpan, Projection, ReadError,
     ReadUnit, ResolutionRead, Revision, SampleColumns, Samples, SelectRequest, Selection, SeriesBatch, SeriesSamples,
@@ -60,7 +61,7 @@ impl Local {
     fn count_direct(&self, units: &[ReadUnit], request: &SelectRequest) -> usize {
         let (schedule, era) = (self.readers.schedule(), units.first().copied().map_or(0, ReadUnit::era));
         let is_uniform = || match self.readers.layouts(&request.tenant) {
-            Some(layouts) => layouts.is_uniform(era, request.range),
+            Some(layouts) => layouts.is_uniform(era, &request.matchers, request.range),
             None => !self.readers.awaits_census(&request.tenant),
         };
         let is_known = era <= schedule.newest_era();
@@ -92,6 +93,42 @@ impl Local {
         let mut selected = PartitionReader::select_some(others.collect(), request, projection).await?.into_iter();
         let next = |is_empty| if is_empty { Some(Box::new(NoSeries) as _) } else { selected.next().map(boxed) };
         Ok(Some(are_empty.into_iter().map_while(next).collect()))
+    }
+
+    /// Selects the first of `units`, which needs more than its local replica, and the next ones that are read alike.
+    async fn select_across(
+        &self,
+        all: &dyn AllPartitions,
+        units: &[ReadUnit],
+        request: &SelectRequest,
+        projection: Projection,
+    ) -> Result<Vec<Box<dyn Selection>>, ReadError> {
+        let layouts = current_layouts(&*self.readers, &request.tenant).await?;
+        let era = units[0].era();
+        let rehashed = self.rehashed(all, &layouts, era, request).await;
+        let is_affected = rehashed.has_series_in(units[0].partition());
+        let is_alike = |unit: &&ReadUnit| unit.era() == era && rehashed.has_series_in(unit.partition()) == is_affected;
+        let units = &units[..units.iter().take_while(is_alike).count()];
+        let request = if is_affected { request } else { &rehashed.exclude_from(request) };
+        if !is_affected && let Some(selections) = self.select_direct(units, request, projection).await? {
+            return Ok(selections);
+        }
+        Ok(select_merged(all, &layouts, &rehashed, units, request).await?.into_iter().map(boxed).collect())
+    }
+
+    async fn rehashed(
+        &self,
+        all: &dyn AllPartitions,
+        layouts: &Layouts,
+        era: usize,
+        request: &SelectRequest,
+    ) -> RehashedSeries {
+        let is_known = era <= layouts.schedule().newest_era();
+        let jobs = is_known.then(|| layouts.rehashed_jobs(era, &request.matchers, request.range));
+        let Some(jobs) = jobs.filter(|jobs| !jobs.is_empty()) else { return RehashedSeries::default() };
+        let cell = self.cache.as_ref().map(|cache| cache.rehashed(era, &jobs, request)).unwrap_or_default();
+        let dividing = layouts.in_era(era);
+        cell.get_or_init(|| RehashedSeries::find(all, &dividing, jobs, request)).await.clone()
     }
 }
 
@@ -149,7 +186,8 @@ impl SeriesSource for Local {
     }
 
     fn series_bound(&self, units: &[ReadUnit], request: &SelectRequest) -> Option<usize> {
-        if self.era_at(request.range.start_ms) != self.era_at(request.range.end_ms) {
+        let spans_eras = self.era_at(request.range.start_ms) != self.era_at(request.range.end_ms);
+        if spans_eras && self.count_direct(units, request) < units.len() {
             return None;
         }
         let readers = self.cache.as_ref()?.cached(units.iter().copied().map(ReadUnit::partition))?;
@@ -165,10 +203,7 @@ impl SeriesSource for Local {
         match (self.select_direct(units, request, projection).await?, &self.all) {
             (Some(selections), _) => Ok(selections),
             (None, _) if units.is_empty() => Ok(Vec::new()),
-            (None, Some(all)) => {
-                let merged = Box::pin(select_merged(&*self.readers, &**all, units, request)).await?;
-                Ok(merged.into_iter().map(boxed).collect())
-            }
+            (None, Some(all)) => Box::pin(self.select_across(&**all, units, request, projection)).await,
             (None, None) => Err(ReadError::Stopped("this source cannot read across eras".to_owned())),
         }
     }

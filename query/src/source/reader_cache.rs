@@ -1,13 +1,15 @@
 //! The partition readers of one query. Getting a reader waits for other nodes, so all selectors share the first one.
 
-use std::collections::BTreeMap;
-use std::sync::OnceLock;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
-use pharos_model::{PartitionId, Schedule, TenantId};
+use pharos_model::{Matcher, PartitionId, Schedule, TenantId, TimestampMs};
 use pharos_storage::select::PartitionReader;
+use tokio::sync::OnceCell;
 
-use super::{ReadError, Readers};
+use super::rehashed::RehashedSeries;
+use super::{ReadError, Readers, SelectRequest};
 
 /// What a query has obtained so far.
 #[derive(Debug, Default)]
@@ -15,6 +17,18 @@ pub(super) struct ReaderCache {
     by_partition: Mutex<BTreeMap<PartitionId, PartitionReader>>,
     /// The threads that share a selector must choose their units from the same eras.
     pub schedule: OnceLock<Schedule>,
+    rehashed: Mutex<HashMap<RehashedKey, Arc<OnceCell<RehashedSeries>>>>,
+}
+
+/// Everything that a lookup of [`RehashedSeries`] depends on.
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct RehashedKey {
+    era: usize,
+    jobs: BTreeSet<String>,
+    tenant: TenantId,
+    matchers: Vec<Matcher>,
+    range: (TimestampMs, TimestampMs),
+    may_downsample: bool,
 }
 
 impl ReaderCache {
@@ -34,6 +48,24 @@ impl ReaderCache {
             self.by_partition.lock().extend(missing.into_iter().zip(readers));
         }
         Ok(self.cached(partitions.iter().copied()).expect("all readers were just kept"))
+    }
+
+    /// Returns the cell in which all units of a selector share their lookup.
+    pub(super) fn rehashed(
+        &self,
+        era: usize,
+        jobs: &BTreeSet<String>,
+        request: &SelectRequest,
+    ) -> Arc<OnceCell<RehashedSeries>> {
+        let key = RehashedKey {
+            era,
+            jobs: jobs.clone(),
+            tenant: request.tenant.clone(),
+            matchers: request.matchers.clone(),
+            range: (request.range.start_ms, request.range.end_ms),
+            may_downsample: request.downsampling.is_some(),
+        };
+        Arc::clone(self.rehashed.lock().entry(key).or_default())
     }
 
     /// Returns a reader for each partition, if all of them are cached.

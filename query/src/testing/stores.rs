@@ -5,14 +5,16 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use fastrand::Rng;
 use pharos_fs::Disk;
+use pharos_memory::{MemoryBudget, MemoryKind};
 use pharos_model::histogram::packed::PackedHistogram;
 use pharos_model::{
-    Era, LabelSet, PartitionId, Schedule, SeriesFilter, SpreadTarget, TenantId, TimeRange, TimestampMs,
+    Era, LabelSet, PartitionId, Schedule, SeriesFilter, SpreadTarget, StringList, TenantId, TimeRange, TimestampMs,
 };
 use pharos_storage::datafile::{FILE_CACHE_BYTES_MAX, FileCache};
 use pharos_storage::head::SealRule;
@@ -23,7 +25,7 @@ use pharos_storage::partition::{Metrics, Partition, PartitionOptions};
 use pharos_storage::record::{AppendLimits, AppendRecordBuilder, AppendResponse, StartTimestampMode};
 use pharos_storage::retention::Keep;
 use pharos_storage::seal::{HeadLog, HeadLogError, OnDamage, Sealer};
-use pharos_storage::select::{HeadCopy, PartitionReader};
+use pharos_storage::select::{HeadCopy, LookupLimits, PartitionReader};
 use prometheus::Registry;
 use tempfile::TempDir;
 
@@ -53,6 +55,8 @@ pub(crate) struct Stores {
     pub readers: Vec<PartitionReader>,
     pub cache: Arc<FileCache>,
     pub metrics: StorageMetrics,
+    pub head_copies: AtomicUsize,
+    pub fails_lookups: AtomicBool,
     _dir: TempDir,
 }
 
@@ -114,7 +118,15 @@ impl Stores {
             PartitionReader::new(Arc::new(opened.expect("an empty folder").partition), catalog, cache.clone())
         };
         let readers = (0..schedule.partitions()).map(PartitionId).map(open).collect();
-        let stores = Self { schedule, readers, cache, metrics, _dir: dir };
+        let stores = Self {
+            schedule,
+            readers,
+            cache,
+            metrics,
+            head_copies: AtomicUsize::new(0),
+            fails_lookups: AtomicBool::new(false),
+            _dir: dir,
+        };
         stores.append(memory, IN_ORDER).await?;
         for reader in &stores.readers {
             let sealer = Sealer {
@@ -246,7 +258,16 @@ impl AllPartitions for Stores {
         request: &SelectRequest,
         filter: Option<&SeriesFilter>,
     ) -> Result<HeadCopy, ReadError> {
+        self.head_copies.fetch_add(1, Ordering::Relaxed);
         self.readers[usize::from(partition.0)].copy_head(request, filter).await
+    }
+
+    async fn label_values(&self, name: &str, request: &SelectRequest) -> Option<StringList> {
+        let memory = Arc::new(MemoryBudget::unlimited().account(MemoryKind::Metadata));
+        let limits = LookupLimits { results_max: usize::MAX, memory };
+        let lists = PartitionReader::label_values(self.readers.clone(), name, request, &limits).await;
+        let values = StringList::merge(&lists.expect("a store that works"), usize::MAX);
+        (!self.fails_lookups.load(Ordering::Relaxed)).then_some(values)
     }
 
     fn catalog(&self, partition: PartitionId) -> Arc<Catalog> {
@@ -271,6 +292,10 @@ impl AllPartitions for WithoutReplicas {
         filter: Option<&SeriesFilter>,
     ) -> Result<HeadCopy, ReadError> {
         self.0.copy_head(partition, request, filter).await
+    }
+
+    async fn label_values(&self, name: &str, request: &SelectRequest) -> Option<StringList> {
+        self.0.label_values(name, request).await
     }
 
     fn catalog(&self, partition: PartitionId) -> Arc<Catalog> {

@@ -67,7 +67,7 @@ proptest! {
             };
             prop_assert_eq!(reads.iter().filter(finds).count(), 1, "{} in {:?}", ts, reads);
             prop_assert!(pruned.contains(&home) && layouts.newest().contains(home));
-            prop_assert!(home == reader || !layouts.is_uniform(era, range));
+            prop_assert!(home == reader || !layouts.is_uniform(era, &matchers, range));
         }
     }
 
@@ -107,7 +107,7 @@ fn after_growth_by_a_whole_factor_each_new_partition_has_one_reader() {
 fn spreading_a_target_changes_no_other_tenant() {
     let schedule = Schedule::new(24, [era(1, 24, vec![target(0, Some(0))])].into());
     let of = |tenant| schedule.clone().of_wide_tenant(&TenantId::new(tenant).unwrap());
-    assert_eq!(["anonymous", "other"].map(|it| of(it).is_uniform(0, TimeRange::ALL)), [false, true]);
+    assert_eq!(["anonymous", "other"].map(|it| of(it).is_uniform(0, &[], TimeRange::ALL)), [false, true]);
     assert_eq!(["anonymous", "other"].map(|it| of(it).changes().len()), [2, 1]);
 }
 

@@ -15,6 +15,8 @@ use super::{ReadError, Readers, SelectRequest};
 #[derive(Debug, Default)]
 pub(super) struct ReaderCache {
     by_partition: Mutex<BTreeMap<PartitionId, PartitionReader>>,
+    /// Selectors that lack the same first partition take turns, so that only one of them calls other nodes.
+    turns: Mutex<BTreeMap<PartitionId, Arc<tokio::sync::Mutex<()>>>>,
     /// The threads that share a selector must choose their units from the same eras.
     pub schedule: OnceLock<Schedule>,
     rehashed: Mutex<HashMap<RehashedKey, Arc<OnceCell<RehashedSeries>>>>,
@@ -39,15 +41,21 @@ impl ReaderCache {
         tenant: &TenantId,
         partitions: &[PartitionId],
     ) -> Result<Vec<PartitionReader>, ReadError> {
-        let missing: Vec<PartitionId> = {
-            let cached = self.by_partition.lock();
-            partitions.iter().copied().filter(|partition| !cached.contains_key(partition)).collect()
-        };
-        if !missing.is_empty() {
-            let readers = all.readers_for(tenant, &missing).await?;
-            self.by_partition.lock().extend(missing.into_iter().zip(readers));
+        if let Some(&first) = self.missing(partitions).first() {
+            let turn = Arc::clone(self.turns.lock().entry(first).or_default());
+            let _turn = turn.lock().await;
+            let missing = self.missing(partitions);
+            if !missing.is_empty() {
+                let readers = all.readers_for(tenant, &missing).await?;
+                self.by_partition.lock().extend(missing.into_iter().zip(readers));
+            }
         }
         Ok(self.cached(partitions.iter().copied()).expect("all readers were just kept"))
+    }
+
+    fn missing(&self, partitions: &[PartitionId]) -> Vec<PartitionId> {
+        let cached = self.by_partition.lock();
+        partitions.iter().copied().filter(|partition| !cached.contains_key(partition)).collect()
     }
 
     /// Returns the cell in which all units of a selector share their lookup.

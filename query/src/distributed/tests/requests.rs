@@ -24,6 +24,7 @@ impl Readers for CountedReaders {
 
     async fn readers(&self, partitions: &[PartitionId]) -> Result<Vec<PartitionReader>, ReadError> {
         self.rounds.fetch_add(1, Ordering::Relaxed);
+        tokio::time::sleep(ROUND_TRIP).await;
         self.stores.readers(partitions).await
     }
 }
@@ -68,6 +69,9 @@ async fn a_worker_gets_one_request_per_selector_and_waits_once_per_query_or_batc
     // The results cache checks for changes before this query runs.
     let range = QueryRange { start_ms: 0, end_ms: 100_000, step: Duration::from_secs(10) };
     engine.range(&tenant, "m / on () group_left sum(m offset 1s)", range, QueryOptions::default()).await.unwrap();
+    assert_eq!(cost(), [2, 1]);
+    // Both sides of this join arrive at once.
+    engine.instant(&tenant, "sum(m) / sum(m offset 1s)", 5_000, QueryOptions::default()).await.unwrap();
     assert_eq!(cost(), [2, 1]);
 
     for (shared_scans, rounds) in [(None, 3), (Some(engine.shared_scans()), 1)] {

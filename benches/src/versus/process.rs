@@ -312,14 +312,16 @@ impl Server {
     /// Returns the sum over all series of a counter that the server exposes. If `name` ends with a label in braces,
     /// only that series counts.
     pub async fn counter(&self, name: &str) -> Result<f64> {
+        Ok(sum_of(&self.metrics().await?, name))
+    }
+
+    /// Returns the text that the server and its backends expose.
+    pub async fn metrics(&self) -> Result<String> {
         let mut text = String::new();
         for process in self.backends.iter().chain([self]) {
             text += &self.client.get(process.url("/metrics")).send().await?.text().await?;
         }
-        let of_name = |line: &&str| line.strip_prefix(name).is_some_and(|rest| rest.starts_with(['{', ' ']));
-        let values = text.lines().filter(of_name).filter_map(|line| line.rsplit_once(' ')?.1.parse::<f64>().ok());
-        // The sum of an empty sequence is -0, and adding 0 turns it into 0.
-        Ok(values.sum::<f64>() + 0.0)
+        Ok(text)
     }
 
     /// Returns the current anonymous resident memory in bytes.
@@ -388,6 +390,14 @@ impl Drop for Server {
     fn drop(&mut self) {
         let _ = self.kill();
     }
+}
+
+/// Returns the sum over all series of a metric in the text of [`Server::metrics`].
+pub fn sum_of(text: &str, name: &str) -> f64 {
+    let of_name = |line: &&str| line.strip_prefix(name).is_some_and(|rest| rest.starts_with(['{', ' ']));
+    let values = text.lines().filter(of_name).filter_map(|line| line.rsplit_once(' ')?.1.parse::<f64>().ok());
+    // The sum of an empty sequence is -0, and adding 0 turns it into 0.
+    values.sum::<f64>() + 0.0
 }
 
 pub fn free_port() -> Result<u16> {

@@ -23,7 +23,7 @@ use super::expressions::{self, Group, Query};
 use super::pods::{self, PODS_MIN, Pod};
 use super::series::Cluster;
 use super::targets::{SCRAPE_INTERVAL, Targets};
-use crate::versus::process::{Kind, Server};
+use crate::versus::process::{Kind, Server, sum_of};
 use crate::versus::queries::{by_series, results_agree};
 use crate::versus::report::number;
 use crate::versus::{cluster, now_ms};
@@ -165,7 +165,8 @@ impl Workload {
             value(&system.queried[0], &format!("min(sum_over_time(up[{window:?}] offset {SCRAPE_INTERVAL:?}))"))
                 .await?;
         let due = window.div_duration_f64(SCRAPE_INTERVAL);
-        println!("{recorded} recorded series, and {} failed evaluations since the start", sum(system, &FAILED).await?);
+        let failed = sum(&metrics(system).await?, &FAILED);
+        println!("{recorded} recorded series, and {failed} failed evaluations since the start");
         println!("every target has at least {fewest} of {due} successful scrapes");
         Ok(())
     }
@@ -198,10 +199,7 @@ impl Workload {
 
     async fn measure(&self, system: &System, phase: Phase) -> Result<Vec<f64>> {
         // Serving the counters costs CPU too, so they are read outside the measurement.
-        let counters = || try_join_all(RATES.iter().map(|(_, metric)| sum(system, std::slice::from_ref(metric))));
-        let missed_before = sum(system, &MISSED).await?;
-        let failed_before = sum(system, &FAILED).await?;
-        let before = counters().await?;
+        let before = metrics(system).await?;
         let meters = system.processes().map(Server::cpu_meter).collect::<Result<Vec<_>>>()?;
         let scrapes_before = self.targets.scrapes();
         let began = Instant::now();
@@ -218,10 +216,11 @@ impl Workload {
         let scraped_percent = (self.targets.scrapes() - scrapes_before) as f64 * 100.0 / due;
         let busiest = millicores.iter().copied().fold(0.0, f64::max);
         let megabytes = system.processes().map(Server::anonymous_bytes).sum::<Result<u64>>()? as f64 / 1e6;
-        let missed = sum(system, &MISSED).await? - missed_before;
-        let failed = sum(system, &FAILED).await? - failed_before;
+        let after = metrics(system).await?;
+        let increase = |names: &[&str]| sum(&after, names) - sum(&before, names);
+        let (missed, failed) = (increase(&MISSED), increase(&FAILED));
         let mut values = vec![millicores.iter().sum(), busiest, megabytes, scraped_percent, missed, failed, slowest];
-        values.extend(counters().await?.iter().zip(before).map(|(after, before)| (after - before) / seconds));
+        values.extend(RATES.map(|(_, name)| increase(&[name]) / seconds));
         Ok(values)
     }
 
@@ -259,7 +258,10 @@ async fn value(node: &Server, expression: &str) -> Result<String> {
     Ok(result[0]["value"][1].as_str().with_context(|| format!("{expression} is empty"))?.to_owned())
 }
 
-async fn sum(system: &System, metrics: &[&str]) -> Result<f64> {
-    let counters = system.processes().flat_map(|process| metrics.iter().map(|metric| process.counter(metric)));
-    Ok(try_join_all(counters).await?.iter().sum())
+async fn metrics(system: &System) -> Result<String> {
+    Ok(try_join_all(system.processes().map(Server::metrics)).await?.concat())
+}
+
+fn sum(metrics: &str, names: &[&str]) -> f64 {
+    names.iter().map(|name| sum_of(metrics, name)).sum()
 }

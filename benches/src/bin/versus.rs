@@ -73,6 +73,9 @@ struct Arguments {
     /// The CPU quota of each node in the steady part, which then needs root and measures only the whole load.
     #[arg(long)]
     steady_millicores: Option<u32>,
+    /// Starts the steady part on more than three nodes as if kube-state-metrics had been spread this many days ago.
+    #[arg(long)]
+    steady_spread_days: Option<u16>,
     /// Number of series in the selectors part.
     #[arg(long, default_value_t = 1_000_000)]
     selector_series: usize,
@@ -227,6 +230,7 @@ async fn main() -> Result<()> {
                     peers: arguments.steady_peers.clone(),
                     flags: arguments.steady_flag.clone(),
                     millicores: arguments.steady_millicores,
+                    spread_days: arguments.steady_spread_days,
                     before: arguments.before.clone(),
                 };
                 dashboards::kube::steady::run(&kinds, folder, &plan).await?;

@@ -6,6 +6,7 @@ mod peers;
 mod quota;
 
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -36,6 +37,8 @@ const WARM_UP: Duration = Duration::from_secs(60);
 const VIEWERS: usize = 2;
 const QUERIES_AT_ONCE: usize = 6;
 const VIEWED_MS: i64 = 3_600_000;
+const BLOCK_MS: i64 = 2 * 3_600_000;
+const DAY_MS: i64 = 24 * 3_600_000;
 /// Three nodes have the default number of partitions, and larger clusters have as many for each node.
 const PARTITIONS_MIN: usize = 24;
 const PARTITIONS_PER_NODE: usize = 8;
@@ -65,6 +68,8 @@ pub struct Plan {
     pub flags: Vec<String>,
     /// The CPU quota of each node. With one, only the last phase is measured.
     pub millicores: Option<u32>,
+    /// How many days ago kube-state-metrics was spread in the clusters of more than three nodes.
+    pub spread_days: Option<u16>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -95,9 +100,14 @@ pub async fn run(kinds: &[Kind], root: &Path, plan: &Plan) -> Result<()> {
             let partitions = format!("--cluster.partitions={}", PARTITIONS_MIN.max(size * PARTITIONS_PER_NODE));
             let mut flags = if size == 1 { Vec::new() } else { vec![&partitions, "--cluster.zone=ZONE"] };
             flags.extend(plan.flags.iter().map(String::as_str));
+            let spread_days = plan.spread_days.filter(|_| size > 3);
+            flags.extend(spread_days.map(|_| "--web.enable-admin-api"));
             // The quotas are declared first, so that they outlive their nodes.
             let mut quotas = Vec::new();
             let queried = cluster::start_with(&root.join(&name), size, program, "{}", &flags).await?;
+            if let Some(days) = spread_days {
+                spread_state_metrics(&queried[0], days)?;
+            }
             let system = System { queried, others: Vec::new() };
             for node in &system.queried {
                 quotas.extend(plan.millicores.map(|quota| Quota::new(node.process_id(), quota)).transpose()?);
@@ -244,6 +254,16 @@ impl Workload {
         }
         Ok(slowest)
     }
+}
+
+/// A cluster spreads a huge target by itself, but only from a block boundary on, which may be hours away.
+fn spread_state_metrics(node: &Server, days_ago: u16) -> Result<()> {
+    let start_ms = now_ms()? / BLOCK_MS * BLOCK_MS - i64::from(days_ago) * DAY_MS;
+    let mut command = Command::new(Kind::Pharos.program().context("the pharos binary is missing")?);
+    command.args(["cluster", "spread", "--job=kube-state-metrics"]);
+    command.args([format!("--start={}", start_ms / 1000), format!("--url={}", node.url(""))]);
+    ensure!(command.status()?.success(), "kube-state-metrics cannot be spread");
+    Ok(())
 }
 
 async fn send(node: &Server, query: &Query, pod: &Pod, end_ms: i64) -> Result<Value> {

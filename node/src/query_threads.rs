@@ -9,7 +9,7 @@ use std::io;
 use std::sync::Once;
 
 use pharos_query::QueryRuntimes;
-use tokio::runtime::Builder;
+use tokio::runtime::{Builder, Handle};
 use tracing::warn;
 
 use crate::owned_runtime::OwnedRuntime;
@@ -33,12 +33,13 @@ impl ThreadClass {
     }
 }
 
-/// Owns the [`QueryRuntimes`], each of which has one thread per core.
+/// Owns the [`QueryRuntimes`] and the runtime of rule groups, each of which has one thread per core.
 #[derive(Debug)]
 pub(crate) struct QueryThreads {
     requests: OwnedRuntime,
     rules: OwnedRuntime,
     background: OwnedRuntime,
+    rule_groups: OwnedRuntime,
 }
 
 impl QueryThreads {
@@ -50,7 +51,14 @@ impl QueryThreads {
             requests: start("query", || CLASS.set(ThreadClass::Requests))?,
             rules: start("query-rules", || CLASS.set(ThreadClass::Rules))?,
             background: start("query-background", lower_priority)?,
+            rule_groups: start("rule-groups", || CLASS.set(ThreadClass::Rules))?,
         })
+    }
+
+    /// Returns the runtime on which rule groups turn results into series. For a large result, that takes long enough to
+    /// delay the heartbeats of Raft on a node that is short of CPU.
+    pub(crate) fn rule_groups(&self) -> Handle {
+        self.rule_groups.handle().clone()
     }
 
     pub(crate) fn runtimes(&self) -> QueryRuntimes {
@@ -95,7 +103,7 @@ mod tests {
         };
         let normal = priority().1;
         let threads = QueryThreads::start().unwrap();
-        let on = async |runtime: tokio::runtime::Handle| runtime.spawn(async move { priority() }).await.unwrap();
+        let on = async |runtime: Handle| runtime.spawn(async move { priority() }).await.unwrap();
         assert_eq!(on(threads.runtimes().background).await, (ThreadClass::Background, libc::SCHED_IDLE));
         assert_eq!(on(threads.runtimes().rules).await, (ThreadClass::Rules, normal));
         assert_eq!(on(threads.runtimes().requests).await, (ThreadClass::Requests, normal));

@@ -258,7 +258,8 @@ async fn start_parts(
     );
     remote_write.apply(&loaded.config)?;
     let notifiers: Vec<Arc<dyn Notifier>> = vec![alertmanagers.notifier(), alertmanager.clone()];
-    let rules = Rules::new(store.clone(), led.clone(), notifiers, &flags, external_url.clone(), &registry)?;
+    let threads = query_threads.rule_groups();
+    let rules = Rules::new(store.clone(), led.clone(), notifiers, &flags, external_url.clone(), threads, &registry)?;
     rules.apply(rule_files, &own_objects.groups, loaded).await;
     let tenants =
         Tenants::start(store.clone(), led.clone(), &rules, &alertmanager, objects.alerting.clone(), &flags, &registry)?;

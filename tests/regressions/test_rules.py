@@ -1,6 +1,8 @@
 """Rules on data that is missing, across reloads, and in the alert history."""
 
 import json
+from contextlib import suppress
+from pathlib import Path
 from urllib.parse import urlencode
 
 import pytest
@@ -173,3 +175,22 @@ def test_an_alert_keeps_its_identity_if_it_has_labels_that_the_history_uses(grou
         wait_for_evaluations(server, 3)
         # The stored start of an alert has whole seconds.
         assert [it[:19] for it in active_since()] == [it[:19] for it in before]
+
+
+def test_rule_groups_do_not_run_on_the_threads_of_raft(group, pharos):
+    """In the release, a large result held those threads, and a node with a CPU quota then missed its heartbeats."""
+
+    def wakeups():
+        count = 0
+        for thread in Path(f"/proc/{server.process.pid}/task").iterdir():
+            # Threads come and go.
+            with suppress(OSError):
+                status = dict(line.split(":", 1) for line in (thread / "status").read_text().splitlines())
+                if status["Name"].strip() == "rule-groups":
+                    count += int(status["voluntary_ctxt_switches"])
+        return count
+
+    set_rules(group, {"record": "one", "expr": "vector(1)"})
+    server = start(group, pharos)
+    before = wakeups()
+    eventually("the evaluations wake those threads", lambda: wakeups() > before + 5, PATIENCE)

@@ -6,7 +6,9 @@ mod store;
 #[cfg(test)]
 mod hour_tests;
 
+use std::future::poll_fn;
 use std::path::{Path, PathBuf};
+use std::pin::pin;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -21,6 +23,7 @@ use pharos_rules::manager::{Leadership, Ports, RuleManager, Settings};
 use pharos_rules::metrics::RuleMetrics;
 use pharos_rules::restore::OutageOptions;
 use prometheus::Registry;
+use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tracing::{info, warn};
 
@@ -86,6 +89,7 @@ pub struct Rules {
     pub(super) external_url: Arc<str>,
     outage: OutageOptions,
     metrics: RuleMetrics,
+    threads: Handle,
 }
 
 impl Rules {
@@ -97,6 +101,7 @@ impl Rules {
         notifiers: Vec<Arc<dyn Notifier>>,
         flags: &ServerFlags,
         external_url: Arc<str>,
+        threads: Handle,
         registry: &Registry,
     ) -> Result<Self, prometheus::Error> {
         let node = Arc::clone(&store.node);
@@ -113,7 +118,7 @@ impl Rules {
             permits: flags.rules_side_by_side_max.map(|max| Arc::new(Semaphore::new(max.min(Semaphore::MAX_PERMITS)))),
         }));
         node.serve_rules(Arc::clone(&manager));
-        Ok(Self { manager, files: Mutex::default(), external_url, outage: flags.rules_outage, metrics })
+        Ok(Self { manager, files: Mutex::default(), external_url, outage: flags.rules_outage, metrics, threads })
     }
 
     pub(crate) fn metrics(&self) -> &RuleMetrics {
@@ -148,7 +153,13 @@ impl Rules {
     pub(crate) async fn apply_groups(&self, groups: Vec<ConfiguredGroup>, loaded: &Loaded) {
         let external_labels = LabelSet::from_pairs(loaded.config.global.external_labels.iter());
         let settings = Settings { external_labels, external_url: Arc::clone(&self.external_url), outage: self.outage };
-        self.manager.apply(groups, &settings).await;
+        let mut applying = pin!(self.manager.apply(groups, &settings));
+        // The manager spawns its groups on the runtime that has been entered.
+        poll_fn(|context| {
+            let _entered = self.threads.enter();
+            applying.as_mut().poll(context)
+        })
+        .await;
     }
 
     /// Returns whether `groups` differ from those of the rule files in effect.

@@ -7,6 +7,7 @@
 
 use std::time::Duration;
 
+use crate::links::LinkDelay;
 use crate::raft::RaftTimes;
 
 /// The timeouts that decide when a replica may start an election.
@@ -51,8 +52,10 @@ impl ElectionGate {
 pub(crate) struct FollowerView {
     /// Time since an append arrived. Openraft's own timer also counts the time for which it waits for the disk.
     pub leader_silence: Option<Duration>,
-    /// Whether the leader's node is in contact.
-    pub is_leader_alive: bool,
+    /// Time since any data arrived from the leader's node.
+    pub node_silence: Option<Duration>,
+    /// The delay of the link to the leader's node. It is zero if a well-connected quorum has excluded that node.
+    pub link: LinkDelay,
     pub lacks_committed_entries: bool,
     /// The latency of the slowest recent write to this node's disk.
     pub disk_latency: Duration,
@@ -61,13 +64,26 @@ pub(crate) struct FollowerView {
 impl FollowerView {
     /// A leader sends no heartbeats while it waits for its disk, which it may do for this many writes in a row.
     const LEADER_WRITES_MAX: u32 = 4;
+    /// On a node that is short of CPU, a heartbeat queues at many more tasks than a probe does.
+    const HEARTBEAT_ROUND_TRIPS: u32 = 8;
+    const LINK_PATIENCE_MAX: Duration = Duration::from_secs(20);
 
     /// Returns whether an election could only do harm. A replica that lacks committed entries cannot win, but its term
-    /// would depose the leader. A replica with a slow disk allows its leader a disk that is as slow.
+    /// would depose the leader.
     pub(crate) fn should_wait(self, times: ElectionGateTimes) -> bool {
-        let writes = if self.is_leader_alive { Self::LEADER_WRITES_MAX } else { 0 };
-        let patience = times.silence_max + self.disk_latency * writes;
-        self.lacks_committed_entries || self.leader_silence.is_some_and(|silence| silence < patience)
+        self.lacks_committed_entries || self.leader_silence.is_some_and(|silence| silence < self.patience(times))
+    }
+
+    /// Returns how long the leader may be silent. One that is merely slow gets more time, because its successor would
+    /// start with cold caches. In an overloaded cluster, that work would cause further elections.
+    fn patience(self, times: ElectionGateTimes) -> Duration {
+        // This is at most the lease plus the longest election timeout, so a dead leader is replaced as promised.
+        let node_silence_max = times.silence_max + (2 * self.link.round_trip).min(times.silence_max);
+        if self.node_silence.is_none_or(|silence| silence > node_silence_max) {
+            return times.silence_max;
+        }
+        let for_link = self.link.round_trip.max(self.link.unanswered_for) * Self::HEARTBEAT_ROUND_TRIPS;
+        times.silence_max + self.disk_latency * Self::LEADER_WRITES_MAX + for_link.min(Self::LINK_PATIENCE_MAX)
     }
 }
 
@@ -81,13 +97,34 @@ mod tests {
     #[test]
     fn a_follower_waits_if_it_cannot_win_or_is_as_slow_as_its_leader() {
         let seconds = Duration::from_secs;
-        let silent = FollowerView { leader_silence: Some(seconds(3)), is_leader_alive: true, ..Default::default() };
+        let silent =
+            FollowerView { leader_silence: Some(seconds(3)), node_silence: Some(seconds(0)), ..Default::default() };
         assert!(!silent.should_wait(TIMES) && !FollowerView::default().should_wait(TIMES));
         assert!(FollowerView { lacks_committed_entries: true, ..silent }.should_wait(TIMES));
         let slow = FollowerView { disk_latency: seconds(1), ..silent };
         assert!(slow.should_wait(TIMES));
-        assert!(!FollowerView { is_leader_alive: false, ..slow }.should_wait(TIMES));
+        assert!(!FollowerView { node_silence: Some(seconds(2)), ..slow }.should_wait(TIMES));
         assert!(!FollowerView { leader_silence: Some(seconds(6)), ..slow }.should_wait(TIMES));
+    }
+
+    #[test]
+    fn a_follower_waits_longer_for_a_slow_leader_but_not_for_a_dead_one() {
+        let waits = |round_trip_ms, unanswered_ms, node_silence_ms, leader_silence_ms| {
+            let ms = Duration::from_millis;
+            let view = FollowerView {
+                link: LinkDelay { round_trip: ms(round_trip_ms), unanswered_for: ms(unanswered_ms) },
+                node_silence: Some(ms(node_silence_ms)),
+                leader_silence: Some(ms(leader_silence_ms)),
+                ..Default::default()
+            };
+            view.should_wait(TIMES)
+        };
+        assert!(!waits(5, 0, 0, 1_100), "a healthy node whose group has fallen silent");
+        assert!(waits(500, 0, 1_900, 4_900) && !waits(500, 0, 1_900, 5_000));
+        assert!(waits(5, 2_000, 500, 5_000), "the overload has just begun");
+        assert!(!waits(5, 1_100, 1_100, 1_100), "a healthy node has died");
+        assert!(!waits(5_000, 5_000, 2_001, 2_001), "a slow node has died");
+        assert!(!waits(5_000, 60_000, 0, 21_000), "the patience is bounded");
     }
 
     #[test]

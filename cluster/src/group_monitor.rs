@@ -128,9 +128,12 @@ impl GroupMonitor {
             let gate = gates.entry(group.id()).or_default();
             let (next, elects) = gate.step(majority, group.is_installing(), now, self.times);
             *gate = next;
+            let eligible_leader = status.leader.filter(|leader| !group.excludes(*leader));
+            let link = eligible_leader.map(|leader| self.links.lock().delay(leader)).unwrap_or_default();
             let follower = FollowerView {
                 leader_silence: group.since_leader_contact(),
-                is_leader_alive: status.leader.is_some_and(|leader| self.is_alive(leader)),
+                node_silence: status.leader.and_then(|leader| self.peers.since_last_message(leader)),
+                link,
                 lacks_committed_entries: group.lacks_committed_entries(),
                 disk_latency: disk.speed.peak(),
             };

@@ -31,6 +31,15 @@ pub(crate) struct LinkReport {
     pub degraded: BTreeSet<NodeId>,
 }
 
+/// How slowly a node responds to probes. The cause may be the network, or a lack of CPU at either end.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct LinkDelay {
+    /// The longest recent round trip.
+    pub round_trip: Duration,
+    /// The age of the oldest probe since the last response.
+    pub unanswered_for: Duration,
+}
+
 /// This node's links to the nodes that it needs.
 #[derive(Debug)]
 pub(crate) struct Links {
@@ -106,6 +115,10 @@ impl Links {
     /// Returns whether another node confirms that the fault is with `node`.
     pub(crate) fn is_suspect(&self, node: NodeId) -> bool {
         self.witnesses.contains_key(&node)
+    }
+
+    pub(crate) fn delay(&self, node: NodeId) -> LinkDelay {
+        self.links.get(&node).map(Link::delay).unwrap_or_default()
     }
 
     /// Returns whether a probe of `node` is overdue, so that a request for its vote would time out.

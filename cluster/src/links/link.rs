@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use super::LinkReport;
+use super::{LinkDelay, LinkReport};
 
 pub(crate) const SAMPLE_INTERVAL: Duration = Duration::from_millis(250);
 const SAMPLES_PER_SECOND: u32 = 4;
@@ -21,6 +21,9 @@ const FAST: Duration = Duration::from_millis(500);
 const FAST_AFTER: u32 = 3 * SAMPLES_PER_SECOND;
 /// A degraded link on which no probe returns for this long is unresponsive.
 const UNRESPONSIVE: Duration = Duration::from_secs(4);
+
+/// The peak of the round trips loses this part of itself with each sample, which halves it in about five seconds.
+const PEAK_DECAY_DIVISOR: u32 = 32;
 
 /// A link has recovered after this many samples without a slow one.
 const RECOVERED_AFTER: u32 = 10 * SAMPLES_PER_SECOND;
@@ -42,6 +45,7 @@ pub(super) struct Link {
     /// The age of `unresponsive_since` at the last sample.
     waited: Duration,
     round_trip: Duration,
+    peak_round_trip: Duration,
     report: LinkReport,
     /// One bit for each of the last `WINDOW` samples, set if the link was slow.
     slow_samples: u64,
@@ -88,6 +92,7 @@ impl Link {
         self.unwatched_for = self.unwatched_for.saturating_add(1);
         self.recovered_for = self.recovered_for.map(|samples| samples.saturating_add(1));
         self.waited = self.unresponsive_since.map_or(Duration::ZERO, |since| now.saturating_sub(since));
+        self.peak_round_trip = self.round_trip.max(self.peak_round_trip - self.peak_round_trip / PEAK_DECAY_DIVISOR);
         let is_slow = self.is_slow() || self.report.slow;
         let count = |samples: u32, continues: bool| if continues { samples.saturating_add(1) } else { 0 };
         self.working_for = count(self.working_for, !is_slow);
@@ -100,6 +105,10 @@ impl Link {
         } else if self.is_degraded && self.working_for >= RECOVERED_AFTER << self.relapses {
             (self.is_degraded, self.recovered_for) = (false, Some(0));
         }
+    }
+
+    pub(super) fn delay(&self) -> LinkDelay {
+        LinkDelay { round_trip: self.peak_round_trip.max(self.round_trip), unanswered_for: self.waited }
     }
 
     fn latency(&self) -> Duration {

@@ -90,6 +90,20 @@ async fn a_busy_leader_behind_a_slow_link_keeps_its_leaderships() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_leader_whose_heartbeats_queue_for_an_election_timeout_keeps_its_leaderships() {
+    let scene = Scene::start(6).await;
+    let terms = scene.terms(1);
+    scene.link.outbound.lock().impairment = Some(STARVED);
+    let recover = async {
+        sleep(3 * SECOND).await;
+        scene.link.outbound.lock().impairment = None;
+    };
+    tokio::join!(recover, scene.write_until(SICK, 16 << 10, Instant::now() + 8 * SECOND));
+    assert_eq!(scene.terms(1), terms);
+    scene.cluster.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_cluster_whose_links_are_all_overloaded_keeps_its_leaders() {
     let others = [1, 2].map(|port| SlowLink { address: address(port), ..SlowLink::default() });
     let scene = Scene::with_links(3, others.to_vec()).await;

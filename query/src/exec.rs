@@ -11,6 +11,7 @@ pub mod logical;
 pub mod operator_exec;
 
 mod collected_rows;
+mod concurrent_joins;
 mod dispatch;
 pub(crate) mod input;
 mod keys;
@@ -48,8 +49,8 @@ mod sort;
 mod sources;
 mod topk;
 
+pub(crate) use concurrent_joins::ConcurrentJoins;
 pub use context::{Limits, QueryContext};
-pub(crate) use join::concurrent::ConcurrentJoins;
 pub use matrix_selector::{raw_request, unpack as unpack_raw};
 pub use merge::SAME_LABELSET;
 pub use operator_metrics::{OperatorStats, OperatorTotals, measured};

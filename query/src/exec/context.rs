@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use pharos_memory::Account;
 use pharos_model::{Clock, Matcher, ReadScope, TenantId};
 
-use super::ConcurrentJoins;
+use super::concurrent_joins::ConcurrentJoins;
 use super::inline;
 use super::read_id::ReadId;
 use super::report::QueryReport;

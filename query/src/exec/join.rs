@@ -5,7 +5,7 @@
 //! Instead, the rows of both sides are collected by match group, and each pair is evaluated at the steps where both
 //! have a value (the AND of their bitmaps).
 
-pub(crate) mod concurrent;
+mod concurrent;
 mod elements;
 mod labels;
 mod points;

@@ -6,31 +6,10 @@
 use datafusion::common::Result;
 use futures::FutureExt as _;
 use futures::future::try_join;
-use prometheus::IntCounter;
-use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::exec::collected_rows::CollectedRows;
+use crate::exec::concurrent_joins::ConcurrentJoins;
 use crate::exec::operator_context::OperatorContext;
-
-/// Each such join opens one more stream to every worker, and a node may have 128 streams to another.
-const CONCURRENT_JOINS_MAX: usize = 32;
-
-/// The permits that all queries of a node share. A join without one reads its sides in turn.
-#[derive(Debug)]
-pub(crate) struct ConcurrentJoins {
-    permits: Semaphore,
-    refusals: IntCounter,
-}
-
-impl ConcurrentJoins {
-    pub(crate) fn new(refusals: IntCounter) -> Self {
-        Self { permits: Semaphore::new(CONCURRENT_JOINS_MAX), refusals }
-    }
-
-    fn try_acquire(&self) -> Option<SemaphorePermit<'_>> {
-        self.permits.try_acquire().inspect_err(|_| self.refusals.inc()).ok()
-    }
-}
 
 /// Returns the rows of both sides. If both fail, the error is that of the left side, as in Prometheus.
 pub(super) async fn collect_sides(call: &OperatorContext) -> Result<(CollectedRows, CollectedRows)> {

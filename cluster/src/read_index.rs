@@ -3,7 +3,7 @@
 //!
 //! The read index is the leader's applied index, once a quorum of voters has confirmed that their votes are still for
 //! this leader. A later leader would have been elected by a quorum, so at least one of these voters would have voted
-//! for it.
+//! for it. The metadata group uses the committed index instead, so that its reads never go back in time.
 //!
 //! The leader must first have applied an entry of its own, which follows everything that earlier leaders acknowledged.
 //! A leader that restarted within its term must have applied its whole Raft log.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use openraft::metrics::RaftServerMetrics;
 use openraft::{BasicNode, Raft};
 use pharos_model::NodeId;
-use pharos_wal::entry::LogId;
+use pharos_wal::entry::{LogId, META_GROUP};
 use pharos_watch::Latest;
 use tokio::sync::watch;
 
@@ -131,15 +131,14 @@ impl Group {
     }
 
     /// Waits until this node, as the leader of `term`, has applied everything that was acknowledged before its
-    /// leadership. Returns the applied index.
+    /// leadership. Returns the read index.
     pub(crate) async fn applied_in_term(&self, term: u64, timeout: Duration) -> Result<u64, ReadError> {
         let mut applied = self.applied();
         let leader = LeaderTerm { term, node: self.node_id };
         let own = applied.wait_for(|applied| has_applied_own_entry(*applied, leader, self.resumed_at));
-        if let Ok(Ok(applied)) = tokio::time::timeout(timeout, own).await
-            && let Some(applied) = *applied
-        {
-            return Ok(applied.index);
+        let applied = tokio::time::timeout(timeout, own).await.ok().and_then(|applied| *applied.ok()?);
+        if let Some(applied) = applied {
+            return Ok(self.read_index_after(applied));
         }
         let reason =
             format!("the leader of term {term} has not applied the entries of its predecessors within {timeout:?}");
@@ -150,7 +149,18 @@ impl Group {
     pub(crate) fn applied_as_leader(&self, term: u64) -> Option<u64> {
         let applied = self.applied().latest()?;
         let leader = LeaderTerm { term, node: self.node_id };
-        has_applied_own_entry(Some(applied), leader, self.resumed_at).then_some(applied.index)
+        has_applied_own_entry(Some(applied), leader, self.resumed_at).then(|| self.read_index_after(applied))
+    }
+
+    /// Returns the index that a read must wait for. The applied index covers all acknowledged writes. A read of the metadata
+    /// must also see what any earlier read has seen, and other members can apply an entry while the leader syncs its commit.
+    fn read_index_after(&self, applied: LogId) -> u64 {
+        if self.id != META_GROUP {
+            return applied.index;
+        }
+        let has_others = || self.status().members().any(|node| node != self.node_id);
+        let committed = self.log.hard_state().committed;
+        committed.filter(|committed| committed.index > applied.index && has_others()).unwrap_or(applied).index
     }
 
     /// Returns whether this node's current vote is for `leader` in `term`. If so, its vote has not elected a later

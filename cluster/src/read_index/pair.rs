@@ -37,7 +37,7 @@ impl std::fmt::Debug for PairReader {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct OwnVote {
     pub check: VoteCheck,
-    /// The applied index, if this node is the leader.
+    /// The read index, if this node is the leader.
     index: Option<u64>,
 }
 
@@ -141,7 +141,7 @@ fn is_quorum(status: &GroupStatus, own: NodeId, peer: NodeId) -> bool {
     own != peer && has_quorum(&status.voters, |voter| voter == own || voter == peer)
 }
 
-/// Returns the applied index, if this node leads the group and has applied an entry of its own.
+/// Returns the read index, if this node leads the group and has applied an entry of its own.
 fn leader_index(group: &Group, status: &GroupStatus) -> Option<u64> {
     group.applied_as_leader(status.term).filter(|_| status.is_leader && !group.is_ended())
 }

@@ -272,3 +272,21 @@ async fn requests_survive_an_election_but_fail_within_three_seconds_without_a_qu
     scene.write_small(1).await.unwrap();
     scene.cluster.stop().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_with_a_slow_disk_shows_every_document_that_a_follower_has_shown() {
+    let scene = Scene::start(1).await;
+    let leads = |port: &u16| scene.node(*port).meta_group().status().is_leader;
+    let leader = PORTS.into_iter().find(leads).unwrap();
+    let follower = PORTS.into_iter().find(|port| *port != leader).unwrap();
+    scene.set_disk_latency(leader, SECOND * 2 / 5);
+    let is_shown = async |port| scene.node(port).meta().read_documents().await.unwrap().get("a").is_some();
+    let read = async {
+        while !is_shown(follower).await {
+            sleep(SECOND / 100).await;
+        }
+        assert!(is_shown(leader).await);
+    };
+    tokio::join!(scene.node(leader).meta().put_document("a", 0, "b".to_owned(), 0), read).0.unwrap();
+    scene.cluster.stop().await;
+}

@@ -119,6 +119,10 @@ fn remove(columns: &mut SampleColumns, range: TimeRange) {
     values.drain(floats.clone());
     histogram_ts.drain(histogram.clone());
     histograms.drain(histogram.clone());
+    // A hint refers to the previous histogram, and the deleted ones may have included a counter reset.
+    if let Some(next) = histograms.get_mut(histogram.start).filter(|_| !histogram.is_empty()) {
+        Arc::make_mut(next).counter_reset_hint = as_stored(next, None);
+    }
     if !start_ts.is_empty() {
         start_ts.drain(floats);
     }

@@ -143,7 +143,10 @@ def test_the_retention_of_downsampled_files_is_a_value_of_the_cluster(group, pha
     restart_other("1y")
     eventually("the status says so", lambda: "Nodes disagree about the retention" in problems(leader), 15)
     write(leader, series("last", [START + 40 * 24 * HOUR]))
-    eventually("only the raw files expire", lambda: files() == [0, 2, 2], 30)
+    # The downsampled files of the two blocks are merged into one for each resolution.
+    eventually("the last block is sealed", lambda: metric(leader, "pharos_storage_samples_sealed_total") == 3, 30)
+    eventually("only the raw files expire", lambda: files() == [0, 1, 1], 30)
+    assert [total(leader, f"count_over_time({name}[2h])", START + 2 * HOUR) for name in ("m", "later")] == [1, 1]
 
     restart_other("20d")
     change = "from 15d (5m resolution: 1y, 1h resolution: 1y) to 15d (5m resolution: 20d, 1h resolution: 20d). That would delete"

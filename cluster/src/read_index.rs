@@ -200,9 +200,8 @@ impl ReadIndexer {
         if !status.is_leader || !group.has_voted_for(self.router.own, status.term) {
             return Err(refused());
         }
-        let applied = self.router.while_leading(&group, Duration::ZERO, group.applied_in_term(status.term, timeout));
-        let index =
-            applied.await.map_err(|reason| ReadError::LeadershipUnconfirmed { group: group.id(), reason })??;
+        let index = self.router.while_leading(&group, Duration::ZERO, group.wait_read_index(status.term, timeout));
+        let index = index.await.map_err(|reason| ReadError::LeadershipUnconfirmed { group: group.id(), reason })??;
         self.router.metrics.read_indexes.inc();
         group.announce_read_index(index);
         self.confirm_leadership(&group, &status).await?;

@@ -132,7 +132,7 @@ impl Group {
 
     /// Waits until this node, as the leader of `term`, has applied everything that was acknowledged before its
     /// leadership. Returns the read index.
-    pub(crate) async fn applied_in_term(&self, term: u64, timeout: Duration) -> Result<u64, ReadError> {
+    pub(crate) async fn wait_read_index(&self, term: u64, timeout: Duration) -> Result<u64, ReadError> {
         let mut applied = self.applied();
         let leader = LeaderTerm { term, node: self.node_id };
         let own = applied.wait_for(|applied| has_applied_own_entry(*applied, leader, self.resumed_at));
@@ -145,8 +145,8 @@ impl Group {
         Err(ReadError::LeadershipUnconfirmed { group: self.id, reason })
     }
 
-    /// Returns what [`Self::applied_in_term`] would return at once, or `None` if it would wait.
-    pub(crate) fn applied_as_leader(&self, term: u64) -> Option<u64> {
+    /// Returns what [`Self::wait_read_index`] would return at once, or `None` if it would wait.
+    pub(crate) fn try_read_index(&self, term: u64) -> Option<u64> {
         let applied = self.applied().latest()?;
         let leader = LeaderTerm { term, node: self.node_id };
         has_applied_own_entry(Some(applied), leader, self.resumed_at).then(|| self.read_index_after(applied))

@@ -143,5 +143,5 @@ fn is_quorum(status: &GroupStatus, own: NodeId, peer: NodeId) -> bool {
 
 /// Returns the read index, if this node leads the group and has applied an entry of its own.
 fn leader_index(group: &Group, status: &GroupStatus) -> Option<u64> {
-    group.applied_as_leader(status.term).filter(|_| status.is_leader && !group.is_ended())
+    group.try_read_index(status.term).filter(|_| status.is_leader && !group.is_ended())
 }

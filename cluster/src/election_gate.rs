@@ -54,7 +54,7 @@ pub(crate) struct FollowerView {
     pub leader_silence: Option<Duration>,
     /// Time since any data arrived from the leader's node.
     pub node_silence: Option<Duration>,
-    /// The delay of the link to the leader's node. It is zero if a well-connected quorum has excluded that node.
+    /// The delay of the link to the leader's node. It is zero if that node is excluded or gives up its leaderships.
     pub link: LinkDelay,
     pub lacks_committed_entries: bool,
     /// The latency of the slowest recent write to this node's disk.
@@ -66,24 +66,25 @@ impl FollowerView {
     const LEADER_WRITES_MAX: u32 = 4;
     /// On a node that is short of CPU, a heartbeat queues at many more tasks than a probe does.
     const HEARTBEAT_ROUND_TRIPS: u32 = 8;
-    const LINK_PATIENCE_MAX: Duration = Duration::from_secs(20);
+    const LINK_EXTENSION_MAX: Duration = Duration::from_secs(20);
 
     /// Returns whether an election could only do harm. A replica that lacks committed entries cannot win, but its term
     /// would depose the leader.
     pub(crate) fn should_wait(self, times: ElectionGateTimes) -> bool {
-        self.lacks_committed_entries || self.leader_silence.is_some_and(|silence| silence < self.patience(times))
+        let timeout = times.silence_max + self.timeout_extension(times);
+        self.lacks_committed_entries || self.leader_silence.is_some_and(|silence| silence < timeout)
     }
 
-    /// Returns how long the leader may be silent. One that is merely slow gets more time, because its successor would
-    /// start with cold caches. In an overloaded cluster, that work would cause further elections.
-    fn patience(self, times: ElectionGateTimes) -> Duration {
+    /// Returns how much longer than usual the leader may be silent. One that is merely slow gets more time, because its
+    /// successor would start with cold caches. In an overloaded cluster, that work would cause further elections.
+    pub(crate) fn timeout_extension(self, times: ElectionGateTimes) -> Duration {
         // This is at most the lease plus the longest election timeout, so a dead leader is replaced as promised.
         let node_silence_max = times.silence_max + (2 * self.link.round_trip).min(times.silence_max);
         if self.node_silence.is_none_or(|silence| silence > node_silence_max) {
-            return times.silence_max;
+            return Duration::ZERO;
         }
         let for_link = self.link.round_trip.max(self.link.unanswered_for) * Self::HEARTBEAT_ROUND_TRIPS;
-        times.silence_max + self.disk_latency * Self::LEADER_WRITES_MAX + for_link.min(Self::LINK_PATIENCE_MAX)
+        self.disk_latency * Self::LEADER_WRITES_MAX + for_link.min(Self::LINK_EXTENSION_MAX)
     }
 }
 
@@ -124,7 +125,7 @@ mod tests {
         assert!(waits(5, 2_000, 500, 5_000), "the overload has just begun");
         assert!(!waits(5, 1_100, 1_100, 1_100), "a healthy node has died");
         assert!(!waits(5_000, 5_000, 2_001, 2_001), "a slow node has died");
-        assert!(!waits(5_000, 60_000, 0, 21_000), "the patience is bounded");
+        assert!(!waits(5_000, 60_000, 0, 21_000), "the extension is bounded");
     }
 
     #[test]

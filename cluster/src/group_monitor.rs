@@ -104,6 +104,7 @@ impl GroupMonitor {
         let writes = self.space.check().is_ok();
         let disk = self.disk.lock().clone();
         let mut shut = 0;
+        let mut longest_extension = Duration::ZERO;
         for group in groups {
             let status = group.status();
             group.sample_backlogs(&status, now);
@@ -129,7 +130,7 @@ impl GroupMonitor {
             let (next, elects) = gate.step(majority, group.is_installing(), now, self.times);
             *gate = next;
             let eligible_leader = status.leader.filter(|leader| !group.excludes(*leader));
-            let link = eligible_leader.map(|leader| self.links.lock().delay(leader)).unwrap_or_default();
+            let link = eligible_leader.map(|leader| self.links.lock().heartbeat_delay(leader)).unwrap_or_default();
             let follower = FollowerView {
                 leader_silence: group.since_leader_contact(),
                 node_silence: status.leader.and_then(|leader| self.peers.since_last_message(leader)),
@@ -141,8 +142,10 @@ impl GroupMonitor {
             set_elections(&group, &status, elects && writes && !yields && !waits);
             group.set_heartbeats(writes);
             shut += i64::from(!elects);
+            longest_extension = longest_extension.max(follower.timeout_extension(self.times));
         }
         self.metrics.elections_blocked.set(shut);
+        self.metrics.election_timeout_extension.set(longest_extension.as_secs_f64());
     }
 
     fn is_alive(&self, node: NodeId) -> bool {

@@ -29,6 +29,9 @@ pub(crate) struct LinkReport {
     pub slow: bool,
     /// The nodes to which the responder's links are degraded.
     pub degraded: BTreeSet<NodeId>,
+    /// Whether the responder is giving up its leaderships because of its disk.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub yields: bool,
 }
 
 /// How slowly a node responds to probes. The cause may be the network, or a lack of CPU at either end.
@@ -92,8 +95,9 @@ impl Links {
     }
 
     /// Returns the response to a probe from `caller`.
-    pub(crate) fn report_for(&self, caller: NodeId) -> LinkReport {
-        LinkReport { slow: self.links.get(&caller).is_some_and(Link::is_slow), degraded: self.degraded().collect() }
+    pub(crate) fn report_for(&self, caller: NodeId, yields: bool) -> LinkReport {
+        let slow = self.links.get(&caller).is_some_and(Link::is_slow);
+        LinkReport { slow, degraded: self.degraded().collect(), yields }
     }
 
     pub(crate) fn degraded(&self) -> impl Iterator<Item = NodeId> {
@@ -117,8 +121,9 @@ impl Links {
         self.witnesses.contains_key(&node)
     }
 
-    pub(crate) fn delay(&self, node: NodeId) -> LinkDelay {
-        self.links.get(&node).map(Link::delay).unwrap_or_default()
+    /// Returns the delay that may explain why the heartbeats of `leader` are late. A leader that yields sends none.
+    pub(crate) fn heartbeat_delay(&self, leader: NodeId) -> LinkDelay {
+        self.links.get(&leader).filter(|link| !link.report().yields).map(Link::delay).unwrap_or_default()
     }
 
     /// Returns whether a probe of `node` is overdue, so that a request for its vote would time out.

@@ -2,7 +2,7 @@
 
 use pharos_model::metrics::{counter, counters, gauge, register};
 use pharos_wal::metrics::LogMetrics;
-use prometheus::{Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge, Registry};
+use prometheus::{Gauge, Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge, Registry};
 
 /// All metrics of a node's groups and WAL. Clones share the same counters.
 #[derive(Clone, Debug)]
@@ -47,6 +47,7 @@ pub struct RaftMetrics {
     pub transfers: IntCounter,
     pub damaged_dropped: IntCounter,
     pub elections_blocked: IntGauge,
+    pub election_timeout_extension: Gauge,
     pub links_degraded: IntGauge,
     pub proposals_forwarded: IntCounter,
     pub read_indexes: IntCounter,
@@ -144,6 +145,13 @@ impl RaftMetrics {
                 registry,
                 "pharos_raft_elections_barred",
                 "Groups in which this node does not stand for election, because it is not in contact with a quorum of the voters.",
+            )?,
+            election_timeout_extension: register(
+                registry,
+                Gauge::new(
+                    "pharos_raft_election_timeout_extension_seconds",
+                    "The longest time that this node adds to an election timeout, because its disk or its link to the leader is slow.",
+                )?,
             )?,
             links_degraded: gauge(
                 registry,

@@ -454,6 +454,11 @@ impl RaftNode {
         disk.faster_nodes = disk.speed.faster_nodes(others, &disk.faster_nodes);
     }
 
+    /// Returns whether this node is giving up leaderships, because its WAL cannot be written or its disk is too slow.
+    pub(crate) fn is_yielding(&self) -> bool {
+        self.context.log.space().check().is_err() || self.groups().iter().any(|group| group.is_yielding())
+    }
+
     /// Records the result of the application's latest check of the object store.
     pub fn set_object_store_error(&self, error: Option<String>) {
         self.reported_health.lock().object_store_error = error;

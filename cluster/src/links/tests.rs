@@ -49,7 +49,7 @@ impl Scene {
                 let report = match peer(*node) {
                     RoundTripMs(ms) if self.now - *began < Duration::from_millis(ms) => return true,
                     Deaf | Down => None,
-                    responds => Some(LinkReport { slow: responds == SlowInReturn, degraded }),
+                    responds => Some(LinkReport { slow: responds == SlowInReturn, degraded, yields: false }),
                 };
                 self.links.finish_probe(*node, report, self.now);
                 false
@@ -120,4 +120,16 @@ fn a_link_that_is_no_longer_watched_is_not_probed_for_ever() {
         links.sample(now, |_| true).into_iter().for_each(|node| links.finish_probe(node, None, now));
     }
     assert!(links.links.is_empty());
+}
+
+#[test]
+fn a_slow_round_trip_is_forgotten_gradually() {
+    let mut scene = Scene::new();
+    let mut delay_ms_after = |seconds, peer| {
+        scene.excludes_after(seconds, QUICK, peer);
+        scene.links.heartbeat_delay(SUSPECT).round_trip.as_millis()
+    };
+    assert_eq!(delay_ms_after(3, RoundTripMs(1000)), 1000);
+    assert!((400..600).contains(&delay_ms_after(6, QUICK)));
+    assert_eq!(delay_ms_after(60, QUICK), 0);
 }

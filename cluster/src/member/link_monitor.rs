@@ -80,7 +80,8 @@ impl LinkMonitor {
 
 /// Responds to a probe. The response is padded with spaces to the size of the request.
 pub(super) fn respond(node: &RaftNode, caller: NodeId, request: &[u8]) -> Bytes {
-    let report = node.links().lock().report_for(caller);
+    let yields = node.is_yielding();
+    let report = node.links().lock().report_for(caller, yields);
     let mut response = Vec::from(messages::encode(&report));
     response.resize(response.len().max(request.len().min(PADDED_BYTES)), b' ');
     response.into()

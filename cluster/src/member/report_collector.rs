@@ -46,8 +46,7 @@ pub(super) fn report(node: &RaftNode, clock: &AgreedClock) -> Report {
     let clock_ahead_ms = clock.ahead_ms();
     let health = node.health();
     // Controllers of older releases do not know `health`, but they transfer no leadership to a node that is leaving.
-    let is_yielding = node.groups().iter().any(|group| group.is_yielding());
-    let leaving = node.is_leaving() || health.disk_error.is_some() || is_yielding;
+    let leaving = node.is_leaving() || health.disk_error.is_some() || node.is_yielding();
     let excluded: BTreeSet<NodeId> = node.groups().iter().flat_map(|group| group.excluded()).collect();
     let excluded = excluded.into_iter().collect();
     Report { revision, replicas, damaged, leads, leaving, protocol, clock_ahead_ms, health, excluded }

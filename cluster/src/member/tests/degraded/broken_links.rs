@@ -104,6 +104,24 @@ async fn a_leader_whose_heartbeats_queue_for_an_election_timeout_keeps_its_leade
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_slow_link_does_not_keep_a_leader_whose_disk_hangs() {
+    let scene = Scene::start(6).await;
+    // The last round trip is just too short for the node to be excluded.
+    for delay_ms in [200, 400, 650, 650] {
+        for direction in [&scene.link.inbound, &scene.link.outbound] {
+            direction.lock().limit = Some((BITS_PER_SECOND, Duration::from_millis(delay_ms)));
+        }
+        sleep(2 * SECOND).await;
+    }
+    assert!(scene.leaderships(SICK) > 0);
+    scene.set_disk_latency(SICK, 30 * SECOND);
+    let blocked = scene.write_small(1).await.unwrap();
+    assert!(blocked < 10 * SECOND, "writes were blocked for {blocked:?}");
+    scene.set_disk_latency(SICK, Duration::ZERO);
+    scene.cluster.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_cluster_whose_links_are_all_overloaded_keeps_its_leaders() {
     let others = [1, 2].map(|port| SlowLink { address: address(port), ..SlowLink::default() });
     let scene = Scene::with_links(3, others.to_vec()).await;

@@ -187,7 +187,7 @@ else
 	$(if $(wildcard $(RELEASED)),,$(error RELEASED is set to $(RELEASED), which does not exist))
 	PHAROS_RELEASED=$(abspath $(RELEASED)) $(CARGO) test --workspace --test upgrade -- --nocapture
 	PHAROS_RELEASED=$(abspath $(RELEASED)) PHAROS=$(abspath $(DEBUG_PHAROS)) PYTHONPATH=tests/regressions:tests/compat \
-		$(PYTHON) -B -m pytest -p no:cacheprovider --quiet tests/upgrade
+		$(PYTHON) -B -m pytest -p no:cacheprovider --quiet -o markers=long tests/upgrade
 	$(PYTHON) -B tests/compat/released_data.py $(abspath $(RELEASED)) $(abspath $(DEBUG_PHAROS))
 endif
 

@@ -123,8 +123,8 @@ short_runs() {
 }
 
 disasters() {
-	# These runs need no namespaces, and the S3 service is reachable only on loopback.
-	local isolated=() disaster
+	# The S3 service is reachable only on loopback, so the nodes share a network. The final power loss needs the disk images.
+	local isolated=(${isolated[0]:+--disk=image}) disaster
 	for disaster in all-disks default-shipping snapshot one-survivor lost-partitions old-disks first-disk lost-claim oversized-heads; do
 		run "$disaster" --disaster="$disaster" "${few[@]}"
 	done

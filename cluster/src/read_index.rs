@@ -11,10 +11,11 @@
 //! Calls are batched: requests for a node that arrive while a call to it is in flight are sent in the next call, for
 //! all groups together.
 //!
-//! In the usual case, [`pair`] gets the index and the confirmation with a single call. This module handles all other
+//! In the usual case, [`votes`] gets the index and the confirmation in one round trip. This module handles all other
 //! cases: it searches for the leader, which then calls all of its voters.
 
-mod pair;
+mod search_delay;
+mod votes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
@@ -31,7 +32,8 @@ use pharos_rpc::peers::CallError;
 use pharos_wal::entry::GroupId;
 use tokio::time::Instant;
 
-use self::pair::{OwnVote, PairReader};
+use self::search_delay::SearchDelay;
+use self::votes::{OwnVote, VoteChecker};
 use crate::call_batcher::CallBatcher;
 use crate::group::{Group, GroupStatus};
 use crate::group_messages::{self, ConfirmLeadership, VoteCheck, VoteChecked};
@@ -44,9 +46,6 @@ use crate::read_error::ReadError;
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
 /// A leader that cannot provide a read index within this time returns an error.
 const READ_INDEX_TIMEOUT: Duration = Duration::from_secs(5);
-/// A read that has waited this long for one node also searches for the leader, so that a stalled node delays it little.
-/// A CPU quota pauses each of the two nodes for up to 100 ms, and the calls of a search would only add to their load.
-const PAIR_WAIT: Duration = Duration::from_millis(200);
 
 type ReadIndexes = BTreeMap<GroupId, Result<u64, ReadError>>;
 type Confirms = CallBatcher<(GroupId, u64), bool, CallError>;
@@ -57,7 +56,8 @@ pub(crate) struct ReadIndexer {
     router: Arc<LeaderRouter>,
     /// The protocol version that is in effect.
     protocol: Arc<AtomicU32>,
-    pairs: PairReader,
+    votes: VoteChecker,
+    search_delay: Mutex<SearchDelay>,
     shared: Mutex<BTreeMap<NodeId, NodeBatches>>,
 }
 
@@ -76,7 +76,8 @@ impl std::fmt::Debug for NodeBatches {
 
 impl ReadIndexer {
     pub(crate) fn new(router: Arc<LeaderRouter>, protocol: Arc<AtomicU32>) -> Self {
-        Self { pairs: PairReader::new(Arc::clone(&router)), router, protocol, shared: Mutex::default() }
+        let votes = VoteChecker::new(Arc::clone(&router), Arc::clone(&protocol));
+        Self { router, protocol, votes, search_delay: Mutex::default(), shared: Mutex::default() }
     }
 
     /// Returns the read index of each group, within `timeout`.
@@ -84,37 +85,44 @@ impl ReadIndexer {
         if !Feature::VoteChecks.is_in(self.protocol.load(Ordering::Relaxed)) {
             return self.request_from_leaders(groups, timeout).await;
         }
-        let pairs = self.pairs.pairs(groups);
-        let paired = pairs.by_peer.iter().map(|(peer, votes)| self.confirm_with(*peer, votes, timeout));
-        let (paired, mut indexes) = join(join_all(paired), self.request_from_leaders(pairs.unpaired, timeout)).await;
-        indexes.extend(paired.into_iter().flatten());
+        let plan = self.votes.plan(&groups);
+        let checks = plan.by_peers.iter().map(|(peers, votes)| self.confirm_with(peers, votes, timeout));
+        let (checked, mut indexes) = join(join_all(checks), self.request_from_leaders(plan.unchecked, timeout)).await;
+        indexes.extend(checked.into_iter().flatten());
         indexes
     }
 
     /// Returns the read index of one group.
     pub(crate) async fn read_index(&self, group: GroupId, timeout: Duration) -> Result<u64, ReadError> {
-        if let Some(index) = self.pairs.index_of_sole_voter(group) {
+        if let Some(index) = self.votes.index_of_sole_voter(group) {
             return Ok(index);
         }
         // The future is large, and every query of a single node would otherwise copy it.
         Box::pin(self.read_indexes(vec![group], timeout)).await.remove(&group).expect("each group has a result")
     }
 
-    /// Responds to a node that needs this node's half of a confirmation.
+    /// Responds to a node that needs this node's part of a confirmation.
     pub(crate) fn check_vote(&self, from: NodeId, check: VoteCheck) -> VoteChecked {
-        self.pairs.check(from, check)
+        self.votes.check(from, check)
     }
 
-    /// Lets `peer` confirm the votes, and asks the leaders of the groups for which it does not.
-    async fn confirm_with(&self, peer: NodeId, votes: &[OwnVote], timeout: Duration) -> ReadIndexes {
-        let deadline = Instant::now() + timeout;
+    /// Lets `peers` confirm the votes, and asks the leaders of the groups for which they do not.
+    async fn confirm_with(&self, peers: &[NodeId], votes: &[OwnVote], timeout: Duration) -> ReadIndexes {
+        let began = Instant::now();
         let groups = || votes.iter().map(|vote| vote.check.group);
         let fall_back = |groups: Vec<GroupId>| {
             self.router.metrics.read_fallbacks.inc_by(groups.len() as u64);
-            self.request_from_leaders(groups, deadline.saturating_duration_since(Instant::now()))
+            self.request_from_leaders(groups, timeout.saturating_sub(began.elapsed()))
         };
-        let mut confirming = pin!(self.pairs.confirm(peer, votes));
-        let Ok(confirmed) = tokio::time::timeout(PAIR_WAIT.min(timeout / 2), &mut confirming).await else {
+        let mut confirming = pin!(async {
+            let confirmed = self.votes.confirm(peers, votes).await;
+            if !confirmed.is_empty() {
+                self.search_delay.lock().record(began.elapsed());
+            }
+            confirmed
+        });
+        let delay = self.search_delay.lock().get();
+        let Ok(confirmed) = tokio::time::timeout(delay.min(timeout / 2), &mut confirming).await else {
             // A late response ends the searches only if it confirms all groups, so that no search starts twice.
             let searching = fall_back(groups().collect());
             let all_confirmed = async { Some(confirming.await).filter(|confirmed| confirmed.len() == votes.len()) };

@@ -1,4 +1,6 @@
-//! The messages with which two nodes compare their votes to confirm read indexes.
+//! The messages with which nodes compare their votes to confirm read indexes.
+
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use pharos_model::NodeId;
@@ -16,7 +18,7 @@ pub(crate) struct VoteCheck {
 }
 
 /// The response to a [`VoteCheck`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum VoteChecked {
     Unconfirmed,
     /// The receiver has voted for the same leader in the same term.
@@ -25,11 +27,17 @@ pub(crate) enum VoteChecked {
     Leads {
         index: u64,
     },
+    /// The receiver is that leader. The index holds if a quorum of each set of voters has the same vote.
+    LeadsVoters {
+        index: u64,
+        voters: Vec<BTreeSet<NodeId>>,
+    },
 }
 
 const UNCONFIRMED: u8 = 0;
 const SAME: u8 = 1;
 const LEADS: u8 = 2;
+const LEADS_VOTERS: u8 = 3;
 
 pub(crate) fn encode_vote_checks(checks: &[VoteCheck]) -> Bytes {
     let mut out = vec![VERSION];
@@ -62,6 +70,15 @@ pub(crate) fn encode_votes_checked(checked: impl ExactSizeIterator<Item = VoteCh
                 out.push(LEADS);
                 put_u64(&mut out, index);
             }
+            VoteChecked::LeadsVoters { index, voters } => {
+                out.push(LEADS_VOTERS);
+                put_u64(&mut out, index);
+                put_len32(&mut out, voters.len());
+                for set in voters {
+                    put_len32(&mut out, set.len());
+                    set.iter().for_each(|voter| put_u64(&mut out, voter.0));
+                }
+            }
         }
     }
     Bytes::from(out)
@@ -73,6 +90,11 @@ pub(crate) fn decode_votes_checked(bytes: &[u8]) -> Result<Vec<VoteChecked>, Mal
         UNCONFIRMED => Ok(VoteChecked::Unconfirmed),
         SAME => Ok(VoteChecked::Same),
         LEADS => Ok(VoteChecked::Leads { index: reader.u64("index")? }),
+        LEADS_VOTERS => {
+            let index = reader.u64("index")?;
+            let sets = reader.list32(4, |reader| reader.list32(8, |reader| reader.u64("voter").map(NodeId)))?;
+            Ok(VoteChecked::LeadsVoters { index, voters: sets.into_iter().map(BTreeSet::from_iter).collect() })
+        }
         _ => Err(Malformed("response")),
     })?;
     reader.end().map(|()| checked)
@@ -92,7 +114,13 @@ mod tests {
 
         let checked = vec![VoteChecked::Unconfirmed, VoteChecked::Leads { index: 9 }, VoteChecked::Same];
         let response = [1, 3, 0, 0, 0, 0, 2, 9, 0, 0, 0, 0, 0, 0, 0, 1];
-        assert_eq!(encode_votes_checked(checked.iter().copied()), response[..]);
+        assert_eq!(encode_votes_checked(checked.iter().cloned()), response[..]);
+        assert_eq!(decode_votes_checked(&response), Ok(checked));
+        assert!((0..response.len()).all(|cut| decode_votes_checked(&response[..cut]).is_err()));
+
+        let checked = vec![VoteChecked::LeadsVoters { index: 9, voters: vec![[NodeId(5)].into()] }];
+        let response = [1, 1, 0, 0, 0, 3, 9, 0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 1, 0, 0, 0, 5, 0, 0, 0, 0, 0, 0, 0];
+        assert_eq!(encode_votes_checked(checked.iter().cloned()), response[..]);
         assert_eq!(decode_votes_checked(&response), Ok(checked));
         assert!((0..response.len()).all(|cut| decode_votes_checked(&response[..cut]).is_err()));
     }

@@ -170,4 +170,6 @@ features! {
     FileSummaries = 9,
     /// One request runs a query fragment, and the requests of a query share their read indexes on each worker.
     SingleRequestFragments = 9,
+    /// A reader checks the votes of any quorum itself, and not only those of a pair.
+    QuorumVoteChecks = 9,
 }

@@ -9,9 +9,9 @@ use super::*;
 use crate::method;
 
 impl TestCluster {
-    /// Makes the three nodes use the messages of a protocol version.
+    /// Makes all nodes use the messages of a protocol version.
     pub(super) fn speak(&self, protocol: u32) {
-        (1..=3).for_each(|node| self.node(NodeId(node)).context.protocol.store(protocol, Ordering::Relaxed));
+        self.hosts.keys().for_each(|node| self.node(*node).context.protocol.store(protocol, Ordering::Relaxed));
     }
 
     /// Never delivers the messages of these methods.
@@ -81,6 +81,28 @@ async fn a_leader_and_a_follower_confirm_a_read_without_the_third_node() {
         let before = cluster.network.sent(method::CHECK_VOTES);
         cluster.check_read(reader, command).await;
         assert_eq!(cluster.network.sent(method::CHECK_VOTES) - before, 1, "a read on node {reader}");
+    }
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_reader_checks_three_of_five_votes_without_calls_of_the_leader() {
+    let mut cluster = TestCluster::of(&[1, 2, 3, 4, 5].map(NodeId), 1).await;
+    cluster.join(NodeId(6)).await;
+    cluster.take_in(NodeId(6), 0).await;
+    cluster.speak(9);
+    cluster.hold_back(&[method::READ_INDEXES, method::CONFIRM]);
+    for ((reader, calls), command) in [(1, 2), (2, 2), (6, 3)].into_iter().zip(numbered(3)) {
+        let before = cluster.network.sent(method::CHECK_VOTES);
+        cluster.check_read(NodeId(reader), command).await;
+        assert_eq!(cluster.network.sent(method::CHECK_VOTES) - before, calls, "a read on node {reader}");
+    }
+
+    // The leader, one follower and a learner are no quorum.
+    [3, 4, 5].into_iter().for_each(|node| cluster.network.isolate(NodeId(node)));
+    for reader in [1, 2, 6].map(NodeId) {
+        let indexes = cluster.node(reader).read_indexes([PartitionId(0)], Duration::from_millis(300)).await;
+        indexes[&PartitionId(0)].clone().unwrap_err();
     }
     cluster.stop().await;
 }
@@ -221,7 +243,7 @@ async fn followers_learn_of_a_commit_from_a_read_without_waiting_for_a_heartbeat
     let cluster = TestCluster::with_times(&[1, 2].map(NodeId), 1, times).await;
     let held = || cluster.running(NodeId(1)).metrics.raft.commit_notices_held.get();
     for (protocol, command) in [(6, "through the leader"), (7, "through a pair")] {
-        [1, 2].iter().for_each(|node| cluster.node(NodeId(*node)).context.protocol.store(protocol, Ordering::Relaxed));
+        cluster.speak(protocol);
         let (held_before, applied_before) = (held(), cluster.commands(NodeId(2), 0));
         cluster.propose(NodeId(1), 0, command).await.unwrap();
         eventually(async || held() > held_before).await;

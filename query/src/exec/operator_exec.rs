@@ -49,6 +49,8 @@ pub struct OperatorExec {
     /// Values of scalar inputs, evaluated once for all partitions.
     scalars: Arc<SharedScalars>,
     shared: Option<Arc<share::SharedRows>>,
+    /// Identifies the rows within a group of queries, if the group may share them.
+    sharable_ops: Option<Vec<Op>>,
     properties: Arc<PlanProperties>,
     metrics: ExecutionPlanMetricsSet,
 }
@@ -92,6 +94,7 @@ impl OperatorExec {
             operator,
             projection: Projection::ALL,
             shared: None,
+            sharable_ops: None,
             inputs,
             properties: Arc::new(properties),
             metrics: ExecutionPlanMetricsSet::new(),
@@ -106,6 +109,11 @@ impl OperatorExec {
     /// Makes this node one of the consumers of the given shared rows.
     pub(crate) fn with_shared_rows(self, shared: Option<Arc<share::SharedRows>>) -> Self {
         Self { shared, ..self }
+    }
+
+    /// Lets the query's group share the rows of this node, which must be the complete result of `node`.
+    pub(crate) fn shared_in_group(self, node: &QueryNode, query: &QueryContext) -> Self {
+        Self { sharable_ops: query.shared_scans.as_ref().and_then(|_| sharable_ops(node)), ..self }
     }
 
     /// Returns a copy with one partition, over inputs that have one each. It shares this node's statistics.
@@ -123,8 +131,7 @@ impl OperatorExec {
 
     /// Starts the operator, unless another query of its group has left the rows.
     fn run(&self, call: OperatorContext) -> Result<RowStream> {
-        let shared = call.query.shared_scans.clone().filter(|_| call.query.snapshot.is_none());
-        let Some((shared, ops)) = shared.and_then(|shared| Some((shared, self.sharable_ops()?))) else {
+        let Some((shared, ops)) = call.query.shared_scans.clone().zip(self.sharable_ops.clone()) else {
             return dispatch::run(call, self.shared.clone());
         };
         let (tenant, scope) = (call.query.tenant.clone(), call.query.scope().map(|scope| scope.tenants().to_vec()));
@@ -132,27 +139,6 @@ impl OperatorExec {
             ScanKey { tenant, scope, ops, grid: call.grid, partition: call.partition, partitions: call.partitions };
         // Later queries may need other labels.
         shared.rows(key, || dispatch::run(OperatorContext { projection: Projection::ALL, ..call }, None))
-    }
-
-    /// Returns the operators from this one to its scan, if it is a scan or a whole aggregation that depends on nothing
-    /// else. Many rules join with the same such expression.
-    fn sharable_ops(&self) -> Option<Vec<Op>> {
-        let is_whole = matches!(self.operator.stage, Stage::Whole | Stage::Final) && self.operator.partitions == 1;
-        let is_aggregation = matches!(self.op(), Op::Aggregate { .. } | Op::AggregateK { .. });
-        if !(is_aggregation && is_whole || matches!(self.op(), Op::Scan(_))) {
-            return None;
-        }
-        let (mut ops, mut plan) = (Vec::new(), self as &dyn ExecutionPlan);
-        loop {
-            // Other nodes only gather partitions, and a partial aggregation repeats the operator above it.
-            let node = plan.downcast_ref::<Self>().filter(|node| node.operator.stage != Stage::Partial);
-            ops.extend(node.map(|node| node.op().without_positions()));
-            match (ops.last()?, &plan.children()[..]) {
-                (Op::Scan(_), []) => return Some(ops),
-                (Op::Scan(_) | Op::Share(_), _) | (_, [] | [_, _, ..]) => return None,
-                (_, [input]) => plan = &***input,
-            }
-        }
     }
 
     /// Returns the inputs, of which the first is told which of its labels this operator needs. That is derived here,
@@ -172,6 +158,23 @@ impl OperatorExec {
             inputs[0] = Arc::new(Self { projection, ..input.clone() });
         }
         inputs
+    }
+}
+
+/// Returns the operators from `node` to its scan, if it is a scan or an aggregation that depends on nothing else. Many rules
+/// join with the same such expression.
+fn sharable_ops(mut node: &QueryNode) -> Option<Vec<Op>> {
+    if !matches!(*node.op, Op::Aggregate { .. } | Op::AggregateK { .. } | Op::Scan(_)) {
+        return None;
+    }
+    let mut ops = Vec::new();
+    loop {
+        ops.push(node.op.without_positions());
+        match (&*node.op, &node.inputs[..]) {
+            (Op::Scan(_), []) => return Some(ops),
+            (Op::Scan(_) | Op::Share(_), _) | (_, [] | [_, _, ..]) => return None,
+            (_, [input]) => node = QueryNode::of(input)?,
+        }
     }
 }
 
@@ -204,6 +207,7 @@ impl ExecutionPlan for OperatorExec {
             projection: self.projection,
             scalars: Arc::new(SharedScalars::new(inputs.len())),
             shared: self.shared.clone(),
+            sharable_ops: self.sharable_ops.clone(),
             inputs,
             properties: Arc::clone(&self.properties),
             // Share the metrics, because a distributed plan is rewritten when it runs but its statistics are read from

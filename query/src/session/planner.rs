@@ -63,12 +63,14 @@ impl RowsPlanner {
         let scalars = gathered(scalars)?;
         // All stages of the node share its scalars, so that they are evaluated once.
         let shared = Arc::new(SharedScalars::new(inputs.len()));
-        let over = |stage, rows: Input| -> Input {
+        let operator = |stage, rows: Input| {
             let inputs: Vec<_> = std::iter::once(rows).chain(scalars.iter().cloned()).collect();
             let operator = Operator::over(node, stage, &inputs);
-            Arc::new(
-                OperatorExec::new(operator, inputs).sharing(Arc::clone(&shared)).with_shared_rows(node.shared.clone()),
-            )
+            OperatorExec::new(operator, inputs).sharing(Arc::clone(&shared)).with_shared_rows(node.shared.clone())
+        };
+        let over = |stage, rows: Input| -> Input { Arc::new(operator(stage, rows)) };
+        let over_all = |stage, rows: &Input| -> Result<Input> {
+            Ok(Arc::new(operator(stage, collect_at_coordinator(rows, query)?).shared_in_group(node, query)))
         };
         // A plan that is too deep to send is split, and its upper part runs on the coordinator.
         let rows = &if is_spread(rows) && !has_depth_left(rows) {
@@ -88,20 +90,21 @@ impl RowsPlanner {
                 };
                 let part = over(first, Arc::clone(rows));
                 let part = if is_apart && is_spread { over(next, together(&part)) } else { part };
-                Ok(over(last, collect_at_coordinator(&part, query)?))
+                over_all(last, &part)
             }
-            _ => Ok(over(Stage::Whole, collect_at_coordinator(rows, query)?)),
+            _ => over_all(Stage::Whole, rows),
         }
     }
 
     /// Returns a local leaf, or a distributed leaf that reads different partitions on each worker.
     fn leaf(&self, node: &QueryNode, scalars: Vec<Input>, query: &QueryContext) -> Result<Input> {
+        if query.snapshot.is_none() {
+            let operator = Operator::leaf(node, if is_small(node, query) { 1 } else { self.scan_partitions }, None);
+            return Ok(Arc::new(OperatorExec::new(operator, scalars).shared_in_group(node, query)));
+        }
         let leaf = |partitions, share| -> Input {
             Arc::new(OperatorExec::new(Operator::leaf(node, partitions, share), scalars.clone()))
         };
-        if query.snapshot.is_none() {
-            return Ok(leaf(if is_small(node, query) { 1 } else { self.scan_partitions }, None));
-        }
         let shares = shares_of(query, &node.op, &node.grid);
         let longest = shares.iter().map(|share| share.units.len()).max().unwrap_or_default();
         let partitions = self.scan_partitions.min(longest).max(1);

@@ -74,13 +74,19 @@ async fn a_worker_gets_one_request_per_selector_and_waits_once_per_query_or_batc
     engine.instant(&tenant, "sum(m) / sum(m offset 1s)", 5_000, QueryOptions::default()).await.unwrap();
     assert_eq!(cost(), [2, 1]);
 
-    for (shared_scans, rounds) in [(None, 3), (Some(engine.shared_scans()), 1)] {
-        for (text, expected) in [("sum(m)", 190.0), ("max(m)", 19.0), ("topk(1, m * 2)", 38.0)] {
+    for (shared_scans, expected) in [(None, [5, 5]), (Some(engine.shared_scans()), [3, 1])] {
+        for (text, expected) in [
+            ("sum(m)", 190.0),
+            ("max(m)", 19.0),
+            ("topk(1, m * 2)", 38.0),
+            ("1 + sum(m)", 191.0),
+            ("count(max(m))", 1.0),
+        ] {
             let options = QueryOptions { shared_scans: shared_scans.clone(), ..QueryOptions::default() };
             let Value::Vector(found) = engine.instant(&tenant, text, 0, options).await.unwrap().value else { panic!() };
             assert_eq!(found[0].point, Point::Float(expected));
         }
-        assert_eq!(cost(), [3, rounds]);
+        assert_eq!(cost(), expected);
     }
 }
 

@@ -49,6 +49,7 @@ const RATES: [(&str, &str); 4] = [
     ("Raft entries/s", "pharos_raft_entries_total"),
     ("WAL syncs/s", "pharos_log_batches_total"),
 ];
+const BINARY_MISSING: &str = "the pharos binary is missing";
 const MISSED: [&str; 2] = ["prometheus_rule_group_iterations_missed_total", "vmalert_iteration_missed_total"];
 const FAILED: [&str; 2] = ["prometheus_rule_evaluation_failures_total", "vmalert_execution_errors_total"];
 
@@ -104,16 +105,21 @@ pub async fn run(kinds: &[Kind], root: &Path, plan: &Plan) -> Result<()> {
             flags.extend(spread_days.map(|_| "--web.enable-admin-api"));
             // The quotas are declared first, so that they outlive their nodes.
             let mut quotas = Vec::new();
-            let queried = cluster::start_with(&root.join(&name), size, program, "{}", &flags).await?;
+            let program = program.map(Path::to_owned).or_else(|| Kind::Pharos.program()).context(BINARY_MISSING)?;
+            let program = match plan.millicores {
+                Some(millicores) => quota::launcher(root, &program, millicores)?,
+                None => program,
+            };
+            let queried = cluster::start_with(&root.join(&name), size, Some(&program), "{}", &flags).await?;
             if let Some(days) = spread_days {
                 spread_state_metrics(&queried[0], days)?;
             }
             let system = System { queried, others: Vec::new() };
             for node in &system.queried {
-                quotas.extend(plan.millicores.map(|quota| Quota::new(node.process_id(), quota)).transpose()?);
+                quotas.extend(plan.millicores.map(|quota| Quota::of(node.process_id(), quota)));
             }
             let first = if quotas.is_empty() { Phase::Idle } else { Phase::Dashboards };
-            workload.run_on(&name, &system, first).await?;
+            workload.run_on(&name, &system, first, &quotas).await?;
             if kinds.contains(&Kind::Prometheus) {
                 workload.compare(&system.queried, &root.join(&name)).await?;
             }
@@ -123,7 +129,7 @@ pub async fn run(kinds: &[Kind], root: &Path, plan: &Plan) -> Result<()> {
         let name = format!("{peer:?}");
         if peer.is_installed() {
             let system = peer.start(&root.join(&name), workload.config(Phase::Dashboards)).await?;
-            workload.run_on(&name, &system, Phase::Dashboards).await?;
+            workload.run_on(&name, &system, Phase::Dashboards, &[]).await?;
         } else {
             println!("{name} is not installed: skipped");
         }
@@ -142,7 +148,7 @@ impl Workload {
     }
 
     /// Goes through all phases, and measures those from `first` on. A peer starts with its whole configuration.
-    async fn run_on(&self, name: &str, system: &System, first: Phase) -> Result<()> {
+    async fn run_on(&self, name: &str, system: &System, first: Phase, quotas: &[Quota]) -> Result<()> {
         let mut table = Table::new();
         let titles = [
             "phase",
@@ -163,6 +169,7 @@ impl Workload {
                 sleep(if phase == Phase::Scraping { 2 * SCRAPE_INTERVAL } else { WARM_UP }).await;
             }
             if phase >= first {
+                quotas.iter().try_for_each(Quota::enforce)?;
                 eprintln!("{name}: measuring {phase:?}");
                 let values = self.measure(system, phase).await?;
                 table.add_row([format!("{phase:?}")].into_iter().chain(values.into_iter().map(number)));
@@ -259,7 +266,7 @@ impl Workload {
 /// A cluster spreads a huge target by itself, but only from a block boundary on, which may be hours away.
 fn spread_state_metrics(node: &Server, days_ago: u16) -> Result<()> {
     let start_ms = now_ms()? / BLOCK_MS * BLOCK_MS - i64::from(days_ago) * DAY_MS;
-    let mut command = Command::new(Kind::Pharos.program().context("the pharos binary is missing")?);
+    let mut command = Command::new(Kind::Pharos.program().context(BINARY_MISSING)?);
     command.args(["cluster", "spread", "--job=kube-state-metrics"]);
     command.args([format!("--start={}", start_ms / 1000), format!("--url={}", node.url(""))]);
     ensure!(command.status()?.success(), "kube-state-metrics cannot be spread");

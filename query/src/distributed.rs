@@ -6,8 +6,8 @@
 //!   plan.
 //! - `codec` and `fragment` serialize that part, together with everything that a worker needs to know about the query.
 //! - `trailer` and `receive` return annotations, statistics and errors in a trailer at the end of each stream.
-//! - `worker_request` defines the other requests to workers: estimates, and the change tracking that `data_version`
-//!   does for the results cache.
+//! - `worker_request` defines the other requests to workers: estimates, the probes of `prepare`, and the change
+//!   tracking that `data_version` does for the results cache.
 //! - `channel` and `worker` are the two ends of the connection. `resolver` connects the library to the first, and
 //!   `recent_reads` lets the requests of a query share their read indexes at the second.
 //!
@@ -24,6 +24,7 @@ pub(crate) mod decode;
 mod fragment;
 mod in_process;
 mod inline_shared;
+mod prepare;
 mod receive;
 mod recent_reads;
 mod remote;
@@ -44,6 +45,7 @@ pub(crate) use data_version::{TrackedVersion, track_changes_on_workers};
 pub use fragment::WorkerContext;
 pub use in_process::{InProcess, LocalAndRemote};
 pub(crate) use inline_shared::inline_shared;
+pub(crate) use prepare::{find_empty_reads, probes_of};
 pub(crate) use receive::ReceiveExec;
 pub use remote::Remote;
 pub(crate) use remote::scan_on_worker;

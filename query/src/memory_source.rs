@@ -166,6 +166,10 @@ impl SeriesSource for MemorySource {
         partition::of_matchers(&TenantId::anonymous(), &request.matchers, count)
     }
 
+    async fn has_nothing(&self, units: &[ReadUnit], request: &SelectRequest) -> Result<bool, ReadError> {
+        Ok(self.select(units, request, Projection::ALL).await?.iter().all(|selection| selection.series_count() == 0))
+    }
+
     async fn select(
         &self,
         units: &[ReadUnit],

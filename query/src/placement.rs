@@ -137,6 +137,10 @@ impl PlacementSnapshot {
         Self { replicas: Some(replicas.into()), ..Self::new(readers) }
     }
 
+    pub(crate) fn is_on_replicas(&self) -> bool {
+        self.replicas.is_none()
+    }
+
     /// Returns the assignment of the partitions to workers that have replicas of them.
     pub(crate) fn of_replicas(&self) -> Self {
         Self { shares: Arc::clone(self.replicas.as_ref().unwrap_or(&self.shares)), replicas: None }

@@ -17,7 +17,7 @@ use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_plan::ExecutionPlan;
 use pharos_model::Opaque;
 
-use crate::distributed::boundary::reads_series;
+use crate::distributed::boundary::has_boundary;
 use crate::distributed::{Channels, HeldPlans};
 use crate::exec::{QueryContext, query_task};
 use planner::RowsPlanner;
@@ -54,7 +54,7 @@ impl Session {
 
     /// Enables running queries on workers.
     pub(crate) fn with_workers(mut self, channels: Arc<dyn Channels>) -> Result<Self> {
-        self.stages = Some(Stages::new(&self.state, self.planner, channels)?);
+        self.stages = Some(Stages::new(&self.state, channels)?);
         Ok(self)
     }
 
@@ -65,11 +65,10 @@ impl Session {
         plan: &LogicalPlan,
         query: &Arc<QueryContext>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
+        let physical = self.planner.plan(plan, query)?;
         match &self.stages {
-            Some(stages) if query.snapshot.is_some() && reads_series(plan) => {
-                stages.physical(plan, Arc::clone(query)).await
-            }
-            _ => self.planner.plan(plan, query),
+            Some(stages) if query.snapshot.is_some() && has_boundary(&physical) => stages.divide(plan, physical).await,
+            _ => Ok(physical),
         }
     }
 

@@ -145,6 +145,10 @@ pub trait SeriesSource: fmt::Debug + Send + Sync {
     async fn prepare(&self, _units: &[ReadUnit], _request: &SelectRequest) -> Result<(), ReadError> {
         Ok(())
     }
+    /// Waits like [`Self::prepare`], and returns whether it is known at once that the units have no matching series.
+    async fn has_nothing(&self, _units: &[ReadUnit], _request: &SelectRequest) -> Result<bool, ReadError> {
+        Ok(false)
+    }
     /// Returns an upper bound of the matching series in some units, if one is known at once.
     fn series_bound(&self, _units: &[ReadUnit], _request: &SelectRequest) -> Option<usize> {
         None

@@ -27,6 +27,9 @@ pub(crate) fn serve_worker(handlers: &Handlers, worker: &Worker, runtimes: Query
     let rules = (worker.clone(), runtimes.rules);
     let background = (worker.clone(), runtimes.background);
     handlers.serve_call(&foreground, |(worker, threads), WorkerRequest(request)| async move {
+        if Worker::responds_quickly(&request) {
+            return Ok(Raw(worker.respond(&request).await.into()));
+        }
         let response = AbortOnDropHandle::new(threads.spawn(async move { worker.respond(&request).await }));
         response.await.map(|bytes| Raw(bytes.into())).map_err(|panicked| rejected(panicked.to_string()))
     });

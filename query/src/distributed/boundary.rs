@@ -86,10 +86,20 @@ fn first(node: &QueryNode) -> Option<&QueryNode> {
     node.inputs.first().and_then(QueryNode::of)
 }
 
-/// Returns whether a plan reads any series.
-pub(crate) fn reads_series(plan: &LogicalPlan) -> bool {
-    QueryNode::of(plan)
-        .is_some_and(|node| InputScope::of(&node.op) == InputScope::Leaf || node.inputs.iter().any(reads_series))
+/// Returns the nodes of a plan that read series.
+pub(super) fn leaves(plan: &LogicalPlan) -> impl Iterator<Item = &QueryNode> {
+    let mut left = vec![plan];
+    let nodes = std::iter::from_fn(move || {
+        let node = QueryNode::of(left.pop()?).expect("a bound plan is made of our nodes");
+        left.extend(&node.inputs);
+        Some(node)
+    });
+    nodes.filter(|node| InputScope::of(&node.op) == InputScope::Leaf)
+}
+
+/// Returns whether a physical plan sends any fragment to a worker.
+pub(crate) fn has_boundary(plan: &Arc<dyn ExecutionPlan>) -> bool {
+    plan.is::<ReceiveExec>() || plan.children().into_iter().any(has_boundary)
 }
 
 /// Returns whether an input of a node must be evaluated before the node is sent to workers. This is the case for a
@@ -97,7 +107,7 @@ pub(crate) fn reads_series(plan: &LogicalPlan) -> bool {
 pub(crate) fn must_precompute(node: &QueryNode, input: usize) -> bool {
     let is_scalar = input > 0 || InputScope::of(&node.op) == InputScope::Leaf;
     let scalar = &node.inputs[input];
-    is_scalar && can_run_remotely(node) && (reads_series(scalar) || !is_cheap(scalar, SCALAR_DEPTH_MAX))
+    is_scalar && can_run_remotely(node) && (leaves(scalar).next().is_some() || !is_cheap(scalar, SCALAR_DEPTH_MAX))
 }
 
 fn is_cheap(plan: &LogicalPlan, depth: usize) -> bool {
@@ -110,7 +120,11 @@ fn is_cheap(plan: &LogicalPlan, depth: usize) -> bool {
 /// tasks would be optimized away, and the leaf would then run on the coordinator.
 pub(crate) fn shares_of(query: &QueryContext, op: &Op, grid: &Grid) -> Vec<WorkerUnits> {
     let Some(snapshot) = &query.snapshot else { return Vec::new() };
-    let mut shares = snapshot.divide(partitions_of(&*query.source, &leaf_request(op, grid, &query.tenant)));
+    let request = leaf_request(op, grid, &query.tenant);
+    let mut shares = snapshot.divide(partitions_of(&*query.source, &request));
+    if let Some(empty) = query.empty_reads.get() {
+        shares.retain(|share| !empty.iter().any(|probe| probe.covers(&request, &share.units)));
+    }
     if let Some(any) = shares.first().map(|it| &it.worker).or(snapshot.shares().first().map(|it| &it.worker)) {
         let idle = WorkerUnits::new(any.clone(), Vec::new());
         shares.resize(shares.len().max(2), idle);

@@ -11,10 +11,13 @@ use futures::future::try_join_all;
 use pharos_model::{Feature, TimeRange, TimestampMs};
 
 use super::channel::Channels;
-use super::worker_request::{WorkerRequest, WorkerResponse, WorkerRevision, call, unexpected_response};
+use super::prepare::{Probes, prepare};
+use super::worker_request::{
+    Changes, Tracking, WorkerRequest, WorkerResponse, WorkerRevision, call, unexpected_response,
+};
 use crate::error::QueryError;
-use crate::exec::QueryContext;
-use crate::placement::WorkerUnits;
+use crate::exec::{Probe, QueryContext};
+use crate::placement::{WorkerId, WorkerUnits};
 use crate::source::{Revision, TrackedRange};
 
 /// The version of all samples that a result was computed from.
@@ -57,9 +60,11 @@ pub(crate) struct TrackedVersion {
 }
 
 /// Starts change tracking on the workers of all shares, and collects their changes since the version `since`.
+/// The same requests find the `probes` that select nothing.
 pub(crate) async fn track_changes_on_workers(
     channels: &dyn Channels,
     shares: &[WorkerUnits],
+    mut probes: Probes,
     query: &QueryContext,
     until_ms: TimestampMs,
     since: Option<&DataVersion>,
@@ -69,25 +74,37 @@ pub(crate) async fn track_changes_on_workers(
         let units = share.units.to_vec();
         let tracked = TrackedRange { tenant: query.tenant.clone(), units, until_ms };
         let since = earlier.as_ref().and_then(|earlier| earlier[at].cloned());
-        let request = match channels.supports(Feature::SingleRequestFragments) {
-            true => WorkerRequest::TrackChangesForRead { read: query.read_id(), tracked, since },
-            false => WorkerRequest::TrackChanges { tracked, since },
-        };
-        async move {
-            match call(channels, &share.worker, &request).await? {
-                WorkerResponse::Changes { worker_revision, changed } => {
-                    Ok((WorkerVersion { share: share.clone(), worker_revision }, changed))
-                }
-                _ => Err(unexpected_response(&share.worker)),
-            }
-        }
+        let probes = probes.remove(&share.worker).unwrap_or_default();
+        track_on_worker(channels, &share.worker, query, Tracking { tracked, since }, probes)
     });
-    let (of_workers, changed): (Vec<_>, Vec<_>) = try_join_all(calls).await?.into_iter().unzip();
-    let mut changed = changed.concat();
+    let (mut of_workers, mut changed, mut empty_reads) = (Vec::new(), Vec::new(), Vec::new());
+    for ((changes, empty), share) in try_join_all(calls).await?.into_iter().zip(shares) {
+        of_workers.push(WorkerVersion { share: share.clone(), worker_revision: changes.worker_revision });
+        changed.extend(changes.changed);
+        empty_reads.extend(empty);
+    }
+    query.empty_reads.get_or_init(|| empty_reads);
     if earlier.is_some_and(|earlier| earlier.contains(&None)) {
         changed.push(TimeRange::ALL);
     }
     Ok(TrackedVersion { basis: DataVersion::Workers(of_workers.into()), changed })
+}
+
+async fn track_on_worker(
+    channels: &dyn Channels,
+    worker: &WorkerId,
+    query: &QueryContext,
+    tracking: Tracking,
+    probes: Vec<Probe>,
+) -> Result<(Changes, Vec<Probe>), QueryError> {
+    if channels.supports(Feature::SingleRequestFragments) {
+        let (changes, empty) = prepare(channels, worker.clone(), query, Some(tracking), probes).await?;
+        return Ok((changes.ok_or_else(|| unexpected_response(worker))?, empty));
+    }
+    match call(channels, worker, &WorkerRequest::TrackChanges(tracking)).await? {
+        WorkerResponse::Changes(changes) => Ok((changes, Vec::new())),
+        _ => Err(unexpected_response(worker)),
+    }
 }
 
 /// Returns each worker's revision in the earlier version `since`, or `None` for a worker that did not read the same
@@ -105,7 +122,6 @@ fn earlier_of<'a>(since: &'a DataVersion, shares: &[WorkerUnits]) -> Vec<Option<
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::distributed::WorkerId;
     use crate::read_unit::tests::unit;
 
     fn share(worker: &str, partitions: &[u16]) -> WorkerUnits {

@@ -51,7 +51,7 @@ mod tests {
     use crate::annotation::Annotation;
     use crate::distributed::tests::{physical, plans};
     use crate::distributed::trailer::Failure;
-    use crate::distributed::worker_request::WorkerRevision;
+    use crate::distributed::worker_request::{Changes, Tracking, WorkerRevision};
     use crate::error::QueryError;
     use crate::exec::QueryReport;
     use crate::exec::operator_exec::OperatorExec;
@@ -117,10 +117,10 @@ mod tests {
             start_timestamps: true,
             downsampling: None,
         };
-        let changes_since = WorkerRequest::TrackChanges { tracked, since: Some(worker_revision.clone()) };
+        let changes_since = WorkerRequest::TrackChanges(Tracking { tracked, since: Some(worker_revision.clone()) });
         let estimate = WorkerRequest::Estimate { request, units: vec![unit(3)] };
         found.extend([changes_since, estimate].iter().map(|request| tagged(2, worker_request::encode(request))));
-        let relied = WorkerResponse::Changes { worker_revision, changed: vec![TimeRange::ALL] };
+        let relied = WorkerResponse::Changes(Changes { worker_revision, changed: vec![TimeRange::ALL] });
         let estimated = WorkerResponse::Estimated(Estimate { series: 1, samples: 2, bytes: 3 });
         found.extend([relied, estimated].iter().map(|response| tagged(3, worker_request::encode(response))));
 

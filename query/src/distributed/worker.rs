@@ -6,6 +6,7 @@ use datafusion::common::internal_err;
 use datafusion::execution::{SendableRecordBatchStream, SessionState, SessionStateBuilder, TaskContext};
 use datafusion_distributed::{DistributedExt, WorkerQueryContext};
 use datafusion_proto::bytes::physical_plan_from_bytes_with_extension_codec;
+use futures::future::try_join_all;
 use pharos_memory::MemoryBudget;
 use pharos_model::{Clock, Opaque, TimeRange};
 use prometheus::core::Collector;
@@ -15,10 +16,12 @@ use super::codec::PlanCodec;
 use super::fragment::{FragmentExec, WorkerContext};
 use super::recent_reads::RecentReads;
 use super::trailer::Failure;
-use super::worker_request::{WorkerRequest, WorkerResponse, WorkerRevision, decode, encode};
+use super::worker_request::{
+    Changes, PREPARE_PREFIX, Tracking, WorkerRequest, WorkerResponse, WorkerRevision, decode, encode,
+};
 use crate::error::QueryError;
 use crate::exec::check_units;
-use crate::source::{ChangesSince, ReadUnit, SeriesSource, TrackedRange, estimate};
+use crate::source::{ChangesSince, ReadUnit, SeriesSource, estimate};
 
 /// A worker that runs plan fragments over the partitions that its node holds. Cheap to clone.
 #[derive(Clone)]
@@ -84,6 +87,11 @@ impl Worker {
         fragment.run_on(self.reads.view(request.read, &self.worker_context.source), &self.task)
     }
 
+    /// Returns whether [`Self::respond`] needs less time for a request than a handoff to the query threads would take.
+    pub fn responds_quickly(request: &[u8]) -> bool {
+        request.starts_with(&PREPARE_PREFIX)
+    }
+
     /// Handles a request that was sent with [`super::Channels::call`]. Errors are encoded in the response. Dropping the
     /// future cancels the request.
     pub async fn respond(&self, request: &[u8]) -> Vec<u8> {
@@ -99,9 +107,24 @@ impl Worker {
     async fn execute(&self, request: WorkerRequest) -> Result<WorkerResponse, QueryError> {
         let source = &self.worker_context.source;
         match request {
-            WorkerRequest::TrackChanges { tracked, since } => self.track_changes(&**source, &tracked, since).await,
-            WorkerRequest::TrackChangesForRead { read, tracked, since } => {
-                self.track_changes(&*self.reads.view(read, source), &tracked, since).await
+            WorkerRequest::TrackChanges(tracking) => {
+                self.track_changes(&**source, tracking).await.map(WorkerResponse::Changes)
+            }
+            WorkerRequest::Prepare { read, layout_epoch, tracking, probes } => {
+                let view = self.reads.view(read, source);
+                // Tracking starts first, so that a series which appears after its probe counts as a change.
+                let changes = match tracking {
+                    Some(tracking) => Some(self.track_changes(&*view, tracking).await?),
+                    None => None,
+                };
+                probes.iter().try_for_each(|probe| self.check(&probe.units))?;
+                let mut are_empty =
+                    try_join_all(probes.iter().map(|probe| view.has_nothing(&probe.units, &probe.request))).await?;
+                // If the layouts differ, the fragments find out which node has to refresh them.
+                if view.layout_epoch() != layout_epoch {
+                    are_empty.fill(false);
+                }
+                Ok(WorkerResponse::Prepared { changes, are_empty })
             }
             WorkerRequest::Estimate { request, units } => {
                 self.check(&units)?;
@@ -113,20 +136,16 @@ impl Worker {
     async fn track_changes(
         &self,
         source: &dyn SeriesSource,
-        tracked: &TrackedRange,
-        since: Option<WorkerRevision>,
-    ) -> Result<WorkerResponse, QueryError> {
+        Tracking { tracked, since }: Tracking,
+    ) -> Result<Changes, QueryError> {
         self.check(&tracked.units)?;
         let earlier = since.as_ref().filter(|since| since.incarnation == self.incarnation);
         let ChangesSince { revision, mut changed } =
-            source.track_changes(tracked, earlier.map(|earlier| &earlier.revision)).await?;
+            source.track_changes(&tracked, earlier.map(|earlier| &earlier.revision)).await?;
         if since.is_some() && earlier.is_none() {
             changed.push(TimeRange::ALL);
         }
-        Ok(WorkerResponse::Changes {
-            worker_revision: WorkerRevision { incarnation: self.incarnation, revision },
-            changed,
-        })
+        Ok(Changes { worker_revision: WorkerRevision { incarnation: self.incarnation, revision }, changed })
     }
 
     /// Rejects units that do not exist.

@@ -7,29 +7,45 @@ use pharos_storage::select::PartitionVersion;
 use super::channel::{Channels, error_of};
 use super::trailer::Failure;
 use crate::error::QueryError;
-use crate::exec::ReadId;
+use crate::exec::{Probe, ReadId};
 use crate::placement::{WorkerId, WorkerUnits};
 use crate::source::{Estimate, ReadUnit, Revision, SelectRequest, TrackedRange};
 use crate::wire::{WireError, WireFormat, wire_enum, wire_struct};
 
 /// Version of the encoding. Increment it when the meaning of a request or response changes.
 const VERSION: u8 = 1;
+/// The first bytes of an encoded [`WorkerRequest::Prepare`].
+pub(super) const PREPARE_PREFIX: [u8; 2] = [VERSION, 2];
 
 #[derive(Clone, Debug)]
 pub(super) enum WorkerRequest {
-    /// Starts tracking changes, and returns the changes since the revision of an earlier response.
-    TrackChanges { tracked: TrackedRange, since: Option<WorkerRevision> },
+    /// Only protocol versions before 9 send this.
+    TrackChanges(Tracking),
     /// Estimates the cost of reading from the given units.
     Estimate { request: SelectRequest, units: Vec<ReadUnit> },
-    /// Replaces `TrackChanges` from protocol version 9.
-    TrackChangesForRead { read: ReadId, tracked: TrackedRange, since: Option<WorkerRevision> },
+    /// Gets the read indexes of a read, tracks changes, and finds the probes that select nothing.
+    Prepare { read: ReadId, layout_epoch: u64, tracking: Option<Tracking>, probes: Vec<Probe> },
+}
+
+/// Starts tracking changes, and asks for the changes since the revision of an earlier response.
+#[derive(Clone, Debug)]
+pub(super) struct Tracking {
+    pub tracked: TrackedRange,
+    pub since: Option<WorkerRevision>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct Changes {
+    pub worker_revision: WorkerRevision,
+    pub changed: Vec<TimeRange>,
 }
 
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum WorkerResponse {
-    Changes { worker_revision: WorkerRevision, changed: Vec<TimeRange> },
+    Changes(Changes),
     Estimated(Estimate),
     Failed(Failure),
+    Prepared { changes: Option<Changes>, are_empty: Vec<bool> },
 }
 
 /// A revision of a worker's series.
@@ -42,11 +58,19 @@ pub(super) struct WorkerRevision {
 }
 
 wire_enum!(WorkerRequest {
-    0 = TrackChanges { tracked, since },
+    0 = TrackChanges(tracking),
     1 = Estimate { request, units },
-    2 = TrackChangesForRead { read, tracked, since },
+    2 = Prepare { read, layout_epoch, tracking, probes },
 });
-wire_enum!(WorkerResponse { 0 = Changes { worker_revision, changed }, 1 = Estimated(estimate), 2 = Failed(failure) });
+wire_enum!(WorkerResponse {
+    0 = Changes(changes),
+    1 = Estimated(estimate),
+    2 = Failed(failure),
+    3 = Prepared { changes, are_empty },
+});
+wire_struct!(Tracking { tracked, since });
+wire_struct!(Changes { worker_revision, changed });
+wire_struct!(Probe { request, units });
 wire_struct!(WorkerRevision { incarnation, revision });
 wire_struct!(TrackedRange { tenant, units, until_ms });
 wire_enum!(Revision { 0 = Partitions(relied), 1 = Whole(revision) });
@@ -162,8 +186,13 @@ mod tests {
             downsampling: None,
         };
         vec![
-            WorkerRequest::TrackChanges { tracked: tracked.clone(), since: None },
-            WorkerRequest::TrackChanges { tracked, since: Some(WorkerRevision { incarnation: u64::MAX, revision }) },
+            WorkerRequest::TrackChanges(Tracking { tracked: tracked.clone(), since: None }),
+            WorkerRequest::Prepare {
+                read: ReadId { high: 1, low: 2 },
+                layout_epoch: 3,
+                tracking: Some(Tracking { tracked, since: Some(WorkerRevision { incarnation: u64::MAX, revision }) }),
+                probes: vec![Probe { request: request.clone(), units: vec![unit(4)] }],
+            },
             WorkerRequest::Estimate { request, units: vec![unit(3)] },
         ]
     }
@@ -172,6 +201,7 @@ mod tests {
     fn requests_round_trip() {
         for message in requests() {
             let bytes = encode(&message);
+            assert_eq!(bytes.starts_with(&PREPARE_PREFIX), matches!(message, WorkerRequest::Prepare { .. }));
             let came: WorkerRequest = decode(&bytes).unwrap();
             assert_eq!(format!("{came:?}"), format!("{message:?}"));
             for end in 0..bytes.len() {
@@ -185,7 +215,8 @@ mod tests {
     fn responses_round_trip() {
         let worker_revision = WorkerRevision { incarnation: 3, revision: Revision::Whole(9) };
         for response in [
-            WorkerResponse::Changes { worker_revision, changed: vec![TimeRange::ALL, TimeRange::new(-1, 5)] },
+            WorkerResponse::Changes(Changes { worker_revision, changed: vec![TimeRange::ALL, TimeRange::new(-1, 5)] }),
+            WorkerResponse::Prepared { changes: None, are_empty: vec![true, false] },
             WorkerResponse::Estimated(Estimate { series: 1, samples: 2, bytes: 3 }),
             WorkerResponse::Failed(Failure::Execution("no".into())),
         ] {

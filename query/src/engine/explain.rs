@@ -123,6 +123,8 @@ impl QueryRun<'_> {
     ) -> Result<Explanation, QueryError> {
         let Assignment { partitions, snapshot } = assignment;
         let mut query = self.context(snapshot);
+        // The plan that is shown should not depend on which series exist at the moment.
+        query.empty_reads = Vec::new().into();
         query.measures = analyze;
         let query = Arc::new(query);
         self.begun.listed.set_context(&query);

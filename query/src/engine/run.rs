@@ -210,7 +210,7 @@ impl QueryRun<'_> {
         Box::pin(async move {
             let own = |error| QueryError::from_datafusion(&error, context.limits.memory_bytes_max);
             let logical = logical::bind(plan, grid, samples_max).map_err(own)?;
-            let logical = self.resolve_scalars(logical, context).await.map_err(own)?;
+            let logical = self.prepare_workers(logical, context).await.map_err(own)?;
             self.engine.session.physical(&logical, context).await.map_err(own)
         })
     }

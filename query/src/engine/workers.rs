@@ -14,11 +14,11 @@ use super::partitions::Assignment;
 use super::run::{Evaluated, QueryRun};
 use super::slices::Slicing;
 use crate::distributed::boundary::must_precompute;
-use crate::distributed::{DataVersion, TrackedVersion, track_changes_on_workers};
+use crate::distributed::{DataVersion, TrackedVersion, find_empty_reads, probes_of, track_changes_on_workers};
 use crate::error::QueryError;
 use crate::error::fail;
 use crate::exec::QueryContext;
-use crate::exec::logical::QueryNode;
+use crate::exec::logical::{QueryNode, bind};
 use crate::lower::Lowered;
 use crate::plan::{FloatBits, Op, Plan};
 use crate::source::{ReadUnit, TrackedRange, partitions_since};
@@ -89,7 +89,11 @@ impl QueryRun<'_> {
         if let (Some(snapshot), Some(workers)) = (&query.snapshot, &self.engine.workers) {
             let own = partitions_since(&*self.engine.source, self.tenant, &[], TimestampMs::MIN);
             let shares = snapshot.of_replicas().divide(units(own));
-            return track_changes_on_workers(&*workers.channels, &shares, query, until_ms, since).await;
+            // A plan that is too large for the whole range may still run in parts.
+            let probes = bind(plan, self.times.grid(), query.limits.samples_max)
+                .map(|plan| probes_of(&plan, query))
+                .unwrap_or_default();
+            return track_changes_on_workers(&*workers.channels, &shares, probes, query, until_ms, since).await;
         }
         let (tenant, units) = (self.tenant.clone(), units(self.partitions_of_plan(plan)).collect());
         let earlier = match since {
@@ -104,13 +108,12 @@ impl QueryRun<'_> {
         Ok(TrackedVersion { basis: DataVersion::Here(relied.revision), changed })
     }
 
-    /// Evaluates the scalars that must be known before the plan can be sent to workers, and substitutes their values
-    /// into the plan.
-    pub(super) async fn resolve_scalars(&self, plan: LogicalPlan, context: &Arc<QueryContext>) -> Result<LogicalPlan> {
-        match context.snapshot {
-            Some(_) => self.resolve_scalars_below(&plan, context).await,
-            None => Ok(plan),
-        }
+    /// Finds the workers that have nothing to read. Evaluates the scalars that must be known before the plan can be sent
+    /// to the others, and substitutes their values into the plan.
+    pub(super) async fn prepare_workers(&self, plan: LogicalPlan, context: &Arc<QueryContext>) -> Result<LogicalPlan> {
+        let (Some(workers), Some(_)) = (&self.engine.workers, &context.snapshot) else { return Ok(plan) };
+        find_empty_reads(&*workers.channels, &plan, context).await.map_err(fail)?;
+        self.resolve_scalars_below(&plan, context).await
     }
 
     fn resolve_scalars_below<'a>(

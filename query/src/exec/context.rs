@@ -15,6 +15,7 @@ use pharos_model::{Clock, Matcher, ReadScope, TenantId};
 
 use super::concurrent_joins::ConcurrentJoins;
 use super::inline;
+use super::probe::Probe;
 use super::read_id::ReadId;
 use super::report::QueryReport;
 use super::shared_scans::SharedScans;
@@ -82,6 +83,8 @@ pub struct QueryContext {
     /// The view and the scans that are shared with other queries.
     pub shared_scans: Option<Arc<SharedScans>>,
     read_id: OnceLock<ReadId>,
+    /// The reads that select nothing, once the workers have been asked.
+    pub(crate) empty_reads: OnceLock<Vec<Probe>>,
     /// The evaluation times and the series of each fetch from the sources of a view.
     pub(crate) responses: Vec<(Grid, Arc<[Series]>)>,
     /// The account that all of the query's memory is charged to.
@@ -128,6 +131,7 @@ impl QueryContext {
             measures: false,
             shared_scans: None,
             read_id: OnceLock::new(),
+            empty_reads: OnceLock::new(),
             responses: Vec::new(),
             memory,
             result: Mutex::default(),

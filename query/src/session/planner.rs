@@ -107,6 +107,10 @@ impl RowsPlanner {
         };
         let shares = shares_of(query, &node.op, &node.grid);
         let longest = shares.iter().map(|share| share.units.len()).max().unwrap_or_default();
+        if longest == 0 {
+            // The operator still runs, because its parameters may be invalid.
+            return Ok(leaf(1, shares.into_iter().next()));
+        }
         let partitions = self.scan_partitions.min(longest).max(1);
         // The library needs a default plan for the leaf. It never runs, because there are always several tasks, each
         // with its own variant. If it did run, it would fail.

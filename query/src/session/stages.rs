@@ -15,10 +15,8 @@ use datafusion_distributed::{DistributedExt, RouteTasksEvent, RouteTasksEventRes
 use futures::future::{BoxFuture, ready};
 use pharos_model::Opaque;
 
-use super::planner::RowsPlanner;
 use crate::distributed::boundary::shares_below;
 use crate::distributed::{Channels, PlanCodec, Resolver};
-use crate::exec::context::QueryContext;
 
 /// The planner for distributed queries.
 #[derive(Clone, Debug)]
@@ -26,15 +24,18 @@ pub(super) struct Stages {
     state: Opaque<SessionState>,
 }
 
-/// An adapter that lets the distributed planner wrap this crate's planner.
+/// The physical plan of one query. It is an extension of the session.
+struct Planned(Arc<dyn ExecutionPlan>);
+
+/// Hands the [`Planned`] plan to the distributed planner, which takes plans only from another planner.
 #[derive(Debug)]
-struct Inner(RowsPlanner);
+struct Inner;
 
 impl QueryPlanner for Inner {
     // With `async_trait` the future would hold the plan, and the compiler takes seconds to prove that this is `Send`.
     fn create_physical_plan<'planner, 'plan, 'session, 'future>(
         &'planner self,
-        plan: &'plan LogicalPlan,
+        _plan: &'plan LogicalPlan,
         session: &'session dyn Session,
     ) -> BoxFuture<'future, Result<Arc<dyn ExecutionPlan>>>
     where
@@ -42,16 +43,15 @@ impl QueryPlanner for Inner {
         'plan: 'future,
         'session: 'future,
     {
-        let query =
-            session.config().get_extension::<QueryContext>().expect("each query adds its context to the session");
-        Box::pin(ready(self.0.plan(plan, &query)))
+        let planned = session.config().get_extension::<Planned>().expect("each query adds its plan to the session");
+        Box::pin(ready(Ok(Arc::clone(&planned.0))))
     }
 }
 
 impl Stages {
-    pub(super) fn new(base: &SessionState, planner: RowsPlanner, channels: Arc<dyn Channels>) -> Result<Self> {
+    pub(super) fn new(base: &SessionState, channels: Arc<dyn Channels>) -> Result<Self> {
         let state = SessionStateBuilder::new_from_existing(base.clone())
-            .with_query_planner(Arc::new(Inner(planner)))
+            .with_query_planner(Arc::new(Inner))
             .with_distributed_planner()
             .with_distributed_user_codec(PlanCodec)
             .with_distributed_channel_resolver(Resolver(channels))
@@ -62,14 +62,14 @@ impl Stages {
         Ok(Self { state: Opaque::new(state) })
     }
 
-    /// Returns the physical plan of a query that reads series, including its network boundaries.
-    pub(super) async fn physical(
+    /// Divides `physical`, the physical form of `plan`, into stages at its network boundaries.
+    pub(super) async fn divide(
         &self,
         plan: &LogicalPlan,
-        query: Arc<QueryContext>,
+        physical: Arc<dyn ExecutionPlan>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
         let mut state = SessionState::clone(&self.state);
-        state.config_mut().set_extension(query);
+        state.config_mut().set_extension(Arc::new(Planned(physical)));
         state.query_planner().create_physical_plan(plan, &state).await
     }
 

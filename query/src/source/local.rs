@@ -185,6 +185,16 @@ impl SeriesSource for Local {
         Ok(())
     }
 
+    async fn has_nothing(&self, units: &[ReadUnit], request: &SelectRequest) -> Result<bool, ReadError> {
+        let are_direct = || self.count_direct(units, request) == units.len();
+        if !are_direct() {
+            return Ok(false);
+        }
+        let readers = self.readers_of_units(&request.tenant, units).await?;
+        // Getting the readers has waited for the metadata, which may have revealed a new era.
+        Ok(are_direct() && readers.iter().all(|reader| reader.has_nothing(request)))
+    }
+
     fn series_bound(&self, units: &[ReadUnit], request: &SelectRequest) -> Option<usize> {
         let spans_eras = self.era_at(request.range.start_ms) != self.era_at(request.range.end_ms);
         if spans_eras && self.count_direct(units, request) < units.len() {

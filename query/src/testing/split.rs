@@ -47,6 +47,10 @@ impl SeriesSource for SplitSource {
         self.memory.partition_of(era, request)
     }
 
+    async fn has_nothing(&self, units: &[ReadUnit], request: &SelectRequest) -> Result<bool, ReadError> {
+        self.memory.has_nothing(units, request).await
+    }
+
     async fn select(
         &self,
         units: &[ReadUnit],

@@ -14,7 +14,7 @@ use pharos_model::clock::ManualClock;
 use pharos_model::{Clock, CounterResetHint, FloatHistogram, LabelSet, Sample, TenantId};
 
 use super::*;
-use crate::distributed::worker_request::{WorkerRequest, WorkerResponse, WorkerRevision, decode, encode};
+use crate::distributed::worker_request::{WorkerRequest, WorkerResponse, decode, encode};
 use crate::distributed::{FixedPlacement, WorkerId};
 use crate::engine::{Engine, EngineOptions, ExplainRequest, ExplainTimes, QueryOptions, QueryRange};
 use crate::exec::ReadId;
@@ -127,8 +127,8 @@ fn purpose(request: &[u8]) -> Purpose {
 /// Clears the random part of a call.
 fn without_read_id(request: &[u8]) -> Vec<u8> {
     match decode(request) {
-        Ok(WorkerRequest::TrackChangesForRead { tracked, since, .. }) => {
-            encode(&WorkerRequest::TrackChangesForRead { read: ReadId { high: 0, low: 0 }, tracked, since })
+        Ok(WorkerRequest::Prepare { layout_epoch, tracking, probes, .. }) => {
+            encode(&WorkerRequest::Prepare { read: ReadId { high: 0, low: 0 }, layout_epoch, tracking, probes })
         }
         _ => request.to_vec(),
     }
@@ -225,13 +225,11 @@ fn recorded() -> impl Iterator<Item = (u32, ReleasedExchanges)> {
 
 /// Decodes a response and clears its revision, which is meaningless to another process.
 fn lasting(response: &[u8]) -> WorkerResponse {
-    match decode(response).unwrap() {
-        WorkerResponse::Changes { worker_revision, changed } => WorkerResponse::Changes {
-            worker_revision: WorkerRevision { revision: Revision::Whole(0), ..worker_revision },
-            changed,
-        },
-        other => other,
+    let mut response = decode(response).unwrap();
+    if let WorkerResponse::Changes(changes) | WorkerResponse::Prepared { changes: Some(changes), .. } = &mut response {
+        changes.worker_revision.revision = Revision::Whole(0);
     }
+    response
 }
 
 #[test]

@@ -35,6 +35,11 @@ impl SeriesSource for Lagging {
         self.refresh_layouts().await
     }
 
+    async fn has_nothing(&self, units: &[ReadUnit], request: &SelectRequest) -> Result<bool, ReadError> {
+        self.refresh_layouts().await?;
+        self.inner.has_nothing(units, request).await
+    }
+
     async fn select(
         &self,
         units: &[ReadUnit],
@@ -58,11 +63,20 @@ fn an_outdated_layout_on_any_node_hides_no_series() {
     let source = |epoch: u64| Arc::new(Lagging { inner: inner.clone(), epoch: AtomicU64::new(epoch) });
     for case @ (holder, own_epoch, other_epoch) in [("own", 0, 0), ("other", 0, 0), ("other", 0, 1), ("other", 1, 0)] {
         let placement = FixedPlacement { replicas: vec![vec![worker(holder)]; 6], local_worker: Some(worker("own")) };
-        let workers = InProcess::new([(worker("other"), Worker::new(source(other_epoch), clock(), 1))]);
-        let engine = Engine::new(source(own_epoch), EngineOptions::default(), clock()).unwrap();
-        let engine = engine.with_workers(Arc::new(placement), Arc::new(workers)).unwrap();
+        let workers = || InProcess::new([(worker("other"), Worker::new(source(other_epoch), clock(), 1))]);
+        let engine = || {
+            let options = EngineOptions { results_cache_bytes: 1 << 20, ..EngineOptions::default() };
+            let engine = Engine::new(source(own_epoch), options, Arc::new(ManualClock::at(10_000_000))).unwrap();
+            engine.with_workers(Arc::new(placement.clone()), Arc::new(workers())).unwrap()
+        };
         let text = r#"scalar(m{job="j",instance="i"})"#;
-        let outcome = block_on(engine.instant(&TenantId::anonymous(), text, 0, QueryOptions::default())).unwrap();
+        let outcome = block_on(engine().instant(&TenantId::anonymous(), text, 0, QueryOptions::default())).unwrap();
         assert_eq!(outcome.value, Value::Scalar(Sample { ts: 0, value: 7.0 }), "{case:?}");
+
+        // The check of the results cache also probes the selector.
+        let range = QueryRange { start_ms: 0, end_ms: 1_000, step: Duration::from_secs(1) };
+        let outcome = block_on(engine().range(&TenantId::anonymous(), text, range, QueryOptions::default())).unwrap();
+        let Value::Matrix(series) = outcome.value else { panic!() };
+        assert_eq!(series[0].samples[0].value, 7.0, "{case:?}");
     }
 }

@@ -112,3 +112,36 @@ async fn the_selectors_of_joins_share_a_round_trip_up_to_the_limit() {
         assert_eq!(began.elapsed() < 2 * ROUND_TRIP, is_one_round_trip, "{queries} queries");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn only_the_workers_that_may_match_get_a_fragment() {
+    let source = series(20);
+    let clock: Arc<dyn Clock> = Arc::new(ManualClock::at(10_000_000));
+    let remote = Worker::new(Arc::new(source.clone()), clock.clone(), 0);
+    let transport = Arc::new(CountedTransport { worker: remote, streams: AtomicUsize::new(0) });
+    let replicas = ["a", "b", "c"].repeat(2).into_iter().map(|name| vec![worker(name)]).collect();
+    let placement = FixedPlacement { replicas, local_worker: None };
+    let options = EngineOptions { results_cache_bytes: 1 << 20, ..EngineOptions::default() };
+    let engine = Engine::new(Arc::new(MemorySource::new(6)), options, clock).unwrap();
+    let engine = engine.with_workers(Arc::new(placement), Arc::new(Remote(transport.clone()))).unwrap();
+    let local = alone(source.clone(), EngineOptions::default());
+    let check = async |text: &str, fragments: usize| {
+        let (tenant, options) = (TenantId::anonymous(), QueryOptions::default);
+        let range = QueryRange { start_ms: 0, end_ms: 100_000, step: Duration::from_secs(10) };
+        let run = async |engine: &Engine| {
+            let instant = engine.instant(&tenant, text, 0, options()).await.unwrap().value;
+            (instant, engine.range(&tenant, text, range, options()).await.unwrap().value)
+        };
+        assert_eq!(run(&engine).await, run(&local).await, "{text}");
+        assert_eq!(transport.streams.swap(0, Ordering::Relaxed), 2 * fragments, "{text}");
+    };
+    check("sum(m)", 3).await;
+    check("absent(rare)", 0).await;
+    check("sum(rare) or sum(m)", 3).await;
+
+    source.append(&LabelSet::from_pairs([("__name__", "rare")]), [Sample { ts: 0, value: 1.0 }]);
+    check("absent(rare)", 1).await;
+    check("sum(rare) or sum(m)", 4).await;
+    // Each of the selectors beyond the limit goes to all workers.
+    check(&Vec::from_iter((0..33).map(|at| format!("other{at}"))).join(" or "), 3).await;
+}

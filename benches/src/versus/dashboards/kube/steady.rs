@@ -33,6 +33,8 @@ use crate::versus::{cluster, now_ms};
 const PERIOD: Duration = Duration::from_secs(30);
 /// New series and the first results of `rate` have been written by then.
 const WARM_UP: Duration = Duration::from_secs(60);
+/// The controller has balanced the cost of the leaderships by then, which takes two rounds.
+const BALANCING: Duration = Duration::from_secs(120);
 /// Each dashboard is open this many times, and a browser sends this many of its queries at a time.
 const VIEWERS: usize = 2;
 const QUERIES_AT_ONCE: usize = 6;
@@ -167,6 +169,9 @@ impl Workload {
                 let mut nodes = system.processes().filter(|node| node.kind == Kind::Pharos);
                 nodes.try_for_each(|node| node.reload(&self.config(phase).to_string()))?;
                 sleep(if phase == Phase::Scraping { 2 * SCRAPE_INTERVAL } else { WARM_UP }).await;
+            }
+            if phase == Phase::Rules && !quotas.is_empty() {
+                sleep(BALANCING).await;
             }
             if phase >= first {
                 quotas.iter().try_for_each(Quota::enforce)?;

@@ -61,6 +61,7 @@ mod step;
 
 mod configure;
 mod imbalance;
+mod leader_costs;
 mod leaders;
 mod meta_voters;
 mod moves;
@@ -147,6 +148,13 @@ impl<'a> View<'a> {
     fn is_alive(self, node: NodeId) -> bool {
         let removed = self.topology.state(node).is_none_or(|state| state == MemberState::Removed);
         !removed && self.observed.is_alive(node, self.limits)
+    }
+
+    /// Returns whether the node can take over replicas or leaderships to relieve another.
+    fn accepts_work(self, node: NodeId) -> bool {
+        self.topology.is_active(node)
+            && self.is_alive(node)
+            && self.observed.nodes.get(&node).is_some_and(|it| !it.leaving)
     }
 
     /// Returns whether the node reports its replica as damaged, as of this placement. Such a replica does not

@@ -50,7 +50,7 @@ pub(crate) use closing::{drop_log, stop};
 pub use error::GroupError;
 pub use leader_transfer::LeaderTransferError;
 pub use membership::{ConfigPosition, MembershipChange, MembershipError, RemovedVoters};
-pub use report::GroupReport;
+pub use report::{GroupReport, LeaderCost};
 pub(crate) use restart::StoppedReplica;
 pub use status::GroupStatus;
 pub(crate) use status::StatusWatch;
@@ -134,6 +134,7 @@ pub struct Group {
     ticking: watch::Sender<bool>,
     /// Whether the Raft core has yet to respond to a probe.
     is_probing: Arc<AtomicBool>,
+    leader_cost: Mutex<Option<LeaderCost>>,
     switches: Arc<LeaderSwitches>,
     notices: Arc<CommitNotices>,
     /// The progress of the other members while this node is the leader.

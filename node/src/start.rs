@@ -19,6 +19,7 @@ use pharos_ingest::scrape::target::ExternalAddress;
 use pharos_maintenance::retention::Retention;
 use pharos_memory::MemoryBudget;
 use pharos_model::fixed_bound::FixedBound;
+use pharos_model::supervisor::Need;
 use pharos_model::{Clock, Supervisor, TenantId};
 use pharos_query::{Engine, EngineOptions};
 use pharos_remote_read::{Metrics as RemoteReadMetrics, RemoteRead};
@@ -26,6 +27,7 @@ use pharos_remote_write::manager::{Origin, RemoteWrite};
 use pharos_remote_write::{Clients, KnownMetadata, Metrics as RemoteWriteMetrics};
 use pharos_replica::applied_version::AppliedVersion;
 use pharos_replica::host::RealHost;
+use pharos_replica::leader_costs::CostReporter;
 use pharos_replica::tasks::Tasks;
 use pharos_watch::Latest;
 use pharos_write::ha_log::HomePartitions;
@@ -212,6 +214,8 @@ async fn start_parts(
         origin: None,
         parsed: Arc::default(),
         alert_account: None,
+        costs: Arc::default(),
+        group_cost: None,
         outage_reads: None,
     };
     let (finding, supervisor) = (scraping.alertmanager_discovery(), node.supervisor().clone());
@@ -286,6 +290,15 @@ async fn start_parts(
     };
     let tasks = Tasks::new(node.supervisor().clone());
     deletions.start(&tasks, &registry)?;
+    let costs = CostReporter {
+        cluster: node.cluster.clone(),
+        led: led.clone(),
+        scrapes: scraping.status(),
+        rules: store.costs.clone(),
+        gauge: CostReporter::gauge()?,
+    };
+    registry.register(Box::new(costs.gauge.clone()))?;
+    tasks.spawn("leader-costs", Need::Optional, costs, CostReporter::run);
     let sweeper = scraping.sweeper();
     config_metrics.show(&config);
     config::publish(&config, &node);

@@ -10,8 +10,9 @@ use futures::future::BoxFuture;
 use pharos_alerting::budget::Account;
 use pharos_model::vector::Element;
 use pharos_model::{Matcher, TimeRange, TimestampMs};
+use pharos_rules::configured_group::ConfiguredGroup;
 use pharos_rules::emergency_alerts::EmergencyAlerts;
-use pharos_rules::group::{Group, Rule};
+use pharos_rules::group::Rule;
 use pharos_rules::recording::recorded;
 use pharos_rules::store::{NewSample, RejectedSample, RuleInput, Store};
 
@@ -88,10 +89,11 @@ impl Store for EmergencyStore {
         })
     }
 
-    fn of_group(&self, file: &str, group: &Group) -> Option<Arc<dyn Store>> {
-        let at = self.auditor.plan.groups.iter().position(|it| it.file == file && it.group.name == group.name);
+    fn of_group(&self, configured: &ConfiguredGroup) -> Option<Arc<dyn Store>> {
+        let ConfiguredGroup { file, group, .. } = configured;
+        let at = self.auditor.plan.groups.iter().position(|it| it.file == *file && it.group.name == group.name);
         Some(Arc::new(Self {
-            replicas: self.replicas.of_group(file, group).unwrap_or_else(|| self.replicas.clone()),
+            replicas: self.replicas.of_group(configured).unwrap_or_else(|| self.replicas.clone()),
             group: Some(at.expect("the manager runs the groups of the plan")),
             ..Self::new(self.auditor.clone(), self.exchange.clone())
         }))

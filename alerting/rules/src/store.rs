@@ -9,8 +9,8 @@ use pharos_model::sample::stale_nan;
 use pharos_model::vector::{Element, Point};
 use pharos_model::{LabelSet, Matcher, TimeRange, TimestampMs};
 
+use super::configured_group::ConfiguredGroup;
 use super::emergency_alerts::EmergencyAlerts;
-use super::group::Group;
 
 /// The result of a rule's expression, or of a query in one of its templates.
 #[derive(Debug)]
@@ -34,7 +34,7 @@ pub trait Store: fmt::Debug + Send + Sync {
 
     /// Returns a view for the rules of one group, if the store attributes queries to their group or can prepare for
     /// them.
-    fn of_group(&self, _file: &str, _group: &Group) -> Option<Arc<dyn Store>> {
+    fn of_group(&self, _configured: &ConfiguredGroup) -> Option<Arc<dyn Store>> {
         None
     }
 

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use pharos_model::{NodeId, PartitionId};
 
 use super::step::Step;
-use super::{ControllerLimits, View, swaps};
+use super::{ControllerLimits, View, leader_costs, swaps};
 use crate::group::GroupReport;
 use crate::meta::{MemberState, PartitionPlacement, ReplicaMove};
 use crate::placement::{Candidate, Replicas, replication_factor, target};
@@ -96,7 +96,12 @@ pub(super) fn target_placement(view: View<'_>) -> Vec<Replicas> {
     let mut hosts = Candidate::of(view.topology.members.values());
     hosts.retain(|host| !given_up.contains(&host.node));
     let current: Vec<Replicas> = view.topology.placement.iter().map(PartitionPlacement::after_move).collect();
-    target(&hosts, current.len() as u16, replication_factor(hosts.len()), &current)
+    let mut wanted = target(&hosts, current.len() as u16, replication_factor(hosts.len()), &current);
+    for (replicas, leader) in wanted.iter_mut().zip(leader_costs::preferred_leaders(view, &current).unwrap_or_default())
+    {
+        replicas.sort_by_key(|node| *node != leader);
+    }
+    wanted
 }
 
 /// Plans a move that removes a damaged replica. The replacement is chosen after the removal, because a node must drop

@@ -31,13 +31,8 @@ pub(super) fn best(view: View<'_>) -> Option<[(PartitionId, ReplicaMove); 2]> {
     let total = |held: &Held| held.iter().map(|(_, bytes)| bytes).sum::<u64>();
     let mean = held.values().map(total).sum::<u64>().checked_div(held.len() as u64)?;
     let gap_max = (mean / 100 * view.limits.memory_gap_percent_max).max(view.limits.memory_gap_bytes_min);
-    let is_fit = |node: NodeId| {
-        view.topology.is_active(node)
-            && view.is_alive(node)
-            && view.observed.nodes.get(&node).is_some_and(|it| !it.leaving)
-    };
     let mut nodes: Vec<(NodeId, u64)> = held.iter().map(|(node, held)| (*node, total(held))).collect();
-    nodes.retain(|(node, _)| is_fit(*node));
+    nodes.retain(|(node, _)| view.accepts_work(*node));
     nodes.sort_by_key(|(_, bytes)| Reverse(*bytes));
     nodes.iter().take(FULLEST_NODES).find_map(|&(full, most)| {
         let emptier = nodes.iter().rev().take_while(|(_, bytes)| bytes + gap_max < most);

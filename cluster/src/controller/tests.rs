@@ -100,6 +100,7 @@ fn group(leader: NodeId, voters: BTreeSet<NodeId>) -> GroupReport {
         match_index,
         behind: Default::default(),
         memory_bytes: None,
+        leader_microcores: None,
     }
 }
 
@@ -617,6 +618,22 @@ fn the_protocol_rises_once_every_member_speaks_a_newer_one() {
     assert_eq!(scene.next(), [Step::RaiseProtocol { to: 2, speakers: speakers.clone() }]);
     scene.topology.raise_protocol(2, &speakers).unwrap();
     assert_eq!(scene.next(), []);
+}
+
+#[test]
+fn leaderships_follow_their_cost_and_return_when_it_is_gone() {
+    let hosts = [1, 2, 3].map(|node| crate::placement::Candidate { node: NodeId(node), zone: String::new() });
+    let mut placement = crate::placement::target(&hosts, 9, 3, &[]);
+    let busiest = placement[0][0];
+    for (first_cost, leaderships) in [(Some(20_000), 1), (Some(20_000), 1), (None, 1), (Some(1_000), 3)] {
+        let mut scene = Scene::new(&placement, 3, |_| "");
+        (0..9).for_each(|at| scene.report(at).leader_microcores = if at == 0 { first_cost } else { Some(1_000) });
+        for step in scene.next() {
+            let Step::PreferLeader { partition, leader, .. } = step else { panic!("{step}") };
+            placement[usize::from(partition.0)].sort_by_key(|node| *node != leader);
+        }
+        assert_eq!(placement.iter().filter(|replicas| replicas[0] == busiest).count(), leaderships, "{first_cost:?}");
+    }
 }
 
 /// Places 48 partitions on six nodes and makes every swap that the controller plans. Returns the memory of each node in

@@ -132,6 +132,7 @@ impl Group {
             election_timeout,
             ticking,
             is_probing: Arc::default(),
+            leader_cost: Mutex::default(),
             switches,
             notices,
             backlogs: Mutex::default(),

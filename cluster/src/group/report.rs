@@ -34,6 +34,16 @@ pub struct GroupReport {
     /// The memory that each replica needs. Leaders of older releases do not report it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub memory_bytes: Option<u64>,
+    /// The estimated CPU usage of the leader's scrapes and rules. A new leader does not know it yet.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub leader_microcores: Option<u64>,
+}
+
+/// The estimated CPU usage of the work that only the leader of a partition does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LeaderCost {
+    pub term: u64,
+    pub microcores: u64,
 }
 
 impl GroupReport {

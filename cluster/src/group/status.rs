@@ -10,7 +10,7 @@ use pharos_wal::entry::{LogId, META_GROUP};
 use pharos_watch::Latest;
 use tokio::sync::watch;
 
-use super::{BacklogTracker, Group, GroupReport, LeaderTerm, has_applied_own_entry};
+use super::{BacklogTracker, Group, GroupReport, LeaderCost, LeaderTerm, has_applied_own_entry};
 use crate::raft::{TypeConfig, to_log_id};
 use crate::read_error::ReadError;
 
@@ -169,6 +169,11 @@ impl Group {
         self.log.hard_state().vote.is_some_and(|vote| (vote.node, vote.term) == (leader, term))
     }
 
+    /// Sets the cost that this node reports while it leads in that term.
+    pub fn set_leader_cost(&self, cost: LeaderCost) {
+        *self.leader_cost.lock() = Some(cost);
+    }
+
     /// Returns the leader's report, or `None` if this node is not the leader.
     pub fn report(&self) -> Option<GroupReport> {
         let status = self.status();
@@ -190,6 +195,11 @@ impl Group {
             match_index,
             behind,
             memory_bytes: Some(self.machine.state_machine().memory_bytes()),
+            leader_microcores: self
+                .leader_cost
+                .lock()
+                .filter(|cost| cost.term == status.term)
+                .map(|cost| cost.microcores),
         })
     }
 

@@ -36,6 +36,7 @@ fn report(leader: NodeId) -> GroupReport {
         match_index: BTreeMap::from([(NodeId(1), 100), (NodeId(2), 90)]),
         behind: BTreeMap::new(),
         memory_bytes: None,
+        leader_microcores: None,
     }
 }
 

@@ -352,7 +352,7 @@ impl ScrapeLoop {
         if body.is_none() {
             reading = ParsedBody::default();
         }
-        self.note(at, took, error.as_ref());
+        self.note(at, took, counts.0 as u64, error.as_ref());
         let values = [
             f64::from(u8::from(error.is_none())),
             took.as_secs_f64(),

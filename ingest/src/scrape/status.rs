@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -53,6 +54,7 @@ pub struct LastScrape {
 pub(super) struct TargetState {
     pub(super) last: Mutex<LastScrape>,
     pub(super) metadata: Mutex<MetadataCache>,
+    pub(super) samples: AtomicU64,
 }
 
 /// One target as the API shows it.
@@ -67,6 +69,11 @@ pub struct TargetStatus {
 impl TargetStatus {
     pub fn last_scrape(&self) -> LastScrape {
         self.live.last.lock().clone()
+    }
+
+    /// Returns the number of samples in the last successful scrape.
+    pub fn samples(&self) -> u64 {
+        self.live.samples.load(Ordering::Relaxed)
     }
 
     /// Returns the target's metadata for one metric family.

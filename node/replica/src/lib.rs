@@ -7,6 +7,7 @@ pub mod catalogs;
 pub mod deletion_markers;
 pub mod dropped_tenants;
 pub mod fence;
+pub mod leader_costs;
 pub mod local_partitions;
 pub mod manifest_pointers;
 pub mod outage;

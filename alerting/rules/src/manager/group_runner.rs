@@ -89,7 +89,7 @@ impl GroupRunner {
         state: Option<GroupState>,
     ) -> Self {
         let known = state.map(|state| KnownState { state, is_complete: true, at: ports.clock.now_ms() });
-        let store = ports.store.of_group(&configured.file, &configured.group).unwrap_or(ports.store);
+        let store = ports.store.of_group(&configured).unwrap_or(ports.store);
         let ports = Ports { store, ..ports };
         let slots = configured.slots();
         let batches =

@@ -277,6 +277,7 @@ impl Group {
         Some(GroupReport {
             behind: Default::default(),
             memory_bytes: None,
+            leader_microcores: None,
             leader: self.leader?,
             term: self.term,
             config_index: config.index,

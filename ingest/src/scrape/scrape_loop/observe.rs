@@ -1,5 +1,6 @@
 //! Reports a loop's scrapes to the API, the metrics and the process log.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use pharos_model::TimestampMs;
@@ -21,7 +22,7 @@ impl ScrapeLoop {
     }
 
     /// Records the outcome of a scrape for the API, the metrics and the logs.
-    pub(super) fn note(&self, at: TimestampMs, took: Duration, error: Option<&ScrapeError>) {
+    pub(super) fn note(&self, at: TimestampMs, took: Duration, samples: u64, error: Option<&ScrapeError>) {
         let text = error.map(ToString::to_string).unwrap_or_default();
         let metrics = &self.options.metrics;
         match error {
@@ -29,7 +30,8 @@ impl ScrapeLoop {
             Some(ScrapeError::HistogramBuckets) => metrics.exceeded_histogram_buckets.inc(),
             Some(ScrapeError::BodySizeLimit) => metrics.exceeded_body_size_limit.inc(),
             Some(ScrapeError::LabelLimit(_)) => metrics.exceeded_label_limits.inc(),
-            _ => {}
+            Some(_) => {}
+            None => self.live.samples.store(samples, Ordering::Relaxed),
         }
         if error.is_some() {
             let (config, target) = (&self.spec.config, &self.spec.target);

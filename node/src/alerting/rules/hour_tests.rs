@@ -196,6 +196,8 @@ impl Bench {
             origin: None,
             parsed: Arc::default(),
             alert_account: None,
+            costs: Arc::default(),
+            group_cost: None,
             outage_reads: None,
         };
         Self { clock, node, store, _threads: threads, _folder: folder }

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::future::BoxFuture;
 use pharos_alerting::budget::{Account, Use};
@@ -11,13 +12,15 @@ use pharos_memory::{MemoryBudget, MemoryKind};
 use pharos_model::histogram::packed::PackedHistogram;
 use pharos_model::tenant::ANONYMOUS;
 use pharos_model::vector::{Element, Point};
-use pharos_model::{LabelSet, Layout, Matcher, ReadScope, Sample, TenantId, TimeRange, TimestampMs};
+use pharos_model::{LabelSet, Layout, Matcher, ReadScope, Sample, TenantId, TimeRange, TimestampMs, partition};
 use pharos_promql::{Expr, parse_expr};
 use pharos_query::engine::{QueryOrigin, Reader};
 use pharos_query::{Engine, QueryOptions, SharedScans, Value, VectorElement};
+use pharos_replica::leader_costs::{RuleCosts, RuleGroupCost};
 use pharos_replica::outage::Outage;
+use pharos_rules::configured_group::ConfiguredGroup;
 use pharos_rules::emergency_alerts::EmergencyAlerts;
-use pharos_rules::group::{Group, Rule};
+use pharos_rules::group::Rule;
 use pharos_rules::store::{NewSample, RejectedSample, RuleInput, Store, markers};
 
 use super::outage_reads::OutageReads;
@@ -51,6 +54,9 @@ pub struct ClusterStore {
     pub parsed: Arc<HashMap<String, (String, Expr)>>,
     /// The memory of the group's alerts.
     pub alert_account: Option<Arc<Account>>,
+    /// The costs of all groups, and that of this one.
+    pub costs: Arc<RuleCosts>,
+    pub group_cost: Option<Arc<RuleGroupCost>>,
     /// Set in an emergency evaluation, whose reads need no quorum.
     pub outage_reads: Option<Arc<OutageReads>>,
 }
@@ -78,7 +84,11 @@ impl Store for ClusterStore {
             if outcome.warnings.iter().any(|warning| dropping::is_about_dropped_selector(warning)) {
                 Box::pin(self.check_dropped(expression, at)).await?;
             }
-            Ok(RuleInput { elements: elements(outcome.value)?, lookback_warning: outcome.lookback_warning })
+            let elements = elements(outcome.value)?;
+            if let Some(cost) = &self.group_cost {
+                cost.add_query(at, outcome.stats.peak_samples, elements.len());
+            }
+            Ok(RuleInput { elements, lookback_warning: outcome.lookback_warning })
         })
     }
 
@@ -86,8 +96,9 @@ impl Store for ClusterStore {
         Some(Box::new(Self { shared_scans: Some(self.engine.shared_scans()), ..self.clone() }))
     }
 
-    fn of_group(&self, file: &str, group: &Group) -> Option<Arc<dyn Store>> {
-        let origin = QueryOrigin::RuleGroup { file: file.to_owned(), name: group.name.clone() };
+    fn of_group(&self, configured: &ConfiguredGroup) -> Option<Arc<dyn Store>> {
+        let ConfiguredGroup { file, file_key, group, interval_ms } = configured;
+        let origin = QueryOrigin::RuleGroup { file: file.clone(), name: group.name.clone() };
         let parser = &self.engine.options().parser;
         // An expression that does not parse reports its error when it is evaluated.
         let parse = |rule: &Rule| {
@@ -96,7 +107,12 @@ impl Store for ClusterStore {
         // Cached patterns are in no memory budget, so uploaded rules are parsed for each evaluation.
         let parsed = group.rules.iter().filter(|_| !self.has_uploaded_rules()).filter_map(parse);
         let sources = ReadScope::new(group.source_tenants.iter().cloned().map(Into::into).collect());
+        let partition =
+            partition::of_rule_group(&self.tenant, file_key, &group.name, self.node.cluster.cluster().partitions);
+        let interval = Duration::from_millis(interval_ms.unsigned_abs());
         Some(Arc::new(Self {
+            // An emergency evaluation does not follow the leaderships.
+            group_cost: self.outage_reads.is_none().then(|| self.costs.add_group(partition, interval)),
             sources,
             origin: Some(Arc::new(origin)),
             parsed: Arc::new(parsed.collect()),

@@ -1,0 +1,118 @@
+//! Balances the cost of leaderships. [`crate::placement`] makes every node the preferred leader of equally many partitions,
+//! but one with a huge target or rule group costs its leader as much as several others.
+//!
+//! Such a partition counts as several, and its leader gives cheap ones away. Each change narrows the gap between two nodes,
+//! so the changes end while the costs stay the same.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use pharos_model::NodeId;
+
+use super::View;
+use crate::placement::Replicas;
+
+/// A partition counts as one for each multiple of the mean cost, or of this if it is more. A leader needs about as much for
+/// the work that is not measured.
+const UNIT_MICROCORES_MIN: u64 = 3_000;
+/// Two nodes may differ by this many partitions more than a change could even out, so that costs can vary a little.
+const SLACK: u64 = 1;
+
+/// Returns the preferred leader of each partition, or `None` if equal numbers of leaderships will do. `current` has the
+/// replicas of each partition, with its preferred leader first.
+pub(super) fn preferred_leaders(view: View<'_>, current: &[Replicas]) -> Option<Vec<NodeId>> {
+    let cost = |(partition, _)| view.observed.partitions.get(&partition)?.leader_microcores;
+    let costs: Vec<Option<u64>> = view.placement().map(cost).collect();
+    balance(current, &costs, |node| view.accepts_work(node))
+}
+
+fn balance(current: &[Replicas], costs: &[Option<u64>], accepts: impl Fn(NodeId) -> bool) -> Option<Vec<NodeId>> {
+    let mut leaders: Vec<NodeId> = current.iter().map(|replicas| replicas.first().copied()).collect::<Option<_>>()?;
+    let total: u64 = costs.iter().flatten().sum();
+    if costs.contains(&None) {
+        // A new leader has not measured its cost yet. Equal numbers would undo the change that made it the leader.
+        return (total > UNIT_MICROCORES_MIN).then_some(leaders);
+    }
+    let unit = total.checked_div(costs.len() as u64)?.max(UNIT_MICROCORES_MIN);
+    let weights: Vec<u64> = costs.iter().flatten().map(|cost| ((cost + unit / 2) / unit).max(1)).collect();
+    if weights.iter().all(|weight| *weight == 1) {
+        return None;
+    }
+    let mut loads: BTreeMap<NodeId, u64> = current.iter().flatten().map(|node| (*node, 0)).collect();
+    leaders.iter().zip(&weights).for_each(|(leader, weight)| *loads.entry(*leader).or_default() += weight);
+    loop {
+        let changes = current.iter().enumerate().flat_map(|(at, replicas)| replicas.iter().map(move |to| (at, *to)));
+        let useful = changes.filter(|&(at, to)| loads[&to] + weights[at] + SLACK < loads[&leaders[at]] && accepts(to));
+        // A new leader starts with empty caches, so the costly partitions stay if they can.
+        let best = useful.min_by_key(|&(at, to)| (Reverse(loads[&leaders[at]]), weights[at], loads[&to]));
+        let Some((at, to)) = best else { return Some(leaders) };
+        *loads.entry(leaders[at]).or_default() -= weights[at];
+        *loads.entry(to).or_default() += weights[at];
+        leaders[at] = to;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::placement::{Candidate, target};
+
+    const USUAL: Option<u64> = Some(UNIT_MICROCORES_MIN);
+
+    fn nine_nodes() -> Vec<Replicas> {
+        let hosts = Vec::from_iter((0..9).map(|at| Candidate { node: NodeId(at), zone: (at % 3).to_string() }));
+        target(&hosts, 72, 3, &[])
+    }
+
+    fn firsts(placed: &[Replicas]) -> Vec<NodeId> {
+        placed.iter().map(|replicas| replicas[0]).collect()
+    }
+
+    fn prefer(placed: &mut [Replicas], leaders: &[NodeId]) {
+        placed.iter_mut().zip(leaders).for_each(|(replicas, leader)| replicas.sort_by_key(|node| node != leader));
+        assert_eq!(firsts(placed), leaders, "a leader has a replica");
+    }
+
+    #[test]
+    fn the_leader_of_a_huge_target_keeps_it_and_gives_the_others_away() {
+        let (mut placed, mut costs) = (nine_nodes(), [USUAL; 72]);
+        let busiest = placed[0][0];
+        costs[0] = Some(20 * UNIT_MICROCORES_MIN);
+        assert_eq!(balance(&placed, &costs, |_| false), Some(firsts(&placed)));
+        let leaders = balance(&placed, &costs, |_| true).unwrap();
+        assert_eq!(Vec::from_iter((0..72).filter(|at| leaders[*at] == busiest)), [0]);
+
+        prefer(&mut placed, &leaders);
+        costs[0] = None;
+        assert_eq!(balance(&placed, &costs, |_| true), Some(leaders), "its leader has restarted");
+        assert_eq!(balance(&placed, &[USUAL; 72], |_| true), None, "the target is gone");
+    }
+
+    #[test]
+    fn small_costs_and_small_differences_change_nothing() {
+        let placed = nine_nodes();
+        assert_eq!(balance(&placed, &[None; 72], |_| true), None);
+        let mut costs = [Some(0); 72];
+        costs[0] = USUAL;
+        assert_eq!(balance(&placed, &costs, |_| true), None);
+        costs[0] = Some(3 * UNIT_MICROCORES_MIN);
+        assert_eq!(balance(&placed, &costs, |_| true), Some(firsts(&placed)));
+    }
+
+    #[test]
+    fn changes_become_rare_although_the_costs_keep_varying() {
+        for seed in 0..30 {
+            let (mut random, mut placed) = (fastrand::Rng::with_seed(seed), nine_nodes());
+            let usual = Vec::from_iter((0..72).map(|at| random.u64(2_000..if at < 12 { 40_000 } else { 4_000 })));
+            let mut late_changes = 0;
+            for round in 0..100 {
+                let costs = Vec::from_iter(usual.iter().map(|cost| Some(cost * random.u64(97..=103) / 100)));
+                let leaders = balance(&placed, &costs, |_| true).unwrap();
+                late_changes += usize::from(round >= 50 && leaders != firsts(&placed));
+                prefer(&mut placed, &leaders);
+                assert_eq!(balance(&placed, &costs, |_| true), Some(leaders), "seed {seed}");
+            }
+            assert!(late_changes <= 2, "seed {seed}: {late_changes}");
+        }
+    }
+}

@@ -1,7 +1,9 @@
 """Starts clusters, and stops, wipes and restarts their nodes."""
 
 import json
+import math
 import shutil
+import time
 from pathlib import Path
 
 from samples import ADMIN
@@ -44,12 +46,21 @@ def status(server: Server) -> dict:
     return dict(server.data("/api/v1/status/cluster"))
 
 
-def wait_until_shipped(server: Server) -> None:
-    def is_shipped() -> bool:
-        partitions = server.data("/api/v1/status/shipping")["partitions"]
-        return bool(partitions) and all(partition["unshipped_age_seconds"] == 0 for partition in partitions)
+def unshipped_seconds(server: Server) -> float:
+    partitions = server.data("/api/v1/status/shipping")["partitions"]
+    return max((float(partition["unshipped_age_seconds"]) for partition in partitions), default=math.inf)
 
-    eventually("everything is shipped", is_shipped, 30)
+
+def wait_until_shipped(server: Server) -> None:
+    """Nothing may write meanwhile, because a rule or a scrape can follow each segment too closely for a poll to see the gap."""
+    eventually("everything is shipped", lambda: unshipped_seconds(server) == 0, 30)
+
+
+def wait_until_earlier_writes_are_shipped(server: Server) -> None:
+    # A new shipper counts the age from its own start, so it must run before the time is taken.
+    eventually("the shipper runs", lambda: unshipped_seconds(server) < math.inf, 30)
+    began = time.monotonic()
+    eventually("the earlier writes are shipped", lambda: time.monotonic() - began > unshipped_seconds(server), 30)
 
 
 def log_of(server: Server) -> str:

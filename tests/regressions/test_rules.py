@@ -7,7 +7,7 @@ from urllib.parse import urlencode
 
 import pytest
 from alerts import PATIENCE, Receiver, serving, webhook
-from nodes import owner_of, start_with, store_flag, store_of, wait_until_shipped, wipe
+from nodes import owner_of, start_with, store_flag, store_of, wait_until_earlier_writes_are_shipped, wipe
 from samples import LIFECYCLE, ONE_PARTITION, now, output, query, series, url, write
 from servers import eventually, free_port
 
@@ -132,7 +132,7 @@ def test_a_query_offset_records_nothing_for_a_time_whose_samples_may_be_lost(gro
     member = ["--cluster.name=test", f"--cluster.initial-nodes={address}", f"--cluster.listen-address={address}"]
     server = start(group, pharos, store_flag(group), "--object-store.ship-interval=1s", *member)
     eventually("the rule is evaluated", lambda: query(server, "evaluated_at"), PATIENCE)
-    wait_until_shipped(server)
+    wait_until_earlier_writes_are_shipped(server)
     server.kill()
     stopped, flags = now(), []
     if event == "restore":

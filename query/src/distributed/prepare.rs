@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use datafusion::logical_expr::LogicalPlan;
 use futures::future::try_join_all;
 use pharos_model::Feature;
+use prometheus::IntCounter;
 
 use super::boundary::leaves;
 use super::channel::Channels;
@@ -22,18 +23,21 @@ const PROBED_SELECTORS_MAX: usize = 32;
 
 pub(crate) type Probes = BTreeMap<WorkerId, Vec<Probe>>;
 
-/// Returns the probes for the selectors of a plan.
-pub(crate) fn probes_of(plan: &LogicalPlan, query: &QueryContext) -> Probes {
+/// Returns the probes for the selectors of a plan, and counts in `limited` those that exceed a limit.
+pub(crate) fn probes_of(plan: &LogicalPlan, query: &QueryContext, limited: &IntCounter) -> Probes {
     let mut probes = Probes::new();
     // A scope rewrites selectors, and a query node has no index that could rule one out.
     let snapshot = query.snapshot.as_ref().filter(|snapshot| snapshot.is_on_replicas() && query.scope().is_none());
     let Some(snapshot) = snapshot else { return probes };
-    for leaf in leaves(plan).take(PROBED_SELECTORS_MAX) {
+    let mut leaves = leaves(plan);
+    for leaf in leaves.by_ref().take(PROBED_SELECTORS_MAX) {
         let request = leaf_request(&leaf.op, &leaf.grid, &query.tenant);
+        limited.inc_by(u64::from(!Probe::fits(&request)));
         for share in snapshot.divide(partitions_of(&*query.source, &request)) {
             probes.entry(share.worker).or_default().push(Probe::of(&request, &share.units));
         }
     }
+    limited.inc_by(leaves.count() as u64);
     probes
 }
 
@@ -42,11 +46,12 @@ pub(crate) async fn find_empty_reads(
     channels: &dyn Channels,
     plan: &LogicalPlan,
     query: &QueryContext,
+    limited: &IntCounter,
 ) -> Result<(), QueryError> {
     if query.empty_reads.get().is_some() || !channels.supports(Feature::SingleRequestFragments) {
         return Ok(());
     }
-    let probes = probes_of(plan, query);
+    let probes = probes_of(plan, query, limited);
     // A query for one target usually finds it, so another round trip would not pay.
     if probes.len() < 2 {
         return Ok(());

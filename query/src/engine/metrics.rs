@@ -23,6 +23,7 @@ pub struct Metrics {
     samples: IntCounter,
     pub(super) retries: IntCounter,
     pub(super) sequential_joins: IntCounter,
+    pub(crate) limited_probes: IntCounter,
     pub(super) slice_retries: IntCounter,
     pub(super) background: IntCounter,
     pub(super) demotions: IntCounter,
@@ -95,6 +96,11 @@ impl Metrics {
             sequential_joins: IntCounter::new(
                 "pharos_query_sequential_joins_total",
                 "Joins that read their sides from workers in turn, because too many others were reading both at once.",
+            )
+            .expect(VALID),
+            limited_probes: IntCounter::new(
+                "pharos_query_limited_probes_total",
+                "Selectors that may go to workers which cannot match, because they require over 16 labels or follow 32 others.",
             )
             .expect(VALID),
             slice_retries: IntCounter::new(
@@ -173,7 +179,7 @@ impl Metrics {
         self.samples.inc_by(samples);
     }
 
-    fn parts(&self) -> [&dyn Collector; 18] {
+    fn parts(&self) -> [&dyn Collector; 19] {
         [
             &self.queries,
             &self.concurrent_max,
@@ -182,6 +188,7 @@ impl Metrics {
             &self.samples,
             &self.retries,
             &self.sequential_joins,
+            &self.limited_probes,
             &self.slice_retries,
             &self.background,
             &self.demotions,

@@ -91,7 +91,7 @@ impl QueryRun<'_> {
             let shares = snapshot.of_replicas().divide(units(own));
             // A plan that is too large for the whole range may still run in parts.
             let probes = bind(plan, self.times.grid(), query.limits.samples_max)
-                .map(|plan| probes_of(&plan, query))
+                .map(|plan| probes_of(&plan, query, &self.engine.metrics.limited_probes))
                 .unwrap_or_default();
             return track_changes_on_workers(&*workers.channels, &shares, probes, query, until_ms, since).await;
         }
@@ -112,7 +112,9 @@ impl QueryRun<'_> {
     /// to the others, and substitutes their values into the plan.
     pub(super) async fn prepare_workers(&self, plan: LogicalPlan, context: &Arc<QueryContext>) -> Result<LogicalPlan> {
         let (Some(workers), Some(_)) = (&self.engine.workers, &context.snapshot) else { return Ok(plan) };
-        find_empty_reads(&*workers.channels, &plan, context).await.map_err(fail)?;
+        find_empty_reads(&*workers.channels, &plan, context, &self.engine.metrics.limited_probes)
+            .await
+            .map_err(fail)?;
         self.resolve_scalars_below(&plan, context).await
     }
 

@@ -4,6 +4,9 @@ use pharos_model::Matcher;
 
 use crate::source::{ReadUnit, SelectRequest};
 
+/// A probe leaves out further labels, which only widens it. Probes are checked on the threads that run Raft.
+const LABELS_MAX: usize = 16;
+
 /// A selector on some units, with only the matchers that an index can check at once.
 #[derive(Clone, Debug)]
 pub(crate) struct Probe {
@@ -13,8 +16,14 @@ pub(crate) struct Probe {
 
 impl Probe {
     pub(crate) fn of(request: &SelectRequest, units: &[ReadUnit]) -> Self {
-        let matchers = required_labels(request).map(|(name, value)| Matcher::equal(name, value)).collect();
+        let labels = required_labels(request).take(LABELS_MAX);
+        let matchers = labels.map(|(name, value)| Matcher::equal(name, value)).collect();
         Self { request: SelectRequest::raw(request.tenant.clone(), matchers, request.range), units: units.to_vec() }
+    }
+
+    /// Returns whether a probe of `request` has all labels that it requires.
+    pub(crate) fn fits(request: &SelectRequest) -> bool {
+        required_labels(request).nth(LABELS_MAX).is_none()
     }
 
     /// Returns whether this probe selects everything that `request` selects from `units`.
@@ -24,7 +33,7 @@ impl Probe {
         has_range
             && self.units == units
             && own.tenant == request.tenant
-            && required_labels(own).all(|label| required_labels(request).any(|other| other == label))
+            && required_labels(own).all(|label| required_labels(request).take(LABELS_MAX).any(|other| other == label))
     }
 }
 
@@ -39,6 +48,15 @@ mod tests {
 
     use super::*;
     use crate::read_unit::tests::unit;
+
+    #[test]
+    fn the_probe_of_a_huge_selector_is_small_and_covers_it() {
+        let matchers = (0..10_000).map(|at| Matcher::equal(format!("label{at}").as_str(), "1")).collect();
+        let request = SelectRequest::raw(TenantId::anonymous(), matchers, TimeRange::ALL);
+        let probe = Probe::of(&request, &[unit(0)]);
+        assert_eq!(probe.request.matchers.len(), LABELS_MAX);
+        assert!(probe.covers(&request, &[unit(0)]));
+    }
 
     #[test]
     fn a_probe_covers_only_narrower_reads_of_the_same_units() {

@@ -144,4 +144,8 @@ async fn only_the_workers_that_may_match_get_a_fragment() {
     check("sum(rare) or sum(m)", 4).await;
     // Each of the selectors beyond the limit goes to all workers.
     check(&Vec::from_iter((0..33).map(|at| format!("other{at}"))).join(" or "), 3).await;
+    assert_eq!(engine.metrics().limited_probes.get(), 2);
+    let labels = Vec::from_iter((0..16).map(|at| format!("label{at}='1'")));
+    check(&format!("m{{{}}}", labels.join(",")), 0).await;
+    assert_eq!(engine.metrics().limited_probes.get(), 4);
 }

@@ -15,10 +15,10 @@ pub fn is_majority<'a>(nodes: impl IntoIterator<Item = &'a NodeId>, counts: impl
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
 
-    fn voters(sets: &[&[u64]]) -> Vec<BTreeSet<NodeId>> {
+    pub(crate) fn voters(sets: &[&[u64]]) -> Vec<BTreeSet<NodeId>> {
         sets.iter().map(|set| set.iter().copied().map(NodeId).collect()).collect()
     }
 

@@ -208,10 +208,7 @@ fn leader_index(group: &Group, status: &GroupStatus) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn voters(sets: &[&[u64]]) -> Vec<BTreeSet<NodeId>> {
-        sets.iter().map(|set| set.iter().copied().map(NodeId).collect()).collect()
-    }
+    use crate::majority::tests::voters;
 
     #[test]
     fn the_leader_and_the_cheapest_voters_complete_a_quorum() {

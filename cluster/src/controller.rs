@@ -79,6 +79,7 @@ use std::collections::BTreeSet;
 use pharos_model::{NodeId, PartitionId};
 
 pub use imbalance::{Imbalance, imbalance};
+pub(crate) use leader_costs::KnownCosts;
 pub use limits::ControllerLimits;
 pub use observed::{NodeReport, Observed};
 pub use step::{GroupKey, Guard, Step};

@@ -7,9 +7,9 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use pharos_model::NodeId;
+use pharos_model::{NodeId, PartitionId};
 
-use super::View;
+use super::{Observed, View};
 use crate::placement::Replicas;
 
 /// A partition counts as one for each multiple of the mean cost, or of this if it is more. A leader needs about as much for
@@ -17,6 +17,20 @@ use crate::placement::Replicas;
 const UNIT_MICROCORES_MIN: u64 = 3_000;
 /// Two nodes may differ by this many partitions more than a change could even out, so that costs can vary a little.
 const SLACK: u64 = 1;
+
+/// The last reported cost of each partition. It stands in while a new leader measures, so that elections do not hold up
+/// the balancing.
+#[derive(Debug, Default)]
+pub(crate) struct KnownCosts(BTreeMap<PartitionId, u64>);
+
+impl KnownCosts {
+    pub(crate) fn complete(&mut self, observed: &mut Observed) {
+        for (partition, report) in &mut observed.partitions {
+            self.0.extend(report.leader_microcores.map(|cost| (*partition, cost)));
+            report.leader_microcores = self.0.get(partition).copied();
+        }
+    }
+}
 
 /// Returns the preferred leader of each partition, or `None` if equal numbers of leaderships will do. `current` has the
 /// replicas of each partition, with its preferred leader first.
@@ -30,7 +44,7 @@ fn balance(current: &[Replicas], costs: &[Option<u64>], accepts: impl Fn(NodeId)
     let mut leaders: Vec<NodeId> = current.iter().map(|replicas| replicas.first().copied()).collect::<Option<_>>()?;
     let total: u64 = costs.iter().flatten().sum();
     if costs.contains(&None) {
-        // A new leader has not measured its cost yet. Equal numbers would undo the change that made it the leader.
+        // The unknown partition may be a costly one, and equal numbers would then undo the changes that it has caused.
         return (total > UNIT_MICROCORES_MIN).then_some(leaders);
     }
     let unit = total.checked_div(costs.len() as u64)?.max(UNIT_MICROCORES_MIN);

@@ -636,6 +636,21 @@ fn leaderships_follow_their_cost_and_return_when_it_is_gone() {
     }
 }
 
+#[test]
+fn an_election_does_not_hold_up_the_balancing_of_other_leaderships() {
+    let hosts = [1, 2, 3].map(|node| crate::placement::Candidate { node: NodeId(node), zone: String::new() });
+    let mut scene = Scene::new(&crate::placement::target(&hosts, 9, 3, &[]), 3, |_| "");
+    let mut costs = KnownCosts::default();
+    (0..9).for_each(|at| scene.report(at).leader_microcores = Some(1_000));
+    costs.complete(&mut scene.observed);
+
+    scene.report(0).leader_microcores = Some(20_000);
+    scene.report(1).leader_microcores = None;
+    assert_eq!(scene.next(), [], "a new controller has to wait");
+    costs.complete(&mut scene.observed);
+    assert!(matches!(scene.next()[..], [Step::PreferLeader { .. }, Step::PreferLeader { .. }]));
+}
+
 /// Places 48 partitions on six nodes and makes every swap that the controller plans. Returns the memory of each node in
 /// MiB, and the number of swaps.
 fn after_swaps(zone: fn(NodeId) -> &'static str, mib: impl Fn(&Replicas) -> Option<u64>) -> (Vec<u64>, usize) {

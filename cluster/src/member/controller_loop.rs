@@ -16,7 +16,7 @@ use tracing::{debug, info};
 use super::messages::{self, StepRequest};
 use super::report_collector::ReportCollector;
 use super::step_executor;
-use crate::controller::{self, ControllerLimits, Step};
+use crate::controller::{self, ControllerLimits, KnownCosts, Step};
 use crate::meta::{MemberChange, PlacementChange};
 use crate::method;
 use crate::metrics::ControllerMetrics;
@@ -123,23 +123,27 @@ fn admitted(steps: Vec<Step>, in_flight: impl Iterator<Item = Step>) -> Vec<Step
 impl ControllerLoop {
     pub(super) async fn run(self: Arc<Self>, pause: Duration) {
         let mut in_flight = InFlightSteps::default();
+        let mut costs = KnownCosts::default();
         let mut stepped = false;
         loop {
             in_flight.pause(pause, stepped).await;
             stepped = false;
             if self.gatherer.node().meta_group().status().is_leader {
-                let (steps, done) = self.round(&mut in_flight).await;
+                let (steps, done) = self.round(&mut in_flight, &mut costs).await;
                 stepped = done;
                 for step in steps {
                     let carry_out = self.carry_out(step.clone());
                     in_flight.begin(step, carry_out);
                 }
+            } else {
+                // They would be stale by the time that this node leads again.
+                costs = KnownCosts::default();
             }
         }
     }
 
     /// Plans one round. Returns the steps to start, and whether a step in flight succeeded in the meantime.
-    async fn round(&self, in_flight: &mut InFlightSteps<'_>) -> (Vec<Step>, bool) {
+    async fn round(&self, in_flight: &mut InFlightSteps<'_>, costs: &mut KnownCosts) -> (Vec<Step>, bool) {
         let observe = async {
             let topology = self.gatherer.node().meta().read_topology().await?;
             let observed = self.gatherer.collect(&topology).await;
@@ -149,7 +153,7 @@ impl ControllerLoop {
         // predate them.
         let before: Vec<Step> = in_flight.steps.values().cloned().collect();
         let (observed, stepped) = in_flight.during(observe).await;
-        let (topology, observed) = match observed {
+        let (topology, mut observed) = match observed {
             Ok(observed) => observed,
             // Leadership has moved, or there is no quorum.
             Err(error) => {
@@ -157,6 +161,7 @@ impl ControllerLoop {
                 return (Vec::new(), stepped);
             }
         };
+        costs.complete(&mut observed);
         let steps = controller::plan_steps(&topology, &observed, &self.limits, &before);
         self.metrics.rounds.inc();
         let decided = steps.len();

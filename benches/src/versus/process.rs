@@ -126,7 +126,7 @@ impl Server {
         let extra: Vec<String> = extra.iter().map(|&arg| arg.to_owned()).collect();
         let child = spawn(kind, &program, &folder, port, config, &extra)?;
         let client = reqwest::Client::builder().build()?;
-        let server = Self {
+        let mut server = Self {
             kind,
             backends: Vec::new(),
             api_prefix: "",
@@ -142,12 +142,19 @@ impl Server {
         Ok(server)
     }
 
-    async fn wait_ready(&self) -> Result<()> {
+    async fn wait_ready(&mut self) -> Result<()> {
         let deadline = Instant::now() + READY_TIMEOUT;
         let url = self.url(self.kind.ready_path());
         while Instant::now() < deadline {
             if self.client.get(&url).send().await.is_ok_and(|response| response.status().is_success()) {
                 return Ok(());
+            }
+            if let Some(status) = self.child.try_wait()? {
+                bail!(
+                    "{} has ended with {status}:\n{}",
+                    self.kind.name(),
+                    fs::read_to_string(self.folder.join("log"))?
+                );
             }
             tokio::time::sleep(READY_POLL).await;
         }
@@ -366,7 +373,7 @@ impl Server {
         self.backends.iter_mut().try_for_each(Self::kill)?;
         let started = Instant::now();
         self.backends.iter_mut().try_for_each(Self::respawn)?;
-        for backend in &self.backends {
+        for backend in &mut self.backends {
             backend.wait_ready().await?;
         }
         self.respawn()?;

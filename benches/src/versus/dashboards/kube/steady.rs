@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use comfy_table::{Table, presets};
 use futures::future::{join, try_join_all};
-use futures::{StreamExt, TryStreamExt, stream};
+use futures::{StreamExt, stream};
 use serde_json::{Value, json};
 use tokio::time::{interval, sleep};
 
@@ -33,7 +33,7 @@ use crate::versus::{cluster, now_ms};
 const PERIOD: Duration = Duration::from_secs(30);
 /// New series and the first results of `rate` have been written by then.
 const WARM_UP: Duration = Duration::from_secs(60);
-/// The controller has balanced the cost of the leaderships by then, which takes two rounds.
+/// The controller has balanced the cost of the leaderships by then, and the new leaders have filled their caches.
 const BALANCING: Duration = Duration::from_secs(120);
 /// Each dashboard is open this many times, and a browser sends this many of its queries at a time.
 const VIEWERS: usize = 2;
@@ -83,6 +83,12 @@ enum Phase {
     Dashboards,
 }
 
+/// The refreshes of one open dashboard.
+struct Refreshes {
+    slowest: Duration,
+    failed_queries: usize,
+}
+
 struct Workload {
     targets: Targets,
     rule_file: PathBuf,
@@ -105,11 +111,11 @@ pub async fn run(kinds: &[Kind], root: &Path, plan: &Plan) -> Result<()> {
             flags.extend(plan.flags.iter().map(String::as_str));
             let spread_days = plan.spread_days.filter(|_| size > 3);
             flags.extend(spread_days.map(|_| "--web.enable-admin-api"));
-            // The quotas are declared first, so that they outlive their nodes.
-            let mut quotas = Vec::new();
+            // The quota is declared first, so that it outlives its nodes.
+            let quota = plan.millicores.map(|millicores| Quota { millicores });
             let program = program.map(Path::to_owned).or_else(|| Kind::Pharos.program()).context(BINARY_MISSING)?;
-            let program = match plan.millicores {
-                Some(millicores) => quota::launcher(root, &program, millicores)?,
+            let program = match &quota {
+                Some(quota) => quota.launcher(root, &program)?,
                 None => program,
             };
             let queried = cluster::start_with(&root.join(&name), size, Some(&program), "{}", &flags).await?;
@@ -117,11 +123,8 @@ pub async fn run(kinds: &[Kind], root: &Path, plan: &Plan) -> Result<()> {
                 spread_state_metrics(&queried[0], days)?;
             }
             let system = System { queried, others: Vec::new() };
-            for node in &system.queried {
-                quotas.extend(plan.millicores.map(|quota| Quota::of(node.process_id(), quota)));
-            }
-            let first = if quotas.is_empty() { Phase::Idle } else { Phase::Dashboards };
-            workload.run_on(&name, &system, first, &quotas).await?;
+            let first = if quota.is_none() { Phase::Idle } else { Phase::Dashboards };
+            workload.run_on(&name, &system, first, quota.as_ref()).await?;
             if kinds.contains(&Kind::Prometheus) {
                 workload.compare(&system.queried, &root.join(&name)).await?;
             }
@@ -131,7 +134,7 @@ pub async fn run(kinds: &[Kind], root: &Path, plan: &Plan) -> Result<()> {
         let name = format!("{peer:?}");
         if peer.is_installed() {
             let system = peer.start(&root.join(&name), workload.config(Phase::Dashboards)).await?;
-            workload.run_on(&name, &system, Phase::Dashboards, &[]).await?;
+            workload.run_on(&name, &system, Phase::Dashboards, None).await?;
         } else {
             println!("{name} is not installed: skipped");
         }
@@ -150,7 +153,7 @@ impl Workload {
     }
 
     /// Goes through all phases, and measures those from `first` on. A peer starts with its whole configuration.
-    async fn run_on(&self, name: &str, system: &System, first: Phase, quotas: &[Quota]) -> Result<()> {
+    async fn run_on(&self, name: &str, system: &System, first: Phase, quota: Option<&Quota>) -> Result<()> {
         let mut table = Table::new();
         let titles = [
             "phase",
@@ -160,6 +163,7 @@ impl Workload {
             "scrapes per due scrape, %",
             "missed evaluations",
             "failed evaluations",
+            "failed queries",
             "slowest refresh, s",
         ];
         table.load_preset(presets::ASCII_MARKDOWN).set_header(titles.into_iter().chain(RATES.map(|it| it.0)));
@@ -170,11 +174,11 @@ impl Workload {
                 nodes.try_for_each(|node| node.reload(&self.config(phase).to_string()))?;
                 sleep(if phase == Phase::Scraping { 2 * SCRAPE_INTERVAL } else { WARM_UP }).await;
             }
-            if phase == Phase::Rules && !quotas.is_empty() {
+            if let (Phase::Rules, Some(quota)) = (phase, quota) {
                 sleep(BALANCING).await;
+                system.queried.iter().try_for_each(|node| quota.enforce(node.process_id()))?;
             }
             if phase >= first {
-                quotas.iter().try_for_each(Quota::enforce)?;
                 eprintln!("{name}: measuring {phase:?}");
                 let values = self.measure(system, phase).await?;
                 table.add_row([format!("{phase:?}")].into_iter().chain(values.into_iter().map(number)));
@@ -190,6 +194,11 @@ impl Workload {
         let failed = sum(&metrics(system).await?, &FAILED);
         println!("{recorded} recorded series, and {failed} failed evaluations since the start");
         println!("every target has at least {fewest} of {due} successful scrapes");
+        // A late scrape may leave the window, so only a gap proves that one is missing.
+        let scrapes = format!("up[{:?}]", window + SCRAPE_INTERVAL);
+        let scrapes = system.queried[0].query("/api/v1/query", &[("query", scrapes)]).await?;
+        let missed: f64 = scrapes.as_array().into_iter().flatten().map(missed_scrapes).sum();
+        println!("{missed} scrapes failed or were missed");
         Ok(())
     }
 
@@ -228,7 +237,8 @@ impl Workload {
         let viewers = if phase == Phase::Dashboards { VIEWERS * self.dashboards.len() } else { 0 };
         let viewing = try_join_all((0..viewers).map(|viewer| self.view(&system.queried, viewer, viewers)));
         let refreshes = join(viewing, sleep(PERIOD * self.periods)).await.0?;
-        let slowest = refreshes.into_iter().max().unwrap_or_default().as_secs_f64();
+        let slowest = refreshes.iter().map(|it| it.slowest).max().unwrap_or_default().as_secs_f64();
+        let failed_queries = refreshes.iter().map(|it| it.failed_queries).sum::<usize>() as f64;
 
         let seconds = began.elapsed().as_secs_f64();
         let millicores =
@@ -241,30 +251,34 @@ impl Workload {
         let after = metrics(system).await?;
         let increase = |names: &[&str]| sum(&after, names) - sum(&before, names);
         let (missed, failed) = (increase(&MISSED), increase(&FAILED));
-        let mut values = vec![millicores.iter().sum(), busiest, megabytes, scraped_percent, missed, failed, slowest];
+        let mut values =
+            vec![millicores.iter().sum(), busiest, megabytes, scraped_percent, missed, failed, failed_queries, slowest];
         values.extend(RATES.map(|(_, name)| increase(&[name]) / seconds));
         Ok(values)
     }
 
     /// Refreshes one dashboard in each period. Its queries go to the nodes in turn, as behind a load balancer.
-    /// Returns the time of the slowest refresh.
-    async fn view(&self, nodes: &[Server], viewer: usize, viewers: usize) -> Result<Duration> {
+    async fn view(&self, nodes: &[Server], viewer: usize, viewers: usize) -> Result<Refreshes> {
         sleep(PERIOD * viewer as u32 / viewers as u32).await;
         let pod = &self.pods[self.pods.len() - 1 - viewer * self.pods.len() / viewers];
         let mut refreshes = interval(PERIOD);
-        let mut slowest = Duration::ZERO;
+        let (mut slowest, mut failed_queries) = (Duration::ZERO, 0);
         for refresh in 0..self.periods as usize {
             let due = refreshes.tick().await;
             let now_ms = now_ms()?;
             // Grafana aligns a range with its step.
             let end_ms = now_ms - now_ms % expressions::STEP_MS;
             let queries = self.dashboards[viewer / VIEWERS].queries.iter().enumerate().map(|(at, query)| async move {
-                send(&nodes[(viewer + refresh + at) % nodes.len()], query, pod, end_ms).await.map(drop)
+                send(&nodes[(viewer + refresh + at) % nodes.len()], query, pod, end_ms).await.err()
             });
-            stream::iter(queries).buffer_unordered(QUERIES_AT_ONCE).try_collect::<()>().await?;
+            let errors: Vec<_> = stream::iter(queries).buffer_unordered(QUERIES_AT_ONCE).collect().await;
+            for error in errors.into_iter().flatten() {
+                eprintln!("a query failed: {error:#}");
+                failed_queries += 1;
+            }
             slowest = slowest.max(due.elapsed());
         }
-        Ok(slowest)
+        Ok(Refreshes { slowest, failed_queries })
     }
 }
 
@@ -276,6 +290,14 @@ fn spread_state_metrics(node: &Server, days_ago: u16) -> Result<()> {
     command.args([format!("--start={}", start_ms / 1000), format!("--url={}", node.url(""))]);
     ensure!(command.status()?.success(), "kube-state-metrics cannot be spread");
     Ok(())
+}
+
+/// Counts the scrapes between the first and the last sample of a series of `up` that were due and did not succeed.
+fn missed_scrapes(series: &Value) -> f64 {
+    let samples = series["values"].as_array().map_or(&[][..], Vec::as_slice);
+    let time = |sample: Option<&Value>| sample.and_then(|sample| sample[0].as_f64()).unwrap_or_default();
+    let due = ((time(samples.last()) - time(samples.first())) / SCRAPE_INTERVAL.as_secs_f64()).round() + 1.0;
+    (due - samples.iter().filter(|sample| sample[1] == "1").count() as f64).max(0.0)
 }
 
 async fn send(node: &Server, query: &Query, pod: &Pod, end_ms: i64) -> Result<Value> {
@@ -296,4 +318,15 @@ async fn metrics(system: &System) -> Result<String> {
 
 fn sum(metrics: &str, names: &[&str]) -> f64 {
     names.iter().map(|name| sum_of(metrics, name)).sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn gaps_and_failures_count_as_missed_scrapes_but_delays_do_not() {
+        assert_eq!(missed_scrapes(&json!({"values": [[0, "1"], [15.4, "1"], [32, "1"]]})), 0.0);
+        assert_eq!(missed_scrapes(&json!({"values": [[0, "1"], [45, "1"], [60, "0"]]})), 3.0);
+    }
 }

@@ -15,9 +15,10 @@ use tokio::time::{Instant, sleep};
 use crate::exec::ReadId;
 use crate::source::SeriesSource;
 
-/// A view keeps data files from being deleted, so it is dropped after once to twice this time.
-const KEPT_FOR: Duration = Duration::from_secs(1);
-/// Beyond this many reads, the oldest view is dropped. Its read then only gets its read indexes again.
+/// A view keeps data files from being deleted, so it is dropped when it has been unused for once to twice this time.
+/// On nodes that are short of CPU, the requests of a read are seconds apart, and new read indexes would slow them further.
+const KEPT_FOR: Duration = Duration::from_secs(8);
+/// Beyond this many reads, the least recently used view is dropped. Its read then only gets its read indexes again.
 const READS_MAX: usize = 256;
 
 #[derive(Debug)]
@@ -28,7 +29,7 @@ pub(super) struct RecentReads {
 
 #[derive(Debug, Default)]
 struct State {
-    /// The oldest comes first.
+    /// The least recently used comes first.
     reads: VecDeque<RecentRead>,
     /// Runs only while there are reads, so that an idle worker stays asleep.
     expiry: Option<JoinHandle<()>>,
@@ -37,13 +38,13 @@ struct State {
 #[derive(Debug)]
 struct RecentRead {
     id: ReadId,
-    began: Instant,
+    used: Instant,
     view: Arc<dyn SeriesSource>,
 }
 
 impl Default for RecentReads {
     fn default() -> Self {
-        let help = "Read indexes that a worker forgot early, because too many queries had started within a second.";
+        let help = "Read indexes that a worker forgot early, because 256 other queries had used theirs since.";
         let evictions = IntCounter::new("pharos_query_read_index_evictions_total", help).expect("the name is valid");
         Self { state: Arc::default(), evictions }
     }
@@ -53,15 +54,13 @@ impl RecentReads {
     /// Returns the view of `source` that belongs to a read.
     pub(super) fn view(&self, id: ReadId, source: &Arc<dyn SeriesSource>) -> Arc<dyn SeriesSource> {
         let mut state = self.state.lock();
-        if let Some(read) = state.reads.iter().rfind(|read| read.id == id) {
-            return Arc::clone(&read.view);
-        }
-        let Some(view) = source.view() else { return Arc::clone(source) };
+        let known = state.reads.iter().rposition(|read| read.id == id).and_then(|at| state.reads.remove(at));
+        let Some(view) = known.map(|read| read.view).or_else(|| source.view()) else { return Arc::clone(source) };
         if state.reads.len() == READS_MAX {
             state.reads.pop_front();
             self.evictions.inc();
         }
-        state.reads.push_back(RecentRead { id, began: Instant::now(), view: Arc::clone(&view) });
+        state.reads.push_back(RecentRead { id, used: Instant::now(), view: Arc::clone(&view) });
         state.expiry.get_or_insert_with(|| tokio::spawn(expire(Arc::clone(&self.state))));
         view
     }
@@ -73,7 +72,7 @@ async fn expire(state: Arc<Mutex<State>>) {
         // The views are dropped after the lock, because this task may run at a low priority.
         let mut expired = Vec::new();
         let mut state = state.lock();
-        let count = state.reads.partition_point(|read| read.began.elapsed() >= KEPT_FOR);
+        let count = state.reads.partition_point(|read| read.used.elapsed() >= KEPT_FOR);
         expired.extend(state.reads.drain(..count));
         if state.reads.is_empty() {
             state.expiry = None;
@@ -97,6 +96,18 @@ mod tests {
 
     use super::*;
     use crate::source::Local;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_slow_read_keeps_its_view_while_others_come_and_go() {
+        let source: Arc<dyn SeriesSource> = Arc::new(Local::new(Arc::new(Vec::<PartitionReader>::new())));
+        let (reads, slow) = (RecentReads::default(), ReadId::unique());
+        let first = reads.view(slow, &source);
+        for _ in 0..10 {
+            sleep(Duration::from_secs(5)).await;
+            (0..100).for_each(|_| drop(reads.view(ReadId::unique(), &source)));
+            assert!(Arc::ptr_eq(&first, &reads.view(slow, &source)));
+        }
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_read_has_its_own_view_until_that_is_old_or_displaced() {

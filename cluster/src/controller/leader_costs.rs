@@ -1,7 +1,7 @@
 //! Balances the cost of leaderships. [`crate::placement`] makes every node the preferred leader of equally many partitions,
 //! but one with a huge target or rule group costs its leader as much as several others.
 //!
-//! Such a partition counts as several, and its leader gives cheap ones away. Each change narrows the gap between two nodes,
+//! The leader of such a partition gives cheap ones away. Each change narrows the gap between two nodes,
 //! so the changes end while the costs stay the same.
 
 use std::cmp::Reverse;
@@ -12,11 +12,12 @@ use pharos_model::{NodeId, PartitionId};
 use super::{Observed, View};
 use crate::placement::Replicas;
 
-/// A partition counts as one for each multiple of the mean cost, or of this if it is more. A leader needs about as much for
-/// the work that is not measured.
-const UNIT_MICROCORES_MIN: u64 = 3_000;
-/// Two nodes may differ by this many partitions more than a change could even out, so that costs can vary a little.
-const SLACK: u64 = 1;
+/// What each leadership costs beyond the reported work, mostly for replication.
+const FIXED_MICROCORES: u64 = 2_000;
+/// Smaller costs and differences do not matter.
+const SMALL_MICROCORES: u64 = 3_000;
+/// A change must gain more than this fraction of the busier node's load, so that costs can vary a little.
+const SLACK_PARTS: u64 = 20;
 
 /// The last reported cost of each partition. It stands in while a new leader measures, so that elections do not hold up
 /// the balancing.
@@ -45,18 +46,21 @@ fn balance(current: &[Replicas], costs: &[Option<u64>], accepts: impl Fn(NodeId)
     let total: u64 = costs.iter().flatten().sum();
     if costs.contains(&None) {
         // The unknown partition may be a costly one, and equal numbers would then undo the changes that it has caused.
-        return (total > UNIT_MICROCORES_MIN).then_some(leaders);
+        return (total > SMALL_MICROCORES).then_some(leaders);
     }
-    let unit = total.checked_div(costs.len() as u64)?.max(UNIT_MICROCORES_MIN);
-    let weights: Vec<u64> = costs.iter().flatten().map(|cost| ((cost + unit / 2) / unit).max(1)).collect();
-    if weights.iter().all(|weight| *weight == 1) {
+    let usual = total.checked_div(costs.len() as u64)?.max(SMALL_MICROCORES);
+    if costs.iter().flatten().all(|cost| *cost < usual + usual / 2) {
         return None;
     }
+    let weights: Vec<u64> = costs.iter().flatten().map(|cost| cost + FIXED_MICROCORES).collect();
     let mut loads: BTreeMap<NodeId, u64> = current.iter().flatten().map(|node| (*node, 0)).collect();
     leaders.iter().zip(&weights).for_each(|(leader, weight)| *loads.entry(*leader).or_default() += weight);
     loop {
         let changes = current.iter().enumerate().flat_map(|(at, replicas)| replicas.iter().map(move |to| (at, *to)));
-        let useful = changes.filter(|&(at, to)| loads[&to] + weights[at] + SLACK < loads[&leaders[at]] && accepts(to));
+        let useful = changes.filter(|&(at, to)| {
+            let load = loads[&leaders[at]];
+            loads[&to] + weights[at] + SMALL_MICROCORES.max(load / SLACK_PARTS) < load && accepts(to)
+        });
         // A new leader starts with empty caches, so the costly partitions stay if they can.
         let best = useful.min_by_key(|&(at, to)| (Reverse(loads[&leaders[at]]), weights[at], loads[&to]));
         let Some((at, to)) = best else { return Some(leaders) };
@@ -71,7 +75,7 @@ mod tests {
     use super::*;
     use crate::placement::{Candidate, target};
 
-    const USUAL: Option<u64> = Some(UNIT_MICROCORES_MIN);
+    const USUAL: Option<u64> = Some(SMALL_MICROCORES);
 
     fn nine_nodes() -> Vec<Replicas> {
         let hosts = Vec::from_iter((0..9).map(|at| Candidate { node: NodeId(at), zone: (at % 3).to_string() }));
@@ -91,7 +95,7 @@ mod tests {
     fn the_leader_of_a_huge_target_keeps_it_and_gives_the_others_away() {
         let (mut placed, mut costs) = (nine_nodes(), [USUAL; 72]);
         let busiest = placed[0][0];
-        costs[0] = Some(20 * UNIT_MICROCORES_MIN);
+        costs[0] = Some(20 * SMALL_MICROCORES);
         assert_eq!(balance(&placed, &costs, |_| false), Some(firsts(&placed)));
         let leaders = balance(&placed, &costs, |_| true).unwrap();
         assert_eq!(Vec::from_iter((0..72).filter(|at| leaders[*at] == busiest)), [0]);
@@ -103,13 +107,22 @@ mod tests {
     }
 
     #[test]
+    fn cheap_partitions_count_with_their_own_cost_and_not_with_the_mean() {
+        let placed: Vec<Replicas> = (0..24).map(|at| (at..at + 3).map(|node| NodeId(node % 3)).collect()).collect();
+        let mut costs = [Some(1_000); 24];
+        costs[..2].fill(Some(60_000));
+        let leaders = balance(&placed, &costs, |_| true).unwrap();
+        assert_eq!(leaders.iter().filter(|leader| **leader == NodeId(2)).count(), 20);
+    }
+
+    #[test]
     fn small_costs_and_small_differences_change_nothing() {
         let placed = nine_nodes();
         assert_eq!(balance(&placed, &[None; 72], |_| true), None);
         let mut costs = [Some(0); 72];
         costs[0] = USUAL;
         assert_eq!(balance(&placed, &costs, |_| true), None);
-        costs[0] = Some(3 * UNIT_MICROCORES_MIN);
+        costs[0] = Some(SMALL_MICROCORES + FIXED_MICROCORES);
         assert_eq!(balance(&placed, &costs, |_| true), Some(firsts(&placed)));
     }
 

@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::majority::has_quorum;
 use link::Link;
-pub(crate) use link::SAMPLE_INTERVAL;
+pub(crate) use link::{PROBE_INTERVAL, SAMPLE_INTERVAL};
 
 /// The response to a probe.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -66,14 +66,18 @@ impl Links {
         }
     }
 
-    /// Judges all links, once per [`SAMPLE_INTERVAL`]. Returns the nodes that must be probed now.
-    pub(crate) fn sample(&mut self, now: Duration, is_heard: impl Fn(NodeId) -> bool) -> Vec<NodeId> {
+    /// Judges all links, once per [`SAMPLE_INTERVAL`].
+    pub(crate) fn sample(&mut self, now: Duration, is_heard: impl Fn(NodeId) -> bool) {
         self.links.retain(|_, link| link.is_needed());
         for (node, link) in &mut self.links {
             link.sample(now, is_heard(*node));
         }
         let witnessed = self.degraded().map(|node| (node, self.witnesses_against(node)));
         self.witnesses = witnessed.filter(|(_, witnesses)| !witnesses.is_empty()).collect();
+    }
+
+    /// Returns the nodes that must be probed now, once per [`PROBE_INTERVAL`].
+    pub(crate) fn begin_probes(&mut self, now: Duration) -> Vec<NodeId> {
         self.links.iter_mut().filter_map(|(node, link)| link.begin_probe(now).then_some(*node)).collect()
     }
 

@@ -8,8 +8,8 @@ use super::{LinkDelay, LinkReport};
 
 pub(crate) const SAMPLE_INTERVAL: Duration = Duration::from_millis(250);
 const SAMPLES_PER_SECOND: u32 = 4;
-/// The minimum time between the starts of two probes. It is a little under two samples, whose times jitter.
-const PROBE_INTERVAL: Duration = Duration::from_millis(450);
+/// Shared heartbeats have the same interval, so a probe can leave in their packet.
+pub(crate) const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A round trip of this length is slow. A link of 20 Mbit/s and 200 ms stays below it even with a full send window.
 const SLOW: Duration = Duration::from_millis(1500);
@@ -69,8 +69,7 @@ impl Link {
 
     /// Returns whether a probe is due, and if so records its start. At most one is in flight.
     pub(super) fn begin_probe(&mut self, now: Duration) -> bool {
-        let is_recent = self.probed_at.is_some_and(|at| now.saturating_sub(at) < PROBE_INTERVAL);
-        if self.is_probing || is_recent || !self.is_needed() {
+        if self.is_probing || !self.is_needed() {
             return false;
         }
         (self.is_probing, self.probed_at) = (true, Some(now));

@@ -42,8 +42,11 @@ impl Scene {
         while self.now < until {
             self.now += SAMPLE_INTERVAL;
             self.links.watch([WITNESS, SUSPECT]);
-            let due = self.links.sample(self.now, |node| peer(node) != Down);
-            self.probes.extend(due.into_iter().map(|node| (node, self.now)));
+            self.links.sample(self.now, |node| peer(node) != Down);
+            // Each scene starts with a sample that has probes, and the next has none.
+            if self.now.as_millis() % PROBE_INTERVAL.as_millis() == SAMPLE_INTERVAL.as_millis() {
+                self.probes.extend(self.links.begin_probes(self.now).into_iter().map(|node| (node, self.now)));
+            }
             self.probes.retain(|node, began| {
                 let degraded = (*node == WITNESS && self.witness_agrees).then_some(SUSPECT).into_iter().collect();
                 let report = match peer(*node) {
@@ -117,7 +120,8 @@ fn a_link_that_is_no_longer_watched_is_not_probed_for_ever() {
     let Scene { mut links, mut now, .. } = Scene::new();
     for _ in 0..500 {
         now += SAMPLE_INTERVAL;
-        links.sample(now, |_| true).into_iter().for_each(|node| links.finish_probe(node, None, now));
+        links.sample(now, |_| true);
+        links.begin_probes(now).into_iter().for_each(|node| links.finish_probe(node, None, now));
     }
     assert!(links.links.is_empty());
 }

@@ -13,7 +13,7 @@ use prometheus::IntGauge;
 use tracing::{info, warn};
 
 use super::messages;
-use crate::links::{LinkReport, SAMPLE_INTERVAL};
+use crate::links::{LinkReport, PROBE_INTERVAL, SAMPLE_INTERVAL};
 use crate::method;
 use crate::node::RaftNode;
 use crate::quorum::QUORUM_SILENCE_MAX;
@@ -34,26 +34,29 @@ pub(super) struct LinkMonitor {
 impl LinkMonitor {
     pub(super) async fn run(self) {
         let links = self.node.links();
-        let mut tick = pharos_tick::ticks(SAMPLE_INTERVAL);
+        let mut sample_ticks = pharos_tick::ticks(SAMPLE_INTERVAL);
+        let mut probe_ticks = pharos_tick::ticks(PROBE_INTERVAL);
         let mut probes = FuturesUnordered::new();
         loop {
             tokio::select! {
                 biased;
                 Some((node, report)) = probes.next() => links.lock().finish_probe(node, report, self.clock.monotonic()),
-                _ = tick.tick() => if self.node.supports(Feature::LinkProbes) {
-                    for node in self.sample() {
-                        probes.push(self.probe(node));
-                    }
+                _ = sample_ticks.tick() => if self.node.supports(Feature::LinkProbes) {
+                    self.sample();
+                },
+                _ = probe_ticks.tick() => if self.node.supports(Feature::LinkProbes) {
+                    let due = links.lock().begin_probes(self.clock.monotonic());
+                    probes.extend(due.into_iter().map(|node| self.probe(node)));
                 },
             }
         }
     }
 
-    /// Judges all links, and returns the nodes to probe.
-    fn sample(&self) -> Vec<NodeId> {
+    /// Judges all links, and logs those that have changed.
+    fn sample(&self) {
         let mut links = self.node.links().lock();
         let before: BTreeSet<NodeId> = links.degraded().collect();
-        let due = links.sample(self.clock.monotonic(), |node| self.peers.is_reachable(node, QUORUM_SILENCE_MAX));
+        links.sample(self.clock.monotonic(), |node| self.peers.is_reachable(node, QUORUM_SILENCE_MAX));
         let after: BTreeSet<NodeId> = links.degraded().collect();
         drop(links);
         for node in after.difference(&before) {
@@ -63,7 +66,6 @@ impl LinkMonitor {
             info!(%node, "the link to another node no longer counts as slow or lossy");
         }
         self.degraded.set(after.len() as i64);
-        due
     }
 
     async fn probe(&self, node: NodeId) -> (NodeId, Option<LinkReport>) {

@@ -39,7 +39,7 @@ impl Handover {
     /// other voter is better off, so that nodes whose disks fill up together do not pass it around.
     pub(super) async fn while_disk_is_full(self, interval: Duration) {
         loop {
-            tokio::time::sleep(interval).await;
+            pharos_tick::tick(interval).await;
             let leads = || self.node.groups().iter().any(|group| group.status().is_leader);
             if self.node.health().disk_error.is_none() || !leads() {
                 continue;
@@ -59,7 +59,7 @@ impl Handover {
     /// the leaderships. It cannot transfer them, because a transfer needs this node's disk.
     pub(super) async fn while_disk_is_slow(self, interval: Duration) {
         loop {
-            tokio::time::sleep(interval).await;
+            pharos_tick::tick(interval).await;
             let topology = self.node.meta().topology().latest();
             let is_slow = self.node.health().disk_slow;
             let observed = if is_slow { self.reports.collect(&topology).await } else { Observed::default() };

@@ -104,7 +104,7 @@ async fn abort_uploads_loop(maintenance: Arc<Maintenance>) {
 /// Copies the stalled work into the status. The passes cannot do that themselves, because one may last for hours.
 async fn report_stalls_loop(maintenance: Arc<Maintenance>) {
     loop {
-        tokio::time::sleep(STALL_REPORT_PAUSE).await;
+        pharos_tick::tick(STALL_REPORT_PAUSE).await;
         maintenance.local.cluster.set_stalled_work(maintenance.metrics.stalls.problems());
     }
 }

@@ -7,7 +7,7 @@ from urllib.parse import urlencode
 
 import pytest
 from alerts import PATIENCE, Receiver, serving, webhook
-from nodes import owner_of, start_with, store_flag, store_of, wait_until_earlier_writes_are_shipped, wipe
+from nodes import cluster, owner_of, start_with, store_flag, store_of, wait_until_earlier_writes_are_shipped, wipe
 from samples import LIFECYCLE, ONE_PARTITION, now, output, query, series, url, write
 from servers import eventually, free_port
 
@@ -177,20 +177,38 @@ def test_an_alert_keeps_its_identity_if_it_has_labels_that_the_history_uses(grou
         assert [it[:19] for it in active_since()] == [it[:19] for it in before]
 
 
+def wakeups(server, thread_name):
+    count = 0
+    for thread in Path(f"/proc/{server.process.pid}/task").iterdir():
+        # Threads come and go.
+        with suppress(OSError):
+            status = dict(line.split(":", 1) for line in (thread / "status").read_text().splitlines())
+            if status["Name"].strip() == thread_name:
+                count += int(status["voluntary_ctxt_switches"])
+    return count
+
+
 def test_rule_groups_do_not_run_on_the_threads_of_raft(group, pharos):
     """In the release, a large result held those threads, and a node with a CPU quota then missed its heartbeats."""
-
-    def wakeups():
-        count = 0
-        for thread in Path(f"/proc/{server.process.pid}/task").iterdir():
-            # Threads come and go.
-            with suppress(OSError):
-                status = dict(line.split(":", 1) for line in (thread / "status").read_text().splitlines())
-                if status["Name"].strip() == "rule-groups":
-                    count += int(status["voluntary_ctxt_switches"])
-        return count
-
     set_rules(group, {"record": "one", "expr": "vector(1)"})
     server = start(group, pharos)
-    before = wakeups()
-    eventually("the evaluations wake those threads", lambda: wakeups() > before + 5, PATIENCE)
+    before = wakeups(server, "rule-groups")
+    eventually("the evaluations wake those threads", lambda: wakeups(server, "rule-groups") > before + 5, PATIENCE)
+
+
+def test_a_worker_runs_the_fragments_of_a_rule_on_its_threads_for_rules(group, pharos):
+    """In the release, they shared their threads with requests, so an overload delayed alerts."""
+    set_rules(group, {"record": "total", "expr": "sum(m)"})
+    nodes = cluster(group, pharos, 4, "--cluster.partitions=4", config=json.dumps({"rule_files": [f"{group.folder}/rules.yml"]}))
+    write(nodes[0], *(series("m", [now()], instance=str(instance)) for instance in range(40)))
+    eventually("the rule is evaluated", lambda: query(nodes[0], "total == 40"), PATIENCE)
+
+    def counts():
+        return [(node.metric("prometheus_rule_evaluations_total"), wakeups(node, "query-rules")) for node in nodes]
+
+    def has_worker():
+        before = counts()
+        wait_for_evaluations(nodes[0], 4)
+        return any(new[0] == old[0] and new[1] > old[1] + 2 for old, new in zip(before, counts()))
+
+    eventually("those threads wake on a node that evaluates nothing", has_worker, PATIENCE)

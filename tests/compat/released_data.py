@@ -15,6 +15,9 @@ from servers import eventually, servers
 
 DAYS = 3
 FILES = "prometheus_tsdb_blocks_loaded"
+# A file covers at most a tenth of the retention. The release thus leaves the merges of whole days to this version, however long it runs.
+SHORT_RETENTION = "--storage.tsdb.retention.time=9d"
+LONG_RETENTION = "--storage.tsdb.retention.time=1y"
 
 
 def main() -> None:
@@ -25,7 +28,7 @@ def main() -> None:
     parser.add_argument("--seed", type=int, default=1)
     arguments = parser.parse_args()
     with servers() as run:
-        node = run.pharos(arguments.released, "--storage.tsdb.retention.time=1y", f"--object-store={arguments.object_store}").ready()
+        node = run.pharos(arguments.released, SHORT_RETENTION, f"--object-store={arguments.object_store}").ready()
         start_ms = days.began_ms(DAYS)
         end_ms = start_ms + DAYS * days.DAY_MS
         days.write(node, start_ms, DAYS, arguments.seed)
@@ -35,6 +38,9 @@ def main() -> None:
 
         node.command[0] = arguments.pharos
         days.compare("opened", expected, days.answers(days.restarted(node), start_ms, end_ms))
+
+        node.command[node.command.index(SHORT_RETENTION)] = LONG_RETENTION
+        days.restarted(node)
         eventually("files are compacted", lambda: days.is_compacted(node), 900)
         print(f"{files:.0f} data files have become {days.total(node, FILES):.0f}")
         days.compare("compacted", expected, days.answers(days.restarted(node), start_ms, end_ms))

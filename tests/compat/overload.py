@@ -5,7 +5,7 @@ A few clients that wait for each response first show what the cluster sustains. 
 whether or not earlier ones have finished. The script passes if some are refused, each with `Retry-After`, no leader changes,
 a new alert is notified meanwhile, no acknowledged sample is missing, and the earlier load succeeds again afterwards.
 
-It takes about four minutes, uses all cores, and needs a release build and `pip install cramjam`.
+It takes about six minutes, uses all cores, and needs a release build and `pip install cramjam`.
 """
 
 import argparse
@@ -31,6 +31,8 @@ TARGETS = 10
 SENDERS = 50
 CLIENTS = 4
 CALM_SECONDS = 15
+# The controller has learned the cost of the rule by then, and has moved leaderships because of it.
+BALANCING_SECONDS = 80
 QUERY = "sum by (id) (load)"
 
 Request = Callable[[], Coroutine[None, None, None]]
@@ -150,7 +152,9 @@ async def overload(nodes: list[Server], receiver: Receiver, seconds: int) -> Non
     for _ in range(len(nodes) * SENDERS):
         await load.push()
     load.report("warm-up")
+    await asyncio.sleep(BALANCING_SECONDS - CALM_SECONDS)
     sustained = await sustain(load, "before")
+    eventually("the leaders are balanced", lambda: is_at_rest(nodes[0]))
     leaders_before = leaders(nodes[0])
     fires_at = time.time() + seconds / 2
     assert nodes[0].write(bytes(snappy.compress_raw(series({"__name__": "fires_at"}, now_ms(), fires_at))))[0] == 204

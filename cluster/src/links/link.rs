@@ -5,11 +5,12 @@
 use std::time::Duration;
 
 use super::{LinkDelay, LinkReport};
+use crate::raft::RaftTimes;
 
 pub(crate) const SAMPLE_INTERVAL: Duration = Duration::from_millis(250);
 const SAMPLES_PER_SECOND: u32 = 4;
-/// Shared heartbeats have the same interval, so a probe can leave in their packet.
-pub(crate) const PROBE_INTERVAL: Duration = Duration::from_millis(500);
+/// A probe can leave in the packet of the shared heartbeats.
+pub(crate) const PROBE_INTERVAL: Duration = RaftTimes::DEFAULT.shared_heartbeat();
 
 /// A round trip of this length is slow. A link of 20 Mbit/s and 200 ms stays below it even with a full send window.
 const SLOW: Duration = Duration::from_millis(1500);

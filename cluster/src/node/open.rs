@@ -203,7 +203,7 @@ fn monitor(
             own: context.node_id,
             groups: Arc::clone(groups),
             peers: Arc::clone(&context.peers),
-            interval: 2 * context.times.heartbeat,
+            interval: context.times.shared_heartbeat(),
             protocol: Arc::clone(&context.protocol),
             resting_groups: context.metrics.resting_groups.clone(),
         },

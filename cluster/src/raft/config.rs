@@ -40,10 +40,22 @@ pub struct RaftTimes {
     pub election_max: Duration,
 }
 
+impl RaftTimes {
+    pub(crate) const DEFAULT: Self = Self {
+        heartbeat: Duration::from_millis(250),
+        election_min: Duration::from_millis(750),
+        election_max: Duration::from_millis(1500),
+    };
+
+    /// Returns the interval of [shared heartbeats](crate::heartbeats).
+    pub(crate) const fn shared_heartbeat(self) -> Duration {
+        self.heartbeat.saturating_mul(2)
+    }
+}
+
 impl Default for RaftTimes {
     fn default() -> Self {
-        let ms = Duration::from_millis;
-        Self { heartbeat: ms(250), election_min: ms(750), election_max: ms(1500) }
+        Self::DEFAULT
     }
 }
 

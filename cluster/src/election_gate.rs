@@ -8,7 +8,7 @@
 use std::time::Duration;
 
 use crate::links::LinkDelay;
-use crate::raft::RaftTimes;
+use crate::raft::{RaftTimes, VOTE_TIMEOUT};
 
 /// The timeouts that decide when a replica may start an election.
 #[derive(Clone, Copy, Debug)]
@@ -47,6 +47,14 @@ impl ElectionGate {
     }
 }
 
+/// On a node that is short of CPU, a message of Raft queues at many more tasks than a probe does.
+const ROUND_TRIPS_PER_MESSAGE: u32 = 8;
+
+/// Returns how long a message of an election may take over `link`.
+pub(crate) fn election_delay(link: LinkDelay) -> Duration {
+    (link.round_trip * ROUND_TRIPS_PER_MESSAGE).min(VOTE_TIMEOUT)
+}
+
 /// What a replica knows about its leader and itself.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct FollowerView {
@@ -64,8 +72,6 @@ pub(crate) struct FollowerView {
 impl FollowerView {
     /// A leader sends no heartbeats while it waits for its disk, which it may do for this many writes in a row.
     const LEADER_WRITES_MAX: u32 = 4;
-    /// On a node that is short of CPU, a heartbeat queues at many more tasks than a probe does.
-    const HEARTBEAT_ROUND_TRIPS: u32 = 8;
     const LINK_EXTENSION_MAX: Duration = Duration::from_secs(20);
 
     /// Returns whether an election could only do harm. A replica that lacks committed entries cannot win, but its term
@@ -83,7 +89,7 @@ impl FollowerView {
         if self.node_silence.is_none_or(|silence| silence > node_silence_max) {
             return Duration::ZERO;
         }
-        let for_link = self.link.round_trip.max(self.link.unanswered_for) * Self::HEARTBEAT_ROUND_TRIPS;
+        let for_link = self.link.round_trip.max(self.link.unanswered_for) * ROUND_TRIPS_PER_MESSAGE;
         self.disk_latency * Self::LEADER_WRITES_MAX + for_link.min(Self::LINK_EXTENSION_MAX)
     }
 }

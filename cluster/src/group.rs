@@ -39,8 +39,8 @@ use crate::links::SharedLinks;
 use crate::metrics::RaftMetrics;
 use crate::proposer::{ProposeError, Proposer, ProposerOptions};
 use crate::raft::{
-    AppliedState, CommitNotices, IncomingSnapshot, LeaderSwitches, RaftTimes, SendWindows, SnapshotReceivers,
-    StateMachineDriver, TickGrid, TypeConfig, send_notice,
+    AppliedState, AwaitedNodes, CommitNotices, IncomingSnapshot, LeaderSwitches, RaftTimes, SendWindows,
+    SnapshotReceivers, StateMachineDriver, TickGrid, TypeConfig, send_notice,
 };
 use crate::state_machine::{CheckpointError, StateMachine};
 
@@ -137,6 +137,8 @@ pub struct Group {
     leader_cost: Mutex<Option<LeaderCost>>,
     switches: Arc<LeaderSwitches>,
     notices: Arc<CommitNotices>,
+    pub(crate) awaited: Arc<AwaitedNodes>,
+    links: SharedLinks,
     /// The progress of the other members while this node is the leader.
     backlogs: Mutex<BTreeMap<NodeId, BacklogTracker>>,
     metrics: RaftMetrics,

@@ -18,7 +18,7 @@ use pharos_wal::entry::GroupId;
 use tokio::sync::watch;
 
 use crate::disk_speed::SharedDiskHealth;
-use crate::election_gate::{ElectionGate, ElectionGateTimes, FollowerView};
+use crate::election_gate::{ElectionGate, ElectionGateTimes, FollowerView, election_delay};
 use crate::group::{Group, GroupStatus};
 use crate::groups::Groups;
 use crate::heartbeats::SharedHeartbeats;
@@ -138,7 +138,9 @@ impl GroupMonitor {
                 lacks_committed_entries: group.lacks_committed_entries(),
                 disk_latency: disk.speed.peak(),
             };
-            let waits = follower.should_wait(self.times) || group.awaits_shared_heartbeat();
+            let waits = follower.should_wait(self.times)
+                || group.awaits_shared_heartbeat()
+                || status.leader.is_none() && self.is_election_under_way(&group);
             set_elections(&group, &status, elects && writes && !yields && !waits);
             group.set_heartbeats(writes);
             shut += i64::from(!elects);
@@ -146,6 +148,14 @@ impl GroupMonitor {
         }
         self.metrics.elections_blocked.set(shut);
         self.metrics.election_timeout_extension.set(longest_extension.as_secs_f64());
+    }
+
+    /// Returns whether the group's replica awaits a message of an election that is likely to arrive.
+    fn is_election_under_way(&self, group: &Group) -> bool {
+        group.awaited.waits().into_iter().any(|(node, waited)| {
+            let link = self.links.lock().heartbeat_delay(node);
+            waited < election_delay(link) && self.is_alive(node) && !group.excludes(node)
+        })
     }
 
     fn is_alive(&self, node: NodeId) -> bool {

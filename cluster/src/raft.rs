@@ -8,6 +8,7 @@
 mod adapter;
 mod append;
 mod arrival;
+mod awaited;
 mod codec;
 mod commit_notice;
 mod config;
@@ -32,6 +33,7 @@ use snapshot::SnapshotData;
 pub(crate) use adapter::{RaftStateMachineAdapter, received_snapshot};
 pub(crate) use append::{LeaderSwitches, send_notice};
 pub(crate) use arrival::IncomingSnapshot;
+pub(crate) use awaited::{AwaitedNodes, VOTE_TIMEOUT};
 pub(crate) use codec::{AppliedState, from_log_id, to_log_id};
 pub(crate) use commit_notice::CommitNotices;
 pub use config::RaftTimes;

@@ -141,8 +141,12 @@ impl Serving {
         if group.is_within_shared_lease() {
             return Err(rejected(format!("the leader of {} is still in contact with this node", group.id())));
         }
-        let response = group.raft().vote(request).await;
-        response.map(|response| encode_vote_response(&response)).map_err(|error| rejected(error.to_string()))
+        let term = request.vote.leader_id.term;
+        let response = group.raft().vote(request).await.map_err(|error| rejected(error.to_string()))?;
+        if response.vote_granted {
+            group.awaited.insert(from, term);
+        }
+        Ok(encode_vote_response(&response))
     }
 
     fn confirm(&self, from: NodeId, body: &Bytes) -> Result<Bytes, CallError> {

@@ -12,6 +12,7 @@ use pharos_rpc::peers::CallError;
 use pharos_wal::entry::LogId;
 
 use super::{Group, GroupStatus};
+use crate::election_gate::election_delay;
 use crate::group_messages;
 use crate::method;
 use crate::proposer::leader_text;
@@ -26,6 +27,7 @@ const ELECT_MAX: Duration = Duration::from_secs(5);
 /// The same for up to three voters, where the target needs only this node's vote. Each request makes it raise its term,
 /// so a target that cannot send would keep the others from electing a leader for as long as it is asked.
 const SMALL_GROUP_ELECT_MAX: Duration = Duration::from_secs(2);
+/// Timeout of a request to start an election. A slow link to the target extends it, and that of the election too.
 const CALL_MAX: Duration = Duration::from_millis(500);
 /// Delay between two attempts.
 const PAUSE: Duration = Duration::from_millis(10);
@@ -91,11 +93,14 @@ impl Group {
         tokio::time::timeout(waited, matched).await.map_err(|_| LeaderTransferError::Behind { node, waited })
     }
 
-    async fn send_timeout_now(&self, node: NodeId, term: u64, waited: Duration) -> Result<(), LeaderTransferError> {
+    async fn send_timeout_now(&self, node: NodeId, term: u64, elect_max: Duration) -> Result<(), LeaderTransferError> {
+        // If this leader resumed its writes while the target campaigns, the group would be left without a leader.
+        let extension = election_delay(self.links.lock().heartbeat_delay(node));
+        let waited = elect_max + extension;
         let request = group_messages::TimeoutNow { group: self.id, term };
         let attempts = async {
             loop {
-                let response = self.peers.call(node, method::ELECT, request.encode(), CALL_MAX).await?;
+                let response = self.peers.call(node, method::ELECT, request.encode(), CALL_MAX + extension).await?;
                 if group_messages::decode_bool(&response) == Ok(true) {
                     return Ok(());
                 }
@@ -126,8 +131,13 @@ impl Group {
         if !(self.has_voted_for(leader, term) || self.has_voted_for(self.node_id, status.term) && after(&status)) {
             return false;
         }
-        if self.raft.trigger().elect().await.is_err() {
-            return false;
+        // Another election would void the vote that the leader has yet to send.
+        let awaits_leader = after(&status) && self.awaited.waits().contains_key(&leader);
+        if !awaits_leader {
+            self.awaited.insert(leader, status.term + 1);
+            if self.raft.trigger().elect().await.is_err() {
+                return false;
+            }
         }
         let mut changes = self.watch_status();
         let led = async {

@@ -24,8 +24,8 @@ use super::{
 };
 use crate::proposer::{Proposer, RaftHandle};
 use crate::raft::{
-    CommitNotices, GroupNetworkFactory, LeaderSwitches, LogStore, RaftStateMachineAdapter, Runtime, SnapshotReceivers,
-    StateMachineDriver, TypeConfig, library_config, reset_vote, resign,
+    AwaitedNodes, CommitNotices, GroupNetworkFactory, LeaderSwitches, LogStore, RaftStateMachineAdapter, Runtime,
+    SnapshotReceivers, StateMachineDriver, TypeConfig, library_config, reset_vote, resign,
 };
 
 impl Group {
@@ -59,6 +59,7 @@ impl Group {
         let copies = SnapshotReceivers::default();
         let switches = Arc::new(LeaderSwitches::default());
         let notices = Arc::new(CommitNotices::default());
+        let awaited = Arc::new(AwaitedNodes::default());
         let network = GroupNetworkFactory {
             group: id,
             copies: copies.clone(),
@@ -68,6 +69,7 @@ impl Group {
             windows: Arc::clone(&context.windows),
             switches: Arc::clone(&switches),
             notices: Arc::clone(&notices),
+            awaited: Arc::clone(&awaited),
             heartbeat: context.times.heartbeat,
             protocol: Arc::clone(&context.protocol),
             metrics: context.metrics.clone(),
@@ -135,6 +137,8 @@ impl Group {
             leader_cost: Mutex::default(),
             switches,
             notices,
+            awaited,
+            links: Arc::clone(&context.links),
             backlogs: Mutex::default(),
             metrics: context.metrics.clone(),
         })

@@ -23,6 +23,7 @@ use tracing::info;
 
 use super::TypeConfig;
 use super::append::{Appender, LeaderSwitches, Link};
+use super::awaited::{AwaitedNodes, VOTE_TIMEOUT};
 use super::commit_notice::CommitNotices;
 use super::send_window::SendWindows;
 use super::snapshot::SnapshotData;
@@ -58,6 +59,7 @@ pub(crate) struct GroupNetworkFactory {
     pub windows: Arc<SendWindows>,
     pub switches: Arc<LeaderSwitches>,
     pub notices: Arc<CommitNotices>,
+    pub awaited: Arc<AwaitedNodes>,
     pub heartbeat: Duration,
     /// The protocol version in effect.
     pub protocol: Arc<AtomicU32>,
@@ -175,10 +177,13 @@ impl RaftNetwork<TypeConfig> for GroupNetwork {
     async fn vote(
         &mut self,
         request: VoteRequest<NodeId>,
-        option: RPCOption,
+        _: RPCOption,
     ) -> Result<VoteResponse<NodeId>, RPCError<NodeId, BasicNode, RaftError<NodeId>>> {
         let body = wire::encode_vote(self.network.group, &request);
-        let called = self.network.peers.call(self.to, method::VOTE, body, option.hard_ttl()).await;
+        let term = request.vote.leader_id.term;
+        self.network.awaited.insert(self.to, term);
+        let called = self.network.peers.call(self.to, method::VOTE, body, VOTE_TIMEOUT).await;
+        self.network.awaited.remove(self.to, term);
         let decoded =
             called.map_err(LinkError::from).and_then(|response| self.read(&response, wire::decode_vote_response));
         Ok(decoded.map_err(|error| Unreachable::new(&error))?)

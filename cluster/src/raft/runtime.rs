@@ -1,5 +1,5 @@
 //! The async runtime of openraft. It is tokio, except that the groups of a node tick at common moments, and only
-//! while they need to.
+//! while they need to, and that a request for a vote gets more time.
 //!
 //! A tick sends a group's heartbeats. If each group ticked on its own, each heartbeat would wake threads and fill a
 //! packet on its own.
@@ -12,7 +12,7 @@ use pharos_watch::Latest;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::RaftTimes;
+use super::{RaftTimes, VOTE_TIMEOUT};
 
 tokio::task_local! {
     static TICKS: Option<GroupTicks>;
@@ -30,13 +30,14 @@ struct GroupTicks {
 pub(crate) struct TickGrid {
     origin: Instant,
     step: Duration,
+    election_min: Duration,
 }
 
 impl TickGrid {
     /// Openraft ticks every one and a half heartbeat intervals, which is three steps. A tick that comes less than a step
     /// early therefore still sends a heartbeat.
     pub(crate) fn new(origin: Instant, times: RaftTimes) -> Self {
-        Self { origin, step: times.heartbeat / 2 }
+        Self { origin, step: times.heartbeat / 2, election_min: times.election_min }
     }
 
     /// Makes the Raft core that `starting` starts tick on this grid. A tick waits until `is_enabled` is true, and then for
@@ -109,8 +110,10 @@ impl AsyncRuntime for Runtime {
         })
     }
 
+    /// Openraft limits the requests for votes, and nothing else, to the shortest election timeout. It has no setting for that.
     fn timeout<R, F: Future<Output = R> + OptionalSend>(duration: Duration, future: F) -> Self::Timeout<R, F> {
-        TokioRuntime::timeout(duration, future)
+        let is_vote = TICKS.try_with(|ticks| ticks.as_ref().is_some_and(|ticks| ticks.grid.election_min == duration));
+        TokioRuntime::timeout(if is_vote.unwrap_or(false) { VOTE_TIMEOUT } else { duration }, future)
     }
 
     fn timeout_at<R, F: Future<Output = R> + OptionalSend>(deadline: Instant, future: F) -> Self::Timeout<R, F> {

@@ -1,6 +1,7 @@
 //! Tests of slow links, slow disks and lost quorums, with the timeouts and sizes of production, on simulated time.
 
 mod broken_links;
+mod overload;
 
 use pharos_wal::LogOptions;
 use pharos_wal::entry::{GroupId, group_of};

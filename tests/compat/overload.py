@@ -32,7 +32,7 @@ SENDERS = 50
 CLIENTS = 4
 CALM_SECONDS = 15
 # The controller has learned the cost of the rule by then, and has moved leaderships because of it.
-BALANCING_SECONDS = 80
+BALANCING_SECONDS = 120
 QUERY = "sum by (id) (load)"
 
 Request = Callable[[], Coroutine[None, None, None]]

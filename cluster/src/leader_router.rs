@@ -310,6 +310,11 @@ impl LeaderRouter {
         }
     }
 
+    /// Returns the time that this node adds to its timeouts, because it is [short of CPU](crate::cpu_delay).
+    pub(crate) fn grace(&self) -> Duration {
+        self.routes.links.lock().grace()
+    }
+
     /// Returns the time since the last message from a node, or the longest possible time if there was none.
     pub(crate) fn silence_of(&self, node: NodeId) -> Duration {
         self.routes.peers.since_last_message(node).unwrap_or(Duration::MAX)

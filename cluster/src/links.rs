@@ -32,6 +32,13 @@ pub(crate) struct LinkReport {
     /// Whether the responder is giving up its leaderships because of its disk.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub yields: bool,
+    /// The responder's [grace](crate::cpu_delay).
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub grace_ms: u64,
+}
+
+fn is_zero(value: &u64) -> bool {
+    *value == 0
 }
 
 /// How slowly a node responds to probes. The cause may be the network, or a lack of CPU at either end.
@@ -50,13 +57,14 @@ pub(crate) struct Links {
     links: BTreeMap<NodeId, Link>,
     /// For each degraded link, the well-connected nodes whose links to that node are degraded too. No set is empty.
     witnesses: BTreeMap<NodeId, BTreeSet<NodeId>>,
+    grace: Duration,
 }
 
 pub(crate) type SharedLinks = Arc<Mutex<Links>>;
 
 impl Links {
     pub(crate) fn new(own: NodeId) -> Self {
-        Self { own, links: BTreeMap::new(), witnesses: BTreeMap::new() }
+        Self { own, links: BTreeMap::new(), witnesses: BTreeMap::new(), grace: Duration::ZERO }
     }
 
     /// Starts or continues to measure the links to `nodes`. A link that is not watched for a while is forgotten.
@@ -66,11 +74,20 @@ impl Links {
         }
     }
 
+    pub(crate) fn set_grace(&mut self, grace: Duration) {
+        self.grace = grace;
+    }
+
+    /// Returns the time that this node adds to its timeouts, because it is [short of CPU](crate::cpu_delay).
+    pub(crate) fn grace(&self) -> Duration {
+        self.grace
+    }
+
     /// Judges all links, once per [`SAMPLE_INTERVAL`].
     pub(crate) fn sample(&mut self, now: Duration, is_heard: impl Fn(NodeId) -> bool) {
         self.links.retain(|_, link| link.is_needed());
         for (node, link) in &mut self.links {
-            link.sample(now, is_heard(*node));
+            link.sample(now, is_heard(*node), self.grace);
         }
         let witnessed = self.degraded().map(|node| (node, self.witnesses_against(node)));
         self.witnesses = witnessed.filter(|(_, witnesses)| !witnesses.is_empty()).collect();
@@ -101,7 +118,7 @@ impl Links {
     /// Returns the response to a probe from `caller`.
     pub(crate) fn report_for(&self, caller: NodeId, yields: bool) -> LinkReport {
         let slow = self.links.get(&caller).is_some_and(Link::is_slow);
-        LinkReport { slow, degraded: self.degraded().collect(), yields }
+        LinkReport { slow, degraded: self.degraded().collect(), yields, grace_ms: self.grace.as_millis() as u64 }
     }
 
     pub(crate) fn degraded(&self) -> impl Iterator<Item = NodeId> {

@@ -206,9 +206,9 @@ impl Member {
         self.spawn(supervisor.run("clocks", Need::Optional, move || comparison.clone().run()));
         let links = LinkMonitor {
             node: Arc::clone(node),
-            peers: Arc::clone(network) as _,
+            network: Arc::clone(network),
             clock: Arc::clone(&options.node.clock),
-            degraded: options.node.metrics.raft.links_degraded.clone(),
+            metrics: options.node.metrics.raft.clone(),
         };
         self.spawn(supervisor.run("links", Need::Vital, move || links.clone().run()));
         let refresher = Arc::new(announce::AddressRefresher {

@@ -49,6 +49,7 @@ pub struct RaftMetrics {
     pub elections_blocked: IntGauge,
     pub election_timeout_extension: Gauge,
     pub links_degraded: IntGauge,
+    pub cpu_delay: Gauge,
     pub proposals_forwarded: IntCounter,
     pub read_indexes: IntCounter,
     pub read_points_unconfirmed: IntCounter,
@@ -157,6 +158,13 @@ impl RaftMetrics {
                 registry,
                 "pharos_raft_links_degraded",
                 "Nodes to which this node's link is slow or lossy.",
+            )?,
+            cpu_delay: register(
+                registry,
+                Gauge::new(
+                    "pharos_raft_cpu_delay_seconds",
+                    "How long this node's tasks have repeatedly waited for a CPU in the last 30 seconds. The node extends its timeouts by about four times as much.",
+                )?,
             )?,
             proposals_forwarded: counter(
                 registry,

@@ -444,6 +444,11 @@ impl RaftNode {
         }
     }
 
+    /// Returns the time to add to a timeout while this node is short of CPU. It is zero otherwise, and a few seconds at most.
+    pub fn grace(&self) -> Duration {
+        self.router.grace()
+    }
+
     pub(crate) fn links(&self) -> &SharedLinks {
         &self.context.links
     }

@@ -42,7 +42,7 @@ use crate::majority::has_quorum;
 use crate::method;
 use crate::read_error::ReadError;
 
-/// A voter that does not respond within this time counts as not confirming.
+/// A voter that does not respond within this time, plus the grace, counts as not confirming.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
 /// A leader that cannot provide a read index within this time returns an error.
 const READ_INDEX_TIMEOUT: Duration = Duration::from_secs(5);
@@ -121,7 +121,7 @@ impl ReadIndexer {
             }
             confirmed
         });
-        let delay = self.search_delay.lock().get();
+        let delay = self.search_delay.lock().get() + self.router.grace();
         let Ok(confirmed) = tokio::time::timeout(delay.min(timeout / 2), &mut confirming).await else {
             // A late response ends the searches only if it confirms all groups, so that no search starts twice.
             let searching = fall_back(groups().collect());
@@ -247,8 +247,8 @@ impl ReadIndexer {
         let router = Arc::clone(&self.router);
         let call = move |requested: Vec<(GroupId, u64)>| async move {
             router.metrics.confirm_calls.inc();
-            let response =
-                router.call(voter, method::CONFIRM, ConfirmLeadership(requested).encode(), CONFIRM_TIMEOUT).await?;
+            let request = ConfirmLeadership(requested).encode();
+            let response = router.call(voter, method::CONFIRM, request, CONFIRM_TIMEOUT + router.grace()).await?;
             group_messages::decode_bools(&response)
                 .map_err(|_| CallError::NoResponse { node: voter, reason: UNREADABLE.to_owned() })
         };

@@ -126,6 +126,8 @@ struct Shared {
     supervisor: Supervisor,
     links: Mutex<BTreeMap<NodeId, Arc<PeerConnection>>>,
     records: PeerRecords,
+    /// See [`Network::set_grace`].
+    grace: Mutex<Duration>,
     bucket: Option<RateLimiter>,
     tasks: TaskTracker,
     /// Links run here, because their first caller may be a query on a busy thread with a low priority.
@@ -161,6 +163,7 @@ impl Network {
             options: setup.options,
             links: Mutex::default(),
             records: PeerRecords::new(setup.metrics.clone()),
+            grace: Mutex::default(),
             metrics: setup.metrics,
             supervisor: setup.supervisor,
             tasks: TaskTracker::new(),
@@ -208,6 +211,11 @@ impl Network {
         for link in self.shared.links.lock().values() {
             link.hint();
         }
+    }
+
+    /// Sets the part of every silence that does not count, because this node is short of CPU and reads its messages late.
+    pub fn set_grace(&self, grace: Duration) {
+        *self.shared.grace.lock() = grace;
     }
 
     /// Adds the bytes that have been sent to `node` since the last call to the counter of its zone.
@@ -318,6 +326,7 @@ impl Peers for Network {
     }
 
     fn since_last_message(&self, node: NodeId) -> Option<Duration> {
-        self.shared.records.get(node)?.silence(self.shared.clock.monotonic())
+        let silence = self.shared.records.get(node)?.silence(self.shared.clock.monotonic())?;
+        Some(silence.saturating_sub(*self.shared.grace.lock()))
     }
 }

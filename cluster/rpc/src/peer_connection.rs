@@ -220,7 +220,7 @@ impl PeerConnection {
         }
         let options = &self.shared.options;
         let silence = wire.silence(self.shared.clock.monotonic());
-        if silence > options.silence_max {
+        if silence > options.silence_max + *self.shared.grace.lock() {
             return Err(format!("no contact for {silence:?}"));
         }
         // This is a little more than the time between checks, so that heartbeats at every other check need no ping.

@@ -61,7 +61,8 @@ pub trait Peers: Send + Sync + std::fmt::Debug + 'static {
     /// is in contact with a quorum.
     fn keep_alive(&self, node: NodeId);
 
-    /// Returns the time since the last message from `node`, or `None` if there has never been one.
+    /// Returns the time since the last message from `node`, or `None` if there has never been one. A node that is short of
+    /// CPU [reports less](crate::Network::set_grace).
     fn since_last_message(&self, node: NodeId) -> Option<Duration>;
 
     /// Returns whether a message from `node` has arrived within `silence_max`.

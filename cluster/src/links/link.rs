@@ -14,6 +14,9 @@ pub(crate) const PROBE_INTERVAL: Duration = RaftTimes::DEFAULT.shared_heartbeat(
 
 /// A round trip of this length is slow. A link of 20 Mbit/s and 200 ms stays below it even with a full send window.
 const SLOW: Duration = Duration::from_millis(1500);
+/// The [grace](crate::cpu_delay) of both nodes is added to that, but at most this much for the other node. One that is much
+/// shorter of CPU than the rest is better replaced.
+const PEER_GRACE_MAX: Duration = Duration::from_secs(2);
 /// A link is degraded if it was slow in `DEGRADED_AFTER` of the last `WINDOW` samples. A lossy link is slow on and off.
 const DEGRADED_AFTER: u32 = 2 * SAMPLES_PER_SECOND;
 const WINDOW: u32 = 10 * SAMPLES_PER_SECOND;
@@ -48,6 +51,8 @@ pub(super) struct Link {
     round_trip: Duration,
     peak_round_trip: Duration,
     report: LinkReport,
+    /// The part of a round trip that a shortage of CPU explains, as of the last sample.
+    grace: Duration,
     /// One bit for each of the last `WINDOW` samples, set if the link was slow.
     slow_samples: u64,
     /// The numbers of consecutive samples in which the link was not slow, and in which it was fast.
@@ -88,7 +93,8 @@ impl Link {
 
     /// `is_heard` means that data from the node has arrived recently. A silent node is down, which elections already
     /// handle, so its silence neither degrades the link nor counts towards its recovery.
-    pub(super) fn sample(&mut self, now: Duration, is_heard: bool) {
+    pub(super) fn sample(&mut self, now: Duration, is_heard: bool, own_grace: Duration) {
+        self.grace = own_grace + Duration::from_millis(self.report.grace_ms).min(PEER_GRACE_MAX);
         self.unwatched_for = self.unwatched_for.saturating_add(1);
         self.recovered_for = self.recovered_for.map(|samples| samples.saturating_add(1));
         self.waited = self.unresponsive_since.map_or(Duration::ZERO, |since| now.saturating_sub(since));
@@ -117,11 +123,11 @@ impl Link {
 
     /// Returns whether this node's own probes are slow.
     pub(super) fn is_slow(&self) -> bool {
-        self.latency() >= SLOW
+        self.latency() >= SLOW + self.grace
     }
 
     pub(super) fn is_stalled(&self) -> bool {
-        self.waited >= SLOW
+        self.waited >= SLOW + self.grace
     }
 
     pub(super) fn is_degraded(&self) -> bool {
@@ -129,7 +135,7 @@ impl Link {
     }
 
     pub(super) fn is_unresponsive(&self) -> bool {
-        self.is_degraded && self.waited >= UNRESPONSIVE
+        self.is_degraded && self.waited >= UNRESPONSIVE + self.grace
     }
 
     pub(super) fn works(&self) -> bool {

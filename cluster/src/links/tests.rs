@@ -25,12 +25,14 @@ struct Scene {
     probes: BTreeMap<NodeId, Duration>,
     /// Whether the witness reports that its link to the suspect is degraded.
     witness_agrees: bool,
+    suspect_grace_ms: u64,
 }
 
 impl Scene {
     fn new() -> Self {
         let links = Links::new(NodeId(1));
-        let mut scene = Self { links, now: Duration::ZERO, probes: BTreeMap::new(), witness_agrees: true };
+        let mut scene =
+            Self { links, now: Duration::ZERO, probes: BTreeMap::new(), witness_agrees: true, suspect_grace_ms: 0 };
         assert!(!scene.excludes_after(5, QUICK, QUICK));
         scene
     }
@@ -49,10 +51,11 @@ impl Scene {
             }
             self.probes.retain(|node, began| {
                 let degraded = (*node == WITNESS && self.witness_agrees).then_some(SUSPECT).into_iter().collect();
+                let grace_ms = if *node == SUSPECT { self.suspect_grace_ms } else { 0 };
                 let report = match peer(*node) {
                     RoundTripMs(ms) if self.now - *began < Duration::from_millis(ms) => return true,
                     Deaf | Down => None,
-                    responds => Some(LinkReport { slow: responds == SlowInReturn, degraded, yields: false }),
+                    responds => Some(LinkReport { slow: responds == SlowInReturn, degraded, yields: false, grace_ms }),
                 };
                 self.links.finish_probe(*node, report, self.now);
                 false
@@ -78,6 +81,20 @@ fn a_distant_node_a_dead_node_and_a_short_stall_exclude_nobody() {
     assert!(!Scene::new().excludes_after(60, QUICK, RoundTripMs(1200)));
     assert!(!Scene::new().excludes_after(60, QUICK, Down));
     assert!(!Scene::new().excludes_after(3, QUICK, Deaf));
+}
+
+#[test]
+fn a_shortage_of_cpu_excuses_slow_responses_but_only_up_to_a_limit() {
+    let excludes = |own_grace_ms, suspect_grace_ms, suspect| {
+        let mut scene = Scene { suspect_grace_ms, ..Scene::new() };
+        scene.links.set_grace(Duration::from_millis(own_grace_ms));
+        assert!(!scene.excludes_after(1, QUICK, QUICK));
+        scene.excludes_after(20, QUICK, suspect)
+    };
+    assert!(!excludes(0, 4000, RoundTripMs(3000)));
+    assert!(excludes(0, 4000, RoundTripMs(4000)));
+    assert!(!excludes(1000, 4000, RoundTripMs(4000)));
+    assert!(excludes(4000, 4000, Deaf));
 }
 
 #[test]

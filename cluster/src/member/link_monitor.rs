@@ -1,4 +1,5 @@
-//! Probes the links to other nodes, and responds to their probes. The decisions are in [`crate::links`].
+//! Probes the links to other nodes, and responds to their probes. It also measures how late its own timer is. The
+//! decisions are in [`crate::links`] and [`crate::cpu_delay`].
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -8,13 +9,15 @@ use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use pharos_model::{Clock, Feature, NodeId};
+use pharos_rpc::Network;
 use pharos_rpc::peers::{CallError, Peers};
-use prometheus::IntGauge;
 use tracing::{info, warn};
 
 use super::messages;
+use crate::cpu_delay::{self, CpuDelay};
 use crate::links::{LinkReport, PROBE_INTERVAL, SAMPLE_INTERVAL};
 use crate::method;
+use crate::metrics::RaftMetrics;
 use crate::node::RaftNode;
 use crate::quorum::QUORUM_SILENCE_MAX;
 
@@ -26,9 +29,9 @@ const PADDED_BYTES: usize = 32 << 10;
 #[derive(Clone)]
 pub(super) struct LinkMonitor {
     pub(super) node: Arc<RaftNode>,
-    pub(super) peers: Arc<dyn Peers>,
+    pub(super) network: Arc<Network>,
     pub(super) clock: Arc<dyn Clock>,
-    pub(super) degraded: IntGauge,
+    pub(super) metrics: RaftMetrics,
 }
 
 impl LinkMonitor {
@@ -37,13 +40,18 @@ impl LinkMonitor {
         let mut sample_ticks = pharos_tick::ticks(SAMPLE_INTERVAL);
         let mut probe_ticks = pharos_tick::ticks(PROBE_INTERVAL);
         let mut probes = FuturesUnordered::new();
+        let mut delays = CpuDelay::default();
         loop {
             tokio::select! {
                 biased;
                 Some((node, report)) = probes.next() => links.lock().finish_probe(node, report, self.clock.monotonic()),
-                _ = sample_ticks.tick() => if self.node.supports(Feature::LinkProbes) {
-                    self.sample();
-                },
+                due = sample_ticks.tick() => {
+                    delays.record(due.elapsed());
+                    self.publish_delay(delays.recurring());
+                    if self.node.supports(Feature::LinkProbes) {
+                        self.sample();
+                    }
+                }
                 _ = probe_ticks.tick() => if self.node.supports(Feature::LinkProbes) {
                     let due = links.lock().begin_probes(self.clock.monotonic());
                     probes.extend(due.into_iter().map(|node| self.probe(node)));
@@ -52,11 +60,18 @@ impl LinkMonitor {
         }
     }
 
+    fn publish_delay(&self, delay: Duration) {
+        let grace = cpu_delay::grace(delay);
+        self.node.links().lock().set_grace(grace);
+        self.network.set_grace(grace);
+        self.metrics.cpu_delay.set(delay.as_secs_f64());
+    }
+
     /// Judges all links, and logs those that have changed.
     fn sample(&self) {
         let mut links = self.node.links().lock();
         let before: BTreeSet<NodeId> = links.degraded().collect();
-        links.sample(self.clock.monotonic(), |node| self.peers.is_reachable(node, QUORUM_SILENCE_MAX));
+        links.sample(self.clock.monotonic(), |node| self.network.is_reachable(node, QUORUM_SILENCE_MAX));
         let after: BTreeSet<NodeId> = links.degraded().collect();
         drop(links);
         for node in after.difference(&before) {
@@ -65,12 +80,13 @@ impl LinkMonitor {
         for node in before.difference(&after) {
             info!(%node, "the link to another node no longer counts as slow or lossy");
         }
-        self.degraded.set(after.len() as i64);
+        self.metrics.links_degraded.set(after.len() as i64);
     }
 
     async fn probe(&self, node: NodeId) -> (NodeId, Option<LinkReport>) {
         let padding = if self.node.links().lock().is_suspect(node) { PADDED_BYTES } else { 0 };
-        let report = match self.peers.call(node, method::PROBE_LINK, vec![b' '; padding].into(), PROBE_TIMEOUT).await {
+        let report = match self.network.call(node, method::PROBE_LINK, vec![b' '; padding].into(), PROBE_TIMEOUT).await
+        {
             Ok(response) => Some(messages::decode(&response).unwrap_or_default()),
             // A node that is starting rejects probes, which also shows that the link works.
             Err(CallError::Rejected { .. }) => Some(LinkReport::default()),

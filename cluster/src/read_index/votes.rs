@@ -137,7 +137,7 @@ impl VoteChecker {
         let call = move |checks: Vec<VoteCheck>| async move {
             router.metrics.confirm_calls.inc();
             let request = group_messages::encode_vote_checks(&checks);
-            let response = router.call(peer, method::CHECK_VOTES, request, CONFIRM_TIMEOUT).await?;
+            let response = router.call(peer, method::CHECK_VOTES, request, CONFIRM_TIMEOUT + router.grace()).await?;
             group_messages::decode_votes_checked(&response)
                 .map_err(|_| CallError::NoResponse { node: peer, reason: UNREADABLE.to_owned() })
         };

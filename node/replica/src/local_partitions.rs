@@ -30,6 +30,9 @@ const READ_INDEX_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum time to wait for a local replica to apply the read index. A slower replica is far behind, and another
 /// replica is read instead.
 const CATCH_UP_MAX: Duration = Duration::from_secs(2);
+/// A node that is short of CPU adds its grace this many times, for receiving the entries and for applying them. Its reads then
+/// wait for its writes, instead of starting again on other nodes, which may be as busy.
+const CATCH_UP_GRACES: u32 = 2;
 
 /// The pause between passes over all tenants grows by this much for each head, up to the maximum.
 const PAUSE_PER_HEAD: Duration = Duration::from_millis(1);
@@ -192,10 +195,15 @@ impl LocalPartitions {
     }
 
     /// Returns a reader once the replica has applied the entry at `index`.
-    async fn reader_at(&self, partition: PartitionId, index: u64) -> Result<PartitionReader, ReadError> {
+    async fn reader_at(
+        &self,
+        partition: PartitionId,
+        index: u64,
+        catch_up_max: Duration,
+    ) -> Result<PartitionReader, ReadError> {
         let group = self.replica(partition)?;
         let store = self.stores.get(partition).ok_or_else(|| elsewhere(partition, "it has no store here"))?;
-        let applied = group.wait_applied(index, CATCH_UP_MAX).await;
+        let applied = group.wait_applied(index, catch_up_max).await;
         applied.map_err(|error| elsewhere(partition, error))?;
         // If the replica was dropped and recreated in the meantime, `store` is no longer its store.
         if !Arc::ptr_eq(&group, &self.replica(partition)?) {
@@ -240,6 +248,7 @@ impl Readers for LocalPartitions {
         if let Some(Err(lost)) = points.values().find(|point| matches!(point, Err(ReadIndexError::NoQuorum(_)))) {
             return Err(ReadError::Stopped(lost.to_string()));
         }
+        let catch_up_max = CATCH_UP_MAX + self.cluster.grace() * CATCH_UP_GRACES;
         let mut readers = Vec::with_capacity(partitions.len());
         for &id in partitions {
             let index = match points.get(&id) {
@@ -247,7 +256,7 @@ impl Readers for LocalPartitions {
                 Some(Err(error)) => return Err(elsewhere(id, error)),
                 None => return Err(elsewhere(id, "no leader confirmed what is committed")),
             };
-            readers.push(self.reader_at(id, index).await?);
+            readers.push(self.reader_at(id, index, catch_up_max).await?);
         }
         Ok(readers)
     }

@@ -26,6 +26,14 @@ async fn delay_gradually(directions: impl Iterator<Item = &SharedDirection> + Cl
     }
 }
 
+/// Stops all nodes for `stall` after each `pause`, as a CPU quota does.
+async fn stall_repeatedly(stall: Duration, pause: Duration, count: u32) {
+    for _ in 0..count {
+        tokio::time::advance(stall).await;
+        sleep(pause).await;
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn nodes_whose_votes_are_slower_than_the_election_timeout_replace_a_dead_leader() {
     let mut scene = Scene::with_round_trip(SLOW_ROUND_TRIP).await;
@@ -49,5 +57,42 @@ async fn a_leadership_transfer_between_slow_nodes_takes_one_election() {
     let term = led.status().term;
     led.transfer(scene.node(1).node_id()).await.unwrap();
     assert_eq!(scene.terms(1)[&led.id()], term + 1);
+    scene.cluster.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn nodes_that_are_short_of_cpu_do_not_take_over_from_a_slower_one() {
+    let scene = Scene::start(3).await;
+    let terms = scene.terms(1);
+    let slow_down = async {
+        sleep(10 * SECOND).await;
+        delay_gradually([&scene.link.inbound, &scene.link.outbound].into_iter(), SECOND).await;
+    };
+    tokio::join!(slow_down, stall_repeatedly(SECOND * 2 / 5, SECOND * 7 / 10, 50));
+    assert_eq!(PORTS.map(|port| scene.terms(port)), [terms.clone(), terms.clone(), terms]);
+
+    // Once they have CPU to spare, they do.
+    sleep(50 * SECOND).await;
+    assert_eq!(scene.leaderships(1) + scene.leaderships(2), usize::from(scene.partitions) + 1);
+    scene.cluster.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn nodes_that_stall_for_seconds_keep_their_leaders_and_their_quorums() {
+    let scene = Scene::start(3).await;
+    let terms = scene.terms(1);
+    stall_repeatedly(SECOND, SECOND, 6).await;
+    let links = [&scene.link.inbound, &scene.link.outbound];
+    for _ in 0..5 {
+        // The sick node stalls by itself, so nothing arrives from it.
+        links.iter().for_each(|direction| direction.lock().limit = Some((BITS_PER_SECOND, 7 * SECOND / 2)));
+        let resume = async {
+            sleep(SECOND / 2).await;
+            links.iter().for_each(|direction| direction.lock().limit = None);
+        };
+        tokio::join!(resume, async { scene.write_small(SICK).await.unwrap() });
+        stall_repeatedly(SECOND, SECOND, 3).await;
+    }
+    assert_eq!(scene.terms(1), terms);
     scene.cluster.stop().await;
 }

@@ -27,6 +27,7 @@ const FASTER_FACTOR: u32 = 4;
 /// The recent write latency of a disk. Times are monotonic.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct DiskSpeed {
+    /// The part of the latest write's time that a lack of CPU does not explain.
     latency: Duration,
     peak: Duration,
     peak_at: Duration,
@@ -36,12 +37,14 @@ pub(crate) struct DiskSpeed {
 }
 
 impl DiskSpeed {
-    pub(crate) fn sample(&mut self, latency: Duration, now: Duration) {
-        self.latency = latency;
+    /// Records the latency of the latest write. That includes its waits for a CPU, for which the
+    /// [grace](crate::cpu_delay) allows.
+    pub(crate) fn sample(&mut self, latency: Duration, grace: Duration, now: Duration) {
+        self.latency = latency.saturating_sub(grace);
         if latency >= self.peak || now.saturating_sub(self.peak_at) > PEAK_KEPT_FOR {
             (self.peak, self.peak_at) = (latency, now);
         }
-        if (latency >= SLOW_WRITE) == self.is_slow {
+        if (self.latency >= SLOW_WRITE) == self.is_slow {
             self.contradicted_since = None;
             return;
         }
@@ -100,9 +103,13 @@ mod tests {
 
     /// Returns a disk whose writes took these times in milliseconds, sampled once per second.
     fn disk(latencies_ms: &[u64]) -> DiskSpeed {
+        disk_with_grace(latencies_ms, Duration::ZERO)
+    }
+
+    fn disk_with_grace(latencies_ms: &[u64], grace: Duration) -> DiskSpeed {
         let mut speed = DiskSpeed::default();
         for (second, ms) in (0..).zip(latencies_ms) {
-            speed.sample(Duration::from_millis(*ms), Duration::from_secs(second));
+            speed.sample(Duration::from_millis(*ms), grace, Duration::from_secs(second));
         }
         speed
     }
@@ -116,6 +123,15 @@ mod tests {
     fn a_disk_is_slow_only_after_seconds_without_a_fast_write() {
         assert!(!disk(&[5, 9000, 5, 600, 600, 600, 5, 600]).is_slow());
         assert!(disk(&[5, 600, 600, 600, 600]).is_slow());
+    }
+
+    #[test]
+    fn waiting_for_a_cpu_does_not_make_a_disk_slow() {
+        let grace = Duration::from_secs(1);
+        let starved = disk_with_grace(&[1400; 4], grace);
+        assert!(!starved.is_slow());
+        assert_eq!(starved.peak(), Duration::from_millis(1400), "elections still wait for the whole write");
+        assert!(disk_with_grace(&[1500; 4], grace).is_slow());
     }
 
     #[test]

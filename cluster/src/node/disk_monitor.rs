@@ -11,6 +11,7 @@ use tokio::sync::watch;
 use tracing::{info, warn};
 
 use crate::disk_speed::SharedDiskHealth;
+use crate::links::SharedLinks;
 
 const LATENCY_INTERVAL: Duration = Duration::from_millis(250);
 const SPACE_INTERVAL: Duration = Duration::from_secs(1);
@@ -19,6 +20,7 @@ const SPACE_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) struct DiskMonitor {
     pub log: Arc<Log>,
     pub health: SharedDiskHealth,
+    pub links: SharedLinks,
     pub clock: Arc<dyn Clock>,
     pub slow: IntGauge,
 }
@@ -41,10 +43,11 @@ impl DiskMonitor {
 
     fn sample_latency(&self) {
         let (latency, now) = (self.log.write_latency(), self.clock.monotonic());
+        let grace = self.links.lock().grace();
         let (was_slow, speed) = {
             let speed = &mut self.health.lock().speed;
             let was_slow = speed.is_slow();
-            speed.sample(latency, now);
+            speed.sample(latency, grace, now);
             (was_slow, *speed)
         };
         match (was_slow, speed.is_slow()) {

@@ -96,6 +96,7 @@ impl RaftNode {
         let disk_monitor = DiskMonitor {
             log: Arc::clone(&context.log),
             health: Arc::clone(&context.disk),
+            links: Arc::clone(&context.links),
             clock: Arc::clone(&options.clock),
             slow: options.metrics.log.slow.clone(),
         };

@@ -139,7 +139,9 @@ impl Request {
             Self::Rule => {
                 let time = seconds(end_ms - HOUR_MS / 2 + run * RULE_INTERVAL_MS);
                 let parameters = BTreeMap::from([("query", RULE.to_owned()), ("time", time)]);
-                Ok(server.run_query("/api/v1/query", &parameters).await?["data"]["result"].take())
+                let mut response = server.run_query("/api/v1/query", &parameters).await?;
+                ensure!(response["status"] == "success", "{}", response["error"]);
+                Ok(response["data"]["result"].take())
             }
         }
     }

@@ -131,23 +131,28 @@ fn queries_of_one_batch_read_common_scans_once() {
 
 #[test]
 fn queries_of_one_batch_share_an_aggregation_whose_input_is_too_large_to_keep() {
-    let (engine, batches) = counting(1000, 256 << 10);
+    // Each execution partition is cached by itself, so half of the series must already exceed the cache's 32 KiB.
+    let (engine, batches) = counting(2000, 256 << 10);
+    instant(&engine, "count(m)").unwrap();
+    let all_batches = batches.load(Ordering::SeqCst);
+    assert!(all_batches > 0);
     let options = QueryOptions { shared_scans: Some(engine.shared_scans()), ..QueryOptions::default() };
-    for (text, expected, reads) in [
-        ("count(m)", 1000.0, true),
-        ("1 + count(m)", 1001.0, false),
-        ("count(count(m))", 1.0, false),
-        ("group(m)", 1.0, true),
-        ("sum(m ^ 0)", 1000.0, true),
-        ("sum(m * 0)", 0.0, true),
-        ("sum(m ^ 0) - 1", 999.0, false),
-        ("sum(m ^ 0 * time())", 100_000.0, true),
-        ("sum(m ^ 0 * (time() + 1))", 101_000.0, true),
+    for (text, expected, expected_batches) in [
+        ("count(m)", 2000.0, all_batches),
+        ("1 + count(m)", 2001.0, 0),
+        ("count(count(m))", 1.0, 0),
+        ("group(m)", 1.0, all_batches),
+        ("sum(m ^ 0)", 2000.0, all_batches),
+        ("sum(m * 0)", 0.0, all_batches),
+        ("sum(m ^ 0) - 1", 1999.0, 0),
+        ("sum(m ^ 0 * time())", 200_000.0, all_batches),
+        ("sum(m ^ 0 * (time() + 1))", 202_000.0, all_batches),
     ] {
         batches.store(0, Ordering::SeqCst);
         let outcome = block_on(engine.instant(&TenantId::anonymous(), text, 100_000, options.clone())).unwrap();
         let Value::Vector(found) = outcome.value else { panic!("a vector") };
-        assert_eq!((&found[0].point, batches.load(Ordering::SeqCst) > 0), (&Point::Float(expected), reads), "{text}");
+        assert_eq!(found[0].point, Point::Float(expected), "{text}");
+        assert_eq!(batches.load(Ordering::SeqCst), expected_batches, "{text}");
     }
 }
 

@@ -231,13 +231,17 @@ impl Server {
         serde_json::from_str(&text).with_context(|| text.clone())
     }
 
-    /// Calls the query API and returns `data.result`.
+    /// Calls the query API, bypassing results caches, and returns `data.result`.
     pub async fn query(&self, path: &str, parameters: &[(&str, String)]) -> Result<Value> {
         let mut parameters = parameters.to_vec();
-        // Bypass results caches, so that evaluation is measured. Prometheus has no such cache and ignores unknown
-        // parameters.
+        // Prometheus has no such cache and ignores unknown parameters.
         parameters.push(("nocache", "1".into()));
-        let text = self.client.post(self.url(path)).form(&parameters).send().await?.text().await?;
+        self.query_with_caches(path, &parameters).await
+    }
+
+    /// Calls the query API as a user would, and returns `data.result`.
+    pub async fn query_with_caches(&self, path: &str, parameters: &[(&str, String)]) -> Result<Value> {
+        let text = self.client.post(self.url(path)).form(parameters).send().await?.text().await?;
         Ok(self.data(&text)?["result"].take())
     }
 

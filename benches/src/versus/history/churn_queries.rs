@@ -1,7 +1,5 @@
 //! The queries, lookups and the SLO rule of the Kubernetes workload, after a restart (cold) and repeated (warm).
 
-use std::collections::BTreeMap;
-
 use anyhow::{Result, ensure};
 use futures::future::try_join_all;
 use pharos_model::TimestampMs;
@@ -138,10 +136,7 @@ impl Request {
             // Each evaluation has a new time, so every system may use its caches.
             Self::Rule => {
                 let time = seconds(end_ms - HOUR_MS / 2 + run * RULE_INTERVAL_MS);
-                let parameters = BTreeMap::from([("query", RULE.to_owned()), ("time", time)]);
-                let mut response = server.run_query("/api/v1/query", &parameters).await?;
-                ensure!(response["status"] == "success", "{}", response["error"]);
-                Ok(response["data"]["result"].take())
+                server.query_with_caches("/api/v1/query", &[("query", RULE.to_owned()), ("time", time)]).await
             }
         }
     }

@@ -302,9 +302,7 @@ fn missed_scrapes(series: &Value) -> f64 {
 
 async fn send(node: &Server, query: &Query, pod: &Pod, end_ms: i64) -> Result<Value> {
     let request = query.request(pod, end_ms - VIEWED_MS, end_ms);
-    let mut response = node.run_query(&request.path, &request.parameters.into_iter().collect()).await?;
-    ensure!(response["status"] == "success", "{}: {response}", query.title);
-    Ok(response["data"]["result"].take())
+    node.query_with_caches(&request.path, &request.parameters).await.with_context(|| query.title.clone())
 }
 
 async fn value(node: &Server, expression: &str) -> Result<String> {

@@ -25,7 +25,7 @@ use super::pods::{self, PODS_MIN, Pod};
 use super::series::Cluster;
 use super::targets::{SCRAPE_INTERVAL, Targets};
 use crate::versus::process::{Kind, Server, sum_of};
-use crate::versus::queries::{by_series, results_agree};
+use crate::versus::queries::{self, by_series};
 use crate::versus::report::number;
 use crate::versus::{cluster, now_ms};
 
@@ -52,6 +52,9 @@ const RATES: [(&str, &str); 4] = [
     ("WAL syncs/s", "pharos_log_batches_total"),
 ];
 const BINARY_MISSING: &str = "the pharos binary is missing";
+/// Scrapes happen in real time, so the comparison cannot keep their samples away from the edges of ranges.
+const RESULTS_DIFFER: &str =
+    "the results differ; if the peer is Prometheus 2, use version 3, whose ranges exclude their left edge as ours do";
 const MISSED: [&str; 2] = ["prometheus_rule_group_iterations_missed_total", "vmalert_iteration_missed_total"];
 const FAILED: [&str; 2] = ["prometheus_rule_evaluation_failures_total", "vmalert_execution_errors_total"];
 
@@ -213,8 +216,9 @@ impl Workload {
         for (query, node) in self.dashboards.iter().flat_map(|it| &it.queries).zip(nodes.iter().cycle()) {
             let expected = by_series(&send(&prometheus, query, pod, end_ms).await?);
             let found = by_series(&send(node, query, pod, end_ms).await?);
-            ensure!(results_agree(&found, &expected), "the result differs from Prometheus's: {}", query.expression);
             series += found.len();
+            let results = [(Kind::Pharos, found), (Kind::Prometheus, expected)];
+            queries::compare(&query.expression, &results).context(RESULTS_DIFFER)?;
         }
         ensure!(series > 0, "the dashboards are empty");
         println!("all {series} series of the dashboards equal Prometheus's");

@@ -3,7 +3,7 @@
 name: pharos
 
 x-node: &node
-  image: ${PHAROS_IMAGE:-localhost/pharos:0.2.0}
+  image: ${PHAROS_IMAGE:-localhost/pharos:0.3.0}
   entrypoint:
     - /bin/pharos
     - server

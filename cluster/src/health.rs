@@ -38,6 +38,9 @@ pub struct NodeHealth {
     /// The background work on stored data that cannot proceed, each kind as the predicate of a sentence.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub stalled_work: Vec<String>,
+    /// The ways in which the node is too small for its senders, each as the predicate of a sentence.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub sender_problems: Vec<String>,
     /// Whether the node ships the WAL of the partitions that it leads. Missing on a node that never leads one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ships_wal: Option<bool>,

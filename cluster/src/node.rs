@@ -477,6 +477,10 @@ impl RaftNode {
         self.reported_health.lock().stalled_work = work;
     }
 
+    pub fn set_sender_problems(&self, problems: Vec<String>) {
+        self.reported_health.lock().sender_problems = problems;
+    }
+
     pub fn set_ships_wal(&self, ships: bool) {
         self.reported_health.lock().ships_wal = Some(ships);
     }

@@ -67,7 +67,8 @@ pub struct ServerFlags {
     /// Whether a missing `auth.yml` refuses requests.
     pub auth_required: bool,
     pub web_read_timeout: Duration,
-    pub web_connections_max: u32,
+    /// `None` if the limit follows the memory and the limit on open files.
+    pub web_connections_max: Option<usize>,
     /// How long a node keeps serving requests after it has started to shut down.
     pub web_shutdown_delay: Option<Duration>,
     /// How long a shutdown may take beyond that delay.
@@ -223,7 +224,7 @@ impl ServerFlags {
                 .map(PathBuf::from),
             auth_required: read.bool("auth.required"),
             web_read_timeout: read.duration("web.read-timeout")?,
-            web_connections_max: u32::try_from(read.number("web.max-connections", 1)?).unwrap_or(u32::MAX),
+            web_connections_max: read.number_unless_empty("web.max-connections", 1)?,
             web_shutdown_delay: read.duration_unless_zero("web.shutdown-delay")?,
             web_shutdown_timeout: read.duration("web.shutdown-timeout")?,
             // Without an external URL, no proxy is assumed to rewrite the path.

@@ -8,6 +8,7 @@
 
 // The process: its flags, its version, and the formats of its output.
 pub mod build_info;
+pub mod connection_limit;
 pub mod flags;
 pub mod json;
 pub mod log;

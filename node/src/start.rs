@@ -46,6 +46,7 @@ use crate::alerting::health::HealthMonitor;
 use crate::alerting::peer_handlers;
 use crate::alerting::rules::{self, ClusterStore, RuleFiles, Rules};
 use crate::alerting::tenants::Tenants;
+use crate::connection_limit::ConnectionUsage;
 use crate::deleted_tenants::DeletionTasks;
 use crate::flags::ServerFlags;
 use crate::kubernetes::{self, Kubernetes};
@@ -60,6 +61,7 @@ use crate::views::ClusterViews;
 use crate::write::otlp;
 use crate::write::scrape_threads::ScrapeThreads;
 use crate::write::scraping::{self, Scraping, ScrapingContext};
+use crate::write::sender_health::SenderHealth;
 use crate::{
     App, LocalScrapes, MemoryShares, Node, NodeContext, RemoteReadClients, Services, cluster_move, config, log,
     notices, parser_options, process_metrics, readiness,
@@ -67,6 +69,8 @@ use crate::{
 
 /// Maximum number of metrics per tenant for which senders may store metadata such as type and help.
 const METADATA_METRICS_MAX: usize = 20_000;
+/// Maximum number of waiting queries on an overloaded node, unless `--web.max-connections` is set.
+const QUERY_BACKLOG_MAX: usize = 128;
 
 /// The process state that exists before the node is open.
 #[derive(Debug)]
@@ -75,6 +79,7 @@ pub struct ProcessContext {
     pub registry: Registry,
     pub web: SocketAddr,
     pub uses_tls: bool,
+    pub connections: ConnectionUsage,
     pub phase: watch::Sender<Phase>,
     pub stop: CancellationToken,
 }
@@ -299,6 +304,8 @@ async fn start_parts(
     };
     registry.register(Box::new(costs.gauge.clone()))?;
     tasks.spawn("leader-costs", Need::Optional, costs, CostReporter::run);
+    let sender_health = SenderHealth { cluster: node.cluster.clone(), connections: begun.connections };
+    tasks.spawn("sender-health", Need::Optional, sender_health, SenderHealth::run);
     let sweeper = scraping.sweeper();
     config_metrics.show(&config);
     config::publish(&config, &node);
@@ -386,9 +393,9 @@ fn engine(
         timeout: flags.query_timeout,
         max_concurrency: flags.query_concurrency_max,
         max_queued_per_tenant: flags.query_queued_per_tenant_max,
-        // A waiting query holds a connection, and pushes and probes need the rest.
         demotes_busy_tenants: flags.query_demotes_busy_tenants,
-        max_backlog: flags.web_connections_max.div_ceil(4) as usize,
+        // A waiting query holds a connection, and pushes and probes need the rest.
+        max_backlog: flags.web_connections_max.map_or(QUERY_BACKLOG_MAX, |connections| connections.div_ceil(4)),
         max_samples: flags.query_samples_max,
         memory_limit: flags.query_memory_bytes_max,
         results_cache_bytes: flags.query_results_cache_bytes,

@@ -3,4 +3,5 @@
 pub(crate) mod otlp;
 pub(crate) mod scrape_threads;
 pub(crate) mod scraping;
+pub(crate) mod sender_health;
 pub(crate) mod targets;

@@ -20,6 +20,7 @@ ignore_without() {
 ignore_without faketime tests/regressions/test_clocks.py
 ignore_without helm tests/regressions/test_chart.py
 ignore_without node tests/regressions/test_consul.py
+ignore_without openssl tests/regressions/test_connections.py::test_unfinished_tls_handshakes_do_not_keep_a_probe_out
 ignore_without openssl tests/regressions/test_consul.py
 ignore_without openssl tests/regressions/test_oidc.py
 ignore_without openssl tests/regressions/test_secrets.py

@@ -92,5 +92,5 @@ fn node_problems(node: &NodeStatus) -> Vec<String> {
     ];
     // A failing object store stalls all work, and is the only cause that needs to be named.
     let stalled = health.stalled_work.iter().filter(|_| health.object_store_error.is_none());
-    problems.into_iter().flatten().chain(stalled.cloned()).collect()
+    problems.into_iter().flatten().chain(stalled.chain(&health.sender_problems).cloned()).collect()
 }

@@ -116,7 +116,7 @@ fn numbers_may_be_written_as_floats() {
         parse(&["--query.max-samples=1e8", "--query.max-concurrency=2.5", "--web.max-connections=5e2"]).unwrap();
     assert_eq!(
         (flags.query_samples_max, flags.query_concurrency_max, flags.web_connections_max),
-        (100_000_000, 2, 500)
+        (100_000_000, 2, Some(500))
     );
     for (argument, reason) in [("-1", "must be at least 1"), ("NaN", "not a number"), ("many", "not a number")] {
         assert_eq!(

@@ -58,6 +58,10 @@ impl FlagReader<'_> {
         if float < min as f64 { Err(self.error(flag, format!("must be at least {min}"))) } else { Ok(float as usize) }
     }
 
+    pub(super) fn number_unless_empty(&self, flag: &'static str, min: usize) -> Result<Option<usize>, FlagError> {
+        if self.0[flag].is_empty() { Ok(None) } else { self.number(flag, min).map(Some) }
+    }
+
     pub(super) fn partitions(&self, flag: &'static str) -> Result<u16, FlagError> {
         match self.number(flag, 1)? {
             n if n <= usize::from(PARTITIONS_MAX) => Ok(n as u16),

@@ -194,7 +194,12 @@ pub(super) const FLAGS: &[Flag] = &[
         "5m",
         "Maximum time to read a request. It also limits how long a connection may be idle, and how long a client may stall while reading a response.",
     ),
-    text("web.max-connections", "N", "512", "Maximum number of simultaneous connections over all listeners."),
+    text(
+        "web.max-connections",
+        "N",
+        "",
+        "Number of connections over all listeners beyond which idle ones are closed. Default: 4,096 for each GiB of memory, within half of the limit on open files.",
+    ),
     text(
         "web.shutdown-delay",
         "DURATION",

@@ -6,8 +6,9 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use tokio::net::{TcpListener, TcpSocket, lookup_host};
 use tracing::info;
 
-/// Maximum number of connections that wait to be accepted.
-const BACKLOG: u32 = 1024;
+/// Maximum number of connections that wait to be accepted. All senders connect at once after a restart. The kernel
+/// lowers the number to `net.core.somaxconn`.
+const BACKLOG: u32 = 65_535;
 
 /// Binds all addresses, or fails without binding any.
 pub(crate) async fn bind(addresses: &[String]) -> io::Result<Vec<TcpListener>> {

@@ -9,7 +9,7 @@ use pharos_fs::Disk;
 use pharos_model::Clock;
 use pharos_model::clock::SystemClock;
 use pharos_node::flags::ServerFlags;
-use pharos_node::{ConfigFiles, ProcessContext, Signals, StartError};
+use pharos_node::{ConfigFiles, ProcessContext, Signals, StartError, connection_limit};
 use prometheus::Registry;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -42,7 +42,7 @@ pub fn run(flags: ServerFlags) -> LocalBoxFuture<'static, Result<(), ServerError
     Box::pin(serve(flags))
 }
 
-async fn serve(flags: ServerFlags) -> Result<(), ServerError> {
+async fn serve(mut flags: ServerFlags) -> Result<(), ServerError> {
     let clock: Arc<dyn Clock> = Arc::new(SystemClock::default());
     let started_ms = clock.now_ms();
     pharos_tick::align(started_ms);
@@ -62,8 +62,11 @@ async fn serve(flags: ServerFlags) -> Result<(), ServerError> {
     let listeners = listen::bind(&flags.listen_addresses).await.map_err(ServerError::Listen)?;
     let web = listeners[0].local_addr().map_err(ServerError::Listen)?;
     let registry = Registry::new();
+    let connections_max = connection_limit::establish(&flags);
+    flags.texts.insert("web.max-connections".to_owned(), connections_max.to_string());
+    let connections = server::Connections::register(connections_max, &registry)?;
     let limits = server::ConnectionLimits {
-        connections_max: flags.web_connections_max,
+        connections: connections.clone(),
         read_timeout: flags.web_read_timeout,
         send_timeout: SendTimeout::register(flags.web_read_timeout, &registry)?,
     };
@@ -78,7 +81,8 @@ async fn serve(flags: ServerFlags) -> Result<(), ServerError> {
     let node_config = flags.node.clone();
     let outcome = async {
         let uses_tls = access.as_ref().is_some_and(|access| access.uses_tls());
-        let process = ProcessContext { started_ms, registry, web, uses_tls, phase, stop };
+        let process =
+            ProcessContext { started_ms, registry, web, uses_tls, connections: connections.usage(), phase, stop };
         let app = tokio::select! {
             opened = pharos_node::open(flags, clock, files, process) => opened?,
             // A half-open node is left in the same state as after a crash, and the next start recovers from there.

@@ -1,6 +1,10 @@
-//! The HTTP server. It accepts a limited number of connections, with TLS if `--web.config.file` configures it, serves
-//! HTTP/1 and HTTP/2, and shuts down gracefully.
+//! The HTTP server. It accepts connections, with TLS if `--web.config.file` configures it, serves HTTP/1 and HTTP/2, and
+//! shuts down gracefully. At the limit on connections, a new one takes the place of one that waits for its client.
 
+mod connections;
+mod table;
+
+use std::io;
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
@@ -8,21 +12,25 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use http_body::Body as _;
 use hyper::body::Incoming;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use hyper_util::service::TowerToHyperService;
 use parking_lot::Mutex;
 use pharos_rpc::self_wake::repolling;
+use rustix::io::Errno;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tower::Service;
 use tracing::{debug, warn};
 
+pub(crate) use self::connections::{Connection, Connections, Ongoing};
+use self::connections::{RECHECK_INTERVAL, Upload};
 use super::authorization::credentials::VerifiedNames;
+use super::guarded_body::until_sent;
 use super::long_query::{self, HEAD_BYTES_MAX};
 use super::request_line::Escaping;
 use super::request_origin::ClientAddress;
@@ -45,8 +53,8 @@ const PING_TIMEOUT: Duration = Duration::from_secs(20);
 /// The limits of connections.
 #[derive(Clone, Debug)]
 pub(crate) struct ConnectionLimits {
-    /// Maximum number of simultaneous connections over all listeners. Further connections wait in the kernel's backlog.
-    pub connections_max: u32,
+    /// The connections of all listeners.
+    pub connections: Arc<Connections>,
     /// Maximum time to read the headers of a request, and maximum time without a new request.
     pub read_timeout: Duration,
     /// Maximum time for which a client may stall while reading a response.
@@ -60,14 +68,11 @@ pub(crate) async fn serve(
     limits: ConnectionLimits,
     stop: CancellationToken,
 ) {
-    let slots = Arc::new(Semaphore::new(limits.connections_max as usize));
-    let connections_max = limits.connections_max;
-    let acceptor = Acceptor { guarded, limits, slots: slots.clone(), stop };
+    let acceptor = Acceptor { guarded, limits, stop };
     let acceptors = listeners.iter().map(|listener| acceptor.run(listener));
     futures::future::join_all(acceptors).await;
     drop(listeners);
-    // Every connection holds a slot, so acquiring all slots waits until all connections have closed.
-    if tokio::time::timeout(DRAIN_TIMEOUT, slots.acquire_many(connections_max)).await.is_err() {
+    if tokio::time::timeout(DRAIN_TIMEOUT, acceptor.limits.connections.all_ended()).await.is_err() {
         warn!(timeout = ?DRAIN_TIMEOUT, "some requests did not finish in time and were cut off");
     }
 }
@@ -76,63 +81,78 @@ pub(crate) async fn serve(
 struct Acceptor {
     guarded: ProtectedService,
     limits: ConnectionLimits,
-    slots: Arc<Semaphore>,
     stop: CancellationToken,
 }
 
 impl Acceptor {
     async fn run(&self, listener: &TcpListener) {
-        loop {
-            let slot = tokio::select! {
-                () = self.stop.cancelled() => return,
-                slot = self.slots.clone().acquire_owned() => slot.expect("the semaphore is never closed"),
-            };
-            let accepted = tokio::select! {
-                () = self.stop.cancelled() => return,
-                accepted = listener.accept() => accepted,
-            };
+        while let Some(accepted) = self.stop.run_until_cancelled(self.accept(listener)).await {
             match accepted {
-                Ok((stream, peer)) => {
-                    let connection =
-                        connection(stream, peer, self.guarded.clone(), self.limits.clone(), self.stop.clone());
-                    tokio::spawn(async move {
-                        if let Err(error) = connection.await {
-                            debug!(%peer, error, "connection ended");
-                        }
-                        drop(slot);
-                    });
-                }
+                Ok((stream, address)) => self.spawn(stream, address),
                 Err(error) => {
                     warn!(%error, "accept failed");
+                    if matches!(Errno::from_io_error(&error), Some(Errno::MFILE | Errno::NFILE)) {
+                        self.limits.connections.free_descriptors();
+                    }
                     tokio::time::sleep(ACCEPT_RETRY).await;
                 }
             }
         }
     }
+
+    async fn accept(&self, listener: &TcpListener) -> io::Result<(TcpStream, SocketAddr)> {
+        let connections = &self.limits.connections;
+        loop {
+            connections.make_room().await;
+            if !connections.exceeds_limit() {
+                return listener.accept().await;
+            }
+            if let Ok(accepted) = tokio::time::timeout(RECHECK_INTERVAL, listener.accept()).await {
+                return accepted;
+            }
+        }
+    }
+
+    fn spawn(&self, stream: TcpStream, address: SocketAddr) {
+        let slot = self.limits.connections.open();
+        let peer = Peer { address, names: None, connection: slot.connection() };
+        let serving = Box::pin(connection(stream, peer, self.guarded.clone(), self.limits.clone(), self.stop.clone()));
+        tokio::spawn(async move {
+            tokio::select! {
+                // A request that has just arrived saves its connection.
+                biased;
+                ended = serving => if let Err(error) = ended {
+                    debug!(peer = %address, error, "connection ended");
+                },
+                () = slot.evicted() => debug!(peer = %address, "closed a connection to make room for another"),
+            }
+        });
+    }
 }
 
 async fn connection(
     stream: TcpStream,
-    peer: SocketAddr,
+    mut peer: Peer,
     guarded: ProtectedService,
     limits: ConnectionLimits,
     stop: CancellationToken,
 ) -> Result<(), axum::BoxError> {
     // Responses are written in large pieces, so Nagle's algorithm would only delay them.
     let _ = stream.set_nodelay(true);
-    let watch = limits.send_timeout.clone().with(peer);
+    let watch = limits.send_timeout.clone().with(peer.address);
     let builder = builder(limits.read_timeout, watch.clone());
     let Some(access) = guarded.access.clone().filter(|access| access.uses_tls()) else {
-        let peer = Peer { address: peer, names: None };
-        return serve_one(TimedWrites::new(stream, watch), peer, guarded, builder, limits.read_timeout, stop).await;
+        let stream = TimedWrites::new(stream, watch, peer.connection.clone());
+        return serve_one(stream, peer, guarded, builder, limits.read_timeout, stop).await;
     };
     let (stream, names) = tokio::select! {
         accepted = access.accept(stream, limits.read_timeout) => accepted?,
         () = stop.cancelled() => return Ok(()),
     };
-    let peer = Peer { address: peer, names };
+    peer.names = names;
     let builder = if access.http2() { builder } else { builder.http1_only() };
-    serve_one(TimedWrites::new(stream, watch), peer, guarded, builder, limits.read_timeout, stop).await
+    let stream = TimedWrites::new(stream, watch, peer.connection.clone());
+    serve_one(stream, peer, guarded, builder, limits.read_timeout, stop).await
 }
 
 /// The client of a connection.
@@ -140,6 +160,7 @@ async fn connection(
 struct Peer {
     address: SocketAddr,
     names: Option<VerifiedNames>,
+    connection: Connection,
 }
 
 /// Serves one connection until the client disconnects, the connection is idle for too long, or the node shuts down. In
@@ -190,7 +211,7 @@ async fn idle(last_request: &Mutex<Instant>, limit: Duration) {
     }
 }
 
-/// Records when the last request of a connection started, and attaches what is known of the client to each request.
+/// Records when the requests of a connection start and end, and attaches what is known of the client to each request.
 #[derive(Clone)]
 struct IdleTracker {
     guarded: ProtectedService,
@@ -216,15 +237,20 @@ impl Service<http::Request<Incoming>> for IdleTracker {
         let parsed_as = request.version();
         long_query::rejoin(&mut request);
         let is_misread = request.version() != parsed_as;
-        let response = self.guarded.call(request);
+        let connection = self.peer.connection.clone();
+        let ongoing = connection.begin_request();
+        let response = self.guarded.call(request.map(|body| Upload::new(body, connection.clone())));
         Box::pin(async move {
             let mut response = watched(response.await?);
             // hyper took a long HTTP/1.0 request for HTTP/1.1, and would send chunks and keep the connection open.
             if is_misread {
                 *response.version_mut() = http::Version::HTTP_10;
+            }
+            // A client that is told of the close does not send its next request into a closed connection.
+            if is_misread || (parsed_as < http::Version::HTTP_2 && connection.is_surplus()) {
                 response.headers_mut().insert(http::header::CONNECTION, http::HeaderValue::from_static("close"));
             }
-            Ok(response)
+            Ok(if response.body().is_end_stream() { response } else { until_sent(response, ongoing) })
         })
     }
 }
@@ -243,7 +269,6 @@ mod tests {
     use prometheus::Registry;
 
     use super::*;
-    use crate::guarded_body::until_sent;
     use crate::startup_service::StartupService;
 
     const LIMIT: Duration = Duration::from_secs(60);
@@ -274,10 +299,11 @@ mod tests {
         let (near, far) = tokio::io::duplex(1 << 20);
         let watch = SendTimeout::register(LIMIT, registry).unwrap().with(([127, 0, 0, 1], 1).into());
         let builder = builder(LIMIT, watch);
+        let slot = Connections::register(1, &Registry::new()).unwrap().open();
         tokio::spawn(async move {
             serve_one(
                 near,
-                Peer { address: ([127, 0, 0, 1], 1).into(), names: None },
+                Peer { address: ([127, 0, 0, 1], 1).into(), names: None, connection: slot.connection() },
                 ProtectedService { gate, access: None, meta: Default::default() },
                 builder,
                 LIMIT,

@@ -8,20 +8,22 @@ use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Sleep, sleep};
 
+use super::server::{Connection, Ongoing};
 use super::unread::Watch;
 
 /// A stream whose writes fail if the peer reads nothing for too long.
 pub(crate) struct TimedWrites<S> {
     stream: S,
     watch: Watch,
-    /// The timer of the write that is currently blocked.
-    gives_up: Option<Pin<Box<Sleep>>>,
+    connection: Connection,
+    /// The timer and the stall of the write that is currently blocked.
+    gives_up: Option<(Pin<Box<Sleep>>, Ongoing)>,
     has_given_up: bool,
 }
 
 impl<S> TimedWrites<S> {
-    pub(crate) fn new(stream: S, watch: Watch) -> Self {
-        Self { stream, watch, gives_up: None, has_given_up: false }
+    pub(crate) fn new(stream: S, watch: Watch, connection: Connection) -> Self {
+        Self { stream, watch, connection, gives_up: None, has_given_up: false }
     }
 
     fn watched<T>(&mut self, context: &mut Context<'_>, written: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
@@ -30,7 +32,8 @@ impl<S> TimedWrites<S> {
             return written;
         }
         let limit = self.watch.limit();
-        let gives_up = self.gives_up.get_or_insert_with(|| Box::pin(sleep(limit)));
+        let (gives_up, _) =
+            self.gives_up.get_or_insert_with(|| (Box::pin(sleep(limit)), self.connection.begin_stall()));
         ready!(gives_up.as_mut().poll(context));
         if !std::mem::replace(&mut self.has_given_up, true) {
             self.watch.give_up();
@@ -83,6 +86,7 @@ mod tests {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, duplex};
     use tokio::time::Instant;
 
+    use super::super::server::Connections;
     use super::super::unread::SendTimeout;
     use super::*;
 
@@ -92,7 +96,8 @@ mod tests {
     async fn a_stalled_client_times_out_and_a_slow_one_does_not() {
         let (near, mut far) = duplex(1);
         let send_timeout = SendTimeout::register(LIMIT, &Registry::new()).unwrap();
-        let mut near = TimedWrites::new(near, send_timeout.with(([127, 0, 0, 1], 1).into()));
+        let slot = Connections::register(1, &Registry::new()).unwrap().open();
+        let mut near = TimedWrites::new(near, send_timeout.with(([127, 0, 0, 1], 1).into()), slot.connection());
         let slow = async {
             for _ in 0..4 {
                 sleep(LIMIT * 2 / 3).await;

@@ -1,0 +1,209 @@
+//! Keeps the connections of all listeners within their limit, by closing those that only wait for their clients.
+//! [`super::table`] decides which.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use http_body::{Body, Frame, SizeHint};
+use parking_lot::Mutex;
+use pharos_model::metrics;
+use pharos_node::connection_limit::{ConnectionUsage, SPARE_CONNECTIONS};
+use prometheus::{IntCounterVec, Registry};
+use tokio::sync::Notify;
+use tokio::time::{Instant, timeout};
+
+use super::table::{Activity, ConnectionId, Table, Wait};
+
+/// The interval at which connections beyond the limit are checked again, because they may be closed only after a while.
+pub(super) const RECHECK_INTERVAL: Duration = Duration::from_millis(25);
+
+/// The open connections of the HTTP server.
+#[derive(Debug)]
+pub(crate) struct Connections {
+    table: Mutex<Table>,
+    /// Signals that a connection has ended.
+    ended: Notify,
+    usage: ConnectionUsage,
+    evicted: IntCounterVec,
+}
+
+impl Connections {
+    pub(crate) fn register(limit: usize, registry: &Registry) -> prometheus::Result<Arc<Self>> {
+        let help = "The number of HTTP connections beyond which those that wait for their clients are closed.";
+        metrics::gauge(registry, "pharos_http_connections_limit", help)?.set(i64::try_from(limit).unwrap_or(i64::MAX));
+        let open = metrics::gauge(registry, "pharos_http_connections", "Open HTTP connections over all listeners.")?;
+        let help = "HTTP connections that were closed to make room for new ones, by their state.";
+        let evicted = metrics::counters(registry, "pharos_http_connections_evicted_total", help, &["state"])?;
+        for wait in Wait::ALL {
+            evicted.with_label_values(&[wait.as_str()]).reset();
+        }
+
+        let usage = ConnectionUsage { open, limit };
+        Ok(Arc::new(Self { table: Mutex::new(Table::new(limit)), ended: Notify::new(), usage, evicted }))
+    }
+
+    pub(crate) fn usage(&self) -> ConnectionUsage {
+        self.usage.clone()
+    }
+
+    /// Counts a connection until the slot is dropped.
+    pub(crate) fn open(self: &Arc<Self>) -> Slot {
+        let chosen = Arc::new(Notify::new());
+        let id = self.table.lock().insert(chosen.clone(), Instant::now());
+        self.usage.open.inc();
+        Slot { connection: Connection { all: self.clone(), id }, chosen }
+    }
+
+    /// Closes connections beyond the limit, and waits until another one may be accepted.
+    pub(super) async fn make_room(&self) {
+        loop {
+            let ended = self.ended.notified();
+            let has_room = {
+                let mut table = self.table.lock();
+                table.shrink_to(self.usage.limit, Instant::now());
+                table.has_room()
+            };
+            if has_room {
+                return;
+            }
+            let _ = timeout(RECHECK_INTERVAL, ended).await;
+        }
+    }
+
+    pub(super) fn exceeds_limit(&self) -> bool {
+        self.table.lock().exceeds_limit()
+    }
+
+    /// Closes some connections although the limit may not be reached, because the process has no descriptors left.
+    pub(super) fn free_descriptors(&self) {
+        let mut table = self.table.lock();
+        let target = table.open_count().saturating_sub(SPARE_CONNECTIONS);
+        table.shrink_to(target, Instant::now());
+    }
+
+    pub(super) async fn all_ended(&self) {
+        loop {
+            let ended = self.ended.notified();
+            if self.table.lock().open_count() == 0 {
+                return;
+            }
+            ended.await;
+        }
+    }
+}
+
+/// The place of one connection. The task that serves the connection owns it.
+#[derive(Debug)]
+pub(crate) struct Slot {
+    connection: Connection,
+    chosen: Arc<Notify>,
+}
+
+impl Slot {
+    pub(crate) fn connection(&self) -> Connection {
+        self.connection.clone()
+    }
+
+    /// Returns when the connection has to be closed.
+    pub(super) async fn evicted(&self) {
+        let Connection { all, id } = &self.connection;
+        loop {
+            self.chosen.notified().await;
+            let reason = all.table.lock().reason_to_close(*id);
+            if let Some(wait) = reason {
+                return all.evicted.with_label_values(&[wait.as_str()]).inc();
+            }
+        }
+    }
+}
+
+impl Drop for Slot {
+    fn drop(&mut self) {
+        let Connection { all, id } = &self.connection;
+        all.table.lock().remove(*id);
+        all.usage.open.dec();
+        all.ended.notify_waiters();
+    }
+}
+
+/// A handle through which a connection reports what it is doing.
+#[derive(Clone, Debug)]
+pub(crate) struct Connection {
+    all: Arc<Connections>,
+    id: ConnectionId,
+}
+
+impl Connection {
+    pub(super) fn begin_request(&self) -> Ongoing {
+        self.begin(Activity::Request)
+    }
+
+    pub(crate) fn begin_stall(&self) -> Ongoing {
+        self.begin(Activity::Stall)
+    }
+
+    /// Returns whether the client should be told to close the connection after the current response.
+    pub(super) fn is_surplus(&self) -> bool {
+        self.all.table.lock().has_too_many_clients()
+    }
+
+    fn begin(&self, activity: Activity) -> Ongoing {
+        self.all.table.lock().begin(self.id, activity, Instant::now());
+        Ongoing { connection: self.clone(), activity }
+    }
+}
+
+/// An activity of a connection, which lasts until this is dropped.
+#[derive(Debug)]
+pub(crate) struct Ongoing {
+    connection: Connection,
+    activity: Activity,
+}
+
+impl Drop for Ongoing {
+    fn drop(&mut self) {
+        self.connection.all.table.lock().end(self.connection.id, self.activity, Instant::now());
+    }
+}
+
+/// A request body that reports a stall while it waits for the client.
+pub(super) struct Upload<B> {
+    body: B,
+    connection: Connection,
+    stall: Option<Ongoing>,
+}
+
+impl<B> Upload<B> {
+    pub(super) fn new(body: B, connection: Connection) -> Self {
+        Self { body, connection, stall: None }
+    }
+}
+
+impl<B: Body + Unpin> Body for Upload<B> {
+    type Data = B::Data;
+    type Error = B::Error;
+
+    fn poll_frame(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Self::Data>, Self::Error>>> {
+        let Self { body, connection, stall } = self.get_mut();
+        let frame = Pin::new(body).poll_frame(context);
+        if frame.is_ready() {
+            *stall = None;
+        } else if stall.is_none() {
+            *stall = Some(connection.begin_stall());
+        }
+        frame
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}

@@ -1,0 +1,130 @@
+"""More senders than connections, and connections that send nothing."""
+
+import http.client
+import resource
+import socket
+import ssl
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, closing
+
+import pytest
+from mocks import Certificate
+from samples import ONE_PARTITION, compressed, metric, now, series, total
+from servers import COMMON_FLAGS, WRITE_HEADERS, Server, Servers, eventually
+
+EVICTED = 'pharos_http_connections_evicted_total{{state="{}"}}'
+STALLED_UPLOAD = b"POST /api/v1/query HTTP/1.1\r\nHost: h\r\nContent-Type: application/x-www-form-urlencoded\r\nContent-Length: 9\r\n\r\nq"
+
+
+@pytest.fixture
+def kept() -> Iterator[ExitStack]:
+    """Closes connections after the test."""
+    _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
+    with ExitStack() as stack:
+        yield stack
+
+
+def with_open_files(group: Servers, pharos: str, ulimit: str) -> Server:
+    return group.start(["sh", "-c", f'ulimit {ulimit} && exec "$@"', "sh", pharos, "server", *COMMON_FLAGS, ONE_PARTITION]).ready()
+
+
+def sender(kept: ExitStack, server: Server) -> http.client.HTTPConnection:
+    return kept.enter_context(closing(http.client.HTTPConnection("127.0.0.1", server.port, timeout=30)))
+
+
+def send(connection: http.client.HTTPConnection, number: int, at: int) -> int:
+    connection.request("POST", "/api/v1/write", compressed(series("m", [at], sender=str(number))), WRITE_HEADERS)
+    response = connection.getresponse()
+    response.read()
+    return response.status
+
+
+def send_from_all(senders: list[http.client.HTTPConnection], at: int) -> set[int]:
+    with ThreadPoolExecutor(32) as pool:
+        return set(pool.map(lambda number: send(senders[number], number, at), range(len(senders))))
+
+
+def stall(kept: ExitStack, server: Server, count: int, sent: bytes) -> None:
+    for _ in range(count):
+        kept.enter_context(socket.create_connection(("127.0.0.1", server.port), timeout=30)).sendall(sent)
+
+
+def test_600_senders_keep_their_connections_under_a_low_soft_limit(group, pharos, kept):
+    """The release let the 513th connection hang, and did not raise its soft limit on open files."""
+    server = with_open_files(group, pharos, "-Sn 256")
+    senders = [sender(kept, server) for _ in range(600)]
+    at = now()
+
+    assert send_from_all(senders, at - 1000) | send_from_all(senders, at) == {204}
+    assert total(server, "count_over_time(m[1m])", at) == 1200
+    assert metric(server, "pharos_http_connections") > 600
+    assert metric(server, "pharos_http_connections_evicted_total") == 0
+
+
+def test_senders_beyond_the_open_files_are_served_and_leave_descriptors_for_storage(group, pharos, kept):
+    """The release gave all descriptors to connections, and then accepted no more."""
+    server = with_open_files(group, pharos, "-n 400")
+    senders = [sender(kept, server) for _ in range(450)]
+
+    assert send_from_all(senders, now()) == {204}
+    assert total(server, "m") == 450
+    assert server.data("/api/v1/status/flags")["web.max-connections"] == "136"
+    assert metric(server, "process_open_fds") < 300
+
+
+def test_the_longest_idle_connection_makes_room_and_the_status_says_so(group, pharos, kept):
+    """The release let further connections hang, and reported no problem."""
+    server = group.pharos(pharos, ONE_PARTITION, "--web.max-connections=20").ready()
+    senders = [sender(kept, server) for _ in range(30)]
+    at = now()
+
+    assert {send(connection, number, at) for number, connection in enumerate(senders)} == {204}
+    assert [connection.sock.recv(1) for connection in senders[:10]] == [b""] * 10
+    assert {send(senders[number], number, at + 1) for number in range(15, 30)} == {204}
+    assert metric(server, EVICTED.format("idle")) >= 10
+    eventually("the status says so", lambda: b"near its limit of 20 connections" in server.ask("GET", "/api/v1/status/cluster")[1], 30)
+
+    kept.close()
+    eventually("the problem ends", lambda: b"near its limit" not in server.ask("GET", "/api/v1/status/cluster")[1], 30)
+
+
+@pytest.mark.parametrize("sent", [b"", b"GET / HTT", b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0"], ids=["nothing", "half a line", "HTTP/2"])
+def test_silent_connections_displace_neither_senders_nor_probes(group, pharos, kept, sent):
+    """The release served nobody else until they timed out."""
+    server = group.pharos(pharos, ONE_PARTITION, "--web.max-connections=100").ready()
+    senders = [sender(kept, server) for _ in range(20)]
+    at = now()
+    assert send_from_all(senders, at) == {204}
+
+    stall(kept, server, 400, sent)
+    assert server.ask("GET", "/-/healthy")[0] == 200
+    assert send_from_all(senders, at + 1) == {204}
+    eventually("the limit holds", lambda: metric(server, "pharos_http_connections") <= 101, 30)
+    assert metric(server, EVICTED.format("silent")) >= 320
+    assert metric(server, EVICTED.format("idle")) == 0
+
+
+def test_stalled_uploads_do_not_keep_a_sender_out(group, pharos, kept):
+    """The release served nobody else until they timed out."""
+    server = group.pharos(pharos, ONE_PARTITION, "--web.max-connections=20").ready()
+    stall(kept, server, 100, STALLED_UPLOAD)
+
+    assert send(sender(kept, server), 0, now()) == 204
+    eventually("they are closed", lambda: metric(server, EVICTED.format("stalled")) >= 80, 30)
+
+
+def test_unfinished_tls_handshakes_do_not_keep_a_probe_out(group, pharos, kept):
+    """The release served nobody else until they timed out."""
+    authority = Certificate(group.folder, "authority")
+    certificate = Certificate(group.folder, "server", authority)
+    (group.folder / "web.yml").write_text(f"tls_server_config: {{cert_file: {certificate.file}, key_file: {certificate.key}}}")
+    server = group.pharos(pharos, ONE_PARTITION, "--web.max-connections=20", f"--web.config.file={group.folder}/web.yml")
+    eventually("the node listens", lambda: "Listening on" in (server.folder / "log").read_text(), 30)
+    stall(kept, server, 200, b"\x16\x03\x01")
+
+    context = ssl.create_default_context(cafile=authority.file)
+    probe = kept.enter_context(closing(http.client.HTTPSConnection("127.0.0.1", server.port, timeout=30, context=context)))
+    probe.request("GET", "/-/healthy")
+    assert probe.getresponse().status == 200

@@ -406,15 +406,40 @@ tests:
   - name: PharosWritesRefused
     interval: 1m
     input_series:
-      - {series: 'pharos_remote_write_refused_samples_total{job="pharos", instance="a", reason="too_old"}', values: '0+1x600'}
+      - {series: 'pharos_tenant_refused_samples_total{job="pharos", instance="a", tenant="t", reason="too_old"}', values: '0+1x600'}
+      - {series: 'pharos_tenant_refused_requests_total{job="pharos", instance="a", tenant="u", reason="rate_limit"}', values: '0+1x600'}
+      - {series: 'pharos_tenant_refused_requests_total{job="pharos", instance="a", tenant="u", reason="retry_later"}', values: '0+1x600'}
     alert_rule_test:
       - eval_time: 45m
         alertname: PharosWritesRefused
         exp_alerts:
-          - exp_labels: {instance: "a", reason: "too_old", severity: "warning"}
+          - exp_labels: {instance: "a", tenant: "t", reason: "too_old", severity: "warning"}
             exp_annotations:
-              summary: "a is rejecting remote write samples: too_old."
+              summary: "a is rejecting pushed samples of tenant t: too_old."
+              description: /tenants names the client and an example series.
               runbook_url: /runbooks#pharoswritesrefused
+          - exp_labels: {instance: "a", tenant: "u", reason: "rate_limit", severity: "warning"}
+            exp_annotations:
+              summary: "a is rejecting pushed samples of tenant u: rate_limit."
+              description: /tenants names the client and an example series.
+              runbook_url: /runbooks#pharoswritesrefused
+  - name: PharosTenantNearLimit
+    interval: 1m
+    input_series:
+      - {series: 'pharos_tenant_limit{job="pharos", instance="a", tenant="t", limit="ingestion_rate"}', values: '100x60'}
+      - {series: 'pharos_tenant_limit{job="pharos", instance="b", tenant="t", limit="ingestion_rate"}', values: '100x60'}
+      - {series: 'pharos_tenant_limit_usage{job="pharos", instance="a", tenant="t", limit="ingestion_rate"}', values: '40x60'}
+      - {series: 'pharos_tenant_limit_usage{job="pharos", instance="b", tenant="t", limit="ingestion_rate"}', values: '39x20 45x40'}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: PharosTenantNearLimit
+      - eval_time: 45m
+        alertname: PharosTenantNearLimit
+        exp_alerts:
+          - exp_labels: {job: "pharos", tenant: "t", limit: "ingestion_rate", severity: "warning"}
+            exp_annotations:
+              summary: "Tenant t is using 85% of its limit ingestion_rate."
+              runbook_url: /runbooks#pharostenantnearlimit
   - name: PharosSeriesLimitReached
     interval: 1m
     input_series:
@@ -683,7 +708,7 @@ tests:
       - {series: 'prometheus_tsdb_compactions_failed_total{job="pharos", instance="a"}', values: '1x180'}
       - {series: 'alertmanager_config_last_reload_successful{job="pharos", instance="a"}', values: '0x180'}
       - {series: 'alertmanager_config_last_reload_success_timestamp_seconds{job="pharos", instance="a"}', values: '0x180'}
-      - {series: 'pharos_remote_write_refused_samples_total{job="pharos", instance="a", reason="too_old"}', values: '5x180'}
+      - {series: 'pharos_tenant_refused_samples_total{job="pharos", instance="a", tenant="t", reason="too_old"}', values: '5x180'}
       - {series: 'prometheus_engine_queries{job="pharos", instance="a"}', values: '1x180'}
       - {series: 'prometheus_engine_queries_concurrent_max{job="pharos", instance="a"}', values: '20x180'}
     promql_expr_test:

@@ -217,12 +217,24 @@ groups:
           summary: "{{ $labels.instance }} is failing to store scraped samples."
           runbook_url: "{{ $externalURL }}/runbooks#pharosscrapesnotstored"
       - alert: PharosWritesRefused
-        expr: sum by (instance, reason) (rate(pharos_remote_write_refused_samples_total{job="pharos"}[5m])) > 0
+        expr: |
+          sum by (instance, tenant, reason) (rate(pharos_tenant_refused_samples_total{job="pharos"}[5m])) > 0
+          or sum by (instance, tenant, reason) (rate(pharos_tenant_refused_requests_total{job="pharos", reason!="retry_later"}[5m])) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} is rejecting remote write samples: {{ $labels.reason }}."
+          summary: "{{ $labels.instance }} is rejecting pushed samples of tenant {{ $labels.tenant }}: {{ $labels.reason }}."
+          description: "{{ $externalURL }}/tenants names the client and an example series."
           runbook_url: "{{ $externalURL }}/runbooks#pharoswritesrefused"
+      - alert: PharosTenantNearLimit
+        expr: |
+          sum by (job, tenant, limit) (pharos_tenant_limit_usage{job="pharos"})
+          / max by (job, tenant, limit) (pharos_tenant_limit{job="pharos"}) >= 0.8
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Tenant {{ $labels.tenant }} is using {{ $value | humanizePercentage }} of its limit {{ $labels.limit }}."
+          runbook_url: "{{ $externalURL }}/runbooks#pharostenantnearlimit"
       - alert: PharosSeriesLimitReached
         expr: rate(pharos_storage_series_limit_refusals_total{job="pharos"}[5m]) > 0
         for: 10m

@@ -37,6 +37,7 @@ pub use metadata::MetadataStore;
 pub use metrics::Metrics;
 pub(crate) use pipeline::RequestPermit;
 pub use pipeline::{Receiver, ReceiverConfig};
+pub use rejections::{RefusalObserver, RefusedSamples};
 pub use request::{Exemplar, RequestField, RequestMetadata, RequestReader, Series};
 pub use response::{NeedsTooMuchMemory, Skipped, WriteError, WriteSummary};
 pub use submitted::SubmittedSamples;

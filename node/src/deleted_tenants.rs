@@ -74,6 +74,7 @@ impl Caches {
         self.metadata.remove(tenant);
         self.engine.forget_tenant(tenant);
         self.node.router.forget_tenant(tenant);
+        self.node.usage.forget(tenant);
         self.node.local.cache.evict_tenant(tenant);
         self.node.local.metrics.forget_tenant(tenant);
     }

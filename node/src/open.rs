@@ -160,6 +160,7 @@ impl Node {
             local: local.clone(),
             limits: limits.clone(),
             rates: Arc::default(),
+            refusals: Arc::default(),
             memory: memory.clone(),
             clock: clock.clone(),
         };

@@ -33,6 +33,7 @@ use pharos_watch::Latest;
 use pharos_write::ha_log::HomePartitions;
 use pharos_write::remote_write::LedPartitions;
 use pharos_write::tenant_limits;
+use pharos_write::tenant_usage::UsageSource;
 use prometheus::Registry;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -306,6 +307,8 @@ async fn start_parts(
     tasks.spawn("leader-costs", Need::Optional, costs, CostReporter::run);
     let sender_health = SenderHealth { cluster: node.cluster.clone(), connections: begun.connections };
     tasks.spawn("sender-health", Need::Optional, sender_health, SenderHealth::run);
+    node.usage.rates.metrics.register(&registry)?;
+    tasks.spawn("tenant-metrics", Need::Optional, node.usage.clone(), UsageSource::export);
     let sweeper = scraping.sweeper();
     config_metrics.show(&config);
     config::publish(&config, &node);

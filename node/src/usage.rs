@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use pharos_model::labels::{METRIC_NAME, USAGE_METRIC};
 use pharos_model::selector::names_of;
-use pharos_model::{MatchOp, Matcher, ReadScope, TenantScope};
+use pharos_model::{MatchOp, Matcher, ReadScope, TenantId, TenantScope};
 use pharos_query::engine::{ReadObserver, Reader};
 use prometheus::Registry;
 
@@ -65,6 +65,10 @@ impl ReadObserver for Reads {
             recorder.record(scope, reader, selectors, self.node.clock().now_ms());
         }
         dropping::warnings(self.node.drop_rules(), scope, selectors)
+    }
+
+    fn ran(&self, tenant: &TenantId, duration: Duration) {
+        self.node.usage.rates.count_query(tenant, duration, self.node.clock().monotonic());
     }
 }
 

@@ -42,7 +42,7 @@ pub use self::explain::{ExplainRequest, ExplainTimes, Explained, Explanation, On
 use self::gate::Gate;
 pub use self::gate::{GatedRequest, Permit, RequestGate};
 pub use self::inputs::ExpressionInputs;
-pub use self::log::{EndedQuery, QueryLog, QueryOrigin};
+pub use self::log::{Caller, EndedQuery, QueryLog, QueryOrigin};
 pub use self::metrics::Metrics;
 pub use self::observer::{ReadObserver, Reader};
 use self::run::QueryRun;
@@ -440,7 +440,8 @@ impl Engine {
         if let Some(log) = log {
             let Times { start_ms, end_ms, step_ms } = times;
             let (origin, outcome) = (options.origin.as_deref(), outcome.as_ref().map(|outcome| &outcome.stats));
-            log.log(&EndedQuery { query: expression.text, start_ms, end_ms, step_ms, origin, outcome });
+            let tenant = begun.listed.tenant();
+            log.log(&EndedQuery { tenant, query: expression.text, start_ms, end_ms, step_ms, origin, outcome });
         }
         outcome
     }

@@ -13,8 +13,8 @@ use super::{delta_id, json};
 use crate::compression::{BodyCollector, BodyLimits, Encoding};
 use crate::receive::rejections::Rejections;
 use crate::receive::{
-    Decode, DecodeOptions, INLINE_BODY_BYTES_MAX, Receiver, RequestMemory, RequestPermit, SubmittedSamples,
-    TenantRules, WriteError, WriteSummary,
+    Decode, DecodeOptions, INLINE_BODY_BYTES_MAX, Receiver, RefusalObserver, RefusedSamples, RequestMemory,
+    RequestPermit, SubmittedSamples, TenantRules, WriteError, WriteSummary,
 };
 
 /// The size of the parts in which a request is stored, in bytes of remote write encoding.
@@ -129,6 +129,11 @@ impl Admission {
         self
     }
 
+    pub fn with_refusal_observer(mut self, observer: RefusalObserver) -> Self {
+        self.permit.refusals = observer;
+        self
+    }
+
     pub fn submitted(&self) -> SubmittedSamples {
         self.permit.submitted.clone()
     }
@@ -152,7 +157,9 @@ impl Admission {
         let (points, refused) = export.translation.counts();
         match refused.first.clone() {
             Some(first) => {
-                receiver.count_refused_samples(UNTRANSLATED, refused.points);
+                let series = refused.metric.clone().unwrap_or_default();
+                let example = RefusedSamples { count: refused.points, message: first.clone(), series };
+                self.permit.report_refused(UNTRANSLATED, example);
                 Err(ExportError::Untranslated { first, refused: refused.points, points })
             }
             None => Ok(total.write_result()?),

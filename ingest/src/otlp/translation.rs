@@ -65,6 +65,8 @@ const SERIES_BYTES: usize = 64;
 pub(super) struct RejectedPoints {
     pub(super) points: usize,
     pub(super) first: Option<String>,
+    /// The name of the first metric that has such a point.
+    pub(super) metric: Option<String>,
 }
 
 /// The reason why a part ends before the end of the request.
@@ -200,7 +202,13 @@ impl<'a> Part<'a, '_> {
         let mut fields = message;
         while let Some(metric) = fields.next_message(2)? {
             if metric.end() > self.state.from {
-                self.metric(Metric::read(metric)?, shared, identity)?;
+                let metric = Metric::read(metric)?;
+                let name = metric.name.clone();
+                let translated = self.metric(metric, shared, identity);
+                if self.state.refused.first.is_some() {
+                    self.state.refused.metric.get_or_insert_with(|| name.into_owned());
+                }
+                translated?;
             }
         }
         Ok(())

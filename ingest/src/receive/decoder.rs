@@ -8,7 +8,9 @@ mod build_batch;
 
 use std::sync::Arc;
 
-use pharos_append::{AppendOutcome, BatchDeltaIds, FreshSample, SampleBatch, SamplePosition, SeriesHandle};
+use pharos_append::{
+    AppendOutcome, BatchDeltaIds, FreshSample, RejectReason, SampleBatch, SamplePosition, SeriesHandle,
+};
 use pharos_model::{LabelSet, Metadata, Sample, TenantId, TimestampMs};
 
 use super::histogram::Histograms;
@@ -314,7 +316,7 @@ impl Decoder {
                 Ok(stored) => stored,
                 Err(reason) => {
                     let name = || labels::series_name(series.labels);
-                    rejections.add(HISTOGRAM, 1, || format!("{reason}: series {}", name()));
+                    rejections.add(HISTOGRAM, 1, || format!("{reason}: series {}", name()), name);
                     continue;
                 }
             };
@@ -346,17 +348,18 @@ impl Decoder {
         let learnt = learnt.filter_map(|(origin, handle)| Some((scratch.keys[origin.series as usize], (*handle)?)));
         let learnt: Vec<_> = learnt.collect();
         self.cache.insert(&learnt);
-        // This replaces any earlier reason, because it is the one that names what the sender has to fix.
-        if let Some(refusal) = &outcome.memory_refusal {
-            rejections.first = Some(format!("{}: {refusal}", pharos_append::RejectReason::MemoryLimit));
-        } else if let Some(refusal) = &outcome.limit_refusal {
-            rejections.first = Some(refusal.clone());
-        }
         for (position, rejection) in &outcome.rejected {
             let origin = sent.origin(*position);
             rejections.histograms += usize::from(scratch.histograms.at(origin.sample).is_some());
             let (sample, window_ms) = (scratch.samples[origin.sample as usize], scratch.out_of_order_window_ms);
             rejections.add_from_store(*rejection, sample, window_ms, || scratch.label_fields(origin))?;
+        }
+        // This replaces any earlier reason, because it is the one that names what the sender has to fix.
+        if let Some(refusal) = &outcome.limit_refusal {
+            rejections.explain(RejectReason::SeriesLimit, refusal.clone());
+        }
+        if let Some(refusal) = &outcome.memory_refusal {
+            rejections.explain(RejectReason::MemoryLimit, format!("{}: {refusal}", RejectReason::MemoryLimit));
         }
         self.send_again(sent, outcome, rejections, scratch)
     }
@@ -396,7 +399,8 @@ impl Decoder {
                 }
                 Err(error) => {
                     rejections.histograms += usize::from(scratch.histograms.at(origin.sample).is_some());
-                    rejections.add_series(error, 1);
+                    let series = || labels::series_name(&scratch.label_fields(origin).unwrap_or_default());
+                    rejections.add_series(error, 1, series);
                 }
             }
             last = Some((origin.series, labels));

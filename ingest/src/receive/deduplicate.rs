@@ -12,7 +12,7 @@ pub(super) use self::survey::Survey;
 use self::survey::{EXEMPLARS, HISTOGRAMS, HaSeries, TIMESERIES, read_times};
 use super::rejections::{HA_CLUSTER, Rejections};
 use super::request::DELTA_ID;
-use super::{Decode, DecodeOptions, Skipped, WriteError};
+use super::{Decode, DecodeOptions, Skipped, WriteError, labels};
 use crate::ha::{Settings, Treatment, Verdict};
 use crate::wire::{Reader, WireError, put_bytes, put_fixed64};
 
@@ -114,7 +114,8 @@ impl HaPart {
                 }
                 (Some(_), Verdict::Undecided) => false,
                 (Some(_), Verdict::Refused(reason)) => {
-                    self.rejections.add(HA_CLUSTER, usize::from(tag.field != EXEMPLARS), || reason.clone());
+                    let name = || labels::series_name(&self.body[series.fields.clone()]);
+                    self.rejections.add(HA_CLUSTER, usize::from(tag.field != EXEMPLARS), || reason.clone(), name);
                     false
                 }
                 (Some(ts), verdict) if tag.field == EXEMPLARS => {

@@ -19,7 +19,7 @@ use tokio::sync::Semaphore;
 use super::decoder::{Decoded, Decoder, SampleOrigins, Scratch};
 use super::in_flight::InFlight;
 use super::limits::RequestLimits;
-use super::rejections::{INVALID_LABELS, Rejections};
+use super::rejections::{INVALID_LABELS, RefusalObserver, RefusedSamples, Rejections};
 use super::response::Total;
 use super::senders::{SampleTimes, Senders};
 use super::{Decode, MetadataStore, Metrics, RequestMemory, SubmittedSamples, TenantRules, WriteError, WriteSummary};
@@ -147,6 +147,7 @@ impl Receiver {
             memory: RequestMemory::default(),
             submitted: SubmittedSamples::default(),
             rules: TenantRules::default(),
+            refusals: RefusalObserver::default(),
             tenant: tenant.clone(),
         })
     }
@@ -161,18 +162,13 @@ impl Receiver {
         }
     }
 
-    /// Counts rejected points of another format that were never translated to samples.
-    pub(crate) fn count_refused_samples(&self, reason: &str, samples: usize) {
-        self.metrics.refused.with_label_values(&[reason]).inc_by(samples as u64);
-    }
-
     async fn write<D: Decode + Send + 'static>(
         self: &Arc<Self>,
         permit: &RequestPermit,
         mut request: D,
     ) -> Result<(D, Total), WriteError> {
         self.maintain_cache();
-        let RequestPermit { tenant, submitted, rules, .. } = permit;
+        let RequestPermit { submitted, rules, .. } = permit;
         let (mut total, mut shared, mut memory) = (Total::default(), None, permit.memory.clone());
         loop {
             // Only the first part is charged, because the later parts reuse its memory.
@@ -189,7 +185,7 @@ impl Receiver {
                     let shared = shared.get_or_insert_with(|| Arc::new(WriteRequest::new(request.has_more())));
                     decoded.batch.request = Some(Arc::clone(shared));
                     submitted.add(decoded.samples - decoded.rejections.samples);
-                    total.add(self.store(tenant, decoded, scratch).await)?;
+                    total.add(self.store(permit, decoded, scratch).await)?;
                 }
                 Err(error) => {
                     self.reuse_scratch(scratch);
@@ -236,12 +232,12 @@ impl Receiver {
 
     async fn store(
         self: &Arc<Self>,
-        tenant: &TenantId,
+        permit: &RequestPermit,
         decoded: Decoded,
         scratch: Scratch,
     ) -> Result<WriteSummary, WriteError> {
-        let (summary, rejections) = self.append(tenant, decoded, scratch).await?;
-        self.write_result(summary, rejections)
+        let (summary, rejections) = self.append(&permit.tenant, decoded, scratch).await?;
+        self.write_result(permit, summary, rejections)
     }
 
     /// Appends a batch. The summary still includes the rejected samples.
@@ -311,20 +307,21 @@ impl Receiver {
         if is_long { defer(settle).await? } else { settle() }
     }
 
-    fn write_result(&self, mut summary: WriteSummary, rejections: Rejections) -> Result<WriteSummary, WriteError> {
+    fn write_result(
+        &self,
+        permit: &RequestPermit,
+        mut summary: WriteSummary,
+        rejections: Rejections,
+    ) -> Result<WriteSummary, WriteError> {
         let samples = summary.samples;
         summary.samples -= rejections.samples;
         summary.histograms -= rejections.histograms;
         self.metrics.samples.inc_by(summary.samples as u64);
         self.metrics.duplicates.inc_by(summary.duplicates as u64);
         self.metrics.dropped.inc_by((summary.dropped.floats + summary.dropped.histograms) as u64);
-        let invalid_labels = rejections.count(INVALID_LABELS);
-        self.metrics.invalid_labels.inc_by(invalid_labels as u64);
-        for (reason, refused) in &rejections.by_reason {
-            self.metrics.refused.with_label_values(&[reason]).inc_by(*refused as u64);
-        }
-        if let Some(first) = &rejections.left_out {
-            tracing::warn!(samples = invalid_labels, %first, "rejected series of a remote write request: invalid labels");
+        self.metrics.invalid_labels.inc_by(rejections.count(INVALID_LABELS) as u64);
+        for (reason, refused) in rejections.by_reason {
+            permit.report_refused(reason, refused);
         }
         match rejections.first {
             None => Ok(summary),
@@ -392,12 +389,19 @@ pub(crate) struct RequestPermit {
     pub(crate) memory: RequestMemory,
     pub(crate) submitted: SubmittedSamples,
     pub(crate) rules: TenantRules,
+    pub(crate) refusals: RefusalObserver,
     pub(crate) tenant: TenantId,
 }
 
 impl RequestPermit {
     pub(crate) fn receiver(&self) -> &Receiver {
         &self.receiver
+    }
+
+    /// Counts samples that were rejected permanently, and tells the observer.
+    pub(crate) fn report_refused(&self, reason: &'static str, refused: RefusedSamples) {
+        self.receiver.metrics.refused.with_label_values(&[reason]).inc_by(refused.count as u64);
+        self.refusals.notify(reason, refused);
     }
 
     /// Stores a request part by part, and returns it together with the totals for its samples. An error applies to the

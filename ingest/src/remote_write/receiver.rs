@@ -6,7 +6,9 @@ use bytes::Bytes;
 use pharos_model::TenantId;
 
 use super::{RequestBody, RequestHeaders, Version};
-use crate::receive::{Receiver, RequestMemory, RequestPermit, SubmittedSamples, TenantRules, WriteError, WriteSummary};
+use crate::receive::{
+    Receiver, RefusalObserver, RequestMemory, RequestPermit, SubmittedSamples, TenantRules, WriteError, WriteSummary,
+};
 
 /// A write request that has been admitted.
 #[derive(Debug)]
@@ -30,6 +32,11 @@ impl Admission {
 
     pub fn with_rules(mut self, rules: TenantRules) -> Self {
         self.permit.rules = rules;
+        self
+    }
+
+    pub fn with_refusal_observer(mut self, observer: RefusalObserver) -> Self {
+        self.permit.refusals = observer;
         self
     }
 

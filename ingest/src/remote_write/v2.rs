@@ -90,7 +90,7 @@ impl V2Options<'_> {
             parts.read(fields.message(TIMESERIES)?, self.limits)?;
             if let Err((what, reason)) = parts.resolve(&symbols, &mut labels) {
                 let text = || format!("parsing {what} for series {:?}: {reason}", Refs(&parts.labels));
-                rejections.add(INVALID_LABELS, parts.sample_count(), text);
+                rejections.add(INVALID_LABELS, parts.sample_count(), text, String::new);
                 continue;
             }
             series.clear();
@@ -98,7 +98,8 @@ impl V2Options<'_> {
             // Prometheus sends each exemplar in a series of its own.
             if parts.sample_count() == 0 && parts.exemplars.is_empty() {
                 let text = "TimeSeries must contain at least one sample or histogram for series";
-                rejections.add(NO_SAMPLES, 0, || format!("{text} {}", labels::series_name(&series)));
+                let name = || labels::series_name(&series);
+                rejections.add(NO_SAMPLES, 0, || format!("{text} {}", name()), name);
                 // Expanding these labels took time although they are not kept, so they count towards the limit too.
                 skipped_bytes += series.len();
                 self.check_bytes(skipped_bytes)?;
@@ -163,7 +164,12 @@ impl V2Options<'_> {
                 Ok(exemplar) => put_bytes(out, 3, &exemplar),
                 Err(reason) => {
                     let series = || labels::series_name(&out[..labels_end]);
-                    rejections.add(INVALID_LABELS, 0, || format!("parsing exemplar for series {}: {reason}", series()));
+                    rejections.add(
+                        INVALID_LABELS,
+                        0,
+                        || format!("parsing exemplar for series {}: {reason}", series()),
+                        series,
+                    );
                 }
             }
             self.check_size(out)?;

@@ -1,4 +1,5 @@
-//! The query log of `global.query_log_file`: one JSON line per query, in the format of Prometheus.
+//! The query log of `global.query_log_file`: one JSON line per query, in the format of Prometheus, with the tenant and
+//! the caller added.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
@@ -100,6 +101,7 @@ fn line(ended: &EndedQuery<'_>, now_ms: TimestampMs) -> Vec<u8> {
     let seconds = ended.step_ms.unwrap_or(0) / 1000;
     let params = json!({"end": end, "query": ended.query, "start": start, "step": seconds});
     let mut fields = json!({"time": now, "level": "INFO", "msg": "promql query logged", "params": params});
+    fields["tenant"] = ended.tenant.into();
     if let Err(error) = ended.outcome {
         fields["error"] = error.to_string().into();
     }
@@ -120,27 +122,35 @@ fn line(ended: &EndedQuery<'_>, now_ms: TimestampMs) -> Vec<u8> {
 #[cfg(test)]
 mod tests {
     use pharos_query::QueryError;
-    use pharos_query::engine::QueryOrigin;
+    use pharos_query::engine::{Caller, QueryOrigin};
 
     use super::*;
 
     #[test]
-    fn a_line_is_as_prometheus_writes_it() {
+    fn a_line_is_that_of_prometheus_with_the_tenant_and_the_caller() {
         let origin = QueryOrigin::HttpRequest {
             client_ip: "127.0.0.1".to_owned(),
             method: "GET".to_owned(),
             path: "/api/v1/query_range".to_owned(),
+            caller: Caller { user: Some("u".to_owned()), ..Caller::default() },
         };
         let stats = QueryStats::default();
         let (query, origin) = ("up \"x\"", Some(&origin));
-        let ended =
-            EndedQuery { query, start_ms: 0, end_ms: 3_600_000, step_ms: Some(5000), origin, outcome: Ok(&stats) };
+        let ended = EndedQuery {
+            tenant: "a",
+            query,
+            start_ms: 0,
+            end_ms: 3_600_000,
+            step_ms: Some(5000),
+            origin,
+            outcome: Ok(&stats),
+        };
         let expected = concat!(
             r#"{"time":"1970-01-01T00:00:01.500Z","level":"INFO","msg":"promql query logged","#,
             r#""params":{"end":"1970-01-01T01:00:00.000Z","query":"up \"x\"","start":"1970-01-01T00:00:00.000Z","step":5},"#,
-            r#""stats":{"timings":{"evalTotalTime":0,"resultSortTime":0,"queryPreparationTime":0,"innerEvalTime":0,"#,
+            r#""tenant":"a","stats":{"timings":{"evalTotalTime":0,"resultSortTime":0,"queryPreparationTime":0,"innerEvalTime":0,"#,
             r#""execQueueTime":0,"execTotalTime":0},"samples":{"totalQueryableSamples":0,"peakSamples":0}},"#,
-            r#""httpRequest":{"clientIP":"127.0.0.1","method":"GET","path":"/api/v1/query_range"}}"#,
+            r#""httpRequest":{"clientIP":"127.0.0.1","method":"GET","path":"/api/v1/query_range","user":"u"}}"#,
             "\n"
         );
         assert_eq!(String::from_utf8(line(&ended, 1500)).unwrap(), expected);

@@ -6,11 +6,13 @@ pub mod append_health;
 pub mod guard;
 pub mod ha_log;
 pub mod pushgateway;
+pub mod refusals;
 pub mod remote_write;
 pub mod router;
 pub mod sample_rates;
 pub mod series_limit;
 pub mod tenant_limits;
+pub mod tenant_metrics;
 pub mod tenant_usage;
 
 use std::sync::Arc;

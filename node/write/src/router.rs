@@ -244,7 +244,7 @@ impl WriteRouter {
         route.routing.stamp(&batch, &mut outcome.handles);
         let left_out = outcome.rejected.len() + outcome.unknown_handles.len();
         let stored = (batch.known.len() + batch.fresh.len()).saturating_sub(left_out);
-        self.rates.all.add(&batch.tenant, stored, self.clock.monotonic());
+        self.rates.count_stored(&batch.tenant, stored, self.clock.monotonic());
         Ok(outcome)
     }
 

@@ -1,4 +1,5 @@
-//! Measures how many samples per second this node stores for each tenant, over about the last minute.
+//! Measures what this node does for each tenant per second, over about the last minute, and passes the totals on to the
+//! metrics.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -6,13 +7,47 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use pharos_model::TenantId;
 
-const WINDOW_SECONDS: u64 = 60;
+use crate::tenant_metrics::TenantMetrics;
 
-/// The samples that this node has stored.
+const WINDOW_SECONDS: u64 = 60;
+/// Maximum number of tenants in a window. A client can name any number of tenants that do not exist.
+const TENANTS_MAX: usize = 100_000;
+
+/// The work of this node for each tenant.
 #[derive(Debug, Default)]
 pub struct WriteRates {
+    /// The stored samples.
     pub all: SampleRates,
     pub of_rules: SampleRates,
+    pub(crate) of_pushes: SampleRates,
+    pub(crate) push_requests: SampleRates,
+    pub(crate) query_micros: SampleRates,
+    pub metrics: TenantMetrics,
+}
+
+impl WriteRates {
+    pub(crate) fn count_stored(&self, tenant: &TenantId, samples: usize, now: Duration) {
+        self.all.add(tenant, samples, now);
+        self.metrics.count_samples(tenant, samples);
+    }
+
+    /// Counts a push that the tenant's rate limits have admitted, with the samples that it has stored.
+    pub fn count_push(&self, tenant: &TenantId, samples: usize, now: Duration) {
+        self.of_pushes.add(tenant, samples, now);
+        self.push_requests.add(tenant, 1, now);
+    }
+
+    pub fn count_query(&self, tenant: &TenantId, duration: Duration, now: Duration) {
+        self.query_micros.add(tenant, duration.as_micros() as usize, now);
+        self.metrics.count_query_time(tenant, duration);
+    }
+
+    pub(crate) fn forget(&self, tenant: &TenantId) {
+        for rates in [&self.all, &self.of_rules, &self.of_pushes, &self.push_requests, &self.query_micros] {
+            rates.remove(tenant);
+        }
+        self.metrics.forget(tenant);
+    }
 }
 
 /// A tenant has no entry once it has been idle for two windows. All times are monotonic.
@@ -30,7 +65,9 @@ impl SampleRates {
     pub fn add(&self, tenant: &TenantId, samples: usize, now: Duration) {
         let mut windows = self.0.lock();
         windows.advance(now);
-        *windows.current.entry(tenant.clone()).or_default() += samples;
+        if windows.current.len() < TENANTS_MAX || windows.current.contains_key(tenant) {
+            *windows.current.entry(tenant.clone()).or_default() += samples;
+        }
     }
 
     pub(crate) fn remove(&self, tenant: &TenantId) {

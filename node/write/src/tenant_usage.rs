@@ -1,16 +1,21 @@
-//! Collects the series and the ingestion rates of tenants from all nodes. Nothing is collected until someone asks.
+//! Collects the series, the ingestion rates and the refusals of tenants from all nodes, when someone asks. The metrics
+//! have only this node's part of them.
 
+mod export;
+
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use pharos_memory::{MemoryBudget, MemoryKind};
-use pharos_model::{Clock, TenantId};
+use pharos_model::{Clock, NodeId, TenantId};
 use pharos_replica::local_partitions::LocalPartitions;
 use pharos_replica::peers::Handlers;
 use pharos_replica::{off_thread, peer_request};
 use pharos_storage::partition::Partition;
 use serde::{Deserialize, Serialize};
 
+use crate::refusals::{LISTED_MAX, RecordedRefusal, Refusal, RefusalLog};
 use crate::sample_rates::{SampleRates, WriteRates};
 use crate::series_limit::Counts;
 use crate::tenant_limits::TenantLimits;
@@ -32,6 +37,14 @@ pub struct TenantUsage {
 pub struct ClusterUsage {
     pub tenants: BTreeMap<String, TenantUsage>,
     pub has_all_series: bool,
+    /// What is missing.
+    pub warnings: Vec<String>,
+}
+
+/// The newest refusal of each node for each tenant and reason, newest first.
+#[derive(Debug)]
+pub struct ClusterRefusals {
+    pub refusals: Vec<(NodeId, RecordedRefusal)>,
     /// What is missing.
     pub warnings: Vec<String>,
 }
@@ -59,6 +72,9 @@ struct UsageReport {
     partitions: BTreeMap<u16, BTreeMap<String, Counts>>,
     rates: BTreeMap<String, f64>,
     rule_rates: BTreeMap<String, f64>,
+    /// Nodes of older releases report none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    refusals: Vec<RecordedRefusal>,
 }
 
 /// The parts of a node that its report is made from.
@@ -67,6 +83,7 @@ pub struct UsageSource {
     pub local: Arc<LocalPartitions>,
     pub limits: Arc<TenantLimits>,
     pub rates: Arc<WriteRates>,
+    pub refusals: Arc<RefusalLog>,
     pub memory: MemoryBudget,
     pub clock: Arc<dyn Clock>,
 }
@@ -74,16 +91,9 @@ pub struct UsageSource {
 impl UsageSource {
     /// Returns the usage of one tenant, or of all that have series or write.
     pub async fn collect(&self, only: Option<&TenantId>) -> ClusterUsage {
-        let (only, memory) = (only.map(TenantId::to_string), self.memory.account(MemoryKind::Metadata));
-        let (mut reports, mut warnings) = (vec![self.clone().report(only.clone()).await], Vec::new());
-        for (node, report) in self.local.locator.request_from_others(&UsageRequest(only), &memory).await {
-            match report {
-                Ok(report) => reports.push(report),
-                Err(reason) => warnings.push(format!("no usage from node {node}: {reason}")),
-            }
-        }
+        let (reports, mut warnings) = self.reports(only).await;
         let (mut merged, mut partitions) = (BTreeMap::<String, TenantUsage>::new(), BTreeMap::new());
-        for report in reports {
+        for (_, report) in reports {
             // During an election, two nodes may report the same partition.
             partitions.extend(report.partitions);
             for (tenant, rate) in report.rates {
@@ -101,6 +111,47 @@ impl UsageSource {
             merged.entry(tenant).or_default().counts.add(&counts);
         }
         ClusterUsage { tenants: merged, has_all_series: missing == 0, warnings }
+    }
+
+    /// Returns the refusals of one tenant, or of all.
+    pub async fn collect_refusals(&self, only: Option<&TenantId>) -> ClusterRefusals {
+        let (reports, mut warnings) = self.reports(only).await;
+        let with_node = |(node, report): (NodeId, UsageReport)| report.refusals.into_iter().map(move |it| (node, it));
+        let mut refusals: Vec<_> = reports.into_iter().flat_map(with_node).collect();
+        refusals.sort_by_key(|(_, refusal)| Reverse(refusal.at_ms));
+
+        if refusals.len() >= LISTED_MAX {
+            refusals.truncate(LISTED_MAX);
+            warnings.push(format!("only the newest {LISTED_MAX} refusals are listed: name a tenant"));
+        }
+        ClusterRefusals { refusals, warnings }
+    }
+
+    /// Counts a refusal, keeps it as the newest of its kind, and logs it unless one like it was logged lately.
+    pub fn record_refusal(&self, tenant: &TenantId, refusal: Refusal) {
+        self.rates.metrics.count_refusal(tenant, &refusal);
+        self.refusals.record(tenant, refusal, &*self.clock);
+    }
+
+    /// Forgets a deleted tenant.
+    pub fn forget(&self, tenant: &TenantId) {
+        self.refusals.forget(tenant);
+        self.rates.forget(tenant);
+    }
+
+    /// Returns the reports of all nodes, and a warning for each that is missing.
+    async fn reports(&self, only: Option<&TenantId>) -> (Vec<(NodeId, UsageReport)>, Vec<String>) {
+        let only = only.map(TenantId::to_string);
+        let memory = self.memory.account(MemoryKind::Metadata);
+        let mut reports = vec![(self.local.locator.own, self.clone().report(only.clone()).await)];
+        let mut warnings = Vec::new();
+        for (node, report) in self.local.locator.request_from_others(&UsageRequest(only), &memory).await {
+            match report {
+                Ok(report) => reports.push((node, report)),
+                Err(reason) => warnings.push(format!("no usage from node {node}: {reason}")),
+            }
+        }
+        (reports, warnings)
     }
 
     /// Returns the mean charge for a series of the tenant in this node's heads, if they have any.
@@ -126,14 +177,20 @@ impl UsageSource {
                 let wanted = all.filter(|(tenant, _)| only.is_none_or(|only| only == tenant.as_str()));
                 wanted.map(|(tenant, rate)| (tenant.to_string(), rate)).collect()
             };
-            let led = self.local.stores.all().into_iter().filter(|(id, _)| self.local.owner(*id).is_some());
             UsageReport {
-                partitions: led.map(|(id, store)| (id.0, self.count(&store, only))).collect(),
+                partitions: self.count_led(only).collect(),
                 rates: by_name(&self.rates.all),
                 rule_rates: by_name(&self.rates.of_rules),
+                refusals: self.refusals.newest(only, self.clock.monotonic()),
             }
         })
         .await
+    }
+
+    /// Returns the series of the tenants in each partition that this node leads.
+    fn count_led(&self, only: Option<&str>) -> impl Iterator<Item = (u16, BTreeMap<String, Counts>)> {
+        let led = self.local.stores.all().into_iter().filter(move |(id, _)| self.local.owner(*id).is_some());
+        led.map(move |(id, store)| (id.0, self.count(&store, only)))
     }
 
     fn count(&self, store: &Partition, only: Option<&str>) -> BTreeMap<String, Counts> {

@@ -176,6 +176,10 @@ impl Listed {
         self.entry.runs.store(runs, Ordering::Relaxed);
     }
 
+    pub(super) fn tenant(&self) -> &str {
+        &self.entry.tenant
+    }
+
     pub(super) fn runs(&self) -> bool {
         self.entry.runs.load(Ordering::Relaxed)
     }

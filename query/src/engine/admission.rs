@@ -71,7 +71,8 @@ impl Engine {
         begun.is_background.store(is_background, Ordering::Relaxed);
         self.metrics.background.inc_by(is_background.into());
         let load = loads.map(|loads| loads.count(tenant, &*self.clock));
-        Ok(QueryPermit { queued, listed: &begun.listed, _load: load, _permit: permit })
+        let started = arrived + queued;
+        Ok(QueryPermit { queued, started, engine: self, tenant, listed: &begun.listed, _load: load, _permit: permit })
     }
 }
 
@@ -100,6 +101,9 @@ pub(super) struct RegisteredQuery {
 /// A query's concurrency slot, released on drop.
 pub(super) struct QueryPermit<'a> {
     pub queued: Duration,
+    started: Duration,
+    engine: &'a Engine,
+    tenant: &'a TenantId,
     listed: &'a Listed,
     _load: Option<Counted<'a>>,
     _permit: Permit,
@@ -108,5 +112,8 @@ pub(super) struct QueryPermit<'a> {
 impl Drop for QueryPermit<'_> {
     fn drop(&mut self) {
         self.listed.set_runs(false);
+        if let Some(observer) = &self.engine.observer {
+            observer.ran(self.tenant, self.engine.clock.monotonic().saturating_sub(self.started));
+        }
     }
 }

@@ -17,6 +17,8 @@ pub enum QueryOrigin {
         client_ip: String,
         method: String,
         path: String,
+        #[serde(flatten)]
+        caller: Caller,
     },
     RuleGroup {
         file: String,
@@ -24,9 +26,25 @@ pub enum QueryOrigin {
     },
 }
 
+/// Who has sent a request, as far as that is known. Only the identity is verified.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Caller {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub identity: Option<String>,
+    /// The user, the dashboard and the panel that Grafana reports.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub user: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub dashboard: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub panel: Option<String>,
+}
+
 /// A finished query.
 #[derive(Debug)]
 pub struct EndedQuery<'a> {
+    /// The tenants of a cross-tenant query are separated by `|`.
+    pub tenant: &'a str,
     pub query: &'a str,
     pub start_ms: TimestampMs,
     pub end_ms: TimestampMs,

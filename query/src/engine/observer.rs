@@ -1,6 +1,7 @@
-//! Tells the node which selectors are read, and lets it warn about them.
+//! Tells the node which selectors are read and how long queries run, and lets it warn about the selectors.
 
 use std::fmt;
+use std::time::Duration;
 
 use pharos_model::{Matcher, ReadScope, TenantId};
 
@@ -46,6 +47,9 @@ pub trait ReadObserver: fmt::Debug + Send + Sync {
 
     /// Returns warnings for the result.
     fn observe(&self, scope: &ReadScope, reader: Reader, selectors: &[&[Matcher]]) -> Vec<String>;
+
+    /// Learns that a query has held a concurrency slot for this long, whatever its outcome.
+    fn ran(&self, _tenant: &TenantId, _duration: Duration) {}
 }
 
 impl Engine {

@@ -77,7 +77,8 @@ impl Statement {
         let log = engine.log.read().clone();
         if let Some(log) = log {
             let (Times { start_ms, end_ms, step_ms }, origin) = (*times, request.options.origin.as_deref());
-            log.log(&EndedQuery { query: &request.text, start_ms, end_ms, step_ms, origin, outcome });
+            let tenant = begun.listed.tenant();
+            log.log(&EndedQuery { tenant, query: &request.text, start_ms, end_ms, step_ms, origin, outcome });
         }
         ended.map(drop)
     }

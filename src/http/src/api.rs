@@ -20,7 +20,8 @@ pub(crate) mod metric_usage;
 mod notifications;
 mod partial;
 pub(crate) mod query;
-pub(crate) mod relabel_steps;
+pub(crate) mod refused_pushes;
+mod relabel_steps;
 mod restart;
 pub(crate) mod retention;
 pub(crate) mod rules;
@@ -115,6 +116,7 @@ pub(crate) fn routes(state: &HttpState, mount: Mount) -> RouteTable {
         .route("/user_limits", Tenant(Read), get(user_limits::user_limits))
         .route("/user_stats", Tenant(Read), get(tenant_usage::user_stats))
         .route("/status/tenants", Operator, get(tenant_usage::list))
+        .route("/status/refusals", TenantOrOperator(Read), get(refused_pushes::list))
         .route("/features", Identity, get(features::features))
         .route("/notifications", Tenant(Read), get(status::notifications))
         .route("/notifications/live", Identity, get(status::live_notifications))

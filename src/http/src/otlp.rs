@@ -1,7 +1,9 @@
 //! The OTLP receiver, at `/api/v1/otlp/v1/metrics` and at Mimir's `/otlp/v1/metrics`.
 
+use std::sync::Arc;
+
 use axum::body::Body;
-use axum::extract::State;
+use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
 use http::{HeaderMap, HeaderValue, StatusCode, header};
 use pharos_ingest::otlp::{Admission, ExportError, ExportHeaders, Format};
@@ -12,25 +14,29 @@ use serde::Serialize;
 use super::authorization::Authorized;
 use super::body::BodyError;
 use super::error::{ApiError, with_retry_after};
-use super::write::RateCharge;
+use super::write::{RateCharge, Sender};
 use crate::HttpState;
 
 const PROTOBUF: &str = "application/x-protobuf";
 const JSON: &str = "application/json";
 
-pub(crate) async fn export(
-    State(state): State<HttpState>,
-    authorized: Authorized,
-    headers: HeaderMap,
-    body: Body,
-) -> Response {
+pub(crate) async fn export(State(state): State<HttpState>, authorized: Authorized, request: Request) -> Response {
     if !state.app.flags.web_otlp {
         let text = "otlp write receiver needs to be enabled with --web.enable-otlp-receiver\n";
         return (StatusCode::NOT_FOUND, text).into_response();
     }
-    match store(&state, &authorized, &headers, body).await {
+    let (head, body) = request.into_parts();
+    let sender = match authorized.tenant() {
+        Ok(tenant) => Sender::new(&state.app, tenant, head),
+        Err(error) => return Rejection::Tenant(error).respond(format_of(&head.headers)),
+    };
+
+    match store(&state, &sender, body).await {
         Ok(format) => success(format),
-        Err(rejection) => rejection.respond(format_of(&headers)),
+        Err(rejection) => {
+            rejection.record(&sender);
+            rejection.respond(format_of(&sender.request.headers))
+        }
     }
 }
 
@@ -53,21 +59,20 @@ enum Rejection {
 /// Stores an export. All checks that do not need the body run before it is read.
 async fn store(
     HttpState { app, bodies, .. }: &HttpState,
-    authorized: &Authorized,
-    headers: &HeaderMap,
+    sender: &Arc<Sender>,
     body: Body,
 ) -> Result<Format, Rejection> {
-    let tenant = authorized.tenant().map_err(Rejection::Tenant)?;
-    let text = |name| headers.get(name).and_then(|value: &HeaderValue| value.to_str().ok());
+    let tenant = &sender.tenant;
+    let text = |name| sender.request.headers.get(name).and_then(|value: &HeaderValue| value.to_str().ok());
     let about =
         ExportHeaders { content_type: text(header::CONTENT_TYPE), content_encoding: text(header::CONTENT_ENCODING) };
     let admission =
-        Admission::new(&app.receiver, &tenant, about, app.otlp_settings(&tenant)).map_err(Rejection::Export)?;
-    app.node.limits().admit_write(&tenant).map_err(|error| Rejection::Tenant(error.into()))?;
-    let admission = admission.with_rules(app.tenant_rules(&tenant));
+        Admission::new(&app.receiver, tenant, about, app.otlp_settings(tenant)).map_err(Rejection::Export)?;
+    app.node.limits().admit_write(tenant).map_err(|error| Rejection::Tenant(error.into()))?;
+    let admission = admission.with_rules(app.tenant_rules(tenant)).with_refusal_observer(sender.observer());
     let format = admission.format();
     let body = bodies.read(body, app.receiver.body_bytes_max()).await.map_err(Rejection::Body)?;
-    let charge = RateCharge::new(app.node.limits(), &tenant, admission.submitted());
+    let charge = RateCharge::new(&app.node, tenant, admission.submitted());
     let written = admission.with_memory(body.memory()).write(body.bytes.clone()).await;
     charge.finish(stored_samples(&written));
     written.map(|_| format).map_err(Rejection::Export)
@@ -102,6 +107,17 @@ struct Status {
 }
 
 impl Rejection {
+    fn record(&self, sender: &Sender) {
+        match self {
+            Self::Tenant(error) => sender.record_api_error(error),
+            Self::Body(error) => sender.record_body_error(error),
+            Self::Export(ExportError::Write(error)) => sender.record_write_error(error),
+            // The observer has seen its points.
+            Self::Export(ExportError::Untranslated { .. }) => {}
+            Self::Export(error) => sender.record_status(error.status(), error.to_string()),
+        }
+    }
+
     /// Builds the response in the format of the request. A partly rejected request gets an error status, as in
     /// Prometheus, rather than 200 with `partial_success`, because 200 promises that every point is stored.
     fn respond(self, format: Option<Format>) -> Response {

@@ -5,8 +5,15 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use axum::extract::{FromRequestParts, MatchedPath};
+use http::HeaderMap;
 use http::request::Parts;
-use pharos_query::engine::QueryOrigin;
+use pharos_query::engine::{Caller, QueryOrigin};
+
+use crate::authorization::Authorized;
+use crate::authorization::credentials::VerifiedUser;
+
+/// Maximum length of a header's value that is recorded.
+const HEADER_BYTES_MAX: usize = 128;
 
 /// The remote address of a request's connection.
 #[derive(Clone, Copy, Debug)]
@@ -27,6 +34,25 @@ impl<S: Sync> FromRequestParts<S> for RequestOrigin {
             client_ip: client.map(|ClientAddress(address)| address.ip().to_string()).unwrap_or_default(),
             method: parts.method.to_string(),
             path: path.map_or_else(|| parts.uri.path(), MatchedPath::as_str).to_owned(),
+            caller: Caller {
+                identity: identity(parts).map(str::to_owned),
+                user: header_text(&parts.headers, "x-grafana-user"),
+                dashboard: header_text(&parts.headers, "x-dashboard-uid"),
+                panel: header_text(&parts.headers, "x-panel-id"),
+            },
         })))
     }
+}
+
+/// Returns the name of the identity in `auth.yml`, or else that of the user in `--web.config.file`.
+pub(crate) fn identity(request: &Parts) -> Option<&str> {
+    let granted = request.extensions.get::<Authorized>().and_then(Authorized::caller);
+    let user = || request.extensions.get::<VerifiedUser>().map(|VerifiedUser(name)| name.as_str());
+    granted.map(|identity| identity.name.as_str()).or_else(user)
+}
+
+/// Returns the beginning of a header's value.
+pub(crate) fn header_text(headers: &HeaderMap, name: &str) -> Option<String> {
+    let value = headers.get(name)?.as_bytes();
+    Some(String::from_utf8_lossy(&value[..value.len().min(HEADER_BYTES_MAX)]).into_owned())
 }

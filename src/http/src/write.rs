@@ -1,9 +1,12 @@
 //! The remote-write receiver, at `/api/v1/write` and `/api/v1/push`.
 
 mod rate_charge;
+mod sender;
+
+use std::sync::Arc;
 
 use axum::body::Body;
-use axum::extract::State;
+use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
 use http::{HeaderMap, HeaderValue, StatusCode, header};
 use pharos_ingest::receive::{WriteError, WriteSummary};
@@ -13,17 +16,13 @@ use pharos_node::App;
 use pharos_remote_write::manager::CLUSTER_HEADER;
 
 pub(super) use self::rate_charge::RateCharge;
+pub(super) use self::sender::Sender;
 use super::authorization::Authorized;
 use super::body::BodyError;
 use super::error::{ApiError, with_retry_after};
 use crate::HttpState;
 
-pub(crate) async fn remote_write(
-    State(state): State<HttpState>,
-    authorized: Authorized,
-    headers: HeaderMap,
-    body: Body,
-) -> Response {
+pub(crate) async fn remote_write(State(state): State<HttpState>, authorized: Authorized, request: Request) -> Response {
     if !state.app.flags.web_remote_write {
         return (
             StatusCode::NOT_FOUND,
@@ -31,7 +30,20 @@ pub(crate) async fn remote_write(
         )
             .into_response();
     }
-    let (version, written) = write(&state, &authorized, &headers, body).await;
+    let (head, body) = request.into_parts();
+    let sender = match authorized.tenant() {
+        Ok(tenant) => Sender::new(&state.app, tenant, head),
+        Err(error) => return error.into_response(),
+    };
+
+    let (version, written) = write(&state, &sender, body).await;
+    match &written {
+        Ok(_) => {}
+        Err(WriteRejection::Tenant(error)) => sender.record_api_error(error),
+        Err(WriteRejection::Body(error)) => sender.record_body_error(error),
+        Err(WriteRejection::Write(error)) => sender.record_write_error(error),
+    }
+
     let stored = stored(&written).unwrap_or_default();
     let mut response = match written {
         Ok(summary) if summary.is_wholly_deduplicated() => StatusCode::ACCEPTED.into_response(),
@@ -75,13 +87,12 @@ enum WriteRejection {
 /// Handles a write. Also returns the protocol version if the request was admitted.
 async fn write(
     state: &HttpState,
-    authorized: &Authorized,
-    headers: &HeaderMap,
+    sender: &Arc<Sender>,
     body: Body,
 ) -> (Option<Version>, Result<WriteSummary, WriteRejection>) {
-    match admit(&state.app, authorized, headers) {
-        Ok((tenant, admission)) => {
-            let charge = RateCharge::new(state.app.node.limits(), &tenant, admission.submitted());
+    match admit(&state.app, sender) {
+        Ok(admission) => {
+            let charge = RateCharge::new(&state.app.node, &sender.tenant, admission.submitted());
             let (version, written) = (admission.version(), receive(state, admission, body).await);
             charge.finish(stored(&written).map(|stored| stored.samples));
             (Some(version), written)
@@ -91,11 +102,12 @@ async fn write(
 }
 
 /// Runs all checks that do not need the body, before it is read.
-fn admit(app: &App, authorized: &Authorized, headers: &HeaderMap) -> Result<(TenantId, Admission), WriteRejection> {
-    let tenant = authorized.tenant().map_err(WriteRejection::Tenant)?;
+fn admit(app: &App, sender: &Arc<Sender>) -> Result<Admission, WriteRejection> {
+    let tenant = &sender.tenant;
+    let headers = &sender.request.headers;
     // Only the default tenant is sent by remote write, so a cluster may write to itself under another tenant without a
     // loop.
-    if tenant == TenantId::anonymous() && headers.get(CLUSTER_HEADER).is_some_and(|from| from == app.node.cluster_id())
+    if *tenant == TenantId::anonymous() && headers.get(CLUSTER_HEADER).is_some_and(|from| from == app.node.cluster_id())
     {
         app.receiver.count_refused(&WriteError::OwnSender);
         return Err(WriteRejection::Write(WriteError::OwnSender));
@@ -103,10 +115,9 @@ fn admit(app: &App, authorized: &Authorized, headers: &HeaderMap) -> Result<(Ten
     let text = |name| headers.get(name).and_then(|value: &HeaderValue| value.to_str().ok());
     let about =
         RequestHeaders { content_type: text(header::CONTENT_TYPE), content_encoding: text(header::CONTENT_ENCODING) };
-    let admission = Admission::new(&app.receiver, &tenant, about).map_err(WriteRejection::Write)?;
-    app.node.limits().admit_write(&tenant).map_err(|error| WriteRejection::Tenant(error.into()))?;
-    let admission = admission.with_rules(app.tenant_rules(&tenant));
-    Ok((tenant, admission))
+    let admission = Admission::new(&app.receiver, tenant, about).map_err(WriteRejection::Write)?;
+    app.node.limits().admit_write(tenant).map_err(|error| WriteRejection::Tenant(error.into()))?;
+    Ok(admission.with_rules(app.tenant_rules(tenant)).with_refusal_observer(sender.observer()))
 }
 
 async fn receive(

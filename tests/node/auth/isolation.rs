@@ -26,7 +26,7 @@ const READ: &str = "POST /arrow[.]flight.*|POST /api/v1/rules/backtest|GET /api/
     GET /distributor/ha_tracker|GET /mimir/(prometheus/|alertmanager/api/v2/|api/(v1|prom)/rules).*|\
     GET /federate|.* /api/v1/(query|query_range|query_exemplars|explain|sql|read|labels|label/.*|series|\
     alert_history|cardinality/.*|targets|targets/metadata|scrape_pools|\
-    metadata|user_limits|user_stats|notifications|status/(tsdb|tsdb/blocks|metric_usage|usage|active_queries|slow_queries|kubernetes))";
+    metadata|user_limits|user_stats|notifications|status/(tsdb|tsdb/blocks|metric_usage|usage|active_queries|slow_queries|refusals|kubernetes))";
 /// The routes that apply the matchers of a grant, and the others that read several tenants at once.
 const SCOPED: &str = "GET /federate|POST /arrow[.]flight.*|\
     .* /api/v1/(query|query_range|query_exemplars|explain|sql|read|labels|label/.*|series|alert_history|cardinality/.*)";
@@ -41,7 +41,7 @@ const READ_ANONYMOUS: &str = "GET /api/v2/.*|GET /pushgateway(/api/v1)?/metrics|
     GET /api/v1/(rules|alerts|alertmanagers|status/notifications)";
 const WRITE_ANONYMOUS: &str = "POST /api/v2/alerts|.* /pushgateway/metrics/.*";
 const ADMIN_ANONYMOUS: &str = "(POST|DELETE) /api/v2/silence.*|PUT /pushgateway/api/v1/admin/wipe";
-const ALSO_OPERATOR: &str = ".* /api/v1/status/(active_queries.*|slow_queries|kubernetes)";
+const ALSO_OPERATOR: &str = ".* /api/v1/status/(active_queries.*|slow_queries|refusals|kubernetes)";
 /// The routes of `/api/v1` that are about the request's tenant only below `/mimir`.
 const PER_TENANT: [&str; 3] = ["GET /api/v1/rules", "GET /api/v1/alerts", "GET /api/v1/status/notifications"];
 

@@ -1,4 +1,4 @@
-/** The tenants page: the usage and limits of the selected tenant, and for an operator those of all tenants. */
+/** The tenants page: the usage, limits and refused pushes of the selected tenant, and for an operator those of all tenants. */
 import { ANONYMOUS, hasRole } from "../access/grants";
 import { canRead, chooseTenant, session, tenant } from "../access/session";
 import { get, getPlain } from "../api/client";
@@ -11,13 +11,14 @@ import { Empty, Note, Unknown, Warnings } from "../parts/notes";
 import { Filter, PageHead } from "../parts/page";
 import { Pill } from "../parts/pill";
 import { Fields } from "../state/fields";
+import { Refusals } from "./refusals";
 import { byUrgency, pressure, share, toneOf, type Usage } from "./usage";
 
 const EVERY_MS = 15_000;
 const ROWS = 100;
 
 export function TenantsPage() {
-  return canRead("cluster") ? <AllTenants /> : <><PageHead title="Tenants" /><SelectedTenant /></>;
+  return canRead("cluster") ? <AllTenants /> : <><PageHead title="Tenants" /><SelectedTenant /><Refusals /></>;
 }
 
 const ownUsage = () => Promise.all([getPlain<{ numSeries: number; ingestionRate: number }>("user_stats"), getPlain<Record<string, unknown>>("user_limits")]);
@@ -51,6 +52,7 @@ function AllTenants() {
     <PageHead title="Tenants" polled={polled}><Filter value={filter} onChange={setFilter} placeholder="tenant" /></PageHead>
     <Warnings warnings={polled.data?.warnings} />
     {canRead("tenant") && <SelectedTenant />}
+    <Refusals filter={filter} hidesWarnings={!isComplete} />
     {found.length > 0 && <section class="card">
       <h2>{many(found.length, "tenant")}</h2>
       <table class="stacked usage">

@@ -92,19 +92,19 @@ impl BatchBuilder<'_> {
             unreachable!("the first pass found a series here")
         };
         meter.add(LABEL_COPIES * series.labels.len() + FRESH_SAMPLE_BYTES * samples.len())?;
+        let name = || labels::series_name(series.labels);
         let labels = match labels::of_series(series.labels, self.limits) {
             Ok(labels) => labels,
             Err(LabelsError::Wire(error)) => return Err(error.into()),
             Err(LabelsError::Series(error)) => {
                 self.decoded.rejections.histograms += self.scratch.histograms.count_in(samples.clone());
-                self.decoded.rejections.add_series(&error, samples.len());
+                self.decoded.rejections.add_series(&error, samples.len(), name);
                 return Ok(());
             }
         };
         if let Err(reason) = self.scratch.label_limits.check(&labels) {
             self.decoded.rejections.histograms += self.scratch.histograms.count_in(samples.clone());
-            let text = || format!("{reason}: series {}", labels::series_name(series.labels));
-            self.decoded.rejections.add(LABEL_LIMIT, samples.len(), text);
+            self.decoded.rejections.add(LABEL_LIMIT, samples.len(), || format!("{reason}: series {}", name()), name);
             return Ok(());
         }
         self.exemplars(&series, &labels)?;

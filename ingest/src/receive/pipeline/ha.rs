@@ -35,7 +35,7 @@ impl Receiver {
             let (decoded, scratch);
             (part, decoded, scratch) = self.decode(permit, part, memory.clone(), ts_max).await?;
             let decoded = decoded?;
-            if self.has_waiting_deltas(&permit.tenant, decoded, scratch, total).await? {
+            if self.has_waiting_deltas(permit, decoded, scratch, total).await? {
                 total.retry.get_or_insert(WriteError::AwaitsDelta);
                 report_waiting_deltas(&permit.tenant, rules, &mut part).await;
             }
@@ -47,7 +47,7 @@ impl Receiver {
             let mut decoded = decoded?;
             decoded.batch.in_order_only = true;
             permit.submitted.add(decoded.samples - decoded.rejections.samples);
-            total.add(self.store(&permit.tenant, decoded, scratch).await)?;
+            total.add(self.store(permit, decoded, scratch).await)?;
         }
         part.pass = Pass::Rest;
         let (part, decoded, scratch) = self.decode(permit, part, memory, ts_max).await?;
@@ -59,14 +59,14 @@ impl Receiver {
     /// Asks the store about the deltas of standbys, and returns whether the copy of one has yet to be counted.
     async fn has_waiting_deltas(
         self: &Arc<Self>,
-        tenant: &TenantId,
+        permit: &RequestPermit,
         decoded: Decoded,
         scratch: Scratch,
         total: &mut Total,
     ) -> Result<bool, WriteError> {
         let oldest_ms = self.clock.now_ms() - AWAITED_DELTA_AGE_MAX_MS;
         let may_wait = decoded.batch.timestamps().any(|ts| ts >= oldest_ms);
-        let (summary, rejections) = self.append(tenant, decoded, scratch).await?;
+        let (summary, rejections) = self.append(&permit.tenant, decoded, scratch).await?;
         let awaited = rejections.count(RejectReason::AwaitedDelta.reason());
         if may_wait && awaited > 0 {
             return Ok(true);
@@ -74,7 +74,8 @@ impl Receiver {
         self.metrics.expired_deltas.inc_by(awaited as u64);
         self.metrics.deduplicated.inc_by(summary.duplicates as u64);
         let (samples, histograms) = (rejections.samples, rejections.histograms);
-        total.add(self.write_result(WriteSummary { samples, histograms, ..WriteSummary::default() }, rejections))?;
+        let summary = WriteSummary { samples, histograms, ..WriteSummary::default() };
+        total.add(self.write_result(permit, summary, rejections))?;
         Ok(false)
     }
 

@@ -1,0 +1,88 @@
+//! Attributes the refusals of a push to its tenant and its client.
+
+use std::sync::Arc;
+
+use http::StatusCode;
+use http::request::Parts;
+use pharos_ingest::receive::{RefusalObserver, RefusedSamples, WriteError};
+use pharos_model::TenantId;
+use pharos_node::App;
+use pharos_write::refusals::{Client, Example, Refusal};
+
+use crate::body::BodyError;
+use crate::error::ApiError;
+use crate::request_origin::{ClientAddress, header_text, identity};
+
+/// The reason for a request that its sender repeats, so that nothing is lost yet.
+const RETRY_LATER: &str = "retry_later";
+
+/// The tenant and the head of a push.
+pub(crate) struct Sender {
+    app: Arc<App>,
+    pub tenant: TenantId,
+    pub request: Parts,
+}
+
+impl Sender {
+    pub(crate) fn new(app: &Arc<App>, tenant: TenantId, request: Parts) -> Arc<Self> {
+        Arc::new(Self { app: app.clone(), tenant, request })
+    }
+
+    /// Returns the observer of the samples that are refused one by one.
+    pub(crate) fn observer(self: &Arc<Self>) -> RefusalObserver {
+        let sender = self.clone();
+        RefusalObserver::new(move |reason, RefusedSamples { count, message, series }| {
+            sender.record(reason, Example { samples: Some(count), series, message, client: sender.client() });
+        })
+    }
+
+    pub(crate) fn record_api_error(&self, error: &ApiError) {
+        self.record_status(error.status(), error.message.clone());
+    }
+
+    pub(crate) fn record_body_error(&self, error: &BodyError) {
+        match error {
+            // The client has gone, and sees a network error instead of the status.
+            BodyError::Broken(_) => self.record_whole(RETRY_LATER, error.to_string()),
+            _ => self.record_status(error.status(), error.to_string()),
+        }
+    }
+
+    pub(crate) fn record_write_error(&self, error: &WriteError) {
+        match error {
+            // The observer has seen the samples of the first, and the others are the normal course of an HA pair.
+            WriteError::PartlyRejected { .. } | WriteError::AwaitsElection { .. } | WriteError::AwaitsDelta => {}
+            _ => self.record_status(error.status(), error.to_string()),
+        }
+    }
+
+    /// Records that the request was refused as a whole.
+    pub(crate) fn record_status(&self, status: StatusCode, message: String) {
+        let reason = match status {
+            StatusCode::TOO_MANY_REQUESTS => "rate_limit",
+            StatusCode::PAYLOAD_TOO_LARGE => "too_large",
+            _ if status.is_client_error() => "bad_request",
+            _ => RETRY_LATER,
+        };
+        self.record_whole(reason, message);
+    }
+
+    fn record_whole(&self, reason: &'static str, message: String) {
+        self.record(reason, Example { samples: None, series: String::new(), message, client: self.client() });
+    }
+
+    fn record(&self, reason: &'static str, example: Example) {
+        self.app.node.usage().record_refusal(&self.tenant, Refusal { reason, example });
+    }
+
+    fn client(&self) -> Client {
+        let header = |name| header_text(&self.request.headers, name).unwrap_or_default();
+        let address = self.request.extensions.get::<ClientAddress>();
+        Client {
+            address: address.map(|ClientAddress(address)| address.ip().to_canonical().to_string()).unwrap_or_default(),
+            forwarded_for: header("x-forwarded-for"),
+            user_agent: header("user-agent"),
+            identity: identity(&self.request).unwrap_or_default().to_owned(),
+        }
+    }
+}

@@ -36,7 +36,7 @@ pub use memory::RequestMemory;
 pub use metadata::MetadataStore;
 pub use metrics::Metrics;
 pub(crate) use pipeline::RequestPermit;
-pub use pipeline::{Receiver, ReceiverConfig};
+pub use pipeline::{CacheUsage, Receiver, ReceiverConfig};
 pub use rejections::{RefusalObserver, RefusedSamples};
 pub use request::{Exemplar, RequestField, RequestMetadata, RequestReader, Series};
 pub use response::{NeedsTooMuchMemory, Skipped, WriteError, WriteSummary};

@@ -35,6 +35,8 @@ pub struct SeriesCache {
     generation: AtomicU8,
     /// The shard that [`Self::maintain`] checks next.
     next_to_sweep: AtomicU32,
+    /// The number of entries that did not fit, since [`Self::take_left_out`].
+    left_out: AtomicU64,
 }
 
 #[derive(Debug, Default)]
@@ -61,6 +63,7 @@ impl SeriesCache {
             slots_per_shard_max: bytes_max / SHARDS / size_of::<Slot>(),
             generation: AtomicU8::new(1),
             next_to_sweep: AtomicU32::new(0),
+            left_out: AtomicU64::new(0),
         }
     }
 
@@ -87,16 +90,23 @@ impl SeriesCache {
         let keys: Vec<u128> = entries.iter().map(|(key, _)| *key).collect();
         let order = order_by_shard(&keys);
         let mut from = 0;
+        let mut left_out = 0;
         for (shard, to) in self.shards.iter().zip(order.ends) {
             if from < to {
                 let mut shard = shard.write();
                 for at in &order.positions[from..to] {
                     let (key, handle) = entries[*at as usize];
-                    shard.put(key, handle.0, generation, self.slots_per_shard_max);
+                    left_out += u64::from(!shard.put(key, handle.0, generation, self.slots_per_shard_max));
                 }
             }
             from = to;
         }
+        self.left_out.fetch_add(left_out, Ordering::Relaxed);
+    }
+
+    /// Returns the number of entries that did not fit since the last call.
+    pub fn take_left_out(&self) -> u64 {
+        self.left_out.swap(0, Ordering::Relaxed)
     }
 
     /// Starts a new generation. [`Self::maintain`] then evicts the entries that were not used in the previous one.
@@ -191,17 +201,19 @@ impl Shard {
         }
     }
 
-    fn put(&mut self, key: u128, handle: u64, generation: u8, slots_max: usize) {
+    /// Returns `false` if the key is new and the shard is full.
+    fn put(&mut self, key: u128, handle: u64, generation: u8, slots_max: usize) -> bool {
         let (tag, low) = split(key);
         let slot = Slot { tag_and_generation: AtomicU64::new(tag | u64::from(generation)), low, handle };
         if self.slots.is_empty() || (self.find(key, generation).is_none() && self.is_too_full(self.used + 1)) {
             let grown = (self.slots.len() / 4 * 5).max(SLOTS_MIN).min(slots_max);
             if grown <= self.slots.len() {
-                return;
+                return false;
             }
             self.rebuild(grown, |_| true);
         }
         self.used += usize::from(self.insert_slot(slot));
+        true
     }
 
     /// Returns whether `used` exceeds a load factor of 4/5, at which a lookup takes three probes on average.
@@ -330,6 +342,7 @@ mod tests {
         assert!(cache.memory_bytes() <= 1 << 20);
         assert_eq!(found(&cache, &first), first.len());
         assert!(found(&cache, &later) > 5_000);
+        assert_eq!([cache.take_left_out(), cache.take_left_out()], [100_000 - cache.len() as u64, 0]);
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Divides the memory of a node among its uses. Each user enforces its own share.
 //!
-//! Copies of heads, compaction, alerts and one large request may exceed their shares, and borrow the excess from the
-//! queries. What is not assigned is the reserve for compaction, rules and the process itself.
+//! Copies of heads, compaction, alerts, the series cache and one large request may exceed their shares, and borrow the
+//! excess from the queries. What is not assigned is the reserve for compaction, rules and the process itself.
 
 mod available;
 mod resident;
@@ -101,6 +101,12 @@ impl MemoryShares {
     /// Returns the part of `file_cache` that is for indexes. The rest is for decompressed pages.
     pub fn index_cache(&self) -> usize {
         (self.file_cache / 4 * 3).max(self.file_cache.saturating_sub(PAGE_CACHE_BYTES_MAX))
+    }
+
+    /// Returns the size of the series cache with all that it may borrow. Behind a load balancer, it needs room for the
+    /// series of the whole cluster. A larger loan would leave too little for the largest query that is allowed.
+    pub fn series_cache_max(&self) -> usize {
+        self.series_cache + self.queries / 4
     }
 
     /// Returns the memory that one request may use. It is less than the default share of the queries, which lend it.
@@ -252,6 +258,15 @@ mod tests {
         let shares = |gib: usize| MemoryShares::divide(gib * GIB, 24, Requested::default());
         assert_eq!([25, 100].map(|gib| shares(gib).index_cache()), [GIB / 4 * 3, 4 * GIB - GIB / 4]);
         assert_eq!(shares(1_024).queries * 100 / (1_024 * GIB), 46);
+    }
+
+    #[test]
+    fn nodes_of_the_size_in_the_sizing_guide_can_cache_the_series_of_their_cluster() {
+        for (series, nodes) in [(1_000_000, 3), (1_000_000, 6), (10_000_000, 6), (10_000_000, 9), (100_000_000, 9)] {
+            let shares = MemoryShares::divide(series * 3 / nodes * 1_200, 8 * nodes as u16, Requested::default());
+            // A full table has 30 bytes for each series.
+            assert!(shares.series_cache_max() / 31 > series, "{series} series on {nodes} nodes");
+        }
     }
 
     #[test]

@@ -178,7 +178,7 @@ async fn start_parts(
     let receiver = Receiver::new(
         ReceiverConfig {
             metadata_labels,
-            cache_bytes_max: shares.series_cache,
+            cache_bytes_max: shares.series_cache_max(),
             ..ReceiverConfig::new(u128::from_le_bytes(pharos_maintenance::open_error::random_bytes()?))
         },
         node.router().clone(),
@@ -305,7 +305,13 @@ async fn start_parts(
     };
     registry.register(Box::new(costs.gauge.clone()))?;
     tasks.spawn("leader-costs", Need::Optional, costs, CostReporter::run);
-    let sender_health = SenderHealth { cluster: node.cluster.clone(), connections: begun.connections };
+    let sender_health = SenderHealth {
+        cluster: node.cluster.clone(),
+        connections: begun.connections,
+        receiver: receiver.clone(),
+        queries: budget.clone(),
+        cache_share_bytes: shares.series_cache,
+    };
     tasks.spawn("sender-health", Need::Optional, sender_health, SenderHealth::run);
     node.usage.rates.metrics.register(&registry)?;
     tasks.spawn("tenant-metrics", Need::Optional, node.usage.clone(), UsageSource::export);

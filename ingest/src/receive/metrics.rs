@@ -12,6 +12,7 @@ pub struct Metrics {
     pub(super) refused_requests: IntCounterVec,
     pub(super) invalid_labels: IntCounter,
     pub(super) fresh: IntCounter,
+    pub(super) uncached: IntCounter,
     pub(super) stale: IntCounter,
     pub(super) dropped: IntCounter,
     pub(super) dropped_metadata: IntCounter,
@@ -54,6 +55,10 @@ impl Metrics {
             fresh: counter(
                 "pharos_remote_write_parsed_series_total",
                 "Series whose labels had to be parsed because they were not in the series cache.",
+            )?,
+            uncached: counter(
+                "pharos_remote_write_uncached_samples_total",
+                "Samples that were stored with their labels, and whose series did not fit into the series cache.",
             )?,
             stale: counter(
                 "pharos_remote_write_stale_handles_total",

@@ -70,6 +70,14 @@ impl ReceiverConfig {
     }
 }
 
+/// The size of the series cache, and the totals from which its misses for lack of room follow.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct CacheUsage {
+    pub bytes: usize,
+    pub samples: u64,
+    pub uncached_samples: u64,
+}
+
 /// Receives the write requests of all tenants.
 pub struct Receiver {
     decoder: Decoder,
@@ -123,6 +131,16 @@ impl Receiver {
     /// Returns the metric metadata that senders have reported.
     pub fn metadata(&self) -> &Arc<MetadataStore> {
         &self.metadata
+    }
+
+    /// Returns the state of the series cache. It also evicts old series, so that the cache shrinks when senders stop.
+    pub fn check_cache(&self) -> CacheUsage {
+        self.maintain_cache();
+        CacheUsage {
+            bytes: self.cache.memory_bytes(),
+            samples: self.metrics.samples.get(),
+            uncached_samples: self.metrics.uncached.get(),
+        }
     }
 
     /// Returns the maximum accepted body size on the wire, in bytes.
@@ -353,6 +371,7 @@ impl Receiver {
             self.cache.advance_generation();
         }
         self.cache.maintain();
+        self.metrics.uncached.inc_by(self.cache.take_left_out());
         self.metrics.cache_bytes.set(self.cache.memory_bytes() as i64);
     }
 }

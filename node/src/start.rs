@@ -72,6 +72,8 @@ use crate::{
 const METADATA_METRICS_MAX: usize = 20_000;
 /// Maximum number of waiting queries on an overloaded node, unless `--web.max-connections` is set.
 const QUERY_BACKLOG_MAX: usize = 128;
+/// Waiting pushes leave this many connections for running pushes, queries and probes.
+const CONNECTIONS_WITHOUT_WAITING_PUSHES: usize = 1024;
 
 /// The process state that exists before the node is open.
 #[derive(Debug)]
@@ -179,6 +181,7 @@ async fn start_parts(
         ReceiverConfig {
             metadata_labels,
             cache_bytes_max: shares.series_cache_max(),
+            requests_waiting_max: begun.connections.limit.saturating_sub(CONNECTIONS_WITHOUT_WAITING_PUSHES),
             ..ReceiverConfig::new(u128::from_le_bytes(pharos_maintenance::open_error::random_bytes()?))
         },
         node.router().clone(),

@@ -118,6 +118,17 @@ impl Admission {
         Ok(Self { permit: receiver.permit(tenant)?, format, encoding, settings })
     }
 
+    /// Like [`Self::new`], but waits a few seconds if too many requests are in flight.
+    pub async fn in_turn(
+        receiver: &Arc<Receiver>,
+        tenant: &TenantId,
+        headers: ExportHeaders<'_>,
+        settings: Arc<Settings>,
+    ) -> Result<Self, ExportError> {
+        let (format, encoding) = headers.check()?;
+        Ok(Self { permit: receiver.permit_in_turn(tenant).await?, format, encoding, settings })
+    }
+
     /// Charges the decompressed and decoded request to `memory`.
     pub fn with_memory(mut self, memory: RequestMemory) -> Self {
         self.permit.memory = memory;

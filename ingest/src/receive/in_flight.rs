@@ -2,17 +2,21 @@
 //!
 //! Below the limit, every request is admitted. At the limit, a tenant with less than an equal share is still admitted,
 //! from a reserve. It does not wait for a free permit, because a slow upload can hold one for minutes. The tenants
-//! above their share are refused until the total is below the limit again.
+//! above their share wait in a [`Gate`] until the total is below the limit again, and are refused if that takes long.
+
+mod gate;
 
 use std::collections::HashMap;
 
 use pharos_model::TenantId;
 
+pub(super) use self::gate::{Gate, Place};
+
 /// The reserve is the limit divided by this number.
 const RESERVE_DIVISOR: usize = 2;
 
 #[derive(Debug)]
-pub(super) struct InFlight {
+struct InFlight {
     limit: usize,
     total: usize,
     /// The tenants that have requests in flight.
@@ -20,12 +24,12 @@ pub(super) struct InFlight {
 }
 
 impl InFlight {
-    pub(super) fn new(limit: usize) -> Self {
+    fn new(limit: usize) -> Self {
         Self { limit, total: 0, by_tenant: HashMap::new() }
     }
 
-    /// Counts a request, and returns `false` instead if it must be refused.
-    pub(super) fn admit(&mut self, tenant: &TenantId) -> bool {
+    /// Counts a request, and returns `false` instead if there is no room for it.
+    fn admit(&mut self, tenant: &TenantId) -> bool {
         if self.total >= self.limit && !self.may_use_reserve(tenant) {
             return false;
         }
@@ -34,7 +38,7 @@ impl InFlight {
         true
     }
 
-    pub(super) fn release(&mut self, tenant: &TenantId) {
+    fn release(&mut self, tenant: &TenantId) {
         let held = self.by_tenant.get_mut(tenant).expect("only an admitted request is released");
         self.total -= 1;
         *held -= 1;

@@ -19,6 +19,7 @@ pub struct Metrics {
     pub(super) deduplicated: IntCounter,
     pub(super) expired_deltas: IntCounter,
     pub(super) in_flight: IntGauge,
+    pub(super) waiting: IntGauge,
     pub(super) cache_bytes: IntGauge,
 }
 
@@ -83,6 +84,10 @@ impl Metrics {
             in_flight: gauge(
                 "pharos_remote_write_in_flight_requests",
                 "Remote-write and OTLP requests that are being served.",
+            )?,
+            waiting: gauge(
+                "pharos_remote_write_waiting_requests",
+                "Remote-write and OTLP requests that wait because too many are being served.",
             )?,
             cache_bytes: gauge(
                 "pharos_remote_write_series_cache_bytes",

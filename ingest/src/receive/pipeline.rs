@@ -17,7 +17,7 @@ use pharos_model::{Clock, TenantId, TimestampMs};
 use tokio::sync::Semaphore;
 
 use super::decoder::{Decoded, Decoder, SampleOrigins, Scratch};
-use super::in_flight::InFlight;
+use super::in_flight::{Gate, Place};
 use super::limits::RequestLimits;
 use super::rejections::{INVALID_LABELS, RefusalObserver, RefusedSamples, Rejections};
 use super::response::Total;
@@ -45,8 +45,10 @@ pub struct ReceiverConfig {
     pub limits: RequestLimits,
     /// Memory limit of the cache from raw label bytes to series handles. Each series takes about 35 bytes.
     pub cache_bytes_max: usize,
-    /// The number of concurrent requests from which tenants above their share are rejected with a retryable error.
+    /// The number of concurrent requests from which tenants above their share have to wait.
     pub requests_in_flight_max: usize,
+    /// The number of requests that may wait. Further ones are rejected with a retryable error.
+    pub requests_waiting_max: usize,
     /// Samples further in the future than this are rejected.
     pub ahead_max: Duration,
     /// The hash seed, which must be random and secret. See [`SeriesHasher`].
@@ -57,12 +59,13 @@ pub struct ReceiverConfig {
 
 impl ReceiverConfig {
     /// Returns the default configuration: [`RequestLimits::default`], a 256 MiB cache (seven million series), 256
-    /// concurrent requests, and samples up to 10 minutes in the future.
+    /// concurrent requests and no waiting ones, and samples up to 10 minutes in the future.
     pub fn new(seed: u128) -> Self {
         Self {
             limits: RequestLimits::default(),
             cache_bytes_max: 256 << 20,
             requests_in_flight_max: 256,
+            requests_waiting_max: 0,
             ahead_max: Duration::from_secs(600),
             seed,
             metadata_labels: false,
@@ -88,7 +91,7 @@ pub struct Receiver {
     metadata: Arc<MetadataStore>,
     clock: Arc<dyn Clock>,
     metrics: Metrics,
-    in_flight: Mutex<InFlight>,
+    gate: Arc<Gate>,
     in_flight_max: usize,
     decoders: Arc<Semaphore>,
     ahead_ms: TimestampMs,
@@ -117,8 +120,8 @@ impl Receiver {
             sink,
             metadata,
             clock,
+            gate: Gate::new(config.requests_in_flight_max, config.requests_waiting_max, metrics.waiting.clone()),
             metrics,
-            in_flight: Mutex::new(InFlight::new(config.requests_in_flight_max)),
             in_flight_max: config.requests_in_flight_max,
             decoders: Arc::new(Semaphore::new(DECODERS_PER_CORE * cores)),
             ahead_ms: config.ahead_max.as_millis() as TimestampMs,
@@ -154,11 +157,20 @@ impl Receiver {
 
     /// Admits a request, unless too many are in flight.
     pub(crate) fn permit(self: &Arc<Self>, tenant: &TenantId) -> Result<RequestPermit, WriteError> {
-        if !self.in_flight.lock().admit(tenant) {
+        self.permit_for(tenant, self.gate.try_enter(tenant))
+    }
+
+    /// Like [`Self::permit`], but waits a few seconds for other requests to finish.
+    pub(crate) async fn permit_in_turn(self: &Arc<Self>, tenant: &TenantId) -> Result<RequestPermit, WriteError> {
+        self.permit_for(tenant, self.gate.enter(tenant).await)
+    }
+
+    fn permit_for(self: &Arc<Self>, tenant: &TenantId, place: Option<Place>) -> Result<RequestPermit, WriteError> {
+        let Some(place) = place else {
             let error = WriteError::Busy { max: self.in_flight_max };
             self.count_refused(&error);
             return Err(error);
-        }
+        };
         self.metrics.in_flight.inc();
         Ok(RequestPermit {
             receiver: self.clone(),
@@ -167,6 +179,7 @@ impl Receiver {
             rules: TenantRules::default(),
             refusals: RefusalObserver::default(),
             tenant: tenant.clone(),
+            _place: place,
         })
     }
 
@@ -410,6 +423,7 @@ pub(crate) struct RequestPermit {
     pub(crate) rules: TenantRules,
     pub(crate) refusals: RefusalObserver,
     pub(crate) tenant: TenantId,
+    _place: Place,
 }
 
 impl RequestPermit {
@@ -433,7 +447,6 @@ impl RequestPermit {
 
 impl Drop for RequestPermit {
     fn drop(&mut self) {
-        self.receiver.in_flight.lock().release(&self.tenant);
         self.receiver.metrics.in_flight.dec();
     }
 }

@@ -24,6 +24,16 @@ impl Admission {
         Ok(Self { permit: receiver.permit(tenant)?, version })
     }
 
+    /// Like [`Self::new`], but waits a few seconds if too many requests are in flight.
+    pub async fn in_turn(
+        receiver: &Arc<Receiver>,
+        tenant: &TenantId,
+        headers: RequestHeaders<'_>,
+    ) -> Result<Self, WriteError> {
+        let version = headers.check().inspect_err(|error| receiver.count_refused(error))?;
+        Ok(Self { permit: receiver.permit_in_turn(tenant).await?, version })
+    }
+
     /// Charges the decompressed and decoded request to `memory`.
     pub fn with_memory(mut self, memory: RequestMemory) -> Self {
         self.permit.memory = memory;

@@ -67,7 +67,7 @@ async fn store(
     let about =
         ExportHeaders { content_type: text(header::CONTENT_TYPE), content_encoding: text(header::CONTENT_ENCODING) };
     let admission =
-        Admission::new(&app.receiver, tenant, about, app.otlp_settings(tenant)).map_err(Rejection::Export)?;
+        Admission::in_turn(&app.receiver, tenant, about, app.otlp_settings(tenant)).await.map_err(Rejection::Export)?;
     app.node.limits().admit_write(tenant).map_err(|error| Rejection::Tenant(error.into()))?;
     let admission = admission.with_rules(app.tenant_rules(tenant)).with_refusal_observer(sender.observer());
     let format = admission.format();

@@ -90,7 +90,7 @@ async fn write(
     sender: &Arc<Sender>,
     body: Body,
 ) -> (Option<Version>, Result<WriteSummary, WriteRejection>) {
-    match admit(&state.app, sender) {
+    match admit(&state.app, sender).await {
         Ok(admission) => {
             let charge = RateCharge::new(&state.app.node, &sender.tenant, admission.submitted());
             let (version, written) = (admission.version(), receive(state, admission, body).await);
@@ -102,7 +102,7 @@ async fn write(
 }
 
 /// Runs all checks that do not need the body, before it is read.
-fn admit(app: &App, sender: &Arc<Sender>) -> Result<Admission, WriteRejection> {
+async fn admit(app: &App, sender: &Arc<Sender>) -> Result<Admission, WriteRejection> {
     let tenant = &sender.tenant;
     let headers = &sender.request.headers;
     // Only the default tenant is sent by remote write, so a cluster may write to itself under another tenant without a
@@ -115,7 +115,7 @@ fn admit(app: &App, sender: &Arc<Sender>) -> Result<Admission, WriteRejection> {
     let text = |name| headers.get(name).and_then(|value: &HeaderValue| value.to_str().ok());
     let about =
         RequestHeaders { content_type: text(header::CONTENT_TYPE), content_encoding: text(header::CONTENT_ENCODING) };
-    let admission = Admission::new(&app.receiver, tenant, about).map_err(WriteRejection::Write)?;
+    let admission = Admission::in_turn(&app.receiver, tenant, about).await.map_err(WriteRejection::Write)?;
     app.node.limits().admit_write(tenant).map_err(|error| WriteRejection::Tenant(error.into()))?;
     Ok(admission.with_rules(app.tenant_rules(tenant)).with_refusal_observer(sender.observer()))
 }

@@ -1,6 +1,6 @@
 //! One Raft group on this node: its Raft log, state machine, openraft core and proposer.
 //!
-//! If this node is the only voter, it is the leader by the time the group is open. A group with other voters opens
+//! If this node is the only member, it is the leader by the time the group is open. A group with other members opens
 //! immediately; it follows the current leader, or holds an election when `election_gate` allows it. A fresh replica
 //! waits for a leader to add it.
 
@@ -15,6 +15,7 @@ mod opening;
 mod replay;
 mod report;
 mod restart;
+mod rollback;
 mod status;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -42,6 +43,7 @@ use crate::raft::{
     AppliedState, AwaitedNodes, CommitNotices, IncomingSnapshot, LeaderSwitches, RaftTimes, SendWindows,
     SnapshotReceivers, StateMachineDriver, TickGrid, TypeConfig, send_notice,
 };
+use crate::rollback_guard::RollbackGuard;
 use crate::state_machine::{CheckpointError, StateMachine};
 
 pub use backlog::Backlog;
@@ -56,6 +58,10 @@ pub use status::GroupStatus;
 pub(crate) use status::StatusWatch;
 
 type RaftLogId = openraft::LogId<NodeId>;
+
+/// A callback that returns a group's placement, preferred leader first. It is the fallback when the local replica does
+/// not know the leader.
+pub type Replicas = Arc<dyn Fn(GroupId) -> Vec<NodeId> + Send + Sync>;
 
 /// A state machine restored from disk.
 pub struct RestoredStateMachine {
@@ -86,6 +92,7 @@ pub(crate) struct GroupContext {
     /// Returns whether no other node can have a replica of the group. It does not consult the group's Raft log, which
     /// may have lost its membership entries.
     pub is_sole: Arc<dyn Fn(GroupId) -> bool + Send + Sync>,
+    pub placement: Replicas,
     pub node_id: NodeId,
     pub peers: Arc<dyn Peers>,
     pub times: RaftTimes,
@@ -116,9 +123,12 @@ pub struct Group {
     log: GroupLog,
     proposer: Proposer,
     worker: Mutex<Option<JoinHandle<()>>>,
-    /// If this node was the leader before the restart: the end of the Raft log when the group was opened, with the term
-    /// of that leadership.
+    /// If this node is the only member and was the leader before the restart: the end of the Raft log when the group was
+    /// opened, with the term of that leadership.
     resumed_at: Option<LogId>,
+    /// `None` once the replica has caught up after it was opened, or if it was the only member then.
+    rollback_guard: Mutex<Option<RollbackGuard>>,
+    placement: Replicas,
     /// Serializes membership changes and leadership transfers.
     changing: tokio::sync::Mutex<()>,
     /// Number of Raft snapshots that are being installed.
@@ -233,10 +243,9 @@ impl Group {
         self.switches.excludes(node)
     }
 
-    /// Enables or disables automatic elections. They stay disabled while a recreated replica may not vote; see
-    /// `is_vote_suspended`.
+    /// Enables or disables automatic elections. They stay disabled while the replica may not campaign.
     pub(crate) fn set_elections(&self, elects: bool) {
-        self.raft.runtime_config().elect(elects && !self.is_vote_suspended());
+        self.raft.runtime_config().elect(elects && self.may_campaign());
     }
 
     /// Returns whether this replica was dropped and recreated, and has not yet caught up to a configuration newer than

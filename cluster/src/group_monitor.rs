@@ -107,6 +107,7 @@ impl GroupMonitor {
         let mut longest_extension = Duration::ZERO;
         for group in groups {
             let status = group.status();
+            group.advance_rollback_guard();
             group.sample_backlogs(&status, now);
             group.set_excluded(self.links.lock().excluded(&status.voters));
             let yields = has_quorum(&status.voters, |voter| disk.faster_nodes.contains(&voter) && self.is_alive(voter));

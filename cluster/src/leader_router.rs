@@ -21,6 +21,7 @@ use tokio::time::{Instant, sleep};
 pub use self::outbox::Outbox;
 use crate::generation::Generation;
 use crate::group::Group;
+pub use crate::group::Replicas;
 use crate::group_messages::{self, Propose};
 use crate::groups::Groups;
 use crate::links::{SAMPLE_INTERVAL, SharedLinks};
@@ -28,10 +29,6 @@ use crate::method;
 use crate::metrics::RaftMetrics;
 use crate::proposer::ProposeError;
 use crate::quorum::{NoQuorum, QuorumWatch};
-
-/// A callback that returns a group's placement, preferred leader first. It is the fallback when the local replica does
-/// not know the leader.
-pub type Replicas = Arc<dyn Fn(GroupId) -> Vec<NodeId> + Send + Sync>;
 
 /// Maximum backoff before all candidates are retried after none of them was the leader.
 const PAUSE_MAX: Duration = Duration::from_millis(200);

@@ -28,6 +28,7 @@ pub mod majority;
 pub mod quorum;
 pub mod read_error;
 mod read_index;
+mod rollback_guard;
 
 pub mod agreed_clock;
 pub mod bootstrap;

@@ -47,6 +47,7 @@ pub struct RaftMetrics {
     pub transfers: IntCounter,
     pub damaged_dropped: IntCounter,
     pub elections_blocked: IntGauge,
+    pub peer_waits_expired: IntCounter,
     pub election_timeout_extension: Gauge,
     pub links_degraded: IntGauge,
     pub cpu_delay: Gauge,
@@ -146,6 +147,11 @@ impl RaftMetrics {
                 registry,
                 "pharos_raft_elections_barred",
                 "Groups in which this node does not stand for election, because it is not in contact with a quorum of the voters.",
+            )?,
+            peer_waits_expired: counter(
+                registry,
+                "pharos_raft_peer_waits_expired_total",
+                "Times that a restarted replica stopped waiting for the election of a reachable peer that may have a longer Raft log.",
             )?,
             election_timeout_extension: register(
                 registry,

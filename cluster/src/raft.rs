@@ -45,7 +45,8 @@ pub(crate) use snapshot_retention::SnapshotReceivers;
 pub(crate) use state_machine::{Checkpoints, StateMachineDriver};
 pub(crate) use store::{LogStore, from_entry, reset_vote, resign};
 pub(crate) use wire::{
-    SnapshotHeader, decode_append, decode_vote, encode_append_response, encode_snapshot_response, encode_vote_response,
+    ReplicaState, SnapshotHeader, decode_append, decode_replica_state, decode_vote, encode_append_response,
+    encode_replica_state, encode_snapshot_response, encode_state_request, encode_vote_response, is_state_request,
 };
 
 openraft::declare_raft_types!(

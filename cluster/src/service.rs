@@ -1,15 +1,18 @@
 //! Serves the group requests of other nodes. Every vote and every entry is on disk before it is acknowledged.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::future::join_all;
+use openraft::Vote;
+use openraft::raft::AppendEntriesResponse;
 use pharos_model::NodeId;
 use pharos_model::binary::Malformed;
 use pharos_rpc::peers::{ByteStream, CallError, Method, Service};
+use pharos_wal::Log;
 use pharos_wal::entry::GroupId;
 use tokio::sync::Semaphore;
 use tracing::warn;
@@ -21,8 +24,9 @@ use crate::method;
 use crate::metrics::RaftMetrics;
 use crate::proposer::ProposeError;
 use crate::raft::{
-    IncomingSnapshot, SnapshotHeader, decode_append, decode_vote, encode_append_response, encode_snapshot_response,
-    encode_vote_response, received_snapshot,
+    IncomingSnapshot, ReplicaState, SnapshotHeader, decode_append, decode_vote, encode_append_response,
+    encode_replica_state, encode_snapshot_response, encode_vote_response, is_state_request, received_snapshot,
+    to_log_id,
 };
 use crate::read_index::ReadIndexer;
 use crate::state_machine::CheckpointError;
@@ -43,14 +47,17 @@ pub struct GroupService {
 struct Serving {
     router: Arc<LeaderRouter>,
     reads: Arc<ReadIndexer>,
+    /// The service may outlive its node, and must not keep the WAL open.
+    log: Weak<Log>,
     receiving: Semaphore,
     metrics: RaftMetrics,
 }
 
 impl GroupService {
-    pub(crate) fn serve(&self, router: Arc<LeaderRouter>, reads: Arc<ReadIndexer>) {
+    pub(crate) fn serve(&self, router: Arc<LeaderRouter>, reads: Arc<ReadIndexer>, log: &Arc<Log>) {
         let metrics = router.metrics.clone();
-        let serving = Serving { router, reads, receiving: Semaphore::new(SNAPSHOTS_MAX), metrics };
+        let serving =
+            Serving { router, reads, log: Arc::downgrade(log), receiving: Semaphore::new(SNAPSHOTS_MAX), metrics };
         assert!(self.node.set(serving).is_ok(), "a service has one node");
     }
 
@@ -115,6 +122,10 @@ impl Serving {
         check_sender(from, request.vote.leader_id.node_id)?;
         let group = self.group(group)?;
         check_not_excluded(&group, from, request.vote.leader_id.term)?;
+        if let Some(newer) = group.newer_vote_of_peer(from, request.vote.leader_id.term) {
+            return Ok(encode_append_response(&AppendEntriesResponse::HigherVote(Vote::new(newer.term, newer.node))));
+        }
+        check_may_follow(&group, from, request.vote.leader_id.term)?;
         group.record_leader_contact(&request.vote, request.leader_commit);
         let response = group.raft().append_entries(request).await;
         response.map(|response| encode_append_response(&response)).map_err(|error| rejected(error.to_string()))
@@ -130,6 +141,9 @@ impl Serving {
     async fn vote(&self, from: NodeId, body: &Bytes) -> Result<Bytes, CallError> {
         let (group, request) = readable(decode_vote(body))?;
         check_sender(from, request.vote.leader_id.node_id)?;
+        if is_state_request(&request) {
+            return self.replica_state(group).map(encode_replica_state);
+        }
         let group = self.group(group)?;
         check_not_excluded(&group, from, request.vote.leader_id.term)?;
         if group.is_vote_suspended() {
@@ -142,11 +156,24 @@ impl Serving {
             return Err(rejected(format!("the leader of {} is still in contact with this node", group.id())));
         }
         let term = request.vote.leader_id.term;
+        check_may_follow(&group, from, term)?;
+        if !group.may_elect(request.last_log_id.as_ref().map(to_log_id)) {
+            return Err(rejected(format!("another replica of {} may have entries that node {from} lacks", group.id())));
+        }
         let response = group.raft().vote(request).await.map_err(|error| rejected(error.to_string()))?;
         if response.vote_granted {
             group.awaited.insert(from, term);
         }
         Ok(encode_vote_response(&response))
+    }
+
+    /// Reads the state from the WAL, so that it is available while the replica is still being replayed.
+    fn replica_state(&self, id: GroupId) -> Result<ReplicaState, CallError> {
+        let log = self.log.upgrade().ok_or_else(|| rejected("the node has shut down"))?;
+        let group = log.group(id);
+        // A damaged replica is never elected, so nobody should wait for it.
+        let last = group.last().filter(|_| !log.damage().has(id));
+        Ok(ReplicaState { vote: group.hard_state().vote.unwrap_or_default(), last })
     }
 
     fn confirm(&self, from: NodeId, body: &Bytes) -> Result<Bytes, CallError> {
@@ -193,6 +220,7 @@ impl Serving {
         let header = readable(SnapshotHeader::decode(header))?;
         check_sender(from, header.vote.leader_id.node_id)?;
         let group = self.group(header.group)?;
+        check_may_follow(&group, from, header.vote.leader_id.term)?;
         let _permit = self.receiving.acquire().await.map_err(|error| rejected(error.to_string()))?;
         let vote = header.vote;
         let arrival = receive(&group, header, pieces).await?;
@@ -218,6 +246,18 @@ fn check_sender(from: NodeId, local_node: NodeId) -> Result<(), CallError> {
 fn check_not_excluded(group: &Group, node: NodeId, term: u64) -> Result<(), CallError> {
     if group.excludes(node) && !group.has_newer_vote(node, term) {
         return Err(rejected(format!("node {node} may not lead {}: its network is slow or lossy", group.id())));
+    }
+    Ok(())
+}
+
+/// Rejects a leader or candidate that a vote which this replica has forgotten may have replaced; see
+/// [`crate::rollback_guard`].
+fn check_may_follow(group: &Group, node: NodeId, term: u64) -> Result<(), CallError> {
+    if !group.may_follow() {
+        return Err(rejected(format!("the replica of {} on this node is waiting for its peers", group.id())));
+    }
+    if group.newer_vote_of_peer(node, term).is_some() {
+        return Err(rejected(format!("another replica of {} has a newer vote than that of node {node}", group.id())));
     }
     Ok(())
 }

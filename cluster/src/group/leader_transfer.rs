@@ -124,7 +124,7 @@ impl Group {
         if status.is_leader && after(&status) {
             return true;
         }
-        if self.is_vote_suspended() || self.is_yielding() {
+        if !self.may_campaign() || self.is_yielding() {
             return false;
         }
         // Proceed only if this node follows the requesting leader, or is a candidate from an earlier request.

@@ -27,9 +27,10 @@ use crate::raft::{
     AwaitedNodes, CommitNotices, GroupNetworkFactory, LeaderSwitches, LogStore, RaftStateMachineAdapter, Runtime,
     SnapshotReceivers, StateMachineDriver, TypeConfig, library_config, reset_vote, resign,
 };
+use crate::rollback_guard::RollbackGuard;
 
 impl Group {
-    /// Replays the entries that the state machine lacks and starts the Raft core. If this node is the only voter, waits
+    /// Replays the entries that the state machine lacks and starts the Raft core. If this node is the only member, waits
     /// until it is the leader and has applied everything.
     pub(crate) fn open(
         context: &GroupContext,
@@ -50,8 +51,15 @@ impl Group {
         let log = context.log.group(id);
         let machine = replay::replay(context, &log, start, restored).await?;
         let store = LogStore::new(log.clone()).purge_after(&machine).sync_commits_for(&machine);
-        repair_vote(context, &log, &machine, &store, start).await?;
-        let vote = log.hard_state().vote.filter(|vote| vote.committed && vote.node == context.node_id);
+        let alone = has_no_other_member(context, start, &store, &machine).await;
+        let is_alone = alone.map_err(|reason| GroupError::Core { group: id, reason })?;
+        repair_vote(context, &log, &machine, &store, start, is_alone).await?;
+
+        // A leader on an old disk would give new entries the log ids of those that it has forgotten.
+        let store = if is_alone { store } else { store.without_leadership_of(context.node_id) };
+        let rollback_guard =
+            (!is_alone).then(|| RollbackGuard::new(context.clock.monotonic(), context.times, log.last().is_some()));
+        let vote = log.hard_state().vote.filter(|vote| is_alone && vote.committed && vote.node == context.node_id);
         let resumed_at = vote.zip(log.last()).map(|(vote, last)| LogId { term: vote.term, ..last });
         let config = Arc::new(library_config(id.0, context.times));
         let election_timeout = Duration::from_millis(config.new_rand_election_timeout::<Runtime>());
@@ -91,7 +99,7 @@ impl Group {
             log: &log,
             resumed: resumed_at,
         };
-        let led = tokio::time::timeout(waited, opened.elect_sole_voter()).await;
+        let led = tokio::time::timeout(waited, opened.elect_sole_member()).await;
         if let Err(error) = led.unwrap_or(Err(GroupError::NoLeader { group: id, waited })) {
             // The core may be blocked on a WAL that cannot write. Stopping the WAL first unblocks it.
             stop_log(&context.log).await;
@@ -125,6 +133,8 @@ impl Group {
             proposer,
             worker,
             resumed_at,
+            rollback_guard: Mutex::new(rollback_guard),
+            placement: Arc::clone(&context.placement),
             changing: tokio::sync::Mutex::new(()),
             installing: AtomicUsize::new(0),
             copies,
@@ -160,11 +170,12 @@ async fn repair_vote(
     machine: &Arc<StateMachineDriver>,
     store: &LogStore,
     start: StartMode,
+    is_alone: bool,
 ) -> Result<(), GroupError> {
     let group = log.id();
     let core_error = |reason: String| GroupError::Core { group, reason };
     let lossy = context.log.damage().has(group);
-    if lossy && !has_no_other_member(context, start, store, machine).await.map_err(core_error)? {
+    if lossy && !is_alone {
         return Err(GroupError::DataLost { group });
     }
     if start == StartMode::Bootstrap
@@ -184,8 +195,7 @@ async fn repair_vote(
     Ok(())
 }
 
-/// Returns whether no other node can rely on the lost data: the remaining state names no other member, and the group
-/// cannot have had one.
+/// Returns whether the replica's state names no other member, or is empty in a group that cannot have had one.
 async fn has_no_other_member(
     context: &GroupContext,
     start: StartMode,
@@ -211,17 +221,17 @@ struct RunningCore<'a> {
 }
 
 impl RunningCore<'_> {
-    /// If this node is the only voter, makes it the leader and waits until everything is applied. A previous leader
-    /// resumes immediately; otherwise a single-voter election is held. A group with other voters, or with none, is left
+    /// If this node is the only member, makes it the leader and waits until everything is applied. A previous leader
+    /// resumes immediately; otherwise a single-voter election is held. A group with other members, or with none, is left
     /// as it is.
-    async fn elect_sole_voter(self) -> Result<(), GroupError> {
+    async fn elect_sole_member(self) -> Result<(), GroupError> {
         let Self { node_id, id, start, raft, machine, log, resumed } = self;
         let core_error = |reason: String| GroupError::Core { group: id, reason };
         let initialized = raft.is_initialized().await.map_err(|error| core_error(error.to_string()))?;
         if !initialized && start == StartMode::Bootstrap {
             let members = BTreeMap::from([(node_id, BasicNode::default())]);
             raft.initialize(members).await.map_err(|error| core_error(error.to_string()))?;
-        } else if !raft.server_metrics().peek(GroupStatus::of).is_sole_voter(node_id) || is_vote_suspended(log, raft) {
+        } else if !raft.server_metrics().peek(GroupStatus::of).is_alone(node_id) || is_vote_suspended(log, raft) {
             // A suspended vote means that this node was once the only voter, was dropped and recreated, and has not yet
             // caught up beyond that old configuration.
             return Ok(());

@@ -167,6 +167,8 @@ impl Group {
     /// leader.
     pub(crate) fn has_voted_for(&self, leader: NodeId, term: u64) -> bool {
         self.log.hard_state().vote.is_some_and(|vote| (vote.node, vote.term) == (leader, term))
+            && self.may_follow()
+            && self.newer_vote_of_peer(leader, term).is_none()
     }
 
     /// Sets the cost that this node reports while it leads in that term.

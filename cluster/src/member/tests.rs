@@ -197,8 +197,8 @@ impl TestCluster {
     /// Kills a node without a graceful shutdown.
     async fn kill(&mut self, port: u16) {
         let member = self.members.remove(&port).unwrap();
-        // The node keeps running on its old disk for a moment. Its peers must not see what it writes there: the
-        // restarted node would resume its term and give other entries the same log ids.
+        // The node keeps running on its old disk for a moment. Its peers must not see what it writes there, because
+        // the restarted node would have forgotten it.
         member.network.close().await;
         let left = self.sims[&port].kill();
         self.sims.insert(port, left);

@@ -60,7 +60,7 @@ impl RaftNode {
         };
         let router = Arc::new(LeaderRouter::new(node_id, Arc::clone(&groups), routes, options.metrics.raft.clone()));
         let reads = Arc::new(ReadIndexer::new(Arc::clone(&router), Arc::clone(&context.protocol)));
-        options.cluster.service.serve(Arc::clone(&router), Arc::clone(&reads));
+        options.cluster.service.serve(Arc::clone(&router), Arc::clone(&reads), &context.log);
         let stopping = watch::Sender::new(false);
         let (monitor, statuses) = monitor(&context, &groups, &stopping, &options.supervisor);
 
@@ -160,6 +160,7 @@ fn context(node_id: NodeId, log: Arc<Log>, had_others: bool, options: &NodeOptio
     GroupContext {
         log,
         is_sole: Arc::new(is_sole),
+        placement: Arc::clone(&options.cluster.replicas),
         node_id,
         peers: Arc::clone(&options.cluster.peers),
         times: options.cluster.times,

@@ -33,6 +33,8 @@ pub(crate) struct LogStore {
     covered: Option<watch::Receiver<DurableIndex>>,
     /// See [`crate::state_machine::StateMachine::irrevocable_commands`].
     is_irrevocable: Option<fn(&[u8]) -> bool>,
+    /// The node whose stored leadership is hidden from the Raft core.
+    former_leader: Option<NodeId>,
 }
 
 /// Reads entries for replication to a peer.
@@ -43,7 +45,12 @@ pub(crate) struct LogReader {
 
 impl LogStore {
     pub(crate) fn new(log: GroupLog) -> Self {
-        Self { log, covered: None, is_irrevocable: None }
+        Self { log, covered: None, is_irrevocable: None, former_leader: None }
+    }
+
+    /// Keeps `node` from resuming a leadership from before its restart. Unlike [`resign`], this needs no room on the disk.
+    pub(crate) fn without_leadership_of(self, node: NodeId) -> Self {
+        Self { former_leader: Some(node), ..self }
     }
 
     /// Makes purges wait until the state machine has the purged entries on disk. When openraft installs a snapshot, it
@@ -135,7 +142,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     async fn read_vote(&mut self) -> Result<Option<RaftVote>> {
         let vote = self.log.hard_state().vote;
         Ok(vote.map(|vote| {
-            if vote.committed {
+            if vote.committed && self.former_leader != Some(vote.node) {
                 RaftVote::new_committed(vote.term, vote.node)
             } else {
                 RaftVote::new(vote.term, vote.node)

@@ -7,11 +7,11 @@ use bytes::Bytes;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
 use pharos_model::NodeId;
 use pharos_model::binary::{Malformed, Reader, put_len32, put_u64, require};
-use pharos_wal::entry::GroupId;
+use pharos_wal::entry::{self, GroupId};
 use pharos_wal::payload;
 
 use super::TypeConfig;
-use super::codec::{AppliedState, option_id, put_option_id};
+use super::codec::{AppliedState, from_log_id, option_id, put_option_id, to_log_id};
 use super::store::{from_entry, to_entry};
 
 type LogId = openraft::LogId<NodeId>;
@@ -26,6 +26,13 @@ const SUCCESS: u8 = 0;
 const PARTIAL: u8 = 1;
 const CONFLICT: u8 = 2;
 const HIGHER_VOTE: u8 = 3;
+
+/// The vote of a replica and the end of its Raft log.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct ReplicaState {
+    pub vote: entry::Vote,
+    pub last: Option<entry::LogId>,
+}
 
 /// The header that precedes a snapshot's bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -133,6 +140,27 @@ pub(super) fn decode_vote_response(bytes: &[u8]) -> Result<VoteResponse<NodeId>,
     let vote_granted = reader.bool("answer")?;
     let last_log_id: Option<LogId> = option_id(&mut reader)?;
     reader.end().map(|()| VoteResponse { vote, vote_granted, last_log_id })
+}
+
+/// Encodes a request for the state of a replica. It is a request for a vote in term 0, in which no election is held, so
+/// every release refuses the vote and responds with its own vote and the end of its Raft log.
+pub(crate) fn encode_state_request(group: GroupId, node: NodeId) -> Bytes {
+    encode_vote(group, &VoteRequest { vote: Vote::new(0, node), last_log_id: None })
+}
+
+pub(crate) fn is_state_request(request: &VoteRequest<NodeId>) -> bool {
+    request.vote.leader_id.term == 0
+}
+
+pub(crate) fn encode_replica_state(ReplicaState { vote, last }: ReplicaState) -> Bytes {
+    let vote = Vote { committed: vote.committed, ..Vote::new(vote.term, vote.node) };
+    encode_vote_response(&VoteResponse { vote, vote_granted: false, last_log_id: last.map(from_log_id) })
+}
+
+pub(crate) fn decode_replica_state(bytes: &[u8]) -> Result<ReplicaState, Malformed> {
+    let VoteResponse { vote, last_log_id, .. } = decode_vote_response(bytes)?;
+    let vote = entry::Vote { term: vote.leader_id.term, node: vote.leader_id.node_id, committed: vote.committed };
+    Ok(ReplicaState { vote, last: last_log_id.as_ref().map(to_log_id) })
 }
 
 impl SnapshotHeader {

@@ -63,6 +63,18 @@ pub(super) enum Change {
     Replace(Host),
 }
 
+/// A host gets an old copy of its disk back, and starts while all its peers are reachable.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Rollback {
+    pub host: Host,
+    /// The time between the copy and its return.
+    pub age: Duration,
+    /// A host that is cut off during that time, so that the quorums have to include the other one.
+    pub lagging: Option<Host>,
+    /// Whether all other processes are killed and restarted too.
+    pub restarts_all: bool,
+}
+
 /// A fault, its duration, and the delay from its start to the next fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Timed {
@@ -78,6 +90,8 @@ pub(super) struct PlanPhase {
     /// The number of partitions by which the cluster starts to grow.
     pub added_partitions: Option<u16>,
     pub faults: Vec<Timed>,
+    /// A rollback that follows once the cluster has converged.
+    pub rollback: Option<Rollback>,
 }
 
 /// A whole run.
@@ -110,12 +124,21 @@ impl Plan {
             if population.active() < 3 {
                 faults.retain(|timed| !matches!(timed.fault, Fault::Damage(_)));
             }
-            plan.acts.push(PlanPhase { change, added_partitions: None, faults });
+            plan.acts.push(PlanPhase { change, added_partitions: None, faults, rollback: None });
         }
         for act in &mut plan.acts {
             act.added_partitions = (random.u8(..4) == 0).then(|| random.u16(1..=3));
         }
+        for act in &mut plan.acts {
+            act.rollback = (random.u8(..3) == 0).then(|| rollback(&mut random, hosts));
+        }
         plan
+    }
+
+    /// Returns a plan in which nothing happens but this rollback.
+    pub(super) fn of_rollback(rollback: Rollback) -> Self {
+        let act = PlanPhase { change: None, added_partitions: None, faults: Vec::new(), rollback: Some(rollback) };
+        Self { hosts: 3, partitions: 3, faults_at_start: false, acts: vec![act] }
     }
 
     /// Returns a plan in which all machines lose power at once.
@@ -123,7 +146,7 @@ impl Plan {
         let seconds = Duration::from_secs;
         let calm = Timed { fault: Fault::WrongClock(0, 0), lasts: seconds(1), pause: seconds(5) };
         let dark = Timed { fault: Fault::PowerLoss(vec![0, 1, 2]), lasts: seconds(1), pause: seconds(2) };
-        let act = PlanPhase { change: None, added_partitions: None, faults: vec![calm, dark] };
+        let act = PlanPhase { change: None, added_partitions: None, faults: vec![calm, dark], rollback: None };
         Self { hosts: 3, partitions: 3, faults_at_start: false, acts: vec![act] }
     }
 }
@@ -169,6 +192,13 @@ impl Population {
             _ => None,
         }
     }
+}
+
+fn rollback(random: &mut fastrand::Rng, hosts: usize) -> Rollback {
+    let host = random.usize(..hosts);
+    let other = (host + random.usize(1..hosts)) % hosts;
+    let age = Duration::from_millis(random.u64(100..8000));
+    Rollback { host, age, lagging: random.bool().then_some(other), restarts_all: random.bool() }
 }
 
 fn timed(random: &mut fastrand::Rng, hosts: usize) -> Timed {

@@ -9,7 +9,7 @@ use pharos_watch::Latest;
 
 use super::checks;
 use super::cluster::SimCluster;
-use super::faults::{Change, Host, Plan, PlanPhase};
+use super::faults::{Change, Fault, Host, Plan, PlanPhase, Rollback};
 use super::host::{Ended, SimHost};
 use super::quiescence::all_apply;
 use crate::determinism::Running;
@@ -145,6 +145,31 @@ impl Run {
         if let Some(change) = act.change {
             self.finish_change(change);
         }
+        if let Some(rollback) = act.rollback {
+            self.roll_back(rollback);
+        }
+    }
+
+    /// No other fault overlaps with a rollback, because it may cost writes while the peers that have them are unreachable.
+    fn roll_back(&mut self, rollback: Rollback) {
+        self.cluster.heal_all();
+        self.rest();
+        if self.failed() || self.cluster.gone.contains(&rollback.host) {
+            return;
+        }
+        self.cluster.log_event(format!("{rollback:?}"));
+        let copy = self.cluster.sim_hosts[rollback.host].disk().kill();
+        if let Some(lagging) = rollback.lagging {
+            self.cluster.begin(&Fault::Split(vec![lagging]), rollback.age);
+        }
+        self.run_for(rollback.age);
+
+        let pause = Duration::from_millis(50);
+        self.cluster.stop(rollback.host, copy, Some(pause));
+        if rollback.restarts_all {
+            self.cluster.begin(&Fault::Kill((0..self.cluster.sim_hosts.len()).collect()), pause);
+        }
+        self.rest();
     }
 
     /// Starts a change. A machine is lost or given up only while the others have all data.

@@ -2,12 +2,13 @@
 
 use std::process::Command;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::FormatTime;
 
-use super::faults::Plan;
+use super::faults::{Plan, Rollback};
 use super::run::{Outcome, Planted, run};
 
 /// Default number of seeds. `.ci/run` and `make simulate` run more.
@@ -119,4 +120,13 @@ fn disks_that_lie_about_syncs_are_found_out() {
     let is_sign = |violation: &String| signs.iter().any(|sign| violation.contains(sign));
     assert!(outcome.violations.iter().any(is_sign), "{outcome:#?}");
     assert_eq!(run(1, &Plan::blackout(), Planted::Nothing).violations, [""; 0]);
+}
+
+#[test]
+fn an_old_disk_of_one_member_costs_no_acknowledged_write() {
+    for (seed, restarts_all, lagging) in [(1, true, None), (2, false, None), (3, true, Some(1)), (4, false, Some(1))] {
+        let rollback = Rollback { host: 0, age: Duration::from_secs(5), lagging, restarts_all };
+        let outcome = run(seed, &Plan::of_rollback(rollback), Planted::Nothing);
+        assert!(outcome.violations.is_empty(), "{}", reported(seed, &outcome));
+    }
 }

@@ -102,6 +102,7 @@ short_run() {
 	deaths) cluster deaths --seed=1 --seconds=80 --quiet-ms=2000 --faults="$deaths" "${often[@]}" "${few[@]}" ;;
 	links) cluster links --seed=2 --seconds=60 --quiet-ms=1000 --faults="$links" "${few[@]}" ;;
 	members) cluster members --seed=3 --seconds=40 --quiet-ms=2000 --faults="$members" "${often[@]}" "${few[@]}" ;;
+	old-disk) cluster old-disk --seed=9 --seconds=40 --quiet-ms=1000 --faults=old-disk,old-disk-all "${often[@]}" "${few[@]}" ;;
 	growth) cluster growth --seed=7 --seconds=50 --quiet-ms=500 "${growth[@]}" "${often[@]}" ;;
 	accidents) cluster accidents --seed=4 --seconds=70 --quiet-ms=500 --faults="$accidents" "${often[@]}" "${listing[@]}" "${few[@]}" ;;
 	sick) cluster sick --seed=6 --seconds=60 --quiet-ms=1000 --faults="$sick" "${few[@]}" ;;
@@ -119,7 +120,7 @@ short_runs() {
 	if [ "${#isolated[@]}" -gt 0 ]; then at_once="${AT_ONCE:-2}"; fi
 	# shellcheck disable=SC2016 # The inner shell expands the variables.
 	xargs -n1 -P"$at_once" bash -c 'output="$(bash "$0" short "$1" 2>&1)" && echo "$output" && exit
-		printf "%s\n== %s FAILED\n" "$output" "$1" && exit 1' "$0" <<<"${SHORT_RUNS:-split-of-three split-of-six deaths links accidents sick growth alone members sealing upgrade}"
+		printf "%s\n== %s FAILED\n" "$output" "$1" && exit 1' "$0" <<<"${SHORT_RUNS:-split-of-three split-of-six deaths links accidents sick growth alone members old-disk sealing upgrade}"
 }
 
 disasters() {
@@ -149,7 +150,7 @@ long)
 	for round in 1 2; do
 		cluster "every-fault-$round" --seconds=480
 		cluster "deaths-$round" --seconds=360 --quiet-ms=2500 --faults="$deaths" "${often[@]}"
-		cluster "members-$round" --seconds=240 --quiet-ms=4000 --faults="$members,kill-leader,power-loss" "${often[@]}"
+		cluster "members-$round" --seconds=240 --quiet-ms=4000 --faults="$members,old-disk,old-disk-all,kill-leader,power-loss" "${often[@]}"
 		cluster "growth-$round" --seconds=180 --quiet-ms=1000 "${growth[@]}" "${often[@]}"
 		cluster "alerts-$round" --seconds=300 --quiet-ms=3000 --alert-rate=50 --faults="$deaths,partition,leader-alone,loss,replace,reload,clocks-apart" "${often[@]}"
 		cluster "bound-$round" --seconds=120 --paths=bound --faults="$links,$deaths"

@@ -7,6 +7,7 @@ mod act;
 mod explosion;
 mod lasting;
 mod members;
+mod old_disk;
 pub mod partition;
 pub mod schedule;
 
@@ -40,6 +41,8 @@ pub enum Fault {
     Clock(Extent),
     ClocksApart,
     Damage(Files),
+    /// One node gets an old copy of its disk back. The extent is that of the restart.
+    OldDisk(Extent),
     Certificate,
     Undeletable,
     Reload,
@@ -71,7 +74,7 @@ pub enum Reach {
 }
 
 impl Fault {
-    pub const ALL: [Self; 49] = [
+    pub const ALL: [Self; 51] = [
         Self::Kill(Extent::One),
         Self::Kill(Extent::Leader),
         Self::Kill(Extent::Majority),
@@ -107,6 +110,8 @@ impl Fault {
         Self::Damage(Files::Log),
         Self::Damage(Files::Chunks),
         Self::Damage(Files::Manifests),
+        Self::OldDisk(Extent::Leader),
+        Self::OldDisk(Extent::All),
         Self::Certificate,
         Self::Undeletable,
         Self::Reload,
@@ -161,6 +166,8 @@ impl Fault {
             Self::Damage(Files::Log) => "damaged-log",
             Self::Damage(Files::Chunks) => "damaged-chunks",
             Self::Damage(Files::Manifests) => "damaged-manifests",
+            Self::OldDisk(All) => "old-disk-all",
+            Self::OldDisk(_) => "old-disk",
             Self::Certificate => "expired-certificate",
             Self::Undeletable => "undeletable",
             Self::Reload => "reload",
@@ -206,6 +213,10 @@ impl Fault {
             Self::Damage(Files::Log) => "SIGKILL, and a byte of the newest WAL segment is changed",
             Self::Damage(Files::Chunks) => "SIGKILL, and a byte of each chunk file is changed",
             Self::Damage(Files::Manifests) => "SIGKILL, and a byte of each partition's newest manifest is changed",
+            Self::OldDisk(Extent::All) => {
+                "SIGKILL to all nodes, and one starts from a copy of its disk that is seconds old"
+            }
+            Self::OldDisk(_) => "SIGKILL to one node, which starts from a copy of its disk that is seconds old",
             Self::Certificate => "a node is started with an expired certificate, and gets a new one while it runs",
             Self::Undeletable => {
                 "no object can be deleted, while all nodes' clocks are an hour ahead, so that many are due"
@@ -245,7 +256,7 @@ impl Fault {
             Self::Damage(Files::Manifests) => &[Need::ThreeNodes, Need::StoreDirectory],
             Self::Damage(_) | Self::Certificate | Self::GuardedRolling | Self::KillZone => &[Need::ThreeNodes],
             Self::Undeletable => &[Need::Image, Need::ShiftClock, Need::TwoNodes, Need::StoreDirectory],
-            Self::Replace | Self::Resize | Self::Grow => &[Need::ThreeNodes, Need::Join],
+            Self::OldDisk(_) | Self::Replace | Self::Resize | Self::Grow => &[Need::ThreeNodes, Need::Join],
             Self::Lasting(fault) => fault.needs(),
         }
     }
@@ -257,6 +268,7 @@ impl Fault {
             | Self::PowerLoss(extent)
             | Self::Loss(extent)
             | Self::SlowLink(extent)
+            | Self::OldDisk(extent)
             | Self::Clock(extent) => match extent {
                 Extent::One | Extent::Leader => Reach::One,
                 Extent::Majority => Reach::Majority,
@@ -274,6 +286,7 @@ impl Fault {
     pub fn aims_at_leader(self) -> bool {
         use Extent::Leader;
         matches!(self, Self::Kill(Leader) | Self::Pause(Leader) | Self::PowerLoss(Leader) | Self::LeaderAlone)
+            || matches!(self, Self::OldDisk(_))
             || self.is_lasting() && self.reach() == Reach::One
     }
 
@@ -307,6 +320,8 @@ impl Fault {
             // The time passes twice: before the first node restarts, and again before the second one resumes.
             Self::PowerLossAndPause => 1_000..5_000,
             Self::Damage(_) => 0..3_000,
+            // This is the age of the copy.
+            Self::OldDisk(_) => 500..8_000,
             Self::DiskFull | Self::FullRestart => 3_000..8_000,
             Self::Partition
             | Self::LeaderAlone

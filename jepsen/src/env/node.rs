@@ -205,6 +205,13 @@ impl Node {
         Ok(fs::remove_dir_all(self.file(BACKUP))?)
     }
 
+    /// Replaces the storage path of the stopped node with the copy of [`Self::back_up`], and makes that durable.
+    pub async fn roll_back(&self) -> Result<()> {
+        fs::remove_dir_all(self.data())?;
+        self.restore_backup().await?;
+        Ok(rustix::fs::syncfs(File::open(self.data())?)?)
+    }
+
     /// Returns the resident memory that the kernel cannot reclaim. It fails if the process has exited.
     pub fn anonymous_memory_bytes(&self) -> Result<u64> {
         let process = self.child.as_ref().and_then(Child::id).context("no process")?;

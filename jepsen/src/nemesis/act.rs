@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep};
 
 use super::partition::{Grudges, Shape, grudges};
 use super::schedule::{Detail, Schedule, Step};
-use super::{Fault, Reach, members};
+use super::{Fault, Reach, members, old_disk};
 use crate::env::Environment;
 use crate::env::certificates::Validity;
 use crate::env::net::{Filter, set_filter};
@@ -176,6 +176,7 @@ pub(crate) async fn inject(environment: &mut Environment, step: &Step) -> Result
         }
         (Fault::Rolling, _) => members::roll(environment, step).await?,
         (Fault::GuardedRolling, _) => members::roll_guarded(environment, step).await?,
+        (Fault::OldDisk(_), _) => old_disk::roll_back(environment, step).await?,
         (Fault::Replace, _) => members::replace(environment, step).await?,
         (Fault::Resize, _) => members::resize(environment, step).await?,
         (Fault::Grow, _) => environment.change_partitions(step.order[0]).await?,
@@ -289,7 +290,13 @@ pub(crate) async fn heal(environment: &mut Environment, step: &Step) -> Result<(
 fn is_over(fault: Fault) -> bool {
     matches!(
         fault,
-        Fault::Rolling | Fault::GuardedRolling | Fault::Reload | Fault::Replace | Fault::Resize | Fault::Grow
+        Fault::Rolling
+            | Fault::GuardedRolling
+            | Fault::Reload
+            | Fault::Replace
+            | Fault::Resize
+            | Fault::Grow
+            | Fault::OldDisk(_)
     )
 }
 

@@ -89,6 +89,7 @@ impl Cause {
             | Fault::PowerLossAndPause
             | Fault::FullRestart
             | Fault::Damage(_)
+            | Fault::OldDisk(_)
             | Fault::Certificate
             | Fault::Replace
             | Fault::Resize => Some(Self::SenderDied),

@@ -1,8 +1,12 @@
 //! The keys of objects in the store, including the writer that is encoded in each key. `docs/format/manifest.md` lists
 //! them.
 
+mod stray;
+
 use pharos_model::{BlockSpan, PartitionId, TenantId};
 use serde::{Deserialize, Serialize};
+
+pub(crate) use stray::{is_stray, partition_of_name};
 
 /// The root directory of all objects, named after the version of the key layout.
 pub(crate) const ROOT: &str = "v1";

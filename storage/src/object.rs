@@ -351,9 +351,10 @@ impl Bucket {
         }
     }
 
-    /// Returns the sorted keys under a directory. Only for recovery and cleanup: normal operation lists nothing.
+    /// Returns the sorted keys under a directory, without those that no release would write there. Only for recovery and
+    /// cleanup: normal operation lists nothing.
     pub async fn list(&self, folder: &str) -> Result<Vec<String>, ObjectError> {
-        Ok(self.sizes(folder).await?.into_keys().collect())
+        Ok(self.sizes(folder).await?.into_keys().filter(|key| !crate::keys::is_stray(key)).collect())
     }
 
     /// Returns the sorted names of the directories directly under a directory.
@@ -365,7 +366,7 @@ impl Bucket {
         Ok(names)
     }
 
-    /// Returns the keys under a directory, with the size of each object in bytes.
+    /// Returns all keys under a directory, with the size of each object in bytes.
     pub async fn sizes(&self, folder: &str) -> Result<BTreeMap<String, u64>, ObjectError> {
         let own = self.prefix.parts().count();
         let listed: Result<Vec<_>, _> = self.store.list(Some(&self.path(folder)?)).try_collect().await;

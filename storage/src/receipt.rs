@@ -243,7 +243,8 @@ mod tests {
         receipt.write(&bucket, PARTITION).await.unwrap();
         bucket.put(&PartitionReceipt::key(PARTITION), Bytes::new()).await.unwrap();
         for number in 2..12 {
-            bucket.put(&format!("{}/{number:020}", versions_folder(PARTITION)), Bytes::new()).await.unwrap();
+            let version = next_version(&number.to_string(), NO_LEADER, 0);
+            bucket.put(&format!("{}/{version}", versions_folder(PARTITION)), Bytes::new()).await.unwrap();
         }
         assert_eq!(PartitionReceipt::read(&bucket, PARTITION).await.unwrap(), Some(receipt));
     }

@@ -12,7 +12,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use pharos_model::{LabelSet, PartitionId, TenantId, partition};
 
 use crate::datafile::Index;
-use crate::keys::{ROOT, folder};
+use crate::keys::{ROOT, folder, partition_of_name};
 pub use crate::manifest::newer_version;
 use crate::manifest::{Catalog, CommitError, ManifestPointer, Origin};
 use crate::object::{Bucket, ObjectError};
@@ -34,8 +34,8 @@ pub async fn stored_tenants(bucket: &Bucket) -> Result<Vec<TenantId>, ObjectErro
 pub async fn stored_partitions(bucket: &Bucket) -> Result<Vec<(TenantId, PartitionId)>, ObjectError> {
     let of_tenant = |tenant: TenantId| async move {
         let names = bucket.directories(&format!("{ROOT}/{tenant}")).await?;
-        let partitions = names.iter().filter_map(|name| name.parse().ok());
-        Ok::<Vec<_>, ObjectError>(partitions.map(|number| (tenant.clone(), PartitionId(number))).collect())
+        let partitions = names.iter().filter_map(|name| partition_of_name(name));
+        Ok::<Vec<_>, ObjectError>(partitions.map(|partition| (tenant.clone(), partition)).collect())
     };
     stream::iter(stored_tenants(bucket).await?).map(of_tenant).buffered(LISTINGS_AT_ONCE).try_concat().await
 }

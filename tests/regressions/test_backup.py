@@ -559,3 +559,23 @@ def test_a_copy_whose_data_files_are_archived_is_not_complete(group, pharos, moc
         done = subprocess.run([pharos, "backup", *words, "s3://right/p", "-o", "json"], env=variables, capture_output=True, timeout=60)
         assert done.returncode == 1, done
         assert [hole["min_time_ms"] for hole in json.loads(done.stdout)["holes"]] == [START, START + MINUTE]
+
+
+def test_stray_files_do_not_stop_a_verification_a_copy_or_a_restore(group, pharos, start, live):
+    """The release took them for its own, reported wrong checksums, and demanded that a loss be accepted."""
+    live.kill()
+    store, copy = group.folder / "live", group.folder / "copy"
+    for path in [path for path in store.rglob("*") if path.is_file()]:
+        (path.parent / "@eaDir").mkdir(exist_ok=True)
+        names = [f"{path.name}.4f2a9c1e.partial", f"._{path.name}", f"{path.stem} (1){path.suffix}", f"@eaDir/{path.name}", "99", ".DS_Store"]
+        for name in names:
+            (path.parent / name).write_bytes(path.read_bytes()[:20])
+    for folder in ["v1/anonymous/2024", "wal-v1/2024", "v1/.snapshot", "deleted-tenants-v1/a", "wal-v1/00000/deletions/anonymous"]:
+        (store / folder).mkdir(parents=True, exist_ok=True)
+        (store / folder / "1_2.bak.deletion").write_text("notes")
+
+    output(pharos, "backup", "verify", store)
+    output(pharos, "backup", "copy", store, copy)
+    output(pharos, "backup", "verify", copy)
+    assert not [key for key in contents(copy) if ".partial" in key.name or ".bak" in key.name]
+    assert count(start(store, restore_from(store)).ready()) == 5

@@ -26,7 +26,7 @@ use super::error::BackupError;
 use super::hole::{Hole, HoleKind};
 use super::inventory::Inventory;
 use crate::inspect::{CheckDepth, check_file};
-use crate::keys::{SHIPPED_ROOT, folder};
+use crate::keys::{SHIPPED_ROOT, folder, partition_of_name};
 use crate::manifest::{Adoptable, Catalog, CommitError, FileEntry, Manifest, Origin};
 use crate::object::{Bucket, ObjectError};
 use crate::read::run_blocking;
@@ -95,7 +95,7 @@ pub async fn partitions_in(
     inventory: &Inventory,
 ) -> Result<BTreeMap<PartitionId, BTreeSet<TenantId>>, ObjectError> {
     let shipped = bucket.directories(SHIPPED_ROOT).await?;
-    let shipped = shipped.iter().filter_map(|name| name.parse().ok()).map(PartitionId);
+    let shipped = shipped.iter().filter_map(|name| partition_of_name(name));
     let mut partitions: BTreeMap<_, _> = shipped.map(|partition| (partition, BTreeSet::new())).collect();
     for partition in PartitionReceipt::partitions(bucket).await? {
         partitions.entry(partition).or_default();

@@ -251,7 +251,7 @@ mod tests {
             let bucket = memory_bucket(Arc::new(InMemory::new()));
             bucket.put(key, Bytes::new()).await.unwrap();
             assert!(matches!(bucket.claim("bb", "m").await, Err(ClaimError::UnclaimedData { .. })));
-            assert_eq!(bucket.list("").await.unwrap(), [key], "nothing is written");
+            assert_eq!(Vec::from_iter(bucket.sizes("").await.unwrap().into_keys()), [key], "nothing is written");
 
             bucket.put(CLAIM_KEY, Bytes::from_static(b"{\"form")).await.unwrap();
             assert!(matches!(bucket.claim("bb", "m").await, Err(ClaimError::UnclaimedData { .. })));

@@ -148,7 +148,7 @@ fn the_text_of_an_error_names_object_and_cause() {
 async fn keys_with_the_special_characters_of_a_tenant_id_are_listed_as_written() {
     let dir = tempfile::tempdir().unwrap();
     let bucket = open(&format!("file://{}", dir.path().display()), &[]).unwrap();
-    let key = "v1/a!-_.*'()/00000/data/x.idx";
+    let key = "v1/a!-_.*'()/00000/data/0-1-l0-n1-t1.idx";
     bucket.put(key, Bytes::from_static(b"x")).await.unwrap();
     assert_eq!(bucket.directories("v1").await.unwrap(), ["a!-_.*'()"]);
     assert_eq!(bucket.list("v1").await.unwrap(), [key]);

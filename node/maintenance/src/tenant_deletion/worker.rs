@@ -129,7 +129,8 @@ impl Worker {
         // After a recovery, only the store may know that the deletion has finished and that the objects are new.
         self.take_over_markers().await?;
         for folder in tenant_objects::folders(tenant, self.local.cluster.partitions()) {
-            let keys = self.bucket().list(&folder).await?;
+            // Stray objects are deleted too, because they may be copies of the tenant's data.
+            let keys: Vec<String> = self.bucket().sizes(&folder).await?.into_keys().collect();
             for keys in keys.chunks(OBJECTS_PER_CHECK) {
                 // The check follows the listing, so a deposed leader deletes nothing of a tenant that reuses the name.
                 if self.local.cluster.meta().read_deletions().await?.get(tenant.as_str()) != Some(deletion) {

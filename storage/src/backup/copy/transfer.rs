@@ -8,7 +8,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
 
 use crate::backup::error::BackupError;
-use crate::keys::{ROOT, SHIPPED_ROOT};
+use crate::keys::{ROOT, SHIPPED_ROOT, is_stray};
 use crate::manifest::FileEntry;
 use crate::object::{Bucket, ObjectError};
 use crate::restore::STATE_DIRECTORY;
@@ -47,7 +47,7 @@ impl<'a> Transfer<'a> {
     ) -> Result<Self, ObjectError> {
         let mut present = BTreeMap::new();
         for root in [ROOT, SHIPPED_ROOT, STATE_DIRECTORY, DELETED_TENANTS] {
-            present.extend(to.sizes(root).await?);
+            present.extend(to.sizes(root).await?.into_iter().filter(|(key, _)| !is_stray(key)));
         }
         Ok(Self { from, to, progress, present: Mutex::new(present) })
     }

@@ -69,7 +69,7 @@ impl Node {
         ClusterStatus::of(&topology, &observed, &ControllerLimits::default())
     }
 
-    /// See [`Member::request_stop`]. A standalone node can always stop.
+    /// See [`Member::request_stop`]. A standalone node needs no lease.
     pub async fn request_stop(&self, duration: Duration) -> Result<bool, String> {
         match &self.member {
             Some(member) => Box::pin(member.request_stop(duration)).await,

@@ -170,6 +170,12 @@ pub(crate) fn first(
     }
 }
 
+/// Returns the configuration of the cluster's document, if a starting node would use it.
+pub(crate) fn of_document(flags: &ServerFlags, documents: &Documents, clock: &Arc<dyn Clock>) -> Option<Loaded> {
+    let wanted = Some(Source::of(documents)).filter(|wanted| wanted.origin != Origin::File)?;
+    wanted.load_and_check(flags, clock).ok().map(|(loaded, _)| loaded)
+}
+
 /// Reports the configuration in effect to the other nodes.
 pub(crate) fn publish(config: &Config, node: &Node) {
     node.publish_config(&config_report(config));

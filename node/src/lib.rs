@@ -23,6 +23,7 @@ mod open;
 mod readiness;
 mod shutdown_deadline;
 mod start;
+mod start_check;
 mod start_error;
 
 // The paths through a node.

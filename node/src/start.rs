@@ -90,7 +90,7 @@ pub struct ProcessContext {
 /// The contents of `--config.file`, of the rule files that it references, and of `--auth.operator-token-file`.
 #[derive(Debug)]
 pub struct ConfigFiles {
-    loaded: Loaded,
+    pub(crate) loaded: Loaded,
     rules: RuleFiles,
     operator_token: Option<TokenHash>,
 }

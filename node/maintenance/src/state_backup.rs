@@ -254,3 +254,9 @@ pub(crate) fn retention_flags(config: &NodeConfig) -> String {
     let size = config.retention_bytes.map(|bytes| format!("--storage.tsdb.retention.size={}", ByteSize(bytes)));
     time.into_iter().chain(size).collect::<Vec<_>>().join(" ")
 }
+
+/// Fails if a starting node could not read `--object-store.state-key-file`.
+pub fn check_key_file(config: &NodeConfig) -> Result<(), OpenError> {
+    StateKeys::read(config.state_key_file.as_deref())?;
+    Ok(())
+}

@@ -43,6 +43,8 @@ use crate::state_backup::StateKeys;
 const OBJECTS_DIR: &str = "objects";
 /// The timeout of a check. It bounds how long an unresponsive bucket delays a restart.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(15);
+/// A store that takes longer to tell whether this node could start counts as down.
+const START_CHECK_TIMEOUT: Duration = Duration::from_secs(3);
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const CHECK_INTERVAL_WHILE_FAILING: Duration = Duration::from_secs(3);
 /// The pause between attempts to reach the metadata quorum.
@@ -55,6 +57,8 @@ pub struct StoreMonitor {
     adopter: Adopter,
     /// False for a node that is only an Alertmanager, which has no data files to share.
     is_shared: bool,
+    /// False if the store is a directory.
+    has_bucket: bool,
     state: Arc<Mutex<State>>,
     /// The evidence that the store is newer, if it was found after the node had started.
     evidence: watch::Sender<Option<String>>,
@@ -73,6 +77,8 @@ struct State {
     obstacle: Option<String>,
     /// How the store differs from the metadata, and what the operator can do.
     mismatch: Option<String>,
+    /// Whether the last comparison has found that the store is newer, which makes a starting node exit.
+    is_store_newer: bool,
     /// Whether a cluster with the same ID is running too.
     has_twin: bool,
     /// Whether a comparison has succeeded since the claim was verified.
@@ -91,6 +97,7 @@ impl StoreMonitor {
         let monitor = Self {
             store: UnverifiedBucket::new(adopter.bucket.clone(), &cluster.cluster().id),
             is_shared: !config.is_only_alertmanager,
+            has_bucket: config.has_bucket(),
             state: Arc::default(),
             evidence: watch::Sender::new(None),
             replaced: watch::Sender::new(None),
@@ -147,6 +154,28 @@ impl StoreMonitor {
     /// Returns why this node has stopped writing to the store, if an operator has to act.
     pub fn mismatch(&self) -> Option<String> {
         self.state.lock().mismatch.clone()
+    }
+
+    /// Returns why this node would exit if it opened the store now. It would not if a bucket merely failed to respond.
+    pub async fn start_error(&self) -> Option<String> {
+        let probe = self.adopter.bucket.for_health_checks();
+        let error: OpenError = match timeout(START_CHECK_TIMEOUT, probe.read_claim()).await.ok()? {
+            Err(error) if error.is_outage() && self.has_bucket => return None,
+            Err(error) => error.into(),
+            // A node that is only an Alertmanager claims its store again.
+            Ok(None) => return self.is_shared.then(|| "its claim v1/cluster.json is missing or corrupt".to_owned()),
+            Ok(Some(claim)) if claim.cluster != self.cluster.cluster().id => {
+                ClaimError::OtherCluster { found: claim.cluster, ours: self.cluster.cluster().id.clone() }.into()
+            }
+            Ok(Some(claim)) if self.is_shared && self.cluster.meta().store().is_some_and(|mark| mark != claim.mark) => {
+                OpenError::OtherStore
+            }
+            Ok(Some(_)) => {
+                let state = self.state.lock();
+                return state.mismatch.clone().filter(|_| state.is_store_newer);
+            }
+        };
+        Some(with_causes(&error))
     }
 
     /// Checks the store periodically. A shutdown ends the retries of all requests to the store.

@@ -203,6 +203,11 @@ impl OwnAlertmanager {
         }
     }
 
+    /// Fails if [`Self::read_first`] would.
+    pub(crate) fn check_first(&self, documents: &Documents) -> Result<(), AlertmanagerConfigError> {
+        self.read(documents).or_else(|_| self.read(&Documents::default())).map(drop)
+    }
+
     /// Applies a configuration. `None` means that there never was one, and changes nothing.
     pub(crate) fn apply(&self, checked: Option<Checked>) -> std::io::Result<()> {
         let Some(checked) = checked else { return Ok(()) };

@@ -101,7 +101,9 @@ impl StoreMonitor {
 
     /// Returns the advice for the operator if the store does not match.
     async fn find_mismatch(&self, local: &LocalPartitions) -> Result<Option<String>, OpenError> {
-        if let Some(evidence) = self.find_newer().await? {
+        let newer = self.find_newer().await?;
+        self.state.lock().is_store_newer = newer.is_some();
+        if let Some(evidence) = newer {
             self.bucket().ensure_owned().await.map_err(ClaimError::from)?;
             // A node on an old disk must stop, because its queries lack the newer data.
             if !self.state.lock().has_matched {

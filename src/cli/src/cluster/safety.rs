@@ -25,6 +25,11 @@ pub(super) async fn can_stop(client: &Client, matches: &ArgMatches) -> anyhow::R
     let output = Output::of(matches);
     let data = match client.get("status/cluster").await {
         Ok(mut response) => response["data"].take(),
+        Err(ClientError::NotJson { status: StatusCode::INTERNAL_SERVER_ERROR, .. }) => {
+            output
+                .failure("this node could not start again: status 500 means that its --web.config.file is invalid")?;
+            return Ok(ExitCode::FAILURE);
+        }
         Err(error) if error.is_transient() => {
             output.success(format_args!("the node is not serving, so it can stop: {}", with_causes(&error)))?;
             return Ok(ExitCode::SUCCESS);
@@ -35,17 +40,22 @@ pub(super) async fn can_stop(client: &Client, matches: &ArgMatches) -> anyhow::R
         .context("the server is of an older release: use `pharos cluster status`")?;
     let protocol = read(data)?.nodes.iter().find(|member| member.id == node).and_then(|member| member.protocol);
     let has_leases = protocol.is_some_and(|protocol| Feature::StopLeases.is_in(protocol));
-    let after = "stopping the node now would cost a quorum".to_owned();
-    if let Some(&lease) = matches.get_one::<Duration>("lease").filter(|_| has_leases) {
-        let timeout = matches.get_one::<Duration>("timeout").copied();
-        let waiting = Wait { client, output, timeout, revision: 0, after };
-        return waiting.until(async || Ok(Some(take_lease(client, &node, lease).await?))).await;
+    let after = "stopping the node now would cost a quorum, or it could not start again".to_owned();
+    let timeout = matches.get_one::<Duration>("timeout").copied();
+    let waiting = Wait { client, output, timeout, revision: 0, after };
+    match matches.get_one::<Duration>("lease").filter(|_| has_leases) {
+        Some(&lease) => waiting.until(async || Ok(Some(take_lease(client, &node, lease).await?))).await,
+        None => waiting.until(async || Ok(Some(ask(client, &node).await?))).await,
     }
-    let look = move |status: &ClusterStatus| match status.stop_obstacle(&node) {
+}
+
+async fn ask(client: &Client, node: &NodeName) -> anyhow::Result<WaitState> {
+    let data = client.get("status/cluster?check_start=true").await?["data"].take();
+    let start_obstacle = data["start_obstacle"].as_str().map(str::to_owned);
+    Ok(match start_obstacle.or(read(data)?.stop_obstacle(node)) {
         Some(left) => WaitState::Waits { left, details: String::new() },
         None => WaitState::Done(format!("node {} can stop", node.as_str())),
-    };
-    wait(client, matches, 0, after, look).await
+    })
 }
 
 async fn take_lease(client: &Client, node: &NodeName, lease: Duration) -> Result<WaitState, ClientError> {

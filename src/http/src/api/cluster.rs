@@ -23,12 +23,22 @@ use super::super::params::Params;
 use super::admin::allowed;
 use super::success;
 
-pub(crate) async fn status(State(app): State<Arc<App>>) -> Response {
+pub(crate) async fn status(State(app): State<Arc<App>>, params: Params) -> Result<Response, ApiError> {
+    let checks_start = params.flag("check_start")?;
     let (status, configs) = tokio::join!(app.node.cluster_status(), app.config_reports());
     let mut response = with_configs(&status, &configs);
     response["node"] = json!(NodeName::from(app.node.id()));
     response["retention"] = json!(app.node.admin().retention_coordinator.report());
-    success(&response)
+    if checks_start {
+        response["start_obstacle"] = json!(start_obstacle(&app).await);
+    }
+    Ok(success(&response))
+}
+
+/// Returns why this node must not stop, if it could not start again.
+async fn start_obstacle(app: &Arc<App>) -> Option<String> {
+    let error = Box::pin(Arc::clone(app).start_error()).await?;
+    Some(format!("this node could not start again: {error}"))
 }
 
 /// Returns the status with its `problems`, with each node's configuration report, and with `config_differences` for
@@ -50,6 +60,9 @@ pub(crate) async fn stop_lease(State(app): State<Arc<App>>, params: Params) -> R
     let duration = params.duration_ms("duration")?.map(|ms| Duration::from_millis(ms.max(0).unsigned_abs()));
     let duration = duration.filter(|duration| (Duration::from_secs(1)..=STOP_LEASE_MAX).contains(duration));
     let duration = duration.ok_or_else(|| ApiError::bad_data("the duration of a lease must be between 1s and 1h"))?;
+    if let Some(obstacle) = start_obstacle(&app).await {
+        return Err(ApiError::new(ErrorType::Conflict, obstacle));
+    }
     let leased = app.node.request_stop(duration).await.map_err(|reason| ApiError::new(ErrorType::Conflict, reason))?;
     Ok(success(&json!({"node": NodeName::from(app.node.id()), "leased": leased})))
 }

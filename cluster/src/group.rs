@@ -7,6 +7,7 @@
 mod backlog;
 mod closing;
 mod error;
+mod hashing;
 mod heartbeat;
 mod leader_transfer;
 mod log_trimming;

@@ -23,6 +23,9 @@ pub struct NodeHealth {
     /// Whether other nodes report that their links to this one are slow or lossy. Such a node does not lead.
     #[serde(default)]
     pub network_slow: bool,
+    /// The groups in which the node's replica has applied other entries than another one. Only the other nodes can tell.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub diverged: Vec<String>,
     /// Whether the node refuses some new series, because the heads are near their memory budget.
     #[serde(default)]
     pub refuses_new_series: bool,

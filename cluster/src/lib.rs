@@ -24,6 +24,7 @@ mod group_monitor;
 mod groups;
 mod heartbeats;
 mod links;
+mod log_hash;
 pub mod majority;
 pub mod quorum;
 pub mod read_error;

@@ -24,6 +24,7 @@ mod clocks;
 mod controller_loop;
 mod handover;
 mod link_monitor;
+mod log_hashes;
 mod messages;
 mod options;
 mod peer_service;
@@ -242,6 +243,10 @@ impl Member {
         self.spawn(supervisor.run("zone-traffic", Need::Optional, move || {
             zone_traffic::count(Arc::clone(&counting), Arc::clone(&sending), times.round)
         }));
+        let hashing = Arc::clone(node);
+        self.spawn(
+            supervisor.run("log-hashes", Need::Optional, move || log_hashes::run(Arc::clone(&hashing), times.round)),
+        );
         let leases = Arc::clone(&self.stop_leases);
         self.spawn(supervisor.run("stop-leases", Need::Optional, move || Arc::clone(&leases).run(times.round)));
         if options.certificates.is_some() {

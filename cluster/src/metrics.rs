@@ -46,6 +46,7 @@ pub struct RaftMetrics {
     pub no_quorum: IntCounter,
     pub transfers: IntCounter,
     pub damaged_dropped: IntCounter,
+    pub diverged_saved: IntCounter,
     pub elections_blocked: IntGauge,
     pub peer_waits_expired: IntCounter,
     pub election_timeout_extension: Gauge,
@@ -142,6 +143,11 @@ impl RaftMetrics {
                 registry,
                 "pharos_raft_damaged_replicas_dropped_total",
                 "Damaged replicas that were removed, to be copied again from other nodes.",
+            )?,
+            diverged_saved: counter(
+                registry,
+                "pharos_raft_diverged_replicas_saved_total",
+                "Replicas against which the others agreed, and whose state was saved so that they can be rebuilt.",
             )?,
             elections_blocked: gauge(
                 registry,
@@ -280,6 +286,7 @@ impl MetaMetrics {
 pub struct ControllerMetrics {
     pub rounds: IntCounter,
     pub steps_deferred: IntCounter,
+    pub diverged_groups: IntGauge,
     steps: IntCounterVec,
 }
 
@@ -297,6 +304,11 @@ impl ControllerMetrics {
                 registry,
                 "pharos_controller_steps_put_off_total",
                 "Steps deferred to later rounds because too many were in flight.",
+            )?,
+            diverged_groups: gauge(
+                registry,
+                "pharos_controller_diverged_groups",
+                "Groups whose replicas have applied different entries. Only the node that runs the controller counts them.",
             )?,
             steps: counters(registry, "pharos_controller_steps_total", help, &["kind", "outcome"])?,
         })

@@ -14,6 +14,7 @@ mod catch_up;
 mod checkpointer;
 mod dir;
 mod disk_monitor;
+mod diverged;
 mod open;
 mod replicas;
 mod restart;
@@ -219,6 +220,8 @@ pub struct RaftNode {
     moving: tokio::sync::Mutex<()>,
     /// The replicas whose stores have lost data; see [`RaftNode::set_unreadable`].
     unreadable: Mutex<BTreeSet<PartitionId>>,
+    /// The replicas against which the others agree; see [`crate::log_hash`].
+    outvoted: Mutex<BTreeMap<PartitionId, diverged::Outvoted>>,
     /// The parts of the health that only the application knows.
     reported_health: Mutex<NodeHealth>,
     refuses_new_series: AtomicBool,

@@ -7,16 +7,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, join_all};
 use futures::stream::FuturesUnordered;
 use pharos_model::{Clock as _, NodeId};
-use tokio::time::{Instant, sleep_until};
+use pharos_wal::entry::partition_of;
+use tokio::time::{Instant, sleep_until, timeout};
 use tracing::{debug, info};
 
 use super::messages::{self, StepRequest};
 use super::report_collector::ReportCollector;
 use super::step_executor;
 use crate::controller::{self, ControllerLimits, KnownCosts, Step};
+use crate::log_hash::Divergence;
 use crate::meta::{MemberChange, PlacementChange};
 use crate::method;
 use crate::metrics::ControllerMetrics;
@@ -29,6 +31,8 @@ const STEPS_PER_NODE_MAX: usize = 16;
 const STEPPED_PAUSE_PART: u32 = 10;
 /// Timeout of a step. It is longer than any membership change or leadership transfer takes.
 const STEP_MAX: Duration = Duration::from_secs(15);
+/// The longest time for which notices to outvoted replicas delay a round.
+const NOTICE_MAX: Duration = Duration::from_secs(2);
 
 pub(super) struct ControllerLoop {
     pub(super) gatherer: Arc<ReportCollector>,
@@ -138,6 +142,7 @@ impl ControllerLoop {
             } else {
                 // They would be stale by the time that this node leads again.
                 costs = KnownCosts::default();
+                self.metrics.diverged_groups.set(0);
             }
         }
     }
@@ -146,7 +151,8 @@ impl ControllerLoop {
     async fn round(&self, in_flight: &mut InFlightSteps<'_>, costs: &mut KnownCosts) -> (Vec<Step>, bool) {
         let observe = async {
             let topology = self.gatherer.node().meta().read_topology().await?;
-            let observed = self.gatherer.collect(&topology).await;
+            let (observed, divergences) = self.gatherer.collect_and_compare(&topology).await;
+            self.handle_divergences(&divergences).await;
             Ok::<_, crate::meta::MetaError>((topology, observed))
         };
         // Steps that finish while the reports are being collected still count as in flight, because the reports may
@@ -168,6 +174,19 @@ impl ControllerLoop {
         let steps = admitted(steps, in_flight.steps.values().cloned());
         self.metrics.steps_deferred.inc_by((decided - steps.len()) as u64);
         (steps, stepped)
+    }
+
+    /// Tells each outvoted replica of a partition, which then reports itself as damaged. A replica of the metadata cannot be
+    /// rebuilt in place.
+    async fn handle_divergences(&self, divergences: &[Divergence]) {
+        self.metrics.diverged_groups.set(divergences.len() as i64);
+        let notices = divergences.iter().filter_map(|divergence| {
+            let partition = partition_of(divergence.group)?.0;
+            let notice = StepRequest::Outvoted { partition, mark: divergence.outvoted? };
+            Some(self.send_step(*divergence.suspects.first()?, notice))
+        });
+        // The next round repeats a notice that is lost.
+        drop(timeout(NOTICE_MAX, join_all(notices)).await);
     }
 
     /// Executes a step and returns whether it succeeded.

@@ -1,6 +1,8 @@
 //! Messages between members that are outside of Raft: reports, steps and join requests. They are few and small, so they
 //! use JSON for readability. The layout is in `docs/format/wire.md`.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use pharos_model::NodeId;
 use pharos_rpc::peers::CallError;
@@ -10,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::controller::{GroupKey, GroupReport, Guard, Step};
 use crate::group::MembershipChange;
 use crate::health::NodeHealth;
+use crate::log_hash::HashMark;
 use crate::meta::Cluster;
 use pharos_wal::entry::{META_GROUP, group_of};
 
@@ -39,6 +42,9 @@ pub(super) struct Report {
     /// The nodes that may not lead one of this node's groups because of their network; see [`crate::links`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub excluded: Vec<NodeId>,
+    /// The recent hashes of each replica, by group number.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub hashes: BTreeMap<u32, Vec<HashMark>>,
 }
 
 fn first_protocol() -> u32 {
@@ -62,6 +68,7 @@ pub(super) enum StepRequest {
     Change { at: StepGuard, step: MembershipChange },
     Transfer { at: StepGuard, to: NodeId },
     Drop { partition: u16, epoch: u64, config: u64 },
+    Outvoted { partition: u16, mark: HashMark },
 }
 
 /// The details of a join request.
@@ -133,4 +140,17 @@ pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CallError> 
 
 pub(super) fn rejected(reason: impl Into<String>) -> CallError {
     CallError::Rejected { reason: reason.into() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn hashes_have_the_documented_form() {
+        let report: Report = decode(br#"{"revision":1,"replicas":[],"leads":[],"hashes":{"2":[[64,9]]}}"#).unwrap();
+        assert_eq!(report.hashes, [(2, vec![HashMark(64, 9)])].into());
+        let request = StepRequest::Outvoted { partition: 1, mark: HashMark(64, 9) };
+        assert_eq!(encode(&request), r#"{"outvoted":{"partition":1,"mark":[64,9]}}"#);
+    }
 }

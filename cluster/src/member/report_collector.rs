@@ -12,11 +12,13 @@ use pharos_rpc::peers::Peers;
 use pharos_wal::entry::{GroupId, META_GROUP, partition_of};
 use pharos_watch::Latest;
 
+use super::log_hashes::find_divergences;
 use super::messages::{self, Report};
 use crate::agreed_clock::AgreedClock;
 use crate::controller::{GroupReport, NodeReport, Observed};
 use crate::generation::Generation;
 use crate::health::NodeHealth;
+use crate::log_hash::Divergence;
 use crate::meta::{Member, MemberState, Topology};
 use crate::method;
 use crate::node::RaftNode;
@@ -49,17 +51,25 @@ pub(super) fn report(node: &RaftNode, clock: &AgreedClock) -> Report {
     let leaving = node.is_leaving() || health.disk_error.is_some() || node.is_yielding();
     let excluded: BTreeSet<NodeId> = node.groups().iter().flat_map(|group| group.excluded()).collect();
     let excluded = excluded.into_iter().collect();
-    Report { revision, replicas, damaged, leads, leaving, protocol, clock_ahead_ms, health, excluded }
+    let hashes = node.groups().into_iter().map(|group| (group.id().0, group.hash_marks()));
+    let hashes = hashes.filter(|(_, marks)| !marks.is_empty()).collect();
+    Report { revision, replicas, damaged, leads, leaving, protocol, clock_ahead_ms, health, excluded, hashes }
 }
 
 impl ReportCollector {
     pub(super) async fn collect(&self, topology: &Topology) -> Observed {
+        self.collect_and_compare(topology).await.0
+    }
+
+    /// Also returns the groups whose replicas differ.
+    pub(super) async fn collect_and_compare(&self, topology: &Topology) -> (Observed, Vec<Divergence>) {
         let nodes: Vec<NodeId> = topology.current_members().map(|member| member.spec.id).collect();
         let requests =
             stream::iter(nodes.into_iter().map(|node| async move { (node, self.request_report(node).await) }));
         let reports: Vec<(NodeId, Option<Report>)> = requests.buffer_unordered(CONCURRENT_REQUESTS_MAX).collect().await;
         let excluded: BTreeSet<NodeId> =
             reports.iter().flat_map(|(_, report)| report).flat_map(|report| &report.excluded).copied().collect();
+        let divergences = find_divergences(topology, &reports);
         let mut observed = Observed::default();
         for (node, report) in reports {
             let protocol = report.as_ref().map(|report| report.protocol);
@@ -72,6 +82,8 @@ impl ReportCollector {
             let is_old = !Feature::StopLeases.is_in(report.protocol);
             let has_good_disk = report.health.disk_error.is_none() && !report.health.disk_slow;
             let stopping = report.health.stopping || is_old && report.leaving && has_good_disk;
+            let diverged = divergences.iter().filter(|divergence| divergence.suspects.contains(&node));
+            let diverged = diverged.map(|divergence| divergence.group.to_string()).collect();
             let partitions = |reported: Vec<u16>| reported.into_iter().map(PartitionId).collect();
             observed.nodes.insert(
                 node,
@@ -83,13 +95,13 @@ impl ReportCollector {
                     leaving: report.leaving || network_slow,
                     protocol,
                     clock_ahead_ms: report.clock_ahead_ms,
-                    health: NodeHealth { network_slow, stopping, ..report.health },
+                    health: NodeHealth { network_slow, stopping, diverged, ..report.health },
                 },
             );
         }
         // The leader of an earlier generation may not know yet that its partition was restarted.
         observed.partitions.retain(|id, report| Generation::of_term(report.term) >= topology.generation(*id));
-        observed
+        (observed, divergences)
     }
 
     async fn request_report(&self, node: NodeId) -> Option<Report> {

@@ -34,6 +34,10 @@ pub(super) async fn carry_out(node: &RaftNode, task: StepRequest, lead_silence: 
             check_drop(node, partition, epoch, config, lead_silence)?;
             node.drop_replica(partition, config).await.map_err(|error| error.to_string())
         }
+        StepRequest::Outvoted { partition, mark } => {
+            node.note_outvoted(PartitionId(partition), mark);
+            Ok(())
+        }
     }
 }
 

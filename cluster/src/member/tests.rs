@@ -3,6 +3,7 @@
 
 mod damage;
 mod degraded;
+mod divergence;
 mod joins;
 mod protocols;
 mod refusals;

@@ -117,6 +117,7 @@ impl RaftNode {
             remove: options.cluster.remove,
             moving: tokio::sync::Mutex::new(()),
             unreadable: Mutex::default(),
+            outvoted: Mutex::default(),
             reported_health: Mutex::default(),
             refuses_new_series: false.into(),
             recovery,

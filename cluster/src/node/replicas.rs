@@ -6,6 +6,7 @@ use std::sync::Arc;
 use pharos_model::PartitionId;
 use tracing::info;
 
+use super::diverged::Outvoted;
 use super::open::open_partition;
 use super::{NodeError, RaftNode, blocking};
 use crate::group::{Group, StartMode, drop_log};
@@ -51,7 +52,8 @@ impl RaftNode {
             forgotten.map_err(|source| NodeError::Damage { source })?;
         }
         let unreadable = self.unreadable.lock().remove(&partition);
-        if damaged || unreadable {
+        let outvoted = self.outvoted.lock().remove(&partition).is_some();
+        if damaged || unreadable || outvoted {
             self.context.metrics.damaged_dropped.inc();
             info!(%partition, config, "damaged replica removed, it can be copied again from another node");
         } else {
@@ -60,12 +62,13 @@ impl RaftNode {
         Ok(())
     }
 
-    /// Returns the partitions whose local replicas have lost data that other members rely on. They are either closed or
-    /// cannot read all their data. Each must be removed from its group and dropped here before it can be recreated
-    /// empty.
+    /// Returns the partitions whose local replicas have lost data that other members rely on. They are closed, cannot
+    /// read all their data, or differ from the others. Each must be removed from its group and dropped here before it can
+    /// be recreated empty.
     pub fn damaged_replicas(&self) -> BTreeSet<PartitionId> {
         let unreadable = self.unreadable.lock().clone();
-        self.context.log.damage().groups().filter_map(partition_of).chain(unreadable).collect()
+        let outvoted = self.outvoted_replicas(Outvoted::Saved);
+        self.context.log.damage().groups().filter_map(partition_of).chain(unreadable).chain(outvoted).collect()
     }
 
     /// Sets the partitions whose local stores cannot read some of their data. These replicas keep participating,

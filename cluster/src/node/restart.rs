@@ -150,6 +150,7 @@ impl RaftNode {
         if let Some(group) = self.groups.remove(id) {
             // Without a quorum, the queued commands would never be committed.
             group.close(Duration::ZERO).await;
+            self.outvoted.lock().remove(&partition);
             return Ok(group.stopped());
         }
         let log = self.context.log.group(id);

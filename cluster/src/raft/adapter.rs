@@ -24,7 +24,7 @@ impl RaftStateMachine<TypeConfig> for RaftStateMachineAdapter {
     type SnapshotBuilder = Self;
 
     async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership<NodeId, BasicNode>)> {
-        let AppliedState { applied, membership } = self.0.applied_state();
+        let AppliedState { applied, membership, .. } = self.0.applied_state();
         Ok((applied, membership))
     }
 

@@ -19,6 +19,8 @@ const STATE_VERSION: u8 = 1;
 pub(crate) struct AppliedState {
     pub applied: Option<LogId>,
     pub membership: StoredMembership<NodeId, BasicNode>,
+    /// The [running hash](crate::log_hash) up to `applied`, once it has started.
+    pub hash: Option<u64>,
 }
 
 impl AppliedState {
@@ -26,7 +28,7 @@ impl AppliedState {
     pub(crate) fn alone(node: NodeId, last: Option<entry::LogId>) -> Self {
         let applied = last.map(from_log_id);
         let membership = Membership::new(vec![BTreeSet::from([node])], BTreeMap::from([(node, BasicNode::default())]));
-        Self { applied, membership: StoredMembership::new(applied, membership) }
+        Self { applied, membership: StoredMembership::new(applied, membership), hash: None }
     }
 
     pub(crate) fn encode(&self) -> Bytes {
@@ -41,18 +43,23 @@ impl AppliedState {
         Self::read(&mut reader)
     }
 
-    /// Writes the state without a version byte, for embedding in a message that has its own.
+    /// Writes the state without a version byte, for embedding at the end of a message that has its own.
     pub(super) fn put(&self, out: &mut Vec<u8>) {
         put_option_id(out, self.applied);
         put_option_id(out, *self.membership.log_id());
         put_membership(out, self.membership.membership());
+        // A hash starts only once all members can read it.
+        if let Some(hash) = self.hash {
+            put_u64(out, hash);
+        }
     }
 
     pub(super) fn read(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
         let applied = option_id(reader)?;
         let log_id = option_id(reader)?;
         let membership = membership(reader)?;
-        Ok(Self { applied, membership: StoredMembership::new(log_id, membership) })
+        let hash = if reader.is_empty() { None } else { Some(reader.u64("hash")?) };
+        Ok(Self { applied, membership: StoredMembership::new(log_id, membership), hash })
     }
 }
 

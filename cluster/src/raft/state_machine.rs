@@ -18,6 +18,7 @@ use super::TypeConfig;
 use super::arrival::IncomingSnapshot;
 use super::codec::{AppliedState, from_log_id, to_log_id};
 use super::config::{Commands, Responses};
+use crate::log_hash::{HashMark, HashMarks, next_hash};
 use crate::metrics::RaftMetrics;
 use crate::state_machine::{CheckpointError, Export, StateMachine};
 
@@ -39,6 +40,8 @@ pub(crate) struct StateMachineDriver {
     /// replica. The lock is held while a checkpoint or snapshot rewrites them.
     open: Mutex<bool>,
     applied: Mutex<AppliedState>,
+    /// The recent hashes. The lock is held only briefly.
+    marks: Mutex<HashMarks>,
     /// The positions of the checkpoints. The lock is held only briefly.
     saved: Mutex<Saved>,
     /// The id of the newest applied entry. It is updated before the proposers of the entries receive their results.
@@ -89,6 +92,7 @@ impl StateMachineDriver {
             open: Mutex::new(true),
             progress: watch::Sender::new(applied.applied.as_ref().map(to_log_id)),
             covered: watch::Sender::new(Ok(applied.applied.map(|id| id.index))),
+            marks: Mutex::new(first_marks(&applied)),
             applied: Mutex::new(applied),
             saved: Mutex::new(Saved { snapshot, unreported: None, checkpoints }),
             install_count: watch::Sender::new(0),
@@ -104,6 +108,10 @@ impl StateMachineDriver {
 
     pub(crate) fn state_machine(&self) -> Arc<dyn StateMachine> {
         Arc::clone(&self.port)
+    }
+
+    pub(crate) fn hash_marks(&self) -> Vec<HashMark> {
+        self.marks.lock().list()
     }
 
     pub(crate) fn checkpoints(&self) -> Checkpoints {
@@ -156,8 +164,15 @@ impl StateMachineDriver {
             return Vec::new();
         }
         state.applied = Some(entry.log_id);
+        let has_commands = matches!(entry.payload, EntryPayload::Normal(_));
+        state.hash = next_hash(state.hash, to_log_id(&entry.log_id), has_commands.then(|| commands(&entry)));
+        if let Some(hash) = state.hash {
+            self.marks.lock().record(HashMark(entry.log_id.index, hash));
+        }
+
         match entry.payload {
             EntryPayload::Blank => Vec::new(),
+            EntryPayload::Normal(Commands(commands)) if commands.is_empty() => Vec::new(),
             EntryPayload::Normal(Commands(commands)) => {
                 let responses = self.port.apply(&commands);
                 assert_eq!(responses.len(), commands.len(), "a state machine answers every command");
@@ -204,7 +219,7 @@ impl StateMachineDriver {
     }
 
     /// Exports everything that has been applied, with its position.
-    pub(super) fn export(&self) -> Result<SnapshotCopy, CheckpointError> {
+    pub(crate) fn export(&self) -> Result<SnapshotCopy, CheckpointError> {
         let applied = self.applied.lock();
         Ok(SnapshotCopy { state: applied.clone(), export: self.port.export()?.into() })
     }
@@ -222,6 +237,7 @@ impl StateMachineDriver {
         let mut state = self.applied.lock();
         let position = arrival.install()?;
         let applied = position.applied;
+        *self.marks.lock() = first_marks(&position);
         *state = position;
         // Older checkpoints belong to the Raft log that the snapshot has replaced.
         let checkpoints = Checkpoints { older: applied, newest: applied };
@@ -273,6 +289,14 @@ impl StateMachineDriver {
 pub(super) fn meta(applied: &AppliedState) -> Meta {
     let id = applied.applied.map_or_else(|| "empty".to_owned(), |id| id.to_string());
     SnapshotMeta { last_log_id: applied.applied, last_membership: applied.membership.clone(), snapshot_id: id }
+}
+
+fn first_marks(state: &AppliedState) -> HashMarks {
+    let mut marks = HashMarks::default();
+    if let Some((applied, hash)) = state.applied.zip(state.hash) {
+        marks.record(HashMark(applied.index, hash));
+    }
+    marks
 }
 
 fn commands(entry: &RaftEntry) -> &[Bytes] {

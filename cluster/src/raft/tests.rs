@@ -99,8 +99,9 @@ proptest! {
         applied in prop::option::of(any_log_id()),
         log_id in prop::option::of(any_log_id()),
         membership in any_membership(),
+        hash in any::<Option<u64>>(),
     ) {
-        let state = AppliedState { applied, membership: StoredMembership::new(log_id, membership) };
+        let state = AppliedState { applied, membership: StoredMembership::new(log_id, membership), hash };
         prop_assert_eq!(AppliedState::decode(&state.encode()), Ok(state));
     }
 
@@ -113,4 +114,12 @@ proptest! {
     fn decoders_take_anything(bytes in prop::collection::vec(any::<u8>(), 0..100)) {
         let _ = (AppliedState::decode(&bytes), decode_membership(&bytes));
     }
+}
+
+#[test]
+fn an_applied_state_ends_with_its_hash_if_it_has_one() {
+    let without = [1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0];
+    let with = [&without[..], &[9, 0, 0, 0, 0, 0, 0, 0]].concat();
+    assert_eq!(AppliedState::decode(&without), Ok(AppliedState::default()));
+    assert_eq!(AppliedState::decode(&with), Ok(AppliedState { hash: Some(9), ..AppliedState::default() }));
 }

@@ -275,6 +275,11 @@ impl SimCluster {
                 if let Some(wrong) = self.seen.note(node, group.id(), &group.status(), applied) {
                     self.history().violated(wrong);
                 }
+                for mark in group.hash_marks() {
+                    if let Some(wrong) = self.seen.note_hash(node, group.id(), mark) {
+                        self.history().violated(wrong);
+                    }
+                }
             }
         }
     }

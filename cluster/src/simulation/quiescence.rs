@@ -108,5 +108,8 @@ fn sole_leader(groups: &[Arc<Group>]) -> Result<GroupStatus, String> {
     if ends.iter().any(|end| Some(end) != applied.iter().max()) {
         return Err(format!("replicas have applied {applied:?} of {ends:?}"));
     }
+    if groups.len() > 1 && groups.iter().any(|group| group.hash_marks().is_empty()) {
+        return Err("a replica has no hash".to_owned());
+    }
     Ok(leader.clone())
 }

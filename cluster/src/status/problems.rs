@@ -82,6 +82,8 @@ fn node_problems(node: &NodeStatus) -> Vec<String> {
         health.disk_error.as_ref().map(|error| format!("reports that its disk is full or failing: {error}")),
         is_only_slow.then(|| format!("has a slow disk: recent writes took up to {} ms", health.disk_latency_ms)),
         health.network_slow.then(|| "has a slow or lossy network".to_owned()),
+        (!health.diverged.is_empty())
+            .then(|| format!("has a replica that differs from another replica of {}", health.diverged.join(", "))),
         replicas(node.replicas_damaged, "with damaged data"),
         replicas(node.replicas_stalled, "making no progress"),
         replicas(node.replicas_catching_up, "catching up"),

@@ -78,7 +78,7 @@ proptest! {
         ] {
             prop_assert_eq!(decode_append_response(&encode_append_response(&response)), Ok(response));
         }
-        let state = AppliedState { applied: id, membership: StoredMembership::new(id, membership) };
+        let state = AppliedState { applied: id, membership: StoredMembership::new(id, membership), hash: id.map(|_| bytes) };
         let header = SnapshotHeader { group, vote: elected, state, bytes, crc };
         prop_assert_eq!(SnapshotHeader::decode(&header.encode()), Ok(header));
     }

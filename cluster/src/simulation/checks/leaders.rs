@@ -11,12 +11,15 @@ use pharos_model::NodeId;
 use pharos_wal::entry::{GroupId, LogId};
 
 use crate::group::GroupStatus;
+use crate::log_hash::HashMark;
 
 /// The observations of all groups so far.
 #[derive(Debug, Default)]
 pub(in super::super) struct Seen {
     /// The term and id of the leader that wrote each entry.
     applied: BTreeMap<(GroupId, u64), (u64, NodeId)>,
+    /// The running hash at each index.
+    hashes: BTreeMap<(GroupId, u64), u64>,
     /// All leaders, with their terms.
     leaders: BTreeSet<(GroupId, u64, NodeId)>,
     /// The largest number of voters that each group has had.
@@ -41,6 +44,13 @@ impl Seen {
         let most = self.voters.entry(group).or_default();
         *most = fewest.max(*most);
         (fewest < 2 && *most >= 3).then(|| format!("{group} has {fewest} voters, it had {most}"))
+    }
+
+    /// Records a hash of a node's replica. Returns a violation if it differs from one that was seen before.
+    pub(in super::super) fn note_hash(&mut self, node: NodeId, group: GroupId, mark: HashMark) -> Option<String> {
+        let HashMark(index, hash) = mark;
+        let known = *self.hashes.entry((group, index)).or_insert(hash);
+        (known != hash).then(|| format!("the hash at entry {index} of {group} is {known}, for {node} it is {hash}"))
     }
 
     fn note_applied(

@@ -344,6 +344,8 @@ impl WriteRouter {
     ) -> Result<Vec<PartResponse>, AppendError> {
         // An outbox would not keep several parts in order.
         let (id, outbox) = (PartitionId(partition as u16), outbox.filter(|_| parts.len() == 1));
+        // A full record gains nothing from sharing its entry, and each wait would hold up the parts after it.
+        let linger = if parts.len() == 1 { linger } else { Duration::ZERO };
         // A retry after an unknown outcome is safe, because repeated samples are reported as duplicates.
         let sending = SendOptions { linger, timeout: WRITE_MAX, repeat: OnUnknownOutcome::Retry };
         let propose = |Part { command, positions }| async move {

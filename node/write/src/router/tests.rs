@@ -121,6 +121,17 @@ async fn a_large_batch_does_not_overflow_the_queue_by_itself() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_batch_of_several_records_does_not_linger() {
+    let bench = Bench::open(ProposerOptions::default()).await;
+    // They fill a little more than one record, and not a Raft entry.
+    let fresh: Vec<_> = (0..400).map(|i| sample(&long_labels(i), NOW_MS)).collect();
+    let batch = SampleBatch { fresh, linger: Duration::from_secs(86_400), ..SampleBatch::default() };
+    let outcome = bench.router.append(Arc::new(batch)).await.unwrap();
+    assert_eq!(outcome.handles.iter().flatten().count(), 400);
+    bench.cluster.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_in_order_only_batch_rejects_out_of_order_samples() {
     let bench = Bench::open(ProposerOptions::default()).await;
     let series = LabelSet::from_pairs([("__name__", "m")]);

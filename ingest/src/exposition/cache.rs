@@ -220,11 +220,16 @@ impl LineCache {
 
     /// Completes the current scrape, which becomes the baseline for the next one. Returns whether it tracks other
     /// series texts than the scrape before it.
+    ///
+    /// As in Prometheus, no series misses a scrape that failed or was empty. The target will probably return with the
+    /// same series, whose labels would otherwise be parsed and replicated again.
     pub fn commit(&mut self) -> bool {
+        let is_blank = !self.entries.iter().any(|entry| entry.seen_now);
         let mut has_changed = false;
         let mut missed = 0;
         for entry in &mut self.entries {
-            entry.missed_scrapes = if entry.seen_now { 0 } else { entry.missed_scrapes.saturating_add(1) };
+            let missed_scrapes = entry.missed_scrapes.saturating_add(u8::from(!is_blank));
+            entry.missed_scrapes = if entry.seen_now { 0 } else { missed_scrapes };
             missed += usize::from(!entry.seen_now);
             entry.is_new &= !entry.seen_now;
             has_changed |= entry.tracked_before != entry.tracked_now;
@@ -233,7 +238,9 @@ impl LineCache {
         }
         self.expected = 0;
         self.entries.shrink_to(self.entries.len() + self.entries.len() / SPARE_PART);
-        if missed > MISSED_ENTRIES_MIN.max(self.entries.len() - missed) {
+        if is_blank {
+            self.evict_uncommitted();
+        } else if missed > MISSED_ENTRIES_MIN.max(self.entries.len() - missed) {
             self.keep(|entry| entry.missed_scrapes == 0);
         } else if missed > 0 {
             self.keep(|entry| entry.missed_scrapes <= MISSED_SCRAPES_MAX);
@@ -247,6 +254,14 @@ impl LineCache {
             (entry.tracked_now, entry.seen_now) = (false, false);
         }
         self.expected = 0;
+    }
+
+    /// Bounds the entries that only failed scrapes have added.
+    fn evict_uncommitted(&mut self) {
+        let uncommitted = self.entries.iter().filter(|entry| entry.is_new).count();
+        if uncommitted > MISSED_ENTRIES_MIN.max(self.entries.len() - uncommitted) {
+            self.keep(|entry| !entry.is_new);
+        }
     }
 
     /// Removes all entries.
@@ -358,6 +373,22 @@ mod tests {
         assert_eq!(cache.disappeared(), [SeriesHandle(97), SeriesHandle(98)]);
         cache.commit();
         assert_eq!(cache.current(), []);
+    }
+
+    #[test]
+    fn failed_scrapes_keep_the_handles_and_do_not_pile_up_their_own_lines() {
+        let mut cache = cache();
+        let texts: Vec<String> = (0..2_000).map(|i| format!("m{i}")).collect();
+        scrape(&mut cache, &texts.iter().map(String::as_str).collect::<Vec<_>>());
+        for round in 0..2 * MISSED_SCRAPES_MAX {
+            for i in 0..500 {
+                cache.look_up(format!("{round} {i}").as_bytes(), true);
+            }
+            cache.abort();
+            cache.commit();
+            assert!(cache.len() <= 2 * texts.len());
+        }
+        assert!(texts.iter().all(|text| matches!(cache.peek(text.as_bytes()), Some(Lookup::Known { .. }))));
     }
 
     #[test]

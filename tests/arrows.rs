@@ -31,7 +31,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("cluster", &["blocking", "fs", "gossip", "model", "rpc", "tick", "wal", "watch"]),
     ("ingest/discovery", &["config", "fs", "http-client", "model", "watch"]),
     ("ingest/pushgateway", &["model"]),
-    ("ingest", &["append", "config", "discovery", "fs", "http-client", "model", "tick", "watch"]),
+    ("ingest", &["append", "config", "discovery", "fs", "http-client", "memory", "model", "tick", "watch"]),
     ("storage/tsdb-block", &["model"]),
     ("storage/remote-read", &["config", "http-client", "model", "tsdb-block"]),
     ("storage/remote-write", &["config", "http-client", "model"]),

@@ -45,6 +45,7 @@ use std::time::Duration;
 use pharos_append::Sink;
 use pharos_config::label_limits::LabelLimitError;
 use pharos_http_client::{ClientContext, RequestError};
+use pharos_memory::MemoryBudget;
 use pharos_model::histogram::packed::PackError;
 use tokio::runtime::Handle;
 
@@ -60,9 +61,6 @@ use crate::exposition::ParseError;
 use crate::exposition::negotiation::FormatError;
 use crate::series_hash::SeriesHasher;
 
-/// The limit on the uncompressed body size, in bytes, if no `body_size_limit` is configured. No legitimate target comes
-/// near it.
-pub const BODY_BYTES_MAX_DEFAULT: u64 = 256 << 20;
 /// The limit on the samples in a body if no `sample_limit` is configured. No legitimate target comes near it.
 pub const SAMPLES_MAX_DEFAULT: usize = 5_000_000;
 /// How far a scrape's timestamp may be adjusted to align with the interval, so that timestamps compress well.
@@ -93,9 +91,11 @@ pub struct ScrapeOptions {
     pub runtimes: Arc<[Handle]>,
     pub features: ScrapeFeatures,
     pub drop_rules: DropRules,
-    /// The memory budget for the bodies of all targets, in bytes. It also limits one body, unless its job sets
-    /// `body_size_limit`.
+    /// The share of the node's memory for the bodies of all targets, in bytes. It also limits one body, unless its job
+    /// sets `body_size_limit`.
     pub bodies_bytes_max: usize,
+    /// The budget from which bodies borrow what exceeds their share.
+    pub query_memory: MemoryBudget,
 }
 
 /// Optional scrape features, which are off unless enabled.
@@ -122,6 +122,8 @@ pub enum ScrapeError {
     BodySizeLimit,
     #[error("context deadline exceeded")]
     BodyTimeout,
+    #[error("context deadline exceeded, after waiting for the memory that the bodies of other targets use")]
+    BodyMemory,
     #[error("{0}")]
     Body(String),
     #[error(transparent)]

@@ -202,6 +202,7 @@ async fn start_parts(
         },
         drop_rules: node.drop_rules().clone(),
         bodies_bytes_max: shares.scrape_bodies,
+        query_memory: budget.clone(),
         threads: ScrapeThreads::start().map_err(|error| StartError::Scrape(error.to_string()))?,
     };
     let scraping = Scraping::start(node.router().clone(), clock.clone(), context, &registry)?;

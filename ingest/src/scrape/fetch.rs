@@ -1,7 +1,7 @@
 //! Fetches one scrape body over HTTP, within the target's timeout and size limit.
 //!
 //! The limit applies to the uncompressed size and is enforced while the body streams in. A decompression bomb or an
-//! endless body therefore uses no more memory than the limit, and all bodies together no more than the shared budget.
+//! endless body therefore uses no more memory than the limit, and all bodies together no more than their budget.
 
 use std::io::{self, Write};
 use std::time::Duration;
@@ -14,16 +14,15 @@ use pharos_http_client::{HttpClient, RequestError, body_problem};
 use reqwest::{Response, Url};
 use tokio::time::{Instant, timeout_at};
 
+use super::ScrapeError;
 use super::body_budget::{BodyBudget, BudgetedBody};
-use super::{BODY_BYTES_MAX_DEFAULT, ScrapeError};
 use crate::exposition::negotiation::accept_header;
 
 const TIMEOUT_HEADER: HeaderName = HeaderName::from_static("x-prometheus-scrape-timeout-seconds");
 /// Number of compressed bytes that are decompressed before yielding to other tasks. They expand to at most 4 MiB.
 const UNPACK_STEP_BYTES: usize = 4 << 10;
-
-/// A body's buffer is allocated this fraction (1/16) larger than the previous body.
-const BODY_SPARE_PART: usize = 16;
+/// A timeout is blamed on the node if the body has waited for memory for this fraction (1/10) of it.
+const BLAMED_WAIT_PART: u32 = 10;
 
 /// A fetched body and its declared content type.
 #[derive(Debug)]
@@ -50,18 +49,18 @@ impl Request {
         let encoding = if config.enable_compression { "gzip" } else { "identity" };
         headers.insert(ACCEPT_ENCODING, HeaderValue::from_static(encoding));
         headers.insert(TIMEOUT_HEADER, HeaderValue::try_from(seconds).expect("a number is printable"));
-        let default_limit = BODY_BYTES_MAX_DEFAULT.min(budget.bytes_max() as u64);
-        let limit = if config.body_size_limit.0 == 0 { default_limit } else { config.body_size_limit.0 };
+        let limit = if config.body_size_limit.0 == 0 { budget.share_bytes() as u64 } else { config.body_size_limit.0 };
         let timeout = timeout.max(timeout_min);
         Self { headers, timeout, body_bytes_max: usize::try_from(limit).unwrap_or(usize::MAX), budget }
     }
 
-    /// Sends the scrape request and reads the body. `expected_bytes` is the size of the previous body.
+    /// Sends the scrape request and reads the body. `expected_bytes` is the size of the previous body, and is
+    /// updated for the next. A body that fails has at least the size that it reached.
     pub(super) async fn send(
         &self,
         client: &HttpClient,
         url: &Url,
-        expected_bytes: usize,
+        expected_bytes: &mut usize,
     ) -> Result<Fetched, ScrapeError> {
         let deadline = Instant::now() + self.timeout;
         let response = timeout_at(deadline, client.get(url, &self.headers)).await;
@@ -73,29 +72,36 @@ impl Request {
             |name| response.headers().get(name).map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned());
         let content_type = header(CONTENT_TYPE);
         let is_gzip = header(CONTENT_ENCODING).is_some_and(|encoding| encoding == "gzip");
+
+        let declared_bytes = response.content_length().map_or(0, |bytes| usize::try_from(bytes).unwrap_or(usize::MAX));
+        let mut body = self.budget.body(declared_bytes.max(*expected_bytes), self.body_bytes_max);
         let read = async {
-            // The size varies with the values, and a body that outgrows its buffer has to be copied.
-            let room = expected_bytes + expected_bytes / BODY_SPARE_PART;
-            let body = self.budget.body(room, self.body_bytes_max).await;
             match is_gzip {
-                true => read_gzip(response, body).await,
-                false => read_plain(response, body).await,
+                true => read_gzip(response, &mut body).await,
+                false => read_plain(response, &mut body).await,
             }
         };
-        let body = timeout_at(deadline, read).await.map_err(|_| ScrapeError::BodyTimeout)??;
-        Ok(Fetched { body, content_type })
+        let read = timeout_at(deadline, read).await;
+
+        let is_complete = matches!(read, Ok(Ok(()))) && !body.is_empty();
+        *expected_bytes = if is_complete { body.len() } else { body.len().max(*expected_bytes) };
+        match read {
+            Ok(read) => read.map(|()| Fetched { body, content_type }),
+            Err(_) if body.waited() >= self.timeout / BLAMED_WAIT_PART => Err(ScrapeError::BodyMemory),
+            Err(_) => Err(ScrapeError::BodyTimeout),
+        }
     }
 }
 
-async fn read_plain(mut response: Response, mut body: BudgetedBody) -> Result<BudgetedBody, ScrapeError> {
+async fn read_plain(mut response: Response, body: &mut BudgetedBody) -> Result<(), ScrapeError> {
     while let Some(chunk) = response.chunk().await.map_err(|e| ScrapeError::Body(body_problem(&e)))? {
         body.write_all(&chunk).map_err(|_| ScrapeError::BodySizeLimit)?;
-        body.reserve_written().await;
+        body.charge_written().await;
     }
-    Ok(body)
+    Ok(())
 }
 
-async fn read_gzip(mut response: Response, body: BudgetedBody) -> Result<BudgetedBody, ScrapeError> {
+async fn read_gzip(mut response: Response, body: &mut BudgetedBody) -> Result<(), ScrapeError> {
     let mut decoder = MultiGzDecoder::new(body);
     let problem = |error: io::Error| match error.kind() {
         io::ErrorKind::FileTooLarge => ScrapeError::BodySizeLimit,
@@ -107,7 +113,7 @@ async fn read_gzip(mut response: Response, body: BudgetedBody) -> Result<Budgete
         is_empty &= chunk.is_empty();
         for step in chunk.chunks(UNPACK_STEP_BYTES) {
             decoder.write_all(step).map_err(problem)?;
-            decoder.get_mut().reserve_written().await;
+            decoder.get_mut().charge_written().await;
             if chunk.len() > UNPACK_STEP_BYTES {
                 tokio::task::yield_now().await;
             }
@@ -116,7 +122,7 @@ async fn read_gzip(mut response: Response, body: BudgetedBody) -> Result<Budgete
     if is_empty {
         return Err(ScrapeError::Body("EOF".into()));
     }
-    let mut body = decoder.finish().map_err(problem)?;
-    body.reserve_written().await;
-    Ok(body)
+    let body = decoder.finish().map_err(problem)?;
+    body.charge_written().await;
+    Ok(())
 }

@@ -56,7 +56,8 @@ impl ScrapeManager {
     pub fn start(options: ScrapeOptions, targets: watch::Receiver<Arc<TargetSets>>) -> Self {
         let (commands, queue) = mpsc::channel(COMMANDS_MAX);
         let (publish, status) = watch::channel(Arc::default());
-        let budget = BodyBudget::new(options.bodies_bytes_max, options.metrics.body_bytes.clone());
+        let budget =
+            BodyBudget::new(options.bodies_bytes_max, &options.query_memory, options.metrics.body_bytes.clone());
         let (pools, ending, running) = (BTreeMap::new(), Vec::new(), JoinSet::new());
         let state = State { options, budget, targets, pools, ending, running, publish };
         let mut task = JoinSet::new();

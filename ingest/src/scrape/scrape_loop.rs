@@ -100,7 +100,7 @@ pub(super) struct ScrapeLoop {
     appender: Appender,
     /// The drop rules under which the line cache was filled.
     drops: Option<Arc<TenantDrops>>,
-    /// The size of the last non-empty body.
+    /// The size that the next body is expected to have.
     body_bytes: usize,
     /// The start of the last scrape on the monotonic clock. `None` before the first scrape.
     last_started: Option<Duration>,
@@ -332,7 +332,7 @@ impl ScrapeLoop {
         let fetched = match refusal.map(|error| ScrapeError::Tenant(error.to_string())).or_else(|| spec.forced.clone())
         {
             Some(error) => Err(error),
-            None => spec.request.send(&spec.client, &spec.target.url, self.body_bytes).await,
+            None => spec.request.send(&spec.client, &spec.target.url, &mut self.body_bytes).await,
         };
         let bytes = match &fetched {
             Ok(fetched) => fetched.body.len() as f64,
@@ -408,9 +408,6 @@ impl ScrapeLoop {
             }
             Err(error) => return (ParsedBody::default(), Err(error.into())),
         };
-        if !fetched.body.is_empty() {
-            self.body_bytes = fetched.body.len();
-        }
         let now = self.options.context.clock.now_ms();
         let (reading, read) = if fetched.body.len() <= READ_INLINE_BYTES_MAX {
             let body = body_at(&fetched.body, format, at, now);

@@ -265,6 +265,7 @@ impl World {
             ownership,
             offset_seed: 0,
             bodies_bytes_max: BODIES_BYTES_MAX,
+            query_memory: MemoryBudget::unlimited(),
             hasher: SeriesHasher::new(7),
             metrics: ScrapeMetrics::new(&registry).unwrap(),
             sync_pause,

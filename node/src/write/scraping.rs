@@ -18,6 +18,7 @@ use pharos_ingest::scrape::{
     Ownership, PoolError, SYNC_PAUSE_DEFAULT, ScrapeFeatures, ScrapeManager, ScrapeMetrics, ScrapeOptions, ScrapeStatus,
 };
 use pharos_ingest::series_hash::SeriesHasher;
+use pharos_memory::MemoryBudget;
 use pharos_model::Clock;
 use pharos_model::supervisor::Need;
 use pharos_watch::Latest;
@@ -108,6 +109,7 @@ pub(crate) struct ScrapingContext {
     pub drop_rules: DropRules,
     /// The memory for the bodies of all targets.
     pub bodies_bytes_max: usize,
+    pub query_memory: MemoryBudget,
     pub threads: ScrapeThreads,
 }
 
@@ -136,6 +138,7 @@ impl Scraping {
             features: context.features,
             drop_rules: context.drop_rules,
             bodies_bytes_max: context.bodies_bytes_max,
+            query_memory: context.query_memory,
         };
         let manager = ScrapeManager::start(options.clone(), discovery.targets());
         Ok(Self { options: discovery_options, discovery, manager, scrape_options: options, _threads: context.threads })

@@ -7,6 +7,7 @@ mod global_limits;
 mod handles;
 mod limits;
 mod moved_markers;
+mod pacing;
 mod reference;
 mod release;
 mod route;

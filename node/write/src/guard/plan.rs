@@ -172,6 +172,11 @@ impl Plan {
         self.highest_load(0..self.allowances.len()).ratio()
     }
 
+    /// Returns by how much a partition may grow under this plan, which is never 0.
+    pub(crate) fn room_bytes(&self, partition: usize) -> u64 {
+        self.allowance(partition).map_or(u64::MAX, |allowance| allowance.room_bytes)
+    }
+
     pub(crate) fn ceiling(&self, partition: usize, tenant: &TenantId) -> Option<Ceiling> {
         let Allowance { size_bytes, room_bytes, .. } = self.allowance(partition)?;
         let Some(series) = &self.series else { return Some(Ceiling::Bytes(size_bytes.saturating_add(room_bytes))) };

@@ -4,7 +4,8 @@
 //!
 //! Series that are refused are never proposed, so they cost neither WAL nor replication. The others are proposed with a
 //! ceiling. Reaching a ceiling only means that memory must be measured again, so the samples that it holds back
-//! are proposed again under the next plan. So are the series that the plan holds until ended series are released.
+//! are proposed again under the next plan. So are the series that the plan holds until ended series are released, and
+//! those of a large batch that are not expected to fit under the ceiling.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,6 +16,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::candidates::{Candidate, group_lookups, pending_series, without_existing};
 use super::global_limits::OpenGrant;
+use super::pacing::Pacer;
 use super::route::Route;
 use super::routing::TenantRouting;
 use super::split::Selection;
@@ -22,7 +24,8 @@ use super::{RETRY_AFTER, WriteRouter, scan_batch};
 use crate::guard::{Ceiling, MemoryGuard, Plan, Scope};
 use crate::series_limit::Verdict;
 
-/// Maximum time for which a batch waits for higher ceilings or for headroom. The sender is then asked to retry.
+/// Maximum time for which a batch waits for higher ceilings or for headroom. The sender is then asked to retry. For a
+/// scrape or a rule, it counts from the last progress, and the series that still wait are then refused.
 const DELAY_MAX: Duration = Duration::from_secs(10);
 /// The pause of a batch while other writes hold all of this node's share of the headroom.
 const HEADROOM_PAUSE: Duration = Duration::from_millis(25);
@@ -63,19 +66,25 @@ impl WriteRouter {
         route: &Route,
         outcome: &mut AppendOutcome,
     ) -> Result<(), AppendError> {
+        let pacer = Pacer::for_batch(guard, batch, &route.routing).await?;
         let began = Instant::now();
-        let deadline = began + DELAY_MAX;
+        let mut deadline = began + DELAY_MAX;
         let (mut pending, mut is_repeat, mut were_all_held) = (vec![true; batch.fresh.len()], false, false);
         loop {
             let (plan, may_hold) = (guard.plan(), batch.is_retried || began.elapsed() < OWN_WRITE_HOLD_MAX);
             let round = Round { plan: Arc::clone(&plan), is_repeat, may_hold, were_all_held };
             let Admission { refused, held, waiting, grant } =
                 self.admit(guard, batch, &route.routing, &mut pending, round, outcome).await?;
-            let has_progress = pending.contains(&true);
+            let postponed = pacer.postpone(&plan, &mut pending);
+            let proposed = pending.iter().filter(|is_pending| **is_pending).count();
             let ceilings = self.ceilings(&plan, batch);
             let selection = Selection { fresh: Some(pending), is_repeat, ceilings, ..Selection::default() };
             let mut delayed = self.propose(batch, route, selection, outcome).await?;
             drop(grant);
+            if !batch.is_retried && delayed.len() < proposed {
+                deadline = Instant::now() + DELAY_MAX;
+            }
+            delayed.extend(postponed);
             record_refused(guard, &plan, batch, &refused, outcome);
             let is_held = !held.is_empty();
             if is_held && batch.known.iter().any(|known| !is_stale(known.value)) {
@@ -92,15 +101,33 @@ impl WriteRouter {
                 }
                 if !delayed.is_empty() {
                     guard.next_plan(delayed.len()).await;
-                } else if !has_progress {
+                } else if proposed == 0 {
                     sleep(HEADROOM_PAUSE).await;
                 }
             };
             if Instant::now() >= deadline || timeout_at(deadline, next_round).await.is_err() {
-                return Err(AppendError::Overloaded { limit: "creation of new series", retry_after: RETRY_AFTER });
+                if batch.is_retried {
+                    return Err(AppendError::Overloaded { limit: "creation of new series", retry_after: RETRY_AFTER });
+                }
+                // An error would lose the handles of the series that were created, and so their staleness markers.
+                self.refuse_overdue(guard, &delayed, &waiting, outcome);
+                return Ok(());
             }
             (pending, is_repeat) = (vec![false; batch.fresh.len()], true);
             delayed.into_iter().chain(waiting).for_each(|at| pending[at] = true);
+        }
+    }
+
+    /// Refuses the samples that have waited too long for memory, and those that have waited for a series limit.
+    fn refuse_overdue(&self, guard: &MemoryGuard, delayed: &[usize], waiting: &[usize], outcome: &mut AppendOutcome) {
+        guard.count_refused(Scope::All, delayed.len());
+        self.stores.metrics().count_over_series_limit(waiting.len());
+        for (positions, reason) in [(delayed, RejectReason::MemoryLimit), (waiting, RejectReason::SeriesLimit)] {
+            outcome.rejected.extend(positions.iter().map(|at| (SamplePosition::Fresh(*at), reason)));
+        }
+        if !delayed.is_empty() {
+            let reason = || format!("new series are refused, because the heads had no room for them for {DELAY_MAX:?}");
+            outcome.memory_refusal.get_or_insert_with(reason);
         }
     }
 

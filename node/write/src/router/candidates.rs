@@ -12,7 +12,7 @@ use super::unavailable;
 use crate::guard::{MemoryGuard, Plan, Scope};
 
 /// A series that may be new.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Candidate {
     /// The positions of its adjacent fresh samples.
     pub samples: Range<usize>,

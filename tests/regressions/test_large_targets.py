@@ -1,0 +1,177 @@
+"""Large targets are stored promptly, and take nothing from small ones."""
+
+import hashlib
+import itertools
+import json
+import socket
+import threading
+from collections.abc import Callable, Iterable, Iterator
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+import pytest
+from samples import ONE_PARTITION, metric, query, total
+from servers import Server, eventually
+
+MIB = 1 << 20
+# The pieces of a body, or None for status 500. The argument counts the scrapes from 0.
+Script = Callable[[int], Iterable[bytes] | None]
+
+
+class Exporter(ThreadingHTTPServer):
+    """Streams each body without declaring its length."""
+
+    request_queue_size = 128
+
+    def __init__(self, script: Script) -> None:
+        super().__init__(("127.0.0.1", 0), Streamer)
+        self.script = script
+        self.scrapes = 0
+        self.address = f"127.0.0.1:{self.server_port}"
+
+
+class Streamer(BaseHTTPRequestHandler):
+    server: Exporter
+
+    def do_GET(self) -> None:
+        pieces = self.server.script(self.server.scrapes)
+        self.server.scrapes += 1
+        self.send_response(500 if pieces is None else 200)
+        self.send_header("Content-Type", "text/plain; version=0.0.4")
+        self.end_headers()
+        # What the kernel buffers has not reached the node yet.
+        self.connection.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 64 << 10)
+        try:
+            for piece in pieces or []:
+                self.wfile.write(piece)
+        except OSError:
+            pass  # The node gives up on a body, and is killed at the end of a test.
+
+    def log_message(self, *_: object) -> None:
+        pass
+
+
+@pytest.fixture(name="exporter")
+def exporter_fixture() -> Iterator[Callable[[Script], Exporter]]:
+    started: list[Exporter] = []
+
+    def start(script: Script) -> Exporter:
+        started.append(Exporter(script))
+        threading.Thread(target=started[-1].serve_forever, args=(0.1,), daemon=True).start()
+        return started[-1]
+
+    yield start
+    for server in started:
+        server.shutdown()
+        server.server_close()
+
+
+def job(name: str, interval: int, *targets: Exporter) -> dict:
+    addresses = [target.address for target in targets]
+    return {"job_name": name, "scrape_interval": f"{interval}s", "scrape_timeout": f"{interval}s", "static_configs": [{"targets": addresses}]}
+
+
+def config(*jobs: dict) -> str:
+    return json.dumps({"scrape_configs": jobs})
+
+
+def pods(count: int) -> bytes:
+    """Returns lines with a label that takes at least 32 bytes, however it is compressed."""
+    return "".join(f'pod_info{{uid="{hashlib.sha256(str(n).encode()).hexdigest()}"}} 1\n' for n in range(count)).encode()
+
+
+def padding(mib: int) -> Iterator[bytes]:
+    """Returns comments, which fill a body but cost the store nothing."""
+    return ((b"# " + b"x" * 1021 + b"\n") * 1024 for _ in range(mib))
+
+
+def ups(server: Server, name: str) -> list[float]:
+    """Returns all values of `up` of a job."""
+    return [float(value) for found in query(server, f'up{{job="{name}"}}[1h]') for _, value in found["values"]]
+
+
+def wal_bytes(server: Server) -> float:
+    return metric(server, "pharos_log_written_bytes_total")
+
+
+def test_a_failed_scrape_does_not_cause_the_labels_to_be_sent_again(group, pharos, exporter):
+    """The release emptied the line cache of the target."""
+    body = pods(3_000)
+    fails = threading.Event()
+    target = exporter(lambda _: None if fails.is_set() else [body])
+    server = group.pharos(pharos, ONE_PARTITION, config=config(job("pods", 2, target))).ready()
+    eventually("the series exist", lambda: total(server, "count(pod_info)") == 3_000)
+    fails.set()
+    eventually("the series have ended", lambda: not query(server, "pod_info"))
+
+    before = wal_bytes(server)
+    fails.clear()
+    eventually("the series are back", lambda: total(server, "count(pod_info)") == 3_000)
+    assert wal_bytes(server) - before < 3_000 * 16
+    assert total(server, "max_over_time(scrape_series_added[1h])") == total(server, "sum_over_time(scrape_series_added[1h])") == 3_000
+
+
+def test_two_bodies_that_exceed_the_budget_together_do_not_deadlock(group, pharos, exporter):
+    """In the release, each held half of the budget and waited for the other."""
+    halfway = threading.Barrier(2)
+    arrivals = itertools.count()
+
+    def body(_):
+        if next(arrivals) < 2:
+            yield from padding(7)
+            halfway.wait(60)
+            yield from padding(7)
+        yield b"complete 1\n"
+
+    # Of so many targets, the first two are scraped well within one timeout.
+    jobs = config(job("large", 10, *(exporter(body) for _ in range(12))))
+    server = group.pharos(pharos, ONE_PARTITION, "--memory.limit=256MiB", config=jobs).ready()
+    eventually("all are scraped", lambda: len(query(server, "up")) == 12)
+    assert set(ups(server, "large")) == {1}
+    assert total(server, "complete") == 12
+
+
+@pytest.mark.parametrize("sent_mib", [0, 15])
+def test_stalled_targets_do_not_fail_a_small_one(group, pharos, exporter, sent_mib):
+    """In the release, a target reserved the size of its previous body, and could take the whole budget."""
+    ended = threading.Event()
+
+    def body(scrape):
+        yield from padding(15 if scrape == 0 else sent_mib)
+        if scrape > 0:
+            ended.wait()
+
+    stalled = [exporter(body) for _ in range(3)]
+    jobs = config(job("stalled", 6, *stalled), job("small", 2, exporter(lambda _: [b"small 1\n"])))
+    server = group.pharos(pharos, ONE_PARTITION, "--memory.limit=256MiB", config=jobs).ready()
+    try:
+        eventually("all have stalled until their timeout", lambda: all(target.scrapes > 2 for target in stalled))
+        assert set(ups(server, "small")) == {1}
+    finally:
+        ended.set()
+
+
+def test_the_labels_of_a_target_that_needs_many_measurements_are_sent_once(group, pharos, exporter):
+    """The release sent all remaining labels again whenever the partition had used its share of the free memory."""
+    body = pods(12_000)
+    jobs = config(job("pods", 3, exporter(lambda _: [body])))
+    server = group.pharos(pharos, "--cluster.partitions=24", "--storage.head.max-memory=8MiB", config=jobs).ready()
+    eventually("the series exist", lambda: total(server, "count(pod_info)") == 12_000)
+    assert wal_bytes(server) < 12_000 * 64 * 2
+    assert metric(server, "pharos_memory_refused_samples_total") == 0
+
+
+def test_a_target_that_does_not_fit_keeps_its_up_and_its_markers(group, pharos, exporter):
+    """The release gave up on such a scrape, and with it on the handles of the series that it had created."""
+    body = pods(40_000)
+    fails = threading.Event()
+    target = exporter(lambda _: None if fails.is_set() else [body])
+    flags = ["--cluster.partitions=24", "--storage.head.max-memory=8MiB"]
+    server = group.pharos(pharos, *flags, config=config(job("pods", 10, target))).ready()
+    eventually("the target is scraped", lambda: target.scrapes > 0)
+    fails.set()
+    eventually("the target is down", lambda: ups(server, "pods")[-1:] == [0])
+
+    assert ups(server, "pods")[0] == 1
+    assert 10_000 < total(server, "count(count_over_time(pod_info[1h]))") < 40_000
+    eventually("all series have ended", lambda: not query(server, "count(pod_info)"), 10)
+    assert metric(server, "pharos_target_scrapes_append_failed_total") == 0

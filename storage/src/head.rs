@@ -7,8 +7,10 @@
 //! - `ended` finds the series that have ended, and `release` removes them before their blocks are sealed.
 //! - `late` finds the samples that belong in a late head.
 //! - `memory` counts what the series cost.
-//! - [`selection`] reads.
+//! - [`selection`] reads, and `added` lets it leave out the scrapes that are newer than a query.
 //! - `checkpoint` serializes and restores a head.
+//!
+//! A series may have no sample yet, because a scrape creates its series before it stores their samples.
 //!
 //! Chunk files and series references belong to the partition, because its tenants share them.
 //!
@@ -16,6 +18,7 @@
 //! stay equal. Chunk boundaries and the arrival times of samples are exempt: they may differ between replicas, but the
 //! results of commands and reads may not.
 
+mod added;
 mod append;
 pub(crate) mod cardinality;
 pub(crate) mod checkpoint;
@@ -57,9 +60,11 @@ pub use sealing::{HeadExtent, SealRule, closed_blocks};
 pub use selection::HeadSelection;
 pub(crate) use selection::Loss;
 
+pub(crate) use added::AddedSamples;
 pub(crate) use append::AppendCounts;
 pub(crate) use late::LateSamples;
 
+use added::AddedRun;
 use delta_ids::DeltaIds;
 use ended::{Activity, EndedSeries};
 use exemplars::ExemplarRing;
@@ -125,6 +130,8 @@ pub(crate) struct Head {
     open_chunks: usize,
     /// Transient state for the record being applied. It is not part of the replicated state.
     watermark: Watermark,
+    /// Transient state for the scrape being applied, if a query must not see it.
+    added: Option<Vec<AddedRun>>,
 }
 
 impl Head {
@@ -152,6 +159,7 @@ impl Head {
             dropped_until_ms: TimestampMs::MIN,
             open_chunks: 0,
             watermark: Watermark::default(),
+            added: None,
         }
     }
 

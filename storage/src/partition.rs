@@ -1,7 +1,7 @@
 //! The state machine of one Raft group: a head for each tenant, their chunk files, and checkpoints that bound how much
 //! of the Raft log is replayed.
 //!
-//! [`Partition::apply`] is the only way to change a head: see `docs/adr/0001-apply-decides.md`. A single caller applies
+//! Applying a command is the only way to change a head: see `docs/adr/0001-apply-decides.md`. A single caller applies
 //! commands, writes checkpoints and installs Raft snapshots, while any number of readers run concurrently. The Raft log
 //! is responsible for committing commands and retaining them until a checkpoint covers them.
 //!
@@ -21,9 +21,11 @@ mod memory;
 mod metrics;
 mod quick_reading;
 mod reading;
+mod recent_scrapes;
 mod recorder;
 mod relocation;
 mod restore;
+mod scrape;
 mod sections;
 mod state;
 
@@ -50,10 +52,13 @@ pub use import::Import;
 pub use memory::{Growth, LargestMetric};
 pub use metrics::Metrics;
 pub(crate) use quick_reading::QuickBudget;
+pub(crate) use recent_scrapes::ScrapePin;
 pub(crate) use recorder::{Recorder, RecordingBudget};
+pub use scrape::AppliedScrape;
 
 use capture::{Capture, PendingCaptures};
 use checkpoint_store::{CheckpointName, CheckpointStore};
+use recent_scrapes::RecentScrapes;
 use state::State;
 
 /// The options of a partition. They must be the same on all replicas.
@@ -171,6 +176,7 @@ pub struct Partition {
     metrics: Metrics,
     change_log: ChangeLog,
     recorder: Recorder,
+    recent_scrapes: RecentScrapes,
     /// Size of the chunks that await writing, in bytes, as of the last command.
     unwritten_bytes: AtomicUsize,
     unwritten_bytes_max: usize,
@@ -211,6 +217,7 @@ impl Partition {
             metrics: metrics.clone(),
             change_log: ChangeLog::default(),
             recorder: Recorder::default(),
+            recent_scrapes: RecentScrapes::default(),
             unwritten_bytes: AtomicUsize::new(0),
             unwritten_bytes_max: options.unwritten_bytes_max,
             charged_bytes,
@@ -237,25 +244,34 @@ impl Partition {
         command: &[u8],
         watermark: impl FnOnce(&TenantId) -> TimestampMs,
     ) -> (Vec<u8>, Option<BehindWatermark>) {
-        let encoded = command;
-        let command = match Command::decode(encoded) {
-            Ok(command) => command,
-            Err(error) => {
-                tracing::error!(
-                    dir = %self.dir.display(),
-                    %error,
-                    "Raft log entry skipped, this release cannot read it. Run the same release on all nodes"
-                );
-                self.metrics.counters().malformed_commands.inc();
-                return (encode_malformed_response(), None);
-            }
-        };
-        let mut state = self.state.write();
+        let Some(decoded) = self.decode(command) else { return (encode_malformed_response(), None) };
+        self.apply_locked(&mut self.state.write(), decoded, command, watermark)
+    }
+
+    fn decode(&self, command: &[u8]) -> Option<Command> {
+        let decoded = Command::decode(command).inspect_err(|error| {
+            tracing::error!(
+                dir = %self.dir.display(),
+                %error,
+                "Raft log entry skipped, this release cannot read it. Run the same release on all nodes"
+            );
+            self.metrics.counters().malformed_commands.inc();
+        });
+        decoded.ok()
+    }
+
+    fn apply_locked(
+        &self,
+        state: &mut State,
+        command: Command,
+        encoded: &[u8],
+        watermark: impl FnOnce(&TenantId) -> TimestampMs,
+    ) -> (Vec<u8>, Option<BehindWatermark>) {
         if !matches!(command, Command::Append(_) | Command::ReadReferenceTime { .. }) {
             self.removals.fetch_add(1, Ordering::Relaxed);
         }
         if may_scan_head(encoded) {
-            self.captures.complete(&state);
+            self.captures.complete(state);
         }
         let tenant = command.tenant().clone();
         let head_bytes = state.head(&tenant).map(Head::charged_bytes);
@@ -270,7 +286,7 @@ impl Partition {
                 watched = Some(record.tenant.clone());
             }
         }
-        let response = self.apply_decoded(command, &mut state, others_bytes);
+        let response = self.apply_decoded(command, state, others_bytes);
         let behind = watched.and_then(|tenant| {
             let numbers = state.head_numbers(&tenant);
             let samples: Vec<_> = numbers.flat_map(|number| state.head_at(number).0.take_behind_watermark()).collect();
@@ -282,7 +298,7 @@ impl Partition {
         }
         self.charged_bytes.store(others_bytes + state.head(&tenant).map_or(0, Head::charged_bytes), Ordering::Relaxed);
         let flushed = state.flush_if_due(&*self.files);
-        self.record_flush(&state, &flushed);
+        self.record_flush(state, &flushed);
         (response, behind)
     }
 
@@ -525,6 +541,8 @@ impl Partition {
     ) -> ChangesSince {
         // Take the lock, because it is unknown whether the samples of a command in progress are already visible.
         let _unchanged = self.state.read();
+        // A result that is cached must have every earlier change, because that will not be reported again.
+        self.recent_scrapes.reveal_until(until_ms);
         self.change_log.track(tenant, until_ms, since)
     }
 

@@ -116,6 +116,7 @@ impl Command {
             | RecordKind::AppendIdentifiedDelta
             | RecordKind::AppendCeiling
             | RecordKind::AppendDecimals
+            | RecordKind::AppendSeriesOnly
             | RecordKind::AppendActiveLimit
             | RecordKind::AppendVersion7 => AppendRecord::decode(kind, tenant, &mut reader).map(Self::Append),
             RecordKind::SealFloor => Ok(Self::SealFloor { tenant, until_ms: reader.signed("seal floor")? }),

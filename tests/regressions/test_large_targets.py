@@ -1,15 +1,17 @@
-"""Large targets are stored promptly, and take nothing from small ones."""
+"""Large targets are stored promptly and as a whole, and take nothing from small ones."""
 
 import hashlib
 import itertools
 import json
+import random
 import socket
 import threading
 from collections.abc import Callable, Iterable, Iterator
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
-from samples import ONE_PARTITION, metric, query, total
+from nodes import cluster
+from samples import ADMIN, ONE_PARTITION, metric, query, total
 from servers import Server, eventually
 
 MIB = 1 << 20
@@ -175,3 +177,75 @@ def test_a_target_that_does_not_fit_keeps_its_up_and_its_markers(group, pharos, 
     assert 10_000 < total(server, "count(count_over_time(pod_info[1h]))") < 40_000
     eventually("all series have ended", lambda: not query(server, "count(pod_info)"), 10)
     assert metric(server, "pharos_target_scrapes_append_failed_total") == 0
+
+
+# With random values, their samples exceed a Raft entry even without labels.
+FILLERS = 100_000
+# It has a result only if it sees a part of a scrape. The slow selector separates the reads of the others.
+TORN = " or ".join(
+    f'label_replace({expression}, "torn", "{name}", "", "")'
+    for name, expression in {
+        "lines": f"first_line + on () count(filler) - {FILLERS} != on () last_line",
+        "first": "first_line unless on () last_line",
+        "last": "last_line unless on () first_line",
+        "markers": "count(passing) != 1",
+        "up": "up == 1 unless on () first_line",
+        "down": "up == 0 and on () last_line",
+    }.items()
+)
+
+
+def numbered_scrapes() -> Script:
+    """Returns a target whose first and last line have the number of the scrape, and whose third scrape fails."""
+    rng = random.Random(1)
+    fillers = "".join(f'filler{{n="{n}"}} {rng.random()}\n' for n in range(FILLERS)).encode()
+    return lambda n: None if n == 2 else [f'first_line {n}\npassing{{n="{n}"}} 1\n'.encode(), fillers, f"last_line {n}\n".encode()]
+
+
+def watch_until(nodes: list[Server], scrape: int) -> None:
+    """Looks for parts of scrapes until this one is stored."""
+
+    def is_stored() -> bool:
+        for node in nodes:
+            assert query(node, TORN) == []
+        return total(nodes[0], "last_line") >= scrape
+
+    eventually(f"scrape {scrape} is stored", is_stored)
+
+
+def test_no_query_sees_a_part_of_a_scrape(group, pharos, exporter):
+    """The release applied the records of a scrape one by one, and each selector saw whatever had been applied."""
+    server = group.pharos(pharos, ONE_PARTITION, config=config(job("numbered", 3, exporter(numbered_scrapes())))).ready()
+    watch_until([server], 5)
+    assert 0 in ups(server, "numbered")
+
+
+@pytest.mark.long
+def test_a_leader_that_dies_leaves_no_part_of_a_scrape(group, pharos, exporter):
+    nodes = cluster(group, pharos, 3, ONE_PARTITION, config=config(job("numbered", 5, exporter(numbered_scrapes()))))
+    watch_until(nodes, 3)
+    [leader] = [node for node in nodes if metric(node, "prometheus_target_scrape_pool_targets") == 1]
+    before = wal_bytes(leader)
+    while wal_bytes(leader) < before + 500_000:
+        pass
+    leader.kill()
+
+    others = [node for node in nodes if node is not leader]
+    watch_until(others, 6)
+    for node in others:
+        assert total(node, "sum(count_over_time(filler[1h]))") == FILLERS * sum(ups(node, "numbered"))
+
+
+def test_a_scrape_with_stale_handles_is_stored_once_and_completely(group, pharos, exporter):
+    target = exporter(lambda n: [f"kept {n}\nremoved {n}\n".encode()])
+    server = group.pharos(pharos, ONE_PARTITION, ADMIN, config=config(job("small", 1, target))).ready()
+    eventually("the series exist", lambda: query(server, "removed"))
+    assert server.ask("POST", "/api/v1/admin/tsdb/delete_series?match[]=removed")[0] == 204
+
+    def is_back():
+        assert not query(server, "kept != on () removed")
+        return query(server, "removed")
+
+    eventually("the series is back", is_back)
+    assert metric(server, "prometheus_tsdb_head_series_not_found_total") == 1
+    assert metric(server, "pharos_storage_duplicate_samples_total") == 0

@@ -91,6 +91,13 @@ pub struct SampleBatch {
     pub linger: Duration,
     /// The request that the batch belongs to, if it came from a sender that may be catching up.
     pub request: Option<Arc<WriteRequest>>,
+    /// Only returns handles for the fresh samples, and stores none of them. A sample that gets neither a handle nor a
+    /// rejection has to be sent in an ordinary batch. This needs [`Sink::stores_whole_scrapes`].
+    pub creates_series_only: bool,
+    /// Makes the batch a whole scrape, which has no fresh samples and ends series by these staleness markers. Each
+    /// partition stores its share of both in one step, or stores nothing if one of its samples has a stale handle. This
+    /// needs [`Sink::stores_whole_scrapes`].
+    pub scrape_markers: Option<Arc<SampleBatch>>,
 }
 
 impl SampleBatch {
@@ -225,6 +232,16 @@ pub enum AppendError {
 pub trait Sink: fmt::Debug + Send + Sync {
     /// Stores a batch. Returns once every accepted sample is on disk on a quorum of its partition's replicas.
     async fn append(&self, batch: Arc<SampleBatch>) -> Result<AppendOutcome, AppendError>;
+
+    /// Returns whether batches may use [`SampleBatch::creates_series_only`] and [`SampleBatch::scrape_markers`].
+    fn stores_whole_scrapes(&self) -> bool {
+        false
+    }
+
+    /// Returns whether the samples of a batch belong to more than one partition.
+    fn spans_partitions(&self, _batch: &SampleBatch) -> bool {
+        false
+    }
 
     /// Fails if no sample can be stored for the tenant, whatever the batch.
     fn check_tenant(&self, _tenant: &TenantId) -> Result<(), AppendError> {

@@ -172,7 +172,7 @@ features! {
     SingleRequestFragments = 9,
     /// A reader checks the votes of any quorum itself, and not only those of a pair.
     QuorumVoteChecks = 9,
-    /// Replicas hold the records of a large scrape, and apply them together with the last one.
+    /// Series can be created without samples, and replicas apply all records of a scrape together.
     WholeScrapes = 10,
     /// Replicas compare a running hash of the entries that they have applied.
     LogHashes = 10,

@@ -63,6 +63,8 @@ kinds! {
         AppendActiveLimit = 32,
         /// A prefix of an append whose values are decimals.
         AppendDecimals = 33,
+        /// A prefix of an append that creates the series of its fresh samples, and stores no sample.
+        AppendSeriesOnly = 34,
         /// The state of a rule group (`docs/format/alert-state.md`).
         RuleState = 128,
         /// The position of a remote write destination (`docs/format/remote-write.md`).
@@ -91,6 +93,10 @@ kinds! {
         EndEraAndSearch = 151,
         /// Adds shipped objects to the ledger of chains (`docs/format/shipped-wal.md`).
         ChainLedger = 152,
+        /// A record of a scrape, which is held until the scrape ends (`docs/format/whole-scrapes.md`).
+        ScrapePart = 153,
+        /// Applies all records of a scrape together (`docs/format/whole-scrapes.md`).
+        ScrapeEnd = 154,
     }
 }
 
@@ -101,6 +107,10 @@ kinds! {
         Append = 1,
         Delete = 2,
         ReferenceTime = 3,
+        /// The responses to the records of a scrape.
+        Scrape = 4,
+        /// A scrape was not applied, because some of its records are no longer held.
+        ScrapeIncomplete = 249,
         /// An era was not ended, because the partition has samples beyond that end.
         HasLaterSamples = 250,
         /// An append was refused, because its router did not know the next era.

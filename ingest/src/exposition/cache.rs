@@ -211,7 +211,21 @@ impl LineCache {
 
     /// Returns the distinct handles of all tracked series of the last committed scrape.
     pub fn current(&self) -> Vec<SeriesHandle> {
-        let tracked = self.entries.iter().filter(|entry| entry.state == State::Known && entry.tracked_before);
+        self.handles(|entry| entry.tracked_before)
+    }
+
+    /// Returns the distinct handles of all tracked series of the current scrape.
+    pub fn exposed(&self) -> Vec<SeriesHandle> {
+        self.handles(|entry| entry.tracked_now)
+    }
+
+    /// Returns the distinct handles of the tracked series that the current scrape has, and the last committed one had not.
+    pub fn appeared(&self) -> Vec<SeriesHandle> {
+        self.handles(|entry| entry.tracked_now && !entry.tracked_before)
+    }
+
+    fn handles(&self, is_included: impl Fn(&Entry) -> bool) -> Vec<SeriesHandle> {
+        let tracked = self.entries.iter().filter(|entry| entry.state == State::Known && is_included(entry));
         let mut handles: Vec<_> = tracked.map(|entry| entry.handle).collect();
         handles.sort_unstable_by_key(|handle| handle.0);
         handles.dedup();

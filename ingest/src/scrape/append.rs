@@ -1,12 +1,13 @@
-//! Appends one scrape to the store: first the samples and the target's report series, then staleness markers for the
-//! series that disappeared.
+//! Appends one scrape to the store: its samples, the target's report series, and staleness markers for the series that
+//! disappeared. The store returns handles for new series and reports the handles that it no longer accepts. Both are
+//! handled here, within the same scrape.
 //!
-//! The store returns handles for new series and reports the handles that it no longer accepts. Both are handled here,
-//! within the same scrape. The markers follow in a separate batch that does not allow out-of-order samples, because a
-//! series may have continued in another target's scrape. They also come last because they need the handles of all
-//! currently exposed series.
+//! `whole` stores a scrape as one unit. If the store cannot do that, as during an upgrade, the markers follow the samples
+//! in a batch of their own. They come last because they need the handles of all currently exposed series. Markers are never
+//! stored out of order, because a series may have continued in another target's scrape.
 
 mod dropped_samples;
+mod whole;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -71,8 +72,7 @@ impl Appender {
         if scrape.body.is_none() {
             self.cache.abort();
         }
-        self.append_samples(scrape).await.inspect_err(|_| self.cache.abort())?;
-        self.ending.append(&mut self.cache.disappeared());
+        self.store(scrape, log).await.inspect_err(|_| self.abandon())?;
         self.has_changed |= self.cache.commit();
         let Some(log) = log else { return self.mark_disappeared_stale(at, deadline).await };
         let former = self.list.follow(ListKey::new(pool, target));
@@ -87,6 +87,24 @@ impl Appender {
             former.remove(log, target).await;
         }
         marked
+    }
+
+    /// Stores the samples of a scrape, and leaves the series in `ending` that still need a marker.
+    async fn store(&mut self, mut scrape: Scrape<'_>, log: Option<&dyn ListLog>) -> Result<(), AppendError> {
+        if self.sink.stores_whole_scrapes() && self.append_whole(&mut scrape, log).await? {
+            return Ok(());
+        }
+        self.append_samples(scrape).await?;
+        self.ending.append(&mut self.cache.disappeared());
+        Ok(())
+    }
+
+    /// Forgets a scrape that the store has not acknowledged. It may have been stored, so its new series need markers.
+    fn abandon(&mut self) {
+        self.ending.append(&mut self.cache.appeared());
+        self.ending.sort_unstable_by_key(|handle| handle.0);
+        self.ending.dedup();
+        self.cache.abort();
     }
 
     async fn append_samples(&mut self, scrape: Scrape<'_>) -> Result<(), AppendError> {
@@ -104,7 +122,7 @@ impl Appender {
         };
         let placed = self.report.push(&mut batch, at, &report, with_extra);
         let outcome = self.send(batch, deadline).await?;
-        self.take_handles(&reading.fresh_slots, &outcome);
+        self.take_handles(&reading.fresh_slots, &outcome.handles);
         refusals.add(&outcome, |position| match position {
             SamplePosition::Known(at) => at < lines,
             SamplePosition::Fresh(at) => at < reading.fresh_slots.len(),
@@ -122,9 +140,9 @@ impl Appender {
         sent
     }
 
-    fn take_handles(&mut self, slots: &[Slot], outcome: &AppendOutcome) {
-        self.has_changed |= !outcome.handles.is_empty();
-        for (slot, handle) in slots.iter().zip(&outcome.handles) {
+    fn take_handles(&mut self, slots: &[Slot], handles: &[Option<SeriesHandle>]) {
+        self.has_changed |= !handles.is_empty();
+        for (slot, handle) in slots.iter().zip(handles) {
             if let Some(handle) = handle {
                 self.cache.insert(*slot, *handle);
             }
@@ -153,7 +171,7 @@ impl Appender {
         };
         let placed = report.map(|(values, with_extra)| self.report.push(&mut batch, at, &values, with_extra));
         let outcome = self.send(batch, deadline).await?;
-        self.take_handles(&reading.fresh_slots, &outcome);
+        self.take_handles(&reading.fresh_slots, &outcome.handles);
         if let Some(placed) = placed {
             self.report.take_handles(placed, &outcome.handles, &outcome.unknown_handles);
         }
@@ -168,14 +186,19 @@ impl Appender {
             return Ok(());
         }
         self.has_changed = true;
-        let mut alive = self.cache.current();
-        alive.extend(self.report.handles());
-        alive.sort_unstable_by_key(|handle| handle.0);
-        let is_alive = |handle: &SeriesHandle| alive.binary_search_by_key(&handle.0, |alive| alive.0).is_ok();
-        self.ending.retain(|handle| !is_alive(handle));
+        let mut ending = std::mem::take(&mut self.ending);
+        self.remove_alive(&mut ending, self.cache.current());
+        self.ending = ending;
         self.send_markers(&self.ending, at, deadline).await?;
         self.ending.clear();
         Ok(())
+    }
+
+    /// Removes the `exposed` series and the report series from `handles`.
+    fn remove_alive(&self, handles: &mut Vec<SeriesHandle>, mut exposed: Vec<SeriesHandle>) {
+        exposed.extend(self.report.handles());
+        exposed.sort_unstable_by_key(|handle| handle.0);
+        handles.retain(|handle| exposed.binary_search_by_key(&handle.0, |alive| alive.0).is_err());
     }
 
     /// Appends staleness markers for every series of the target.
@@ -217,8 +240,9 @@ impl Appender {
 
     /// Appends the batch, retrying until the store accepts it or the deadline would pass. Retrying is always safe.
     async fn send(&self, mut batch: SampleBatch, deadline: Instant) -> Result<AppendOutcome, AppendError> {
-        // Staleness markers do not wait, because a series counts beside its replacement until they arrive.
-        if !batch.in_order_only {
+        // Staleness markers do not wait, because a series counts beside its replacement until they arrive. Neither does
+        // the creation of series, because their samples will.
+        if !batch.in_order_only && !batch.creates_series_only {
             batch.linger = linger_for(deadline.saturating_duration_since(Instant::now()));
         }
         let batch = Arc::new(batch);

@@ -76,7 +76,33 @@ struct Value {
     histogram: Option<PackedHistogram>,
 }
 
+/// What the store did when it was asked to create the series of a fresh sample.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Creation {
+    Created(SeriesHandle),
+    Refused,
+    /// The store decides when it gets the sample with its labels.
+    Undecided,
+}
+
 impl ParsedBody {
+    /// Makes the fresh samples whose series were created known ones, and removes those that were refused.
+    pub(super) fn resolve(&mut self, creations: &[Creation]) {
+        let samples = std::mem::take(&mut self.fresh).into_iter().zip(std::mem::take(&mut self.fresh_slots));
+        let mut histograms = std::mem::take(&mut self.histograms.fresh).into_iter().peekable();
+        let mut starts = std::mem::take(&mut self.start_timestamps.fresh).into_iter().peekable();
+        for (position, ((fresh, slot), creation)) in samples.zip(creations).enumerate() {
+            let histogram = histograms.next_if(|(at, _)| *at == position).map(|(_, histogram)| histogram);
+            let start = starts.next_if(|(at, _)| *at == position).map(|(_, start)| start);
+            let series = match *creation {
+                Creation::Created(handle) => Series::Known { handle, slot },
+                Creation::Undecided => Series::Fresh { labels: fresh.labels, slot, is_new: false },
+                Creation::Refused => continue,
+            };
+            self.push(series, Value { point: fresh.sample, start, histogram });
+        }
+    }
+
     fn push(&mut self, series: Series, Value { point, start, histogram }: Value) {
         match series {
             Series::Known { handle, slot } => {

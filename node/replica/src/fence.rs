@@ -76,6 +76,13 @@ impl Fence {
         }
     }
 
+    /// Returns an append without the epoch and the era by which it was routed, or the response that refuses it.
+    pub(super) fn admit(&self, append: &Bytes) -> Result<Bytes, Bytes> {
+        let (epoch, era, inner) = open_routed(append).unwrap_or((0, 0, &append[..]));
+        let state = *self.0.lock();
+        state.refusal(epoch, era, inner).map_or_else(|| Ok(append.slice_ref(inner)), Err)
+    }
+
     /// Returns nothing for a fence that was never raised.
     pub(super) fn encode(&self) -> Vec<u8> {
         let (state, mut out) = (*self.0.lock(), Vec::new());

@@ -17,6 +17,7 @@ pub mod series_labels;
 pub mod shippers;
 pub mod state_machine;
 pub mod stores;
+pub mod whole_scrapes;
 
 // What the crates above this one share.
 pub mod applied_version;

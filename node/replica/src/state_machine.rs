@@ -9,7 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use pharos_cluster::{CheckpointError, Export, FinishCheckpoint, Import, StateMachine};
 use pharos_ingest::scrape::series_lists::SeriesLists;
-use pharos_model::RecordKind;
+use pharos_model::{RecordKind, TimestampMs};
 use pharos_pushgateway::Groups;
 use pharos_remote_write::position::Positions;
 use pharos_rules::snapshot::ReplicatedGroups;
@@ -20,6 +20,7 @@ use pharos_storage::shipping::ChainLedger;
 use super::dropped_tenants;
 use super::fence::Fence;
 use super::series_labels;
+use super::whole_scrapes;
 pub use auxiliary::Malformed;
 use auxiliary::{AuxiliaryReader, AuxiliaryState};
 
@@ -91,6 +92,31 @@ impl PartitionStateMachine {
         }
         response
     }
+
+    /// Applies all records of a scrape, or none if one of them is refused. The error is the response in that case.
+    fn apply_scrape(&self, command: &Bytes) -> Result<Bytes, Bytes> {
+        let scrape = self.auxiliary.held_scrapes.end(command)?;
+        let records: Vec<_> = scrape.records.iter().map(|record| self.admit(record)).collect::<Result<_, _>>()?;
+
+        let mut noting = self.auxiliary.sent.noting();
+        let applied = self.partition.apply_scrape(&records, scrape.sample_records, |tenant| {
+            noting.as_ref().map_or(TimestampMs::MIN, |noting| noting.watermark(tenant))
+        });
+        if let Some(noting) = &mut noting {
+            applied.behind.iter().for_each(|behind| noting.note(&behind.tenant, &behind.samples));
+        }
+        Ok(whole_scrapes::encode_response(&applied.responses))
+    }
+
+    /// Returns an append without its routing, or the response with which it is refused.
+    fn admit(&self, record: &Bytes) -> Result<Bytes, Bytes> {
+        let append = self.auxiliary.fence.admit(record)?;
+        if self.auxiliary.dropped.refuses(&append) {
+            Err(Bytes::from_static(dropped_tenants::REFUSED))
+        } else {
+            Ok(append)
+        }
+    }
 }
 
 /// Returns whether the time to apply a command can be long regardless of its size.
@@ -104,7 +130,7 @@ fn may_take_long(command: &Bytes) -> bool {
                 | RecordKind::DeletionMark
                 | RecordKind::EndEraAndSearch
         )
-    )
+    ) || whole_scrapes::ends_large_scrape(command)
 }
 
 impl StateMachine for PartitionStateMachine {
@@ -120,6 +146,8 @@ impl StateMachine for PartitionStateMachine {
             }
             Some(RecordKind::ChainLedger) => self.auxiliary.ledger.apply(command),
             Some(RecordKind::SeriesList) => self.auxiliary.series_lists.apply(command),
+            Some(RecordKind::ScrapePart) => self.auxiliary.held_scrapes.hold(command),
+            Some(RecordKind::ScrapeEnd) => self.apply_scrape(command).unwrap_or_else(|refusal| refusal),
             Some(RecordKind::SeriesLabels) => series_labels::apply(command, &self.partition),
             Some(RecordKind::HaElection) => Bytes::from(self.auxiliary.elections.apply(command)),
             Some(RecordKind::PushedMetrics) => Bytes::from(self.auxiliary.pushed.apply(command).encode()),

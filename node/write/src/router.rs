@@ -15,10 +15,11 @@ mod routing;
 mod split;
 mod tenant_limit;
 mod unsettled;
+mod whole_scrape;
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -81,6 +82,8 @@ pub struct WriteRouter {
     rates: Arc<WriteRates>,
     tenants: TenantLimit,
     guard: Option<Arc<MemoryGuard>>,
+    /// The number in the ID of the next scrape.
+    scrapes: AtomicU64,
 }
 
 /// The settings that apply to the samples that a node accepts.
@@ -118,6 +121,7 @@ impl WriteRouter {
             limits: ArcSwap::from_pointee(write_rules.limits),
             views: ArcSwap::from_pointee(BTreeSet::new()),
             guard: write_rules.guard,
+            scrapes: AtomicU64::new(0),
             routings: RwLock::default(),
             ledger: Mutex::default(),
             rates: write_rules.rates,
@@ -223,19 +227,15 @@ impl WriteRouter {
 
     async fn append_by(&self, route: &Route, batch: Arc<SampleBatch>) -> Result<AppendOutcome, AppendError> {
         let mut outcome = AppendOutcome { handles: vec![None; batch.fresh.len()], ..AppendOutcome::default() };
-        if batch.in_order_only
-            && route.routing.has_changed_layout()
-            && let Some(markers) = Box::pin(self.relabel_markers(&batch, &route.routing)).await?
-        {
-            // The series exist, so neither the memory guard nor the limits apply.
-            let mut ignored = AppendOutcome { handles: vec![None; markers.fresh.len()], ..AppendOutcome::default() };
-            Box::pin(self.propose(&Arc::new(markers), route, Selection::default(), &mut ignored)).await?;
+        if batch.in_order_only {
+            self.send_moved_markers(&batch, route).await?;
         }
         let batch = route.routing.without_old_handles(batch);
         self.fix_reference_times(&batch, &route.routing).await?;
-        match self.guard.as_deref().filter(|_| !batch.fresh.is_empty()) {
-            Some(guard) => self.append_guarded(guard, &batch, route, &mut outcome).await?,
-            None => drop(self.propose(&batch, route, Selection::default(), &mut outcome).await?),
+        match (&batch.scrape_markers, self.guard.as_deref().filter(|_| !batch.fresh.is_empty())) {
+            (Some(markers), _) => Box::pin(self.append_scrape(&batch, markers, route, &mut outcome)).await?,
+            (None, Some(guard)) => self.append_guarded(guard, &batch, route, &mut outcome).await?,
+            (None, None) => drop(self.propose(&batch, route, Selection::default(), &mut outcome).await?),
         }
         // Deltas cannot be late.
         if route.routing.has_changed_layout() && !(outcome.rejected.is_empty() || batch.in_order_only || batch.is_delta)
@@ -243,6 +243,10 @@ impl WriteRouter {
             Box::pin(self.store_sealed_backlog(&batch, route, &mut outcome)).await?;
         }
         route.routing.stamp(&batch, &mut outcome.handles);
+        // These samples are counted with the batch that follows.
+        if batch.creates_series_only || (batch.scrape_markers.is_some() && !outcome.unknown_handles.is_empty()) {
+            return Ok(outcome);
+        }
         let left_out = outcome.rejected.len() + outcome.unknown_handles.len();
         let stored = (batch.known.len() + batch.fresh.len()).saturating_sub(left_out);
         self.rates.count_stored(&batch.tenant, stored, self.clock.monotonic());
@@ -290,11 +294,7 @@ impl WriteRouter {
         let selected = Arc::clone(&selection);
         let partitions =
             scan_batch(batch, &route.routing, move |batch, routing| split(batch, &selected, rules, routing)).await?;
-        // Full chunks stay in memory while the disk is full, so reject new samples until they are written.
-        if let Some(full) = partitions.iter().find(|it| self.is_full(it.partition) && self.leads(it.partition)) {
-            let reason = format!("node {} cannot write its chunk files", self.cluster.node_id());
-            return Err(self.failed(full.partition, AppendError::DiskFull { reason, retry_after: RETRY_AFTER }));
-        }
+        partitions.iter().try_for_each(|parts| self.check_space(parts.partition))?;
         let mut delayed = Vec::new();
         let linger = if selection.is_repeat { Duration::ZERO } else { batch.linger };
         let outbox = if partitions.len() > 1 { self.cluster.outbox() } else { None };
@@ -317,6 +317,15 @@ impl WriteRouter {
             }
         }
         Ok(delayed)
+    }
+
+    /// Rejects new samples while full chunks stay in memory, because the disk is full.
+    fn check_space(&self, partition: usize) -> Result<(), AppendError> {
+        if self.is_full(partition) && self.leads(partition) {
+            let reason = format!("node {} cannot write its chunk files", self.cluster.node_id());
+            return Err(self.failed(partition, AppendError::DiskFull { reason, retry_after: RETRY_AFTER }));
+        }
+        Ok(())
     }
 
     /// Returns whether the local replica has no space for more samples. A remote replica reports this when the proposal
@@ -344,25 +353,38 @@ impl WriteRouter {
         outbox: Option<&Outbox>,
     ) -> Result<Vec<PartResponse>, AppendError> {
         // An outbox would not keep several parts in order.
-        let (id, outbox) = (PartitionId(partition as u16), outbox.filter(|_| parts.len() == 1));
+        let outbox = outbox.filter(|_| parts.len() == 1);
         // A full record gains nothing from sharing its entry, and each wait would hold up the parts after it.
         let linger = if parts.len() == 1 { linger } else { Duration::ZERO };
-        // A retry after an unknown outcome is safe, because repeated samples are reported as duplicates.
-        let sending = SendOptions { linger, timeout: WRITE_MAX, repeat: OnUnknownOutcome::Retry };
         let propose = |Part { command, positions }| async move {
-            let generation = route.routing.generation(partition);
             let command = fence::routed(route.routing.layout_epoch, route.routing.newest_era, command);
-            let proposed = match outbox {
-                Some(outbox) => outbox.propose_in(id, generation, command, sending).await,
-                None => self.cluster.propose_in(id, generation, command, sending).await,
-            };
-            let response = proposed.map_err(|error| self.failed(partition, append_error(partition, error)))?;
-            self.health.succeeded(partition);
-            route.check(&response)?;
+            let response = self.send_command(partition, command, route, linger, outbox).await?;
             Ok(PartResponse { partition, positions, response })
         };
         // A part that stopped for tokio's budget before it was queued could be passed by the next.
         tokio::task::unconstrained(stream::iter(parts).map(propose).buffered(PARTS_OUTSTANDING_MAX).try_collect()).await
+    }
+
+    async fn send_command(
+        &self,
+        partition: usize,
+        command: Bytes,
+        route: &Route,
+        linger: Duration,
+        outbox: Option<&Outbox>,
+    ) -> Result<Bytes, AppendError> {
+        let id = PartitionId(partition as u16);
+        let generation = route.routing.generation(partition);
+        // A retry after an unknown outcome is safe, because repeated samples are reported as duplicates.
+        let sending = SendOptions { linger, timeout: WRITE_MAX, repeat: OnUnknownOutcome::Retry };
+        let proposed = match outbox {
+            Some(outbox) => outbox.propose_in(id, generation, command, sending).await,
+            None => self.cluster.propose_in(id, generation, command, sending).await,
+        };
+        let response = proposed.map_err(|error| self.failed(partition, append_error(partition, error)))?;
+        self.health.succeeded(partition);
+        route.check(&response)?;
+        Ok(response)
     }
 }
 
@@ -426,6 +448,14 @@ impl Sink for WriteRouter {
             // The parts that passed before a fence was raised are then reported as duplicates.
             route = Box::pin(self.reroute(&batch.tenant, &route)).await?;
         }
+    }
+
+    fn stores_whole_scrapes(&self) -> bool {
+        self.cluster.supports(Feature::WholeScrapes)
+    }
+
+    fn spans_partitions(&self, batch: &SampleBatch) -> bool {
+        self.known_routing(&batch.tenant).is_some_and(|routing| reference::partitions_of(batch, &routing).len() > 1)
     }
 
     fn check_tenant(&self, tenant: &TenantId) -> Result<(), AppendError> {

@@ -1,4 +1,5 @@
 //! The partition readers of one query. Getting a reader waits for other nodes, so all selectors share the first one.
+//! They also see the same scrapes through it.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, OnceLock};
@@ -47,6 +48,7 @@ impl ReaderCache {
             let missing = self.missing(partitions);
             if !missing.is_empty() {
                 let readers = all.readers_for(tenant, &missing).await?;
+                let readers = readers.into_iter().map(PartitionReader::without_later_scrapes);
                 self.by_partition.lock().extend(missing.into_iter().zip(readers));
             }
         }

@@ -206,6 +206,9 @@ impl Head {
             counts,
             shared,
         };
+        if record.creates_series_only {
+            return (self.create_series(record, &mut appender, on_created), appender.counts);
+        }
         let mut response = AppendResponse::default();
         let mut values = Values::of(record);
         let start_timestamps = StartTimestamps::of(record);
@@ -394,6 +397,7 @@ impl Head {
         let NewSample { ts, value, start_ts } = sample;
         self.push_newest(slot, ts, value, start_ts, files);
         self.watermark.note(slot, ts);
+        self.note_added(slot, ts);
         self.extend_time_range(ts);
     }
 
@@ -430,6 +434,7 @@ impl Head {
             SampleValue::Histogram(histogram) => self.insert_out_of_order_histogram(slot, ts, histogram, files),
         }
         self.watermark.note(slot, ts);
+        self.note_added(slot, ts);
         self.extend_time_range(ts);
     }
 

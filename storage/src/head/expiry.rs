@@ -116,7 +116,7 @@ impl Head {
 }
 
 /// Merges `range` into a list of disjoint, ascending ranges.
-fn add_range(ranges: &mut Vec<TimeRange>, range: TimeRange) {
+pub(super) fn add_range(ranges: &mut Vec<TimeRange>, range: TimeRange) {
     let from = ranges.partition_point(|other| other.end_ms < range.start_ms.saturating_sub(1));
     let to = ranges.partition_point(|other| other.start_ms <= range.end_ms.saturating_add(1));
     let joined = ranges[from..to].iter().fold(range, |all, other| all.union(*other));

@@ -35,6 +35,7 @@ impl LateSamples {
             ceiling_bytes: None,
             has_version_7_rules: true,
             limits_active_series: false,
+            creates_series_only: false,
             known_refs: Vec::new(),
             known_ts: Vec::new(),
             known_value_bits: Vec::new(),

@@ -33,7 +33,8 @@ pub(super) struct Counters {
     duplicates: IntCounter,
     conflicts: IntCounter,
     over_series_limit: IntCounter,
-    stale_references: IntCounter,
+    pub(super) stale_references: IntCounter,
+    pub(super) revealed_scrapes: IntCounter,
     series_created: IntCounter,
     exemplars: IntCounter,
     exemplars_rejected: IntCounter,
@@ -97,6 +98,10 @@ impl Metrics {
             over_series_limit: counter(
                 "pharos_storage_series_limit_refusals_total",
                 "Samples refused because their tenant is at its limit of active series.",
+            )?,
+            revealed_scrapes: counter(
+                "pharos_storage_scrapes_revealed_total",
+                "Scrapes that became visible to queries which had begun earlier, because too many were hidden.",
             )?,
             stale_references: counter(
                 "prometheus_tsdb_head_series_not_found_total",

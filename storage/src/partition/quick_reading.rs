@@ -7,9 +7,9 @@
 use parking_lot::RwLockReadGuard;
 use pharos_model::{LabelSet, StringList};
 
-use super::Partition;
 use super::reading::{labels_in, select_in, with_samples};
 use super::state::State;
+use super::{Partition, ScrapePin};
 use crate::head::HeadSelection;
 use crate::index::{Index, RegexMatches};
 use crate::read::{CancelCheck, Projection, SelectRequest};
@@ -49,13 +49,14 @@ impl Partition {
         &self,
         request: &SelectRequest,
         projection: Projection,
+        pin: Option<&ScrapePin>,
         budget: &mut QuickBudget,
     ) -> Option<HeadSelection> {
         let (state, cost) = self.afford(request, budget, |index| index.select_cost(&request.matchers))?;
         if cost == 0 {
             return Some(HeadSelection::empty(request.range));
         }
-        let (head, late) = select_in(&state, request, projection, &RegexMatches::default()).ok()?;
+        let (head, late) = select_in(&state, request, projection, pin, &RegexMatches::default()).ok()?;
         drop(state);
         Some(head.with_late(late))
     }
@@ -82,7 +83,7 @@ impl Partition {
         limit: usize,
         budget: &mut QuickBudget,
     ) -> Option<Vec<LabelSet>> {
-        let selection = self.try_select(request, Projection::ALL, budget).filter(HeadSelection::is_decoded)?;
+        let selection = self.try_select(request, Projection::ALL, None, budget).filter(HeadSelection::is_decoded)?;
         with_samples(&selection, request.range, limit, &CancelCheck::default()).ok()
     }
 

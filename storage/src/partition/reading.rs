@@ -5,8 +5,8 @@
 use pharos_model::{BlockSpan, LabelSet, Matcher, StringList, TenantId, TimeRange, TimestampMs};
 use roaring::RoaringBitmap;
 
-use super::Partition;
 use super::state::State;
+use super::{Partition, ScrapePin};
 use crate::head::cardinality::SeriesCounts;
 use crate::head::{Head, HeadSelection, SeriesExemplars};
 use crate::index::{Index, RegexMatches, Undecided};
@@ -31,16 +31,17 @@ impl Partition {
 
     /// Selects series like `select`, but fails once the caller cancels.
     pub(crate) fn select_for(&self, request: &SelectRequest, caller: &CancelCheck) -> Result<HeadSelection, ReadError> {
-        self.select_projected(request, Projection::ALL, caller)
+        self.select_projected(request, Projection::ALL, None, caller)
     }
 
     pub(crate) fn select_projected(
         &self,
         request: &SelectRequest,
         projection: Projection,
+        pin: Option<&ScrapePin>,
         caller: &CancelCheck,
     ) -> Result<HeadSelection, ReadError> {
-        let (head, late) = self.look(caller, |state, matches| select_in(state, request, projection, matches))?;
+        let (head, late) = self.look(caller, |state, matches| select_in(state, request, projection, pin, matches))?;
         Ok(head.with_late(late))
     }
 
@@ -63,7 +64,7 @@ impl Partition {
         let request = block_request(tenant, span);
         let state = self.state.read();
         let mut selection = match head_of(&state) {
-            Some(head) => head.select_slots(&request, Projection::ALL, &state.files, slots_of(head)),
+            Some(head) => head.select_slots(&request, Projection::ALL, &state.files, slots_of(head), &[]),
             None => HeadSelection::empty(request.range),
         };
         drop(state);
@@ -167,9 +168,11 @@ pub(super) fn select_in(
     state: &State,
     request: &SelectRequest,
     projection: Projection,
+    pin: Option<&ScrapePin>,
     regex_matches: &RegexMatches,
 ) -> Result<(HeadSelection, Vec<HeadSelection>), Undecided> {
-    let select = |head: &Head, projection| head.select(request, projection, &state.files, regex_matches);
+    let hidden = pin.map(ScrapePin::hidden).unwrap_or_default();
+    let select = |head: &Head, projection| head.select(request, projection, &state.files, regex_matches, &hidden);
     let mut heads = state.heads_of(&request.tenant);
     let head = heads.next();
     let late = heads.filter(|late| overlaps(late, state, request.range)).map(|late| select(late, Projection::ALL));

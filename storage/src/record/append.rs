@@ -94,6 +94,8 @@ pub struct AppendRecord {
     pub has_version_7_rules: bool,
     /// Whether the series limit leaves out the series whose newest sample is a staleness marker.
     pub limits_active_series: bool,
+    /// Whether the series of the fresh samples are only created, and no sample is stored.
+    pub creates_series_only: bool,
     pub known_refs: Vec<SeriesRef>,
     pub known_ts: Vec<TimestampMs>,
     pub known_value_bits: Vec<u64>,
@@ -117,6 +119,7 @@ pub struct AppendRecordBuilder {
     ceiling_bytes: Option<u64>,
     has_version_7_rules: bool,
     limits_active_series: bool,
+    creates_series_only: bool,
     allows_decimals: bool,
     known: usize,
     last_ref: u32,
@@ -147,6 +150,7 @@ impl AppendRecordBuilder {
             ceiling_bytes: None,
             has_version_7_rules: false,
             limits_active_series: false,
+            creates_series_only: false,
             allows_decimals: false,
             known: 0,
             last_ref: 0,
@@ -248,6 +252,12 @@ impl AppendRecordBuilder {
         self.limits_active_series = is_used && self.limits.series_max != u32::MAX;
     }
 
+    /// Sets [`AppendRecord::creates_series_only`]. Nodes that do not support version 10 of the cluster protocol cannot
+    /// decode such a record.
+    pub fn create_series_only(&mut self, is_used: bool) {
+        self.creates_series_only = is_used;
+    }
+
     /// Lets the record store its values as decimals. Nodes that do not support version 8 of the cluster protocol cannot
     /// decode such a record.
     pub fn allow_decimals(&mut self, is_allowed: bool) {
@@ -338,6 +348,7 @@ impl AppendRecordBuilder {
         };
         // The other kinds are prefixes, each followed by another kind.
         let mut kinds = Vec::new();
+        kinds.extend(self.creates_series_only.then_some(RecordKind::AppendSeriesOnly as u8));
         if self.has_version_7_rules {
             let is_limited = self.limits_active_series && !self.fresh_ts.is_empty();
             kinds.push((if is_limited { RecordKind::AppendActiveLimit } else { RecordKind::AppendVersion7 }) as u8);

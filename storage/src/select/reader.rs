@@ -25,7 +25,7 @@ use crate::change_log::Revision;
 use crate::datafile::FileCache;
 use crate::head::HeadSelection;
 use crate::manifest::{Catalog, Freshness, Manifest};
-use crate::partition::{Partition, QuickBudget};
+use crate::partition::{Partition, QuickBudget, ScrapePin};
 use crate::read::{CancelCheck, run_blocking_cancellable};
 use crate::read::{Projection, ReadError, SelectRequest};
 
@@ -44,6 +44,7 @@ pub struct PartitionReader {
     cache: Arc<FileCache>,
     known: Option<Arc<KnownManifest>>,
     freshness: Freshness,
+    pin: Option<Arc<ScrapePin>>,
 }
 
 /// The revisions of a partition that a reader depends on. They are meaningful only within the process that returned
@@ -69,13 +70,20 @@ pub struct FileStats {
 
 impl PartitionReader {
     pub fn new(partition: Arc<Partition>, catalog: Arc<Catalog>, cache: Arc<FileCache>) -> Self {
-        Self { partition, catalog, cache, known: None, freshness: Freshness::Current }
+        Self { partition, catalog, cache, known: None, freshness: Freshness::Current, pin: None }
     }
 
     /// Sets how new the manifests must be. Readers that are used together must agree on it.
     #[must_use]
     pub fn with_freshness(self, freshness: Freshness) -> Self {
         Self { freshness, ..self }
+    }
+
+    /// Makes all selections leave out the scrapes that the partition applies from now on. The reader must have caught up,
+    /// and should live only as long as a query.
+    #[must_use]
+    pub fn without_later_scrapes(self) -> Self {
+        Self { pin: Some(Arc::new(self.partition.pin_scrapes())), ..self }
     }
 
     pub fn catalog(&self) -> &Arc<Catalog> {
@@ -170,20 +178,22 @@ impl PartitionReader {
         projection: Projection,
     ) -> Result<Vec<HeadSelection>, ReadError> {
         let mut budget = QuickBudget::default();
-        let mut heads: Vec<_> =
-            readers.iter().map(|reader| reader.partition.try_select(request, projection, &mut budget)).collect();
+        let mut heads: Vec<_> = readers
+            .iter()
+            .map(|reader| reader.partition.try_select(request, projection, reader.pin.as_deref(), &mut budget))
+            .collect();
         let left: Vec<_> = readers.iter().zip(&heads).filter(|(_, head)| head.is_none()).collect();
-        let left: Vec<_> = left.into_iter().map(|(reader, _)| Arc::clone(&reader.partition)).collect();
+        let left: Vec<_> = left.into_iter().map(|(reader, _)| reader.clone()).collect();
         if !left.is_empty() {
             let request = request.clone();
             let selected = run_blocking_cancellable(move |caller| {
                 let (mut selected, mut bytes) = (Vec::with_capacity(left.len()), 0);
-                for partition in left {
+                for Self { partition, pin, .. } in left {
                     if bytes > HEAD_BYTES_TOGETHER_MAX {
                         break;
                     }
                     caller.check()?;
-                    let head = partition.select_projected(&request, projection, caller)?;
+                    let head = partition.select_projected(&request, projection, pin.as_deref(), caller)?;
                     bytes += head.memory_bytes();
                     selected.push(head);
                 }

@@ -3,6 +3,7 @@ mod known_manifest;
 mod long_history;
 mod overlap;
 mod projection;
+mod scrapes;
 mod start_timestamps;
 mod summaries;
 mod totals;

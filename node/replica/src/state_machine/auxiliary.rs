@@ -17,6 +17,7 @@ use pharos_storage::shipping::{ChainLedger, DeletionMark};
 
 use crate::dropped_tenants::DroppedTenants;
 use crate::fence::Fence;
+use crate::whole_scrapes::HeldScrapes;
 
 const MAGIC_BYTES: usize = 8;
 const LENGTH_BYTES: usize = 8;
@@ -34,6 +35,7 @@ pub(super) struct AuxiliaryState {
     pub(super) deletion_mark: DeletionMark,
     pub(super) ledger: Arc<ChainLedger>,
     pub(super) series_lists: Arc<SeriesLists>,
+    pub(super) held_scrapes: HeldScrapes,
 }
 
 /// The error for auxiliary state that cannot be decoded.
@@ -73,13 +75,14 @@ impl_part!(
     DroppedTenants,
     DeletionMark,
     ChainLedger,
-    SeriesLists
+    SeriesLists,
+    HeldScrapes
 );
 
 impl AuxiliaryState {
     /// Returns the parts in their stored order, with their magic numbers. Neither a Raft group's state nor a store's
     /// export starts with one of those.
-    fn parts(&self) -> [(&'static [u8; MAGIC_BYTES], &dyn Part); 9] {
+    fn parts(&self) -> [(&'static [u8; MAGIC_BYTES], &dyn Part); 10] {
         [
             (b"PHRULE01", &*self.rules),
             (b"PHSENT01", &*self.sent),
@@ -90,6 +93,7 @@ impl AuxiliaryState {
             (b"PHDELM01", &self.deletion_mark),
             (b"PHLEDG01", &*self.ledger),
             (b"PHLIST01", &*self.series_lists),
+            (b"PHHELD01", &self.held_scrapes),
         ]
     }
 

@@ -1,3 +1,5 @@
+mod scrapes;
+
 use std::path::Path;
 
 use pharos_cluster::meta::TenantDeletion;

@@ -70,6 +70,9 @@ impl WriteRouter {
         let began = Instant::now();
         let mut deadline = began + DELAY_MAX;
         let (mut pending, mut is_repeat, mut were_all_held) = (vec![true; batch.fresh.len()], false, false);
+        if batch.creates_series_only {
+            pacer.exclude_histograms(batch, &mut pending);
+        }
         loop {
             let (plan, may_hold) = (guard.plan(), batch.is_retried || began.elapsed() < OWN_WRITE_HOLD_MAX);
             let round = Round { plan: Arc::clone(&plan), is_repeat, may_hold, were_all_held };

@@ -4,21 +4,36 @@
 //! samples. The former partition still has them.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
-use pharos_append::{AppendError, FreshSample, KnownSample, SampleBatch};
+use pharos_append::{AppendError, AppendOutcome, FreshSample, KnownSample, SampleBatch};
 use pharos_cluster::leader_router::{OnUnknownOutcome, SendOptions};
 use pharos_model::sample::is_stale;
 use pharos_model::{PartitionId, Sample};
 use pharos_replica::series_labels;
 
 use super::handles::open_handle;
+use super::route::Route;
 use super::routing::TenantRouting;
+use super::split::Selection;
 use super::{WRITE_MAX, WriteRouter, append_error, unavailable};
 
 impl WriteRouter {
+    /// Stores those markers of a batch whose handles are of another era.
+    pub(super) async fn send_moved_markers(&self, batch: &SampleBatch, route: &Route) -> Result<(), AppendError> {
+        if route.routing.has_changed_layout()
+            && let Some(markers) = Box::pin(self.relabel_markers(batch, &route.routing)).await?
+        {
+            // The series exist, so neither the memory guard nor the limits apply.
+            let mut ignored = AppendOutcome { handles: vec![None; markers.fresh.len()], ..AppendOutcome::default() };
+            Box::pin(self.propose(&Arc::new(markers), route, Selection::default(), &mut ignored)).await?;
+        }
+        Ok(())
+    }
+
     /// Returns a batch with the labels of the markers whose handles are of another era, if there are any.
-    pub(super) async fn relabel_markers(
+    async fn relabel_markers(
         &self,
         batch: &SampleBatch,
         routing: &TenantRouting,

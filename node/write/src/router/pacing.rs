@@ -48,7 +48,8 @@ impl Pacer {
         batch: &Arc<SampleBatch>,
         routing: &Arc<TenantRouting>,
     ) -> Result<Self, AppendError> {
-        if batch.fresh.iter().map(|fresh| fresh.labels.as_bytes().len()).sum::<usize>() < PACED_LABEL_BYTES_MIN {
+        let label_bytes: usize = batch.fresh.iter().map(|fresh| fresh.labels.as_bytes().len()).sum();
+        if label_bytes < PACED_LABEL_BYTES_MIN && (!batch.creates_series_only || batch.histograms.fresh.is_empty()) {
             return Ok(Self::default());
         }
         let mut pacer = scan_batch(batch, routing, Self::estimate).await?;
@@ -75,6 +76,13 @@ impl Pacer {
             NewSeries { candidate, partition, bytes: bytes as u64 }
         };
         Self { series: pending_series(batch, &vec![true; batch.fresh.len()]).into_iter().map(estimate).collect() }
+    }
+
+    /// Takes the new series of histograms out of `pending`. Most of their charge comes with their first sample, so no
+    /// ceiling would bound it if they were created without one.
+    pub(super) fn exclude_histograms(&self, batch: &SampleBatch, pending: &mut [bool]) {
+        let histograms = self.series.iter().filter(|series| is_histogram(batch, &series.candidate));
+        histograms.for_each(|series| pending[series.candidate.samples.clone()].fill(false));
     }
 
     /// Takes the series that exceed the room of their partitions out of `pending`, and returns the positions of their

@@ -55,7 +55,7 @@ fn spans_more_than_window(batch: &SampleBatch, window_ms: i64) -> bool {
     newest.saturating_sub(oldest) > allowed_ms
 }
 
-fn partitions_of(batch: &SampleBatch, routing: &TenantRouting) -> BTreeSet<PartitionId> {
+pub(super) fn partitions_of(batch: &SampleBatch, routing: &TenantRouting) -> BTreeSet<PartitionId> {
     let known = batch.known.chunk_by(|a, b| a.series == b.series);
     let known = known.map(|series| PartitionId(open_handle(series[0].series).0 as u16));
     let era = |ts| routing.span_at(ts).era;

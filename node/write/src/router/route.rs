@@ -79,7 +79,7 @@ impl WriteRouter {
     }
 
     /// Returns the routing by this node's current metadata, or `None` if the tenant has to be registered.
-    fn known_routing(&self, tenant: &TenantId) -> Option<Arc<TenantRouting>> {
+    pub(super) fn known_routing(&self, tenant: &TenantId) -> Option<Arc<TenantRouting>> {
         let meta = self.cluster.meta();
         // A restarted partition may have lost its fence, so the layout must not be older than the generations. The
         // topology is therefore read before the registry.

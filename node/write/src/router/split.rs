@@ -262,6 +262,7 @@ impl<'a> Splitter<'a> {
         let reference_ms = request.and_then(|request| request.reference_ms(PartitionId(partition as u16)));
         let settled_ms = reference_ms.map_or(time.settled_ms, |reference_ms| reference_ms.min(time.settled_ms));
         record.set_time(RecordTime { settled_ms, ..time });
+        record.create_series_only(self.batch.creates_series_only);
         record.set_delta(self.batch.is_delta);
         let expected = self.expected[partition];
         record.reserve_known(expected);

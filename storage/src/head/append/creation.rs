@@ -1,6 +1,6 @@
 //! Creates series within the limits of a record, and continues those that were [released](crate::head::release).
 
-use pharos_append::RejectReason;
+use pharos_append::{RejectReason, SamplePosition};
 use pharos_model::sample::STALE_NAN_BITS;
 use pharos_model::{LabelSet, TimeRange, TimestampMs};
 
@@ -11,8 +11,34 @@ use crate::head::ended::Activity;
 use crate::head::lookup::SampleValue;
 use crate::head::{Head, Series};
 use crate::index::Slot;
+use crate::record::{AppendRecord, AppendResponse, RejectedSample};
 
 impl Head {
+    /// Finds or creates the series of a record's fresh samples, without storing them. Only a limit counts as a rejection.
+    /// A sample that gets no series because of its timestamp is judged when it is sent to be stored.
+    pub(super) fn create_series(
+        &mut self,
+        record: &AppendRecord,
+        appender: &mut RecordAppender<'_, '_>,
+        mut on_created: impl FnMut(&LabelSet, u64),
+    ) -> AppendResponse {
+        let mut response = AppendResponse::default();
+        for (at, fresh) in record.fresh.iter().enumerate() {
+            let created_before = appender.counts.series_created;
+            let charged_before = self.series_charged_bytes();
+            let found = self.find_or_create(fresh.labels.as_bytes(), fresh.ts, appender);
+            response.fresh.push(found.ok().map(|slot| self.series_at(slot)));
+            if let Err(reason @ (RejectReason::SeriesLimit | RejectReason::MemoryLimit)) = found {
+                response.rejected.push(RejectedSample { position: SamplePosition::Fresh(at), reason });
+            }
+            // A series that returns after a pause is no growth.
+            if appender.counts.series_created > created_before && !self.has_released_silent(fresh.labels.as_bytes()) {
+                on_created(&fresh.labels, self.series_charged_bytes() - charged_before);
+            }
+        }
+        response
+    }
+
     /// Finds or creates the series of a sample that came with labels. No series is created for a sample that would be
     /// rejected.
     pub(super) fn find_or_create(

@@ -1,10 +1,12 @@
 //! Copies the state that a selection needs from a head, under the partition's lock.
 
+use pharos_model::TimestampMs;
 use roaring::RoaringBitmap;
 
+use super::super::expiry::add_range;
 use super::super::lookup::first_ts;
 use super::super::start_timestamps::OutOfOrderStartTimestamps;
-use super::super::{Head, Series};
+use super::super::{AddedSamples, Head, Series};
 use super::decoding::SelectedStartTimestamps;
 use super::{HeadSelection, SelectedSeries};
 use crate::chunk::chunk_file::{ChunkKind, ChunkPtr};
@@ -30,19 +32,21 @@ impl Head {
         !self.has_dropped(request) && self.index.may_match(&request.matchers)
     }
 
-    /// Selects the series that satisfy the matchers, except those whose newest sample is before the range.
+    /// Selects the series that satisfy the matchers, except those whose newest sample is before the range. The `hidden`
+    /// samples are treated as deleted.
     pub(crate) fn select(
         &self,
         request: &SelectRequest,
         projection: Projection,
         files: &ChunkFiles,
         regex_matches: &RegexMatches,
+        hidden: &[AddedSamples],
     ) -> Result<HeadSelection, Undecided> {
         let slots = match self.has_dropped(request) {
             true => RoaringBitmap::new(),
             false => self.index.select_by(&request.matchers, regex_matches)?,
         };
-        Ok(self.select_slots(request, projection, files, &slots))
+        Ok(self.select_slots(request, projection, files, &slots, hidden))
     }
 
     /// Selects like [`Self::select`], with `slots` in place of the matchers.
@@ -52,6 +56,7 @@ impl Head {
         projection: Projection,
         files: &ChunkFiles,
         slots: &RoaringBitmap,
+        hidden: &[AddedSamples],
     ) -> HeadSelection {
         let mut selection = HeadSelection {
             segments: files.list().clone(),
@@ -59,6 +64,7 @@ impl Head {
             totals_only: request.totals_only,
             complete_from_ms: self.dropped_until_ms,
             min_ts: self.min_ts,
+            tombstones: self.hidden_ranges(slots, request.range, hidden),
             has_start_timestamps: request.start_timestamps && self.start_timestamps.any,
             ..HeadSelection::empty(request.range)
         };
@@ -78,7 +84,9 @@ impl Head {
     fn copy_some(&self, request: &SelectRequest, is_in_order: bool, slots: &[Slot], selection: &mut HeadSelection) {
         let range = request.range;
         let all = slots.iter().map(|slot| (*slot, &self.series[slot.0 as usize]));
-        let in_range = all.filter(|(_, series)| series.chunk.newest_ts() >= range.start_ms);
+        // A series without samples has the minimum timestamp.
+        let from_ms = range.start_ms.max(TimestampMs::MIN + 1);
+        let in_range = all.filter(|(_, series)| series.chunk.newest_ts() >= from_ms);
         // This holds for most series that remote write sends.
         let has_one_sample = |slot: &Slot, chunk: &OpenChunk| {
             is_in_order
@@ -91,7 +99,8 @@ impl Head {
         };
         OpenChunk::preload_streams(&self.pool, in_range.clone().filter(needs_stream).map(|(_, series)| &series.chunk));
         for (slot, series) in in_range {
-            if needs_stream(&(slot, series)) || self.tombstones.contains_key(&series.series) {
+            let has_hidden = selection.tombstones.contains_key(&series.series);
+            if needs_stream(&(slot, series)) || has_hidden || self.tombstones.contains_key(&series.series) {
                 self.copy_series(slot, series, is_in_order, selection);
             } else {
                 self.copy_newest(slot, series, selection);
@@ -157,7 +166,8 @@ impl Head {
                 .extend(self.copy_start_timestamps(slot).map(|start_timestamps| (series.series, start_timestamps)));
         }
         if let Some(deleted) = self.tombstones.get(&series.series) {
-            selection.tombstones.insert(series.series, deleted.clone());
+            let ranges = selection.tombstones.entry(series.series).or_default();
+            deleted.iter().for_each(|range| add_range(ranges, *range));
         }
         selection.series.push(SelectedSeries {
             series: series.series,

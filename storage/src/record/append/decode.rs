@@ -24,6 +24,10 @@ impl AppendRecord {
         tenant: TenantId,
         reader: &mut Reader<'_>,
     ) -> Result<Self, RecordError> {
+        let creates_series_only = kind == RecordKind::AppendSeriesOnly;
+        if creates_series_only {
+            kind = next_kind(reader)?;
+        }
         let limits_active_series = kind == RecordKind::AppendActiveLimit;
         let has_version_7_rules = limits_active_series || kind == RecordKind::AppendVersion7;
         if has_version_7_rules {
@@ -54,7 +58,15 @@ impl AppendRecord {
             return Err(Malformed("kind of append").into());
         }
         let body = Self::decode_body(kind, has_ids, has_decimals, tenant, reader)?;
-        Ok(Self { has_version_7_rules, limits_active_series, ceiling_bytes, is_delta, time, ..body })
+        Ok(Self {
+            has_version_7_rules,
+            limits_active_series,
+            creates_series_only,
+            ceiling_bytes,
+            is_delta,
+            time,
+            ..body
+        })
     }
 
     fn decode_body(
@@ -120,6 +132,7 @@ impl AppendRecord {
             ceiling_bytes: None,
             has_version_7_rules: false,
             limits_active_series: false,
+            creates_series_only: false,
             known_refs,
             known_ts,
             known_value_bits,

@@ -32,6 +32,9 @@ pub struct NodeHealth {
     /// Whether the node holds back queries, because its process is near the memory limit.
     #[serde(default)]
     pub sheds_queries: bool,
+    /// The scrapes that fail because of the node's own memory or limits, each cause as the predicate of a sentence.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub failed_scrapes: Vec<String>,
     /// Why the node's last check of the object store failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub object_store_error: Option<String>,

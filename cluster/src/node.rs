@@ -501,6 +501,10 @@ impl RaftNode {
         self.refuses_new_series.store(refuses, Ordering::Relaxed);
     }
 
+    pub fn set_failed_scrapes(&self, causes: Vec<String>) {
+        self.reported_health.lock().failed_scrapes = causes;
+    }
+
     /// Records whether the application holds back queries for lack of memory.
     pub fn set_sheds_queries(&self, sheds: bool) {
         self.reported_health.lock().sheds_queries = sheds;

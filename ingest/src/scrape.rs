@@ -31,6 +31,7 @@ mod body_budget;
 mod failure_log;
 mod fallback;
 mod fetch;
+mod hindrance;
 mod histogram_limits;
 mod parse_body;
 mod pool;

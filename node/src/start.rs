@@ -366,6 +366,7 @@ async fn start_parts(
         limits,
     });
     kubernetes::start(&app);
+    scraping::start_reporting_hindrances(&app, sweeper.options.metrics.clone());
     scraping::start_sweeping(&app, sweeper);
     backfill::start(&app, led)?;
     emergency::start(&app, store, scrape_setup)?;

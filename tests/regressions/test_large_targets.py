@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Iterator
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
-from nodes import cluster
+from nodes import cluster, status
 from samples import ADMIN, ONE_PARTITION, metric, query, total
 from servers import Server, eventually
 
@@ -249,3 +249,21 @@ def test_a_scrape_with_stale_handles_is_stored_once_and_completely(group, pharos
     eventually("the series is back", is_back)
     assert metric(server, "prometheus_tsdb_head_series_not_found_total") == 1
     assert metric(server, "pharos_storage_duplicate_samples_total") == 0
+
+
+def test_the_status_names_the_scrapes_that_the_node_fails_itself(group, pharos, exporter):
+    """The release reported no problem, so the target seemed to be at fault."""
+    shrinks = threading.Event()
+    large = exporter(lambda _: padding(0 if shrinks.is_set() else 17))
+    jobs = [job("unlimited", 3, large), job("broken", 1, exporter(lambda _: None)), {**job("limited", 3, large), "body_size_limit": "1KB"}]
+    server = group.pharos(pharos, ONE_PARTITION, "--memory.limit=256MiB", config=config(*jobs)).ready()
+    eventually("all are scraped", lambda: len(query(server, "up")) == 3)
+
+    def problems():
+        return [problem for problem in status(server)["problems"] if "scrapes" in problem]
+
+    eventually("the status has the problem", problems, 20)
+    [problem] = problems()
+    assert "fails the scrapes of 1 target, because of its default limits" in problem
+    shrinks.set()
+    eventually("the problem is gone", lambda: not problems())

@@ -49,6 +49,8 @@ pub struct ScrapeMetrics {
     pub(super) list_changes_failed: IntCounter,
     /// Memory used by the bodies that are currently held.
     pub(super) body_bytes: IntGauge,
+    /// The targets whose last scrape failed because of this node, by cause.
+    pub(super) hindered_targets: IntGaugeVec,
     pub(super) metadata_entries: IntGaugeVec,
     pub(super) metadata_bytes: IntGaugeVec,
 }
@@ -194,6 +196,12 @@ impl ScrapeMetrics {
                 "Scrape loops stopped because another node scrapes their target now.",
             )?,
             body_bytes,
+            hindered_targets: metrics::gauges(
+                registry,
+                "pharos_target_scrape_hindered_targets",
+                "Targets whose last scrape failed because of this node's memory or limits.",
+                &["cause"],
+            )?,
             metadata_entries: gauge(
                 "prometheus_target_metadata_cache_entries",
                 "Total number of metric metadata entries in the cache",

@@ -24,6 +24,7 @@ use tracing::{debug, warn};
 use super::append::{Appender, DuplicateScraper, Scrape};
 use super::body_budget::BudgetedBody;
 use super::fetch::{Fetched, Request};
+use super::hindrance::{HinderedTarget, Hindrance};
 use super::metadata::MetadataCache;
 use super::parse_body::{Body, ParsedBody, SampleRules};
 use super::report::TargetSeries;
@@ -102,6 +103,8 @@ pub(super) struct ScrapeLoop {
     drops: Option<Arc<TenantDrops>>,
     /// The size that the next body is expected to have.
     body_bytes: usize,
+    /// Set if the last scrape failed because of this node.
+    hindered: Option<HinderedTarget>,
     /// The start of the last scrape on the monotonic clock. `None` before the first scrape.
     last_started: Option<Duration>,
     /// The scheduled time of the latest scrape.
@@ -140,6 +143,7 @@ impl ScrapeLoop {
             appender,
             drops,
             body_bytes: 0,
+            hindered: None,
             last_started,
             last_slot,
             next_tick,
@@ -256,6 +260,7 @@ impl ScrapeLoop {
     /// Marks the target's series stale once it is certain that the target will not come back. Returns `false` if it
     /// came back.
     async fn end(&mut self) -> bool {
+        self.hindered = None;
         if self.last_started.is_none() {
             return self.leave();
         }
@@ -378,9 +383,12 @@ impl ScrapeLoop {
         };
         // Other nodes would take a target that only this node can discover for a removed one.
         let log = self.options.ownership.list_log().filter(|_| !spec.target.is_local);
+        let mut hindrance = error.and_then(|error| Hindrance::from_scrape(&error, &spec.config));
         if let Err(error) = self.appender.append(scrape, log).await {
             warn!(target = spec.target.url_text, %error, "scrape commit failed");
+            hindrance = hindrance.or(Hindrance::from_append(&error));
         }
+        self.hindered = hindrance.map(|hindrance| HinderedTarget::new(hindrance, &self.options.metrics));
     }
 
     /// Parses a body. Returns it along with its format, because it must be parsed again if any handles are stale.

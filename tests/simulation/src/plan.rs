@@ -24,6 +24,9 @@ pub(crate) struct Plan {
     /// Whether writes have many more samples in their time range, so that chunks fill up and move to chunk files.
     #[serde(default)]
     pub is_dense: bool,
+    /// Whether senders write as scrapers do: they have their series created first, and store the samples as one unit.
+    #[serde(default)]
+    pub writes_as_scrapes: bool,
     /// The retention of downsampled data. Without it, that data expires with the raw samples.
     #[serde(default)]
     pub long_term: Option<LongTerm>,
@@ -349,6 +352,7 @@ impl Plan {
             has_window,
             lacks_safeguards,
             is_dense: seed.is_multiple_of(4),
+            writes_as_scrapes: seed.is_multiple_of(3),
             long_term,
             small_merges,
             settings,

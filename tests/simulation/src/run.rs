@@ -97,7 +97,7 @@ impl Run {
         Self {
             cluster: Cluster::new(plan),
             model: Model::default(),
-            senders: Senders::new(plan.is_dense),
+            senders: Senders::new(plan),
             has_window: plan.has_window,
             promise: Promise::new(plan.settings.retention_hours),
             lacks_replicas: false,

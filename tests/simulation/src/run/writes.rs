@@ -12,7 +12,7 @@ use super::{Run, TimedCrash, tenant_id};
 use crate::cluster::{Violation, retry, within};
 use crate::host::BEGAN_MS;
 use crate::model::Key;
-use crate::plan::{Pace, Sender};
+use crate::plan::{Pace, Plan, Sender};
 use crate::process::Server;
 
 pub(super) const METRIC: &str = "m";
@@ -42,12 +42,19 @@ pub(super) struct Senders {
     writes: Vec<Write>,
     newest_ms: Option<TimestampMs>,
     last_value: u64,
+    writes_as_scrapes: bool,
 }
 
 impl Senders {
-    pub(super) fn new(is_dense: bool) -> Self {
-        let interval_ms = if is_dense { DENSE_INTERVAL_MS } else { INTERVAL_MS };
-        Self { interval_ms, writes: Vec::new(), newest_ms: None, last_value: 0 }
+    pub(super) fn new(plan: &Plan) -> Self {
+        let interval_ms = if plan.is_dense { DENSE_INTERVAL_MS } else { INTERVAL_MS };
+        Self {
+            interval_ms,
+            writes: Vec::new(),
+            newest_ms: None,
+            last_value: 0,
+            writes_as_scrapes: plan.writes_as_scrapes,
+        }
     }
 
     /// Returns the newest timestamp that was sent.
@@ -144,7 +151,15 @@ impl Run {
                 self.cluster.crash(crash);
             }
         };
-        let (response, ()) = tokio::join!(within("a write", append(&server, &samples)), crashing);
+        let writing = async {
+            if self.senders.writes_as_scrapes
+                && let Some(rejected) = Box::pin(append_as_scrape(&server, &samples)).await?
+            {
+                return Ok(rejected);
+            }
+            append(&server, &samples).await
+        };
+        let (response, ()) = tokio::join!(within("a write", writing), crashing);
         // The response of a process that was killed reaches nobody.
         let is_alive = self.cluster.servers()?.iter().any(|alive| Arc::ptr_eq(alive, &server));
         let Some(rejected) = response?.ok().filter(|_| is_alive) else {
@@ -189,6 +204,33 @@ async fn append(server: &Server, samples: &BTreeMap<Key, u64>) -> Result<BTreeMa
         *server.handles.lock() = handles;
     }
     Ok(rejected)
+}
+
+/// Has the series of the samples created, and then stores the samples as one unit. Returns the rejected ones, or `None` if
+/// a sample got no handle or its handle became stale.
+async fn append_as_scrape(
+    server: &Server,
+    samples: &BTreeMap<Key, u64>,
+) -> Result<Option<BTreeMap<Key, RejectReason>>, AppendError> {
+    let router = server.node.router();
+    let keys: Vec<Key> = samples.keys().copied().collect();
+    let Some(first) = keys.first().filter(|_| router.stores_whole_scrapes()) else { return Ok(None) };
+    let empty = SampleBatch { tenant: tenant_id(first.sender.tenant), ..SampleBatch::default() };
+
+    let fresh = keys.iter().map(|key| FreshSample { labels: labels(key), sample: Sample { ts: key.ts, value: 0.0 } });
+    let creation = SampleBatch { fresh: fresh.collect(), creates_series_only: true, ..empty.clone() };
+    let handles = router.append(Arc::new(creation)).await?.handles;
+    let known = std::iter::zip(&keys, handles)
+        .map(|(key, handle)| Some(KnownSample { series: handle?, ts: key.ts, value: samples[key] as f64 }));
+    let Some(known) = known.collect() else { return Ok(None) };
+
+    let markers = Arc::new(SampleBatch { in_order_only: true, ..empty.clone() });
+    let outcome = router.append(Arc::new(SampleBatch { known, scrape_markers: Some(markers), ..empty })).await?;
+    let rejected = outcome.rejected.iter().map(|(position, reason)| {
+        let (SamplePosition::Known(at) | SamplePosition::Fresh(at)) = position;
+        (keys[*at], *reason)
+    });
+    Ok(outcome.unknown_handles.is_empty().then(|| rejected.collect()))
 }
 
 fn series_of(key: &Key) -> (Sender, u8) {

@@ -7,6 +7,7 @@ use pharos_cluster::tenant_ids;
 use pharos_ingest::drop_rules::DropRules;
 use pharos_model::selector::selector_text;
 use pharos_model::{Feature, Matcher, ReadScope};
+use pharos_query::Warning;
 use pharos_replica::applied_version::AppliedVersion;
 use pharos_watch::Latest;
 use tracing::{error, info};
@@ -18,7 +19,6 @@ pub use document::DropDocument;
 pub const DROP_DOCUMENT: &str = "drop.yml";
 /// Maximum number of selectors of one read that are compared with the rules. A read with more always gets a warning.
 const COMPARED_SELECTORS_MAX: usize = 256;
-const ALL_DROPPED: &str = "drop.yml drops all new samples of ";
 
 #[derive(Debug, Default)]
 pub(crate) struct Dropping {
@@ -57,7 +57,7 @@ impl Node {
 
 /// Returns the warnings for a read that can match dropped series. They do not quote the rules, because the caller may
 /// not be allowed to know the series of those.
-pub(crate) fn warnings(rules: &DropRules, scope: &ReadScope, selectors: &[&[Matcher]]) -> Vec<String> {
+pub(crate) fn warnings(rules: &DropRules, scope: &ReadScope, selectors: &[&[Matcher]]) -> Vec<Warning> {
     let mut warnings = Vec::new();
     for part in scope.tenants() {
         let Some(drops) = rules.of(&part.tenant) else { continue };
@@ -65,23 +65,18 @@ pub(crate) fn warnings(rules: &DropRules, scope: &ReadScope, selectors: &[&[Matc
         for requested in selectors.iter().take(COMPARED_SELECTORS_MAX) {
             let Some(stored) = scope.borrowed_matchers(part, requested) else { continue };
             if drops.covers(&stored) {
-                warnings.push(format!("{ALL_DROPPED}{} in tenant {}", selector_text(requested), part.tenant));
+                warnings.push(Warning::all_dropped(&selector_text(requested), &part.tenant));
             } else {
                 may_be_affected = may_be_affected || drops.may_affect(&stored);
             }
         }
         if may_be_affected {
-            warnings.push(format!("the result may lack series that drop.yml drops in tenant {}", part.tenant));
+            warnings.push(Warning::some_dropped(&part.tenant));
         }
     }
     warnings.sort();
     warnings.dedup();
     warnings
-}
-
-/// Returns whether a warning says that a selector matches only dropped series in one tenant.
-pub(crate) fn is_about_dropped_selector(warning: &str) -> bool {
-    warning.starts_with(ALL_DROPPED)
 }
 
 /// Returns the error for a rule if the selector matches only dropped series, in all tenants that it reads.
@@ -90,5 +85,6 @@ pub(crate) fn rule_error(rules: &DropRules, scope: &ReadScope, selector: &[Match
         .requests(selector)
         .map(|(tenant, stored)| rules.of(tenant).is_some_and(|drops| drops.covers(&stored)))
         .collect();
-    (!covered.is_empty() && !covered.contains(&false)).then(|| format!("{ALL_DROPPED}{}", selector_text(selector)))
+    (!covered.is_empty() && !covered.contains(&false))
+        .then(|| format!("drop.yml drops all new samples of {}", selector_text(selector)))
 }

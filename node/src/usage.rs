@@ -18,6 +18,7 @@ use std::time::Duration;
 use pharos_model::labels::{METRIC_NAME, USAGE_METRIC};
 use pharos_model::selector::names_of;
 use pharos_model::{MatchOp, Matcher, ReadScope, TenantId, TenantScope};
+use pharos_query::Warning;
 use pharos_query::engine::{ReadObserver, Reader};
 use prometheus::Registry;
 
@@ -60,7 +61,7 @@ impl ReadObserver for Reads {
         self.recorder.is_some() || !self.node.drop_rules().is_empty()
     }
 
-    fn observe(&self, scope: &ReadScope, reader: Reader, selectors: &[&[Matcher]]) -> Vec<String> {
+    fn observe(&self, scope: &ReadScope, reader: Reader, selectors: &[&[Matcher]]) -> Vec<Warning> {
         if let Some(recorder) = &self.recorder {
             recorder.record(scope, reader, selectors, self.node.clock().now_ms());
         }
@@ -79,7 +80,7 @@ impl App {
         scope: &ReadScope,
         reader: Reader,
         selectors: impl IntoIterator<Item = &'a Vec<Matcher>>,
-    ) -> Vec<String> {
+    ) -> Vec<Warning> {
         if !self.reads.is_active() {
             return Vec::new();
         }

@@ -13,6 +13,7 @@ use pharos_promql::Span;
 
 use crate::functions::function_annotation::Monotonicity;
 use crate::functions::{FunctionAnnotation, FunctionAnnotations, Severity};
+use crate::warning::Warning;
 
 /// An annotation and the span of the query text that it refers to.
 #[derive(Clone, Debug, PartialEq)]
@@ -59,7 +60,7 @@ pub(crate) fn call_ending_with(argument: Span) -> Span {
     Span { end: argument.end.saturating_add(1), ..argument }
 }
 
-/// Maximum number of distinct annotations stored per query. The API returns fewer.
+/// Maximum number of distinct annotations stored per query, besides the warnings about its input.
 const ANNOTATIONS_MAX: usize = 10_000;
 
 impl Annotations {
@@ -72,7 +73,7 @@ impl Annotations {
     pub fn add_for(&self, annotation: Annotation, raised_by: Span) {
         let Annotation { note, span } = annotation;
         let mut seen = self.seen.lock();
-        let full = seen.len() >= ANNOTATIONS_MAX;
+        let full = seen.len() >= ANNOTATIONS_MAX && !note.severity.is_about_input();
         let key = (note.severity, note.text);
         match seen.get_mut(&key) {
             None if full => {}
@@ -91,8 +92,8 @@ impl Annotations {
         }
     }
 
-    pub fn warn(&self, text: impl Into<String>, span: Span) {
-        self.add(Annotation::new(Severity::Warning, text.into(), span));
+    pub fn warn(&self, warning: Warning, span: Span) {
+        self.add(Annotation::new(Severity::Warning(warning.kind), warning.text, span));
     }
 
     pub fn info(&self, text: impl Into<String>, span: Span) {
@@ -111,7 +112,11 @@ impl Annotations {
         self.seen.lock().is_empty()
     }
 
-    /// Returns all annotations collected so far, so that they can be merged into another collection.
+    pub(crate) fn has_input_warning(&self) -> bool {
+        self.seen.lock().first_key_value().is_some_and(|((severity, _), _)| severity.is_about_input())
+    }
+
+    /// Returns all annotations collected so far, with the warnings about the input first.
     pub fn list(&self) -> Vec<Annotation> {
         let seen = self.seen.lock();
         let entry = |((severity, text), position): (&AnnotationKey, &AnnotationPosition)| {
@@ -127,27 +132,15 @@ impl Annotations {
     }
 
     /// Returns the warnings and infos formatted for the API, including their positions in `text`.
-    pub fn render(&self, text: &str) -> (Vec<String>, Vec<String>) {
+    pub fn render(&self, text: &str) -> (Vec<Warning>, Vec<String>) {
         let (mut warnings, mut infos) = (Vec::new(), Vec::new());
         for Annotation { note, span } in self.list() {
             let shown = format!("{} ({})", note.to_text(), span.position(text));
             match note.severity {
-                Severity::Warning => warnings.push(shown),
+                Severity::Warning(kind) => warnings.push(Warning::new(kind, shown)),
                 Severity::Info => infos.push(shown),
             }
         }
         (warnings, infos)
     }
-}
-
-/// The words by which a warning says that a data file was lost.
-pub(crate) const INCOMPLETE: &str = "the result may be incomplete";
-
-pub fn is_about_lost_file(warning: &str) -> bool {
-    warning.contains(INCOMPLETE)
-}
-
-/// Returns whether a warning or an error says that a remote store failed.
-pub fn is_about_remote_store(text: &str) -> bool {
-    text.starts_with("remote_read: ") || text.starts_with("expanding series: ")
 }

@@ -20,6 +20,9 @@ pub enum QueryError {
     /// Evaluation failed on the data, for example because of many-to-many matching. API error type `execution`.
     #[error("{0}")]
     Execution(String),
+    /// A remote read endpoint failed, and the query cannot do without it. API error type `execution`, as in Prometheus.
+    #[error("{0}")]
+    RemoteStore(String),
     #[error("query timed out in {phase}")]
     Timeout { phase: &'static str },
     #[error("query was canceled in {phase}")]

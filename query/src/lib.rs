@@ -31,6 +31,7 @@ mod session;
 pub mod sql;
 mod table_scan;
 pub mod view;
+pub mod warning;
 mod wire;
 
 pub mod memory_source;
@@ -46,3 +47,4 @@ pub use error::QueryError;
 pub use exec::SharedScans;
 pub use resolution::Resolution;
 pub use value::{HistogramSample, Point, QueryOutcome, QueryStats, Series, Value, VectorElement};
+pub use warning::{Warning, WarningKind};

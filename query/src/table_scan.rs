@@ -23,11 +23,10 @@ use tokio::task::JoinSet;
 pub(crate) use self::chunk::{Chunk, ChunkWriter, Row};
 use self::summary::Summaries;
 pub(crate) use self::summary::{Buckets, Summary, one_nan, order_key, value_of_key};
-use crate::annotation::INCOMPLETE;
 use crate::error::{QueryError, fail};
 use crate::exec::QueryContext;
-use crate::functions::function_annotation::rfc3339;
 use crate::source::{Projection, ReadUnit, SampleColumns, SelectRequest, Selection, SeriesSamples};
+use crate::warning::Warning;
 use crate::wire::wire_struct;
 
 pub(crate) type ChunkStream = BoxStream<'static, Result<Chunk>>;
@@ -166,12 +165,9 @@ fn rows_of<'a>(samples: &'a SeriesSamples<'a>) -> impl Iterator<Item = Row> + Se
 
 fn warn_of_gaps(selection: &dyn Selection, query: &QueryContext) {
     for lost in selection.lost() {
-        let (from, to) = (rfc3339(lost.min_ts), rfc3339(lost.max_ts));
-        let text = format!("{INCOMPLETE}: a data file with samples between {from} and {to} was lost");
-        query.annotations.warn(text, Span::default());
+        query.annotations.warn(Warning::lost_file(lost), Span::default());
     }
     if selection.resolution().is_past_raw {
-        let text = "some raw samples are past retention: only promql() reads the downsampled data";
-        query.annotations.warn(text, Span::default());
+        query.annotations.warn(Warning::expired_in_table(), Span::default());
     }
 }

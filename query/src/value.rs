@@ -6,6 +6,7 @@ use pharos_model::{FloatHistogram, LabelSet, Sample, TimestampMs};
 
 use crate::memory::ResultMemory;
 pub use crate::point::Point;
+use crate::warning::Warning;
 
 /// The result of an expression.
 #[derive(Clone, Debug, PartialEq)]
@@ -50,9 +51,7 @@ pub struct HistogramSample {
 #[derive(Clone, Debug)]
 pub struct QueryOutcome {
     pub value: Value,
-    pub warnings: Vec<String>,
-    /// The first of the warnings which say that a limit has hidden samples.
-    pub lookback_warning: Option<String>,
+    pub warnings: Vec<Warning>,
     pub infos: Vec<String>,
     pub stats: QueryStats,
     /// The memory reservation for `value`. Hold it for as long as the value.

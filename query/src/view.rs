@@ -31,6 +31,7 @@ use crate::functions::Grid;
 use crate::range::QueryRange;
 use crate::source::RemoteMemory;
 use crate::value::{HistogramSample, Point, QueryOutcome, Series, Value, VectorElement};
+use crate::warning::{Warning, WarningKind};
 
 /// The views that an engine serves: those of a cluster's document, or those of a test.
 pub trait Views: fmt::Debug + Send + Sync {
@@ -109,7 +110,7 @@ pub struct SourceRequest<'a> {
 #[derive(Debug, Default)]
 pub struct SourceResponse {
     pub series: Vec<Series>,
-    pub warnings: Vec<String>,
+    pub warnings: Vec<Warning>,
     pub infos: Vec<String>,
 }
 
@@ -149,10 +150,10 @@ impl View {
     }
 
     /// Returns the warning for a result without a source that has failed, or an error if the caller needs all sources.
-    pub fn leave_out(&self, source: &str, error: SourceError, allows_partial: bool) -> Result<String, QueryError> {
+    pub fn leave_out(&self, source: &str, error: SourceError, allows_partial: bool) -> Result<Warning, QueryError> {
         let is_tolerated = allows_partial && !matches!(error, SourceError::Memory(_));
         let failure = self.failure(source, error);
-        if is_tolerated { Ok(format!("partial response, without {failure}")) } else { Err(failure) }
+        if is_tolerated { Ok(Warning::without_source(&failure)) } else { Err(failure) }
     }
 
     /// Returns the error of a query whose source has failed.
@@ -178,22 +179,18 @@ impl SourceResponse {
         Self { series, warnings: outcome.warnings, infos: outcome.infos }.if_complete()
     }
 
-    /// Fails on any warning that is not known to be harmless, because that is how stores report missing data.
+    /// Fails if the source lacks data that a retry may return.
     pub fn if_complete(self) -> Result<Self, SourceError> {
-        // Samples that an operator drops or hides on purpose are not missing, and no retry would return them.
-        let is_harmless = |warning: &str| {
-            warning.starts_with("PromQL ") || warning.contains("drop.yml") || is_about_lookback(warning)
+        // No retry returns samples that are lost, expired, dropped or hidden, so their warnings are passed on.
+        let is_failure = |warning: &&Warning| {
+            use WarningKind as K;
+            matches!(warning.kind, K::Partial | K::RemoteStore | K::Truncated | K::Unknown)
         };
-        match self.warnings.iter().find(|warning| !is_harmless(warning)) {
+        match self.warnings.iter().find(is_failure) {
             Some(warning) => Err(SourceError::Unavailable(format!("its result may lack data: {warning}"))),
             None => Ok(self),
         }
     }
-}
-
-/// Recognizes the warnings of [`ReadScope::lookback_warnings`]. The query API carries nothing but their text.
-pub(crate) fn is_about_lookback(warning: &str) -> bool {
-    warning.starts_with("the result leaves out the samples of tenant ") && warning.contains("its max_query_lookback")
 }
 
 fn series_of(VectorElement { labels, ts, point }: VectorElement) -> Series {
@@ -212,6 +209,7 @@ impl From<QueryError> for SourceError {
             QueryError::Memory(_) => Self::Memory(error),
             QueryError::Parse(_)
             | QueryError::Execution(_)
+            | QueryError::RemoteStore(_)
             | QueryError::TooManySamples { .. }
             | QueryError::MemoryLimit { .. }
             | QueryError::FetchLimit(_) => Self::Refused(error.to_string()),

@@ -12,6 +12,7 @@ use pharos_model::{TenantId, TimestampMs};
 use pharos_rules::configured_group::ConfiguredGroup;
 use pharos_rules::emergency_alerts::{EmergencyAlert, EmergencyAlerts};
 use pharos_rules::group::Rule;
+use pharos_rules::input_warning::InputWarningKind;
 use pharos_rules::manager::{Leadership, Ports, RuleManager, Settings};
 use pharos_rules::metrics::RuleMetrics;
 use pharos_rules::state::GroupState;
@@ -188,7 +189,8 @@ impl Ruler {
         let states = self.manager.states();
         let evaluated = states.iter().flat_map(|(configured, state)| configured.group.rules.iter().zip(&state.rules));
         let complete = evaluated.filter(|(_, state)| {
-            state.evaluated_at.is_some() && state.error.is_none() && state.lookback_warning.is_none()
+            let is_withheld = state.input_warnings.iter().any(|warning| warning.kind == InputWarningKind::Withheld);
+            state.evaluated_at.is_some() && state.error.is_none() && !is_withheld
         });
         let is_alerting = |rule: &&Rule| matches!(rule, Rule::Alerting(_));
         let all = self.manager.configured().iter().flat_map(|it| &it.group.rules).filter(is_alerting).count();

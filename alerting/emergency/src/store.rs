@@ -13,6 +13,7 @@ use pharos_model::{Matcher, TimeRange, TimestampMs};
 use pharos_rules::configured_group::ConfiguredGroup;
 use pharos_rules::emergency_alerts::EmergencyAlerts;
 use pharos_rules::group::Rule;
+use pharos_rules::input_warning::{InputWarning, InputWarningKind};
 use pharos_rules::recording::recorded;
 use pharos_rules::store::{NewSample, RejectedSample, RuleInput, Store};
 
@@ -43,8 +44,9 @@ impl EmergencyStore {
         let needed: Vec<_> =
             rules.iter().filter_map(|id| plan.needed.get(id)).map(Result::as_ref).collect::<Result<_, _>>()?;
         let Some(inputs) = needed.first() else {
-            let warning = format!("{NOT_EVALUATED}: no alerting rule reads it");
-            return Ok(RuleInput { elements: Vec::new(), lookback_warning: Some(warning) });
+            let text = format!("{NOT_EVALUATED}: no alerting rule reads it");
+            let warnings = vec![InputWarning { kind: InputWarningKind::Withheld, text }];
+            return Ok(RuleInput { elements: Vec::new(), warnings });
         };
         let doubts = Arc::new(self.auditor.doubts(inputs, at).await?);
         // An extra evaluation shows a recorded value early, but only a slot replaces it. One sample could outlast a `for`.
@@ -64,7 +66,8 @@ impl EmergencyStore {
         }
         result.elements.retain(|element| withheld(element).is_none());
         if let Some(doubt) = doubts.example() {
-            result.lookback_warning = Some(format!("partly {NOT_EVALUATED}: {}", doubt.reason()));
+            let text = format!("partly {NOT_EVALUATED}: {}", doubt.reason());
+            result.warnings.push(InputWarning { kind: InputWarningKind::Withheld, text });
         }
         for &id in rules {
             let Some(rule) = plan.recording_rule(id) else { continue };

@@ -18,6 +18,7 @@ mod file;
 
 pub mod alert;
 pub mod evaluate;
+pub mod input_warning;
 pub mod recording;
 pub mod state;
 pub mod store;

@@ -8,6 +8,7 @@ use pharos_model::{LabelSet, TimestampMs};
 
 use super::alert::{Alert, Alerts, RestoredAlert, charged_bytes};
 use super::group::Group;
+use super::input_warning::InputWarning;
 use super::record::{RecordId, RuleIdentity};
 
 /// The state of one group. Clones share the large parts.
@@ -46,8 +47,8 @@ pub struct RuleState {
     pub failing_since: Option<TimestampMs>,
     /// The error of a template that failed in the last evaluation, and was replaced by an error text.
     pub template_error: Option<String>,
-    /// The warning that the last evaluation could not read all samples that the expression or a template selects.
-    pub lookback_warning: Option<String>,
+    /// What the expression and the templates could not read in the last evaluation, with the most severe first.
+    pub input_warnings: Vec<InputWarning>,
     /// Which limit kept the last evaluation from adding alerts or from updating their annotations.
     pub limit_error: Option<String>,
     /// When the rule's last evaluation began.
@@ -59,6 +60,14 @@ pub struct RuleState {
     pub(crate) is_added: bool,
     /// Series that the rule has written and not marked stale.
     pub(crate) written: Arc<BTreeSet<LabelSet>>,
+}
+
+impl RuleState {
+    /// Returns the most severe warning, if the input of the last evaluation was incomplete.
+    pub(crate) fn missing_input(&self) -> Option<&str> {
+        let most_severe = self.input_warnings.first();
+        most_severe.filter(|warning| warning.is_about_incomplete_input()).map(|warning| warning.text.as_str())
+    }
 }
 
 impl GroupState {

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize, Serializer};
 use super::alert::{Alert, AlertState, Alerts};
 use super::configured_group::ConfiguredGroup;
 use super::group::{AlertingRule, RecordingRule, Rule};
+use super::input_warning::InputWarningKind;
 use super::state::{GroupState, RuleState};
 
 /// Go's zero time, which is reported for an evaluation that has not happened.
@@ -74,6 +75,11 @@ pub struct Evaluated {
     pub health: String,
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub last_error: String,
+    /// `incomplete` or `estimated`, or empty. It is no value of `health`, because clients know only those of Prometheus.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub input_health: String,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
     #[serde(serialize_with = "as_go")]
     pub evaluation_time: f64,
     pub last_evaluation: String,
@@ -163,10 +169,17 @@ impl Evaluated {
             (Some(_), None) => "ok",
             (Some(_), Some(_)) => "err",
         };
-        let warning = state.template_error.as_ref().or(state.lookback_warning.as_ref());
+        let input_health = match state.input_warnings.first().map(|warning| warning.kind) {
+            Some(InputWarningKind::Withheld | InputWarningKind::Missing) => "incomplete",
+            Some(InputWarningKind::Estimated) => "estimated",
+            Some(InputWarningKind::Dropped) | None => "",
+        };
+        let last_error = error.or(state.template_error.as_ref()).map(String::as_str).or(state.missing_input());
         Self {
             health: health.to_owned(),
-            last_error: error.or(warning).cloned().unwrap_or_default(),
+            last_error: last_error.unwrap_or_default().to_owned(),
+            input_health: input_health.to_owned(),
+            warnings: state.input_warnings.iter().map(|warning| warning.text.clone()).collect(),
             evaluation_time: state.took.as_secs_f64(),
             last_evaluation: time(state.evaluated_at),
         }

@@ -11,13 +11,13 @@ use pharos_model::{LabelSet, Matcher, TimeRange, TimestampMs};
 
 use super::configured_group::ConfiguredGroup;
 use super::emergency_alerts::EmergencyAlerts;
+use super::input_warning::InputWarning;
 
 /// The result of a rule's expression, or of a query in one of its templates.
 #[derive(Debug)]
 pub struct RuleInput {
     pub elements: Vec<Element>,
-    /// Set if the expression reads further back than a tenant's limit allows.
-    pub lookback_warning: Option<String>,
+    pub warnings: Vec<InputWarning>,
 }
 
 /// The storage that rules query and write.

@@ -82,7 +82,7 @@ impl Store for Metrics {
             let newest = of_name.filter_map(|(labels, samples)| Some((labels, samples.range(..=at).next_back()?.1)));
             let there = newest.filter(|(_, point)| !is_stale(point.float()));
             let elements = there.map(|(labels, point)| Element { labels: labels.clone(), point: point.clone() });
-            Ok(RuleInput { elements: elements.collect(), lookback_warning: None })
+            Ok(RuleInput { elements: elements.collect(), warnings: Vec::new() })
         })
     }
 

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use pharos_model::ReadScope;
-use pharos_query::QueryError;
 use pharos_query::exec::context::PHASE_EVALUATION;
 use pharos_query::source::{Local, ReadError, SeriesSource};
+use pharos_query::{QueryError, Warning, WarningKind};
 use pharos_replica::outage::Outage;
 use pharos_watch::Latest;
 use prometheus::{IntCounter, Registry};
@@ -68,7 +68,7 @@ impl Node {
         scope: &ReadScope,
         completeness: Completeness,
         read: impl Fn(Option<Arc<Outage>>) -> BoxFuture<'a, Result<T, QueryError>>,
-    ) -> Result<(T, Vec<String>), QueryError> {
+    ) -> Result<(T, Vec<Warning>), QueryError> {
         let result = match completeness {
             Completeness::Optional { timeout } if self.local.is_clustered => {
                 Box::pin(self.read_reachable(scope, Instant::now() + timeout, read)).await
@@ -84,7 +84,7 @@ impl Node {
         scope: &ReadScope,
         ends: Instant,
         read: impl Fn(Option<Arc<Outage>>) -> BoxFuture<'a, Result<T, QueryError>>,
-    ) -> Result<(T, Vec<String>), QueryError> {
+    ) -> Result<(T, Vec<Warning>), QueryError> {
         let outage = match until(ends, self.suspected_outage(scope)).await? {
             Some(outage) => outage,
             None => tokio::select! {
@@ -97,7 +97,8 @@ impl Node {
             },
         };
         let found = until(ends, read(Some(Arc::clone(&outage)))).await??;
-        let warnings = outage.warnings();
+        let warnings: Vec<_> =
+            outage.warnings().into_iter().map(|text| Warning::new(WarningKind::Partial, text)).collect();
         self.partial_reads.responses.inc_by(u64::from(!warnings.is_empty()));
         Ok((found, warnings))
     }

@@ -12,7 +12,7 @@ use pharos_query::source::{
     ReadError as SourceError, RemoteMemory, RemoteScope, RemoteSelector, RemoteSeries, RemoteStores,
 };
 use pharos_query::value::Series;
-use pharos_query::{HistogramSample, QueryError};
+use pharos_query::{HistogramSample, QueryError, Warning, WarningKind};
 use pharos_remote_read::{Memory, ReadError, RemoteRead, Store, StoreQuery};
 use pharos_storage::manifest::{Catalog, CommitError, Freshness};
 
@@ -67,7 +67,7 @@ impl RemoteReadClients {
         scope: &ReadScope,
         selectors: &[RemoteSelector],
         memory: &Account,
-    ) -> Result<(Vec<LabelSet>, Vec<String>), QueryError> {
+    ) -> Result<(Vec<LabelSet>, Vec<Warning>), QueryError> {
         let Some(remote) = of_anonymous(scope) else { return Ok(Default::default()) };
         let selectors: Vec<_> = selectors.iter().filter_map(|selector| remote.selector(selector)).collect();
         let only_labels = |query: &StoreQuery| query.clone().without_samples();
@@ -115,13 +115,13 @@ impl RemoteReadClients {
                 Ok(lists) => all.series.iter_mut().zip(lists).for_each(|(of, list)| of.push(list)),
                 // Use all of an endpoint's samples or none, because sums over partial data would look correct.
                 Err(error @ ReadError::NoResponse(_)) => {
-                    all.warnings.push(error.to_string());
+                    all.warnings.push(Warning::new(WarningKind::RemoteStore, error.to_string()));
                     if store.reads_recent() {
                         all.missing_recent.get_or_insert_with(|| error.to_string());
                     }
                 }
                 Err(ReadError::Aborted(text)) => {
-                    return Err(QueryError::Execution(format!("expanding series: {text}")));
+                    return Err(QueryError::RemoteStore(format!("expanding series: {text}")));
                 }
                 Err(ReadError::Memory(error)) => {
                     let other = |other: BoxError| QueryError::Internal(other.to_string());

@@ -64,7 +64,7 @@ impl Stored {
             now_ms,
             silence_max.as_millis() as i64 + RESTART_MS,
         ));
-        problems.extend(of_nodes.warnings.into_iter().chain(of_reads.warnings));
+        problems.extend(of_nodes.warnings.into_iter().chain(of_reads.warnings).map(|warning| warning.text));
         let mut uses = BTreeMap::<Target, Use>::new();
         for element in elements {
             let Point::Float(seconds) = element.point else { continue };

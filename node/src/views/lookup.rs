@@ -10,9 +10,10 @@ use pharos_memory::{Account, MemoryKind};
 use pharos_model::labels::is_legacy_label_name;
 use pharos_model::selector::selector_text;
 use pharos_model::{LabelSet, Matcher, ReadScope, StringList, TenantId, TimeRange, TimestampMs};
-use pharos_query::QueryError;
 use pharos_query::engine::Reader;
 use pharos_query::view::{Backend, SourceError, SourceScope, View, Views};
+use pharos_query::warning::about_lookback;
+use pharos_query::{QueryError, Warning, WarningKind};
 use pharos_replica::off_thread;
 use pharos_replica::outage::Outage;
 use tokio::time::Instant;
@@ -25,8 +26,6 @@ use crate::{App, IndexRequest};
 
 /// A bound of the range that is further from the epoch than the year 9999 is not sent, because it stands for none.
 const SENT_TIME_MAX_MS: u64 = 253_402_300_799_000;
-/// The warning of a source that has applied a limit.
-const TRUNCATED: &str = "results truncated due to limit";
 
 #[derive(Clone, Copy, Debug)]
 pub enum LookupKind<'a> {
@@ -55,7 +54,7 @@ pub struct ViewLookup<'a> {
 pub struct Found {
     pub strings: Vec<String>,
     pub series: Vec<LabelSet>,
-    pub warnings: Vec<String>,
+    pub warnings: Vec<Warning>,
 }
 
 /// A result, and the account that it is charged to.
@@ -126,9 +125,9 @@ impl<'a> ViewLookup<'a> {
         };
         // The caller notices that its own limit was reached, but not that the source has a lower one.
         if limit.is_some_and(|limit| found.strings.len() + found.series.len() >= limit) {
-            found.warnings.retain(|warning| warning != TRUNCATED);
+            found.warnings.retain(|warning| warning.kind != WarningKind::Truncated);
         }
-        found.warnings.iter_mut().for_each(|warning| *warning = format!("{warning} (source {})", source.name));
+        found.warnings.iter_mut().for_each(|warning| *warning = warning.at_source(&source.name));
         if is_own_label && !found.strings.is_empty() {
             found.strings = vec![source.name.clone()];
         } else if matches!(kind, LookupKind::Names) && !found.strings.is_empty() {
@@ -173,7 +172,7 @@ impl Asked<'_> {
         let structure = strings.len() * LISTED_STRING_BYTES + series.len() * OBJECT_BYTES;
         self.memory.try_grow(2 * (strings.memory_bytes() + label_bytes) + structure)?;
         let all: &[Matcher] = &[];
-        let mut warnings = scope.lookback_warnings([(all, range.start_ms)]);
+        let mut warnings = about_lookback(&scope, [(all, range.start_ms)]);
         warnings.extend(app.observe_read(&scope, Reader::Lookup, &self.matcher_sets));
         Ok(Found { strings: strings.iter().map(str::to_owned).collect(), series, warnings })
     }

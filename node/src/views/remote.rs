@@ -87,6 +87,8 @@ impl RemoteSource for HttpSource {
             ("query", text.to_owned()),
             ("lookback_delta", format!("{}ms", lookback.as_millis())),
             ("exact_histograms", "true".to_owned()),
+            // An omitted warning could be one that changes how the responses are combined.
+            ("all_warnings", "true".to_owned()),
         ];
         let endpoint = if grid.n > 1 {
             params.extend([("start", seconds(grid.start_ms)), ("end", seconds(grid.range().end_ms))]);

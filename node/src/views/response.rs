@@ -7,7 +7,7 @@ use pharos_http_client::SentSecrets;
 use pharos_model::labels::LABEL_BYTES_MAX;
 use pharos_model::{LabelSet, Sample, TimestampMs, redact};
 use pharos_query::view::{SourceError, SourceResponse};
-use pharos_query::{HistogramSample, Series};
+use pharos_query::{HistogramSample, Series, Warning};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
@@ -89,30 +89,30 @@ pub(super) fn query(body: &[u8], secrets: &SentSecrets) -> Result<SourceResponse
     };
     let series = data.result.unwrap_or_default().into_iter().map(|it| it.0).collect::<Result<Vec<_>, _>>();
     let series = series.map_err(SourceError::Refused)?;
-    let response = SourceResponse { series, warnings: warnings.unwrap_or_default(), infos: infos.unwrap_or_default() };
-    // Warnings are classified by their text, so they are masked only afterwards.
-    match response.if_complete() {
-        Ok(it) => Ok(SourceResponse {
-            warnings: masked(&it.warnings, secrets),
-            infos: masked(&it.infos, secrets),
-            series: it.series,
-        }),
-        Err(SourceError::Unavailable(problem)) => Err(SourceError::Unavailable(quote(problem.as_bytes(), secrets))),
-        Err(error) => Err(error),
-    }
+    let response = SourceResponse { series, warnings: classified(warnings, secrets), infos: masked(infos, secrets) };
+    response.if_complete().map_err(|error| match error {
+        SourceError::Unavailable(problem) => SourceError::Unavailable(quote(problem.as_bytes(), secrets)),
+        error => error,
+    })
 }
 
-fn masked(annotations: &[String], secrets: &SentSecrets) -> Vec<String> {
-    annotations.iter().map(|text| secrets.mask(text)).collect()
+/// The kind is found from the text, so that is masked only afterwards.
+fn classified(warnings: Option<Vec<String>>, secrets: &SentSecrets) -> Vec<Warning> {
+    let warnings = warnings.into_iter().flatten().map(Warning::from_other_server);
+    warnings.map(|warning| Warning::new(warning.kind, secrets.mask(&warning.text))).collect()
+}
+
+fn masked(infos: Option<Vec<String>>, secrets: &SentSecrets) -> Vec<String> {
+    infos.iter().flatten().map(|text| secrets.mask(text)).collect()
 }
 
 /// Returns the list of a lookup, and its warnings.
 pub(super) fn list<T: DeserializeOwned>(
     body: &[u8],
     secrets: &SentSecrets,
-) -> Result<(Vec<T>, Vec<String>), SourceError> {
+) -> Result<(Vec<T>, Vec<Warning>), SourceError> {
     let Envelope { data, warnings, .. } = envelope::<Vec<T>>(body, secrets)?;
-    Ok((data.unwrap_or_default(), masked(&warnings.unwrap_or_default(), secrets)))
+    Ok((data.unwrap_or_default(), classified(warnings, secrets)))
 }
 
 /// Returns the error for a response whose status is not 200.

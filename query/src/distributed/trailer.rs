@@ -48,7 +48,9 @@ impl Failure {
     /// Converts an error into a form that nodes with the given protocol version can decode.
     pub(super) fn from_error(error: QueryError, protocol: u32) -> Self {
         match error {
-            QueryError::Parse(text) | QueryError::Execution(text) => Self::Execution(text),
+            QueryError::Parse(text) | QueryError::Execution(text) | QueryError::RemoteStore(text) => {
+                Self::Execution(text)
+            }
             QueryError::Timeout { phase } => Self::Timeout(Phase(phase)),
             QueryError::Canceled { phase } => Self::Canceled(Phase(phase)),
             QueryError::TooManySamples { phase } => Self::TooManySamples(Phase(phase)),

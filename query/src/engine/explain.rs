@@ -22,6 +22,7 @@ use crate::lower::Lowered;
 use crate::plan::PlanEstimate;
 use crate::source::{Estimate, SelectRequest, estimate, partitions_of, scoped_requests};
 use crate::value::{Series, Value};
+use crate::warning::Warning;
 
 /// A request to explain a query.
 #[derive(Clone, Copy, Debug)]
@@ -43,7 +44,7 @@ pub enum ExplainTimes {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Explanation {
     pub plan: Explained,
-    pub warnings: Vec<String>,
+    pub warnings: Vec<Warning>,
     pub infos: Vec<String>,
 }
 

@@ -8,6 +8,7 @@ use pharos_model::{Matcher, ReadScope, TenantId};
 use super::run::QueryRun;
 use super::{Engine, QueryOptions};
 use crate::plan::{Op, Plan, Query, Scan};
+use crate::warning::Warning;
 
 /// The kind of request that reads series.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -46,7 +47,7 @@ pub trait ReadObserver: fmt::Debug + Send + Sync {
     fn is_active(&self) -> bool;
 
     /// Returns warnings for the result.
-    fn observe(&self, scope: &ReadScope, reader: Reader, selectors: &[&[Matcher]]) -> Vec<String>;
+    fn observe(&self, scope: &ReadScope, reader: Reader, selectors: &[&[Matcher]]) -> Vec<Warning>;
 
     /// Learns that a query has held a concurrency slot for this long, whatever its outcome.
     fn ran(&self, _tenant: &TenantId, _duration: Duration) {}
@@ -59,7 +60,7 @@ impl Engine {
         tenant: &TenantId,
         options: &QueryOptions,
         selectors: impl FnOnce() -> Vec<&'a [Matcher]>,
-    ) -> Vec<String> {
+    ) -> Vec<Warning> {
         let observer = self.observer.as_ref().filter(|it| !options.is_unobserved && it.is_active());
         let Some(observer) = observer else { return Vec::new() };
         match &options.scope {
@@ -71,7 +72,7 @@ impl Engine {
 
 impl QueryRun<'_> {
     /// The selectors come from the plan, because the syntax tree lacks the one that `info()` implies.
-    pub(super) fn observe(&self, query: &Query) -> Vec<String> {
+    pub(super) fn observe(&self, query: &Query) -> Vec<Warning> {
         self.engine.observe(self.tenant, self.options, || match query {
             Query::Rows(plan) | Query::Subquery { inner: plan, .. } => with_selectors(Vec::new(), plan),
             Query::Raw { selector, .. } => vec![&selector.matchers[..]],

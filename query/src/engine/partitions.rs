@@ -15,6 +15,7 @@ use crate::functions::Grid;
 use crate::plan::{Op, Plan, Query, Scan, SubqueryWindow};
 use crate::read_plan::{ReadKind, ReadPlan};
 use crate::source::{ScopedSource, SelectRequest, partitions_since};
+use crate::warning::{Warning, about_lookback};
 
 /// What one attempt of a query reads, and where.
 pub(super) struct Assignment {
@@ -75,10 +76,10 @@ impl QueryRun<'_> {
     }
 
     /// Returns a warning for each tenant whose lookback limit hides samples from a query.
-    pub(super) fn lookback_warnings(&self, query: &Query) -> Vec<String> {
+    pub(super) fn lookback_warnings(&self, query: &Query) -> Vec<Warning> {
         let Some(scope) = self.scope().filter(|scope| !scope.oldest_ms.is_empty()) else { return Vec::new() };
         let requests = self.first_requests(query);
-        scope.lookback_warnings(requests.iter().map(|request| (&request.matchers[..], request.range.start_ms)))
+        about_lookback(scope, requests.iter().map(|request| (&request.matchers[..], request.range.start_ms)))
     }
 
     /// Returns what each selector of a query reads for its first step.

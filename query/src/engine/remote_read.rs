@@ -19,11 +19,12 @@ use crate::source::{
     GatheredSource, InMemorySeries, RemoteMemory, RemoteSelector, RemoteSeries, SelectRequest, merged, read_in_scope,
 };
 use crate::value::{Series, Value};
+use crate::warning::Warning;
 
 /// The outcome of querying the remote stores.
 #[derive(Default)]
 pub(super) struct RemoteOutcome {
-    pub(super) warnings: Vec<String>,
+    pub(super) warnings: Vec<Warning>,
     /// The result over the merged samples, or `None` if no remote store has matching series. The query then runs as if
     /// no remote stores were configured.
     pub(super) evaluated: Option<(Arc<QueryContext>, Evaluated)>,
@@ -58,7 +59,7 @@ impl QueryRun<'_> {
             (Some(stores), None) => stores.read(self.tenant, &self.options.read_path, &selectors, &memory).await?,
         };
         if let Some(failure) = missing_recent.filter(|_| self.options.requires_recent_remote) {
-            return Err(QueryError::Execution(failure));
+            return Err(QueryError::RemoteStore(failure));
         }
         if overlay.is_none() && series.iter().flatten().all(Vec::is_empty) {
             return Ok(RemoteOutcome { warnings, evaluated: None });

@@ -82,9 +82,7 @@ impl QueryRun<'_> {
         let (value, _) = evaluated?;
         let (mut warnings, infos) = query.annotations.render(self.expression.text);
         warnings.extend(remote.warnings);
-        let lookback_warnings = self.lookback_warnings(&lowered.query);
-        let lookback_warning = lookback_warnings.first().cloned();
-        warnings.extend(lookback_warnings);
+        warnings.extend(self.lookback_warnings(&lowered.query));
         warnings.extend(observed);
         let stats = QueryStats {
             total_queryable_samples: query.samples_read(),
@@ -97,7 +95,7 @@ impl QueryRun<'_> {
             result_sort_secs: sorting.as_secs_f64(),
             ..QueryStats::default()
         };
-        Ok(QueryOutcome { value, warnings, lookback_warning, infos, stats, memory: query.take_result_memory() })
+        Ok(QueryOutcome { value, warnings, infos, stats, memory: query.take_result_memory() })
     }
 
     /// Records which metrics an HTTP query names. Rule queries are skipped, because the rule expressions already show

@@ -25,6 +25,7 @@ use crate::memory::MemoryWaits;
 use crate::resolution::Resolution;
 use crate::sql::{Catalog, Format, Host, Job, Output, OutputSender, PromqlCall, SqlContext};
 use crate::value::{QueryOutcome, QueryStats};
+use crate::warning::Warning;
 
 /// A SQL statement and its caller.
 pub struct SqlRequest {
@@ -217,7 +218,7 @@ impl Host for EngineHost {
         self.statement.request.catalog.check_length(length_ms)
     }
 
-    fn observe(&self, matchers: &[Matcher]) -> Vec<String> {
+    fn observe(&self, matchers: &[Matcher]) -> Vec<Warning> {
         let Statement { engine, request, .. } = &*self.statement;
         engine.observe(&request.tenant, &request.options, || vec![matchers])
     }

@@ -24,8 +24,9 @@ use crate::source::RemoteMemory;
 use crate::value::{QueryOutcome, QueryStats, Value};
 use crate::view::{
     Backend, Part, Request, SourceError, SourceRequest, SourceResponse, SourceScope, Sums, View, ViewPlan, combine,
-    is_about_lookback, series_bytes,
+    series_bytes,
 };
+use crate::warning::Warning;
 
 /// Maximum number of concurrent requests from one query to one source.
 const REQUESTS_AT_ONCE_MAX: usize = 8;
@@ -37,8 +38,8 @@ const SOURCES_TIME_SHARE: f64 = 0.9;
 pub(super) struct Gathered {
     pub plan: Arc<ViewPlan>,
     pub parts: Vec<Part>,
-    /// The annotations of the sources. The warnings about sources that were left out come first.
-    pub warnings: Vec<String>,
+    /// The annotations of the sources, and the warnings about sources that were left out.
+    pub warnings: Vec<Warning>,
     pub infos: Vec<String>,
     /// The memory of `parts`.
     pub memory: RemoteMemory,
@@ -97,8 +98,7 @@ impl QueryRun<'_> {
             exec_total_secs: total.as_secs_f64(),
             ..QueryStats::default()
         };
-        let lookback_warning = warnings.iter().find(|warning| is_about_lookback(warning)).cloned();
-        Ok(QueryOutcome { value, warnings, lookback_warning, infos, stats, memory: context.take_result_memory() })
+        Ok(QueryOutcome { value, warnings, infos, stats, memory: context.take_result_memory() })
     }
 
     /// Returns the responses, and the times at which to evaluate them. If a source aligns steps, as the query frontend
@@ -167,9 +167,9 @@ impl QueryRun<'_> {
         for (parts, left_out) in responses {
             gathered.warnings.extend(left_out);
             for part in &parts {
-                let named = |text: &String| format!("{text} (source {})", view.sources[part.source].name);
-                warnings.extend(part.response.warnings.iter().map(named));
-                infos.extend(part.response.infos.iter().map(named));
+                let name = &view.sources[part.source].name;
+                warnings.extend(part.response.warnings.iter().map(|warning| warning.at_source(name)));
+                infos.extend(part.response.infos.iter().map(|text| format!("{text} (source {name})")));
             }
             gathered.parts.extend(parts);
         }
@@ -184,7 +184,7 @@ impl QueryRun<'_> {
         asking: &Asking<'_>,
         source: usize,
         requests: &[Request],
-    ) -> Result<(Vec<Part>, Option<String>), QueryError> {
+    ) -> Result<(Vec<Part>, Option<Warning>), QueryError> {
         let mut parts = Vec::new();
         for batch in requests.chunks(REQUESTS_AT_ONCE_MAX) {
             let mut asked = Vec::new();

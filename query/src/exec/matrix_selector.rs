@@ -121,7 +121,11 @@ impl Reader {
                 continue;
             }
             match self.selections.next().await {
-                Some(selected) => self.selected = Some(selected?),
+                Some(selected) => {
+                    let selected = selected?;
+                    self.call.record_resolution(selected.resolution(), false);
+                    self.selected = Some(selected);
+                }
                 None => return Ok(None),
             }
         }

@@ -6,7 +6,6 @@ use datafusion::common::{DataFusionError, Result};
 use datafusion::execution::TaskContext;
 use datafusion::physical_plan::ExecutionPlan;
 use futures::TryStreamExt;
-use pharos_model::duration;
 use pharos_promql::Span;
 use tokio::sync::OnceCell;
 
@@ -20,6 +19,7 @@ use crate::functions::{FunctionAnnotations, Grid, ScalarArg};
 use crate::placement::WorkerUnits;
 use crate::plan::{Op, Param};
 use crate::source::{Projection, ResolutionRead};
+use crate::warning::Warning;
 
 /// An operator's view of its plan node.
 #[derive(Clone, Debug)]
@@ -51,14 +51,8 @@ impl OperatorContext {
     pub(super) fn record_resolution(&self, read: ResolutionRead, may_downsample: bool) {
         self.query.record_resolution(read.coarsest_ms);
         if read.is_past_raw {
-            let text = match may_downsample {
-                true => format!(
-                    "PromQL warning: some raw samples are past retention, so downsampled data was read at a resolution of {}",
-                    duration::format_ms(read.coarsest_ms)
-                ),
-                false => "PromQL warning: some raw samples are past retention, and the downsampled data cannot serve this query".into(),
-            };
-            self.query.annotations.warn(text, self.span);
+            let warning = if may_downsample { Warning::downsampled(read.coarsest_ms) } else { Warning::expired() };
+            self.query.annotations.warn(warning.in_promql(), self.span);
         }
     }
 

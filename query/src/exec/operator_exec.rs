@@ -137,8 +137,12 @@ impl OperatorExec {
         let (tenant, scope) = (call.query.tenant.clone(), call.query.scope().map(|scope| scope.tenants().to_vec()));
         let key =
             ScanKey { tenant, scope, ops, grid: call.grid, partition: call.partition, partitions: call.partitions };
+        let query = Arc::clone(&call.query);
+        let has_input_warning = Box::new(move || query.annotations.has_input_warning());
         // Later queries may need other labels.
-        shared.rows(key, || dispatch::run(OperatorContext { projection: Projection::ALL, ..call }, None))
+        shared.rows(key, has_input_warning, || {
+            dispatch::run(OperatorContext { projection: Projection::ALL, ..call }, None)
+        })
     }
 
     /// Returns the inputs, of which the first is told which of its labels this operator needs. That is derived here,

@@ -20,12 +20,10 @@ use super::{raw_request, request_of};
 use crate::error::QueryError;
 use crate::error::fail;
 use crate::functions::Grid;
-use crate::functions::function_annotation::rfc3339;
 use crate::plan::{Op, Read};
 use crate::resolution::lookback::with_neighbors;
-use crate::source::{
-    Estimate, LostSamples, ReadUnit, ResolutionRead, SelectRequest, Selection, SeriesBatch, partitions_of,
-};
+use crate::source::{Estimate, ReadUnit, ResolutionRead, SelectRequest, Selection, SeriesBatch, partitions_of};
+use crate::warning::Warning;
 
 /// Maximum number of selections that fetch their first pages at once.
 const FETCHED_AHEAD_MAX: usize = 16;
@@ -88,7 +86,7 @@ pub(super) fn selections(
             }
             left.drain(..selections.len());
             for lost in selections.iter().flat_map(|selection| selection.lost()) {
-                query.annotations.warn(missing(lost), span);
+                query.annotations.warn(Warning::lost_file(lost).in_promql(), span);
             }
             // A selector for one host matches nothing in most partitions.
             selections.retain(|it| it.series_count() > 0 || it.resolution() != ResolutionRead::default());
@@ -122,12 +120,6 @@ async fn fetch_ahead(selected: &mut [Selected], bytes_max: usize) -> Result<()> 
         }
     }
     Ok(())
-}
-
-/// Returns the warning for lost samples, so that an incomplete result is never returned silently.
-fn missing(lost: &LostSamples) -> String {
-    let (from, to) = (rfc3339(lost.min_ts), rfc3339(lost.max_ts));
-    format!("PromQL warning: the result may be incomplete: a data file with samples between {from} and {to} was lost")
 }
 
 /// Returns the number of threads available to each execution partition that has something to read.

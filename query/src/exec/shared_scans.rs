@@ -6,7 +6,7 @@
 //!
 //! Only the rows of a completely read selector are cached. No query therefore waits for another, and two queries that
 //! read the same selector concurrently both read it. Annotations about samples, and statistics, go only to the query
-//! that did the read.
+//! that did the read. The rows of a query with a warning about its input are not cached, so that each query gets it.
 
 use std::sync::{Arc, OnceLock};
 
@@ -51,6 +51,17 @@ pub(super) struct ScanKey {
     pub partitions: usize,
 }
 
+/// Returns whether the query that reads a scan has a warning about its input by now.
+pub(super) type InputWarningCheck = Box<dyn Fn() -> bool + Send>;
+
+/// The rows of a scan that a query is still reading.
+struct PendingRows {
+    scans: Arc<SharedScans>,
+    key: ScanKey,
+    has_input_warning: InputWarningCheck,
+    rows: RowBuffer,
+}
+
 impl SharedScans {
     /// Creates a cache of at most `bytes_max` bytes that is charged to `memory`. `outcomes` counts selectors as `hit`
     /// or `miss`.
@@ -75,7 +86,12 @@ impl SharedScans {
     }
 
     /// Returns the rows of a scan from the cache, or calls `read` on a miss.
-    pub(super) fn rows(self: Arc<Self>, key: ScanKey, read: impl FnOnce() -> Result<RowStream>) -> Result<RowStream> {
+    pub(super) fn rows(
+        self: Arc<Self>,
+        key: ScanKey,
+        has_input_warning: InputWarningCheck,
+        read: impl FnOnce() -> Result<RowStream>,
+    ) -> Result<RowStream> {
         let known = self.kept.lock().get(&key).cloned();
         // After a miss of an aggregation, its selector is looked up and counted.
         if key.partition == 0 && (known.is_some() || key.ops.len() == 1) {
@@ -86,28 +102,27 @@ impl SharedScans {
                 let batches = (0..rows.len()).map(move |at| Ok(rows.batch(at).expect("it keeps all of them").clone()));
                 Ok(futures::stream::iter(batches).boxed())
             }
-            None => Ok(self.keeping(key, read()?)),
+            None => Ok(self.keeping(key, has_input_warning, read()?)),
         }
     }
 
     /// Forwards the rows and caches them when the stream ends. Rows that exceed the size limit are not cached, so the
     /// next query reads them again.
-    fn keeping(self: Arc<Self>, key: ScanKey, rows: RowStream) -> RowStream {
+    fn keeping(self: Arc<Self>, key: ScanKey, has_input_warning: InputWarningCheck, rows: RowStream) -> RowStream {
         let kept = RowBuffer::new(MemoryConsumer::new("shared scan").register(&self.pool));
-        let pass = |(mut rows, kept): (RowStream, Option<(Arc<Self>, ScanKey, RowBuffer)>)| async move {
+        let pending = PendingRows { scans: self, key, has_input_warning, rows: kept };
+        let pass = |(mut rows, pending): (RowStream, Option<PendingRows>)| async move {
             let batch = rows.try_next().await?;
-            let kept = match (&batch, kept) {
-                (Some(batch), Some((scans, key, mut kept))) => {
-                    kept.push(batch.clone()).is_ok().then_some((scans, key, kept))
-                }
-                (None, Some((scans, key, kept))) => {
-                    scans.kept.lock().insert(key, Arc::new(kept));
+            let pending = match (&batch, pending) {
+                (Some(batch), Some(mut pending)) => pending.rows.push(batch.clone()).is_ok().then_some(pending),
+                (None, Some(pending)) if !(pending.has_input_warning)() => {
+                    pending.scans.kept.lock().insert(pending.key, Arc::new(pending.rows));
                     None
                 }
-                (_, None) => None,
+                _ => None,
             };
-            Ok(batch.map(|batch| (batch, (rows, kept))))
+            Ok(batch.map(|batch| (batch, (rows, pending))))
         };
-        futures::stream::try_unfold((rows, Some((self, key, kept))), pass).boxed()
+        futures::stream::try_unfold((rows, Some(pending)), pass).boxed()
     }
 }

@@ -6,13 +6,14 @@ use pharos_model::labels::{BUCKET_LABEL, METRIC_NAME, TYPE_LABEL, quote};
 use pharos_model::number::format_g;
 
 use crate::functions::function_annotation::{FunctionAnnotation, Monotonicity, Severity};
+use crate::warning::WarningKind;
 
 /// The conventional name suffixes of counters.
 const COUNTER_SUFFIXES: [&str; 4] = ["_total", "_sum", "_count", "_bucket"];
 
 fn warning(argument: u8, text: String) -> FunctionAnnotation {
     FunctionAnnotation {
-        severity: Severity::Warning,
+        severity: Severity::Warning(WarningKind::PromQl),
         text: format!("PromQL warning: {text}"),
         argument,
         monotonicity: None,
@@ -80,18 +81,22 @@ const MIXED_KINDS: &str = "encountered a mix of histograms and floats for";
 
 /// Reports floats and histograms in the same window of a function that needs one kind.
 pub fn mixed_kinds(metric_name: &str) -> FunctionAnnotation {
-    warning(0, format!("{MIXED_KINDS} metric name {}", quote(metric_name)))
+    mix_of_histograms(format!("{MIXED_KINDS} metric name {}", quote(metric_name)))
 }
 
 /// Reports floats and histograms in the same group of an aggregation.
 pub fn mixed_kinds_in_aggregation() -> FunctionAnnotation {
-    warning(0, format!("{MIXED_KINDS} aggregation"))
+    mix_of_histograms(format!("{MIXED_KINDS} aggregation"))
+}
+
+fn mix_of_histograms(text: String) -> FunctionAnnotation {
+    FunctionAnnotation { severity: Severity::Warning(WarningKind::MixedKinds), ..warning(0, text) }
 }
 
 /// Reports exponential and custom buckets in the same window or group.
 pub fn mixed_schemas(metric_name: &str) -> FunctionAnnotation {
     let text = "vector contains a mix of histograms with exponential and custom buckets schemas for metric name";
-    warning(0, format!("{text} {}", quote(metric_name)))
+    mix_of_histograms(format!("{text} {}", quote(metric_name)))
 }
 
 /// Reports a classic and a native histogram with the same labels at the same step.
@@ -190,27 +195,27 @@ mod tests {
         for (note, severity, text) in [
             (
                 invalid_quantile(1.5),
-                Severity::Warning,
+                Severity::Warning(WarningKind::PromQl),
                 "PromQL warning: quantile value should be between 0 and 1, got 1.5",
             ),
             (
                 invalid_quantile(f64::NAN),
-                Severity::Warning,
+                Severity::Warning(WarningKind::PromQl),
                 "PromQL warning: quantile value should be between 0 and 1, got NaN",
             ),
             (
                 invalid_ratio(1.1, 1.0),
-                Severity::Warning,
+                Severity::Warning(WarningKind::PromQl),
                 "PromQL warning: ratio value should be between -1 and 1, got 1.1, capping to 1",
             ),
             (
                 bad_bucket_label("series", "Hello \"World", 1),
-                Severity::Warning,
+                Severity::Warning(WarningKind::PromQl),
                 r#"PromQL warning: bucket label "le" is missing or has a malformed value of "Hello \"World" for metric name "series""#,
             ),
             (
                 bad_bucket_label("", "", 1),
-                Severity::Warning,
+                Severity::Warning(WarningKind::PromQl),
                 r#"PromQL warning: bucket label "le" is missing or has a malformed value of """#,
             ),
             (

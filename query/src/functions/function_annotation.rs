@@ -4,12 +4,19 @@ use pharos_model::TimestampMs;
 use pharos_model::number::format_g;
 
 use crate::functions::date::Civil;
+use crate::warning::WarningKind;
 
 /// Whether an annotation appears in the API's `warnings` or in its `infos`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Severity {
-    Warning,
+    Warning(WarningKind),
     Info,
+}
+
+impl Severity {
+    pub(crate) fn is_about_input(self) -> bool {
+        matches!(self, Self::Warning(kind) if kind.is_about_input())
+    }
 }
 
 /// One annotation. Annotations with the same text are merged.

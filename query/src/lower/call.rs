@@ -13,6 +13,7 @@ use crate::plan::names::is_metadata_label;
 use crate::plan::{
     DatePart, HistogramCall, MapFunction, NameRule, Op, Param, Plan, RangeCall, Read, Relabel, ScalarFunction, SortBy,
 };
+use crate::warning::WarningKind;
 
 impl Lowering<'_> {
     pub(super) fn call(&mut self, call: &Call, span: Span) -> Result<Plan, QueryError> {
@@ -170,7 +171,7 @@ impl Lowering<'_> {
         if self.settings.step_ms.is_some() && self.settings.start_ms != self.settings.end_ms {
             let text =
                 "PromQL warning: sort is ineffective for range queries since results are always ordered by labels";
-            self.annotations.push(Annotation::new(Severity::Warning, text.into(), span));
+            self.annotations.push(Annotation::new(Severity::Warning(WarningKind::PromQl), text.into(), span));
             let by_value = matches!(call.function.id, FunctionId::Sort | FunctionId::SortDesc);
             return Ok(if by_value { self.only_floats(input) } else { input });
         }

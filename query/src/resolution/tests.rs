@@ -467,11 +467,11 @@ async fn past_raw_retention_downsampled_files_are_read_and_the_result_says_so() 
     store.catalog.begin_change(&tenant).await.commit(&Edit::RemoveRaw(keys), OWNER, 0).await.unwrap();
     let after = store.evaluate("requests_total", (HOUR_MS, 0), Resolution::Auto).await;
     assert_eq!(bits(&after.value), bits(&before.value));
-    assert!(after.warnings[0].contains("read at a resolution of 5m"), "{:?}", after.warnings);
+    assert!(after.warnings[0].text.contains("read at a resolution of 5m"), "{:?}", after.warnings);
     let after = store.evaluate("rate(requests_total[1h15s])", (HOUR_MS, 0), Resolution::Auto).await;
     assert_eq!((bits(&after.value), after.warnings.len()), (bits(&rate_before.value), 1));
     let lacks = store.evaluate("deriv(requests_total[1h])", (HOUR_MS, 0), Resolution::Auto).await;
-    assert!(lacks.warnings[0].contains("cannot serve this query"), "{:?}", lacks.warnings);
+    assert!(lacks.warnings[0].text.contains("cannot serve this query"), "{:?}", lacks.warnings);
 }
 
 #[test]

@@ -171,7 +171,8 @@ fn all_found(expected: &[ExpectedSeries], found: impl Fn(&LabelSet) -> bool) -> 
 }
 
 /// Compares warnings or infos with what the script expects.
-pub(super) fn annotations(kind: &str, expected: &Annotations, got: &[String]) -> Result<(), Difference> {
+pub(super) fn annotations(kind: &str, expected: &Annotations, got: &[impl AsRef<str>]) -> Result<(), Difference> {
+    let got: Vec<&str> = got.iter().map(AsRef::<str>::as_ref).collect();
     let shown = || format!("{got:?}");
     if expected.some && got.is_empty() {
         return Err(Difference::new(format!("some {kind}"), "none"));
@@ -188,7 +189,7 @@ pub(super) fn annotations(kind: &str, expected: &Annotations, got: &[String]) ->
         }
     }
     match got.iter().find(|got| !expected.texts.iter().any(|text| text.matches(got))) {
-        Some(surplus) => Err(Difference::new(format!("no other {kind}"), surplus.as_str())),
+        Some(surplus) => Err(Difference::new(format!("no other {kind}"), *surplus)),
         None => Ok(()),
     }
 }

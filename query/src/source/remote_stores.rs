@@ -9,6 +9,7 @@ use pharos_model::{Matcher, TenantId, TimeRange};
 
 use crate::error::QueryError;
 use crate::value::Series;
+use crate::warning::Warning;
 
 /// The matchers and time range that a query reads for a selector.
 #[derive(Clone, Debug, PartialEq)]
@@ -25,7 +26,7 @@ pub struct RemoteSeries {
     /// may appear more than once.
     pub series: Vec<Vec<Vec<Series>>>,
     /// Warnings about stores that failed to respond. None of their data is in `series`.
-    pub warnings: Vec<String>,
+    pub warnings: Vec<Warning>,
     /// The first of these warnings that is about a store with recent samples, as opposed to one with only history.
     pub missing_recent: Option<String>,
 }

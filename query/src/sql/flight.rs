@@ -185,7 +185,7 @@ fn unsupported(what: &str) -> Status {
 impl From<QueryError> for Status {
     fn from(error: QueryError) -> Self {
         let code = match &error {
-            QueryError::Parse(_) | QueryError::Execution(_) => Code::InvalidArgument,
+            QueryError::Parse(_) | QueryError::Execution(_) | QueryError::RemoteStore(_) => Code::InvalidArgument,
             QueryError::Timeout { .. } => Code::DeadlineExceeded,
             QueryError::Canceled { .. } => Code::Cancelled,
             QueryError::Internal(_) => Code::Internal,

@@ -97,7 +97,7 @@ impl HistoryReader {
         let range = TimeRange::new(range.start_ms.max(0), range.end_ms.min(*now_ms));
         if !range.is_empty() {
             let outcome = host.samples(metric, range).await.map_err(fail)?;
-            outcome.warnings.iter().for_each(|text| query.annotations.warn(text.as_str(), Span::default()));
+            outcome.warnings.iter().for_each(|warning| query.annotations.warn(warning.clone(), Span::default()));
             history.add_all(&outcome.value).map_err(fail)?;
         }
         Ok(history)

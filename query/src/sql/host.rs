@@ -13,6 +13,7 @@ use crate::distributed::{Placement, Transport};
 use crate::error::QueryError;
 use crate::exec::QueryContext;
 use crate::value::QueryOutcome;
+use crate::warning::Warning;
 
 /// The index and the tenant limits, as one caller sees them. The node implements it.
 pub trait Catalog: Send + Sync {
@@ -33,7 +34,7 @@ pub(crate) trait Host: Send + Sync {
     fn promql(&self, call: PromqlCall) -> BoxFuture<'_, Result<QueryOutcome, QueryError>>;
     fn check_length(&self, length_ms: i64) -> Result<(), QueryError>;
     /// Reports the scan of a table, and returns warnings for the result.
-    fn observe(&self, matchers: &[Matcher]) -> Vec<String>;
+    fn observe(&self, matchers: &[Matcher]) -> Vec<Warning>;
     /// Returns the samples of a metric, including staleness markers.
     fn samples(&self, metric: &'static str, range: TimeRange) -> BoxFuture<'_, Result<QueryOutcome, QueryError>>;
     /// Returns an account for temporary memory.

@@ -15,6 +15,7 @@ use crate::read_plan::{ReadKind, ReadPlan};
 use crate::read_unit::partitions_of_units;
 use crate::source::{ReadUnit, partitions_of, plain_request};
 use crate::table_scan::{Buckets, ChunkStream, ChunkWriter, TableScan, produce};
+use crate::warning::about_lookback;
 
 /// The scan of one table, in shares that run in parallel.
 pub(super) struct Scans {
@@ -34,7 +35,7 @@ impl Scans {
     pub(super) fn plan(context: Arc<SqlContext>, scan: TableScan, threads: usize) -> Result<Arc<Self>> {
         let request = plain_request(&context.query.tenant, &scan.matchers, scan.range);
         if let Some(scope) = context.query.scope().filter(|_| !scan.range.is_empty()) {
-            for warning in scope.lookback_warnings([(&scan.matchers[..], scan.range.start_ms)]) {
+            for warning in about_lookback(scope, [(&scan.matchers[..], scan.range.start_ms)]) {
                 context.query.annotations.warn(warning, pharos_promql::Span::default());
             }
         }

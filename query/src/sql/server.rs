@@ -22,10 +22,11 @@ use super::history::{HistoryReader, Kind};
 use super::host::SqlContext;
 use super::message::{Call, Job, Opened, SCAN_REGEX_BYTES_MAX, encode_batch};
 use super::scans::Scans;
-use crate::annotation::{is_about_lost_file, is_about_remote_store};
 use crate::error::{QueryError, fail};
+use crate::functions::Severity;
 use crate::table_scan::{TableScan, produce};
 use crate::value::QueryOutcome;
+use crate::warning::{Warning, WarningKind};
 use crate::wire::WireFormat;
 
 /// Maximum number of tables that one statement reads, because each may take a stream on the connections to other nodes.
@@ -57,7 +58,7 @@ impl Server {
         MemoryConsumer::new("sql").register(&self.pool)
     }
 
-    /// Returns the warnings so far.
+    /// Returns the warnings so far, with those about the input first.
     pub(super) fn warnings(&self) -> Vec<String> {
         self.context.query.annotations.list().iter().map(|it| it.note.to_text()).collect()
     }
@@ -134,13 +135,17 @@ impl Server {
     /// Sends the warnings. One about missing samples is an error if the format cannot carry it.
     async fn finish(&self, is_truncated: bool, replies: &Replies) -> Result<()> {
         if is_truncated {
-            self.context.query.annotations.warn("results truncated due to limit", Span::default());
+            self.context.query.annotations.warn(Warning::truncated(), Span::default());
         }
-        let warnings = self.warnings();
-        let lost = warnings.iter().find(|warning| is_about_lost_file(warning) || is_about_remote_store(warning));
+        let mut notes = self.context.query.annotations.list().into_iter().map(|it| it.note);
+        let lost = notes
+            .find(|note| matches!(note.severity, Severity::Warning(WarningKind::LostFile | WarningKind::RemoteStore)));
         if let Some(lost) = lost.filter(|_| !self.carries_warnings) {
-            return Err(fail(QueryError::Execution(format!("{lost}: exclude that time, or use the format json"))));
+            return Err(fail(QueryError::Execution(format!(
+                "{}: exclude that time, or use the format json",
+                lost.text
+            ))));
         }
-        replies.send(warnings.to_bytes()).await
+        replies.send(self.warnings().to_bytes()).await
     }
 }

@@ -13,11 +13,10 @@ use crate::error::QueryError;
 use crate::functions::Grid;
 use crate::plan::Query;
 use crate::value::{HistogramSample, Series};
+use crate::warning::WarningKind;
 
 /// Partial sums up to this size cannot overflow when they are added.
 const PARTIAL_SUM_MAX: f64 = 1e300;
-/// The words by which Prometheus and Pharos warn that a group has no sum, because it mixes kinds of samples.
-const MIXED_KINDS: &str = "a mix of histograms";
 
 /// The response to one request.
 #[derive(Debug)]
@@ -44,7 +43,7 @@ impl Part {
     pub(crate) fn is_usable(&self, plan: &ViewPlan) -> bool {
         let SourceResponse { series, warnings, .. } = &self.response;
         // Such a group must also vanish from the total, but the response does not say which group it is.
-        let lacks_group = || warnings.iter().any(|warning| warning.contains(MIXED_KINDS));
+        let lacks_group = || warnings.iter().any(|warning| warning.kind == WarningKind::MixedKinds);
         let is_huge = |series: &Series| series.samples.iter().any(|sample| sample.value.abs() > PARTIAL_SUM_MAX);
         match plan.fetches[self.fetch].kind {
             LeafKind::Exact => true,

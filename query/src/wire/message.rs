@@ -3,18 +3,46 @@
 use pharos_model::histogram;
 use pharos_model::{CounterResetHint, FloatHistogram, Sample};
 
-use super::{wire_enum, wire_struct};
+use super::{WireError, WireFormat, wire_enum, wire_struct};
 use crate::annotation::Annotation;
 use crate::functions::function_annotation::Monotonicity;
 use crate::functions::{FunctionAnnotation, Severity};
 use crate::value::{HistogramSample, Series};
+use crate::warning::WarningKind;
 
 type HistogramSpan = histogram::Span;
 
 wire_struct!(Annotation { note, span });
-wire_struct!(FunctionAnnotation { severity, text, argument, monotonicity });
 wire_struct!(Monotonicity { samples, min_ts, max_ts, min_bucket, max_bucket, max_diff });
-wire_enum!(Severity { 0 = Warning, 1 = Info });
+
+/// A [`Severity`] without the kind of a warning, which the receiver finds from the text.
+enum WireSeverity {
+    Warning,
+    Info,
+}
+
+wire_enum!(WireSeverity { 0 = Warning, 1 = Info });
+
+impl WireFormat for FunctionAnnotation {
+    fn encode(&self, out: &mut Vec<u8>) {
+        let Self { severity, text, argument, monotonicity } = self;
+        let severity = if *severity == Severity::Info { WireSeverity::Info } else { WireSeverity::Warning };
+        severity.encode(out);
+        text.encode(out);
+        argument.encode(out);
+        monotonicity.encode(out);
+    }
+
+    fn decode(bytes: &mut &[u8]) -> Result<Self, WireError> {
+        let severity = WireSeverity::decode(bytes)?;
+        let text = String::decode(bytes)?;
+        let severity = match severity {
+            WireSeverity::Warning => Severity::Warning(WarningKind::from_text(&text)),
+            WireSeverity::Info => Severity::Info,
+        };
+        Ok(Self { severity, text, argument: WireFormat::decode(bytes)?, monotonicity: WireFormat::decode(bytes)? })
+    }
+}
 
 wire_struct!(Series { labels, samples, histograms });
 wire_struct!(Sample { ts, value });

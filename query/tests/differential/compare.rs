@@ -57,7 +57,7 @@ impl Reply {
                 Self { outcome, remarks: Vec::new(), is_sorted: true }
             }
             Ok(outcome) => {
-                let remarks = outcome.warnings.iter().chain(&outcome.infos);
+                let remarks = outcome.warnings.iter().map(|warning| &warning.text).chain(&outcome.infos);
                 let mut remarks: Vec<String> = remarks.map(|text| without_figures(text)).collect();
                 remarks.sort();
                 Self { outcome: of_value(&outcome.value), remarks, is_sorted: is_sorted(expr, &outcome.value) }

@@ -45,6 +45,7 @@ use axum::routing::{get, post};
 use http::{HeaderValue, header};
 use pharos_auth::Requirement::{Anonymous, Identity, Operator, Scoped, Tenant, TenantOrOperator, Tenants};
 use pharos_auth::Role::{Admin, Read, Write};
+use pharos_query::Warning;
 
 use super::json;
 use crate::route_table::{Mount, RouteTable, by_method};
@@ -166,11 +167,11 @@ pub(crate) fn json_response(body: impl Into<Body>) -> Response {
 }
 
 /// Calls `cut` if a list of `len` entries exceeds `limit`, and returns the warning for the truncation.
-pub(crate) fn truncate(len: usize, limit: Option<usize>, cut: impl FnOnce(usize)) -> Vec<String> {
+pub(crate) fn truncate(len: usize, limit: Option<usize>, cut: impl FnOnce(usize)) -> Vec<Warning> {
     match limit {
         Some(limit) if len > limit => {
             cut(limit);
-            vec!["results truncated due to limit".into()]
+            vec![Warning::truncated()]
         }
         _ => Vec::new(),
     }

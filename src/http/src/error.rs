@@ -162,6 +162,7 @@ impl From<QueryError> for ApiError {
             }
             QueryError::Internal(_) => ErrorType::Internal,
             QueryError::Execution(_)
+            | QueryError::RemoteStore(_)
             | QueryError::TooManySamples { .. }
             | QueryError::MemoryLimit { .. }
             | QueryError::FetchLimit(_)

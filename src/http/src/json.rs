@@ -12,14 +12,14 @@ use axum::body::Body;
 use pharos_model::labels::iter_encoded;
 use pharos_model::{Exemplar, LabelSet, Sample, duration, number};
 use pharos_node::json::{StatsDetail, write_comma, write_list, write_stats, write_timestamp};
-use pharos_query::{Point, QueryOutcome, Series, Value, VectorElement};
+use pharos_query::{Point, QueryOutcome, Series, Value, VectorElement, Warning};
 
 pub(crate) use self::histogram::{HistogramWriter, write_exact_histogram, write_histogram};
 pub(crate) use self::list::{List, list_response};
 use self::samples::{SampleWriter, write_sample};
 
-/// Maximum number of warnings, and of infos, in a response.
-const ANNOTATIONS_MAX: usize = 10;
+/// Maximum number of warnings, and of infos, in a response. Warnings about the input of a read may exceed it.
+pub(crate) const ANNOTATIONS_MAX: usize = 10;
 
 /// The size at which a piece of a long response is sent. A smaller response is sent whole.
 const PIECE_BYTES: usize = 64 << 10;
@@ -29,8 +29,13 @@ const SPARE_BYTES: usize = 1 << 10;
 
 /// Returns the response body of a successful query. A long body is serialized piece by piece while it is sent, so that
 /// it neither needs a second copy in memory nor occupies a thread for long.
-pub(crate) fn query_response(outcome: QueryOutcome, stats: StatsDetail, histograms: HistogramWriter) -> Body {
-    let mut pieces = Pieces { histograms, ..Pieces::new(outcome, stats) };
+pub(crate) fn query_response(
+    outcome: QueryOutcome,
+    stats: StatsDetail,
+    histograms: HistogramWriter,
+    warnings_max: usize,
+) -> Body {
+    let mut pieces = Pieces { histograms, warnings_max, ..Pieces::new(outcome, stats) };
     let first = pieces.next().expect("an answer has a beginning");
     if pieces.next == JsonCursor::Nothing {
         return Body::from(first);
@@ -46,6 +51,7 @@ struct Pieces {
     next: JsonCursor,
     samples: SampleWriter,
     histograms: HistogramWriter,
+    warnings_max: usize,
 }
 
 /// The part of the response that is written next.
@@ -68,6 +74,7 @@ impl Pieces {
             next: JsonCursor::Beginning,
             samples: SampleWriter::default(),
             histograms: write_histogram,
+            warnings_max: ANNOTATIONS_MAX,
         }
     }
 
@@ -117,7 +124,7 @@ impl Pieces {
             write_stats(out, &self.outcome.stats, self.stats);
         }
         out.push(b'}');
-        write_annotations(out, "warnings", "warning", &self.outcome.warnings);
+        write_warnings(out, &self.outcome.warnings, self.warnings_max);
         write_annotations(out, "infos", "info", &self.outcome.infos);
         out.push(b'}');
     }
@@ -219,7 +226,7 @@ fn write_samples(
 }
 
 /// Returns the body of a `query_exemplars` response, with exemplars grouped by series.
-pub(crate) fn exemplars_body(found: &[(LabelSet, Vec<Exemplar>)], warnings: &[String], infos: &[String]) -> Vec<u8> {
+pub(crate) fn exemplars_body(found: &[(LabelSet, Vec<Exemplar>)], warnings: &[Warning], infos: &[String]) -> Vec<u8> {
     let mut out = br#"{"status":"success","data":"#.to_vec();
     write_list(&mut out, found, |out, (series, exemplars)| {
         out.extend_from_slice(br#"{"seriesLabels":"#);
@@ -236,7 +243,7 @@ pub(crate) fn exemplars_body(found: &[(LabelSet, Vec<Exemplar>)], warnings: &[St
         });
         out.push(b'}');
     });
-    write_annotations(&mut out, "warnings", "warning", warnings);
+    write_warnings(&mut out, warnings, ANNOTATIONS_MAX);
     write_annotations(&mut out, "infos", "info", infos);
     out.push(b'}');
     out
@@ -247,6 +254,16 @@ pub(crate) fn data_body(data: &impl serde::Serialize, warnings: &[String], infos
     let mut out = br#"{"status":"success","data":"#.to_vec();
     serde_json::to_writer(&mut out, data).expect("data without maps of non-string keys");
     write_annotations(&mut out, "warnings", "warning", warnings);
+    write_annotations(&mut out, "infos", "info", infos);
+    out.push(b'}');
+    out
+}
+
+/// Like [`data_body`], for data that was read from samples.
+pub(crate) fn read_body(data: &impl serde::Serialize, warnings: &[Warning], infos: &[String]) -> Vec<u8> {
+    let mut out = br#"{"status":"success","data":"#.to_vec();
+    serde_json::to_writer(&mut out, data).expect("data without maps of non-string keys");
+    write_warnings(&mut out, warnings, ANNOTATIONS_MAX);
     write_annotations(&mut out, "infos", "info", infos);
     out.push(b'}');
     out
@@ -280,13 +297,25 @@ fn write_utf8(out: &mut Vec<u8>, text: &[u8]) {
     serde_json::to_writer(out, &String::from_utf8_lossy(text)).expect("a Vec takes every write");
 }
 
+/// Writes all warnings about the input, and then others until there are `count_max`.
+fn write_warnings(out: &mut Vec<u8>, warnings: &[Warning], count_max: usize) {
+    let mut sorted: Vec<&Warning> = warnings.iter().collect();
+    sorted.sort_by_key(|warning| warning.kind);
+    let about_input = sorted.partition_point(|warning| warning.kind.is_about_input());
+    write_first(out, "warnings", "warning", &sorted, count_max.max(about_input));
+}
+
 fn write_annotations(out: &mut Vec<u8>, key: &str, word: &str, texts: &[String]) {
+    write_first(out, key, word, texts, ANNOTATIONS_MAX);
+}
+
+fn write_first(out: &mut Vec<u8>, key: &str, word: &str, texts: &[impl AsRef<str>], count_max: usize) {
     if texts.is_empty() {
         return;
     }
-    let mut shown: Vec<String> = texts.iter().take(ANNOTATIONS_MAX).cloned().collect();
-    if texts.len() > ANNOTATIONS_MAX {
-        shown.push(format!("{} more {word} annotations omitted", texts.len() - ANNOTATIONS_MAX));
+    let mut shown: Vec<String> = texts.iter().take(count_max).map(|text| text.as_ref().to_owned()).collect();
+    if texts.len() > count_max {
+        shown.push(format!("{} more {word} annotations omitted", texts.len() - count_max));
     }
     write!(out, ",\"{key}\":").expect("a Vec takes every write");
     write_list(out, &shown, |out, text| write_string(out, text));
@@ -297,7 +326,7 @@ mod tests {
     use std::sync::Arc;
 
     use pharos_model::FloatHistogram;
-    use pharos_query::{HistogramSample, QueryStats};
+    use pharos_query::{HistogramSample, QueryStats, WarningKind};
 
     use super::*;
 
@@ -305,7 +334,6 @@ mod tests {
         QueryOutcome {
             value,
             warnings: vec![],
-            lookback_warning: None,
             infos: vec![],
             stats: QueryStats::default(),
             memory: Default::default(),
@@ -361,8 +389,20 @@ mod tests {
     #[test]
     fn more_than_ten_warnings_are_summed_up() {
         let mut many = outcome(Value::Vector(vec![]));
-        many.warnings = (0..12).map(|i| format!("w{i}")).collect();
+        many.warnings = (0..12).map(|i| Warning::new(WarningKind::PromQl, format!("w{i}"))).collect();
         assert!(body(&many).ends_with(r#""w9","2 more warning annotations omitted"]}"#), "{}", body(&many));
+    }
+
+    #[test]
+    fn warnings_about_missing_data_come_first_and_are_never_omitted() {
+        let mut many = outcome(Value::Vector(vec![]));
+        many.warnings.push(Warning::new(WarningKind::PromQl, "w"));
+        many.warnings.extend((0..12).map(|i| Warning::new(WarningKind::LostFile, format!("lost{i}"))));
+        many.warnings.push(Warning::new(WarningKind::Partial, "partial"));
+
+        let body = body(&many);
+        assert!(body.contains(r#""warnings":["partial","lost0","#), "{body}");
+        assert!(body.ends_with(r#""lost11","1 more warning annotations omitted"]}"#), "{body}");
     }
 
     #[test]

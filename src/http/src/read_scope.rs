@@ -5,6 +5,7 @@ use http::request::Parts;
 use pharos_model::{Matcher, ReadScope, TimestampMs};
 use pharos_node::usage::without_usage_series;
 use pharos_query::view::Views;
+use pharos_query::warning::{Warning, about_lookback};
 
 use super::HttpState;
 use super::authorization::Authorized;
@@ -49,7 +50,7 @@ impl FromRequestParts<HttpState> for ScopeOrView {
 }
 
 /// Returns the warnings about hidden samples for a lookup from `start_ms` on. One without selectors reads all series.
-pub(crate) fn lookback_warnings(scope: &ReadScope, selectors: &[Vec<Matcher>], start_ms: TimestampMs) -> Vec<String> {
+pub(crate) fn lookback_warnings(scope: &ReadScope, selectors: &[Vec<Matcher>], start_ms: TimestampMs) -> Vec<Warning> {
     let everything = selectors.is_empty().then_some(&[][..]);
-    scope.lookback_warnings(selectors.iter().map(Vec::as_slice).chain(everything).map(|matchers| (matchers, start_ms)))
+    about_lookback(scope, selectors.iter().map(Vec::as_slice).chain(everything).map(|matchers| (matchers, start_ms)))
 }

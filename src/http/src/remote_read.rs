@@ -19,6 +19,7 @@ use pharos_model::{LabelSet, ReadScope};
 use pharos_node::{App, IndexRequest};
 use pharos_query::engine::Reader;
 use pharos_query::value::Series;
+use pharos_query::warning::about_lookback;
 use pharos_query::{QueryOptions, QueryOutcome, Value};
 use pharos_remote_read::{PATH_HEADER, message};
 use prost::Message;
@@ -93,7 +94,7 @@ async fn respond(
         patterns::parse(app, move || Request::read(&bytes, &labels).map_err(Rejection::Request)).await?;
     let read_path = headers.get(PATH_HEADER).and_then(|path| path.to_str().ok()).unwrap_or_default();
     let selectors = request.queries.iter().map(|query| (&query.matchers[..], query.range.start_ms));
-    let mut warnings = scope.lookback_warnings(selectors);
+    let mut warnings = about_lookback(&scope, selectors);
     warnings.extend(app.observe_read(&scope, Reader::RemoteRead, request.queries.iter().map(|query| &query.matchers)));
     let warnings = warning_headers(&warnings);
     let mut outcomes = Vec::with_capacity(request.queries.len());

@@ -3,12 +3,12 @@ import { readable } from "../lib/numbers";
 import { parseValue, selector } from "../lib/series";
 import { ago, shownTime } from "../lib/time";
 import { ExpressionLink } from "../parts/expression_link";
-import { Note } from "../parts/notes";
 import { Pill } from "../parts/pill";
 import { AlertGraph } from "./alert_graph";
 import { Annotations } from "./annotations";
 import type { Listed } from "./listed";
 import { matcherText } from "./matchers";
+import { RuleNotes } from "./rule_notes";
 import { waits } from "./waits";
 
 const TONES = { delivered: "good", waiting: "warn", failed: "bad" } as const;
@@ -31,7 +31,7 @@ export function AlertDetails({ alert: { labels, annotations, since, state, sourc
     </div>)}
     {source && <>
       <div><ExpressionLink expr={source.rule.query} /> <span class="soft">{waits(source.rule)}, in the group {source.group.name} of {source.group.file}</span></div>
-      {source.rule.lastError && <Note kind="error">{source.rule.lastError}</Note>}
+      <RuleNotes rule={source.rule} />
       <AlertGraph {...source} />
     </>}
   </div>;

@@ -21,6 +21,8 @@ export interface Rule {
   annotations?: Labels;
   health: "ok" | "err" | "unknown";
   lastError?: string;
+  inputHealth?: "incomplete" | "estimated";
+  warnings?: string[];
   evaluationTime: number;
   lastEvaluation: string;
   /** This field and the following ones are set only for alerting rules. */

@@ -21,10 +21,12 @@ import { LabelBoxes } from "../parts/series";
 import { Annotations } from "./annotations";
 import type { Group, Rule } from "./api";
 import { NoRules } from "./no_rules";
+import { RuleNotes } from "./rule_notes";
 import { useUnmatched } from "./unmatched";
 import { waits } from "./waits";
 
 const HEALTH: Record<Rule["health"], [Tone, string]> = { ok: ["good", "ok"], err: ["bad", "error"], unknown: ["quiet", "unknown"] };
+const INPUT_HEALTH: Record<NonNullable<Rule["inputHealth"]>, [Tone, string]> = { incomplete: ["warn", "incomplete"], estimated: ["quiet", "estimated"] };
 
 const VIEWS = ["rules", "backfills"] as const;
 const GROUPS = 100;
@@ -73,6 +75,7 @@ const lastEvaluation = (group: Group) =>
 function GroupCard({ group, isShort }: { group: Group; isShort: boolean }) {
   const isSlow = group.evaluationTime > group.interval;
   const failing = group.rules.filter(({ health }) => health === "err").length;
+  const incomplete = group.rules.filter(({ inputHealth }) => inputHealth === "incomplete").length;
   const firing = group.rules.filter(({ state }) => state === "firing").length;
   const [chosen, setChosen] = useState<boolean>();
   const isOpen = chosen ?? (isShort || failing > 0 || isSlow);
@@ -83,7 +86,8 @@ function GroupCard({ group, isShort }: { group: Group; isShort: boolean }) {
       setChosen(!isOpen);
     }}>
       <h2>{group.name}</h2> <span>{many(group.rules.length, "rule")}</span>
-      {failing > 0 && <Pill tone="bad">{failing} failing</Pill>} {firing > 0 && <Pill tone="warn">{firing} firing</Pill>}
+      {failing > 0 && <Pill tone="bad">{failing} failing</Pill>} {incomplete > 0 && <Pill tone="warn">{incomplete} incomplete</Pill>}{" "}
+      {firing > 0 && <Pill tone="warn">{firing} firing</Pill>}
       <span class="soft grow place">{group.file}</span>
       <span class="soft place">every {formatDuration(group.interval)}, {lastEvaluation(group)}</span>
     </summary>
@@ -96,7 +100,7 @@ function GroupCard({ group, isShort }: { group: Group; isShort: boolean }) {
 }
 
 function RuleRow({ group, rule, unmatched }: { group: Group; rule: Rule; unmatched: string[] }) {
-  const [tone, text] = HEALTH[rule.health];
+  const [tone, text] = rule.health === "ok" && rule.inputHealth ? INPUT_HEALTH[rule.inputHealth] : HEALTH[rule.health];
   const isAlert = rule.type === "alerting";
   return <tr>
     <td>
@@ -107,7 +111,7 @@ function RuleRow({ group, rule, unmatched }: { group: Group; rule: Rule; unmatch
       <ExpressionLink expr={rule.query} />
       {isAlert && <div class="rule-line"><span class="soft">{waits(rule)}</span> <BacktestLink group={group} rule={rule} /></div>}
       <Annotations annotations={rule.annotations} />
-      {rule.lastError && <Note kind="error">{rule.lastError} <a href={queryAddress({ expr: rule.query, tab: "plan" })}>Explain</a></Note>}
+      <RuleNotes rule={rule}><a href={queryAddress({ expr: rule.query, tab: "plan" })}>Explain</a></RuleNotes>
       {unmatched.map((one) => <Note key={one} kind="info">
         <code>{one}</code> has matched no series of this tenant in the last hour. Check its spelling, unless it matches only during a fault.
       </Note>)}

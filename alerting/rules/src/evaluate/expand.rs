@@ -11,6 +11,7 @@ use tokio::task::coop::consume_budget;
 use super::super::RuleError;
 use super::super::alert::{self, ActiveAlert};
 use super::super::group::AlertingRule;
+use super::super::input_warning::InputWarning;
 use super::super::state::RuleState;
 use super::EvaluationContext;
 use super::admission::Admission;
@@ -29,8 +30,8 @@ pub(crate) struct TemplateExpander<'a> {
     expanded_bytes: usize,
     /// The first template error.
     pub(crate) template_error: Option<String>,
-    /// The first warning that a lookback limit has hidden samples from a query.
-    pub(super) lookback_warning: Option<String>,
+    /// The warnings of the templates' queries.
+    pub(super) input_warnings: Vec<InputWarning>,
 }
 
 impl<'a> TemplateExpander<'a> {
@@ -41,7 +42,7 @@ impl<'a> TemplateExpander<'a> {
             query_results: QueryResults::default(),
             expanded_bytes: 0,
             template_error: None,
-            lookback_warning: None,
+            input_warnings: Vec::new(),
         }
     }
 
@@ -145,7 +146,7 @@ impl<'a> TemplateExpander<'a> {
                         _ => store.query(&query, self.at).await,
                     };
                     let elements = result.map(|input| {
-                        self.lookback_warning = self.lookback_warning.take().or(input.lookback_warning);
+                        self.input_warnings.extend(input.warnings);
                         input.elements
                     });
                     self.query_results.put(query, elements);

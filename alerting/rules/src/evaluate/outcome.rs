@@ -14,6 +14,7 @@ use tracing::warn;
 use super::super::RuleError;
 use super::super::alert::{self, ActiveAlert, Alert, AlertState, Alerts, RestoredAlert};
 use super::super::group::{AlertingRule, Group, Rule};
+use super::super::input_warning::most_severe;
 use super::super::recording::recorded;
 use super::super::state::{GroupState, RuleState};
 use super::super::store::Store;
@@ -78,8 +79,8 @@ impl EvaluationContext<'_> {
     ) -> Result<Outcome, RuleError> {
         let EvaluationSlot { group, slot } = now;
         let input = store.query(rule.source(), now.samples()).await.map_err(RuleError::Store)?;
-        let (result, mut next) =
-            (input.elements, RuleState { lookback_warning: input.lookback_warning, ..state.clone() });
+        let result = input.elements;
+        let mut next = RuleState { input_warnings: input.warnings, ..state.clone() };
         let elements = match rule {
             Rule::Recording(rule) => recorded(rule, result, group.limit)?,
             Rule::Alerting(rule) => {
@@ -104,12 +105,13 @@ impl EvaluationContext<'_> {
                 }
                 next.alerts = Arc::new(alert::step(rule, group.limit, alerts, active_alerts, slot)?);
                 (next.template_error, next.limit_error) = (texts.template_error, admission.keep());
-                next.lookback_warning = next.lookback_warning.or(texts.lookback_warning);
+                next.input_warnings.extend(texts.input_warnings);
                 let known = |labels: LabelSet| state.written.get(&labels).cloned().unwrap_or(labels);
                 let shared = |element: Element| Element { labels: known(element.labels), ..element };
                 alert::series(&next.alerts).into_iter().map(shared).collect()
             }
         };
+        next.input_warnings = most_severe(next.input_warnings);
         let names = elements.iter().map(|element| element.labels.clone()).collect();
         Ok(Outcome { series: Series { elements, names }, state: next })
     }
@@ -128,6 +130,10 @@ pub(super) fn accept(
         let state = &mut state.rules[at];
         match outcome {
             Ok(outcome) => {
+                // Logged only when it begins, because it may last for weeks.
+                if let (None, Some(warning)) = (state.missing_input(), outcome.state.missing_input()) {
+                    warn!(group = group.name, name = group.rules[at].name(), warning, "Rule has incomplete input");
+                }
                 *state = RuleState { failing_since: None, ..outcome.state };
                 series.insert(at, outcome.series);
                 if let Some(err) = &state.limit_error {
@@ -138,6 +144,7 @@ pub(super) fn accept(
             Err(error) => {
                 state.fail(group, &group.rules[at], &error);
                 state.failing_since.get_or_insert(begun_at);
+                state.input_warnings.clear();
                 iteration.failures += 1;
             }
         }

@@ -188,7 +188,7 @@ impl Store for TemplateStore<'_> {
             let result = query.await.map_err(|error| error.to_string())?;
             let element =
                 |(at, point): &(usize, Point)| Element { labels: result.series[*at].clone(), point: point.clone() };
-            Ok(RuleInput { elements: result.steps[0].iter().map(element).collect(), lookback_warning: None })
+            Ok(RuleInput { elements: result.steps[0].iter().map(element).collect(), warnings: Vec::new() })
         })
     }
 

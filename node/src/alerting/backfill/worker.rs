@@ -155,7 +155,7 @@ impl Worker {
                 progress.rule_error = shortened(&format!("{}: {error}", planned.rule().name()));
             }
             if ["", RECORDED_WARNING, DISPLACED_WARNING].contains(&progress.rule_error.as_str()) {
-                match warning.or(history.warnings().pop_first()) {
+                match warning.or(history.warnings().into_iter().next()) {
                     Some(warning) => progress.rule_error = shortened(&format!("warning: {warning}")),
                     None if has_left_out => RECORDED_WARNING.clone_into(&mut progress.rule_error),
                     None if has_displaced => DISPLACED_WARNING.clone_into(&mut progress.rule_error),

@@ -9,8 +9,7 @@ use parking_lot::Mutex;
 use pharos_memory::{Account, MemoryError, MemoryKind};
 use pharos_model::TenantId;
 use pharos_model::vector::Point;
-use pharos_query::annotation::{is_about_lost_file, is_about_remote_store};
-use pharos_query::{Engine, QueryError, QueryOptions, QueryOutcome, QueryRange, Series, Value};
+use pharos_query::{Engine, QueryError, QueryOptions, QueryOutcome, QueryRange, Series, Value, Warning, WarningKind};
 use pharos_rules::replay::{History, Inputs, Overlay, RangeResult, ReplayError, Steps};
 
 use super::overlay::{HiddenSeries, RuleOverlay};
@@ -30,7 +29,7 @@ pub(crate) struct ClusterHistory {
     options: QueryOptions,
     memory: Account,
     reserved_bytes: Mutex<usize>,
-    warnings: Mutex<BTreeSet<String>>,
+    warnings: Mutex<BTreeSet<Warning>>,
     hidden: Arc<HiddenSeries>,
     is_backfill: bool,
 }
@@ -55,9 +54,9 @@ impl ClusterHistory {
         Self { is_backfill: true, ..self }
     }
 
-    /// Returns the warnings of the queries so far.
-    pub(crate) fn warnings(&self) -> BTreeSet<String> {
-        self.warnings.lock().iter().cloned().chain(self.hidden.warning()).collect()
+    /// Returns the warnings of the queries so far, with those about their input first.
+    pub(crate) fn warnings(&self) -> Vec<String> {
+        self.warnings.lock().iter().map(Warning::to_string).chain(self.hidden.warning()).collect()
     }
 
     async fn evaluate(&self, text: &str, steps: Steps, overlay: Overlay) -> Result<QueryOutcome, ReplayError> {
@@ -97,8 +96,10 @@ impl History for ClusterHistory {
                 check_complete(&outcome.warnings)?;
             }
             let mut warnings = self.warnings.lock();
-            outcome.warnings.truncate(WARNINGS_MAX - warnings.len());
             warnings.extend(outcome.warnings.drain(..));
+            while warnings.len() > WARNINGS_MAX {
+                warnings.pop_last();
+            }
             by_step(outcome, steps)
         })
     }
@@ -119,19 +120,17 @@ impl History for ClusterHistory {
     }
 }
 
-fn check_complete(warnings: &[String]) -> Result<(), ReplayError> {
-    if let Some(failure) = warnings.iter().find(|warning| is_about_remote_store(warning)) {
-        return Err(ReplayError::Unavailable(failure.clone()));
+fn check_complete(warnings: &[Warning]) -> Result<(), ReplayError> {
+    let find = |kind: WarningKind| warnings.iter().find(|warning| warning.kind == kind).map(Warning::to_string);
+    if let Some(failure) = find(WarningKind::RemoteStore) {
+        return Err(ReplayError::Unavailable(failure));
     }
-    warnings
-        .iter()
-        .find(|warning| is_about_lost_file(warning))
-        .map_or(Ok(()), |lost| Err(ReplayError::Failed(lost.clone())))
+    find(WarningKind::LostFile).map_or(Ok(()), |lost| Err(ReplayError::Failed(lost)))
 }
 
 pub(crate) fn replay_error(error: QueryError) -> ReplayError {
     match error {
-        QueryError::Execution(text) if is_about_remote_store(&text) => ReplayError::Unavailable(text),
+        QueryError::RemoteStore(text) => ReplayError::Unavailable(text),
         QueryError::Parse(_) | QueryError::Execution(_) => ReplayError::Failed(error.to_string()),
         QueryError::TooManySamples { .. }
         | QueryError::MemoryLimit { .. }

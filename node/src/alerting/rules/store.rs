@@ -15,12 +15,13 @@ use pharos_model::vector::{Element, Point};
 use pharos_model::{LabelSet, Layout, Matcher, ReadScope, Sample, TenantId, TimeRange, TimestampMs, partition};
 use pharos_promql::{Expr, parse_expr};
 use pharos_query::engine::{QueryOrigin, Reader};
-use pharos_query::{Engine, QueryOptions, SharedScans, Value, VectorElement};
+use pharos_query::{Engine, QueryOptions, SharedScans, Value, VectorElement, Warning, WarningKind};
 use pharos_replica::leader_costs::{RuleCosts, RuleGroupCost};
 use pharos_replica::outage::Outage;
 use pharos_rules::configured_group::ConfiguredGroup;
 use pharos_rules::emergency_alerts::EmergencyAlerts;
 use pharos_rules::group::Rule;
+use pharos_rules::input_warning::{InputWarning, InputWarningKind};
 use pharos_rules::store::{NewSample, RejectedSample, RuleInput, Store, markers};
 
 use super::outage_reads::OutageReads;
@@ -81,14 +82,14 @@ impl Store for ClusterStore {
                 None => self.engine.instant(&self.tenant, expression, at, options).await,
             };
             let outcome = outcome.map_err(|error| self.node.counted(error).to_string())?;
-            if outcome.warnings.iter().any(|warning| dropping::is_about_dropped_selector(warning)) {
+            if outcome.warnings.iter().any(|warning| warning.kind == WarningKind::AllDropped) {
                 Box::pin(self.check_dropped(expression, at)).await?;
             }
             let elements = elements(outcome.value)?;
             if let Some(cost) = &self.group_cost {
                 cost.add_query(at, outcome.stats.peak_samples, elements.len());
             }
-            Ok(RuleInput { elements, lookback_warning: outcome.lookback_warning })
+            Ok(RuleInput { elements, warnings: outcome.warnings.into_iter().filter_map(input_warning).collect() })
         })
     }
 
@@ -180,6 +181,25 @@ fn new_sample((labels, newest): (LabelSet, Newest)) -> NewSample {
         NewestValue::Histogram(histogram) => Point::Histogram(histogram),
     };
     NewSample { labels, ts: newest.ts, point }
+}
+
+/// Returns what a warning says about the input of a rule. Like Prometheus, a rule ignores those about its expression.
+fn input_warning(Warning { kind, text }: Warning) -> Option<InputWarning> {
+    use WarningKind as K;
+    let kind = match kind {
+        K::Partial
+        | K::RemoteStore
+        | K::LostFile
+        | K::Expired
+        | K::Undercount
+        | K::Truncated
+        | K::Unknown
+        | K::Lookback => InputWarningKind::Missing,
+        K::Downsampled => InputWarningKind::Estimated,
+        K::AllDropped | K::SomeDropped => InputWarningKind::Dropped,
+        K::MixedKinds | K::PromQl => return None,
+    };
+    Some(InputWarning { kind, text })
 }
 
 impl ClusterStore {

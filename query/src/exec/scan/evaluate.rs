@@ -19,9 +19,7 @@ use crate::functions::{FunctionAnnotations, HistogramSamples, PointsOut};
 use crate::plan::{NameRule, Op, Read, Scan, TimeShift};
 use crate::resolution::lookback::WideLookback;
 use crate::source::{SampleColumns, SeriesBatch};
-
-const MAY_UNDERCOUNT: &str = "PromQL warning: counts and sums may be too low: some samples arrived after the raw samples \
-                              of their time had expired, and cannot be told from duplicates";
+use crate::warning::Warning;
 
 /// An evaluator that processes series one at a time.
 pub(super) struct Evaluator {
@@ -119,7 +117,7 @@ impl Evaluator {
             Kernel::Range(range) => {
                 let omissions = series.omissions(i);
                 if omissions.may_undercount {
-                    query.annotations.warn(MAY_UNDERCOUNT.to_owned(), self.call.span);
+                    query.annotations.warn(Warning::undercount().in_promql(), self.call.span);
                 }
                 if omissions.condensed_samples > 0 {
                     // They are in the window of every step.

@@ -28,7 +28,7 @@ pub(super) async fn evaluate(context: &SqlContext, call: PromqlCall) -> Result<Q
     if matches!(outcome.value, Value::String { .. }) {
         return Err(QueryError::Parse("the expression of promql() must not be a string".into()));
     }
-    outcome.warnings.iter().for_each(|text| context.query.annotations.warn(text.as_str(), Span::default()));
+    outcome.warnings.iter().for_each(|warning| context.query.annotations.warn(warning.clone(), Span::default()));
     Ok(outcome)
 }
 

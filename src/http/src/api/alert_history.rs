@@ -18,8 +18,9 @@ use pharos_replica::off_thread;
 use pharos_write::tenant_limits::CheckedQuery;
 use serde_json::{Value as Json, json};
 
-use super::warned;
+use super::json_response;
 use crate::error::ApiError;
+use crate::json::read_body;
 use crate::params::Params;
 use crate::patterns::parse_params;
 use crate::read_scope::{Scope, lookback_warnings};
@@ -59,7 +60,7 @@ pub(super) async fn alert_history(
         history.restore_overwritten_labels();
         let mut data = render(&history, range, read, limit);
         data["recording"] = app.flags.alertmanager.records_history.into();
-        warned(&data, &warnings)
+        json_response(read_body(&data, &warnings, &[]))
     };
     Ok(off_thread(render).await)
 }

@@ -16,7 +16,7 @@ use pharos_query::plan::PlanEstimate;
 use serde_json::{Value, json};
 
 use super::super::error::ApiError;
-use super::super::json::data_body;
+use super::super::json::read_body;
 use super::super::params::Params;
 use super::json_response;
 use super::query::{check_limits, options, resolution, steps};
@@ -44,7 +44,7 @@ pub(crate) async fn explain(
     check_limits(&app, &scope, &params, range).await?;
     let explanation = app.engine.explain(scope.first(), request, options).await.map_err(|it| app.node.counted(it))?;
     let plan = tree(&explanation.plan, &app.node.id().0.to_string());
-    Ok(json_response(data_body(&plan, &explanation.warnings, &explanation.infos)))
+    Ok(json_response(read_body(&plan, &explanation.warnings, &explanation.infos)))
 }
 
 /// Converts an operator and its children to JSON. `node` is the node on which operators without workers ran.

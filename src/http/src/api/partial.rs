@@ -8,7 +8,7 @@ use futures::future::BoxFuture;
 use http::{HeaderValue, header};
 use pharos_model::ReadScope;
 use pharos_node::{App, Completeness};
-use pharos_query::{QueryError, QueryOptions, QueryOutcome};
+use pharos_query::{QueryError, QueryOptions, QueryOutcome, Warning};
 use pharos_replica::outage::Outage;
 
 use crate::params::Params;
@@ -29,7 +29,7 @@ pub(super) async fn evaluate<'a>(
     params: &Params,
     options: QueryOptions,
     query: impl Fn(QueryOptions) -> BoxFuture<'a, Result<QueryOutcome, QueryError>>,
-) -> Result<(QueryOutcome, Vec<String>), QueryError> {
+) -> Result<(QueryOutcome, Vec<Warning>), QueryError> {
     let timeout = options.timeout.unwrap_or(Duration::MAX).min(app.flags.query_timeout);
     let read = |outage: Option<Arc<Outage>>| {
         query(QueryOptions { source: outage.map(|outage| app.node.source_during(&outage)), ..options.clone() })
@@ -38,7 +38,7 @@ pub(super) async fn evaluate<'a>(
 }
 
 /// Keeps proxies and query frontends from caching a response that has `gaps`.
-pub(super) fn uncached_if_partial(mut response: Response, gaps: &[String]) -> Response {
+pub(super) fn uncached_if_partial(mut response: Response, gaps: &[impl AsRef<str>]) -> Response {
     if !gaps.is_empty() {
         response.headers_mut().insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
     }

@@ -13,7 +13,7 @@ use pharos_node::{App, IndexRequest};
 use pharos_promql::ast::Expr;
 use pharos_query::engine::{QueryRange, Reader};
 use pharos_query::resolution::{Resolution, UnknownResolution};
-use pharos_query::{QueryOptions, QueryOutcome, Value};
+use pharos_query::{QueryOptions, QueryOutcome, Value, Warning};
 use pharos_remote_read::PATH_HEADER;
 use pharos_replica::outage::Outage;
 use pharos_write::tenant_limits::{CheckedQuery, spellings};
@@ -101,11 +101,12 @@ pub(super) async fn check_limits(
     Ok(())
 }
 
-fn respond(mut outcome: QueryOutcome, gaps: &[String], stats: StatsDetail, params: &Params) -> Response {
+fn respond(mut outcome: QueryOutcome, gaps: &[Warning], stats: StatsDetail, params: &Params) -> Response {
     let is_exact = params.get("exact_histograms") == Some("true");
     let writer: json::HistogramWriter = if is_exact { json::write_exact_histogram } else { json::write_histogram };
+    let warnings_max = if params.get("all_warnings") == Some("true") { usize::MAX } else { json::ANNOTATIONS_MAX };
     outcome.warnings.extend_from_slice(gaps);
-    uncached_if_partial(json_response(json::query_response(outcome, stats, writer)), gaps)
+    uncached_if_partial(json_response(json::query_response(outcome, stats, writer, warnings_max)), gaps)
 }
 
 /// Returns the views that have passed the request on.

@@ -12,9 +12,9 @@ use pharos_model::labels::quote;
 use pharos_model::{LabelSet, Matcher, ReadScope, StringList, TimeRange};
 use pharos_node::views::{Found, LookupKind, ViewLookup};
 use pharos_node::{App, Completeness, IndexRequest};
-use pharos_query::QueryError;
 use pharos_query::engine::Reader;
 use pharos_query::source::RemoteSelector;
+use pharos_query::{QueryError, Warning, WarningKind};
 use pharos_replica::outage::Outage;
 
 use super::super::error::ApiError;
@@ -103,7 +103,7 @@ struct SeriesRequest {
 struct FinishedRead {
     memory: Arc<Account>,
     /// The warnings about an outage.
-    gaps: Vec<String>,
+    gaps: Vec<Warning>,
 }
 
 impl SeriesRequest {
@@ -169,7 +169,7 @@ impl SeriesRequest {
 
     /// Returns the matching series of this cluster and of the remote read endpoints, with the warnings of those
     /// endpoints.
-    async fn series(&self, app: &App, lookup: IndexRequest) -> Result<(Vec<LabelSet>, Vec<String>), QueryError> {
+    async fn series(&self, app: &App, lookup: IndexRequest) -> Result<(Vec<LabelSet>, Vec<Warning>), QueryError> {
         let selector = |matchers: &Vec<Matcher>| RemoteSelector { matchers: matchers.clone(), range: self.range };
         let selectors: Vec<_> = self.matcher_sets.iter().map(selector).collect();
         let (more, warnings) = app.remote_read_clients.series(&self.scope, &selectors, &lookup.memory).await?;
@@ -184,13 +184,14 @@ impl SeriesRequest {
 
     /// Returns a warning if remote read endpoints may have more labels, because the remote read protocol cannot query
     /// labels.
-    async fn labels_elsewhere(&self, app: &App) -> Result<Option<String>, ApiError> {
+    async fn labels_elsewhere(&self, app: &App) -> Result<Option<Warning>, ApiError> {
         let may_be = app.remote_read_clients.may_have(&self.scope, self.range).await?;
-        Ok(may_be.then(|| "the result does not include labels from remote_read endpoints".to_owned()))
+        let text = "the result does not include labels from remote_read endpoints";
+        Ok(may_be.then(|| Warning::new(WarningKind::RemoteStore, text)))
     }
 
     /// Builds the response, which stays charged to the memory of the read until it is sent.
-    fn respond(&self, app: &App, list: impl List, mut warnings: Vec<String>, read: FinishedRead) -> Response {
+    fn respond(&self, app: &App, list: impl List, mut warnings: Vec<Warning>, read: FinishedRead) -> Response {
         warnings.extend_from_slice(&read.gaps);
         warnings.extend(lookback_warnings(&self.scope, &self.matcher_sets, self.range.start_ms));
         warnings.extend(app.observe_read(&self.scope, Reader::Lookup, &self.matcher_sets));

@@ -4,8 +4,12 @@ use std::convert::Infallible;
 
 use axum::body::Body;
 use pharos_model::{LabelSet, StringList};
+use pharos_query::Warning;
 
-use super::{PIECE_BYTES, SPARE_BYTES, write_annotations, write_comma, write_labels, write_string};
+use super::{
+    ANNOTATIONS_MAX, PIECE_BYTES, SPARE_BYTES, write_annotations, write_comma, write_labels, write_string,
+    write_warnings,
+};
 
 /// A list that can be serialized as a response.
 pub(crate) trait List: Send + 'static {
@@ -44,7 +48,7 @@ impl List for Vec<LabelSet> {
 }
 
 /// Returns the body of a success response whose data is a list.
-pub(crate) fn list_response(list: impl List, warnings: Vec<String>, infos: Vec<String>) -> Body {
+pub(crate) fn list_response(list: impl List, warnings: Vec<Warning>, infos: Vec<String>) -> Body {
     let mut pieces = Pieces { list, warnings, infos, next: Next::Beginning };
     let first = pieces.next().expect("a list has a beginning");
     if pieces.next == Next::Nothing {
@@ -57,7 +61,7 @@ pub(crate) fn list_response(list: impl List, warnings: Vec<String>, infos: Vec<S
 /// An iterator over a serialized list in pieces of about [`PIECE_BYTES`].
 struct Pieces<T> {
     list: T,
-    warnings: Vec<String>,
+    warnings: Vec<Warning>,
     infos: Vec<String>,
     next: Next,
 }
@@ -84,7 +88,7 @@ impl<T: List> Pieces<T> {
             }
             Next::Item(_) => {
                 out.push(b']');
-                write_annotations(out, "warnings", "warning", &self.warnings);
+                write_warnings(out, &self.warnings, ANNOTATIONS_MAX);
                 write_annotations(out, "infos", "info", &self.infos);
                 out.push(b'}');
                 Next::Nothing
@@ -111,7 +115,7 @@ mod tests {
     use super::*;
 
     fn pieces(list: impl List, warnings: &[&str]) -> Vec<Vec<u8>> {
-        let warnings = warnings.iter().map(|text| (*text).to_owned()).collect();
+        let warnings = warnings.iter().map(|text| Warning::from_other_server((*text).to_owned())).collect();
         Pieces { list, warnings, infos: Vec::new(), next: Next::Beginning }.collect()
     }
 

@@ -57,6 +57,6 @@ impl Run {
             let instance = number("instance");
             found.extend(series.samples.iter().map(|sample| (Key { sender, instance, ts: sample.ts }, sample.value)));
         }
-        Ok((found, outcome.warnings.iter().any(|warning| warning.contains("may be too low"))))
+        Ok((found, outcome.warnings.iter().any(|warning| warning.kind == pharos_query::WarningKind::Undercount)))
     }
 }

@@ -32,7 +32,9 @@ mod state_machine;
 #[cfg(test)]
 mod tests;
 
-pub use backfills::{Backfill, BackfillChange, BackfillProgress, BackfillState, Backfills, GroupSchedule};
+pub use backfills::{
+    Backfill, BackfillChange, BackfillProgress, BackfillState, Backfills, GroupSchedule, SkippedPeriod,
+};
 pub use client::{
     DocumentError, MemberChange, MetaClient, MetaError, PlacementChange, PlacementError, SilenceError, SwapError,
 };

@@ -41,7 +41,7 @@ use self::cached::ResultsCache;
 pub use self::explain::{ExplainRequest, ExplainTimes, Explained, Explanation, OnWorker};
 use self::gate::Gate;
 pub use self::gate::{GatedRequest, Permit, RequestGate};
-pub use self::inputs::ExpressionInputs;
+pub use self::inputs::{ExpressionInputs, SelectorWindow};
 pub use self::log::{Caller, EndedQuery, QueryLog, QueryOrigin};
 pub use self::metrics::Metrics;
 pub use self::observer::{ReadObserver, Reader};

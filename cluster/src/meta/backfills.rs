@@ -47,11 +47,32 @@ pub struct BackfillProgress {
     /// The results of all evaluations before this time are stored.
     pub next_ms: i64,
     pub samples: u64,
+    /// Includes the skipped evaluations, so that clients which do not know those still report a failure.
     pub failed_evaluations: u64,
-    /// The error of one of the failed evaluations, or else a warning of a query.
+    /// The error of one of the failed evaluations, or else a skipped period, or else a warning of a query.
     pub rule_error: String,
     /// Why the job has failed or is being retried.
     pub error: String,
+    /// The evaluations whose results were not stored, because their input is incomplete.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub skipped_evaluations: u64,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub skipped: Vec<SkippedPeriod>,
+}
+
+fn is_zero(count: &u64) -> bool {
+    *count == 0
+}
+
+/// Evaluation times for which a backfill has stored nothing.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SkippedPeriod {
+    /// The name of the rule. It is empty if the period encloses those of several rules, for which the list had no room.
+    pub rule: String,
+    /// The first and the last evaluation time.
+    pub start_ms: i64,
+    pub end_ms: i64,
+    pub reason: String,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -176,4 +176,6 @@ features! {
     WholeScrapes = 10,
     /// Replicas compare a running hash of the entries that they have applied.
     LogHashes = 10,
+    /// The progress of a backfill lists the periods that it has skipped.
+    SkippedBackfillPeriods = 10,
 }

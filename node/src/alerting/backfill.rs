@@ -2,6 +2,7 @@
 //! to which the job hashes runs it.
 
 mod plan;
+mod skipped;
 mod worker;
 mod write;
 

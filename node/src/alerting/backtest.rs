@@ -21,7 +21,7 @@ use pharos_rules::replay::{Coverage, Plan, Replay, ReplayError, Request};
 pub use self::gate::BacktestGate;
 use self::notifications::Notifications;
 pub use self::report::Report;
-use super::replay::{ClusterHistory, ReplayRefused, check_limits, context, loaded_groups, on_own_thread};
+use super::replay::{ClusterHistory, ReplayRefused, StoredGaps, check_limits, context, loaded_groups, on_own_thread};
 use crate::App;
 
 const MINUTES_MAX: u64 = 10;
@@ -95,6 +95,8 @@ impl Backtest {
         } else if notifications.is_none() {
             report.warnings.push("notifications are not shown, because no Alertmanager is configured".to_owned());
         }
+        let incomplete = StoredGaps::read(app, &self.tenant).await?.incomplete_slots(&plan, self.range.start_ms);
+        report.warnings.extend(warnings::about_gaps(&plan, &incomplete.periods(&plan, self.range)));
         report.warnings.extend(warnings::about_data(&plan, &coverage.missing_data(&history).await?));
         report.warnings.extend(warnings::about_templates(&plan, replay.counts()));
         let others = plan.rules.iter().filter(|planned| !self.has_file_of(&planned.group));

@@ -1,6 +1,7 @@
 //! What backtests and backfills share: access to a tenant's history, and the thread on which a replay runs.
 
 mod error;
+mod gaps;
 mod groups;
 mod history;
 mod overlay;
@@ -15,6 +16,7 @@ use pharos_write::tenant_limits::{CheckedQuery, LimitError, spellings};
 use tokio::runtime::Handle;
 
 pub use self::error::ReplayRefused;
+pub(super) use self::gaps::StoredGaps;
 pub use self::groups::RuleSet;
 pub(super) use self::groups::{loaded_groups, parse};
 pub(super) use self::history::{ClusterHistory, replay_error};

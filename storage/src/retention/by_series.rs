@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use pharos_model::matcher::all_match;
+use pharos_model::selector::{implies, may_overlap};
 use pharos_model::{LabelSet, Matcher, TimestampMs};
 use roaring::RoaringBitmap;
 
@@ -57,6 +58,18 @@ impl SeriesRetention {
     /// Returns the shortest retention of any rule, or `None` if that is forever.
     pub fn shortest_ms(&self) -> Option<i64> {
         (0..=self.selectors.len()).filter_map(|rule| self.keep_ms(rule)).min()
+    }
+
+    /// Returns for how long all series of a selector are certain to be kept, or `None` if that is forever.
+    pub fn shortest_for_ms(&self, selector: &[Matcher]) -> Option<i64> {
+        let covers = |rule: &&SelectorRetention| rule.matchers.iter().all(|matcher| implies(selector, matcher));
+        // A series that matches further rules is kept no shorter, and the default does not apply to it.
+        if let Some(keep_ms) = self.selectors.iter().filter(covers).map(|rule| rule.keep_ms).reduce(longer) {
+            return keep_ms;
+        }
+
+        let overlapping = self.selectors.iter().filter(|rule| may_overlap(&rule.matchers, selector));
+        overlapping.filter_map(|rule| rule.keep_ms).chain(self.default_ms).min()
     }
 
     /// Returns rules that keep each series at least as long as either of the two does. Where different selectors
@@ -166,6 +179,17 @@ mod tests {
         let rules = SeriesRetention { selectors, default_ms: Some(15) };
         let keep = |job| rules.keep_ms(rules.rule_of(&LabelSet::from_pairs([("job", job)])));
         assert_eq!([keep("a"), keep("b"), keep("c"), keep("d")], [Some(10), Some(20), None, Some(15)]);
+    }
+
+    #[test]
+    fn a_selector_has_the_shortest_retention_that_any_of_its_series_may_have() {
+        let selectors = vec![selector("a|b", Some(10)), selector("b|c", Some(20)), selector("d", None)];
+        let rules = SeriesRetention { selectors, default_ms: Some(15) };
+        let keep = |job| rules.shortest_for_ms(&selector(job, None).matchers);
+        assert_eq!(
+            ["a", "b", "d", "e", "c|e", ".+"].map(keep),
+            [Some(10), Some(20), None, Some(15), Some(15), Some(10)]
+        );
     }
 
     #[test]

@@ -25,6 +25,8 @@ interface Job {
   progress: number;
   samples: number;
   failedEvaluations: number;
+  skippedEvaluations?: number;
+  skipped?: { rule: string; start: number; end: number; reason: string }[];
   ruleError?: string | null;
   error?: string | null;
 }
@@ -42,6 +44,8 @@ export function Backfills({ views }: { views: ComponentChildren }) {
 function JobCard({ job, onChanged }: { job: Job; onChanged: () => void }) {
   const [error, setError] = useState<string>();
   const cancel = () => remove(`rules/backfills/${job.id}`).then(onChanged, (reason: Error) => setError(reason.message));
+  const skipped = job.skippedEvaluations ?? 0;
+  const failed = job.failedEvaluations - skipped;
   return <section class="card" aria-label={`Backfill ${job.id}`}>
     <div class="card-head">
       <Pill tone={TONES[job.state]}>{job.state}</Pill> <h2>{job.file || "(no name)"}</h2>
@@ -49,7 +53,10 @@ function JobCard({ job, onChanged }: { job: Job; onChanged: () => void }) {
       {may("admin") && (job.state === "queued" || job.state === "running") && <button type="button" onClick={cancel}>Cancel</button>}
     </div>
     <div class="row"><progress value={job.progress} aria-label="Progress" /> {many(job.samples, "sample")} written, until {shownTime(job.filledUntil)}</div>
-    {job.ruleError && <Note kind="warning">{job.failedEvaluations > 0 && `${many(job.failedEvaluations, "evaluation")} failed: `}{job.ruleError}</Note>}
+    {job.ruleError && (failed > 0 || skipped === 0) && <Note kind="warning">{failed > 0 && `${many(failed, "evaluation")} failed: `}{job.ruleError}</Note>}
+    {job.skipped?.map(({ rule, start, end, reason }, at) => <Note key={at} kind="warning">
+      Skipped {rule || "other rules at times"} from {shownTime(start)} to {shownTime(end)}: {reason}.
+    </Note>)}
     {(error ?? job.error) && <Note kind="error">{error ?? job.error}</Note>}
   </section>;
 }

@@ -6,7 +6,7 @@ use std::ops::Range;
 
 use futures::future::BoxFuture;
 use pharos_model::vector::Point;
-use pharos_model::{LabelSet, Matcher, TimestampMs};
+use pharos_model::{LabelSet, Matcher, TimeRange, TimestampMs};
 use tokio::task::coop::consume_budget;
 
 use super::RESIZE_FACTOR;
@@ -39,6 +39,17 @@ pub struct Inputs {
     pub selectors: Vec<(Vec<Matcher>, i64)>,
     /// Whether a range query would give other results than instant queries, as with `@ end()`.
     pub needs_instant_queries: bool,
+    /// The matchers of each selector, and the times of the samples that it may read.
+    pub windows: Vec<(Vec<Matcher>, Window)>,
+}
+
+/// The times of the samples that one evaluation of a selector may read.
+#[derive(Clone, Copy, Debug)]
+pub enum Window {
+    /// Relative to the evaluation time.
+    Moving(TimeRange),
+    /// The same for all evaluations, because of an `@`.
+    Pinned(TimeRange),
 }
 
 /// Evenly spaced times. There is at least one.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use pharos_model::labels::METRIC_NAME;
 use pharos_model::{Matcher, TimeRange, TimestampMs};
 
-use super::history::{History, Inputs};
+use super::history::{History, Inputs, Window};
 use super::output::may_write;
 use crate::configured_group::ConfiguredGroup;
 use crate::group::Rule;
@@ -52,6 +52,7 @@ pub struct PlannedRule {
     /// The longest of those times among this rule's readers, if it has any.
     pub(super) read_for_ms: Option<i64>,
     pub(super) selectors: Vec<(Vec<Matcher>, i64)>,
+    pub(super) windows: Vec<(Vec<Matcher>, Window)>,
     pub(super) needs_instant_queries: bool,
 }
 
@@ -152,7 +153,7 @@ impl Plan {
     }
 
     /// Returns for each rule whether the rule `at` depends on it.
-    fn transitive_inputs(&self, at: usize) -> Vec<bool> {
+    pub(super) fn transitive_inputs(&self, at: usize) -> Vec<bool> {
         let (mut found, mut pending) = (vec![false; self.rules.len()], vec![at]);
         while let Some(reader) = pending.pop() {
             let reads = self.rules[reader].reads.keys().copied();
@@ -178,7 +179,7 @@ fn needed_rules(
             continue;
         }
         let (group, position, rule) = all[at];
-        let Inputs { selectors, needs_instant_queries } =
+        let Inputs { selectors, needs_instant_queries, windows } =
             history.inputs(rule.source()).map_err(|error| format!("rule {}: {error}", rule.name()))?;
         let offset_ms = group.group.query_offset_ms.unwrap_or(0);
         let read = |other: usize| Some((other, reach_ms(&selectors, all[other].2)?.saturating_add(offset_ms)));
@@ -193,7 +194,16 @@ fn needed_rules(
         let (group, start_ms) = (Arc::clone(group), request.range.start_ms - request.overlap_ms);
         needed.insert(
             at,
-            PlannedRule { group, position, start_ms, reads, read_for_ms: None, selectors, needs_instant_queries },
+            PlannedRule {
+                group,
+                position,
+                start_ms,
+                reads,
+                read_for_ms: None,
+                selectors,
+                windows,
+                needs_instant_queries,
+            },
         );
     }
     let indexes: BTreeMap<usize, usize> = needed.keys().copied().zip(0..).collect();
@@ -212,12 +222,14 @@ fn recorded_name(rule: &Rule) -> Option<&str> {
     matches!(rule, Rule::Recording(_)).then(|| rule.name())
 }
 
-/// Returns how far back the selectors read the series of a rule, if they read them. A selector without a metric name
-/// does not count, because it would make its rule depend on all rules, including itself.
+/// Returns how far back the selectors read the series of a rule, if they read them.
 fn reach_ms(selectors: &[(Vec<Matcher>, i64)], rule: &Rule) -> Option<i64> {
-    let selects = |matchers: &[Matcher]| {
-        matchers.iter().any(|matcher| matcher.name == METRIC_NAME)
-            && may_write(rule, |name, value| matchers.iter().all(|it| it.name != name || it.matches(value)))
-    };
-    selectors.iter().filter(|(matchers, _)| selects(matchers)).map(|(_, reach_ms)| *reach_ms).max()
+    selectors.iter().filter(|(matchers, _)| selects(matchers, rule)).map(|(_, reach_ms)| *reach_ms).max()
+}
+
+/// Returns whether a selector reads the series of a rule. One without a metric name does not count, because it would
+/// make its rule depend on all rules, including itself.
+pub(super) fn selects(matchers: &[Matcher], rule: &Rule) -> bool {
+    matchers.iter().any(|matcher| matcher.name == METRIC_NAME)
+        && may_write(rule, |name, value| matchers.iter().all(|it| it.name != name || it.matches(value)))
 }

@@ -8,6 +8,7 @@ use pharos_model::time::rfc3339;
 use pharos_model::vector::Point;
 use pharos_model::{LabelSet, Matcher, TimestampMs};
 
+use super::gaps::IncompleteSlots;
 use super::history::{History, Parts, ReplayError, Steps, selector_text};
 use super::output::{MARKER_SHIFT_MS, Output, Overlay};
 use super::plan::Plan;
@@ -33,6 +34,17 @@ impl<'a> Unrecorded<'a> {
             unrecorded.mark(plan, history, own, false).await?;
         }
         Ok(unrecorded)
+    }
+
+    /// Also leaves out the results of the incomplete slots.
+    pub fn skip(&mut self, plan: &Plan, incomplete: &IncompleteSlots) {
+        let output = self.output;
+        let offset_ms = plan.rules[output.rule].offset_ms();
+        for (series, flags) in output.series.iter().zip(&mut self.left_out) {
+            for ((ts, _), is_left_out) in series.samples.iter().zip(flags) {
+                *is_left_out |= incomplete.kind_at(output.rule, ts + offset_ms).is_some();
+            }
+        }
     }
 
     pub fn has_left_out(&self) -> bool {

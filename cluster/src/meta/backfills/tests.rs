@@ -26,6 +26,15 @@ fn the_commands_of_protocol_7_lead_to_its_checkpoint_even_if_they_are_repeated()
 }
 
 #[test]
+fn the_progress_of_protocol_10_keeps_its_skipped_periods() {
+    let kept = include_str!("progress-protocol-10.json").trim_end();
+    let progress: BackfillProgress = serde_json::from_str(kept).unwrap();
+    assert_eq!((progress.skipped_evaluations, progress.skipped[0].end_ms), (3, 3000));
+    assert_eq!(serde_json::to_string(&progress).unwrap(), kept);
+    assert!(!serde_json::to_string(&BackfillProgress::default()).unwrap().contains("skipped"));
+}
+
+#[test]
 fn a_report_cannot_move_a_job_backwards_revive_it_or_reach_another_tenant() {
     let mut jobs = Backfills::clone(&checkpoint().backfills);
     for (tenant, id, next_ms) in [("a", "1", 4999), ("a", "2", 7000), ("b", "1", 7000)] {

@@ -1,6 +1,7 @@
 //! Runs this node's backfill jobs, one at a time and in turns.
 //!
-//! Invariant: progress is reported only after the samples before it have been acknowledged.
+//! Invariants: progress is reported only after the samples before it have been acknowledged. No result is stored whose
+//! input had a gap before or after it was computed.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,19 +10,19 @@ use pharos_cluster::meta::{Backfill, BackfillChange, BackfillProgress, BackfillS
 use pharos_model::causes::with_causes;
 use pharos_model::supervisor::{Need, catch_panic};
 use pharos_model::time::rfc3339;
-use pharos_model::{LabelSet, ReadScope, TenantId, TimeRange, TimestampMs, metrics};
+use pharos_model::{Feature, LabelSet, ReadScope, TenantId, TimeRange, TimestampMs, metrics};
 use pharos_query::QueryOptions;
 use pharos_replica::ownership::OwnedPartitions;
 use pharos_rules::manager::Leadership;
-use pharos_rules::replay::{Comparison, Replay, ReplayError, Unrecorded};
+use pharos_rules::replay::{Comparison, IncompletePeriod, Plan, Replay, ReplayError, Unrecorded};
 use pharos_watch::Latest;
 use prometheus::{IntCounter, IntGauge};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-use super::{plan, write};
+use super::{plan, skipped, write};
 use crate::App;
-use crate::alerting::replay::{ClusterHistory, context, on_own_thread};
+use crate::alerting::replay::{ClusterHistory, StoredGaps, context, on_own_thread};
 
 /// How long a job runs before it lets the job of another tenant run.
 const TURN: Duration = Duration::from_secs(60);
@@ -128,6 +129,7 @@ impl Worker {
         let history = ClusterHistory::new(app, tenant.clone(), query_options(app, &tenant)).for_backfill();
         let plan = plan::remaining(app, job, &history).await.map_err(ReplayError::Failed)?;
         let (mut replay, turn_ends) = (Replay::new(&plan, context(app, &tenant, &history)), Instant::now() + TURN);
+        let mut gaps = StoredGaps::read(app, &tenant).await?;
         while let Some(slice) = replay.next_slice().await? {
             let range = TimeRange::new(progress.next_ms, slice.end_ms);
             let mut warning = warning_of(&Comparison::of_surplus(&plan, range, &slice.outputs, &history).await?);
@@ -136,6 +138,12 @@ impl Worker {
                 unrecorded.push(Unrecorded::from_output(&plan, output, &history).await?);
             }
             let has_left_out = unrecorded.iter().any(Unrecorded::has_left_out);
+
+            // Files may have expired while the slice was evaluated, so the gaps are read only now.
+            gaps = StoredGaps::read(app, &tenant).await?.including(&gaps);
+            let skipped_slots = gaps.skipped_slots(&plan, job.start_ms);
+            unrecorded.iter_mut().for_each(|part| part.skip(&plan, &skipped_slots));
+
             let results = unrecorded.iter().flat_map(|part| part.samples());
             let mut samples = write::store(app.node.router(), &tenant, results).await?;
             let mut has_displaced = false;
@@ -148,12 +156,8 @@ impl Worker {
             }
             self.samples.inc_by(samples);
             (progress.next_ms, progress.samples) = (slice.end_ms + 1, progress.samples + samples);
-            (progress.failed_evaluations, progress.error) = (job.progress.failed_evaluations, String::new());
-            for (planned, counts) in plan.rules.iter().zip(replay.counts()) {
-                let Some(error) = &counts.last_error else { continue };
-                progress.failed_evaluations += counts.failures;
-                progress.rule_error = shortened(&format!("{}: {error}", planned.rule().name()));
-            }
+            progress.error.clear();
+            record_missing_results(progress, &job.progress, &plan, &replay, &skipped_slots.periods(&plan, range));
             if ["", RECORDED_WARNING, DISPLACED_WARNING].contains(&progress.rule_error.as_str()) {
                 match warning.or(history.warnings().into_iter().next()) {
                     Some(warning) => progress.rule_error = shortened(&format!("warning: {warning}")),
@@ -173,10 +177,43 @@ impl Worker {
     }
 
     async fn report(&self, job: &Backfill, progress: &BackfillProgress) -> Result<(), ReplayError> {
-        let change =
-            BackfillChange::Report { tenant: job.tenant.clone(), id: job.id.clone(), progress: progress.clone() };
+        let mut progress = progress.clone();
+        if !self.app.node.cluster.supports(Feature::SkippedBackfillPeriods) {
+            progress.skipped_evaluations = 0;
+            progress.skipped.clear();
+        }
+
+        let change = BackfillChange::Report { tenant: job.tenant.clone(), id: job.id.clone(), progress };
         let changed = self.app.node.meta().change_backfill(change).await;
         changed.map(drop).map_err(|error| ReplayError::Unavailable(with_causes(&error)))
+    }
+}
+
+/// Records the periods that a slice has skipped, and the failures so far. The replay has counted those since `resumed`.
+fn record_missing_results(
+    progress: &mut BackfillProgress,
+    resumed: &BackfillProgress,
+    plan: &Plan,
+    replay: &Replay<'_>,
+    periods: &[IncompletePeriod],
+) {
+    for period in periods {
+        progress.skipped_evaluations += period.evaluations;
+        skipped::add(&mut progress.skipped, plan, period);
+    }
+
+    progress.failed_evaluations =
+        resumed.failed_evaluations + (progress.skipped_evaluations - resumed.skipped_evaluations);
+    for (planned, counts) in plan.rules.iter().zip(replay.counts()) {
+        let Some(error) = &counts.last_error else { continue };
+        progress.failed_evaluations += counts.failures;
+        progress.rule_error = shortened(&format!("{}: {error}", planned.rule().name()));
+    }
+
+    if progress.failed_evaluations == progress.skipped_evaluations
+        && let Some(summary) = skipped::summary(&progress.skipped)
+    {
+        progress.rule_error = shortened(&summary);
     }
 }
 

@@ -1,10 +1,22 @@
 //! The warnings that tell a quiet rule from one that could not have fired.
 
 use pharos_model::time::rfc3339;
-use pharos_rules::replay::{MissingData, Plan, PlannedRule, RuleCounts};
+use pharos_rules::replay::{IncompletePeriod, MissingData, Plan, PlannedRule, RuleCounts};
 
 /// Maximum number of warnings of each kind.
 const LISTED_MAX: usize = 20;
+
+pub(super) fn about_gaps(plan: &Plan, periods: &[IncompletePeriod]) -> Vec<String> {
+    let warning = |IncompletePeriod { rule, kind, slots, .. }: &IncompletePeriod| {
+        let start = rfc3339(slots.start_ms);
+        let end = rfc3339(slots.end_ms);
+        format!(
+            "rule {}: the results from {start} to {end} may be wrong, because {kind}",
+            plan.rules[*rule].rule().name()
+        )
+    };
+    listed(periods.iter().map(warning), "periods have incomplete input")
+}
 
 pub(super) fn about_data(plan: &Plan, missing: &MissingData) -> Vec<String> {
     let periods = missing.periods.iter().map(|period| {

@@ -10,7 +10,7 @@ use pharos_memory::{Account, MemoryError, MemoryKind};
 use pharos_model::TenantId;
 use pharos_model::vector::Point;
 use pharos_query::{Engine, QueryError, QueryOptions, QueryOutcome, QueryRange, Series, Value, Warning, WarningKind};
-use pharos_rules::replay::{History, Inputs, Overlay, RangeResult, ReplayError, Steps};
+use pharos_rules::replay::{History, Inputs, Overlay, RangeResult, ReplayError, Steps, Window};
 
 use super::overlay::{HiddenSeries, RuleOverlay};
 use crate::App;
@@ -49,7 +49,7 @@ impl ClusterHistory {
         }
     }
 
-    /// Makes queries read every stored sample or fail, because a second backfill does not correct a stored result.
+    /// Makes queries fail if a remote store does not respond, because a second backfill does not correct a stored result.
     pub(crate) fn for_backfill(self) -> Self {
         Self { is_backfill: true, ..self }
     }
@@ -81,7 +81,14 @@ impl ClusterHistory {
 impl History for ClusterHistory {
     fn inputs(&self, expression: &str) -> Result<Inputs, String> {
         let inputs = self.engine.inputs(expression).map_err(|error| error.to_string())?;
-        Ok(Inputs { selectors: inputs.selectors, needs_instant_queries: inputs.depends_on_range })
+        let windows = self.engine.windows(expression).map_err(|error| error.to_string())?.into_iter();
+        let windows = windows
+            .map(|it| (it.matchers, if it.is_pinned { Window::Pinned(it.range) } else { Window::Moving(it.range) }));
+        Ok(Inputs {
+            selectors: inputs.selectors,
+            needs_instant_queries: inputs.depends_on_range,
+            windows: windows.collect(),
+        })
     }
 
     fn query<'a>(
@@ -93,7 +100,11 @@ impl History for ClusterHistory {
         Box::pin(async move {
             let mut outcome = self.evaluate(expression, steps, overlay).await?;
             if self.is_backfill {
-                check_complete(&outcome.warnings)?;
+                check_remote_stores(&outcome.warnings)?;
+                // These warnings concern a whole range. The job names the slots that they affect, and skips those.
+                outcome
+                    .warnings
+                    .retain(|warning| !matches!(warning.kind, WarningKind::LostFile | WarningKind::Expired));
             }
             let mut warnings = self.warnings.lock();
             warnings.extend(outcome.warnings.drain(..));
@@ -120,12 +131,9 @@ impl History for ClusterHistory {
     }
 }
 
-fn check_complete(warnings: &[Warning]) -> Result<(), ReplayError> {
-    let find = |kind: WarningKind| warnings.iter().find(|warning| warning.kind == kind).map(Warning::to_string);
-    if let Some(failure) = find(WarningKind::RemoteStore) {
-        return Err(ReplayError::Unavailable(failure));
-    }
-    find(WarningKind::LostFile).map_or(Ok(()), |lost| Err(ReplayError::Failed(lost)))
+fn check_remote_stores(warnings: &[Warning]) -> Result<(), ReplayError> {
+    let failure = warnings.iter().find(|warning| warning.kind == WarningKind::RemoteStore);
+    failure.map_or(Ok(()), |failure| Err(ReplayError::Unavailable(failure.to_string())))
 }
 
 pub(crate) fn replay_error(error: QueryError) -> ReplayError {

@@ -31,6 +31,19 @@ struct Job {
     failed_evaluations: u64,
     rule_error: String,
     error: String,
+    /// Nodes of older releases send neither of these fields.
+    #[serde(default)]
+    skipped_evaluations: u64,
+    #[serde(default)]
+    skipped: Vec<SkippedPeriod>,
+}
+
+#[derive(Debug, Deserialize)]
+struct SkippedPeriod {
+    rule: String,
+    start: f64,
+    end: f64,
+    reason: String,
 }
 
 pub(super) fn command() -> Command {
@@ -72,7 +85,7 @@ pub(super) async fn run(client: Client, matches: &ArgMatches) -> anyhow::Result<
     Ok(ExitCode::SUCCESS)
 }
 
-/// Shows a job's progress until it ends. Fails unless all its evaluations have succeeded.
+/// Shows a job's progress until it ends. Fails if any evaluation has failed or was skipped.
 async fn follow(client: &Client, id: &str, matches: &ArgMatches) -> anyhow::Result<()> {
     let mut shown = String::new();
     let job = loop {
@@ -90,6 +103,12 @@ async fn follow(client: &Client, id: &str, matches: &ArgMatches) -> anyhow::Resu
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     };
+
+    for SkippedPeriod { rule, start, end, reason } in &job.skipped {
+        let subject = if rule.is_empty() { "other rules at times" } else { rule.as_str() };
+        eprint_line(format_args!("skipped {subject} from {} to {}: {reason}", time(*start), time(*end)));
+    }
+
     match job.state.as_str() {
         "done" if job.failed_evaluations == 0 => {
             if !job.rule_error.is_empty() {
@@ -97,7 +116,13 @@ async fn follow(client: &Client, id: &str, matches: &ArgMatches) -> anyhow::Resu
             }
             Ok(())
         }
-        "done" => bail!("{} evaluations failed and have no samples: {}", job.failed_evaluations, job.rule_error),
+        "done" if job.failed_evaluations == job.skipped_evaluations => {
+            bail!("{} evaluations were skipped and have no new samples; all others are stored", job.skipped_evaluations)
+        }
+        "done" => {
+            let failures = job.failed_evaluations.saturating_sub(job.skipped_evaluations);
+            bail!("{failures} evaluations failed and have no samples: {}", job.rule_error)
+        }
         "canceled" => bail!("the backfill was canceled"),
         _ => bail!("the backfill has failed: {}", job.error),
     }

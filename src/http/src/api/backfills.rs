@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::extract::{Path, State};
 use axum::response::Response;
-use pharos_cluster::meta::{Backfill, BackfillChange, Backfills};
+use pharos_cluster::meta::{Backfill, BackfillChange, Backfills, SkippedPeriod};
 use pharos_model::TenantId;
 use pharos_node::{App, backfill};
 use serde_json::{Value, json};
@@ -73,6 +73,10 @@ fn status(job: &Backfill, jobs: &Backfills) -> Value {
     let (progress, seconds) = (&job.progress, |ms: i64| ms as f64 / 1000.0);
     let state = if job.is_running() && !jobs.is_current(job) { json!("queued") } else { json!(progress.state) };
     let filled_ms = progress.next_ms.min(job.end_ms);
+    let period = |SkippedPeriod { rule, start_ms, end_ms, reason }: &SkippedPeriod| {
+        let start = seconds(*start_ms);
+        json!({"rule": rule, "start": start, "end": seconds(*end_ms), "reason": reason})
+    };
     json!({
         "id": job.id,
         "file": job.file,
@@ -84,6 +88,8 @@ fn status(job: &Backfill, jobs: &Backfills) -> Value {
         "progress": (filled_ms - job.start_ms) as f64 / (job.end_ms - job.start_ms) as f64,
         "samples": progress.samples,
         "failedEvaluations": progress.failed_evaluations,
+        "skippedEvaluations": progress.skipped_evaluations,
+        "skipped": progress.skipped.iter().map(period).collect::<Vec<_>>(),
         "ruleError": progress.rule_error,
         "error": progress.error,
     })

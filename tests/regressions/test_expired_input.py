@@ -1,0 +1,125 @@
+"""Backfills, backtests and rules whose input has expired. The release took it to be absent, and stored the results."""
+
+import json
+from collections.abc import Iterable
+
+from samples import (
+    ADMIN,
+    HOUR,
+    LIFECYCLE,
+    MINUTE,
+    ONE_PARTITION,
+    QUICK_SEALS,
+    SEAL_DELAY,
+    START,
+    label_fields,
+    metric,
+    minutes,
+    now,
+    output,
+    push_document,
+    query,
+    run,
+    sample_fields,
+    series,
+    total,
+    url,
+    write,
+)
+from servers import Server, Servers, eventually
+from test_replays import backfill, post, rule_file
+from wire import field
+
+DAY = 24 * HOUR
+WINDOW = {"storage": {"tsdb": {"out_of_order_time_window": "30d"}}}
+
+
+def counter(name: str, times: Iterable[int]) -> bytes:
+    """A counter that rises by one each second."""
+    samples = b"".join(sample_fields([at], at // 1000 % 1_000_000_000 * 1.0) for at in times)
+    return field(1, label_fields({"__name__": name, "job": "j", "instance": "i"}) + samples)
+
+
+def with_hourly_history(group: Servers, pharos: str) -> tuple[Server, int]:
+    """Returns a node that has only hourly data of the three hours from the returned time, and raw samples of the last hour."""
+    flags = ["--storage.seal-interval=10m", "--storage.tsdb.retention.time=2d", "--storage.retention.resolution-1h=1y"]
+    server = group.pharos(pharos, ONE_PARTITION, LIFECYCLE, *flags, config=json.dumps(WINDOW)).ready()
+    start = (now() - 4 * DAY) // HOUR * HOUR
+    times = range(start + MINUTE, start + 3 * HOUR + 1, MINUTE)
+    write(server, counter("errors_total", times), series("errors:rate5m", times, job="", instance=""))
+    write(server, counter("errors_total", range(now() - HOUR, now(), MINUTE)))
+    eventually("the raw samples have expired", lambda: not query(server, "errors_total[4h]", start + 4 * HOUR))
+    return server, start
+
+
+def recorded_times(server: Server, name: str, at: int | None = None) -> list[int]:
+    return [round(seconds * 1000) for one in query(server, f"{name}[7d]", at) for seconds, _ in one["values"]]
+
+
+def test_a_backfill_leaves_downsampled_history_alone(group, pharos, tmp_path):
+    """The release stored zeros beside the true values, and exited with 0."""
+    server, start = with_hourly_history(group, pharos)
+    rate = {"record": "errors:rate5m", "expr": "sum(rate(errors_total[5m])) or vector(0)"}
+    (tmp_path / "rules.yml").write_text(rule_file("g", rate, {"record": "constant", "expr": "vector(1)"}))
+    period = [f"--start={(start - HOUR) // 1000}", f"--end={(start + 4 * HOUR) // 1000}"]
+    done = run(pharos, "rules", "backfill", tmp_path / "rules.yml", *period, f"--url={url(server)}")
+
+    assert [one["value"][1] for one in query(server, "min_over_time(errors:rate5m[6h])", start + 4 * HOUR)] == ["1"]
+    assert done.returncode == 1
+    assert "skipped errors:rate5m from" in done.stderr and "past the retention" in done.stderr
+    assert "skipped constant from" in done.stderr and "may already exist" in done.stderr
+    job = server.data("/api/v1/rules/backfills")[0]
+    assert (job["state"], job["failedEvaluations"]) == ("done", job["skippedEvaluations"])
+    assert job["samples"] + job["skippedEvaluations"] == 2 * 5 * 60
+    assert 115 <= job["samples"] <= 120
+
+    recent = run(pharos, "rules", "backfill", tmp_path / "rules.yml", "--since=30m", f"--url={url(server)}")
+    assert recent.returncode == 0, recent
+    alerts = rule_file("g", {"alert": "Gone", "expr": "absent(errors_total)"})
+    warnings = post(server, "backtest", rules=alerts, start=start / 1000, end=(start + HOUR) / 1000)["warnings"]
+    assert any(it.startswith("rule Gone: the results from") for it in warnings), warnings
+
+
+def test_a_backfill_follows_the_retention_of_each_selector_through_its_windows(group, pharos):
+    server = group.pharos(pharos, ADMIN, ONE_PARTITION, config=json.dumps(WINDOW)).ready()
+    push_document(server, "retention.yml", "retention: [{match: '{__name__=\"short\"}', keep: 2h}]")
+    end = now()
+    write(server, *(series(name, range(end - 3 * HOUR, end + 1, MINUTE)) for name in ["short", "long"]))
+    # Each expression comes with the minutes before the newest sample from which its input is complete.
+    rules = {
+        "other_series": ("sum_over_time(long[1h])", 125),
+        "lookback": ("short", 115),
+        "ranged": ("sum_over_time(short[1h])", 60),
+        "shifted": ("short offset 45m", 70),
+        "subquery": ("max_over_time(sum_over_time(short[10m])[20m:1m] offset 5m)", 85),
+        "moving_at": ("sum_over_time(short[30m] @ end())", 90),
+        "chained": ("sum_over_time(shifted[20m])", 50),
+        "pinned_later": (f"short @ {(end - HOUR) // 1000}", 125),
+        "pinned": (f"short @ {(end - 118 * MINUTE) // 1000} or vector(0)", None),
+        "cycle": ("cycle + on () sum(short) or vector(0)", None),
+    }
+    text = rule_file("g", *({"record": name, "expr": expression} for name, (expression, _) in rules.items()))
+    job = backfill(server, text, end - 125 * MINUTE, end)
+
+    for name, (_, complete) in rules.items():
+        times = recorded_times(server, name, end)
+        assert len(times) == (complete or 0), name
+        assert all(at > end - (complete or 0) * MINUTE for at in times), name
+    assert sorted(period["rule"] for period in job["skipped"]) == sorted(name for name, (_, it) in rules.items() if it != 125)
+
+
+def test_a_backfill_skips_what_a_lost_file_or_a_size_limit_may_have_removed(group, pharos):
+    server = group.pharos(pharos, ADMIN, ONE_PARTITION, QUICK_SEALS, "--storage.tsdb.retention.size=1GB").ready()
+    write(server, series("m", minutes(1, 4)), series("newest", [START + 4 * MINUTE + SEAL_DELAY]))
+    eventually("the samples are sealed", lambda: metric(server, "pharos_storage_samples_sealed_total") == 3, 30)
+    sorted((server.folder / "data").rglob("*.parquet"))[-1].unlink()
+    output(pharos, "store", "repair", f"--url={url(server)}", "--yes")
+
+    first = {"record": "first", "expr": "count_over_time(m[20m]) or vector(0)"}
+    job = backfill(server, rule_file("g", first, {"record": "second", "expr": "count_over_time(first[10m])"}), START, START + HOUR)
+    assert {value for one in query(server, "second[2h]", START + HOUR) for _, value in one["values"]} == {"10"}
+    assert total(server, "count_over_time(first[2h])", START + HOUR) == 60 - 23
+    assert {period["reason"] for period in job["skipped"]} == {
+        "the size limit may have deleted its input",
+        "a data file with its input was lost",
+    }

@@ -10,7 +10,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from alerts import webhook
-from mocks import Response
+from mocks import STATIC_KEYS, Response, environment
 from nodes import store_flag
 from samples import ADMIN, now
 from servers import eventually, free_port
@@ -34,9 +34,21 @@ def job(name, exporter, count):
 
 
 def start(
-    group, pharos, receiver, jobs, rule_file, *, size=3, partitions=3, interval="2s", advertise=lambda it: it, repeat="4h", external=()
+    group,
+    pharos,
+    receiver,
+    jobs,
+    rule_file,
+    *,
+    size=3,
+    partitions=3,
+    interval="2s",
+    advertise=lambda it: it,
+    repeat="4h",
+    external=(),
+    bucket=None,
 ):
-    """`repeat` is the `repeat_interval` of the built-in Alertmanager, and `external` has the addresses of others."""
+    """`repeat` is the `repeat_interval` of the built-in Alertmanager, `external` has the addresses of others, and `bucket` mocks S3."""
     (group.folder / "rules.yml").write_text(rule_file)
     (group.folder / "alertmanager.yml").write_text(webhook(receiver, group_by=["..."], repeat_interval=repeat))
     timing = {"scrape_interval": interval, "evaluation_interval": interval}
@@ -44,17 +56,16 @@ def start(
     config = json.dumps({"global": timing, "alerting": alerting, "scrape_configs": jobs, "rule_files": [f"{group.folder}/rules.yml"]})
     addresses = {address: advertise(address) for address in (f"127.0.0.1:{free_port()}" for _ in range(size))}
     common = [
-        store_flag(group),
+        "--object-store=s3://right/p" if bucket else store_flag(group),
         ADMIN,
         "--web.enable-mimir-api",
         "--cluster.name=test",
         f"--cluster.initial-nodes={','.join(addresses.values())}",
     ]
     common += [f"--cluster.partitions={partitions}", f"--alertmanager.config.file={group.folder}/alertmanager.yml"]
-    nodes = [
-        group.pharos(pharos, *common, f"--cluster.listen-address={own}", f"--cluster.advertise-address={advertised}", config=config)
-        for own, advertised in addresses.items()
-    ]
+    variables = environment(group.folder, bucket, **STATIC_KEYS) if bucket else None
+    flags = [[f"--cluster.listen-address={own}", f"--cluster.advertise-address={advertised}"] for own, advertised in addresses.items()]
+    nodes = [group.pharos(pharos, *common, *own, config=config, environment=variables) for own in flags]
     return [node.ready() for node in nodes]
 
 

@@ -1,6 +1,6 @@
 //! What an emergency evaluation needs from its node.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::{fmt, io};
 
@@ -58,8 +58,8 @@ pub trait Host: fmt::Debug + Send + Sync {
     /// Asks the leaders of all partitions, and returns the partitions for which none responds.
     fn partitions_without_leader(&self) -> BoxFuture<'_, BTreeSet<PartitionId>>;
 
-    /// Asks a node through the bucket, and returns its last response. Returns `None` if the bucket witnesses nothing.
-    fn knock(&self, node: NodeId) -> BoxFuture<'_, Option<KnockResponse>>;
+    /// Asks nodes through the bucket, and returns their last responses, except where the bucket witnesses nothing.
+    fn knock(&self, nodes: BTreeSet<NodeId>) -> BoxFuture<'_, BTreeMap<NodeId, KnockResponse>>;
 
     /// Returns the threads for the evaluation, which keep it from delaying the partitions that still work.
     fn runtime(&self) -> io::Result<Handle>;

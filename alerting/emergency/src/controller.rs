@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::{BoxFuture, join_all, join5};
+use futures::future::{BoxFuture, join5};
 use parking_lot::Mutex;
 use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
@@ -69,9 +69,7 @@ async fn ask(context: &Context, witness: &Mutex<Witness>) {
             *witness.lock() = Witness::default();
             continue;
         }
-        let asked = view.missing.iter().copied();
-        let requests: Vec<_> = asked.map(|node| async move { Some((node, context.host.knock(node).await?)) }).collect();
-        let responses = join_all(requests).await.into_iter().flatten().collect();
+        let responses = context.host.knock(view.missing.clone()).await;
         let agreeing = context.exchange.roles().values().filter(|role| **role != Role::Normal).count();
         witness.lock().observe(&view, responses, agreeing, context.clock.monotonic());
     }

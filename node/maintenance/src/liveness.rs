@@ -1,8 +1,9 @@
 //! Finds out through the object store whether a cluster or one of its nodes is running, and responds to both checks.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use futures::future::join;
+use futures::future::{join, join_all};
 use pharos_cluster::quorum::QUORUM_SILENCE_MAX;
 use pharos_model::{Clock, Feature, NodeId};
 use pharos_replica::local_partitions::LocalPartitions;
@@ -47,9 +48,25 @@ pub(crate) async fn is_running(bucket: &Bucket, cluster: &str) -> Result<bool, O
     Ok(false)
 }
 
-/// Returns a node's last response and asks for another. Returns `None` if the store fails.
-pub(crate) async fn ask_node(bucket: &Bucket, cluster: &str, node: NodeId) -> Option<KnockResponse> {
-    timeout(ASK_TIMEOUT, NodeKnock::new(&bucket.for_health_checks(), cluster, node).ask()).await.ok()?.ok()
+/// Returns the last responses of nodes, and asks for others. A node is left out if the store fails.
+pub(crate) async fn ask_nodes(
+    bucket: &Bucket,
+    cluster: &str,
+    own: NodeId,
+    nodes: BTreeSet<NodeId>,
+) -> BTreeMap<NodeId, KnockResponse> {
+    let bucket = bucket.for_health_checks();
+    let ask = |node: NodeId| {
+        let knock = NodeKnock::new(&bucket, cluster, node);
+        async move { Some((node, timeout(ASK_TIMEOUT, knock.ask()).await.ok()?.ok()?)) }
+    };
+    let asked: Vec<_> = nodes.into_iter().map(ask).collect();
+    let own = NodeKnock::new(&bucket, cluster, own);
+
+    match join(timeout(ASK_TIMEOUT, own.probe()), join_all(asked)).await {
+        (Ok(Ok(())), responses) => responses.into_iter().flatten().collect(),
+        _ => BTreeMap::new(),
+    }
 }
 
 /// Responds to the knocks for this node and for its cluster. Never returns. A failing store is reported elsewhere.

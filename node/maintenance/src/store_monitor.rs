@@ -10,6 +10,7 @@ mod newer_store;
 mod older_store;
 mod twins;
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -128,14 +129,14 @@ impl StoreMonitor {
         self.store.guarded()
     }
 
-    /// Asks a node for a sign of life, which needs no quorum, and returns its last one. Returns `None` if the store fails
+    /// Asks nodes for a sign of life, which needs no quorum, and returns their last ones. Returns none if the store fails
     /// or is not known to belong to this cluster.
-    pub fn knock(&self, node: NodeId) -> BoxFuture<'_, Option<KnockResponse>> {
+    pub fn knock(&self, nodes: BTreeSet<NodeId>) -> BoxFuture<'_, BTreeMap<NodeId, KnockResponse>> {
         Box::pin(async move {
             if self.store.access() == Access::Closed || self.state.lock().failure.is_some() {
-                return None;
+                return BTreeMap::new();
             }
-            liveness::ask_node(&self.adopter.bucket, &self.cluster.cluster().id, node).await
+            liveness::ask_nodes(&self.adopter.bucket, &self.cluster.cluster().id, self.cluster.node_id(), nodes).await
         })
     }
 

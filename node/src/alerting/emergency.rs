@@ -2,7 +2,7 @@
 
 mod peers;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -88,8 +88,8 @@ impl Host for NodeHost {
         })
     }
 
-    fn knock(&self, node: NodeId) -> BoxFuture<'_, Option<KnockResponse>> {
-        self.store.node.store_monitor.knock(node)
+    fn knock(&self, nodes: BTreeSet<NodeId>) -> BoxFuture<'_, BTreeMap<NodeId, KnockResponse>> {
+        self.store.node.store_monitor.knock(nodes)
     }
 
     fn runtime(&self) -> io::Result<Handle> {

@@ -40,6 +40,7 @@ impl Knock {
 pub struct NodeKnock {
     knock: Knock,
     response_key: String,
+    probe_key: String,
 }
 
 /// A node's last response, which is empty if it has never responded. Each differs from the one before it.
@@ -59,14 +60,32 @@ pub enum Standing {
 impl NodeKnock {
     pub fn new(bucket: &Bucket, cluster: &str, node: NodeId) -> Self {
         let name = format!("{cluster}.{}", node.0);
-        Self { knock: Knock::new(bucket, &name), response_key: format!("{STATE_DIRECTORY}/nodes/{name}.response") }
+        Self {
+            knock: Knock::new(bucket, &name),
+            response_key: format!("{STATE_DIRECTORY}/nodes/{name}.response"),
+            probe_key: format!("{STATE_DIRECTORY}/nodes/{name}.probe"),
+        }
     }
 
     /// Returns the node's last response, and asks for another.
+    ///
+    /// All survivors knock for the same node, and some stores accept only one write a second to a key. A knock is
+    /// therefore written only if none is pending, so the caller needs [`Self::probe`] to know that the store takes writes.
     pub async fn ask(&self) -> Result<KnockResponse, ObjectError> {
         let response = self.knock.bucket.get_optional(&self.response_key).await?;
-        self.knock.send().await?;
+        if !self.knock.is_pending().await?
+            && let Err(refusal) = self.knock.send().await
+            && !self.knock.is_pending().await?
+        {
+            return Err(refusal);
+        }
         Ok(KnockResponse(response.unwrap_or_default()))
+    }
+
+    /// Writes an object that only this node writes. If that fails, others may be unable to respond, and so their silence
+    /// shows nothing.
+    pub async fn probe(&self) -> Result<(), ObjectError> {
+        self.knock.bucket.put(&self.probe_key, Bytes::new()).await
     }
 
     /// Responds if another node has knocked, and returns whether one has.

@@ -16,6 +16,8 @@ use crate::plan::{Read, Scan};
 /// Minimum number of downsampled samples per step, and per range, for [`Resolution::Step`] to use a resolution.
 const SAMPLES_PER_STEP_MIN: i64 = 2;
 const SAMPLES_PER_RANGE_MIN: i64 = 5;
+/// The shortest range for which [`Resolution::RawFirst`] reads downsampled data, whose resolution is not known in advance.
+const RAW_FIRST_RANGE_MS_MIN: i64 = SAMPLES_PER_RANGE_MIN * RESOLUTIONS_MS[RESOLUTIONS_MS.len() - 1];
 /// Maximum amount by which a range may exceed a whole number of downsampled windows when their ends are read. It allows
 /// for Grafana's `$__rate_interval`, which is a step plus a scrape interval.
 const TAIL_MS_MAX: i64 = 60_000;
@@ -26,6 +28,9 @@ pub enum Resolution {
     /// Raw samples only.
     #[default]
     Raw,
+    /// Raw samples wherever they exist, and downsampled data where they are past retention. A range of few windows reads
+    /// only raw samples, because it would find just some of the series. Rules use this, since nobody reviews their results.
+    RawFirst,
     /// Downsampled data where the result equals the raw result, and where the raw samples are past retention.
     Auto,
     /// Downsampled data wherever `Auto` reads it. In addition, functions with approximate results read downsampled data
@@ -72,7 +77,7 @@ impl Resolution {
     /// sample. Returns 0 for the other modes.
     pub(crate) fn window_ms(self) -> i64 {
         match self {
-            Self::Raw | Self::Auto | Self::Step => 0,
+            Self::Raw | Self::RawFirst | Self::Auto | Self::Step => 0,
             Self::UpTo(resolution_ms) => resolution_ms,
         }
     }
@@ -90,6 +95,8 @@ pub(crate) fn downsampling(
     let range_ms = if let Read::Range { range_ms, .. } = scan.read { range_ms } else { 0 };
     let near_ms = match (wanted, accuracy) {
         (Resolution::Raw, _) => return None,
+        (Resolution::RawFirst, _) if (1..RAW_FIRST_RANGE_MS_MIN).contains(&range_ms) => return None,
+        (Resolution::RawFirst, _) => Some(0),
         (Resolution::UpTo(resolution_ms), _) => Some(resolution_ms),
         (Resolution::Step, Accuracy::Near | Accuracy::ExactByEnds) => {
             let of_step_ms = if grid.n == 1 { i64::MAX } else { grid.step_ms / SAMPLES_PER_STEP_MIN };

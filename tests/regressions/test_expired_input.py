@@ -3,6 +3,8 @@
 import json
 from collections.abc import Iterable
 
+from nodes import log_of
+from outages import rules_of
 from samples import (
     ADMIN,
     HOUR,
@@ -19,6 +21,7 @@ from samples import (
     output,
     push_document,
     query,
+    reload,
     run,
     sample_fields,
     series,
@@ -123,3 +126,30 @@ def test_a_backfill_skips_what_a_lost_file_or_a_size_limit_may_have_removed(grou
         "the size limit may have deleted its input",
         "a data file with its input was lost",
     }
+
+
+def test_a_rule_records_the_value_of_a_panel_or_says_what_it_lacks(group, pharos, tmp_path):
+    """The release recorded the increase of the raw samples alone, and showed no warning."""
+    server, start = with_hourly_history(group, pharos)
+    increase = "sum(increase(errors_total[5d]))"
+    offset = f"{(now() - start) // MINUTE - 90}m"
+    rules = {
+        "budget": increase,
+        "shares_the_scan": increase,
+        "recent": "sum(increase(errors_total[30m]))",
+        "needs_all_samples": "changes(errors_total[5d])",
+        "too_short": f"count_over_time(errors_total[70m] offset {offset})",
+    }
+    (tmp_path / "rules.yml").write_text(rule_file("g", *({"record": name, "expr": it} for name, it in rules.items())))
+    reload(server, json.dumps({**WINDOW, "global": {"evaluation_interval": "2s"}, "rule_files": [f"{tmp_path}/rules.yml"]}))
+    eventually("the rules are evaluated", lambda: [it["health"] for it in rules_of(server).values()] == ["ok"] * len(rules))
+    eventually("the result is stored", lambda: recorded_times(server, "budget"))
+
+    at = recorded_times(server, "budget")[0]
+    assert total(server, "budget", at) == total(server, increase, at) > 4 * DAY / 1000 - 120
+    states = rules_of(server)
+    assert [it.get("inputHealth") for it in states.values()] == ["estimated", "estimated", None, "incomplete", "incomplete"]
+    assert "downsampled data was read" in states["budget"]["warnings"][0] and "lastError" not in states["budget"]
+    assert "cannot serve this query" in states["too_short"]["lastError"]
+    assert not query(server, "too_short")
+    assert log_of(server).count("Rule has incomplete input") == 2

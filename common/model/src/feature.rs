@@ -178,4 +178,6 @@ features! {
     LogHashes = 10,
     /// The progress of a backfill lists the periods that it has skipped.
     SkippedBackfillPeriods = 10,
+    /// The fragments of rules read downsampled data where raw samples have expired.
+    RawFirstResolution = 10,
 }

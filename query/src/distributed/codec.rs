@@ -44,11 +44,14 @@ enum WireResolution {
 /// The maximum resolution that represents [`Resolution::Step`] on the wire. No downsampled file is that fine, so a
 /// release that does not know this variant reads raw samples.
 const BY_STEP_MS: i64 = -1;
+/// The same for [`Resolution::RawFirst`], which is used only once all nodes know it.
+const RAW_FIRST_MS: i64 = -2;
 
 impl WireFormat for Resolution {
     fn encode(&self, out: &mut Vec<u8>) {
         let known = match *self {
             Self::Raw => WireResolution::Raw,
+            Self::RawFirst => WireResolution::UpTo(RAW_FIRST_MS),
             Self::Auto => WireResolution::Auto,
             Self::Step => WireResolution::UpTo(BY_STEP_MS),
             Self::UpTo(resolution_ms) => WireResolution::UpTo(resolution_ms),
@@ -61,6 +64,7 @@ impl WireFormat for Resolution {
             WireResolution::Raw => Self::Raw,
             WireResolution::Auto => Self::Auto,
             WireResolution::UpTo(BY_STEP_MS) => Self::Step,
+            WireResolution::UpTo(RAW_FIRST_MS) => Self::RawFirst,
             WireResolution::UpTo(resolution_ms) => Self::UpTo(resolution_ms),
         })
     }
@@ -207,4 +211,16 @@ fn params(op: &Op) -> impl Iterator<Item = usize> + '_ {
         Param::Input(input) => Some(*input),
         Param::Constant(_) => None,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_resolution_of_rules_is_sent_as_minus_two() {
+        let kept = WireResolution::UpTo(-2).to_bytes();
+        assert_eq!(Resolution::RawFirst.to_bytes(), kept);
+        assert_eq!(Resolution::from_bytes(&kept).unwrap(), Resolution::RawFirst);
+    }
 }

@@ -21,6 +21,8 @@ from samples import (
     write,
 )
 from servers import eventually
+from test_replays import STALE
+from wire import field
 
 HOURLY_FOR_A_YEAR = "--storage.retention.resolution-1h=1y"
 FLAGS = [ONE_PARTITION, QUICK_SEALS, ADMIN, "--storage.downsampling", HOURLY_FOR_A_YEAR]
@@ -94,6 +96,20 @@ def test_late_samples_are_kept_after_the_raw_files_of_their_time_are_gone(group,
     write(server, series("m", minutes(5, 7)), series("other", minutes(1, 4)))
     await_expiry(server, '{__name__=~"m|other"}')
     assert [count(server), count(server, "other")] == [5, 3]
+
+
+def test_a_native_histogram_that_ends_is_downsampled(group, pharos):
+    """The release kept all of its samples, because the staleness marker is a float."""
+    server = group.pharos(pharos, *FLAGS, RETENTION).ready()
+    times = range(START + 10_000, START + 10 * MINUTE, 10_000)
+    histograms = b"".join(field(4, field(1, count) + field(3, 1.0) + field(6, count) + field(15, at)) for count, at in enumerate(times, 1))
+    write(server, series("m", [], more=histograms))
+    write(server, series("m", [START + 10 * MINUTE], STALE))
+    expire(server)
+
+    assert total(server, "histogram_count(m)", times[-1]) == len(times)
+    assert total(server, "histogram_count(m)", START + 10 * MINUTE) == 0
+    assert total(server, "timestamp(m)", START + 4 * MINUTE + 30_000) < (START + 4 * MINUTE + 30_000) / 1000
 
 
 def test_a_damaged_file_is_a_problem_and_holds_up_no_other(group, pharos):

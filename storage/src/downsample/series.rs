@@ -42,8 +42,10 @@ impl Downsampled {
     fn fill(&mut self, from: &SampleColumns, parts: Option<&Aggregates>, resolution_ms: i64) {
         self.samples.clear();
         self.aggregates.clear();
-        // Floats and histograms may interleave, so a series that has both keeps all its samples.
-        let resolution_ms = if from.ts.is_empty() || from.histogram_ts.is_empty() { resolution_ms } else { 1 };
+        // Floats and histograms may interleave, so a series that has both keeps all its samples. A staleness marker is
+        // stored as a float even if it ends a histogram, but has no value that an aggregate could miss.
+        let is_mixed = !from.histogram_ts.is_empty() && from.values.iter().any(|value| !is_stale(*value));
+        let resolution_ms = if is_mixed { 1 } else { resolution_ms };
         self.fill_floats(from, parts, resolution_ms);
         self.fill_histograms(from, parts, resolution_ms);
     }

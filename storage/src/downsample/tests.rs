@@ -156,6 +156,19 @@ fn histograms_leave_the_newest_and_those_around_resets() {
 }
 
 #[test]
+fn a_staleness_marker_does_not_keep_all_histograms() {
+    let mut samples =
+        SampleColumns { ts: vec![2_600], values: vec![f64::from_bits(STALE_NAN_BITS)], ..SampleColumns::default() };
+    for i in 1..=25_u32 {
+        samples.histogram_ts.push(i64::from(i) * 100);
+        samples.histograms.push(std::sync::Arc::new(counter(i)));
+    }
+    let fewer = take("a", &samples, FINE_MS);
+    assert_eq!(fewer.samples.histogram_ts, [100, 1_000, 2_000, 2_500]);
+    assert_eq!(fewer.samples.ts, [2_600]);
+}
+
+#[test]
 fn where_floats_and_histograms_alternate_all_stay() {
     let mut samples = SampleColumns { ts: vec![1, 3], values: vec![1.0, 2.0], ..SampleColumns::default() };
     samples.histogram_ts.push(2);

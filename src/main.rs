@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use pharos_cli::MeteredAllocator;
+use pharos_cli::{Manual, MeteredAllocator};
 use tikv_jemallocator::Jemalloc;
 
 #[global_allocator]
@@ -14,6 +14,8 @@ static ALLOCATOR: MeteredAllocator<Jemalloc> = MeteredAllocator(Jemalloc);
 #[unsafe(export_name = "_rjem_malloc_conf")]
 static ALLOCATOR_OPTIONS: &[u8; 59] = b"tcache_max:4096,tcache_nslots_small_max:64,narenas_ratio:1\0";
 
+static MANUAL: Manual = Manual::new(&include!(concat!(env!("OUT_DIR"), "/pages.rs")));
+
 fn main() -> ExitCode {
-    pharos_cli::run(std::env::args_os())
+    pharos_cli::run(std::env::args_os(), &MANUAL)
 }

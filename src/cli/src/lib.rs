@@ -49,6 +49,7 @@ use std::time::Duration;
 use anyhow::bail;
 use clap::error::ErrorKind;
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
+pub use pharos_http::Manual;
 use pharos_model::redact;
 use pharos_node::build_info;
 pub use pharos_query::sql::MeteredAllocator;
@@ -61,7 +62,7 @@ pub const EXIT_USAGE: u8 = 2;
 pub const EXIT_WRONG_MODE: u8 = 3;
 
 /// Parses the arguments and runs the selected command.
-pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
+pub fn run(args: impl IntoIterator<Item = OsString>, manual: &'static Manual) -> ExitCode {
     let args: Vec<OsString> = args.into_iter().collect();
     if args.get(1).is_some_and(|arg| arg == CHILD_ARGUMENT) {
         let Err(error) = run_child() else { return ExitCode::SUCCESS };
@@ -85,7 +86,7 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
         Ok(matches) => matches,
         Err(error) => return report_usage(&error, &program, EXIT_USAGE),
     };
-    match dispatch(&matches) {
+    match dispatch(&matches, manual) {
         Ok(code) => code,
         Err(error) => {
             if let Some(usage) = error.downcast_ref::<clap::Error>() {
@@ -113,10 +114,10 @@ fn set_time_zone() {
     local_zone::find(variable.as_deref()).into_iter().for_each(local_zone::set);
 }
 
-fn dispatch(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
+fn dispatch(matches: &ArgMatches, manual: &'static Manual) -> anyhow::Result<ExitCode> {
     match matches.subcommand() {
-        Some(("server", matches)) => server::run(matches),
-        Some(("alertmanager", matches)) => server::run_alertmanager(matches),
+        Some(("server", matches)) => server::run(matches, manual),
+        Some(("alertmanager", matches)) => server::run_alertmanager(matches, manual),
         Some(("auth", _)) => auth::run(),
         Some(("backup", matches)) => backup::run(matches),
         Some(("check", matches)) => check::run(matches),

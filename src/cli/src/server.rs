@@ -7,8 +7,8 @@ use std::process::{Command, ExitCode};
 use std::time::Duration;
 
 use clap::ArgMatches;
-use pharos_http::process;
 use pharos_http::process::ServerError;
+use pharos_http::{Manual, process};
 use pharos_node::flags::{FlagError, ServerFlags};
 use pharos_node::{StartError, log};
 use pharos_template::local_zone;
@@ -19,17 +19,17 @@ use super::{EXIT_USAGE, EXIT_WRONG_MODE};
 /// How long the process waits for abandoned file operations before it exits. They may hang with their file system.
 const BLOCKING_WAIT_MAX: Duration = Duration::from_secs(2);
 
-pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
-    serve(ServerFlags::from_matches(matches))
+pub(crate) fn run(matches: &ArgMatches, manual: &'static Manual) -> anyhow::Result<ExitCode> {
+    serve(ServerFlags::from_matches(matches), manual)
 }
 
 /// Like [`run`], but takes the Alertmanager's flags.
-pub(crate) fn run_alertmanager(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
+pub(crate) fn run_alertmanager(matches: &ArgMatches, manual: &'static Manual) -> anyhow::Result<ExitCode> {
     let system = rustix::system::uname();
-    serve(ServerFlags::from_alertmanagers(matches, &system.nodename().to_string_lossy()))
+    serve(ServerFlags::from_alertmanagers(matches, &system.nodename().to_string_lossy()), manual)
 }
 
-fn serve(flags: Result<ServerFlags, FlagError>) -> anyhow::Result<ExitCode> {
+fn serve(flags: Result<ServerFlags, FlagError>, manual: &'static Manual) -> anyhow::Result<ExitCode> {
     let flags = match flags {
         Ok(flags) => flags,
         Err(error @ FlagError::Value { .. }) => {
@@ -61,7 +61,7 @@ fn serve(flags: Result<ServerFlags, FlagError>) -> anyhow::Result<ExitCode> {
         runtime.shutdown_timeout(BLOCKING_WAIT_MAX);
         return Err(error);
     }
-    let outcome = runtime.block_on(process::run(flags));
+    let outcome = runtime.block_on(process::run(flags, manual));
     runtime.shutdown_timeout(BLOCKING_WAIT_MAX);
     Ok(match outcome {
         Ok(()) => ExitCode::SUCCESS,

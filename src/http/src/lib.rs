@@ -55,6 +55,7 @@ use tower_http::catch_panic::CatchPanicLayer;
 use tower_http::compression::{CompressionLayer, CompressionLevel};
 
 pub use authorization::TENANT_HEADER;
+pub use manual::Manual;
 pub use state::HttpState;
 pub use warning_header::WARNINGS_HEADER;
 

@@ -11,8 +11,9 @@ use pharos_auth::Requirement::Nothing;
 use pharos_node::App;
 use twox_hash::XxHash3_64;
 
+use crate::long_query;
 use crate::route_table::RouteTable;
-use crate::{long_query, manual};
+use crate::state::HttpState;
 
 /// The paths of the UI pages, one per line, generated from the table in `ui/src/pages.ts`.
 const PAGES: &str = include_str!("../ui/pages.txt");
@@ -26,6 +27,8 @@ const ASSETS: &[(&str, &str, &str)] = &[
     ("icon.svg", "image/svg+xml", include_str!("../ui/icon.svg")),
     ("licenses.txt", "text/plain; charset=utf-8", include_str!("../ui/licenses.txt")),
 ];
+/// The name of the asset that has the pages of the manual.
+const MANUAL_ASSET: &str = "manual.json";
 const JAVASCRIPT: &str = "text/javascript; charset=utf-8";
 
 /// The content security policy. The UI loads nothing from other origins, and inline scripts and styles are forbidden.
@@ -42,14 +45,11 @@ pub(crate) fn routes() -> RouteTable {
 pub(super) fn is_static(path: &str) -> bool {
     matches!(path, "" | "/" | "/graph" | "/alertmanager-discovery" | "/favicon.svg" | "/favicon.ico")
         || PAGES.lines().any(|name| path.strip_prefix('/') == Some(name))
-        || path.strip_prefix("/assets/").and_then(find_asset).is_some()
+        || path.strip_prefix("/assets/").is_some_and(|name| name == MANUAL_ASSET || find_asset(name).is_some())
 }
 
-/// Returns the content type and the content of a file below `/assets`.
+/// Returns the content type and the content of one of the [`ASSETS`].
 fn find_asset(name: &str) -> Option<(&'static str, &'static str)> {
-    if name == "manual.json" {
-        return Some(("application/json", &manual::JSON));
-    }
     ASSETS.iter().find(|(known, _, _)| *known == name).map(|(_, content_type, content)| (*content_type, *content))
 }
 
@@ -84,16 +84,19 @@ fn found(location: &str) -> Response {
 }
 
 /// Serves the icon at the paths that browsers request by default.
-pub(crate) async fn icon(headers: HeaderMap) -> Response {
-    asset(Path("icon.svg".to_owned()), headers).await
+pub(crate) async fn icon(state: State<HttpState>, headers: HeaderMap) -> Response {
+    asset(state, Path("icon.svg".to_owned()), headers).await
 }
 
 /// Serves an asset. Browsers cache it but revalidate it on every use, because other releases have different files with
 /// the same names.
-pub(crate) async fn asset(Path(name): Path<String>, headers: HeaderMap) -> Response {
-    let Some((content_type, content)) = find_asset(&name) else {
+pub(crate) async fn asset(State(state): State<HttpState>, Path(name): Path<String>, headers: HeaderMap) -> Response {
+    let manual = state.manual;
+    let found = if name == MANUAL_ASSET { Some(("application/json", manual.json())) } else { find_asset(&name) };
+    let Some((content_type, content)) = found else {
         return StatusCode::NOT_FOUND.into_response();
     };
+
     // Compare only the opaque part, because a proxy or client may have removed the weak tag prefix.
     let opaque = format!("\"{:016x}\"", XxHash3_64::oneshot(content.as_bytes()));
     let tag = format!("W/{opaque}");

@@ -16,6 +16,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
+use crate::manual::Manual;
 use crate::startup_service::StartupService;
 use crate::unread::SendTimeout;
 use crate::web_config::WebConfigError;
@@ -38,11 +39,11 @@ pub enum ServerError {
 }
 
 /// Runs a node until it is shut down.
-pub fn run(flags: ServerFlags) -> LocalBoxFuture<'static, Result<(), ServerError>> {
-    Box::pin(serve(flags))
+pub fn run(flags: ServerFlags, manual: &'static Manual) -> LocalBoxFuture<'static, Result<(), ServerError>> {
+    Box::pin(serve(flags, manual))
 }
 
-async fn serve(mut flags: ServerFlags) -> Result<(), ServerError> {
+async fn serve(mut flags: ServerFlags, manual: &'static Manual) -> Result<(), ServerError> {
     let clock: Arc<dyn Clock> = Arc::new(SystemClock::default());
     let started_ms = clock.now_ms();
     pharos_tick::align(started_ms);
@@ -99,7 +100,7 @@ async fn serve(mut flags: ServerFlags) -> Result<(), ServerError> {
         if let Some(access) = &access {
             access.accept_tokens(app.auth.clone(), &app.flags.web_route_prefix);
         }
-        gate.open(crate::router(HttpState::new(app.clone())?));
+        gate.open(crate::router(HttpState::new(app.clone(), manual)?));
         info!("Server is ready to receive web requests.");
         let ended = pharos_node::run_until_stopped(&app, &mut signals).await;
         let signalled = Instant::now();

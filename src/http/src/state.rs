@@ -7,6 +7,7 @@ use pharos_node::App;
 use pharos_query::engine::RequestGate;
 
 use super::body::{BodyMemory, BodyReader};
+use super::manual::Manual;
 use super::metrics::HttpMetrics;
 use super::refusals::Refusals;
 
@@ -16,11 +17,12 @@ pub struct HttpState {
     pub bodies: Arc<BodyReader>,
     pub reads: Arc<RequestGate>,
     pub metrics: Arc<HttpMetrics>,
+    pub(super) manual: &'static Manual,
     pub(super) refusals: Arc<Refusals>,
 }
 
 impl HttpState {
-    pub fn new(app: Arc<App>) -> Result<Self, prometheus::Error> {
+    pub fn new(app: Arc<App>, manual: &'static Manual) -> Result<Self, prometheus::Error> {
         let memory = BodyMemory {
             share_bytes: app.memory_shares.request_bodies,
             request_bytes_max: app.memory_shares.one_request(),
@@ -31,6 +33,7 @@ impl HttpState {
             reads: Arc::new(remote_read_gate(&app)?),
             metrics: Arc::new(HttpMetrics::register(&app.registry)?),
             refusals: Arc::new(Refusals::register(&app.registry)?),
+            manual,
             app,
         })
     }

@@ -1,4 +1,4 @@
-/** The addresses of the manual's pages, which `src/http/src/manual.rs` embeds by their paths in the repository. */
+/** The addresses of the manual's pages, which the binary embeds by their paths in the repository. */
 
 export const INDEX = "README";
 

@@ -1,4 +1,4 @@
-//! Lists the pages that `src/manual.rs` embeds, so that no link between them leads to a page that was left out.
+//! Lists the pages that `src/main.rs` embeds, so that no link between them leads to a page that was left out.
 
 use std::path::PathBuf;
 use std::{env, fs, io};
@@ -16,6 +16,7 @@ fn main() -> io::Result<()> {
         }
     }
     entries.sort();
+
     let out_dir = PathBuf::from(env::var_os("OUT_DIR").expect("Cargo sets it"));
     fs::write(out_dir.join("pages.rs"), format!("[{}]", entries.join(",\n")))
 }

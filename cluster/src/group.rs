@@ -73,7 +73,7 @@ pub struct RestoredStateMachine {
 
 impl std::fmt::Debug for RestoredStateMachine {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Restored").field("raft_state", &self.raft_state).finish_non_exhaustive()
+        f.debug_struct("RestoredStateMachine").field("raft_state", &self.raft_state).finish_non_exhaustive()
     }
 }
 

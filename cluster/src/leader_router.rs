@@ -155,7 +155,7 @@ impl LeaderSearch<'_> {
 
 impl std::fmt::Debug for LeaderRouter {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Router").field("own", &self.own).finish_non_exhaustive()
+        f.debug_struct("LeaderRouter").field("own", &self.own).finish_non_exhaustive()
     }
 }
 

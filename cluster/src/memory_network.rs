@@ -47,7 +47,7 @@ struct State {
 
 impl std::fmt::Debug for MemoryNetwork {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Web")
+        f.write_str("MemoryNetwork")
     }
 }
 
@@ -173,7 +173,7 @@ struct MemoryPeers {
 
 impl std::fmt::Debug for MemoryPeers {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("End").field("own", &self.own).finish_non_exhaustive()
+        f.debug_struct("MemoryPeers").field("own", &self.own).finish_non_exhaustive()
     }
 }
 

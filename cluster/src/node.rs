@@ -255,7 +255,10 @@ impl NodeError {
 
 impl fmt::Debug for RaftNode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Node").field("node_id", &self.node_id).field("cluster", &self.cluster).finish_non_exhaustive()
+        f.debug_struct("RaftNode")
+            .field("node_id", &self.node_id)
+            .field("cluster", &self.cluster)
+            .finish_non_exhaustive()
     }
 }
 

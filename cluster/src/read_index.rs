@@ -70,7 +70,7 @@ struct NodeBatches {
 
 impl std::fmt::Debug for NodeBatches {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Shared")
+        f.write_str("NodeBatches")
     }
 }
 

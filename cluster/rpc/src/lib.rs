@@ -87,7 +87,7 @@ pub struct NetworkOptions {
 impl fmt::Debug for NetworkOptions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { cluster, node, address, .. } = self;
-        f.debug_struct("Setup")
+        f.debug_struct("NetworkOptions")
             .field("cluster", cluster)
             .field("node", node)
             .field("address", address)

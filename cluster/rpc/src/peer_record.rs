@@ -217,7 +217,7 @@ impl MeteredIo {
 
 impl fmt::Debug for MeteredIo {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Metered").field("wire", &self.wire).finish_non_exhaustive()
+        f.debug_struct("MeteredIo").field("wire", &self.wire).finish_non_exhaustive()
     }
 }
 

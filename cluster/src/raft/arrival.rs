@@ -56,6 +56,6 @@ impl Drop for IncomingSnapshot {
 
 impl fmt::Debug for IncomingSnapshot {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Arrival").field("state", &self.state).finish_non_exhaustive()
+        f.debug_struct("IncomingSnapshot").field("state", &self.state).finish_non_exhaustive()
     }
 }

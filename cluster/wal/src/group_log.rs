@@ -17,7 +17,7 @@ pub struct GroupLog {
 
 impl std::fmt::Debug for GroupLog {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("GroupHandle").field("group", &self.group.id).finish_non_exhaustive()
+        f.debug_struct("GroupLog").field("group", &self.group.id).finish_non_exhaustive()
     }
 }
 

@@ -29,7 +29,7 @@ pub(crate) struct ThreadScheduler {
 
 impl fmt::Debug for ThreadScheduler {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Turns").field(&*self.turn.lock()).finish()
+        f.debug_tuple("ThreadScheduler").field(&*self.turn.lock()).finish()
     }
 }
 

@@ -74,7 +74,7 @@ pub struct WorkerContext {
 
 impl fmt::Debug for WorkerContext {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Workplace").field("source", &self.source).finish_non_exhaustive()
+        f.debug_struct("WorkerContext").field("source", &self.source).finish_non_exhaustive()
     }
 }
 

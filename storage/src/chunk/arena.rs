@@ -62,7 +62,7 @@ impl Default for ChunkArena {
 
 impl fmt::Debug for ChunkArena {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("BlockPool").field("used", &self.used).field("free", &self.free_len).finish()
+        f.debug_struct("ChunkArena").field("used", &self.used).field("free", &self.free_len).finish()
     }
 }
 

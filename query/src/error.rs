@@ -1,11 +1,14 @@
 //! Query errors. Their messages and error types match those of the Prometheus API.
 
+mod released_texts;
+
 use datafusion::common::DataFusionError;
 use pharos_memory::MemoryError;
 use pharos_model::PartitionId;
 use pharos_model::partition::NoReplica;
 use pharos_storage::select::{LookupError, ReadError};
 
+use self::released_texts::OUTDATED_LAYOUT;
 use crate::fetch_limits::FetchLimitError;
 use crate::functions::FunctionError;
 use crate::placement::WorkerId;
@@ -51,6 +54,9 @@ pub enum QueryError {
     /// type `internal`.
     #[error("worker {worker}: {reason}")]
     Worker { worker: WorkerId, reason: String },
+    /// Like [`Self::Worker`], for a worker that cannot read its replica of one partition now.
+    #[error("worker {worker}: {reason}")]
+    UnreadableReplica { worker: WorkerId, partition: PartitionId, reason: String },
     /// The partitions were chosen by older layouts than those of the node that read them, which is `worker` unless it
     /// is this node. The read is retried with current layouts.
     #[error("{}{OUTDATED_LAYOUT}", .worker.as_ref().map(|worker| format!("worker {worker}: ")).unwrap_or_default())]
@@ -63,26 +69,12 @@ pub enum QueryError {
     Internal(String),
 }
 
-/// Nodes send [`QueryError::OutdatedLayout`] as this text, and all releases recognize it by that. It must not change.
-const OUTDATED_LAYOUT: &str = "unexpected error: the layouts of tenants changed during the query";
-
 impl QueryError {
-    /// Parses a failure that a worker has reported as text.
-    pub fn from_worker(worker: WorkerId, reason: String) -> Self {
-        if reason.ends_with(OUTDATED_LAYOUT) {
-            Self::OutdatedLayout { worker: Some(worker) }
-        } else {
-            Self::Worker { worker, reason }
-        }
-    }
-
-    /// Returns the partition whose replica could not be read. Workers report that as text.
-    pub(crate) fn unreadable_replica(&self) -> Option<PartitionId> {
+    /// Returns the partition whose replica could not be read, on this node or on a worker.
+    pub fn unreadable_replica(&self) -> Option<PartitionId> {
         match self {
-            Self::Read(ReadError::Elsewhere { partition, .. }) => Some(*partition),
-            Self::Worker { reason, .. } => {
-                let (subject, _) = reason.split_once(" cannot be read on this node now")?;
-                subject.rsplit(' ').next()?.parse().ok().map(PartitionId)
+            Self::Read(ReadError::Elsewhere { partition, .. }) | Self::UnreadableReplica { partition, .. } => {
+                Some(*partition)
             }
             _ => None,
         }

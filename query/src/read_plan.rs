@@ -162,7 +162,7 @@ impl ReadPlan {
     /// Returns the node that caused an error, or `None` if the read would fail on any node.
     fn failed_node(&self, error: &QueryError) -> Option<WorkerId> {
         match error {
-            QueryError::Worker { worker, .. } => Some(worker.clone()),
+            QueryError::Worker { worker, .. } | QueryError::UnreadableReplica { worker, .. } => Some(worker.clone()),
             QueryError::OutdatedLayout { worker } => worker.clone(),
             QueryError::Read(ReadError::Elsewhere { .. } | ReadError::DamagedChunk { .. }) => self.local_worker(),
             // Another node may have the index in its cache.

@@ -180,4 +180,6 @@ features! {
     SkippedBackfillPeriods = 10,
     /// The fragments of rules read downsampled data where raw samples have expired.
     RawFirstResolution = 10,
+    /// Workers report an outdated layout, an unreadable replica and a request that can never fit as typed failures.
+    TypedFailures = 10,
 }

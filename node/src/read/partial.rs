@@ -133,6 +133,7 @@ fn may_lack_quorum(error: &QueryError) -> bool {
     matches!(
         error,
         QueryError::Worker { .. }
+            | QueryError::UnreadableReplica { .. }
             | QueryError::Unplaced(_)
             | QueryError::Read(ReadError::Stopped(_) | ReadError::Elsewhere { .. } | ReadError::ObjectStore(_))
     )

@@ -32,7 +32,7 @@ pub(crate) fn worker_of(node: NodeId) -> WorkerId {
 
 /// Adds the address of a worker that has failed to its error, because people do not know nodes by their ids.
 pub(super) fn with_address(mut error: QueryError, topology: &Topology) -> QueryError {
-    if let QueryError::Worker { worker, reason } = &mut error
+    if let QueryError::Worker { worker, reason } | QueryError::UnreadableReplica { worker, reason, .. } = &mut error
         && let Some(member) = node_of(worker).and_then(|node| topology.members.get(&node))
         && !reason.contains(&member.spec.peer)
     {

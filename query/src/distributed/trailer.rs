@@ -1,7 +1,8 @@
 //! The trailer that a fragment sends at the end of each stream: its outcome, annotations and statistics.
 
 use pharos_memory::MemoryError;
-use pharos_model::Feature;
+use pharos_model::{Feature, PartitionId};
+use pharos_storage::select::ReadError;
 
 use crate::error::QueryError;
 use crate::exec::context::PHASES;
@@ -38,6 +39,12 @@ pub(super) enum Failure {
     Busy(usize),
     /// Sent only for a fragment with a scope.
     FetchLimit(FetchLimitError),
+    /// This failure and the next two need [`Feature::TypedFailures`], and are otherwise sent as their texts.
+    OutdatedLayout,
+    /// The worker cannot read its replica of this partition now.
+    UnreadableReplica(PartitionId, String),
+    /// The request needs more than this many bytes, which is the worker's limit for one request.
+    TooMuch(usize),
 }
 
 /// The name of the query phase in which a timeout, a cancellation or a limit occurred. It is one of [`PHASES`].
@@ -47,7 +54,13 @@ pub(super) struct Phase(&'static str);
 impl Failure {
     /// Converts an error into a form that nodes with the given protocol version can decode.
     pub(super) fn from_error(error: QueryError, protocol: u32) -> Self {
+        let is_typed = Feature::TypedFailures.is_in(protocol);
         match error {
+            QueryError::OutdatedLayout { .. } if is_typed => Self::OutdatedLayout,
+            QueryError::Read(ReadError::Elsewhere { partition, .. }) if is_typed => {
+                Self::UnreadableReplica(partition, error.to_string())
+            }
+            QueryError::Memory(MemoryError::TooMuch { limit_bytes }) if is_typed => Self::TooMuch(limit_bytes),
             QueryError::Parse(text) | QueryError::Execution(text) | QueryError::RemoteStore(text) => {
                 Self::Execution(text)
             }
@@ -69,7 +82,7 @@ impl Failure {
     /// of the worker itself name the worker.
     pub(super) fn of(self, worker: &WorkerId) -> QueryError {
         match self {
-            Self::Execution(text) => parse_too_much(&text).map_or(QueryError::Execution(text), Into::into),
+            Self::Execution(text) => QueryError::from_execution_text(text),
             Self::Timeout(Phase(phase)) => QueryError::Timeout { phase },
             Self::Canceled(Phase(phase)) => QueryError::Canceled { phase },
             Self::TooManySamples(Phase(phase)) => QueryError::TooManySamples { phase },
@@ -77,14 +90,13 @@ impl Failure {
             Self::FetchLimit(error) => error.into(),
             Self::Broken(reason) => QueryError::from_worker(worker.clone(), reason),
             Self::Busy(limit_bytes) => MemoryError::Busy { limit_bytes }.into(),
+            Self::TooMuch(limit_bytes) => MemoryError::TooMuch { limit_bytes }.into(),
+            Self::OutdatedLayout => QueryError::OutdatedLayout { worker: Some(worker.clone()) },
+            Self::UnreadableReplica(partition, reason) => {
+                QueryError::UnreadableReplica { worker: worker.clone(), partition, reason }
+            }
         }
     }
-}
-
-/// Recognizes the error of a request that can never fit, which all releases send as its text.
-fn parse_too_much(text: &str) -> Option<MemoryError> {
-    let limit_bytes = text.split(' ').find_map(|word| word.parse().ok())?;
-    Some(MemoryError::TooMuch { limit_bytes }).filter(|error| error.to_string() == text)
 }
 
 wire_struct!(QueryReport { annotations, samples_read, samples_peak, samples_per_step, operators });
@@ -106,6 +118,9 @@ wire_enum!(Failure {
     5 = Broken(reason),
     6 = Busy(limit_bytes),
     7 = FetchLimit(error),
+    8 = OutdatedLayout,
+    9 = UnreadableReplica(partition, reason),
+    10 = TooMuch(limit_bytes),
 });
 wire_struct!(WorkerUnits { worker, units });
 
@@ -118,6 +133,17 @@ impl WireFormat for Phase {
         let text = String::decode(bytes)?;
         let unknown = || WireError::Invalid { kind: "phase", reason: format!("`{text}` is not known") };
         PHASES.into_iter().find(|phase| *phase == text).map(Self).ok_or_else(unknown)
+    }
+}
+
+impl WireFormat for PartitionId {
+    fn encode(&self, out: &mut Vec<u8>) {
+        usize::from(self.0).encode(out);
+    }
+
+    fn decode(bytes: &mut &[u8]) -> Result<Self, WireError> {
+        let id = u16::try_from(usize::decode(bytes)?);
+        id.map(Self).map_err(|error| WireError::Invalid { kind: "partition", reason: error.to_string() })
     }
 }
 
@@ -170,10 +196,31 @@ mod tests {
     fn an_outdated_layout_is_sent_and_recognized_as_the_text_of_earlier_releases() {
         let text = "unexpected error: the layouts of tenants changed during the query";
         let released = Failure::Broken(text.into());
-        assert_eq!(Failure::from_error(QueryError::OutdatedLayout { worker: None }, u32::MAX), released);
+        let protocol = Feature::TypedFailures.since() - 1;
+        assert_eq!(Failure::from_error(QueryError::OutdatedLayout { worker: None }, protocol), released);
         let received = released.of(&WorkerId::new("w").unwrap());
         assert!(matches!(received, QueryError::OutdatedLayout { worker: Some(_) }), "{received:?}");
         assert_eq!(received.to_string(), format!("worker w: {text}"));
+    }
+
+    #[test]
+    fn a_typed_failure_has_its_kept_bytes_and_means_what_its_text_means() {
+        let worker = WorkerId::new("w").unwrap();
+        let behind = ReadError::Elsewhere { partition: PartitionId(17), reason: "slow".into() };
+        let cases: [(QueryError, &[u8]); 3] = [
+            (QueryError::OutdatedLayout { worker: None }, b"\x08"),
+            (behind.into(), b"\x09\x11\x32partition 17 cannot be read on this node now: slow"),
+            (MemoryError::TooMuch { limit_bytes: 7 }.into(), b"\x0a\x07"),
+        ];
+        for (error, kept) in cases {
+            let typed = Failure::from_error(error.clone(), Feature::TypedFailures.since());
+            assert_eq!(typed.to_bytes(), kept, "{error}");
+
+            let text = Failure::from_error(error, Feature::TypedFailures.since() - 1);
+            assert!(matches!(text, Failure::Broken(_) | Failure::Execution(_)), "{text:?}");
+            let received = Failure::from_bytes(kept).unwrap().of(&worker);
+            assert_eq!(format!("{received:?}"), format!("{:?}", text.of(&worker)));
+        }
     }
 
     #[test]

@@ -192,6 +192,7 @@ impl From<QueryError> for Status {
             QueryError::Read(_)
             | QueryError::Unplaced(_)
             | QueryError::Worker { .. }
+            | QueryError::UnreadableReplica { .. }
             | QueryError::SourceUnavailable(_)
             | QueryError::OutdatedLayout { .. }
             | QueryError::Overloaded { .. }

@@ -155,6 +155,7 @@ impl From<QueryError> for ApiError {
             QueryError::Unplaced(_)
             | QueryError::Overloaded { .. }
             | QueryError::Worker { .. }
+            | QueryError::UnreadableReplica { .. }
             | QueryError::SourceUnavailable(_)
             | QueryError::OutdatedLayout { .. }
             | QueryError::Memory(MemoryError::Busy { .. }) => {

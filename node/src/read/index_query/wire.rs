@@ -49,7 +49,7 @@ pub(crate) type FindResponse = Result<Vec<WireIndexResult>, FindFailure>;
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(untagged)]
 pub(crate) enum FindFailure {
-    Words(String),
+    Text(String),
     /// The node's memory budget, of this many bytes, is in use by other requests.
     Busy {
         memory_busy: usize,
@@ -57,6 +57,15 @@ pub(crate) enum FindFailure {
     /// The query needs more than this many bytes, which is the node's limit per request.
     TooMuch {
         memory_max: usize,
+    },
+    /// This failure and the next need [`Feature::TypedFailures`], and are otherwise sent as their texts.
+    OutdatedLayout {
+        outdated_layout: bool,
+    },
+    /// The node cannot read its replica of this partition now.
+    UnreadableReplica {
+        unreadable_partition: u16,
+        reason: String,
     },
 }
 
@@ -163,10 +172,10 @@ pub(crate) async fn respond(local: &LocalPartitions, wire: WireRequest, memory: 
     let epoch = wire.layout_epoch.map_or(0, NonZeroU64::get);
     let version = LayoutVersion { epoch, era: wire.era.map_or(0, NonZeroUsize::get) };
     let unconfirmed = wire.unconfirmed.clone();
-    let (what, request, partitions) = wire.read(memory).map_err(FindFailure::Words)?;
+    let (what, request, partitions) = wire.read(memory).map_err(FindFailure::Text)?;
     let count = local.cluster.meta().topology().latest().placement.len();
     if let Some(unknown) = partitions.iter().find(|partition| usize::from(partition.0) >= count) {
-        return Err(FindFailure::Words(format!("there is no partition {unknown}")));
+        return Err(FindFailure::Text(format!("there is no partition {unknown}")));
     }
     let found = run_index_query(local, &what, &request, &partitions, &unconfirmed).await;
     let found = found.and_then(|found| {
@@ -182,12 +191,17 @@ pub(crate) async fn respond(local: &LocalPartitions, wire: WireRequest, memory: 
 impl FindFailure {
     /// Converts an error to a form that nodes with this protocol version can read.
     fn for_protocol(error: QueryError, protocol: u32) -> Self {
+        let is_typed = Feature::TypedFailures.is_in(protocol);
+        if is_typed && let Some(partition) = error.unreadable_replica() {
+            return Self::UnreadableReplica { unreadable_partition: partition.0, reason: error.to_string() };
+        }
         match error {
+            QueryError::OutdatedLayout { .. } if is_typed => Self::OutdatedLayout { outdated_layout: true },
             QueryError::Memory(error) if Feature::MemoryErrors.is_in(protocol) => match error {
                 MemoryError::Busy { limit_bytes } => Self::Busy { memory_busy: limit_bytes },
                 MemoryError::TooMuch { limit_bytes } => Self::TooMuch { memory_max: limit_bytes },
             },
-            error => Self::Words(error.to_string()),
+            error => Self::Text(error.to_string()),
         }
     }
 
@@ -195,9 +209,13 @@ impl FindFailure {
     /// can be tried.
     pub(crate) fn of(self, worker: WorkerId) -> QueryError {
         match self {
-            Self::Words(reason) => QueryError::from_worker(worker, reason),
+            Self::Text(reason) => QueryError::from_worker(worker, reason),
             Self::Busy { memory_busy } => MemoryError::Busy { limit_bytes: memory_busy }.into(),
             Self::TooMuch { memory_max } => MemoryError::TooMuch { limit_bytes: memory_max }.into(),
+            Self::OutdatedLayout { .. } => QueryError::OutdatedLayout { worker: Some(worker) },
+            Self::UnreadableReplica { unreadable_partition, reason } => {
+                QueryError::UnreadableReplica { worker, partition: PartitionId(unreadable_partition), reason }
+            }
         }
     }
 }
@@ -357,6 +375,7 @@ impl From<&WireValue> for NewestValue {
 mod tests {
     use pharos_memory::{MemoryBudget, MemoryKind};
     use pharos_model::NodeId;
+    use pharos_storage::select::ReadError;
 
     use super::*;
     use crate::read::workers::worker_of;
@@ -366,7 +385,28 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_is_words_as_ever_but_for_memory() {
+    fn a_typed_failure_has_its_kept_json_and_means_what_its_text_means() {
+        let behind = ReadError::Elsewhere { partition: PartitionId(17), reason: "slow".into() };
+        let cases = [
+            (QueryError::OutdatedLayout { worker: None }, r#"{"outdated_layout":true}"#),
+            (
+                behind.into(),
+                r#"{"unreadable_partition":17,"reason":"partition 17 cannot be read on this node now: slow"}"#,
+            ),
+        ];
+        for (error, kept) in cases {
+            let typed = FindFailure::for_protocol(error.clone(), Feature::TypedFailures.since());
+            assert_eq!(serde_json::to_string(&typed).unwrap(), kept);
+
+            let text = FindFailure::for_protocol(error, Feature::TypedFailures.since() - 1);
+            assert!(matches!(text, FindFailure::Text(_)), "{text:?}");
+            let received = serde_json::from_str::<FindFailure>(kept).unwrap().of(worker_of(NodeId(1)));
+            assert_eq!(format!("{received:?}"), format!("{:?}", text.of(worker_of(NodeId(1)))));
+        }
+    }
+
+    #[test]
+    fn only_memory_errors_have_a_type_in_the_protocol_version_that_introduced_them() {
         let failed_for = |protocol, error: QueryError| {
             serde_json::to_string(&FindResponse::Err(FindFailure::for_protocol(error, protocol))).unwrap()
         };

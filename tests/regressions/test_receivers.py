@@ -23,6 +23,16 @@ def test_a_teams_workflow_gets_a_message_that_fits(pharos, group):
     assert len(body) < TEAMS_BYTES_REJECTED
 
 
+def test_telegram_names_the_alerts_of_a_large_group(pharos, group):
+    """The release sent a text that only asked for a shorter template, and counted that as a success."""
+    with serving(Receiver()) as telegram:
+        server = start(group, pharos, config("telegram", {"api_url": telegram.url, "bot_token": "1:A", "chat_id": 1})).ready()
+        post(server, *(alert(f"Alert{number}", annotations={"description": "a < b " + "x" * 500}) for number in range(12)))
+        message = json.loads(telegram.wait_for(1, "the alerts are notified")[0].body)
+    assert "alertname = Alert" in message["text"] and "a < b" in message["text"]
+    assert len(message["text"]) <= 4096 and "parse_mode" not in message
+
+
 @pytest.mark.parametrize(("status", "retry_after"), [(429, "0"), (503, "Wed, 21 Oct 2015 07:28:00 GMT")], ids=["zero", "past date"])
 def test_retry_after_does_not_shorten_the_backoff(pharos, group, status, retry_after):
     """The release retried without a pause, about a hundred times a second."""

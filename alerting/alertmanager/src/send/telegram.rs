@@ -13,28 +13,25 @@ use crate::config::Telegram;
 
 /// <https://core.telegram.org/bots/api#sendmessage>
 const TEXT_CHARS_MAX: usize = 4096;
-/// Sent instead of an oversized HTML message, because Telegram rejects truncated HTML.
-const TOO_LONG: &str = "The message exceeds Telegram's length limit and cannot be truncated because it is HTML. \
-                        Please shorten the template of this receiver.";
 /// A substring of Telegram's error for invalid markup.
 const UNREADABLE: &str = "can't parse entities";
 
 impl Service for Telegram {
     fn requests(&self, renderer: &Renderer<'_>) -> Result<Vec<Request>, SendResult> {
         let default = Self::default();
-        let text = if self.parse_mode == "HTML" {
-            let text = renderer.html(&self.message, &default.message);
-            if text.chars().nth(TEXT_CHARS_MAX).is_none() { text } else { TOO_LONG.to_owned() }
+        let (text, parse_mode) = if self.parse_mode == "HTML" {
+            fit_html(renderer.html(&self.message, &default.message))
         } else {
-            truncate_chars(&renderer.text(&self.message, &default.message), TEXT_CHARS_MAX)
+            (truncate_chars(&renderer.text(&self.message, &default.message), TEXT_CHARS_MAX), self.parse_mode.as_str())
         };
+
         let token = renderer.secret("bot_token", self.bot_token.expose(), &self.bot_token_file)?;
         let chat = renderer.current("chat_id", &self.chat_id.to_string(), &self.chat_id_file)?;
         let chat: i64 = chat.parse().map_err(|_| SendResult::later(FailureReason::Other, "chat_id is not a number"))?;
         let mut body = without_empty(json!({
             "chat_id": chat,
             "text": text,
-            "parse_mode": self.parse_mode,
+            "parse_mode": parse_mode,
             "disable_web_page_preview": true,
         }));
         if self.disable_notifications {
@@ -74,6 +71,59 @@ impl Service for Telegram {
     }
 }
 
+/// Returns the text and its parse mode. Telegram rejects truncated HTML, so a text that is too long loses its markup.
+fn fit_html(html: String) -> (String, &'static str) {
+    if html.chars().nth(TEXT_CHARS_MAX).is_none() {
+        return (html, "HTML");
+    }
+    (truncate_chars(&without_markup(&html), TEXT_CHARS_MAX), "")
+}
+
+/// Removes the tags, and decodes the character references that Telegram knows.
+fn without_markup(html: &str) -> String {
+    let mut text = String::with_capacity(html.len());
+    let mut rest = html;
+    while let Some(start) = rest.find(['<', '&']) {
+        text.push_str(&rest[..start]);
+        let (opener, after) = rest[start..].split_at(1);
+        rest = if opener == "<"
+            && let Some((_, after_tag)) = split_before(after, '>', '<')
+        {
+            after_tag
+        } else if opener == "&"
+            && let Some((name, after_reference)) = split_before(after, ';', '&')
+            && let Some(character) = referenced_character(name)
+        {
+            text.push(character);
+            after_reference
+        } else {
+            text.push_str(opener);
+            after
+        };
+    }
+    text + rest
+}
+
+/// Splits a text at its first `closer`, unless another `opener` comes first.
+fn split_before(text: &str, closer: char, opener: char) -> Option<(&str, &str)> {
+    let (inside, rest) = text.split_at(text.find([closer, opener])?);
+    Some((inside, rest.strip_prefix(closer)?))
+}
+
+fn referenced_character(name: &str) -> Option<char> {
+    match name {
+        "lt" => Some('<'),
+        "gt" => Some('>'),
+        "amp" => Some('&'),
+        "quot" => Some('"'),
+        _ => {
+            let number = name.strip_prefix('#')?;
+            let code = number.strip_prefix('x').map_or_else(|| number.parse(), |hex| u32::from_str_radix(hex, 16));
+            char::from_u32(code.ok()?)
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -98,14 +148,21 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn long_texts_are_cut_and_long_html_is_replaced() {
-        for (mode, length) in [("HTML", TOO_LONG.len()), ("Markdown", 4096)] {
+    async fn long_texts_are_cut_and_long_html_loses_its_markup() {
+        for (mode, sent_mode) in [("HTML", Value::Null), ("Markdown", json!("Markdown"))] {
             let text = "x".repeat(5000);
             let receiver =
                 format!("telegram_configs: [{{bot_token: A, chat_id: 1, message: {text}, parse_mode: {mode}}}]");
             let sent = test_context().send_to(&receiver, &message(1), &[(200, "{}")]).await;
-            assert_eq!(sent.bodies[0]["text"].as_str().unwrap().chars().count(), length, "{mode}");
+            assert_eq!(sent.bodies[0]["text"].as_str().unwrap().chars().count(), 4096, "{mode}");
+            assert_eq!(sent.bodies[0]["parse_mode"], sent_mode);
         }
+    }
+
+    #[test]
+    fn text_without_markup_reads_as_telegram_shows_it() {
+        assert_eq!(without_markup(r#"<b>a</b> &lt; <a href="x">b&#43;&#x31;</a> &amp;lt; &quot;"#), "a < b+1 &lt; \"");
+        assert_eq!(without_markup("1 < 2 <i>&</i> 3 &unknown; é <"), "1 < 2 & 3 &unknown; é <");
     }
 
     #[tokio::test]

@@ -5,7 +5,7 @@ import time
 from urllib.parse import parse_qsl
 
 import pytest
-from alerts import OK, PATIENCE, MailServer, Receiver, alert, config, post, serving, start, webhook
+from alerts import OK, PATIENCE, MailServer, Receiver, alert, config, get, post, serving, start, webhook
 from servers import eventually
 
 # Teams has rejected a message of this size, because it counts more bytes than are sent.
@@ -95,3 +95,11 @@ def test_wechat_gets_few_requests_if_every_response_has_a_new_token(pharos, grou
         # A loop would continue during this time.
         time.sleep(2)
     assert len(wechat.requests) <= 3
+
+
+def test_the_status_shows_the_parameters_of_links(pharos, group):
+    """The release masked them like those of the addresses that it calls."""
+    link = "http://user:hidden@127.0.0.1/d?from=now-1h"
+    settings = {"url": "http://127.0.0.1:1/?key=hidden", "routing_key": "hidden", "client_url": link}
+    shown = get(start(group, pharos, config("pagerduty", settings)).ready(), "/api/v2/status")["config"]["original"]
+    assert "http://user:xxxxx@127.0.0.1/d?from=now-1h" in shown and "hidden" not in shown

@@ -40,7 +40,14 @@ impl YamlValue {
             Self::Text(text) if key == "url" || key.ends_with("_url") => *text = redact::url(text),
             Self::Plain(_) | Self::Text(_) => {}
             Self::List(items) => items.iter_mut().for_each(|item| item.redact_urls(key)),
-            Self::Map(keys) => keys.iter_mut().for_each(|(key, value)| value.redact_urls(key)),
+            Self::Map(keys) => {
+                for (inner_key, value) in keys {
+                    match value {
+                        Self::Text(text) if is_link(key, inner_key) => *text = without_password(text),
+                        _ => value.redact_urls(inner_key),
+                    }
+                }
+            }
         }
     }
 
@@ -95,6 +102,21 @@ impl YamlValue {
         out.extend(std::iter::repeat_n(' ', inner));
         self.write(out, inner);
     }
+}
+
+/// Returns whether a key of a section is a link that the message shows, and not an address that Pharos calls.
+fn is_link(section: &str, key: &str) -> bool {
+    match key {
+        "avatar_url" | "client_url" | "icon_url" | "image_url" | "thumb_url" => true,
+        "url" => matches!(section, "actions" | "pushover_configs"),
+        _ => false,
+    }
+}
+
+/// Masks only the user's secret in a link. Its parameters are no secret, because every reader of the message gets them.
+fn without_password(link: &str) -> String {
+    let (address, parameters) = link.split_at(link.find('?').unwrap_or(link.len()));
+    redact::url(address) + parameters
 }
 
 /// Indents every item except the first, which continues the current line.

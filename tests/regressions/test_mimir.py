@@ -5,8 +5,8 @@ from urllib.parse import parse_qs, urlencode, urlsplit
 
 import pytest
 from alerts import Receiver, config, serving
-from samples import ADMIN, ONE_PARTITION, now, push_document
-from servers import eventually
+from samples import ADMIN, ONE_PARTITION, compressed, now, push_document, series
+from servers import WRITE_HEADERS, eventually
 
 RULES = "/prometheus/config/v1/rules"
 LOOSE = {"ruler_min_rule_evaluation_interval": "1s", "alertmanager_receivers_firewall_block_private_addresses": False}
@@ -144,3 +144,11 @@ def test_each_tenant_has_its_own_translation_of_otlp(tenants):
     for tenant, labels in zip(tenants(a=own, b={}, c={"otel_translation_strategy": "NoTranslation"}), expected):
         assert tenant.ask("POST", "/prometheus/api/v1/otlp/v1/metrics", export)[0] == 200
         assert tenant.data("series", **{"match[]": '{__name__=~"cpu.*"}'}) == [labels]
+
+
+def test_the_recording_rules_of_grafana_write_below_the_prefix(tenants):
+    """The release responded with 404 at the path that Grafana derives from `/mimir/prometheus`."""
+    a, b = tenants(a={}, b={})
+    headers = {**WRITE_HEADERS, "X-Scope-OrgID": "a"}
+    assert a.node.ask("POST", "/mimir/api/v1/push", compressed(series("recorded", [now() - 1000])), headers) == (204, b"")
+    assert [len(tenant.data("query", query="recorded")["result"]) for tenant in (a, b)] == [1, 0]

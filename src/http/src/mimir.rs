@@ -15,13 +15,13 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use http::StatusCode;
 use pharos_auth::Requirement::{Identity, Tenant};
-use pharos_auth::Role::Admin;
+use pharos_auth::Role::{Admin, Write};
 use pharos_node::App;
 
 use self::{alertmanager_config as config, rule_groups as groups};
 use super::alerting_tenant::BelowMimir;
 use super::route_table::{Mount, RouteTable};
-use super::{HttpState, alertmanager, api, metrics, trace};
+use super::{HttpState, alertmanager, api, metrics, trace, write};
 
 /// Returns the routes below `/mimir`.
 pub(crate) fn routes(state: &HttpState) -> RouteTable {
@@ -34,6 +34,8 @@ pub(crate) fn routes(state: &HttpState) -> RouteTable {
         // Reading the Alertmanager configuration needs the role `admin` too, because it holds secrets.
         .route("/api/v1/alerts", Tenant(Admin), get(config::show).post(config::set).delete(config::remove))
         .route("/multitenant_alertmanager/delete_tenant_config", Tenant(Admin), post(config::remove))
+        // Grafana derives this path for its recording rules from the URL of the data source.
+        .route("/api/v1/push", Tenant(Write), post(write::remote_write))
         .route("/api/v1/status/buildinfo", Identity, get(api::status::build_info))
         .route("/alertmanager/api/v1/status/buildinfo", Identity, get(api::status::build_info))
         .layered(|router| router.route_layer(middleware::from_fn_with_state(state.clone(), metrics::count)))

@@ -31,7 +31,7 @@ const READ: &str = "POST /arrow[.]flight.*|POST /api/v1/rules/backtest|GET /api/
 const SCOPED: &str = "GET /federate|POST /arrow[.]flight.*|\
     .* /api/v1/(query|query_range|query_exemplars|explain|sql|read|labels|label/.*|series|alert_history|cardinality/.*)";
 const SEVERAL_TENANTS: &str = "GET /api/v1/metadata|GET /mimir/prometheus/api/v1/(rules|alerts)";
-const WRITE: &str = "POST /mimir/alertmanager/api/v2/alerts|\
+const WRITE: &str = "POST /mimir/alertmanager/api/v2/alerts|POST /mimir/api/v1/push|\
     POST /otlp/v1/metrics|.* /api/v1/(write|push|otlp/v1/metrics|import)";
 const ADMIN: &str = "(POST|DELETE) /api/v1/rules/backfills.*|\
     (POST|DELETE) /mimir/(prometheus/config/.*|api/(v1|prom)/rules.*|.*/silence.*|.*/delete_tenant_config)|\

@@ -170,3 +170,19 @@ def test_a_restore_with_an_incomplete_configuration_deletes_nothing(group, pharo
     reload(new, keeping("1y"))
     eventually("the change is withdrawn", lambda: problems(new) == "", 15)
     assert kept_after_passes(new) == SERIES
+
+
+@pytest.mark.parametrize(
+    ("flags", "config", "reported"),
+    [
+        ([], "", ["15d", "0B"]),
+        (["--storage.tsdb.retention.time=2160h"], "", ["2160h", "0B"]),
+        ([], "storage: {tsdb: {retention: {size: 1GB}}}", ["0s", "1GiB"]),
+    ],
+    ids=["default", "flag", "file"],
+)
+def test_the_flags_report_the_retention_in_effect(group, pharos, flags, config, reported):
+    """The release reported an empty text for a flag that was not given, on which pint fails."""
+    node = group.pharos(pharos, ONE_PARTITION, *flags, config=config).ready()
+    names = ["storage.tsdb.retention.time", "storage.tsdb.retention.size"]
+    eventually("the retention is reported", lambda: [node.data("/api/v1/status/flags")[name] for name in names] == reported, 15)

@@ -7,7 +7,7 @@ use axum::extract::State;
 use axum::response::Response;
 use http::StatusCode;
 use pharos_model::time::rfc3339_millis;
-use pharos_model::{TimeRange, TimestampMs};
+use pharos_model::{TimeRange, TimestampMs, byte_size, duration};
 use pharos_node::{App, IndexRequest, build_info, notices};
 use pharos_storage::index::stats::NamedCount;
 use serde_json::{Value, json};
@@ -26,8 +26,20 @@ pub(crate) async fn config(State(app): State<Arc<App>>) -> Response {
     success(&json!({"yaml": app.config().loaded.yaml}))
 }
 
+/// Returns the flags. Tools such as pint read the retention here, so it is the one in effect, wherever it was set.
 pub(crate) async fn flags(State(app): State<Arc<App>>) -> Response {
-    success(&app.flags.texts)
+    let mut texts = app.flags.texts.clone();
+    let given = &app.flags.node;
+    let in_effect = app.node.retention().expected().rule();
+
+    let given_ms = given.retention_time.map(|time| time.as_millis() as i64);
+    if given_ms.is_none() || given_ms != in_effect.time_ms {
+        texts.insert("storage.tsdb.retention.time".into(), duration::format_ms(in_effect.time_ms.unwrap_or(0)));
+    }
+    if given.retention_bytes.is_none() || given.retention_bytes != in_effect.bytes {
+        texts.insert("storage.tsdb.retention.size".into(), byte_size::format(in_effect.bytes.unwrap_or(0) as i64));
+    }
+    success(&texts)
 }
 
 /// Returns the warnings that were logged when the flags and the configuration were read. Most are about settings that

@@ -196,7 +196,7 @@ impl ControllerLoop {
             None => self.change_placement(&step).await,
         };
         match &outcome {
-            Ok(()) => info!(%step, "rebalancing step done"),
+            Ok(()) => debug!(%step, "rebalancing step done"),
             Err(reason) => info!(%step, reason, "rebalancing step failed, it is planned again"),
         }
         self.metrics.count(step.kind(), outcome.is_ok());

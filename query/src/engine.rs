@@ -1,4 +1,6 @@
 //! The query engine, which is the entry point of this crate. It parses, plans and runs queries within their limits.
+//!
+//! `retries` has the path of a query from its caller to its evaluation, and `run` the path from there to its operators.
 
 mod active;
 mod admission;
@@ -14,6 +16,7 @@ mod parse;
 mod partitions;
 mod remote_read;
 mod result;
+mod retries;
 mod run;
 mod samples;
 mod slices;
@@ -28,7 +31,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
-use futures::future::BoxFuture;
 use parking_lot::{Mutex, RwLock};
 use pharos_memory::{MemoryBudget, MemoryKind};
 use pharos_model::{Clock, ReadScope, TenantId, TimestampMs};
@@ -36,7 +38,7 @@ use pharos_promql::{Expr, ParserOptions};
 
 use self::active::ActiveQueries;
 pub use self::active::{ActiveQuery, SlowQuery};
-use self::admission::{RegisteredQuery, over_time};
+use self::admission::RegisteredQuery;
 use self::cached::ResultsCache;
 pub use self::explain::{ExplainRequest, ExplainTimes, Explained, Explanation, OnWorker};
 use self::gate::Gate;
@@ -45,7 +47,6 @@ pub use self::inputs::{ExpressionInputs, SelectorWindow};
 pub use self::log::{Caller, EndedQuery, QueryLog, QueryOrigin};
 pub use self::metrics::Metrics;
 pub use self::observer::{ReadObserver, Reader};
-use self::run::QueryRun;
 pub use self::sql::SqlRequest;
 pub use self::task::QueryRuntimes;
 use self::tenant_load::TenantLoads;
@@ -53,10 +54,9 @@ use self::usage::MetricUsage;
 pub use self::usage::MetricUse;
 use crate::distributed::{Channels, Placement};
 use crate::error::QueryError;
-use crate::exec::context::PHASE_EVALUATION;
 use crate::exec::{ConcurrentJoins, SharedScans};
 use crate::functions::Grid;
-use crate::memory::{MEMORY_WAIT_MAX, MemoryWaits};
+use crate::memory::MEMORY_WAIT_MAX;
 pub use crate::range::QueryRange;
 use crate::resolution::Resolution;
 use crate::session::Session;
@@ -399,70 +399,6 @@ impl Engine {
         options: QueryOptions,
     ) -> Result<QueryOutcome, QueryError> {
         self.query(tenant, Expression::text(text), Times::range(range), options).await
-    }
-
-    pub(crate) fn query<'a>(
-        &'a self,
-        tenant: &'a TenantId,
-        expression: Expression<'a>,
-        times: Times,
-        options: QueryOptions,
-    ) -> BoxFuture<'a, Result<QueryOutcome, QueryError>> {
-        Box::pin(self.run_query(tenant, expression, times, options))
-    }
-
-    #[tracing::instrument(level = "debug", name = "query", skip_all, fields(%tenant, query = expression.text))]
-    async fn run_query(
-        &self,
-        tenant: &TenantId,
-        expression: Expression<'_>,
-        times: Times,
-        options: QueryOptions,
-    ) -> Result<QueryOutcome, QueryError> {
-        let (begun, options) = self.begin(tenant, expression.text, times, options);
-        let waits = || MemoryWaits::new(&self.options.memory, MemoryKind::Query, self.options.memory_wait, begun.ends);
-        let run =
-            |memory| QueryRun { engine: self, tenant, expression, times, options: &options, begun: &begun, memory };
-        // Each attempt acquires its own concurrency slot, so that a query that is waiting for memory does not block the
-        // queue.
-        let attempts = async {
-            loop {
-                tokio::select! {
-                    biased;
-                    outcome = waits().attempts(|memory| self.attempt(run(memory))) => return outcome,
-                    () = self.demote_if_busy(&begun, tenant) => {}
-                }
-            }
-        };
-        let outcome = begun.listed.unless_canceled(attempts).await;
-        begun.listed.set_outcome(outcome.as_ref().map(|outcome| outcome.stats.total_queryable_samples));
-        let log = self.log.read().clone();
-        if let Some(log) = log {
-            let Times { start_ms, end_ms, step_ms } = times;
-            let (origin, outcome) = (options.origin.as_deref(), outcome.as_ref().map(|outcome| &outcome.stats));
-            let tenant = begun.listed.tenant();
-            log.log(&EndedQuery { tenant, query: expression.text, start_ms, end_ms, step_ms, origin, outcome });
-        }
-        outcome
-    }
-
-    /// Waits for a concurrency slot and evaluates the query.
-    async fn attempt(&self, run: QueryRun<'_>) -> Result<QueryOutcome, QueryError> {
-        if let Some(view) = run.global_view()? {
-            return run.evaluate_view(view).await;
-        }
-        let begun = run.begun;
-        let turn = self.turn(begun, run.tenant).await?;
-        let evaluated = tokio::time::timeout_at(begun.ends, run.evaluate()).await;
-        let evaluated = evaluated.map_err(over_time(PHASE_EVALUATION))?;
-        if let (Err(QueryError::Memory(_)), Some(shared)) = (&evaluated, &run.options.shared_scans) {
-            // Release the shared scans, so that the query holds no memory while it waits for more.
-            shared.clear();
-        }
-        let mut outcome = evaluated?;
-        outcome.stats.exec_queue_secs = turn.queued.as_secs_f64();
-        outcome.stats.exec_total_secs = (self.clock.monotonic() - begun.started).as_secs_f64();
-        Ok(outcome)
     }
 }
 

@@ -12,11 +12,13 @@ use pharos_model::duration::format_ms;
 use pharos_model::{TenantId, TimestampMs};
 
 use self::tree::{Read, Tree, reads};
+use super::admission::over_time;
 use super::partitions::Assignment;
 use super::run::{PlannedQuery, QueryRun};
-use super::{Engine, Expression, PHASE_EVALUATION, QueryOptions, QueryRange, Times, over_time};
+use super::{Engine, Expression, QueryOptions, QueryRange, Times};
 use crate::distributed::{WorkerId, estimate_on_worker};
 use crate::error::QueryError;
+use crate::exec::context::PHASE_EVALUATION;
 use crate::exec::{OperatorTotals, QueryContext, raw_request};
 use crate::lower::Lowered;
 use crate::plan::PlanEstimate;

@@ -14,10 +14,11 @@ use pharos_model::{Matcher, StringList, TenantId, TimeRange};
 use tokio::runtime::Handle;
 use tokio::time::timeout_at;
 
+use super::admission::over_time;
 use super::run::QueryRun;
 use super::samples::raw_query;
 use super::task::on_task;
-use super::{EndedQuery, Engine, Expression, QueryOptions, RegisteredQuery, Times, over_time};
+use super::{EndedQuery, Engine, Expression, QueryOptions, RegisteredQuery, Times};
 use crate::error::QueryError;
 use crate::exec::QueryContext;
 use crate::exec::context::{PHASE_EVALUATION, PHASE_QUEUE};

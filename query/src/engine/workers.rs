@@ -1,4 +1,4 @@
-//! The parts of query execution that are specific to workers: retrying without a lost worker, and evaluating scalars
+//! The parts of query execution that are specific to workers: tracking changes on them, and evaluating scalars
 //! before the plan is sent.
 
 use std::sync::Arc;
@@ -8,71 +8,18 @@ use datafusion::logical_expr::LogicalPlan;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use pharos_model::{PartitionId, TimeRange, TimestampMs};
-use pharos_promql::Expr;
 
-use super::partitions::Assignment;
-use super::run::{Evaluated, QueryRun};
-use super::slices::Slicing;
+use super::run::QueryRun;
 use crate::distributed::boundary::must_precompute;
 use crate::distributed::{DataVersion, TrackedVersion, find_empty_reads, probes_of, track_changes_on_workers};
 use crate::error::QueryError;
 use crate::error::fail;
 use crate::exec::QueryContext;
 use crate::exec::logical::{QueryNode, bind};
-use crate::lower::Lowered;
 use crate::plan::{FloatBits, Op, Plan};
 use crate::source::{ReadUnit, TrackedRange, partitions_since};
 
 impl QueryRun<'_> {
-    /// Runs the query, and retries it as its read plan allows, or in shorter time slices. This is safe because no partial
-    /// result has been returned yet.
-    pub(super) async fn run_with_retries(
-        &self,
-        tree: &Expr,
-        lowered: &Lowered,
-    ) -> Result<(Arc<QueryContext>, Evaluated), QueryError> {
-        let mut plan = self.read_plan(&lowered.query);
-        let mut assignment = self.assign(&plan, &lowered.query)?;
-        let mut slicing = self.slicing(&lowered.query);
-        loop {
-            let (query, evaluated) = self.attempt(tree, lowered, assignment, &slicing).await;
-            let Err(error) = evaluated else { return Ok((query, evaluated)) };
-            if slicing.shorten_after(&error) {
-                self.engine.metrics.slice_retries.inc();
-                assignment = self.assign(&plan, &lowered.query)?;
-                continue;
-            }
-            assignment = match plan.retry(error, |plan| self.assign(plan, &lowered.query)).await {
-                Ok(assignment) => assignment,
-                Err(error) => return Ok((query, Err(error))),
-            };
-        }
-    }
-
-    async fn attempt(
-        &self,
-        tree: &Expr,
-        lowered: &Lowered,
-        assignment: Assignment,
-        slicing: &Slicing,
-    ) -> (Arc<QueryContext>, Evaluated) {
-        let Assignment { partitions, snapshot } = assignment;
-        let mut query = self.context(snapshot);
-        query.slice_ms = slicing.length_ms;
-        if let Some(bytes_max) = slicing.memory_bytes_max {
-            query.limits.memory_bytes_max = query.limits.memory_bytes_max.min(bytes_max);
-        }
-        let query = Arc::new(query);
-        self.begun.listed.set_context(&query);
-        let _waiting = query.cancel_on_drop();
-        lowered.annotations.iter().for_each(|annotation| query.annotations.add(annotation.clone()));
-        let evaluated = match self.catch_up(&query, &partitions).await {
-            Ok(()) => self.evaluate_with_cache(tree, lowered.query.clone(), &query).await,
-            Err(error) => Err(error),
-        };
-        (query, evaluated)
-    }
-
     /// Starts tracking changes to samples up to `until_ms` on the nodes that the query reads from, and returns the
     /// changes since the version `since`.
     pub(super) async fn changes_since(

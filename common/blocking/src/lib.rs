@@ -9,8 +9,12 @@ pub mod simulation;
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 
+/// The box keeps tokio's task code from being compiled again for every closure.
+type Work<T> = Box<dyn FnOnce() -> T + Send>;
+
 /// Runs `work` on the blocking thread pool. The work must not wait for other tasks; see [`spawn_waiting`].
 pub fn spawn<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
+    let work: Work<T> = Box::new(work);
     #[cfg(any(test, feature = "simulation"))]
     if simulation::is_running() {
         return simulation::spawn(work);
@@ -20,6 +24,7 @@ pub fn spawn<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Jo
 
 /// Runs `work` like [`spawn`], and lets it call [`wait`].
 pub fn spawn_waiting<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
+    let work: Work<T> = Box::new(work);
     #[cfg(any(test, feature = "simulation"))]
     if simulation::is_running() {
         return simulation::spawn_waiting(work);

@@ -10,6 +10,8 @@ use std::task::{Context, Poll, Waker};
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 
+use crate::Work;
+
 thread_local! {
     static IS_RUNNING: Cell<bool> = const { Cell::new(false) };
     /// Set on the threads of [`spawn_waiting`].
@@ -32,13 +34,11 @@ pub(crate) fn is_running() -> bool {
     IS_RUNNING.get()
 }
 
-pub(crate) fn spawn<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
-    // The box keeps tokio's task code from being compiled again for every closure.
-    let work: Box<dyn FnOnce() -> T + Send> = Box::new(work);
+pub(crate) fn spawn<T: Send + 'static>(work: Work<T>) -> JoinHandle<T> {
     tokio::spawn(async move { work() })
 }
 
-pub(crate) fn spawn_waiting<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
+pub(crate) fn spawn_waiting<T: Send + 'static>(work: Work<T>) -> JoinHandle<T> {
     let ((resume, resumed), (pause, paused), runtime) = (channel(), channel(), Handle::current());
     let thread = std::thread::spawn(move || {
         let _entered = runtime.enter();

@@ -18,6 +18,8 @@ use prometheus::{IntCounterVec, Opts, Registry};
 
 use crate::Clock;
 
+type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
+
 /// The initial backoff before a task is restarted. It doubles with each failure, up to [`RESTART_PAUSE_MAX`].
 const RESTART_PAUSE_MIN: Duration = Duration::from_millis(100);
 const RESTART_PAUSE_MAX: Duration = Duration::from_secs(30);
@@ -26,7 +28,7 @@ const RECOVERED_AFTER: Duration = Duration::from_secs(60);
 /// A task is reported as failing after this many failures without recovering.
 const FAILURES_MAX: u32 = 3;
 
-type Sleep = Box<dyn Fn(Duration) -> Pin<Box<dyn Future<Output = ()> + Send>> + Send + Sync>;
+type Sleep = Box<dyn Fn(Duration) -> BoxFuture<()> + Send + Sync>;
 
 /// Whether the node can work without a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -110,28 +112,38 @@ impl Supervisor {
     /// Runs the task that `start` creates until it completes. After a panic or an error, the task is recreated after a
     /// backoff that grows to 30 seconds. Tasks with the same name share their failure count. Dropping the returned
     /// future cancels the task.
-    pub fn run<T>(
-        &self,
-        task: &'static str,
-        need: Need,
-        mut start: impl FnMut() -> T + Send + 'static,
-    ) -> impl Future<Output = ()> + Send + 'static
+    pub fn run<T>(&self, task: &'static str, need: Need, mut start: impl FnMut() -> T + Send + 'static) -> BoxFuture<()>
     where
         T: Future<Output: Outcome> + Send + 'static,
     {
+        let start = move || -> BoxFuture<Option<String>> {
+            let started = start();
+            Box::pin(async move { started.await.failure() })
+        };
+        self.run_boxed(task, need, Box::new(start))
+    }
+
+    /// This is not generic, so that the loop and the runtime's code for its task are compiled once.
+    fn run_boxed(
+        &self,
+        task: &'static str,
+        need: Need,
+        mut start: Box<dyn FnMut() -> BoxFuture<Option<String>> + Send>,
+    ) -> BoxFuture<()> {
         let shared = Arc::clone(&self.shared);
         // Create the series up front, so that its first increase is visible.
         let restarts = shared.restarts.with_label_values(&[task]);
-        async move {
+
+        Box::pin(async move {
             loop {
-                let ended = catch_panic(async { start().await.failure() }).await;
+                let ended = catch_panic(async { start().await }).await;
                 let Some(reason) = ended.unwrap_or_else(|panic| Some(format!("it panicked: {panic}"))) else { return };
                 let pause = shared.note_failure(task, need, &reason);
                 tracing::error!(task, reason, ?pause, "a background task failed, restarting it");
                 (shared.sleep)(pause).await;
                 restarts.inc();
             }
-        }
+        })
     }
 
     /// Returns the tasks that keep failing.

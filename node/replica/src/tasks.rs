@@ -53,7 +53,7 @@ impl Tasks {
         if let Some(group) = &mut *self.group.lock() {
             let supervised = self.supervisor.run(name, need, move || run(state.clone()));
             group.tasks.retain(|task| !task.handle.is_finished());
-            group.tasks.push(Task::spawn(name, Box::pin(supervised)));
+            group.tasks.push(Task::spawn(name, supervised));
         }
     }
 

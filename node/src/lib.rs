@@ -1,4 +1,6 @@
-//! The wiring layer: connects the subsystem crates into one running server. It knows nothing of HTTP.
+//! One running server. This crate connects the subsystem crates, and has the features that need both the replicated
+//! store and the query engine: reads across nodes, views, usage reports, built-in alerts, the alerting of tenants,
+//! backtests and backfills. It knows nothing of the HTTP API.
 //!
 //! [`Node`] is the replicated store: the Raft groups, the replicas behind them and the connections to peers. [`App`]
 //! adds the services that run on top of it: queries, scraping, rules and the Alertmanager.

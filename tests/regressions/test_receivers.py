@@ -6,6 +6,7 @@ from urllib.parse import parse_qsl
 
 import pytest
 from alerts import OK, PATIENCE, MailServer, Receiver, alert, config, get, post, serving, start, webhook
+from samples import run
 from servers import eventually
 
 # Teams has rejected a message of this size, because it counts more bytes than are sent.
@@ -103,3 +104,20 @@ def test_the_status_shows_the_parameters_of_links(pharos, group):
     settings = {"url": "http://127.0.0.1:1/?key=hidden", "routing_key": "hidden", "client_url": link}
     shown = get(start(group, pharos, config("pagerduty", settings)).ready(), "/api/v2/status")["config"]["original"]
     assert "http://user:xxxxx@127.0.0.1/d?from=now-1h" in shown and "hidden" not in shown
+
+
+@pytest.mark.parametrize(
+    ("integration", "settings", "advice"),
+    [
+        ("opsgenie", {"api_key": "k"}, ["Jira Service Management"]),
+        ("opsgenie", {"api_key": "k", "api_url": "http://127.0.0.1:1/jsm/"}, []),
+        ("msteams", {"webhook_url": "http://127.0.0.1:1/"}, ["msteamsv2_configs"]),
+    ],
+)
+def test_a_check_warns_about_a_service_that_is_being_retired(pharos, tmp_path, integration, settings, advice):
+    """The release called such a file valid, and said no more."""
+    (tmp_path / "alertmanager.yml").write_text(config(integration, settings))
+    done = run(pharos, "check", "alertmanager", tmp_path / "alertmanager.yml")
+    warnings = [line for line in done.stderr.splitlines() if "WARNING" in line]
+    assert done.returncode == 0 and len(warnings) == len(advice), done
+    assert all(warning.endswith(text) for warning, text in zip(warnings, advice))

@@ -20,6 +20,7 @@ mod inhibit;
 mod interval;
 mod matchers;
 mod receiver;
+mod retired;
 mod route;
 mod tracing;
 

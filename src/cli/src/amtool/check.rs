@@ -65,6 +65,8 @@ fn check(file: &Path, grammar: Grammar) -> anyhow::Result<bool> {
         }
     }
     print_line("")?;
-    config.warnings.iter().for_each(|warning| eprint_line(format_args!("{}: WARNING: {warning}", file.display())));
+    for warning in config.warnings.iter().chain(&config.retired_services()) {
+        eprint_line(format_args!("{}: WARNING: {warning}", file.display()));
+    }
     Ok(templates.is_ok())
 }

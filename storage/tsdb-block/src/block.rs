@@ -49,8 +49,7 @@ impl Block {
     /// Fails if the block has chunks, but none within its times. Readers would ignore all of its samples.
     pub fn check_times(&self, files: &BlockFiles) -> Result<(), BlockError> {
         let mut has_chunks = false;
-        for series in files.index.series() {
-            let (_, series) = series?;
+        for (_, series) in files.index.series().flatten() {
             if series.chunks.iter().any(|chunk| chunk.min_ts < self.meta.max_time && self.meta.min_time <= chunk.max_ts)
             {
                 return Ok(());

@@ -32,6 +32,9 @@ pub enum Reason {
     Malformed(&'static str),
     #[error("labels of a series")]
     Labels(#[from] LabelsError),
+    /// The flaw of one series. `labels` is only for display, because they may be what is wrong.
+    #[error("series {labels}")]
+    Series { labels: String, source: Box<Reason> },
     #[error("JSON")]
     Json(#[from] serde_json::Error),
 }

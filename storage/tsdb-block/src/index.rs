@@ -1,8 +1,9 @@
 //! Reads the `index` file, which holds the labels of all series and the locations of their chunks.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
-use pharos_model::{LabelSet, TimestampMs};
+use pharos_model::{LabelSet, LabelsError, TimestampMs};
 
 use crate::bytes::Cursor;
 use crate::read_at::ReadAt;
@@ -14,12 +15,17 @@ const HEADER_BYTES: usize = 5;
 const CONTENTS_BYTES: usize = 52;
 /// Since version 2, series entries are aligned to this many bytes, and a series reference is the offset divided by it.
 pub(crate) const ALIGNMENT: u64 = 16;
-/// The read-ahead size, which covers many series.
-const READ_BYTES: u64 = 1 << 18;
+/// The read-ahead size. It covers many series, and is small enough for a reader that skips most of them.
+const READ_BYTES: u64 = 1 << 15;
 const CHECKSUM_BYTES: u64 = 4;
 /// The maximum size of one series entry, which allows millions of chunks.
 const ENTRY_BYTES_MAX: u64 = 1 << 28;
+/// The maximum size of an entry that is looked for behind a damaged one, where any bytes may pass for a length.
+const SOUGHT_BYTES_MAX: u64 = 1 << 20;
 const WHAT: &str = "a series";
+
+/// The name and the value of a label, as the index has them.
+type RawLabel = [Arc<[u8]>; 2];
 
 /// A reference to a series, as used by tombstones. References ascend in label order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -77,17 +83,19 @@ impl<R: ReadAt> Index<R> {
 
     /// Returns a reader that starts at the first series.
     pub fn series(&self) -> SeriesReader<'_, R> {
-        SeriesReader { index: self, at: self.series.0, buffer: Vec::new(), buffer_at: 0 }
+        SeriesReader { index: self, at: self.series.0, buffer: Vec::new(), buffer_at: 0, damaged_at: None }
     }
 
     fn decode(&self, entry: &[u8]) -> Result<Series, Reason> {
         let mut cursor = Cursor::new(entry, WHAT);
         let labels = self.labels(&mut cursor)?;
-        Ok(Series { labels, chunks: chunks(&mut cursor)? })
+        let flawed = |reason| Reason::Series { labels: describe(&labels), source: Box::new(reason) };
+        Ok(Series { labels: label_set(&labels).map_err(flawed)?, chunks: chunks(&mut cursor).map_err(flawed)? })
     }
 
-    fn labels(&self, cursor: &mut Cursor<'_>) -> Result<LabelSet, Reason> {
-        let mut bytes = Vec::new();
+    /// Returns the labels in the order of their names, in which some releases of Prometheus and Mimir did not write them.
+    fn labels(&self, cursor: &mut Cursor<'_>) -> Result<Vec<RawLabel>, Reason> {
+        let mut labels = Vec::new();
         for _ in 0..cursor.uvarint()? {
             let mut text = || {
                 let symbol = u32::try_from(cursor.uvarint()?);
@@ -96,14 +104,29 @@ impl<R: ReadAt> Index<R> {
                     symbol.map_err(|_| Reason::Malformed("a series refers to a symbol that does not exist"))?,
                 )
             };
-            let (name, value) = (text()?, text()?);
-            // An empty value means that the label is absent.
-            if !value.is_empty() {
-                pharos_model::labels::push_label(&mut bytes, &name, &value);
-            }
+            labels.push([text()?, text()?]);
         }
-        Ok(LabelSet::from_canonical(&bytes)?)
+
+        // An empty value means that the label is absent.
+        labels.retain(|[_, value]| !value.is_empty());
+        labels.sort_unstable();
+        labels.dedup();
+        Ok(labels)
     }
+}
+
+fn label_set(labels: &[RawLabel]) -> Result<LabelSet, Reason> {
+    let text = |bytes| std::str::from_utf8(bytes).map_err(|_| LabelsError::InvalidUtf8);
+    let mut bytes = Vec::new();
+    for [name, value] in labels {
+        pharos_model::labels::push_label(&mut bytes, text(&name[..])?, text(&value[..])?);
+    }
+    Ok(LabelSet::from_canonical(&bytes)?)
+}
+
+fn describe(labels: &[RawLabel]) -> String {
+    let label = |[name, value]: &RawLabel| format!("{}=\"{}\"", name.escape_ascii(), value.escape_ascii());
+    format!("{{{}}}", Vec::from_iter(labels.iter().map(label)).join(", "))
 }
 
 fn version(header: &[u8]) -> Result<u8, Reason> {
@@ -120,7 +143,7 @@ fn version(header: &[u8]) -> Result<u8, Reason> {
 
 fn chunks(cursor: &mut Cursor<'_>) -> Result<Vec<ChunkMeta>, Reason> {
     let mut chunks: Vec<ChunkMeta> = Vec::new();
-    for i in 0..cursor.uvarint()? {
+    for _ in 0..cursor.uvarint()? {
         let before = chunks.last().copied();
         let min_ts = match before {
             None => cursor.varint()?,
@@ -131,11 +154,12 @@ fn chunks(cursor: &mut Cursor<'_>) -> Result<Vec<ChunkMeta>, Reason> {
             None => cursor.uvarint()?,
             Some(before) => before.reference.wrapping_add_signed(cursor.varint()?),
         };
-        if max_ts < min_ts || (i > 0 && before.is_some_and(|before| min_ts < before.min_ts)) {
-            return Err(Reason::Malformed("chunks of a series are not in time order"));
+        if max_ts < min_ts {
+            return Err(Reason::Malformed("a chunk ends before it begins"));
         }
         chunks.push(ChunkMeta { min_ts, max_ts, reference });
     }
+    chunks.sort_by_key(|chunk| chunk.min_ts);
     Ok(chunks)
 }
 
@@ -174,6 +198,8 @@ pub struct SeriesReader<'a, R> {
     at: u64,
     buffer: Vec<u8>,
     buffer_at: u64,
+    /// The offset of the last entry that was read, if its length cannot be trusted.
+    damaged_at: Option<u64>,
 }
 
 impl<R: ReadAt> SeriesReader<'_, R> {
@@ -187,20 +213,22 @@ impl<R: ReadAt> SeriesReader<'_, R> {
     fn read(&mut self) -> Result<Series, BlockError> {
         let (index, at) = (self.index, self.at);
         let fail = |reason: Reason| reason.at(&index.path, at);
-        let length = self.entry_bytes().map_err(fail)?;
+        let length = self.entry_bytes(ENTRY_BYTES_MAX);
+        self.damaged_at = length.is_err().then_some(at);
+        let length = length.map_err(fail)?;
         let decoded = index.decode(self.bytes(length).map_err(fail)?).map_err(fail);
         self.at += length + CHECKSUM_BYTES;
         decoded
     }
 
     /// Verifies the entry at the current offset, advances past its length prefix, and returns its length.
-    fn entry_bytes(&mut self) -> Result<u64, Reason> {
+    fn entry_bytes(&mut self, bytes_max: u64) -> Result<u64, Reason> {
         let left = self.index.series.1.saturating_sub(self.at);
         let head = self.bytes(left.min(10))?;
         let mut cursor = Cursor::new(head, WHAT);
         let length = cursor.uvarint()?;
         let prefix = (head.len() - cursor.rest.len()) as u64;
-        if length > ENTRY_BYTES_MAX || prefix + length + CHECKSUM_BYTES > left {
+        if length > bytes_max || prefix + length + CHECKSUM_BYTES > left {
             return Err(Reason::Truncated(WHAT));
         }
         self.at += prefix;
@@ -225,18 +253,23 @@ impl<R: ReadAt> SeriesReader<'_, R> {
     }
 
     /// Advances to the next entry, skipping any zero padding between sections. Returns whether there is one.
+    /// Behind a damaged entry, the next one is the first whose checksum matches.
     fn find(&mut self) -> Result<bool, BlockError> {
         let (index, end) = (self.index, self.index.series.1);
+        let damaged_at = self.damaged_at.take();
+        self.at = damaged_at.map_or(self.at, |at| at + 1);
         loop {
             self.at = self.at.saturating_add(index.alignment - 1) / index.alignment * index.alignment;
             if self.at >= end {
                 return Ok(false);
             }
             let at = self.at;
-            if self.bytes(1).map_err(|reason| reason.at(&index.path, at))? != [0] {
+            let is_padding = self.bytes(1).map_err(|reason| reason.at(&index.path, at))? == [0];
+            if !is_padding && (damaged_at.is_none() || self.entry_bytes(SOUGHT_BYTES_MAX).is_ok()) {
+                self.at = at;
                 return Ok(true);
             }
-            self.at += 1;
+            self.at = at + 1;
         }
     }
 }
@@ -244,14 +277,15 @@ impl<R: ReadAt> SeriesReader<'_, R> {
 impl<R: ReadAt> Iterator for SeriesReader<'_, R> {
     type Item = Result<(SeriesRef, Series), BlockError>;
 
-    /// Returns the next series. Iteration ends after the first error.
+    /// Returns the next series. Iteration continues after a flawed one, and ends only if the file cannot be read.
     fn next(&mut self) -> Option<Self::Item> {
         let found = self.find().and_then(|found| {
             let series = SeriesRef(self.at / self.index.alignment);
             Ok(if found { Some((series, self.read()?)) } else { None })
         });
-        if found.is_err() {
+        if matches!(found, Err(BlockError { reason: Reason::Io(_), .. })) {
             self.at = u64::MAX;
+            self.damaged_at = None;
         }
         found.transpose()
     }

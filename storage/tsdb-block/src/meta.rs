@@ -7,6 +7,10 @@ use serde::Deserialize;
 
 use crate::Reason;
 
+/// The labels with which Mimir and Cortex describe how they have split their blocks. They belong to no series.
+const INTERNAL_LABELS: [&str; 5] =
+    ["__org_id__", "__ingester_id__", "__shard_id__", "__compactor_shard_id__", "__out_of_order__"];
+
 /// The contents of Prometheus' `meta.json`, with the fields that Thanos adds.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -69,12 +73,10 @@ impl Meta {
     }
 
     /// Returns the external labels of a Thanos block, which all its series have in addition to those in the index.
-    /// Mimir's internal labels, whose names begin and end with two underscores, are omitted: they describe how Mimir
-    /// split its blocks and belong to no series.
+    /// The internal labels of Mimir and Cortex are omitted.
     pub fn external_labels(&self) -> impl Iterator<Item = (&str, &str)> {
         let labels = self.thanos.labels.iter().flatten();
-        let is_mimirs = |name: &str| name.starts_with("__") && name.ends_with("__");
-        labels.map(|(name, value)| (name.as_str(), value.as_str())).filter(move |(name, _)| !is_mimirs(name))
+        labels.map(|(name, value)| (name.as_str(), value.as_str())).filter(|(name, _)| !INTERNAL_LABELS.contains(name))
     }
 
     /// Returns whether `others` together were made from all the blocks that this one was.
@@ -99,10 +101,10 @@ mod tests {
     fn thanos_and_mimir_add_labels() {
         let text = format!(
             r#"{{"ulid": "{ULID}", "minTime": 1, "maxTime": 2, "version": 1, "compaction": {{"level": 1}}, "thanos":
-            {{"labels": {{"replica": "a", "__compactor_shard_id__": "1_of_4"}}, "downsample": {{"resolution": 300000}}, "source": "sidecar"}}}}"#
+            {{"labels": {{"__replica__": "a", "__compactor_shard_id__": "1_of_4"}}, "downsample": {{"resolution": 300000}}, "source": "sidecar"}}}}"#
         );
         let meta = Meta::decode(text.as_bytes()).unwrap();
-        assert_eq!(meta.external_labels().collect::<Vec<_>>(), [("replica", "a")]);
+        assert_eq!(meta.external_labels().collect::<Vec<_>>(), [("__replica__", "a")]);
         assert_eq!((meta.resolution_ms(), meta.stats), (300_000, Stats::default()));
     }
 

@@ -13,7 +13,7 @@ const HEADER_BYTES: usize = 8;
 const PREFIX_BYTES: usize = 6;
 const CHECKSUM_BYTES: usize = 4;
 /// The read-ahead size. A chunk is about a kilobyte, and the chunks that follow it belong to the same series.
-const READ_BYTES: u64 = 1 << 18;
+const READ_BYTES: u64 = 1 << 15;
 const WHAT: &str = "a chunk";
 
 /// A chunk as it is stored.

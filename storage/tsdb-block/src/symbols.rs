@@ -26,7 +26,7 @@ pub(crate) struct Symbols {
     len: usize,
     /// The offset of every [`STRIDE`]th symbol, followed by the end offset of the table.
     positions: Vec<u64>,
-    cached: Mutex<HashMap<u32, Arc<str>>>,
+    cached: Mutex<HashMap<u32, Arc<[u8]>>>,
 }
 
 impl Symbols {
@@ -58,7 +58,8 @@ impl Symbols {
         Ok(Self { by_position, len: len as usize, positions, cached: Mutex::default() })
     }
 
-    pub(crate) fn get(&self, index: &impl ReadAt, symbol: u32) -> Result<Arc<str>, Reason> {
+    /// Returns the bytes of a symbol, which Prometheus does not require to be UTF-8.
+    pub(crate) fn get(&self, index: &impl ReadAt, symbol: u32) -> Result<Arc<[u8]>, Reason> {
         let cached = || self.cached.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(text) = cached().get(&symbol) {
             return Ok(Arc::clone(text));
@@ -72,7 +73,7 @@ impl Symbols {
         Ok(text)
     }
 
-    fn by_number(&self, index: &impl ReadAt, symbol: u32) -> Result<Arc<str>, Reason> {
+    fn by_number(&self, index: &impl ReadAt, symbol: u32) -> Result<Arc<[u8]>, Reason> {
         let number = symbol as usize;
         if number >= self.len {
             return Err(Reason::Malformed("a series refers to a symbol that does not exist"));
@@ -84,10 +85,10 @@ impl Symbols {
         for _ in 0..number % STRIDE {
             cursor.prefixed()?;
         }
-        text(cursor.prefixed()?)
+        Ok(cursor.prefixed()?.into())
     }
 
-    fn at_position(&self, index: &impl ReadAt, position: u32) -> Result<Arc<str>, Reason> {
+    fn at_position(&self, index: &impl ReadAt, position: u32) -> Result<Arc<[u8]>, Reason> {
         let (start, end) = (self.positions[0], *self.positions.last().expect("a table has an end"));
         if !(start..end).contains(&u64::from(position)) {
             return Err(Reason::Malformed("a series refers to a symbol that does not exist"));
@@ -102,12 +103,8 @@ impl Symbols {
         }
         let mut bytes = vec![0; length as usize];
         index.read_exact_at(&mut bytes, from)?;
-        text(&bytes)
+        Ok(bytes.into())
     }
-}
-
-fn text(bytes: &[u8]) -> Result<Arc<str>, Reason> {
-    std::str::from_utf8(bytes).map(Arc::from).map_err(|_| Reason::Malformed("a symbol is not valid UTF-8"))
 }
 
 /// A buffered sequential reader for the symbol table.

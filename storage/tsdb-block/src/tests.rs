@@ -140,6 +140,25 @@ fn an_error_names_the_file_and_the_place() {
     assert_eq!(error, "000001, at byte 8");
 }
 
+#[test]
+fn a_damaged_entry_of_the_index_costs_only_its_series() {
+    let read = |index: Vec<u8>| {
+        let index = Index::open(index, Path::new("index")).unwrap();
+        Vec::from_iter(index.series().map(Result::ok))
+    };
+    let whole = read(file("index"));
+    for (at, series) in whole.iter().enumerate() {
+        // The first byte of an entry is its length.
+        for offset in [0, 3] {
+            let mut damaged = file("index");
+            damaged[series.as_ref().unwrap().0.0 as usize * 16 + offset] ^= 0x41;
+            let mut expected = whole.clone();
+            expected[at] = None;
+            assert_eq!(read(damaged), expected);
+        }
+    }
+}
+
 /// Covers chunks that have a valid checksum but corrupt data.
 #[test]
 fn no_data_makes_a_decoder_panic() {

@@ -34,6 +34,9 @@ pub struct AggregateChunk {
     pub windows: Vec<Window>,
     /// The value of the last raw sample.
     pub last_value: Option<f64>,
+    /// The number of windows that are left out because they have only a count. The vertical compaction of Thanos before
+    /// 0.36 dropped the other aggregates of the first window of a chunk.
+    pub valueless_windows: usize,
 }
 
 impl AggregateChunk {
@@ -85,7 +88,13 @@ impl AggregateChunk {
         Self { windows: samples.iter().filter(|it| !it.value.is_nan()).map(window).collect(), ..Self::default() }
     }
 
-    fn from_columns([counts, sums, mins, maxs, mut counters]: [Vec<Sample>; 5]) -> Result<Self, ChunkError> {
+    fn from_columns([mut counts, sums, mins, maxs, mut counters]: [Vec<Sample>; 5]) -> Result<Self, ChunkError> {
+        let counted_windows = counts.len();
+        if sums.len() < counted_windows {
+            counts.retain(|count| sums.binary_search_by_key(&count.ts, |sum| sum.ts).is_ok());
+        }
+        let valueless_windows = counted_windows - counts.len();
+
         let has_same_times = |column: &Vec<Sample>| column.iter().map(|it| it.ts).eq(counts.iter().map(|it| it.ts));
         let is_count = |sample: &Sample| sample.value >= 1.0 && f64::from(sample.value as u32) == sample.value;
         if ![&sums, &mins, &maxs].into_iter().all(has_same_times) || !counts.iter().all(is_count) {
@@ -104,7 +113,7 @@ impl AggregateChunk {
             max: maxs[at].value,
             counter: if has_counters { counters[at].value } else { f64::NAN },
         };
-        Ok(Self { first, windows: (0..counts.len()).map(window).collect(), last_value })
+        Ok(Self { first, windows: (0..counts.len()).map(window).collect(), last_value, valueless_windows })
     }
 }
 
@@ -133,11 +142,24 @@ mod tests {
     fn a_chunk_round_trips_and_every_truncation_is_an_error() {
         let window = |ts| Window { ts, count: 2, sum: 5.0, min: 1.0, max: 4.0, counter: ts as f64 };
         for first in [None, Some(Sample { ts: 3, value: 1.0 }), Some(Sample { ts: 9, value: 1.0 })] {
-            let chunk = AggregateChunk { first, windows: vec![window(9), window(17)], last_value: Some(4.0) };
+            let windows = vec![window(9), window(17)];
+            let chunk = AggregateChunk { first, windows, last_value: Some(4.0), valueless_windows: 0 };
             let data = chunk.encode();
             let decode = |bytes| AggregateChunk::decode(RawChunk { encoding: ENCODING, data: &data[..bytes] });
             assert_eq!(decode(data.len()), Ok(Some(chunk)));
             assert!((0..data.len()).all(|bytes| decode(bytes).is_err()));
         }
+    }
+
+    #[test]
+    fn a_window_with_only_a_count_is_left_out_and_other_misalignments_are_damage() {
+        let column = |times: &[i64]| Vec::from_iter(times.iter().map(|&ts| Sample { ts, value: ts as f64 }));
+        let decode = |times: [&[i64]; 5]| AggregateChunk::from_columns(times.map(column));
+
+        let chunk = decode([&[1, 2, 3], &[2, 3], &[2, 3], &[2, 3], &[2, 3, 3]]).unwrap();
+        let window =
+            |ts| Window { ts, count: ts as u32, sum: ts as f64, min: ts as f64, max: ts as f64, counter: ts as f64 };
+        assert_eq!((chunk.windows, chunk.valueless_windows), (vec![window(2), window(3)], 1));
+        assert_eq!(decode([&[1, 2], &[2], &[1, 2], &[1, 2], &[]]), Err(ChunkError::Damaged));
     }
 }

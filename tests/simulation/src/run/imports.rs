@@ -51,7 +51,7 @@ async fn import(server: &Server, sender: Sender) -> Result<(), String> {
     let name = ProgressName { block: BLOCK, kind, span }.encode();
     let window = Window { ts: TIMES.end_ms, count: SAMPLES, sum: SAMPLES.into(), min: 1.0, max: 1.0, counter: 1.0 };
     let first = Some(Sample { ts: TIMES.start_ms, value: 1.0 });
-    let data = AggregateChunk { first, windows: vec![window], last_value: Some(1.0) }.encode();
+    let data = AggregateChunk { first, windows: vec![window], last_value: Some(1.0), valueless_windows: 0 }.encode();
     for partition in layout.partitions() {
         let mut part = PartBuilder::default();
         let series = (0..INSTANCES).map(|instance| labels(&Key { sender, instance, ts: 0 }));

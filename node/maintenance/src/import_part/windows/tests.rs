@@ -32,7 +32,7 @@ fn row(name: &str, values: &[f64]) -> (SampleColumns, Aggregates) {
         };
         let windows = chunk.chunks(PER_WINDOW).zip(1..).map(window).collect();
         let first = Some(Sample { ts: start_ms, value: chunk[0] });
-        let data = AggregateChunk { first, windows, last_value: chunk.last().copied() }.encode();
+        let data = AggregateChunk { first, windows, last_value: chunk.last().copied(), valueless_windows: 0 }.encode();
         series.add(RawChunk { encoding: ENCODING, data: &data }).unwrap();
     }
     series.into_row(&LabelSet::from_pairs([("__name__", name)]))

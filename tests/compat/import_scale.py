@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
 """Imports 10 and 100 million samples, and checks that the time grows in proportion and the client's memory does not.
+It then imports the larger number from two replicas, of which the first lacks a tenth of the series.
 
 The blocks have external labels, as those of Thanos do, and the larger import has more of them. Each import goes to a new
 node, and must draw its progress bar on a pseudo-terminal. All series share one chunk, so the blocks are cheap to write.
@@ -27,6 +28,7 @@ METRICS = 10
 # By how much the time per sample and the peak memory may grow. The machine may be busy, and allocators keep some pages.
 TIME_GROWTH_MAX = 2.0
 MEMORY_GROWTH_MAX = 1.5
+TWO_REPLICAS_TIME_MAX = 2.5
 BAR = re.compile(r"\r\x1b\[K\[[# ]+\] (\d+) %, \d+ samples")
 
 
@@ -37,13 +39,13 @@ class Measurement:
     peak_mib: float
 
 
-def write_blocks(folder: Path, blocks: int, series: int) -> None:
+def write_blocks(folder: Path, blocks: int, series: int, replica: str, offset_ms: int) -> None:
     chunk = encode_values([at * at // 7 for at in range(SAMPLES_PER_SERIES)], INTERVAL_MS)
     labels = [({"__name__": f"metric_{at % METRICS}", "job": "node", "instance": f"host-{at // METRICS}"}, 0) for at in range(series)]
     for start_ms in range(START_MS, START_MS + blocks * BLOCK_MS, BLOCK_MS):
-        write_block(folder, range(start_ms, start_ms + BLOCK_MS, INTERVAL_MS), [chunk], labels)
+        write_block(folder, range(start_ms + offset_ms, start_ms + BLOCK_MS, INTERVAL_MS), [chunk], labels)
     for meta in folder.glob("*/meta.json"):
-        meta.write_text(json.dumps(json.loads(meta.read_text()) | {"thanos": {"labels": {"cluster": "eu", "replica": "a"}}}))
+        meta.write_text(json.dumps({"thanos": {"labels": {"cluster": "eu", "replica": replica}}} | json.loads(meta.read_text())))
 
 
 def run_on_terminal(command: list[str]) -> tuple[str, float]:
@@ -76,17 +78,19 @@ def stored_samples(node: Server, block: int) -> int:
     return sum(int(element["value"][1]) for result in results for element in result)
 
 
-def measure(pharos: str, samples: int, series: int) -> Measurement:
+def measure(pharos: str, samples: int, series: int, replicas: int = 1) -> Measurement:
     block_samples = series * SAMPLES_PER_SERIES
     blocks = max(round(samples / block_samples), 2)
     with servers() as group:
         folder = group.folder / "blocks"
-        write_blocks(folder, blocks, series)
+        if replicas == 2:
+            write_blocks(folder, blocks, series - series // 10, "a", 0)
+        write_blocks(folder, blocks, series, "b", INTERVAL_MS // 3)
         node = group.pharos(pharos, "--storage.tsdb.retention.time=10y").ready()
         began = time.monotonic()
         screen, peak_mib = run_on_terminal([pharos, "import", str(folder), "--replica-label=replica", f"--url=http://127.0.0.1:{node.port}"])
         measured = Measurement(blocks * block_samples, time.monotonic() - began, peak_mib)
-        print(f"{measured.samples} samples in {blocks} blocks: {measured.seconds:.1f} s, and the client peaked at {peak_mib:.0f} MiB", flush=True)
+        print(f"{measured.samples} samples in {blocks} blocks of {replicas} replicas: {measured.seconds:.1f} s, and the client peaked at {peak_mib:.0f} MiB", flush=True)
         assert len(set(BAR.findall(screen))) > 1, f"no progress bar has advanced: {screen[-2000:]!r}"
         assert f"imported {measured.samples} samples" in screen, screen[-2000:]
         assert [stored_samples(node, block) for block in range(blocks)] == [block_samples] * blocks
@@ -107,6 +111,10 @@ def main() -> None:
     print(f"the time per sample has changed by a factor of {time_growth:.2f}, and the peak memory by {memory_growth:.2f}")
     assert time_growth <= TIME_GROWTH_MAX
     assert memory_growth <= MEMORY_GROWTH_MAX
+
+    pair = measure(options.pharos, options.large, options.series, replicas=2)
+    print(f"two replicas take {pair.seconds / large.seconds:.2f} times as long as one")
+    assert pair.seconds <= TWO_REPLICAS_TIME_MAX * large.seconds
 
 
 if __name__ == "__main__":

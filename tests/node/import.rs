@@ -143,7 +143,7 @@ fn blocks_come_from_a_bucket_and_leave_no_download() {
     assert_eq!(std::fs::read_dir(&downloads).unwrap().count(), 0);
 }
 
-/// Creates blocks like those of a Thanos with many sources. Each has the same series with a different instance.
+/// Creates blocks like those of a Thanos with many sources. Each has the same series with a different site.
 pub fn blocks(count: usize) -> TempDir {
     let own = tempfile::tempdir().unwrap();
     let meta = std::fs::read_to_string(kept_block().join("meta.json")).unwrap();
@@ -154,7 +154,7 @@ pub fn blocks(count: usize) -> TempDir {
         for file in ["index", "chunks/000001"] {
             std::fs::copy(kept_block().join(file), folder.join(file)).unwrap();
         }
-        let labels = format!(r#","version":1,"thanos":{{"labels":{{"instance":"i{at}","replica":"r"}}}}"#);
+        let labels = format!(r#","version":1,"thanos":{{"labels":{{"site":"s{at}","replica":"r"}}}}"#);
         let meta = meta.replace("01HF8Q2ZZZ000000000000TEST", &ulid).replace(r#","version":1"#, &labels);
         std::fs::write(folder.join("meta.json"), meta).unwrap();
     }
@@ -166,8 +166,8 @@ pub fn counts(node: &Node) -> BTreeMap<String, usize> {
     let mut counts = BTreeMap::new();
     for series in node.query(&format!("{{replica=\"r\"}}{DAY}"), END).as_array().unwrap() {
         let samples = ["values", "histograms"].map(|kind| series[kind].as_array().map_or(0, Vec::len));
-        let instance = series["metric"]["instance"].as_str().unwrap().to_owned();
-        *counts.entry(instance).or_default() += samples[0] + samples[1];
+        let site = series["metric"]["site"].as_str().unwrap().to_owned();
+        *counts.entry(site).or_default() += samples[0] + samples[1];
     }
     counts
 }
@@ -212,7 +212,8 @@ fn a_failed_import_reports_its_reason() {
     let folder = blocks(2);
     let damaged = folder.path().join("01HF8Q2ZZZ0000000000000000/index");
     let mut index = std::fs::read(&damaged).unwrap();
-    index[300] ^= 1;
+    // This byte is in the symbol table, which all series need.
+    index[100] ^= 1;
     std::fs::write(&damaged, index).unwrap();
     let partly = import(folder.path(), &node, &[]);
     assert!(partly.status.code() == Some(1) && text(&partly).contains("it is damaged"), "{}", text(&partly));

@@ -48,7 +48,7 @@ fn data_files_are_listed_measured_checked_and_repaired() {
     let table = text(&store(&["ls", &data]).stdout);
     assert!(table.contains("anonymous") && table.contains("2023-11-15T00:00:0"), "{table}");
     assert!(table.lines().last().unwrap().starts_with(&format!("{} data files, ", node.data_files())), "{table}");
-    let usage = json(store(&["usage", &data, "--by=instance", "--json"]));
+    let usage = json(store(&["usage", &data, "--by=site", "--json"]));
     let bytes = |of: &str| usage[of].as_array().unwrap().iter().map(|one| one["bytes"].as_u64().unwrap()).sum::<u64>();
     assert_eq!((usage["values"].as_array().unwrap().len(), bytes("values")), (4, bytes("tenants")), "{usage}");
     let whole = store(&["check", &data, "--deep"]);

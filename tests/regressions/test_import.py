@@ -120,8 +120,8 @@ def test_each_time_of_a_thanos_bucket_comes_from_one_replica(group, pharos, tmp_
     assert count(server) == count(server, 'seconds_total{site="eu",replica=""}') == 22 * 60
 
     write_blocks(tmp_path, {'up{instance="other"}': hours(0, 1)}, {"labels": {"site": "eu", "replica": "shard"}})
-    sharded = run(pharos, "import", tmp_path, f"--url={url(server)}", flag, f"--since={hour(0)}")
-    assert sharded.returncode == 1 and 'instance="other"' in sharded.stdout
+    assert imported(pharos, server, tmp_path, flag, f"--since={hour(0)}") == (0, 60)
+    assert [count(server), count(server, 'up{instance="other"}')] == [23 * 60, 60]
 
 
 def write_thanos_block(folder, names, labels, resolution=0, times=hours(0, 4, 7000)):
@@ -141,12 +141,12 @@ def test_a_ruler_is_no_replica_of_a_prometheus(group, pharos, tmp_path, resoluti
 
 
 @pytest.mark.parametrize(("resolution", "times"), [(0, hours(0, 4, 7000)), (0, [BEGIN + HOUR]), (HOUR, hours(0, 4, 7000))])
-def test_shards_without_targets_are_not_taken_for_replicas(group, pharos, tmp_path, resolution, times):
+def test_the_series_of_all_shards_are_imported(group, pharos, tmp_path, resolution, times):
     for shard in "ab":
         write_thanos_block(tmp_path, [f"pushed_{shard}"], {"site": "eu", "replica": shard}, resolution, times)
     server = group.pharos(pharos, *FLAGS).ready()
-    done = run(pharos, "import", tmp_path, f"--url={url(server)}", "--replica-label=replica")
-    assert done.returncode == 1 and "pushed_b" in done.stdout and "leave that label out" in done.stdout
+    assert imported(pharos, server, tmp_path, "--replica-label=replica")[0] == 0
+    assert [count(server, "pushed_a"), count(server, "pushed_b")] == [len(times)] * 2
 
 
 @pytest.mark.parametrize("resolution", [0, HOUR])

@@ -27,6 +27,8 @@ PERIODS = [(FIRST, SECOND, HOUR), (SECOND, THIRD, FIVE_MINUTES), (THIRD, END, 0)
 # Each period has resets, some of them in one window, during an outage or at its end.
 RESETS = [start + after for start, end, _ in PERIODS for after in (8.4, 21.7, 40.21, 40.24, 61.5, end - start - 0.3)]
 OUTAGES = {replica: [(start + after, start + after + 3.4) for start, _, _ in PERIODS] for replica, after in [("a", 20.3), ("b", 60.1)]}
+# Replica `a` lacks one series in these times, although it scrapes the target.
+HOLES = [(start + 80.3, start + 83.7) for start, _, _ in PERIODS]
 # The number of windows in a range.
 WINDOWS = 12
 EXPRESSIONS = ["rate(seconds_total[{}])", "avg_over_time(load[{}])", "max_over_time(load[{}])"]
@@ -41,6 +43,8 @@ def bucket(tmp_path_factory):
     folder = tmp_path_factory.mktemp("bucket")
     for replica, offset in [("a", 7000), ("b", 31000)]:
         samples = scraped(END, offset, OUTAGES[replica], RESETS)
+        samples["holed_total"] = scraped(END, offset, OUTAGES[replica] + (HOLES if replica == "a" else []), RESETS)["seconds_total"]
+        samples[f"shard of={replica}"] = scraped(END, offset)["load"]
         for first in range(FIRST, END, 48):
             write_block(folder, samples, (at(first), at(first + 48)), {"site": "eu", "replica": replica})
     output(
@@ -123,6 +127,8 @@ def test_queries_agree_with_thanos_query(group, pharos, bucket, flags, mock, tmp
     assert max(graph(server, "rate(seconds_total[1h])", SECOND + 1, END, 7 * MINUTE)) < 1 + 1 / WINDOWS
     load = scraped(END)["load"][FIRST * 60 :]
     assert graph(server, "count_over_time(load[1h])", FIRST + 1, END) == by_hour(load, len)
+    for selector in ("holed_total", 'shard{of="a"}', 'shard{of="b"}'):
+        assert graph(server, f"count_over_time({selector}[1h])", FIRST + 1, END) == by_hour(load, len), selector
     assert graph(server, "max_over_time(load[1h])", FIRST + 1, END) == by_hour(load, max)
     assert graph(server, "avg_over_time(load[1h])", FIRST + 1, END) == pytest.approx(by_hour(load, statistics.fmean))
 
@@ -140,7 +146,7 @@ def test_a_killed_import_gives_the_same_result_and_survives_a_restore(group, pha
     server = group.pharos(pharos, *flags, store_flag(group), "--object-store.ship-interval=1s").ready()
     command = [pharos, "import", bucket, REPLICAS, f"--url={url(server)}"]
     listed = json.loads(output(*command, "--dry-run", "-o", "json"))["blocks"]
-    # Each run gets one block further, and then both sides are killed.
+    # Each run reports one more block, and then both sides are killed.
     for blocks in range(1, len(listed)):
         with subprocess.Popen(command, stdout=subprocess.PIPE) as client:
             assert all(client.stdout.readline() for _ in range(blocks))

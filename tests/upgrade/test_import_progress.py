@@ -1,12 +1,15 @@
 """This version completes the imports of the release that `PHAROS_RELEASED` names. `make test-upgrade` runs it."""
 
 import os
+import shlex
 
+import pytest
 from conftest import group, pharos  # noqa: F401
 from samples import HOUR, output, reload, run, series, url, write
 from servers import eventually
 from test_import import FLAGS, count, imported, retention
 from test_import_downsampled import at, scraped
+from test_import_series import REPLICAS, counter, minutes, report, stored, write_hours
 from thanos_blocks import write_block
 
 
@@ -52,3 +55,41 @@ def test_downsampled_blocks_wait_for_the_upgrade(group, pharos, tmp_path):  # no
     upgrade(server, pharos)
     eventually("the new protocol version is in effect", lambda: imported(pharos, server, tmp_path)[0] == 0, 30)
     assert count(server) == 18 * 60
+
+
+def test_a_hole_that_a_release_left_is_filled(group, pharos, tmp_path):  # noqa: F811
+    write_hours(tmp_path, {"up": counter(minutes(0, 120)), "load": counter(minutes(0, 30) + minutes(90, 120))}, replica="a")
+    write_hours(tmp_path, {"up": counter(minutes(0, 120, 20)), "load": counter(minutes(0, 120, 20))}, replica="b")
+    server = group.pharos(os.environ["PHAROS_RELEASED"], *FLAGS).ready()
+    output(os.environ["PHAROS_RELEASED"], "import", tmp_path, f"--url={url(server)}", REPLICAS)
+    upgrade(server, pharos)
+    assert imported(pharos, server, tmp_path, REPLICAS)[0] == 0
+    assert stored(server, "load") == {"load": counter(minutes(0, 30) + minutes(30, 90, 20) + minutes(90, 120))}
+
+
+FIRST = counter(minutes(0, 120))
+SECOND = counter(minutes(0, 120, 20), 5000)
+
+
+@pytest.mark.parametrize(
+    ("blocks", "before", "after", "expected"),
+    [
+        ([({"m site=x": FIRST, "m site=y": SECOND}, {"site": "eu"})], [], [], {"m site=x": FIRST, "m site=y": SECOND}),
+        ([({"m": FIRST}, {"__replica__": "a"}), ({"m": SECOND}, {"__replica__": "b"})], [], ["--replica-label=__replica__"], {"m": FIRST}),
+        ([({"m pod=0": FIRST, "m pod=1": SECOND}, {"replica": "a"})], [REPLICAS], [REPLICAS, "--replica-label=pod"], {"m": FIRST}),
+    ],
+)
+def test_what_a_release_has_mixed_up_is_named_for_deletion(group, pharos, tmp_path, blocks, before, after, expected):  # noqa: F811
+    for content, labels in blocks:
+        write_hours(tmp_path, content, **labels)
+    server = group.pharos(os.environ["PHAROS_RELEASED"], *FLAGS).ready()
+    output(os.environ["PHAROS_RELEASED"], "import", tmp_path, f"--url={url(server)}", *before)
+    upgrade(server, pharos)
+    wrong = stored(server, "m")
+    for _ in range(2):
+        code, result = report(pharos, server, tmp_path, *after)
+        assert code == 1 and stored(server, "m") == wrong
+    (command,) = result["delete_first"]
+    output(pharos, *shlex.split(command)[1:], f"--url={url(server)}", "--yes")
+    assert report(pharos, server, tmp_path, *after)[0] == 0
+    assert stored(server, "m") == expected

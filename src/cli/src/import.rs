@@ -1,23 +1,31 @@
 //! `pharos import FOLDER`: imports Prometheus, Thanos or Mimir blocks into a running cluster.
 //!
-//! The command reads the blocks and sends their chunks in parts, and the cluster records the progress of each block.
-//! The import can therefore be interrupted at any time, and it resumes when it is run again.
+//! The command reads the blocks of one time together ([`slices`]), decides for each series which replica supplies which
+//! times ([`choice`]), and accounts for every series ([`account`]). It then sends the chunks of each block in parts, and
+//! the cluster records the progress. The import can therefore be interrupted at any time, and resumes when it is run again.
 
-mod coverage;
+mod account;
+mod choice;
 mod destination;
 mod duplicates;
+mod family;
+mod ledger;
 mod listing;
-mod outages;
+mod naming;
 mod outcome;
 mod parts;
 mod plan;
+mod preflight;
 mod progress;
+mod ranks;
+mod reading;
 mod recorded;
+mod report;
 mod retained;
 mod session;
+mod slices;
 mod source;
 mod survey;
-mod targets;
 mod transfer;
 
 use std::path::PathBuf;
@@ -52,13 +60,13 @@ pub(crate) fn command() -> Command {
                 .value_name("DIR")
                 .default_value(".")
                 .value_parser(value_parser!(PathBuf))
-                .help("Directory to which blocks from a bucket are downloaded, one at a time."),
+                .help("Directory to which blocks from a bucket are downloaded. It needs room for the blocks of all replicas of one time."),
         )
         .arg(Arg::new("tenant").long("tenant").value_name("ID").help("Tenant to import the samples into."))
         .arg(time_flag::since_arg("Import only the samples from this time on."))
         .arg(time_flag::arg("until", "Import only the samples before this time, such as when Pharos began to scrape the same targets."))
         .arg(Arg::new("replica-label").long("replica-label").value_name("NAME").action(ArgAction::Append).help(
-            "External label in which the replicas of a Thanos bucket differ. It is removed, and each period is taken from one replica. May be repeated.",
+            "Label of blocks or of series in which replicas differ. It is removed, each series is taken from one replica, and the others fill its holes. May be repeated.",
         ))
         .arg(
             Arg::new("dry-run")
@@ -98,8 +106,8 @@ pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let plan = Plan::new(found.into_iter().flatten().collect(), &replica_labels, selected);
     ensure!(failed > 0 || !plan.blocks.is_empty(), "no block has samples between --since and --until");
     ensure!(
-        failed > 0 || replica_labels.is_empty() || plan.blocks.iter().any(|planned| !planned.replica.is_empty()),
-        "--replica-label: no block has the external label {}: --dry-run without this flag lists their labels",
+        failed > 0 || replica_labels.is_empty() || runtime.block_on(preflight::has_replica_label(&plan, &source)),
+        "--replica-label: no block has the external label {}, and no series has it: --dry-run without this flag lists the labels of the blocks",
         replica_labels.join(" or ")
     );
     for name in plan.possible_replica_labels() {
@@ -123,11 +131,13 @@ pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let header = matches.get_one::<String>("tenant").cloned();
     let tenant = header.as_deref().map_or(Ok(TenantId::anonymous()), TenantId::new).context("--tenant")?;
     let client = Client::new(matches)?.with_tenant(header)?.with_timeout(REQUEST_TIMEOUT);
-    let session = Session::new(&plan, source, Destination { client, tenant, newest_ms });
+    let destination = Destination { client, tenant, newest_ms };
     if until_ms.is_none() {
-        runtime.block_on(session.warn_of_own_scrapes());
+        runtime.block_on(preflight::warn_of_own_scrapes(&plan, &destination));
     }
-    let code = runtime.block_on(session.run(failed, output))?;
+    runtime.block_on(preflight::warn_of_retention(&plan, &destination))?;
+    runtime.block_on(preflight::refuse_other_labels(&plan, &source, &destination))?;
+    let code = runtime.block_on(Session::new(&plan, source, destination).run(failed, output))?;
     ensure!(
         !ends_in_wal || until_ms.is_none(),
         "the samples from {} up to --until are not in a block yet",

@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-use pharos_model::BlockSpan;
 use pharos_model::time::rfc3339;
+use pharos_model::{BlockSpan, TimestampMs};
 
 /// The number of spans that a message names.
 const SHOWN_MAX: usize = 5;
@@ -19,6 +19,10 @@ impl Spans {
 
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
+    }
+
+    pub(crate) fn contains(&self, ts: TimestampMs) -> bool {
+        self.0.get(self.0.partition_point(|span| span.end_ms <= ts)).is_some_and(|span| span.start_ms <= ts)
     }
 
     pub(crate) fn with(&self, other: &Self) -> Self {

@@ -6,13 +6,13 @@
 use std::collections::BTreeSet;
 
 use pharos_model::{BlockSpan, LabelSet};
-use pharos_tsdb_block::BlockError;
+use pharos_tsdb_block::{BlockFiles, ChunkMeta};
 
 use super::destination::Destination;
-use super::parts::with_external;
+use super::naming::with_external;
 use super::plan::PlannedBlock;
+use super::reading::naming;
 use super::source::BlockSource;
-use super::targets::life;
 use super::transfer::TransferError;
 use crate::spans::Spans;
 
@@ -24,19 +24,22 @@ pub(super) async fn other_labels(
     source: &BlockSource,
     destination: &Destination,
     planned: &PlannedBlock,
+    replica_labels: &[String],
 ) -> Result<Option<LabelSet>, TransferError> {
     // This saves a first import the download of each index.
     if !destination.may_have_samples(planned.selected).await? {
         return Ok(None);
     }
     let _index = source.fetch_index(&planned.block).await?;
-    let probes = probes(planned)?;
+    let files = planned.block.files()?;
+    let naming = naming(planned, &files, replica_labels);
+    let probes = probes(planned, &files);
     let external = LabelSet::from_pairs(planned.block.meta.external_labels());
     let mut found = Vec::new();
     for probe in &probes {
         let selector = probe.filter(|name| external.get(name).is_none());
         let stored = destination.series_with(&selector, planned.selected).await?;
-        let own = with_external(probe, &planned.labels);
+        let own = naming.labels(probe);
         let mut others = stored.iter().filter(|series| **series != own);
         found.extend(others.find_map(|series| labels_of_copy(series, probe, &external)));
     }
@@ -45,12 +48,10 @@ pub(super) async fn other_labels(
 }
 
 /// Returns the series that last longest, because an earlier import may have had only a part of the time.
-fn probes(planned: &PlannedBlock) -> Result<Vec<LabelSet>, BlockError> {
-    let files = planned.block.files()?;
+fn probes(planned: &PlannedBlock, files: &BlockFiles) -> Vec<LabelSet> {
     let selected = Spans::from(planned.selected);
     let mut longest = BTreeSet::new();
-    for series in files.index.series() {
-        let (_, series) = series?;
+    for (_, series) in files.index.series().flatten() {
         let span = life(&series.chunks).within(&selected).iter().next();
         if let Some(BlockSpan { start_ms, end_ms }) = span.filter(|_| series.labels.metric_name().is_some()) {
             // Among those that last about as long, the hash picks series of different metrics.
@@ -61,7 +62,15 @@ fn probes(planned: &PlannedBlock) -> Result<Vec<LabelSet>, BlockError> {
             longest.pop_first();
         }
     }
-    Ok(longest.into_iter().map(|(_, _, labels)| labels).collect())
+    longest.into_iter().map(|(_, _, labels)| labels).collect()
+}
+
+/// Returns the time from the first to the last sample of a series.
+fn life(chunks: &[ChunkMeta]) -> Spans {
+    let ends = chunks.first().zip(chunks.last());
+    Spans::from_iter(
+        ends.map(|(first, last)| BlockSpan { start_ms: first.min_ts, end_ms: last.max_ts.saturating_add(1) }),
+    )
 }
 
 /// Returns those of the `external` labels with which an import would have turned `probe` into `stored`, if any would.

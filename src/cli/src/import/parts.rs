@@ -5,11 +5,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use pharos_maintenance::import_part::{PartBuilder, PartHeader};
-use pharos_model::{BlockSpan, LabelSet, Layout, TenantId, TimestampMs};
+use pharos_model::{BlockSpan, Layout, TenantId, TimeRange};
 use pharos_storage::manifest::{ImportPosition, ProgressKind};
 use pharos_tsdb_block::{BlockError, BlockFiles, Segments, SeriesRef};
 
+use super::naming::Naming;
 use super::recorded::Piece;
+use crate::spans::Spans;
 
 const DAY_MS: i64 = 24 * 3600 * 1000;
 
@@ -32,55 +34,48 @@ impl PartSize {
     }
 }
 
-/// The series of a block, grouped by partition and sorted by labels.
-#[derive(Debug)]
-pub(super) struct SeriesByPartition(pub Vec<Vec<SeriesRef>>);
-
-impl SeriesByPartition {
-    /// Reads the whole index once. The result takes eight bytes per series.
-    pub(super) fn read(
-        files: &BlockFiles,
-        external_labels: &LabelSet,
-        tenant: &TenantId,
-        layout: &Layout,
-    ) -> Result<Self, BlockError> {
-        let mut all = vec![Vec::new(); usize::from(layout.cluster_partitions())];
-        for series in files.index.series() {
-            let (position, series) = series?;
-            let labels = with_external(&series.labels, external_labels);
-            all[usize::from(layout.of_series(tenant, &labels).0)].push(position);
-        }
-        // Adding external labels can change the sort order.
-        if !external_labels.is_empty() {
-            for series in &mut all {
-                let mut reader = files.index.series();
-                let labels = |position: &SeriesRef| {
-                    let series = reader.get(*position)?;
-                    Ok::<_, BlockError>((with_external(&series.labels, external_labels), *position))
-                };
-                let mut sorted = series.iter().map(labels).collect::<Result<Vec<_>, BlockError>>()?;
-                sorted.sort_unstable();
-                *series = sorted.into_iter().map(|(_, position)| position).collect();
-            }
-        }
-        Ok(Self(all))
-    }
-}
-
-/// Adds the external labels. An external label overrides a series label of the same name.
-pub(super) fn with_external(labels: &LabelSet, external: &LabelSet) -> LabelSet {
-    if external.is_empty() {
-        return labels.clone();
-    }
-    LabelSet::from_pairs(labels.iter().chain(external.iter()).map(|label| (label.name, label.value)))
+/// A series that is sent.
+#[derive(Clone, Debug)]
+pub(super) struct Selected {
+    pub series: SeriesRef,
+    /// The times that are taken from it, unless all are.
+    pub kept: Option<Box<Spans>>,
 }
 
 /// The state that all parts of a block share.
 #[derive(Debug)]
 pub(super) struct PartSource {
-    pub files: BlockFiles,
-    pub external_labels: LabelSet,
+    pub files: Arc<BlockFiles>,
+    pub naming: Naming,
     pub resolution_ms: i64,
+}
+
+impl PartSource {
+    /// Groups series by partition, and sorts each group by the labels that they get.
+    pub(super) fn by_partition(
+        &self,
+        series: &[Selected],
+        tenant: &TenantId,
+        layout: &Layout,
+    ) -> Result<Vec<Vec<Selected>>, BlockError> {
+        let mut reader = self.files.index.series();
+        let mut labels_of = |selected: &Selected| reader.get(selected.series).map(|it| self.naming.labels(&it.labels));
+        let mut in_file_order = Vec::from_iter(series);
+        in_file_order.sort_unstable_by_key(|selected| selected.series);
+        let mut all = vec![Vec::new(); usize::from(layout.cluster_partitions())];
+        for selected in in_file_order {
+            all[usize::from(layout.of_series(tenant, &labels_of(selected)?).0)].push(selected.clone());
+        }
+
+        // Only the labels of one partition are in memory at a time.
+        for series in &mut all {
+            let labelled = series.drain(..).map(|selected| Ok((labels_of(&selected)?, selected)));
+            let mut labelled = labelled.collect::<Result<Vec<_>, BlockError>>()?;
+            labelled.sort_by(|a, b| a.0.cmp(&b.0));
+            series.extend(labelled.into_iter().map(|(_, selected)| selected));
+        }
+        Ok(all)
+    }
 }
 
 /// Produces the parts of one piece in order.
@@ -89,9 +84,10 @@ pub(super) struct Parts {
     source: Arc<PartSource>,
     segments: Segments<File>,
     partition: u16,
-    series: Arc<[SeriesRef]>,
+    series: Arc<[Selected]>,
     piece: Piece,
-    /// The position at which the next part starts.
+    /// The position at which the next part starts. It names a series by its reference, because a run with other times
+    /// selects other series.
     next: ImportPosition,
     /// Whether an empty part must first take the recorded position back to the start.
     rewinds: bool,
@@ -102,7 +98,7 @@ impl Parts {
         source: Arc<PartSource>,
         segments: Segments<File>,
         partition: u16,
-        series: Arc<[SeriesRef]>,
+        series: Arc<[Selected]>,
         piece: Piece,
     ) -> Self {
         let resumed = piece.position.filter(|_| piece.kind != ProgressKind::Provisional);
@@ -138,25 +134,26 @@ impl Parts {
 
     /// Adds series to `part` from the current position on, and returns the position at which the next part starts.
     fn fill(&mut self, window: BlockSpan, part: &mut PartBuilder) -> Result<ImportPosition, BlockError> {
-        let PartSource { files, external_labels, resolution_ms } = &*self.source;
+        let PartSource { files, naming, resolution_ms } = &*self.source;
         let mut reader = files.index.series();
-        let mut last = None;
-        for (i, position) in self.series.iter().enumerate().skip(self.next.series as usize) {
+        let first = self.series.iter().position(|selected| selected.series.0 == self.next.series).unwrap_or(0);
+        for Selected { series: position, kept } in &self.series[first..] {
             let series = reader.get(*position)?;
-            let is_in = |min_ts: TimestampMs, max_ts: TimestampMs| min_ts < window.end_ms && window.start_ms <= max_ts;
-            let mut chunks = series.chunks.iter().filter(|chunk| is_in(chunk.min_ts, chunk.max_ts)).peekable();
+            let times = kept.as_ref().map_or_else(|| window.into(), |kept| kept.within(&window.into()));
+            let is_sent = |range: TimeRange| times.iter().any(|span| span.overlaps(range));
+            let mut chunks = series.chunks.iter().filter(|it| is_sent(TimeRange::new(it.min_ts, it.max_ts))).peekable();
             if chunks.peek().is_none() {
                 continue;
             }
-            let labels = with_external(&series.labels, external_labels);
-            // Series that differ only in a label that an external label overrides are merged.
-            if last.as_ref() != Some(&labels) {
-                if part.bytes() >= PartSize::at_resolution(*resolution_ms).bytes {
-                    return Ok(ImportPosition { until_ms: window.start_ms, series: i as u64 });
-                }
-                part.begin_series(&labels, files.tombstones.of(*position));
-                last = Some(labels);
+            if part.bytes() >= PartSize::at_resolution(*resolution_ms).bytes {
+                return Ok(ImportPosition { until_ms: window.start_ms, series: position.0 });
             }
+
+            // The times of other replicas are sent as deleted, so that no chunk has to be rewritten.
+            let others = Spans::from(window).without(&times);
+            let mut deleted = files.tombstones.of(*position).to_vec();
+            deleted.extend(others.iter().map(|span| TimeRange::new(span.start_ms, span.end_ms - 1)));
+            part.begin_series(&naming.labels(&series.labels), &deleted);
             for chunk in chunks {
                 part.push_chunk(&self.segments.read(chunk)?);
             }

@@ -1,7 +1,4 @@
 //! Plans an import from the metadata of its blocks. It reads no file and contacts no server.
-//!
-//! Invariant: each time of the raw samples of a source is taken from one replica. Interleaved samples of two replicas
-//! would count twice, and their counters could appear to reset.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,10 +13,11 @@ use crate::spans::Spans;
 pub(super) const GAP_MIN_MS: i64 = 60_000;
 const DAY_MS: i64 = 24 * 3600 * 1000;
 
-/// The selected blocks, in the order in which they are imported: by resolution, by replica, and then by time.
+/// The selected blocks, ordered by resolution, by replica, and then by time.
 #[derive(Debug)]
 pub(super) struct Plan {
     pub blocks: Vec<PlannedBlock>,
+    pub replica_labels: Vec<String>,
 }
 
 #[derive(Debug)]
@@ -60,14 +58,6 @@ impl PlannedBlock {
             && other.span().start_ms < self.span().end_ms
             && self.labels == other.labels
     }
-
-    /// Returns whether the blocks differ only in the values of their replica labels. A Prometheus and a Ruler often have
-    /// the same other labels, but name their replicas with different ones.
-    pub(super) fn is_replica_of(&self, other: &Self) -> bool {
-        self.labels == other.labels
-            && self.replica != other.replica
-            && self.replica.iter().map(|label| label.name).eq(other.replica.iter().map(|label| label.name))
-    }
 }
 
 impl Plan {
@@ -88,7 +78,12 @@ impl Plan {
         let mut blocks: Vec<_> = blocks.into_iter().map(planned).collect();
         blocks.retain(|planned| planned.selected.start_ms < planned.selected.end_ms);
         blocks.sort_by_cached_key(|planned| (planned.resolution_ms(), planned.replica.clone(), planned.span()));
-        Self { blocks }
+        Self { blocks, replica_labels: replica_labels.to_vec() }
+    }
+
+    /// Returns whether a replica label is an external label of some block.
+    pub(super) fn has_external_label(&self, name: &str) -> bool {
+        self.blocks.iter().any(|planned| planned.replica.get(name).is_some())
     }
 
     pub(super) fn label_sets(&self) -> BTreeSet<&LabelSet> {
@@ -143,18 +138,6 @@ impl Plan {
         Spans::from(of.selected).without(&without_short_gaps(&self.finer(of).iter().map(|it| it.selected).collect()))
     }
 
-    /// Returns the times at which the raw blocks of a replica that comes later in the plan could stand in for a block.
-    pub(super) fn fallback(&self, of: &PlannedBlock) -> Spans {
-        let later = self.raw_blocks().filter(|other| other.is_replica_of(of) && other.replica > of.replica);
-        without_short_gaps(&later.map(PlannedBlock::span).collect())
-    }
-
-    /// Returns whether another replica has only downsampled blocks for some of these times of a block.
-    pub(super) fn has_downsampled_fallback(&self, of: &PlannedBlock, times: &Spans) -> bool {
-        let mut others = self.blocks.iter().filter(|it| !it.is_raw() && it.overlaps(of) && it.is_replica_of(of));
-        others.any(|other| !self.finest_times(other).within(times).is_empty())
-    }
-
     /// Returns a retention that keeps the periods of a resolution for at least another day, if there are any.
     pub(super) fn needed_retention(&self, resolution_ms: i64, now_ms: TimestampMs) -> Option<String> {
         let periods = self.label_sets().into_iter().flat_map(|labels| self.periods(labels));
@@ -184,31 +167,6 @@ impl Plan {
             }
         }
         names
-    }
-}
-
-/// The times whose raw samples belong to each replica, by external labels.
-#[derive(Debug, Default)]
-pub(super) struct Assignment(BTreeMap<LabelSet, BTreeMap<LabelSet, Spans>>);
-
-impl Assignment {
-    pub(super) fn assign(&mut self, to: &PlannedBlock, spans: &Spans) {
-        let assigned = self.0.entry(to.labels.clone()).or_default().entry(to.replica.clone()).or_default();
-        *assigned = assigned.with(spans);
-    }
-
-    /// Returns the selected times of a block that belong to its replica.
-    pub(super) fn times_of(&self, planned: &PlannedBlock) -> Spans {
-        let assigned = self.0.get(&planned.labels).and_then(|replicas| replicas.get(&planned.replica));
-        assigned.map(|spans| Spans::from(planned.selected).within(spans)).unwrap_or_default()
-    }
-
-    /// Returns the selected times of a block that belong to none of the `others`.
-    pub(super) fn open_to(&self, planned: &PlannedBlock, others: &[&PlannedBlock]) -> Spans {
-        let others = others.iter().fold(Spans::default(), |times, other| times.with(&self.times_of(other)));
-        let selected = Spans::from(planned.selected);
-        let open = selected.without(&others);
-        if open == selected { open } else { open.at_least(GAP_MIN_MS) }
     }
 }
 

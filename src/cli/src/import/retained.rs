@@ -5,9 +5,12 @@ use pharos_model::{BlockSpan, Feature, TimestampMs};
 use pharos_storage::downsample::RESOLUTIONS_MS;
 use pharos_storage::manifest::ProgressKind;
 
-use super::plan::{Plan, PlannedBlock, retention_flag};
+use super::plan::{GAP_MIN_MS, Plan, PlannedBlock, retention_flag};
 use crate::spans::Spans;
 use crate::table::time;
+
+/// Each span of a block becomes files of its own, so a block that fills more gaps also sends what is between them.
+const SPANS_MAX: usize = 16;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Retained<'a> {
@@ -27,7 +30,7 @@ impl Retained<'_> {
     }
 
     /// Returns the times of which some raw samples are kept.
-    pub(super) fn any_raw(&self) -> Spans {
+    fn any_raw(&self) -> Spans {
         since(self.state.kept_from.longest_ms)
     }
 
@@ -39,6 +42,20 @@ impl Retained<'_> {
             kept = kept.with(&self.at(ProgressKind::Hourly.resolution_ms()).without(&self.in_coarser(planned)));
         }
         kept.within(&planned.selected.into())
+    }
+
+    /// Returns the times that are to be stored of a block. Those of a downsampled block are the whole hours that the
+    /// finer blocks of its replica leave open, other than the `unreadable` ones.
+    pub(super) fn wanted(&self, planned: &PlannedBlock, unreadable: &[&PlannedBlock]) -> Spans {
+        if planned.is_raw() {
+            return self.any_raw().within(&planned.selected.into());
+        }
+        let supplied = self.supplied_by(planned);
+        let mut finer = self.plan.finer(planned);
+        finer.retain(|block| !unreadable.iter().any(|other| std::ptr::eq(*block, *other)));
+        let open = finer.iter().fold(supplied.clone(), |open, block| open.without(&self.supplied_by(block)));
+        let open = if open == supplied { open } else { open.at_least(GAP_MIN_MS) };
+        open.widened(ProgressKind::Hourly.resolution_ms()).joined_to(SPANS_MAX).within(&planned.span().into())
     }
 
     /// Describes the selected samples of a block that are kept at no resolution, if there are any.

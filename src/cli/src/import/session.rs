@@ -1,32 +1,40 @@
-//! One run of an import. It checks the cluster, imports each block, and then checks that all of them are still stored.
+//! One run of an import. It imports each slice, and then checks that all blocks are still stored.
 
+use std::collections::BTreeMap;
 use std::process::ExitCode;
+use std::sync::Arc;
 
-use anyhow::{Context as _, bail};
-use chrono::Utc;
-use pharos_maintenance::import::DOWNSAMPLED_UNSUPPORTED;
+use anyhow::Context as _;
+use pharos_maintenance::import::{DOWNSAMPLED_UNSUPPORTED, ImportState};
 use pharos_model::Feature;
-use pharos_model::causes::with_causes;
 use pharos_storage::manifest::ProgressKind;
-use serde_json::json;
+use pharos_tsdb_block::crc32c;
 
-use super::coverage::{Coverage, Covered};
+use super::account::Account;
 use super::destination::Destination;
-use super::duplicates;
-use super::outages;
-use super::outcome::Outcome;
-use super::plan::{Assignment, GAP_MIN_MS, Plan, PlannedBlock};
+use super::ledger::{Claims, Ledger};
+use super::outcome::{Outcome, failure};
+use super::parts::PartSource;
+use super::plan::{GAP_MIN_MS, Plan, PlannedBlock};
 use super::progress::Progress;
-use super::recorded::{Recorded, Records};
+use super::ranks::{Ranked, ranks};
+use super::reading::{OpenBlock, naming};
+use super::recorded::{Recorded, Records, Variant};
+use super::report::Report;
 use super::retained::Retained;
-use super::source::BlockSource;
-use super::survey::Survey;
-use super::targets;
+use super::slices::{Slice, slices};
+use super::source::{BlockSource, Download};
+use super::survey::{Selection, survey};
 use super::transfer::{Sent, Transfer, TransferError};
 use crate::client::ClientError;
-use crate::eprint_line;
 use crate::output::Output;
 use crate::spans::Spans;
+
+const OTHER_CHOICE: &str = "not imported: an earlier run has stored its time with other replica labels, or from other \
+                            blocks, so samples would count twice: delete that first";
+
+/// The state of each block of a slice in the cluster, by its position in the plan.
+type States = BTreeMap<usize, ImportState>;
 
 #[derive(Debug)]
 pub(super) struct Session<'a> {
@@ -34,204 +42,272 @@ pub(super) struct Session<'a> {
     source: BlockSource,
     destination: Destination,
     progress: Progress,
-    assignment: Assignment,
-    coverage: Coverage<'a>,
+    ledger: Ledger,
+    /// These two are by the position of the block in the plan.
+    runs: Vec<BlockRun>,
+    accounts: Vec<Account>,
+}
+
+/// What has happened to a block in its slices so far.
+#[derive(Debug, Default)]
+struct BlockRun {
+    download: Option<Download>,
+    is_unreadable: bool,
+    is_wanted: bool,
+    sent: Sent,
+    failure: Option<String>,
 }
 
 impl<'a> Session<'a> {
     pub(super) fn new(plan: &'a Plan, source: BlockSource, destination: Destination) -> Self {
         let progress = Progress::new(plan.blocks.iter().map(|planned| expected_bytes(plan, planned)).sum());
-        Self { plan, source, destination, progress, assignment: Assignment::default(), coverage: Coverage::new(plan) }
+        let ledger = Ledger {
+            tails: (!plan.replica_labels.is_empty()).then(BTreeMap::new),
+            claims: (plan.label_sets().len() > 1).then(Claims::default),
+            ..Ledger::default()
+        };
+        let runs = plan.blocks.iter().map(|_| BlockRun::default()).collect();
+        let accounts = plan.blocks.iter().map(|_| Account::default()).collect();
+        Self { plan, source, destination, progress, ledger, runs, accounts }
     }
 
-    /// `failed` is the number of blocks that could not even be listed.
-    pub(super) async fn run(mut self, mut failed: usize, output: Output) -> anyhow::Result<ExitCode> {
-        self.warn_of_retention().await?;
-        self.adopt_earlier_imports().await?;
-        let blocks = &self.plan.blocks;
-        let mut outcomes = Vec::new();
-        for planned in blocks {
-            let ulid = &planned.block.meta.ulid;
-            self.progress.begin_block();
-            let outcome =
-                if planned.is_raw() { self.import_raw(planned).await } else { self.import_windows(planned).await };
-            self.progress.end_block(expected_bytes(self.plan, planned));
+    /// `unlisted` is the number of blocks that could not even be listed.
+    pub(super) async fn run(mut self, unlisted: usize, output: Output) -> anyhow::Result<ExitCode> {
+        let plan = self.plan;
+        let mut report = Report::new(plan, output);
+        let slices = slices(plan);
+        for (at, slice) in slices.iter().enumerate() {
+            let first = &plan.blocks[slice.blocks[0]];
+            let ulid = &first.block.meta.ulid;
             let advice = || format!("block {ulid} is not complete; run the same command again to resume the import");
-            let outcome = outcome.or_else(Outcome::from_error).with_context(advice)?;
-            output.note(format_args!("{}/{} {ulid}: {}", outcomes.len() + 1, blocks.len(), outcome.message))?;
-            outcomes.push(outcome);
-        }
-        let mut results = Vec::new();
-        for (planned, mut outcome) in blocks.iter().zip(outcomes) {
-            let ulid = &planned.block.meta.ulid;
-            if outcome.is_complete
-                && let Some(loss) = self.loss(planned, &outcome.records).await.context("check the imported blocks")?
-            {
-                output.note(format_args!("{ulid}: {loss}"))?;
-                outcome = Outcome::incomplete(loss);
-            }
-            failed += usize::from(!outcome.is_complete);
-            results.push(json!({"ulid": ulid, "success": outcome.is_complete, "message": outcome.message}));
-        }
-        let result = json!({"blocks": results, "samples": self.progress.samples(), "failed": failed});
-        output.result(&result, self.progress.summary())?;
-        if failed > 0 {
-            eprint_line(format_args!("{failed} of the blocks were not imported, or only in part"));
-        }
-        Ok(ExitCode::from(u8::from(failed > 0)))
-    }
+            self.progress.begin_block();
+            let states = Box::pin(self.import_slice(slice)).await.with_context(advice)?;
 
-    /// Two scrapers take their samples at different times, so reads cannot merge them.
-    pub(super) async fn warn_of_own_scrapes(&self) {
-        let Some(newest) = self.plan.raw_blocks().max_by_key(|planned| planned.selected.end_ms) else { return };
-        // The credentials of an import need not allow these requests.
-        if self.destination.was_scraping(&newest.block.meta.ulid).await.unwrap_or(false) {
-            eprint_line(
-                "warning: Pharos has samples of the time at which the blocks end. If it scraped the same targets, that time will have the samples of both: pass --until=TIME with the time at which it began",
-            );
-        }
-    }
-
-    async fn warn_of_retention(&self) -> Result<(), ClientError> {
-        let Some(first) = self.plan.blocks.first() else { return Ok(()) };
-        let state = self.destination.state(&first.block.meta.ulid, 0).await?;
-        let retained = Retained { plan: self.plan, state: &state };
-        if let Some(reason) = self.plan.blocks.iter().find_map(|planned| retained.shortfall(planned)) {
-            let flags = self.plan.needed_flags(Utc::now().timestamp_millis()).join(" ");
-            eprint_line(format_args!("warning: {reason}. All blocks need {flags} or more"));
-        }
-        Ok(())
-    }
-
-    /// Leaves each replica the times that it was given before. Fails if this import would store samples a second time.
-    async fn adopt_earlier_imports(&mut self) -> anyhow::Result<()> {
-        if self.plan.blocks.iter().all(|planned| planned.labels.is_empty() && planned.replica.is_empty()) {
-            return Ok(());
-        }
-        let mut unrecorded = Vec::new();
-        for planned in &self.plan.blocks {
-            let ulid = &planned.block.meta.ulid;
-            let state = self.destination.state(ulid, 0).await?;
-            let recorded = Recorded::new(planned, &state);
-            if let Some(other) = recorded.other_labels() {
-                bail!(
-                    "block {ulid} was imported with the external labels {other}, so its samples would count twice with {}. \
-                     Nothing was sent. Use the same --replica-label as before, or first remove the earlier import with `pharos series delete`",
-                    planned.labels
-                );
-            }
-            let begun = recorded.begun(&planned.labels);
-            if planned.is_raw() {
-                self.assignment.assign(planned, &begun);
-            }
-            if !self.plan.finest_times(planned).without(&begun).is_empty() {
-                unrecorded.push(planned);
-            }
-        }
-        self.refuse_duplicates(&unrecorded).await
-    }
-
-    /// Fails if the cluster has the series of one of these blocks with other external labels.
-    async fn refuse_duplicates(&self, blocks: &[&PlannedBlock]) -> anyhow::Result<()> {
-        for planned in blocks.iter().filter(|planned| !planned.labels.is_empty() || !planned.replica.is_empty()) {
-            match Box::pin(duplicates::other_labels(&self.source, &self.destination, planned)).await {
-                Ok(Some(other)) => bail!(
-                    "the cluster has series of block {} with the external labels {other}, so its samples would count twice with {}. \
-                     Nothing was sent. Use the same --replica-label as before, or first remove the earlier import with `pharos series delete`. \
-                     If Pharos has scraped or received these series, pass the time at which it began as --until",
-                    planned.block.meta.ulid,
-                    planned.labels
-                ),
-                // The credentials of an import need not allow queries.
-                Err(TransferError::Server(error)) => {
-                    eprint_line(format_args!(
-                        "warning: cannot check for an earlier import with other replica labels, whose samples would count twice: {}",
-                        with_causes(&error)
-                    ));
-                    break;
+            for (block, state) in states {
+                let planned = &plan.blocks[block];
+                for refusal in std::mem::take(&mut self.accounts[block].news) {
+                    report.refuse(block, &refusal)?;
                 }
-                // The import of the block reports why it cannot be read.
-                Ok(None) | Err(TransferError::Block(_) | TransferError::Download(_)) => {}
+                if planned.span().end_ms <= slice.span.end_ms {
+                    self.progress.end_block(expected_bytes(plan, planned));
+                    report.finish_block(block, self.conclude(block, &state))?;
+                }
+            }
+            if let Some(tails) = &mut self.ledger.tails
+                && !slices[at + 1..].iter().any(|later| plan.blocks[later.blocks[0]].labels == first.labels)
+            {
+                tails.remove(&first.labels);
+            }
+        }
+
+        for (block, planned) in plan.blocks.iter().enumerate() {
+            let Outcome { is_complete, records, .. } = &report.outcomes[block];
+            if *is_complete
+                && let Some(loss) = self.loss(planned, records).await.context("check the imported blocks")?
+            {
+                report.revoke(block, loss)?;
+            }
+        }
+        Ok(report.finish(unlisted, &self.progress, &self.ledger)?)
+    }
+
+    async fn import_slice(&mut self, slice: &Slice) -> Result<States, TransferError> {
+        let states = self.states(slice).await?;
+        let mut blocks: Vec<OpenBlock<'a>> = Vec::new();
+        let mut raw_retained = Spans::default();
+        for (&at, state) in &states {
+            match self.open(at, slice, state).await {
+                Ok(block) => blocks.extend(block),
+                Err(error) => {
+                    self.runs[at].is_unreadable = true;
+                    self.runs[at].failure = Some(failure(error)?);
+                }
+            }
+        }
+        for block in blocks.iter().filter(|block| block.planned.is_raw()) {
+            let retained = Retained { plan: self.plan, state: &states[&block.at] };
+            raw_retained = raw_retained.with(&retained.supplied_by(block.planned));
+        }
+        if blocks.is_empty() {
+            return Ok(states);
+        }
+
+        if let Err(reason) = self.rank(slice, &states, &mut blocks) {
+            self.fail(&blocks, &reason);
+            return Ok(states);
+        }
+        let selections = match survey(slice.span, &blocks, &raw_retained, &mut self.accounts, &mut self.ledger) {
+            Ok(selections) => selections,
+            Err(error) => {
+                self.fail(&blocks, &failure(error.into())?);
+                return Ok(states);
+            }
+        };
+
+        let bases = Vec::from_iter((0..blocks.len()).map(|at| basis(at, &blocks, &selections)));
+        let has_other_basis = |(block, basis): (&OpenBlock<'_>, &u32)| {
+            Recorded::new(block.planned, &states[&block.at]).has_other_basis(*basis, &block.wanted)
+        };
+        if blocks.iter().zip(&bases).any(has_other_basis) {
+            self.ledger.deletions.add(&blocks[0].planned.labels, None, &slice.span.into());
+            self.fail(&blocks, OTHER_CHOICE);
+            return Ok(states);
+        }
+        for ((block, selection), basis) in blocks.iter().zip(selections).zip(bases) {
+            if let Err(error) = self.send(block, selection, basis, &states[&block.at]).await {
+                self.runs[block.at].failure = Some(failure(error)?);
+            }
+        }
+        Ok(states)
+    }
+
+    async fn states(&self, slice: &Slice) -> Result<States, ClientError> {
+        // The other replicas add little to what the first one needs of a size limit.
+        let blocks = || slice.blocks.iter().map(|at| &self.plan.blocks[*at]);
+        let first = blocks().filter(|planned| planned.replica == self.plan.blocks[slice.blocks[0]].replica);
+        let bytes = first.map(|planned| expected_bytes(self.plan, planned)).sum();
+
+        let mut states = States::new();
+        for (at, planned) in slice.blocks.iter().zip(blocks()) {
+            states.insert(*at, self.destination.state(&planned.block.meta.ulid, bytes).await?);
+        }
+        Ok(states)
+    }
+
+    /// Opens a block if any of its times in the slice are wanted. It is downloaded for the first such slice.
+    async fn open(
+        &mut self,
+        at: usize,
+        slice: &Slice,
+        state: &ImportState,
+    ) -> Result<Option<OpenBlock<'a>>, TransferError> {
+        let plan = self.plan;
+        let planned = &plan.blocks[at];
+        let unreadable = slice.blocks.iter().filter(|at| self.runs[**at].is_unreadable);
+        let unreadable = Vec::from_iter(unreadable.map(|at| &plan.blocks[*at]));
+        let wanted = Retained { plan, state }.wanted(planned, &unreadable).within(&slice.span.into());
+        let run = &mut self.runs[at];
+        if wanted.is_empty() || run.is_unreadable {
+            return Ok(None);
+        }
+
+        run.is_wanted = true;
+        if run.download.is_none() {
+            run.download = self.source.fetch(&planned.block).await?;
+        }
+        let files = planned.block.files()?;
+        planned.block.check_times(&files)?;
+        planned.block.segments()?;
+
+        let recorded = Recorded::new(planned, state);
+        run.sent.records.get_mut().extend(recorded.records(&wanted));
+        let naming = naming(planned, &files, &plan.replica_labels);
+        let read =
+            if planned.is_raw() { Spans::from(planned.span()).within(&slice.span.into()) } else { wanted.clone() };
+        let earlier = recorded.begun_by_earlier_releases(&planned.labels);
+        Ok(Some(OpenBlock { at, planned, files: Arc::new(files), naming, rank: 0, wanted, read, earlier }))
+    }
+
+    /// Sets the rank of each block, or returns why none of them may be sent.
+    fn rank(&mut self, slice: &Slice, states: &States, blocks: &mut [OpenBlock<'_>]) -> Result<(), String> {
+        let mut earlier = Vec::new();
+        for (&at, state) in states {
+            let planned = &self.plan.blocks[at];
+            let recorded = Recorded::new(planned, state);
+            let is_replica = blocks.iter().any(|block| block.planned.replica != planned.replica);
+            if self.runs[at].is_unreadable
+                && is_replica
+                && !recorded.begun(&planned.labels).within(&slice.span.into()).is_empty()
+            {
+                let ulid = &planned.block.meta.ulid;
+                return Err(format!("not imported: its time is stored from block {ulid}, which cannot be read now"));
+            }
+            let ranked = recorded.ranks(slice.span).into_iter();
+            earlier.extend(ranked.map(|(rank, span)| Ranked { replica: &planned.replica, rank, span }));
+        }
+
+        let Some(ranks) = ranks(blocks.iter().map(|block| &block.planned.replica), &earlier) else {
+            self.ledger.deletions.add(&blocks[0].planned.labels, None, &slice.span.into());
+            return Err(OTHER_CHOICE.to_owned());
+        };
+        let ranks = Vec::from_iter(blocks.iter().map(|block| ranks[&block.planned.replica]));
+        blocks.iter_mut().zip(ranks).for_each(|(block, rank)| block.rank = rank);
+        Ok(())
+    }
+
+    async fn send(
+        &self,
+        block: &OpenBlock<'_>,
+        selection: Selection,
+        basis: u32,
+        state: &ImportState,
+    ) -> Result<(), TransferError> {
+        let planned = block.planned;
+        let source = Arc::new(PartSource {
+            files: Arc::clone(&block.files),
+            naming: block.naming.clone(),
+            resolution_ms: planned.resolution_ms(),
+        });
+        for ((replica, copies), series) in &selection.layers {
+            let layer =
+                [replica.as_bytes(), &(*copies as u64).to_le_bytes()[..], &selection.omissions.to_le_bytes()[..]];
+            let variant = Variant {
+                rank: block.rank,
+                basis,
+                content: crc32c(&layer.concat()),
+                is_whole: selection.omissions == 0,
+            };
+            let sent = &self.runs[block.at].sent;
+            let transfer = Transfer {
+                planned,
+                source: &source,
+                series,
+                variant,
+                destination: &self.destination,
+                progress: &self.progress,
+                sent,
+            };
+            for (kind, times) in kinds(Retained { plan: self.plan, state }, planned, &block.wanted) {
+                transfer.send(state, kind, &times).await?;
             }
         }
         Ok(())
     }
 
-    async fn import_raw(&mut self, planned: &'a PlannedBlock) -> Result<Outcome, TransferError> {
-        let substitutes = self.raw_substitutes(planned).await?;
-        let open = self.assignment.open_to(planned, &substitutes);
-        let skipped = Spans::from(planned.selected).without(&open);
-        let lacking = Box::pin(targets::lacking(&self.source, planned, &skipped, &substitutes)).await?;
-        let Self { plan, source, destination, progress, assignment, coverage, .. } = self;
-        let bytes = if open.is_empty() { 0 } else { planned.block.bytes };
-        let state = destination.state(&planned.block.meta.ulid, bytes).await?;
-        let retained = Retained { plan, state: &state };
-        let mut wanted = open.within(&retained.any_raw());
-        let recorded = Recorded::new(planned, &state);
-        let mut transfer = Transfer { planned, source, destination, progress, download: None, sent: Sent::default() };
-        let replaceable = wanted.within(&plan.fallback(planned)).without(&recorded.begun(&planned.labels));
-        let mut outages = Spans::default();
-        if !replaceable.is_empty() || plan.has_downsampled_fallback(planned, &wanted) {
-            outages = outages::read(&planned.block, &transfer.files().await?)?;
-            wanted = wanted.without(&outages.within(&replaceable).at_least(GAP_MIN_MS));
-        }
-        // A transfer that fails may have stored some series, so no other replica may take over from here on.
-        assignment.assign(planned, &wanted);
-        let kind = if state.supports(Feature::ImportProgress) { ProgressKind::Raw } else { ProgressKind::Provisional };
-        transfer.send(&state, kind, &wanted).await?;
-        let supplied = retained.supplied_by(planned);
-        coverage.add(Covered { block: planned, complete: wanted.within(&supplied).without(&outages), supplied });
-        if open.is_empty() {
-            return Ok(
-                Outcome::complete("not needed: another replica covers its time", Records::new()).with_fault(lacking)
-            );
-        }
-        Ok(conclude(transfer, retained, &wanted).with_fault(lacking))
+    fn fail(&mut self, blocks: &[OpenBlock<'_>], reason: &str) {
+        blocks.iter().for_each(|block| self.runs[block.at].failure = Some(reason.to_owned()));
     }
 
-    async fn import_windows(&mut self, planned: &'a PlannedBlock) -> Result<Outcome, TransferError> {
-        let state = self.destination.state(&planned.block.meta.ulid, expected_bytes(self.plan, planned)).await?;
-        let finest = self.plan.finest_times(planned);
-        if !state.supports(Feature::DownsampledImports) && !self.coverage.needed(planned, &finest).is_empty() {
-            return Ok(Outcome::incomplete(format!("not imported: {DOWNSAMPLED_UNSUPPORTED}")));
+    /// Returns the outcome of a block after its last slice, and frees its download.
+    fn conclude(&mut self, block: usize, state: &ImportState) -> Outcome {
+        let planned = &self.plan.blocks[block];
+        let retained = Retained { plan: self.plan, state };
+        let BlockRun { is_wanted, sent, failure, .. } = std::mem::take(&mut self.runs[block]);
+        let account = std::mem::take(&mut self.accounts[block]);
+        if let Some(failure) = failure {
+            return Outcome::incomplete(failure);
         }
-        let retained = Retained { plan: self.plan, state: &state };
-        let supplied = retained.supplied_by(planned);
-        let wanted = self.coverage.needed(planned, &supplied);
-        let skipped = finest.without(&self.coverage.needed(planned, &finest));
-        let substitutes = self.coverage.substitutes(planned, &skipped);
-        let lacking = Box::pin(targets::lacking(&self.source, planned, &skipped, &substitutes)).await?;
-        let Self { source, destination, progress, coverage, .. } = self;
-        let mut transfer = Transfer { planned, source, destination, progress, download: None, sent: Sent::default() };
-        if wanted.is_empty() {
-            coverage.add(Covered { block: planned, supplied, complete: Spans::default() });
-            return Ok(conclude(transfer, retained, &wanted).with_fault(lacking));
+        let is_needed = !self.plan.finest_times(planned).at_least(GAP_MIN_MS).is_empty();
+        if !planned.is_raw() && is_needed && !state.supports(Feature::DownsampledImports) {
+            return Outcome::incomplete(format!("not imported: {DOWNSAMPLED_UNSUPPORTED}"));
         }
-        // A repeated import reads the block too, so that it fills the same outages and reports the same omissions.
-        let survey = Survey::read(planned, &transfer.files().await?, &wanted)?;
-        let mut hourly = wanted.clone();
-        if planned.resolution_ms() == ProgressKind::FiveMinutes.resolution_ms() {
-            let kept = wanted.within(&retained.at(planned.resolution_ms()));
-            let finer = kept.widened(ProgressKind::Hourly.resolution_ms()).within(&wanted);
-            transfer.send(&state, ProgressKind::FiveMinutes, &finer).await?;
-            hourly = hourly.without(&finer);
-        }
-        transfer.send(&state, ProgressKind::Hourly, &hourly).await?;
-        coverage.add(Covered { block: planned, supplied, complete: survey.without_outages(&wanted) });
-        let outcome = conclude(transfer, retained, &wanted).with_remark(Some(survey.guessed_types()));
-        Ok(outcome.with_fault(survey.omission()).with_fault(lacking))
-    }
 
-    /// Returns the raw blocks of other replicas to which some times of a block belong.
-    async fn raw_substitutes(&self, planned: &PlannedBlock) -> Result<Vec<&'a PlannedBlock>, TransferError> {
-        let plan: &'a Plan = self.plan;
-        let selected = Spans::from(planned.selected);
-        let others = plan.raw_blocks().filter(|other| other.overlaps(planned) && other.replica != planned.replica);
-        let owners = others.filter(|other| !self.assignment.times_of(other).within(&selected).is_empty());
-        let (mut replicas, rest): (Vec<_>, Vec<_>) = owners.partition(|other| other.is_replica_of(planned));
-        // A replica label may have been added or renamed, and the samples of a target must not count twice.
-        replicas.extend(Box::pin(targets::with_common_target(&self.source, planned, rest)).await?);
-        Ok(replicas)
+        let series = account.counts();
+        let message = if !is_wanted {
+            "not needed: other blocks have its time".to_owned()
+        } else if !sent.is_empty() || series.refused > 0 {
+            format!("{} samples", sent.samples())
+        } else if series.stored == 0 && series.duplicate > 0 {
+            "not needed: another replica covers its time".to_owned()
+        } else {
+            "imported already".to_owned()
+        };
+        let outcome = match retained.shortfall(planned) {
+            Some(reason) if !is_wanted => Outcome::incomplete(format!("not imported: {reason}")),
+            Some(reason) => Outcome::incomplete(format!("{} samples; {reason}", sent.samples())),
+            None => Outcome::complete(&message, sent.records.into_inner()).with_remark(retained.coarsening(planned)),
+        };
+        outcome.with_remark(account.remark()).with_series(series).with_fault(account.fault())
     }
 
     /// Returns why an imported block is no longer complete. Under a size limit, later blocks displace earlier ones.
@@ -247,16 +323,27 @@ impl<'a> Session<'a> {
     }
 }
 
-/// Returns the outcome for a block whose `wanted` times are now stored.
-fn conclude(transfer: Transfer<'_>, retained: Retained<'_>, wanted: &Spans) -> Outcome {
-    let Transfer { planned, sent, .. } = transfer;
-    let records = &*sent.records.lock() | &Recorded::new(planned, retained.state).records(wanted);
-    let message = if wanted.is_empty() { "not needed: other blocks have its time".to_owned() } else { sent.describe() };
-    match retained.shortfall(planned) {
-        Some(reason) if wanted.is_empty() => Outcome::incomplete(format!("not imported: {reason}")),
-        Some(reason) => Outcome::incomplete(format!("{} samples; {reason}", sent.samples.into_inner())),
-        None => Outcome::complete(&message, records).with_remark(retained.coarsening(planned)),
+/// Returns a digest of what must stay the same for a block to be sent again: the labels that its series lose, and the
+/// damage of preferred replicas that it makes up for.
+fn basis(at: usize, blocks: &[OpenBlock<'_>], selections: &[Selection]) -> u32 {
+    let labels = selections[at].removed_labels.iter().map(|name| crc32c(name.as_bytes()));
+    let preferred = blocks.iter().zip(selections).filter(|(block, _)| block.rank < blocks[at].rank);
+    labels.chain(preferred.map(|(_, selection)| selection.damage)).fold(0, u32::wrapping_add)
+}
+
+/// Returns what each of the `wanted` times of a block is stored as.
+fn kinds(retained: Retained<'_>, planned: &PlannedBlock, wanted: &Spans) -> Vec<(ProgressKind, Spans)> {
+    if planned.is_raw() {
+        let is_maintained = retained.state.supports(Feature::ImportProgress);
+        return vec![(if is_maintained { ProgressKind::Raw } else { ProgressKind::Provisional }, wanted.clone())];
     }
+    let mut finer = Spans::default();
+    if planned.resolution_ms() == ProgressKind::FiveMinutes.resolution_ms() {
+        let kept = wanted.within(&retained.at(planned.resolution_ms()));
+        finer = kept.widened(ProgressKind::Hourly.resolution_ms()).within(wanted);
+    }
+    let hourly = wanted.without(&finer);
+    vec![(ProgressKind::FiveMinutes, finer), (ProgressKind::Hourly, hourly)]
 }
 
 /// Returns the size of a block, or 0 if finer blocks have all of its time.

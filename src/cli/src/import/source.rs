@@ -1,4 +1,4 @@
-//! The source of blocks: a local directory, or a bucket from which one block at a time is downloaded.
+//! The source of blocks: a local directory, or a bucket from which each block is downloaded while it is needed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -39,7 +39,7 @@ pub(super) struct RemoteBlock {
 pub(super) enum DownloadError {
     #[error(transparent)]
     Object(#[from] ObjectError),
-    #[error("cannot write to {}: --download-dir needs room for the largest block", .0.display())]
+    #[error("cannot write to {}: --download-dir needs room for the largest block of each replica", .0.display())]
     Disk(PathBuf, #[source] io::Error),
 }
 

@@ -1,122 +1,199 @@
-//! Reads a downsampled block for what its metadata does not say: the types of its series, and its outages.
+//! Reads the blocks of a slice family by family, and selects what is sent of each block.
+//!
+//! It keeps a reference to each series of the slice, and the samples of one family.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use pharos_maintenance::import_part::SeriesWindows;
-use pharos_model::{BlockSpan, LabelSet, TimeRange};
-use pharos_tsdb_block::{BlockError, BlockFiles, ChunkMeta, Reason};
+use pharos_model::{BlockSpan, LabelSet};
+use pharos_tsdb_block::{BlockError, SeriesRef, crc32c};
 
-use super::plan::{GAP_MIN_MS, PlannedBlock};
-use super::targets::{has_targets, is_target};
+use super::account::{Account, Fate, Flaw};
+use super::family::{self, Candidate, Context};
+use super::ledger::{Deletions, Ledger, Tails};
+use super::naming::{external_of_earlier_releases, family_hash};
+use super::parts::Selected;
+use super::reading::{BlockReader, Content, OpenBlock};
 use crate::spans::Spans;
 
-/// A series with fewer windows may have no whole one, so its usual number of samples is unknown.
-const SERIES_WINDOWS_MIN: usize = 3;
-
+/// What is sent of one block. A part has each label set once, so series that get the same labels are in separate layers.
 #[derive(Debug, Default)]
-pub(super) struct Survey {
-    counters: u64,
-    gauges: u64,
-    histograms: u64,
-    first_histogram: Option<LabelSet>,
-    /// From the series `up`, or from all series of a block without it, such as that of a ruler.
-    fullness: Fullness,
+pub(super) struct Selection {
+    /// By the replica labels of the series, and a number for those that are equal even in them.
+    pub layers: BTreeMap<(LabelSet, usize), Vec<Selected>>,
+    /// A digest of all that is read and not sent, or 0 if there is nothing.
+    pub omissions: u32,
+    /// A digest of the damaged series.
+    pub damage: u32,
+    /// The replica labels that are removed from its series.
+    pub removed_labels: BTreeSet<String>,
 }
 
-impl Survey {
-    /// Reads the chunks of the `wanted` times.
-    pub(super) fn read(planned: &PlannedBlock, files: &BlockFiles, wanted: &Spans) -> Result<Self, BlockError> {
-        let is_wanted =
-            |chunk: &&ChunkMeta| wanted.iter().any(|span| span.overlaps(TimeRange::new(chunk.min_ts, chunk.max_ts)));
-        let damaged = |_| BlockError {
-            file: planned.block.path.join("chunks"),
-            offset: None,
-            reason: Reason::Malformed("a downsampled chunk cannot be decoded"),
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Entry {
+    family: u64,
+    block: usize,
+    series: SeriesRef,
+}
+
+/// Returns the selection for each of the `blocks`, which must not be empty. `accounts` are those of the whole plan.
+pub(super) fn survey(
+    span: BlockSpan,
+    blocks: &[OpenBlock<'_>],
+    raw_retained: &Spans,
+    accounts: &mut [Account],
+    ledger: &mut Ledger,
+) -> Result<Vec<Selection>, BlockError> {
+    let mut selections = Vec::from_iter(blocks.iter().map(|_| Selection::default()));
+    let mut entries = Vec::new();
+    for (at, (block, selection)) in blocks.iter().zip(&mut selections).enumerate() {
+        list(at, block, selection, &mut accounts[block.at], ledger, &mut entries);
+    }
+    entries.sort_unstable();
+    // In the order of the files, most reads hit their buffers.
+    let mut families = Vec::from_iter(entries.chunk_by(|a, b| a.family == b.family));
+    families.sort_unstable_by_key(|family| (family[0].block, family[0].series));
+
+    let source = &blocks[0].planned.labels;
+    let tails = ledger.tails.as_mut().and_then(|tails| tails.remove(source)).unwrap_or_default();
+    let claims = ledger.claims.as_mut().map(|claims| {
+        let number = claims.begin_slice(source, span.start_ms);
+        (claims, number)
+    });
+    let mut context = Context { blocks, raw_retained, tails: &tails, claims };
+    let mut readers = blocks.iter().map(BlockReader::new).collect::<Result<Vec<_>, _>>()?;
+    let mut next_tails = Tails::new();
+    for family in families {
+        let read = |entry: &Entry| candidate(entry, &mut readers[entry.block]);
+        let mut candidates = family.iter().map(read).collect::<Result<Vec<_>, _>>()?;
+        family::decide(&mut candidates, &mut context, &mut next_tails);
+        if ledger.tails.is_none() {
+            next_tails.clear();
+        }
+
+        for same in candidates.chunk_by(|a, b| a.labels == b.labels && a.block == b.block) {
+            let block = &blocks[same[0].block];
+            for (at, candidate) in same.iter().enumerate() {
+                let copies = same[..at].iter().filter(|other| other.replica == candidate.replica).count();
+                let fate = candidate.fate(block);
+                selections[candidate.block].add(candidate, copies, fate);
+                account_for(candidate, block, fate, &mut accounts[block.at], &mut ledger.deletions);
+            }
+        }
+    }
+
+    if let Some(tails) = &mut ledger.tails {
+        tails.insert(source.clone(), next_tails);
+    }
+    Ok(selections)
+}
+
+/// Adds the series of a block that have chunks in the slice to `entries`.
+fn list(
+    at: usize,
+    block: &OpenBlock<'_>,
+    selection: &mut Selection,
+    account: &mut Account,
+    ledger: &mut Ledger,
+    entries: &mut Vec<Entry>,
+) {
+    for found in block.files.index.series() {
+        let (position, series) = match found {
+            Ok(found) => found,
+            Err(error) => {
+                account.refuse_unreadable(&error);
+                let digest = crc32c(&error.offset.unwrap_or_default().to_le_bytes());
+                selection.omissions = selection.omissions.wrapping_add(digest);
+                selection.damage = selection.damage.wrapping_add(digest);
+                continue;
+            }
         };
-        let mut segments = planned.block.segments()?;
-        let has_targets = has_targets(files);
-        let mut survey = Self::default();
-        for series in files.index.series() {
-            let (position, series) = series?;
-            let shows_outages = !has_targets || is_target(&series.labels);
-            let mut windows =
-                SeriesWindows::new(planned.resolution_ms(), planned.span(), files.tombstones.of(position));
-            for chunk in series.chunks.iter().filter(|chunk| is_target(&series.labels) || is_wanted(chunk)) {
-                windows.add(segments.read(chunk)?).map_err(damaged)?;
+
+        let replica_names = block.planned.replica.iter().map(|label| label.name);
+        for name in block.naming.removed.iter().map(String::as_str).chain(replica_names) {
+            let is_removed = block.naming.removed.iter().any(|removed| removed == name);
+            let names = if is_removed { &mut selection.removed_labels } else { &mut ledger.kept_labels };
+            if !names.contains(name) && series.labels.get(name).is_some() {
+                names.insert(name.to_owned());
             }
-            if shows_outages {
-                survey.fullness.add(&windows, planned.resolution_ms());
-            }
-            survey.count(series.labels, &windows);
         }
-        Ok(survey)
-    }
 
-    /// Returns those of the times that have no outage.
-    pub(super) fn without_outages(&self, times: &Spans) -> Spans {
-        times.within(&self.fullness.complete())
-    }
-
-    pub(super) fn guessed_types(&self) -> String {
-        format!("{} series are taken to be counters, and {} to be gauges", self.counters, self.gauges)
-    }
-
-    /// Describes the series that cannot be imported, if there are any.
-    pub(super) fn omission(&self) -> Option<String> {
-        let example = self.first_histogram.as_ref()?;
-        Some(format!("not imported: {} series of downsampled native histograms, such as {example}", self.histograms))
-    }
-
-    fn count(&mut self, labels: LabelSet, windows: &SeriesWindows<'_>) {
-        if windows.windows().next().is_some() {
-            let count = if windows.is_counter(&labels) { &mut self.counters } else { &mut self.gauges };
-            *count += 1;
+        if series.chunks.iter().any(|chunk| block.reads(chunk)) {
+            entries.push(Entry {
+                family: family_hash(&block.naming.labels(&series.labels)),
+                block: at,
+                series: position,
+            });
+        } else {
+            account.record(position, Fate::Excluded);
         }
-        if windows.has_histograms() {
-            self.histograms += 1;
-            self.first_histogram.get_or_insert(labels);
+    }
+    ledger.removed_labels.extend(selection.removed_labels.iter().cloned());
+}
+
+fn candidate(entry: &Entry, reader: &mut BlockReader<'_>) -> Result<Candidate, BlockError> {
+    let series = reader.series(entry.series)?;
+    let labels = reader.block.naming.labels(&series.labels);
+    let (content, flaw) = match reader.content(entry.series, &series.chunks, &labels) {
+        Ok(content) if content.has_downsampled_histograms => (content, Some(Flaw::DownsampledHistograms)),
+        Ok(content) => (content, None),
+        Err(flaw) => (Content::default(), Some(flaw)),
+    };
+    let replica = reader.block.naming.replica(&series.labels);
+    let Entry { block, series: position, .. } = *entry;
+    Ok(Candidate {
+        block,
+        series: position,
+        own: series.labels,
+        labels,
+        replica,
+        content,
+        flaw,
+        kept: Spans::default(),
+    })
+}
+
+impl Selection {
+    fn add(&mut self, candidate: &Candidate, copies: usize, fate: Fate) {
+        let is_whole = candidate.is_whole();
+        if fate == Fate::Stored {
+            let kept = (!is_whole).then(|| Box::new(candidate.kept.clone()));
+            let layer = self.layers.entry((candidate.replica.clone(), copies)).or_default();
+            layer.push(Selected { series: candidate.series, kept });
+        }
+
+        if !is_whole || candidate.flaw.is_some() {
+            let bounds = candidate.kept.iter().flat_map(|span| [span.start_ms, span.end_ms]);
+            let numbers = bounds.chain([candidate.series.0 as i64]);
+            let digest = crc32c(&Vec::from_iter(numbers.flat_map(i64::to_le_bytes)));
+            self.omissions = self.omissions.wrapping_add(digest);
+        }
+        if matches!(candidate.flaw, Some(Flaw::Damaged(_))) {
+            self.damage = self.damage.wrapping_add(crc32c(&candidate.series.0.to_le_bytes()));
         }
     }
 }
 
-#[derive(Debug, Default)]
-struct Fullness(BTreeMap<BlockSpan, Tally>);
-
-/// The numbers of series that begin in a window, end in it, and have all their samples in it.
-#[derive(Debug, Default)]
-struct Tally {
-    begun: u64,
-    ended: u64,
-    full: u64,
-}
-
-impl Fullness {
-    fn add(&mut self, series: &SeriesWindows<'_>, resolution_ms: i64) {
-        // A window can be divided between two chunks.
-        let mut counts = BTreeMap::<BlockSpan, i64>::new();
-        for window in series.windows() {
-            *counts.entry(BlockSpan::aligned(window.ts, resolution_ms)).or_default() += i64::from(window.count);
-        }
-        let Some(usual) = counts.values().copied().max().filter(|_| counts.len() >= SERIES_WINDOWS_MIN) else { return };
-        // Unless the scrape interval divides the window, counts differ by one.
-        let missing_min = (usual / (resolution_ms / GAP_MIN_MS)).max(2);
-        for (at, (window, count)) in counts.iter().enumerate() {
-            let tally = self.0.entry(*window).or_default();
-            tally.begun += u64::from(at == 0);
-            tally.ended += u64::from(at + 1 == counts.len());
-            tally.full += u64::from(usual - count < missing_min);
-        }
+fn account_for(
+    candidate: &Candidate,
+    block: &OpenBlock<'_>,
+    fate: Fate,
+    account: &mut Account,
+    deletions: &mut Deletions,
+) {
+    let has_changed = account.record(candidate.series, fate);
+    if fate == Fate::Stored && !block.planned.is_raw() {
+        let count = if candidate.content.is_taken_for_counter { &mut account.counters } else { &mut account.gauges };
+        *count += u64::from(has_changed);
+        account.valueless_windows += candidate.content.valueless_windows;
     }
 
-    /// Returns the windows in which most series have all their samples.
-    fn complete(&self) -> Spans {
-        let mut complete = Vec::new();
-        let mut alive = 0;
-        for (window, tally) in &self.0 {
-            alive += tally.begun;
-            complete.extend((2 * tally.full > alive).then_some(*window));
-            alive -= tally.ended;
-        }
-        complete.into_iter().collect()
+    let Some(flaw) = &candidate.flaw else { return };
+    if matches!(flaw, Flaw::EarlierImport) {
+        deletions.add(
+            &external_of_earlier_releases(&block.planned.labels),
+            candidate.own.metric_name(),
+            &block.earlier,
+        );
     }
+    account.refuse(candidate.series, &candidate.own, flaw.clone());
 }

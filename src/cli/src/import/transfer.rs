@@ -1,4 +1,4 @@
-//! Sends what a cluster lacks of one block. It does not decide which times of the block are wanted.
+//! Sends what a cluster lacks of one block. It does not decide which series and times are wanted.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -8,14 +8,14 @@ use parking_lot::Mutex;
 use pharos_maintenance::import::ImportState;
 use pharos_model::{BlockSpan, Layout, Layouts};
 use pharos_storage::manifest::ProgressKind;
-use pharos_tsdb_block::{BlockError, BlockFiles, SeriesRef};
+use pharos_tsdb_block::BlockError;
 
 use super::destination::{Destination, older_release};
-use super::parts::{PartSize, PartSource, Parts, SeriesByPartition};
+use super::parts::{PartSize, PartSource, Parts, Selected};
 use super::plan::PlannedBlock;
 use super::progress::Progress;
-use super::recorded::{Piece, Recorded, Records};
-use super::source::{BlockSource, Download, DownloadError};
+use super::recorded::{Piece, Recorded, Records, Variant};
+use super::source::DownloadError;
 use crate::client::ClientError;
 use crate::spans::Spans;
 
@@ -45,37 +45,29 @@ pub(super) struct Sent {
     pub records: Mutex<Records>,
 }
 
-/// The transfer of one block.
+/// The transfer of one layer of a block.
 #[derive(Debug)]
 pub(super) struct Transfer<'a> {
     pub planned: &'a PlannedBlock,
-    pub source: &'a BlockSource,
+    pub source: &'a Arc<PartSource>,
+    pub series: &'a [Selected],
+    pub variant: Variant,
     pub destination: &'a Destination,
     pub progress: &'a Progress,
-    pub download: Option<Download>,
-    pub sent: Sent,
+    pub sent: &'a Sent,
 }
 
 impl Sent {
-    pub(super) fn describe(&self) -> String {
-        match self.bytes.load(Ordering::Relaxed) {
-            0 => "imported already".to_owned(),
-            _ => format!("{} samples", self.samples.load(Ordering::Relaxed)),
-        }
+    pub(super) fn is_empty(&self) -> bool {
+        self.bytes.load(Ordering::Relaxed) == 0
+    }
+
+    pub(super) fn samples(&self) -> u64 {
+        self.samples.load(Ordering::Relaxed)
     }
 }
 
 impl Transfer<'_> {
-    /// Opens the block, which is downloaded on the first call.
-    pub(super) async fn files(&mut self) -> Result<BlockFiles, TransferError> {
-        if self.download.is_none() {
-            self.download = self.source.fetch(&self.planned.block).await?;
-        }
-        let files = self.planned.block.files()?;
-        self.planned.block.check_times(&files)?;
-        Ok(files)
-    }
-
     /// Returns what has to be sent for `wanted` to be stored.
     fn missing(&self, state: &ImportState, kind: ProgressKind, wanted: &Spans) -> Result<Vec<Missing>, ClientError> {
         let layouts = state.layouts(&self.destination.tenant);
@@ -84,7 +76,7 @@ impl Transfer<'_> {
         let mut missing = Vec::new();
         for (span, layout) in spans_by_layout(&layouts, self.planned.span()) {
             let wanted = wanted.within(&span.into());
-            let pieces = layout.partitions().map(|id| (id.0, recorded.missing(id.0, kind, &wanted)));
+            let pieces = layout.partitions().map(|id| (id.0, recorded.missing(self.variant, id.0, kind, &wanted)));
             let pieces: Vec<_> = pieces.filter(|(_, pieces)| !pieces.is_empty()).collect();
             if !pieces.is_empty() {
                 missing.push((layout, pieces));
@@ -94,7 +86,7 @@ impl Transfer<'_> {
     }
 
     pub(super) async fn send(
-        &mut self,
+        &self,
         state: &ImportState,
         kind: ProgressKind,
         wanted: &Spans,
@@ -105,19 +97,10 @@ impl Transfer<'_> {
             if kind == ProgressKind::Provisional {
                 self.look_up_positions(&mut pieces).await?;
             }
-            let source = Arc::new(PartSource {
-                files: self.files().await?,
-                external_labels: self.planned.labels.clone(),
-                resolution_ms,
-            });
-            let tenant = self.destination.tenant.clone();
-            let read = Arc::clone(&source);
-            let series =
-                blocking(move || SeriesByPartition::read(&read.files, &read.external_labels, &tenant, &layout));
-            let mut series = series.await?.0;
+            let mut series = self.source.by_partition(self.series, &self.destination.tenant, &layout)?;
             let sending = pieces.into_iter().map(|(partition, pieces)| {
                 let series = std::mem::take(&mut series[usize::from(partition)]);
-                self.send_partition(&source, partition, series.into(), pieces)
+                self.send_partition(partition, series.into(), pieces)
             });
             stream::iter(sending).buffer_unordered(at_once).try_collect::<()>().await?;
         }
@@ -137,14 +120,14 @@ impl Transfer<'_> {
 
     async fn send_partition(
         &self,
-        source: &Arc<PartSource>,
         partition: u16,
-        series: Arc<[SeriesRef]>,
+        series: Arc<[Selected]>,
         pieces: Vec<Piece>,
     ) -> Result<(), TransferError> {
         for piece in pieces {
             let segments = self.planned.block.segments()?;
-            let mut parts = Parts::new(Arc::clone(source), segments, partition, Arc::clone(&series), piece.clone());
+            let mut parts =
+                Parts::new(Arc::clone(self.source), segments, partition, Arc::clone(&series), piece.clone());
             while let (rest, Some(part)) = blocking(move || parts.cut().map(|part| (parts, part))).await? {
                 parts = rest;
                 let bytes = part.len() as u64;

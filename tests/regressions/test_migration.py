@@ -2,6 +2,7 @@
 
 import json
 import re
+import shlex
 import shutil
 import subprocess
 import time
@@ -11,13 +12,15 @@ import alerts
 import pytest
 from blocks_of_promtool import write_blocks
 from mocks import Response, as_json, mock_fixture  # noqa: F401
-from nodes import log_of, start_with
+from nodes import log_of, start_with, store_flag
 from samples import ADMIN, HOUR, LIFECYCLE, MINUTE, ONE_PARTITION, now, output, query, reload, run, series, total, url, write
-from servers import eventually
+from servers import eventually, free_port
 from thanos_blocks import write_block
+from thanos_query import ThanosQuery
 
 PAGE = Path(__file__).parents[2] / "docs/manual/migration.md"
 GLOBAL = {"scrape_interval": "1s", "evaluation_interval": "1s", "external_labels": {"site": "eu"}}
+SLO_RULE = {"record": "requests:increase1d", "expr": "sum(increase(requests_total[1d]))"}
 
 
 def rule_file(hold, **expressions):
@@ -51,10 +54,10 @@ def banners(server):
 
 
 class Page:
-    """Hands out the commands of the section "From Prometheus" in their order, with the paths and ports of the test."""
+    """Hands out the commands of a section in their order, with the paths and ports of the test."""
 
-    def __init__(self, folder, replacements):
-        section = PAGE.read_text().split("\n## From Prometheus\n")[1].split("\n#")[0]
+    def __init__(self, title, folder, replacements):
+        section = PAGE.read_text().split(f"\n## {title}\n")[1].split("\n#")[0]
         self.commands = re.findall(r"(?m)^ {7}(\S.*)", re.sub(r"\\\n +", "", section))
         self.folder = folder
         self.replacements = replacements
@@ -73,51 +76,132 @@ class Page:
         assert done.returncode == 0, done.stdout + done.stderr
         return done.stdout
 
+    def start_nodes(self, group):
+        command = ["env", f"--chdir={self.folder}", *shlex.split(self.adapted(self.take("pharos server")))]
+        command.remove("$CLUSTER_FLAGS")
+        addresses = [f"127.0.0.1:{free_port()}" for _ in range(3)]
+        command += [ONE_PARTITION, store_flag(group), "--cluster.name=test", f"--cluster.initial-nodes={','.join(addresses)}"]
+        command += ["--storage.path={folder}/data", "--web.listen-address=127.0.0.1:{port}"]
+        nodes = [group.start([*command, f"--cluster.listen-address={address}"]) for address in addresses]
+        self.replacements |= {"a:9090": f"127.0.0.1:{nodes[0].port}", "a:/var/lib/pharos": nodes[0].folder / "data"}
+        return [node.ready() for node in nodes]
 
-@pytest.mark.parametrize(("hold", "interval"), [(2, "1s"), pytest.param(600, "5s", marks=pytest.mark.long)])
-def test_the_move_of_the_manual_is_complete_and_pages_nobody(group, pharos, mock, tmp_path, hold, interval):
+    def push(self, config):
+        (self.folder / "prometheus.yml").write_text(json.dumps(config))
+        self.run("pharos cluster config push prometheus.yml")
+
+
+def start_exporter(mock, gauges):
+    """Its counter continues the history of `write_blocks`."""
+
+    def respond(_):
+        samples = gauges | {"requests_total": now() / 1000}
+        return Response(200, "".join(f"{name} {value}\n" for name, value in samples.items()), {"Content-Type": "text/plain"})
+
+    return mock(respond)
+
+
+def start_alertmanager(group, config, state):
+    flags = [f"--config.file={config}", f"--storage.path={state}", "--cluster.listen-address=", "--web.listen-address=127.0.0.1:{port}"]
+    return group.start(["prometheus-alertmanager", *flags]).ready()
+
+
+def targets(*addresses):
+    return {"static_configs": [{"targets": list(addresses)}]}
+
+
+def snapshot_of(prometheus, data):
+    """A snapshot stands in for the hours until Prometheus has written its next block."""
+    return data / "snapshots" / json.loads(prometheus.ask("POST", "/api/v1/admin/tsdb/snapshot")[1])["data"]["name"]
+
+
+def wait_for_scrapes(server):
+    """Returns the time of the first scrape in seconds, once some more have followed it."""
+    eventually("Pharos has several scrapes", lambda: total(server, "count_over_time(requests_total[1h])") >= 5)
+    return min(one["values"][0][0] for one in query(server, "up[1h]"))
+
+
+def assert_recorded_as_before(old, new, moved_at, rules_started_at):
+    [theirs], [ours] = (query(server, "requests:increase1d[1h]") for server in [old, new])
+    assert ours["metric"] == theirs["metric"]
+    values = [float(value) for at, value in ours["values"] if at > moved_at]
+    assert values == [pytest.approx(float(theirs["values"][-1][1]), rel=0.01)] * len(values)
+    assert any(moved_at < at < rules_started_at for at, _ in ours["values"])
+
+
+def end_dry_run_in_turn(pharos, nodes):
+    for node in nodes:
+        output(pharos, "cluster", "can-stop", "--lease=1m", "--timeout=100s", f"--url={url(node)}")
+        end_dry_run(node)
+
+
+def assert_only_changes_page(pager, exposed):
+    # The groups of the other alerts are flushed before this one fires.
+    exposed["on_fire"] = 1
+    eventually("a new alert is sent", lambda: ("Fire", "firing") in paged(pager))
+    assert paged(pager) == [("DiskFull", "firing"), ("Fire", "firing")]
+    exposed["disk_full"] = 0
+    eventually("the old alert is resolved", lambda: ("DiskFull", "resolved") in paged(pager))
+
+
+@pytest.mark.parametrize(
+    ("hold", "interval", "runs"), [(2, "1s", 2), *(pytest.param(*case, marks=pytest.mark.long) for case in [(2, "1s", 20), (600, "5s", 2)])]
+)
+def test_the_move_of_the_manual_is_complete_and_pages_nobody(group, pharos, mock, tmp_path, hold, interval, runs):
     exposed = {"disk_full": 1, "fan_broken": 1, "on_fire": 0}
-    exporter = mock(
-        lambda _: Response(200, "".join(f"{name} {value}\n" for name, value in exposed.items()), {"Content-Type": "text/plain"})
-    )
+    exporter = start_exporter(mock, exposed)
     pager = mock(lambda _: Response())
     etc, data, state, home = (tmp_path / name for name in ["etc", "prometheus", "alertmanager", "home"])
     etc.mkdir()
     home.mkdir()
     (etc / "alertmanager.yml").write_text(alerts.webhook(pager, group_by=["alertname"]))
-    (etc / "rules.yml").write_text(rule_file(f"{hold}s", DiskFull="disk_full > 0", Fan="fan_broken > 0"))
-    (etc / "rules-later.yml").write_text(rule_file("2s", Fire="on_fire > 0"))
-    listen = "--web.listen-address=127.0.0.1:{port}"
-    flags = [f"--config.file={etc}/alertmanager.yml", f"--storage.path={state}", "--cluster.listen-address=", listen]
-    alertmanager = group.start(["prometheus-alertmanager", *flags]).ready()
+    (etc / "rules.yml").write_text(json.dumps({"groups": [{"name": "slo", "rules": [SLO_RULE]}]}))
+    (etc / "rules-firing.yml").write_text(rule_file(f"{hold}s", DiskFull="disk_full > 0", Fan="fan_broken > 0"))
+    (etc / "rules-later.yml").write_text(rule_file("2s", Fire="on_fire > 0", Down='up{job="old"} == 0'))
+    alertmanager = start_alertmanager(group, etc / "alertmanager.yml", state)
     output(pharos, "silence", "add", "alertname=Fan", "--author=a", "--comment=known", f"--alertmanager.url={url(alertmanager)}")
-    jobs = [{"job_name": "node", "static_configs": [{"targets": [exporter.address]}]}]
-    intervals = {"scrape_interval": interval, "evaluation_interval": interval}
-    config = {"global": GLOBAL | intervals, "rule_files": ["rules*.yml"], "scrape_configs": jobs}
-    config["alerting"] = {"alert_relabel_configs": [{"action": "labeldrop", "regex": "instance"}]}
-    alerting = {"alertmanagers": [{"static_configs": [{"targets": [f"127.0.0.1:{alertmanager.port}"]}]}]}
-    (etc / "prometheus.yml").write_text(json.dumps({**config, "alerting": config["alerting"] | alerting}))
+
     history = range(now() - 30 * HOUR, now() - 4 * HOUR, MINUTE)
-    write_blocks(data, {f'{name}{{job="node",instance="{exporter.address}"}}': history for name in ["up", "disk_full"]})
-    old = group.start(["prometheus", f"--config.file={etc}/prometheus.yml", f"--storage.tsdb.path={data}", ADMIN, listen]).ready()
+    write_blocks(data, {f'{name}{{job="node",instance="{exporter.address}"}}': history for name in ["up", "disk_full", "requests_total"]})
+    (etc / "prometheus.yml").write_text("")
+    flags = [f"--config.file={etc}/prometheus.yml", f"--storage.tsdb.path={data}", "--storage.tsdb.retention.time=45d"]
+    old = group.start(["prometheus", *flags, ADMIN, LIFECYCLE, "--web.listen-address=127.0.0.1:{port}"]).ready()
 
-    def start_pharos(seconds):
-        page.replacements["localhost:9190"] = "127.0.0.1:{port}"
-        server = group.start(["bash", "-c", f"cd {home} && exec {page.adapted(page.take('pharos server'))} {ONE_PARTITION}"]).ready()
-        page.replacements["localhost:9190"] = f"127.0.0.1:{server.port}"
-        eventually("Pharos has both alerts", lambda: len(alerts.get(server, "/api/v2/alerts")) == 2, seconds)
-        return server
+    of_old = targets(f"127.0.0.1:{old.port}", f"127.0.0.1:{alertmanager.port}")
+    kept = {"metric_relabel_configs": [{"action": "keep", "source_labels": ["__name__"], "regex": ".*_(http_requests_total|build_info)"}]}
+    watching = {"job_name": "old", **of_old, **kept}
+    final = {
+        "global": GLOBAL | {"scrape_interval": interval, "evaluation_interval": interval},
+        "rule_files": ["rules*.yml"],
+        "scrape_configs": [{"job_name": "node", **targets(exporter.address)}],
+        "alerting": {"alert_relabel_configs": [{"action": "labeldrop", "regex": "instance"}]},
+    }
+    alerting = final["alerting"] | {"alertmanagers": [targets(f"127.0.0.1:{alertmanager.port}")]}
+    config = final | {"scrape_configs": [*final["scrape_configs"], watching], "alerting": alerting}
+    (etc / "prometheus.yml").write_text(json.dumps(config))
+    assert old.ask("POST", "/-/reload")[0] == 200
+    eventually("the old system has scraped", lambda: len(query(old, "up")) == 3)
 
-    eventually("the old system has scraped", lambda: query(old, "up"))
-    paths = {"pharos ": f"{pharos} ", "/etc/prometheus": etc, "/var/lib/prometheus": data, "/var/lib/alertmanager": state}
-    page = Page(home, {**paths, "localhost:9090": f"127.0.0.1:{old.port}", "localhost:9093": f"127.0.0.1:{alertmanager.port}"})
+    paths = {"pharos ": f"{pharos} ", "scp ": "cp ", "/etc/prometheus": etc, "/var/lib/prometheus": data, "/var/lib/alertmanager": state}
+    ports = {"localhost:9090": f"127.0.0.1:{old.port}", "localhost:9093": f"127.0.0.1:{alertmanager.port}"}
+    page = Page("From Prometheus", home, paths | ports)
     page.run("cp ")
     page.run("pharos check config")
     assert "--storage.tsdb.retention.time=3d" in page.run("pharos import")
-    new = start_pharos(hold + 120)
-    eventually("the old system has paged", lambda: paged(pager))
+    (home / "prometheus.yml").write_text(json.dumps(config | {"rule_files": []}))
+    nodes = page.start_nodes(group)
+    new = nodes[0]
     assert "--alerts.dry-run" in banners(new) and "--alerts.dry-run" in output(pharos, "cluster", "status", f"--url={url(new)}")
-    early = run(pharos, "compare", url(old), f"--url={url(new)}")
+
+    moved_at = wait_for_scrapes(new)
+    page.replacements |= {"/var/lib/prometheus": snapshot_of(old, data), "2026-01-31T12:00:00Z": moved_at}
+    page.run("pharos import")
+    rules_started_at = time.time()
+    page.push(config)
+    page.run("pharos rules backfill")
+    eventually("both alerts fire on both sides", lambda: len(alerts.get(new, "/api/v2/alerts")) == 2 and paged(pager), hold + 120)
+    assert_recorded_as_before(old, new, moved_at, rules_started_at)
+    early = run(pharos, "compare", url(old), f"--url={url(new)}", "--skip=history,results")
     assert early.returncode == 3 and 'Pharos lacks the active silence {alertname="Fan"}' in early.stdout
 
     def would_notify():
@@ -126,26 +210,86 @@ def test_the_move_of_the_manual_is_complete_and_pages_nobody(group, pharos, mock
 
     page.run("curl ")
     eventually("only the alert without a silence would be sent", lambda: would_notify() == ["DiskFull"])
-    # A snapshot stands in for the hours until Prometheus has written its next block.
-    snapshot = json.loads(old.ask("POST", "/api/v1/admin/tsdb/snapshot")[1])["data"]["name"]
-    first_scrape = query(new, "up[1h]")[0]["values"][0][0]
-    page.replacements |= {"/var/lib/prometheus": data / "snapshots" / snapshot, "2026-01-31T12:00:00Z": first_scrape}
-    page.run("pharos import")
-    report = json.loads(page.run("pharos compare", " --until=-1s -o json"))
-    assert report["not_checked"] == 0 and all(check["equal"] for check in report["checks"].values()), report
+    page.commands[:1] *= runs
+    for _ in range(runs):
+        report = json.loads(page.run("pharos compare", " --until=-1s -o json"))
+        assert all(check["equal"] for check in report["checks"].values()), report
+        open_points = [reason for check in report["checks"].values() for reason in check["not_checked"]]
+        # The requests of the comparison start new series in the metrics of Prometheus.
+        assert all("they are masked" in reason or "brief series of prometheus_http_requests_total," in reason for reason in open_points), report
 
+    page.push(final)
+    eventually("the old servers are no longer scraped", lambda: not query(new, 'up{job="old"}'))
     page.take("sudo systemctl stop prometheus")
-    stop(old, alertmanager, new)
-    page.run("cp ")
-    (home / "prometheus.yml").write_text(json.dumps(config))
-    new = start_pharos(120)
-    assert not page.commands and not banners(new)
-    # The groups of the other alerts are flushed before this one fires.
-    exposed["on_fire"] = 1
-    eventually("a new alert is sent", lambda: ("Fire", "firing") in paged(pager))
-    assert paged(pager) == [("DiskFull", "firing"), ("Fire", "firing")]
-    exposed["disk_full"] = 0
-    eventually("the old alert is resolved", lambda: ("DiskFull", "resolved") in paged(pager))
+    stop(old, alertmanager)
+    page.run("scp ")
+    end_dry_run_in_turn(pharos, nodes)
+    assert not page.commands and not any(banners(node) for node in nodes)
+    assert_only_changes_page(pager, exposed)
+
+
+def test_the_move_from_thanos_keeps_the_labels_of_the_ruler_and_pages_nobody(group, pharos, mock, tmp_path):
+    """One Prometheus plays a scraper and the Ruler. Its rules have the label that a Ruler would add to their results."""
+    exposed = {"disk_full": 1, "on_fire": 0}
+    exporter = start_exporter(mock, exposed)
+    pager = mock(lambda _: Response())
+    data, home = tmp_path / "prometheus", tmp_path / "home"
+    home.mkdir()
+    (tmp_path / "alertmanager.yml").write_text(alerts.webhook(pager, group_by=["alertname"]))
+    alertmanager = start_alertmanager(group, tmp_path / "alertmanager.yml", tmp_path / "alertmanager")
+
+    of_ruler = {"labels": {"monitor_cluster": "cluster1"}}
+    rules = [SLO_RULE, {"alert": "DiskFull", "expr": "disk_full > 0"}, {"alert": "Fire", "expr": "on_fire > 0", "for": "2s"}]
+    (tmp_path / "ruler.yml").write_text(json.dumps({"groups": [{"name": "g", "rules": [rule | of_ruler for rule in rules]}]}))
+    history = range(now() - 30 * HOUR, now() - 4 * HOUR, MINUTE)
+    write_blocks(data, {f'{name}{{cluster="eu",job="node",instance="{exporter.address}"}}': history for name in ["up", "requests_total"]})
+    alertmanagers = {"alertmanagers": [targets(f"127.0.0.1:{alertmanager.port}")]}
+    config = {
+        "global": GLOBAL | {"external_labels": {"replica": "a"}},
+        "rule_files": [f"{tmp_path}/ruler.yml"],
+        "scrape_configs": [{"job_name": "node", "static_configs": [{"targets": [exporter.address], "labels": {"cluster": "eu"}}]}],
+        "alerting": alertmanagers | {"alert_relabel_configs": [{"action": "labeldrop", "regex": "replica"}]},
+    }
+    flags = ["--config.file={folder}/config", f"--storage.tsdb.path={data}", ADMIN, LIFECYCLE, "--web.listen-address=127.0.0.1:{port}"]
+    old = group.start(["prometheus", *flags], json.dumps(config)).ready()
+    thanos = mock(ThanosQuery(old, stores={"sidecar": {"cluster": "eu", "replica": "a"}, "rule": of_ruler["labels"]}))
+    eventually("the Ruler has paged", lambda: paged(pager))
+
+    def upload():
+        bucket = snapshot_of(old, data)
+        for file in bucket.glob("*/meta.json"):
+            file.write_text(json.dumps(json.loads(file.read_text()) | {"thanos": {"labels": {"replica": "a"}}}))
+        return {"s3://thanos": bucket}
+
+    ports = {"thanos:9090": thanos.address, "localhost:9093": f"127.0.0.1:{alertmanager.port}"}
+    page = Page("From Thanos", home, {"pharos ": f"{pharos} ", **ports, **upload()})
+    page.run("pharos import")
+    (home / "prometheus.yml").write_text("global: {}")
+    nodes = page.start_nodes(group)
+    new = nodes[0]
+    page.run("echo ")
+    page.run("pharos cluster config push limits.yml")
+    only_scraped = [{"action": "drop", "source_labels": ["monitor_cluster"], "regex": ".+"}]
+    writing = {"url": f"{url(new)}/api/v1/write", "write_relabel_configs": only_scraped, "queue_config": {"batch_send_deadline": "100ms"}}
+    reload(old, json.dumps(config | {"remote_write": [writing]}))
+    moved_at = wait_for_scrapes(new)
+    page.replacements |= upload() | {"2026-01-31T12:00:00Z": moved_at}
+    page.run("pharos import")
+
+    (home / "rules.yml").write_text(json.dumps({"groups": [{"name": "g", "rules": rules, **of_ruler}]}))
+    rules_started_at = time.time()
+    page.push({"global": {"evaluation_interval": "1s"}, "rule_files": ["rules.yml"], "alerting": alertmanagers})
+    page.run("pharos rules backfill")
+    eventually("the alert fires in Pharos", lambda: firing(new))
+    assert_recorded_as_before(old, new, moved_at, rules_started_at)
+    # The page expects the targets of each Prometheus to differ.
+    report = json.loads(page.run("pharos compare", " --skip=targets --until=-5s -o json"))
+    assert all(report["checks"][name]["equal"] for name in ["rules", "history", "results", "alerts", "notifications"]), report
+
+    end_dry_run_in_turn(pharos, nodes)
+    reload(old, json.dumps(config | {"remote_write": [writing], "rule_files": []}))
+    assert not page.commands
+    assert_only_changes_page(pager, exposed)
 
 
 def test_compare_names_each_fault(group, pharos, mock, tmp_path):

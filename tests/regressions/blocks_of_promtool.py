@@ -2,16 +2,23 @@
 
 import json
 import tempfile
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 
 from samples import MINUTE, output
 
 
-def write_blocks(folder: Path, series: Mapping[str, Iterable[int]], thanos: object = None, length: str = "18h") -> list[Path]:
-    """Returns the new blocks in the order of their times. The value of a sample is its time in seconds, or 1 for `up`."""
+def usual_value(name: str, at: int) -> float:
+    """The time of a sample in seconds, or 1 for `up`."""
+    return 1 if name.startswith("up") else at // 1000
+
+
+def write_blocks(
+    folder: Path, series: Mapping[str, Iterable[int]], thanos: object = None, length: str = "18h", value: Callable[[str, int], float] = usual_value
+) -> list[Path]:
+    """Returns the new blocks in the order of their times."""
     before = set(folder.glob("*/meta.json"))
-    lines = [f"{name} {1 if name.startswith('up') else at // 1000} {at / 1000}\n" for name, times in series.items() for at in times]
+    lines = [f"{name} {value(name, at)} {at / 1000}\n" for name, times in series.items() for at in times]
     with tempfile.NamedTemporaryFile("w") as text:
         text.write("".join(lines) + "# EOF\n")
         text.flush()

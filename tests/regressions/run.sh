@@ -31,6 +31,7 @@ ignore_without prometheus tests/regressions/test_usage.py::test_senders_see_no_f
 ignore_without prometheus tests/regressions/test_views.py::test_two_clusters_and_a_prometheus_agree_with_their_union
 ignore_without promtool tests/regressions/test_import.py
 for program in curl prometheus prometheus-alertmanager promtool; do
+	ignore_without "$program" tests/regressions/test_compare.py
 	ignore_without "$program" tests/regressions/test_migration.py
 done
 ignore_without weed tests/regressions/test_store_move.py

@@ -351,6 +351,8 @@ def test_compare_finds_that_downsampled_history_is_missing(group, pharos, mock, 
 
     def respond_as_thanos(request):
         """Thanos reads downsampled blocks only on request, and counts their windows instead of their samples."""
+        if request.method == "GET":
+            return as_json({"status": "success", "data": ["up"]}) if "/label/" in request.path else Response(404)
         form = request.form
         counts = {hour: 60 if form.get("query", "").startswith("sum") else 1 for hour in [5, 6]}
         if form.get("max_source_resolution") == "1h":
@@ -363,13 +365,14 @@ def test_compare_finds_that_downsampled_history_is_missing(group, pharos, mock, 
     new = group.pharos(pharos, ONE_PARTITION).ready()
     times = [f"--since={(begin - 2 * HOUR) // 1000}", f"--until={(begin + 6 * HOUR) // 1000}"]
     command = [pharos, "compare", old.url, f"--url={url(new)}", *times, "--skip=settings,targets,rules,results,selectors,alerts,notifications"]
+    command.append("--ignore-metrics=up")
     hole = [time.strftime("%FT%TZ", time.gmtime((begin + hours * HOUR) // 1000)) for hours in [0, 4]]
     output(pharos, "import", raw, f"--url={url(new)}")
     done = run(*command)
     assert done.returncode == 3 and f"are missing in Pharos from {hole[0]} to {hole[1]}\n" in done.stdout
     output(pharos, "import", tmp_path, f"--url={url(new)}")
     said = output(*command)
-    assert "history: 6 equal, 2 not checked" in said and f"results before {hole[1]}" in said
+    assert "history: 6 equal, 3 not checked" in said and "--ignore-metrics names up" in said and f"results before {hole[1]}" in said
 
 
 def test_a_dry_run_in_the_directory_of_prometheus_warns_and_suppresses_nothing(group, pharos, mock, tmp_path):

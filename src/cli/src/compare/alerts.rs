@@ -1,13 +1,15 @@
-//! Compares the states of alerts, their receivers and the silences.
+//! Compares the states of alerts, their receivers and the silences, and then the [configurations](routing).
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use pharos_model::{TimestampMs, redact};
 use serde_json::Value;
 
+use super::refusal::Unanswered;
 use super::report::Findings;
-use super::side::{Side, Sides, Unanswered};
-use super::store_labels::StoreLabels;
+use super::routing;
+use super::side::{Side, Sides};
+use super::stores::Stores;
 use crate::client::Transport;
 use crate::fields::{items, text};
 use crate::inventory::labels;
@@ -23,7 +25,7 @@ pub(super) struct OldAlertmanager {
 
 pub(super) async fn states(sides: &Sides, found: &mut Findings) -> Result<(), Unanswered> {
     let [old, mut new] = sides.get("alerts").await?;
-    StoreLabels::read(&sides.old).await.align_alerts(&old, &mut new);
+    Stores::read(&sides.old).await?.align_alerts(&old, &mut new);
     let [old, new] = [&old, &new].map(|data| by_labels(items(&data["alerts"])));
     for name in BTreeSet::from_iter(old.keys().chain(new.keys())) {
         let [old, new] = [&old, &new].map(|all| all.get(name).map_or("inactive", |alert| text(&alert["state"])));
@@ -61,11 +63,20 @@ pub(super) async fn notifications(sides: &Sides, old: OldAlertmanager, found: &m
             let text = (!is_used).then(|| format!("Pharos has no receivers, and does not send alerts to {url}"));
             found.count(text, "Give Pharos or its tenant an alertmanager.yml, or copy the section alerting.");
         }
+        found.coverage.push("only that Pharos uses the same Alertmanagers, as it has no receivers".to_owned());
         return Ok(());
+    }
+    if urls.len() > 1 {
+        let first = redact::url(url);
+        found
+            .not_checked
+            .push(format!("the Alertmanagers other than {first}: if they differ, pass --alertmanager.url"));
     }
     let old = Side { client: sides.old.client.redirected(url, old.transport), ..sides.old };
     compare_silences(&old.list("silences").await?, &sides.new.list("silences").await?, found);
     compare_routing(&old.list("alerts").await?, &sides.new.list("alerts").await?, found);
+    let outcome = routing::compare(&old, &sides.new, found).await;
+    found.record("the routes and receivers", outcome);
     Ok(())
 }
 

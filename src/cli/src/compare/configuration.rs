@@ -2,9 +2,10 @@
 
 use serde_json::Value;
 
+use super::refusal::Unanswered;
 use super::report::Findings;
-use super::side::{Sides, Unanswered};
-use super::store_labels::StoreLabels;
+use super::side::Sides;
+use super::stores::{self, Stores};
 use crate::fields::{items, text};
 use crate::inventory::{self, Inventory};
 
@@ -14,13 +15,13 @@ pub(super) async fn targets(sides: &Sides, found: &mut Findings) -> Result<(), U
         found.differ(repeated, "Remove one of the jobs, or sums will count the target twice.");
     }
     let remedy = "Give Pharos the same scrape_configs, with the files and the credentials of their discovery.";
-    compare(&inventory::targets(&old), &inventory::targets(&new), &["scrapeInterval"], remedy, found);
+    compare(&inventory::targets(&old), &inventory::targets(&new), &["scrapeInterval", "scrapeTimeout"], remedy, found);
     Ok(())
 }
 
 pub(super) async fn rules(sides: &Sides, found: &mut Findings) -> Result<(), Unanswered> {
     let [mut old, new] = sides.get("rules").await?;
-    StoreLabels::read(&sides.old).await.align_rules(&mut old, &new);
+    let unlabelled = Stores::read(&sides.old).await?.align_rules(&mut old, &new);
     let remedy = "Copy the rule files, check that rule_files matches them, and reload Pharos.";
     let schedule = |group: &Value| ["interval", "limit"].map(|field| group[field].as_f64().unwrap_or_default());
     for group in items(&old["groups"]) {
@@ -43,7 +44,7 @@ pub(super) async fn rules(sides: &Sides, found: &mut Findings) -> Result<(), Una
         remedy,
         found,
     );
-    Ok(())
+    stores::name_lost_labels(&sides.new, &unlabelled, found).await
 }
 
 fn compare(old: &Inventory<'_>, new: &Inventory<'_>, fields: &[&str], remedy: &'static str, found: &mut Findings) {

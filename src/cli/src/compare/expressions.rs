@@ -9,6 +9,7 @@ use std::path::Path;
 use anyhow::ensure;
 use serde_json::Value;
 
+use super::refusal::{Unanswered, optional};
 use super::side::Sides;
 use crate::fields::text;
 use crate::inventory;
@@ -20,6 +21,10 @@ const COUNTED_MAX: usize = 100_000;
 pub(super) struct Expressions {
     /// The names of the rules, by expression.
     pub rules: BTreeMap<String, BTreeSet<String>>,
+    /// The expressions of the recording rules, by the name of their metric.
+    pub recorded: BTreeMap<String, BTreeSet<String>>,
+    /// Why the rules are unknown, if they are.
+    pub rules_error: Option<Unanswered>,
     pub logged: Vec<String>,
     /// Describes the parts of the log that are not compared.
     pub left_out: Vec<String>,
@@ -27,14 +32,24 @@ pub(super) struct Expressions {
 
 impl Expressions {
     pub(super) async fn read_rules(&mut self, sides: &Sides) {
-        // The check of the rules reports if a side cannot list them.
-        let old = sides.old.get("rules").await.unwrap_or_default();
-        let new = sides.new.get("rules").await.unwrap_or_default();
+        self.rules_error = self.add_rules(sides).await.err();
+    }
+
+    async fn add_rules(&mut self, sides: &Sides) -> Result<(), Unanswered> {
+        // The check of the rules reports if the old system lacks the route.
+        let old = optional(sides.old.get("rules").await)?.unwrap_or_default();
+        let new = sides.new.rules().await?;
         let mut rules = inventory::rules(&new);
         rules.extend(inventory::rules(&old));
         for rule in rules.into_values() {
-            self.rules.entry(text(&rule["query"]).to_owned()).or_default().insert(text(&rule["name"]).to_owned());
+            let name = text(&rule["name"]);
+            let query = text(&rule["query"]);
+            self.rules.entry(query.to_owned()).or_default().insert(name.to_owned());
+            if rule["type"] == "recording" {
+                self.recorded.entry(name.to_owned()).or_default().insert(query.to_owned());
+            }
         }
+        Ok(())
     }
 
     /// Keeps the most frequent queries that do not come from rules.

@@ -1,16 +1,21 @@
-//! Compares the number of samples of `up`, by job and hour.
+//! Compares the number of samples of `up` by job and hour, and then the [series of all metrics](series_counts).
 //!
 //! In downsampled blocks, Thanos counts windows instead of samples, so there Pharos only has to have each job.
 
 use std::collections::BTreeMap;
 
-use pharos_model::{BlockSpan, LabelSet, TimeRange, TimestampMs};
+use pharos_model::{BlockSpan, LabelSet};
 
+use super::expressions::Expressions;
+use super::refusal::Unanswered;
 use super::report::Findings;
-use super::side::{Matrix, Side, Sides, Unanswered, number};
+use super::scope::Scope;
+use super::series_counts;
+use super::side::{Matrix, Reading, Side, Sides, number_at, points};
+use super::windows::{HOUR_MS, Windows};
 use crate::spans::Spans;
+use crate::table::time;
 
-pub(super) const HOUR_MS: i64 = 3_600_000;
 const HOURS_PER_QUERY: i64 = 24;
 /// By how many scrapes of each target two scrapers may differ, because of their phases and of a restart.
 const SLACK_SCRAPES: f64 = 3.0;
@@ -21,13 +26,6 @@ const LONG_WINDOW_MS: i64 = HOUR_MS / 4;
 enum Fault {
     Missing,
     Doubled,
-}
-
-/// Windows of one length, which end at each step of `ends`.
-#[derive(Clone, Copy, Debug)]
-struct Windows {
-    ends: TimeRange,
-    length_ms: i64,
 }
 
 /// The numbers of samples in some windows, by job.
@@ -41,19 +39,50 @@ struct Counts {
     new: Matrix,
 }
 
-/// Returns the time at which the old system's raw samples begin within the range.
-pub(super) async fn compare(sides: &Sides, range: BlockSpan, found: &mut Findings) -> Result<TimestampMs, Unanswered> {
+/// What the samples of `up` show about the old system's blocks.
+#[derive(Debug)]
+struct Blocks {
+    /// The first window with raw samples.
+    first_raw: Option<BlockSpan>,
+    has_downsampled: bool,
+}
+
+/// Narrows the raw range of the scope to the old system's raw samples.
+pub(super) async fn compare(sides: &Sides, scope: &mut Scope, expressions: &Expressions, found: &mut Findings) {
+    let range = scope.range;
+    let Blocks { first_raw, has_downsampled } = compare_scrapes(sides, range, found).await;
+    if found.gives_up() {
+        return;
+    }
+
+    match first_raw {
+        Some(first) => scope.raw.start_ms = first.start_ms,
+        None => found.not_checked.push("the samples of up: the old system has no raw ones in the range".to_owned()),
+    }
+    if scope.raw.start_ms - range.start_ms >= HOUR_MS {
+        found.not_checked.push(format!(
+            "the samples and results before {}: the old system has returned no older raw samples of up",
+            time(scope.raw.start_ms)
+        ));
+    }
+
+    let raw_start_ms = if has_downsampled { first_raw.map_or(range.end_ms, |it| it.start_ms) } else { range.start_ms };
+    let outcome = Box::pin(series_counts::compare(sides, scope, expressions, raw_start_ms, found)).await;
+    found.record("the numbers of series", outcome);
+}
+
+async fn compare_scrapes(sides: &Sides, range: BlockSpan, found: &mut Findings) -> Blocks {
     let mut faults = BTreeMap::<(Fault, LabelSet), Vec<BlockSpan>>::new();
-    let mut start_ms = None;
+    let mut first_raw = None;
     let mut downsampled_hours = Vec::new();
-    for windows in windows(range) {
-        let span = BlockSpan::new(windows.ends.start_ms - windows.length_ms, windows.ends.end_ms);
-        let counts = found.record(&format!("the time {}", Spans::from(span)), Box::pin(counts(sides, windows)).await);
+    for windows in Windows::cut(range, HOUR_MS, HOURS_PER_QUERY) {
         if found.gives_up() {
             break;
         }
+        let span = windows.span();
+        let counts = found.record(&format!("the time {}", Spans::from(span)), Box::pin(counts(sides, windows)).await);
         let Counts { old, targets, downsampled, new } = counts.unwrap_or_default();
-        for (end_ms, job) in entries(&downsampled) {
+        for (end_ms, job) in points(&downsampled) {
             let hour = BlockSpan::new(end_ms - HOUR_MS, end_ms);
             downsampled_hours.push(hour);
             if new.get(&end_ms).is_some_and(|jobs| jobs.contains_key(job)) {
@@ -62,10 +91,10 @@ pub(super) async fn compare(sides: &Sides, range: BlockSpan, found: &mut Finding
                 faults.entry((Fault::Missing, job.clone())).or_default().push(hour);
             }
         }
-        for (end_ms, job) in entries(&old) {
-            let window = BlockSpan::new(end_ms - windows.length_ms, end_ms);
-            start_ms.get_or_insert(window.start_ms);
-            let value = |of: &Matrix| of.get(&end_ms).and_then(|jobs| number(jobs.get(job)?)).unwrap_or_default();
+        for (end_ms, job) in points(&old) {
+            let window = windows.ending_at(end_ms);
+            first_raw.get_or_insert(window);
+            let value = |of: &Matrix| number_at(of, end_ms, job).unwrap_or_default();
             match judge(value(&old), value(&new), value(&targets), windows.length_ms) {
                 Some(fault) => faults.entry((fault, job.clone())).or_default().push(window),
                 None => found.equal += 1,
@@ -85,29 +114,20 @@ pub(super) async fn compare(sides: &Sides, range: BlockSpan, found: &mut Finding
         };
         found.differ(format!("samples of up{job} are {state} in Pharos {}", Spans::from_iter(spans)), remedy);
     }
-    if !downsampled_hours.is_empty() {
+    let has_downsampled = !downsampled_hours.is_empty();
+    if has_downsampled {
         let hours = Spans::from_iter(downsampled_hours);
-        found.not_checked.push(format!("the number of samples {hours}: the old system has only downsampled blocks, so only the jobs of each hour were compared"));
+        found.not_checked.push(format!("the number of samples {hours}: the old system has only downsampled blocks, so only the series of each hour were compared"));
     }
-    start_ms.ok_or_else(|| {
-        Unanswered::Unsupported(
-            "the old system has returned no raw samples of up between --since and --until".to_owned(),
-        )
-    })
-}
-
-fn entries(matrix: &Matrix) -> impl Iterator<Item = (TimestampMs, &LabelSet)> {
-    matrix.iter().flat_map(|(end_ms, jobs)| jobs.keys().map(move |job| (*end_ms, job)))
+    found.coverage.extend(first_raw.map(|first| format!("the samples of up since {}", time(first.start_ms))));
+    Blocks { first_raw, has_downsampled }
 }
 
 async fn counts(sides: &Sides, windows: Windows) -> Result<Counts, Unanswered> {
     let old = count(&sides.old, "sum", windows).await?;
-    let Windows { ends, length_ms } = windows;
     let mut downsampled = Matrix::new();
-    if length_ms == HOUR_MS
-        && (ends.start_ms..=ends.end_ms).step_by(HOUR_MS as usize).any(|end_ms| !old.contains_key(&end_ms))
-    {
-        downsampled = sides.old.downsampled_range(&expression("sum", HOUR_MS), ends, HOUR_MS).await?;
+    if windows.length_ms == HOUR_MS && windows.end_times().any(|end_ms| !old.contains_key(&end_ms)) {
+        downsampled = sides.old.over(&expression("sum", HOUR_MS), windows, Reading::HOURLY).await?;
         downsampled.retain(|end_ms, _| !old.contains_key(end_ms));
     }
     if old.is_empty() && downsampled.is_empty() {
@@ -122,25 +142,8 @@ fn expression(aggregation: &str, length_ms: i64) -> String {
     format!("{aggregation} by (job) (count_over_time(up[{length_ms}ms]))")
 }
 
-async fn count(side: &Side, aggregation: &str, Windows { ends, length_ms }: Windows) -> Result<Matrix, Unanswered> {
-    let query = expression(aggregation, length_ms);
-    if length_ms == HOUR_MS {
-        return side.range(&query, ends, HOUR_MS).await;
-    }
-    let jobs = side.instant(&query, ends.end_ms).await?;
-    Ok(Matrix::from_iter((!jobs.is_empty()).then_some((ends.end_ms, jobs))))
-}
-
-/// Cuts a range into whole hours, and a shorter window at each end.
-fn windows(BlockSpan { mut start_ms, end_ms }: BlockSpan) -> Vec<Windows> {
-    let mut all = Vec::new();
-    while start_ms < end_ms {
-        let length_ms = BlockSpan::aligned(start_ms, HOUR_MS).end_ms.min(end_ms) - start_ms;
-        let count = if length_ms == HOUR_MS { ((end_ms - start_ms) / HOUR_MS).min(HOURS_PER_QUERY) } else { 1 };
-        all.push(Windows { ends: TimeRange::new(start_ms + length_ms, start_ms + count * length_ms), length_ms });
-        start_ms += count * length_ms;
-    }
-    all
+async fn count(side: &Side, aggregation: &str, windows: Windows) -> Result<Matrix, Unanswered> {
+    side.over(&expression(aggregation, windows.length_ms), windows, Reading::RAW).await
 }
 
 fn judge(old: f64, new: f64, targets: f64, length_ms: i64) -> Option<Fault> {

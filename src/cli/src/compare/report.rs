@@ -4,17 +4,21 @@ use std::collections::BTreeMap;
 use std::io;
 use std::process::ExitCode;
 
+use pharos_model::BlockSpan;
 use serde::Serialize;
 use serde_json::json;
 
-use super::side::Unanswered;
+use super::refusal::Unanswered;
 use crate::output::Output;
+use crate::table::time;
 
 const EXIT_DIFFERENT: u8 = 3;
 /// After this many failed requests of one check, a struggling server is left alone.
 const FAILURES_MAX: usize = 3;
+/// The number of metrics, rules or receivers that one line names.
+const NAMES_MAX: usize = 8;
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Check {
     Settings,
     Targets,
@@ -62,7 +66,11 @@ pub(super) struct Findings {
     pub not_checked: Vec<String>,
     /// What only Pharos has, and what therefore does not stand in the way of a switch.
     pub notes: Vec<String>,
+    /// What was compared, where the name of the check does not say it.
+    pub coverage: Vec<String>,
     failures: usize,
+    #[serde(skip)]
+    is_skipped: bool,
 }
 
 #[derive(Debug, Serialize)]
@@ -72,6 +80,10 @@ struct Difference {
 }
 
 impl Findings {
+    pub(super) fn skipped() -> Self {
+        Self { not_checked: vec!["--skip names it".to_owned()], is_skipped: true, ..Self::default() }
+    }
+
     pub(super) fn differ(&mut self, text: String, remedy: &'static str) {
         self.differences.push(Difference { text, remedy });
     }
@@ -102,11 +114,17 @@ impl Findings {
         answer.ok()
     }
 
+    pub(super) fn has_failed_often(&self) -> bool {
+        self.failures >= FAILURES_MAX
+    }
+
     /// Returns whether the check must end early, and records that.
     pub(super) fn gives_up(&mut self) -> bool {
-        let gives_up = self.failures >= FAILURES_MAX;
-        self.not_checked.extend(gives_up.then(|| "the rest: try a later --since or a longer --timeout".to_owned()));
-        gives_up
+        let rest = "the rest: try a later --since or a longer --timeout".to_owned();
+        if self.has_failed_often() && !self.not_checked.contains(&rest) {
+            self.not_checked.push(rest);
+        }
+        self.has_failed_often()
     }
 
     pub(super) fn text(&self, check: Check) -> String {
@@ -131,20 +149,35 @@ impl Findings {
         }
         lines.extend(self.not_checked.iter().map(|reason| format!("  not checked: {reason}")));
         lines.extend(self.notes.iter().map(|note| format!("  note: {note}")));
+        lines.extend(self.coverage.iter().map(|covered| format!("  covered: {covered}")));
         lines.join("\n")
     }
 }
 
-/// Prints the verdict.
-pub(super) fn conclude(all: &[(Check, Findings)], output: Output) -> io::Result<ExitCode> {
+/// Lists the first names, and says how many more there are.
+pub(super) fn some_of(names: impl IntoIterator<Item = impl AsRef<str>>) -> String {
+    let mut names = names.into_iter();
+    let shown = Vec::from_iter(names.by_ref().take(NAMES_MAX).map(|name| name.as_ref().to_owned())).join(", ");
+    match names.count() {
+        0 => shown,
+        more => format!("{shown} and {more} more"),
+    }
+}
+
+/// Prints the verdict. There is no range if the checks of samples were skipped.
+pub(super) fn conclude(all: &[(Check, Findings)], range: Option<BlockSpan>, output: Output) -> io::Result<ExitCode> {
     let sum = |count: fn(&Findings) -> usize| all.iter().map(|(_, found)| count(found)).sum::<usize>();
     let differences = sum(|found| found.differences.len());
     let not_checked = sum(|found| found.not_checked.len());
-    let (code, verdict) = if differences > 0 {
-        (EXIT_DIFFERENT, "The systems differ.")
-    } else if all.iter().any(|(_, found)| found.failures > 0) {
+    // Any two servers have some equal settings, so those are evidence only if nothing else was asked for.
+    let others = Vec::from_iter(all.iter().filter(|(check, found)| *check != Check::Settings && !found.is_skipped));
+    let evidence = if others.is_empty() { sum(|found| found.equal) } else { others.iter().map(|it| it.1.equal).sum() };
+
+    let (code, verdict) = if sum(|found| found.failures) > 0 {
         (1, "A server has failed, so the comparison is incomplete.")
-    } else if sum(|found| found.equal) == 0 {
+    } else if differences > 0 {
+        (EXIT_DIFFERENT, "The systems differ.")
+    } else if evidence == 0 {
         (1, "Nothing could be compared.")
     } else if not_checked > 0 {
         (0, "No difference was found, but not everything could be checked.")
@@ -152,7 +185,8 @@ pub(super) fn conclude(all: &[(Check, Findings)], output: Output) -> io::Result<
         (0, "No difference was found.")
     };
     let checks = BTreeMap::from_iter(all.iter().map(|(check, found)| (check.name(), found)));
-    let data = json!({"checks": checks, "differences": differences, "not_checked": not_checked});
+    let range = range.map(|range| json!({"start": time(range.start_ms), "end": time(range.end_ms)}));
+    let data = json!({"checks": checks, "differences": differences, "not_checked": not_checked, "range": range});
     output.result(&data, format_args!("\n{verdict}"))?;
     Ok(ExitCode::from(code))
 }

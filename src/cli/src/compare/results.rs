@@ -1,22 +1,30 @@
 //! Compares the results of expressions.
 //!
-//! Values are compared only while both sides hold the same samples. At times at which each scrapes for itself, only
-//! the label sets are.
+//! Values are compared only while both sides hold the same samples. At times at which each scrapes for itself, or
+//! Thanos merges [replicas], only the label sets are.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use pharos_model::{BlockSpan, TimeRange, TimestampMs};
-use pharos_promql::ast::AggregateOp;
-use pharos_promql::{Expr, ExprKind, ParserOptions, ValueType, parse_expr};
+use pharos_promql::{ParserOptions, ValueType, parse_expr};
 use serde_json::Value;
 
 use super::expressions::Expressions;
+use super::refusal::Unanswered;
 use super::report::Findings;
-use super::side::{Sides, Unanswered, Vector, number};
+use super::scope::Scope;
+use super::shape::Shape;
+use super::side::{Matrix, Reading, Side, Sides, Vector, number};
+use super::windows::{DAY_MS, MINUTE_MS};
+use super::{recorded, replicas};
 use crate::table::time;
 
 /// The number of times at which an expression is compared, besides the end of the range.
 const STEPS: i64 = 24;
+/// A longer range is queried time by time, because Thanos fetches all chunks between the steps of a range query.
+const RANGE_QUERY_MAX_MS: i64 = 2 * DAY_MS;
+/// One scraper may see a series begin or end this much earlier than another.
+const PHASE_MAX_MS: i64 = 2 * MINUTE_MS;
 /// A difference is confirmed this much later, because Prometheus 2 includes a sample at the very start of a range.
 const CONFIRMATION_DELAY_MS: i64 = 7;
 /// The order of additions changes the last digits of a sum.
@@ -25,58 +33,29 @@ const RELATIVE_TOLERANCE: f64 = 1e-9;
 #[derive(Debug)]
 enum Verdict {
     Equal,
+    /// At some times, only the label sets could be compared.
+    EqualLabels,
     Empty,
     Different(String),
-}
-
-/// What decides how the results of an expression can be compared.
-#[derive(Debug, Default)]
-struct Shape {
-    selectors: BTreeSet<String>,
-    /// Whether the values of samples decide which series are returned.
-    selects_by_value: bool,
-    /// Whether it chooses arbitrarily among equal values.
-    has_ties: bool,
-    /// Whether it chooses arbitrarily among all series.
-    is_arbitrary: bool,
-}
-
-impl Shape {
-    fn from_expr(expr: &Expr) -> Self {
-        let mut shape = Self::default();
-        expr.walk(&mut |node| {
-            // The second argument of `info` is no query of its own.
-            if let Some(selector) = node.selector().filter(|selector| !selector.bypass_empty_matcher_check) {
-                let mut plain = selector.clone();
-                plain.anchored = false;
-                plain.smoothed = false;
-                shape.selectors.insert(plain.to_string());
-            }
-            match &node.kind {
-                ExprKind::Binary(binary) => shape.selects_by_value |= binary.op.is_comparison(),
-                ExprKind::Aggregate(aggregate) => {
-                    shape.has_ties |= matches!(aggregate.op, AggregateOp::Topk | AggregateOp::Bottomk);
-                    shape.is_arbitrary |= matches!(aggregate.op, AggregateOp::Limitk | AggregateOp::LimitRatio);
-                    shape.selects_by_value |= shape.has_ties || aggregate.op == AggregateOp::CountValues;
-                }
-                _ => {}
-            }
-        });
-        shape
-    }
 }
 
 pub(super) async fn compare(
     sides: &Sides,
     expressions: &Expressions,
-    range: BlockSpan,
+    scope: &Scope,
     found: &mut Findings,
 ) -> Result<(), Unanswered> {
     found.not_checked.extend(expressions.left_out.iter().cloned());
+    found.record("the rules", expressions.rules_error.clone().map_or(Ok(()), Err));
+    let has_uneven_start = scope.has_uneven_start(sides).await?;
+
+    let mut by_values = 0;
+    let mut by_labels = 0;
     for query in BTreeSet::from_iter(expressions.rules.keys().chain(&expressions.logged)) {
-        let verdict = judge(sides, query, range).await;
+        let verdict = Box::pin(judge(sides, query, scope, has_uneven_start)).await;
         match found.record(query, verdict) {
-            Some(Verdict::Equal) => found.equal += 1,
+            Some(Verdict::Equal) => by_values += 1,
+            Some(Verdict::EqualLabels) => by_labels += 1,
             Some(Verdict::Empty) => found.empty += 1,
             Some(Verdict::Different(text)) => found.differ(
                 format!("{query}: {text}"),
@@ -85,6 +64,16 @@ pub(super) async fn compare(
             None if found.gives_up() => break,
             None => {}
         }
+    }
+    found.equal += by_values + by_labels;
+    found.coverage.push(format!(
+        "{by_values} equal expressions by their values and {by_labels} by their label sets, at about {} times since {}",
+        STEPS + 1,
+        time(scope.raw.start_ms)
+    ));
+
+    if !found.gives_up() {
+        recorded::compare(sides, scope, expressions, has_uneven_start, found).await;
     }
     Ok(())
 }
@@ -96,10 +85,10 @@ pub(super) async fn blind_selectors(
     at: TimestampMs,
     found: &mut Findings,
 ) -> Result<(), Unanswered> {
+    found.record("the rules", expressions.rules_error.clone().map_or(Ok(()), Err));
     let mut users = BTreeMap::<String, BTreeSet<&str>>::new();
     for (query, names) in &expressions.rules {
-        for selector in parse_expr(query, &ParserOptions::ALL).iter().flat_map(|expr| Shape::from_expr(expr).selectors)
-        {
+        for selector in Shape::from_query(query).selectors {
             users.entry(selector).or_default().extend(names.iter().map(String::as_str));
         }
     }
@@ -125,81 +114,136 @@ pub(super) async fn blind_selectors(
     Ok(())
 }
 
-async fn judge(sides: &Sides, query: &str, range: BlockSpan) -> Result<Verdict, Unanswered> {
+async fn judge(sides: &Sides, query: &str, scope: &Scope, has_uneven_start: bool) -> Result<Verdict, Unanswered> {
+    let range = scope.raw;
     let shape = admit(sides, query, range.end_ms).await?;
-    let step_ms = ((range.end_ms - range.start_ms) / STEPS / 1000).max(1) * 1000;
-    let last_ms = BlockSpan::aligned(range.end_ms, step_ms).start_ms;
-    let steps = TimeRange::new(BlockSpan::aligned(range.start_ms, step_ms).end_ms.min(last_ms), last_ms);
-    let mut old = sides.old.range(query, steps, step_ms).await?;
-    let mut new = sides.new.range(query, steps, step_ms).await?;
-    let [old_end, new_end] = sides.instant(query, range.end_ms).await?;
-    old.insert(range.end_ms, old_end);
-    new.insert(range.end_ms, new_end);
-    let mut verdict = Verdict::Empty;
-    let mut undecided_at = None;
+    let comparable_from_ms = range.start_ms.saturating_add(if has_uneven_start { shape.reach_ms } else { 0 });
+    let mut old = evaluate(&sides.old, query, range).await?;
+    let mut new = evaluate(&sides.new, query, range).await?;
+
+    let mut is_compared = false;
+    let mut by_labels = false;
+    let mut has_read_replicas = false;
+    let mut undecided = None;
     for at in BTreeSet::from_iter(old.keys().chain(new.keys()).copied()) {
         let results = [old.remove(&at), new.remove(&at)].map(Option::unwrap_or_default);
-        if results.iter().all(|result| !result.is_empty()) {
-            verdict = Verdict::Equal;
-        }
-        if of_values(&results, &shape).is_none() {
+        let is_equal = of_values(&results, &shape).is_none();
+        if !is_equal && at < comparable_from_ms {
+            undecided.get_or_insert(format!("at {}, it reads history that only one side still has", time(at)));
             continue;
         }
+        if !is_equal && shape.reads_alerts && at < range.end_ms {
+            undecided.get_or_insert(format!("at {}, it reads alerts that each side has evaluated itself", time(at)));
+            continue;
+        }
+        is_compared |= results.iter().all(|result| !result.is_empty());
+        if is_equal {
+            continue;
+        }
+
         let at = at + CONFIRMATION_DELAY_MS;
-        let difference = match compare_inputs(sides, &shape, at).await? {
-            Inputs::SameSamples => of_values(&sides.instant(query, at).await?, &shape),
-            _ if of_labels(&results).is_none() => None,
-            // A value near a threshold may be on either side of it.
-            Inputs::SameTargets if shape.selects_by_value => {
-                undecided_at.get_or_insert(at);
-                None
+        let inputs = compare_inputs(sides, scope, &shape, at).await?;
+        if inputs.has_replicas && !std::mem::replace(&mut has_read_replicas, true) {
+            for selector in &shape.bare_selectors {
+                match replicas::altered_sample(sides, selector, at).await {
+                    Ok(Some(text)) => return Ok(Verdict::Different(text)),
+                    // The coverage says that only the label sets were compared.
+                    Ok(None) | Err(Unanswered::TooLarge(_)) => {}
+                    Err(error) => return Err(error),
+                }
             }
-            _ => of_labels(&sides.instant(query, at).await?),
+        }
+
+        let is_exact = inputs.shares_samples && !inputs.has_replicas;
+        by_labels |= !is_exact;
+        let difference = if is_exact {
+            of_values(&sides.instant(query, at).await?, &shape)
+        } else if of_labels(&results).is_none() {
+            None
+        } else if inputs.shares_targets && shape.selects_by_value {
+            // A value near a threshold may be on either side of it.
+            let reason = format!("at {}, each side has its own samples, whose values select other series", time(at));
+            undecided.get_or_insert(reason);
+            None
+        } else {
+            lasting_difference(sides, query, at).await?
         };
         if let Some(text) = difference {
             return Ok(Verdict::Different(format!("at {}, {text}", time(at))));
         }
     }
-    let reason = |at| format!("at {}, each side has its own samples, whose values select other series", time(at));
-    undecided_at.map_or(Ok(verdict), |at| Err(Unanswered::Unsupported(reason(at))))
+
+    match undecided {
+        Some(reason) => Err(Unanswered::Unsupported(reason)),
+        None if !is_compared => Ok(Verdict::Empty),
+        None if by_labels => Ok(Verdict::EqualLabels),
+        None => Ok(Verdict::Equal),
+    }
+}
+
+/// Evaluates an expression at evenly spaced times, and at the end of the range.
+async fn evaluate(side: &Side, query: &str, range: BlockSpan) -> Result<Matrix, Unanswered> {
+    let step_ms = ((range.end_ms - range.start_ms) / STEPS / 1000).max(1) * 1000;
+    let last_ms = BlockSpan::aligned(range.end_ms, step_ms).start_ms;
+    let first_ms = BlockSpan::aligned(range.start_ms, step_ms).end_ms.min(last_ms);
+
+    let mut results = Matrix::new();
+    if range.end_ms - range.start_ms <= RANGE_QUERY_MAX_MS {
+        results = side.range(query, TimeRange::new(first_ms, last_ms), step_ms).await?;
+    } else {
+        for at in (first_ms..=last_ms).step_by(step_ms as usize) {
+            results.insert(at, side.instant(query, at).await?);
+        }
+    }
+    results.insert(range.end_ms, side.instant(query, range.end_ms).await?);
+    Ok(results)
+}
+
+/// Describes a series that only one side returns, unless the other side does so a little earlier or later.
+async fn lasting_difference(sides: &Sides, query: &str, at: TimestampMs) -> Result<Option<String>, Unanswered> {
+    let [mut old, mut new] = sides.instant(query, at).await?;
+    let later_ms = (at + PHASE_MAX_MS).min(chrono::Utc::now().timestamp_millis());
+    for near_ms in [at - PHASE_MAX_MS, later_ms] {
+        let [near_old, near_new] = sides.instant(query, near_ms).await?;
+        old.retain(|labels, _| new.contains_key(labels) || !near_new.contains_key(labels));
+        new.retain(|labels, _| old.contains_key(labels) || !near_old.contains_key(labels));
+    }
+    Ok(of_labels(&[old, new]))
 }
 
 /// What the selectors of an expression read on the two sides.
 #[derive(Debug)]
-enum Inputs {
+struct Inputs {
     /// The targets that both sides have were scraped at the same times.
-    SameSamples,
-    SameTargets,
-    Different,
+    shares_samples: bool,
+    shares_targets: bool,
+    /// Thanos may then read other samples within a range, even if the newest ones are the same.
+    has_replicas: bool,
 }
 
-async fn compare_inputs(sides: &Sides, shape: &Shape, at: TimestampMs) -> Result<Inputs, Unanswered> {
-    let mut shares_samples = true;
-    let mut shares_targets = true;
+async fn compare_inputs(sides: &Sides, scope: &Scope, shape: &Shape, at: TimestampMs) -> Result<Inputs, Unanswered> {
+    let mut inputs = Inputs { shares_samples: true, shares_targets: true, has_replicas: scope.has_replicas };
     for selector in &shape.selectors {
         let [old, new] = sample_times(sides, selector, at).await?;
-        shares_samples &= old.iter().all(|(labels, old)| new.get(labels).is_none_or(|new| number(old) == number(new)));
-        shares_targets &= old.keys().eq(new.keys());
+        inputs.shares_samples &=
+            old.iter().all(|(labels, old)| new.get(labels).is_none_or(|new| number(old) == number(new)));
+        inputs.shares_targets &= old.keys().eq(new.keys());
+        // The replicas of a Ruler have no `up`, by which those of the scope were found.
+        if inputs.shares_samples && !inputs.has_replicas {
+            inputs.has_replicas = replicas::are_merged(&sides.old, selector, at, Reading::RAW).await?;
+        }
     }
-    Ok(match (shares_samples, shares_targets) {
-        (true, _) => Inputs::SameSamples,
-        (false, true) => Inputs::SameTargets,
-        (false, false) => Inputs::Different,
-    })
+    Ok(inputs)
 }
 
 /// Fails for an expression whose results cannot be compared, or are too large.
 async fn admit(sides: &Sides, query: &str, at: TimestampMs) -> Result<Shape, Unanswered> {
-    let Ok(expr) = parse_expr(query, &ParserOptions::ALL) else {
-        // The servers say whether it is invalid for both of them.
-        return Ok(Shape::default());
-    };
-    let shape = Shape::from_expr(&expr);
+    let shape = Shape::from_query(query);
     if shape.is_arbitrary {
         return Err(Unanswered::Unsupported("it selects arbitrary series".to_owned()));
     }
     // Older servers ignore the parameter `limit`. The line break ends a comment.
-    if expr.value_type() == ValueType::Vector {
+    if parse_expr(query, &ParserOptions::ALL).is_ok_and(|expr| expr.value_type() == ValueType::Vector) {
         let count = sides.old.instant(&format!("count({query}\n)"), at).await?;
         sides.old.check_series(count.values().find_map(number).unwrap_or_default() as usize)?;
     }
@@ -211,7 +255,7 @@ async fn sample_times(sides: &Sides, selector: &str, at: TimestampMs) -> Result<
     let of = async |selector: &str| sides.instant(&format!("max by (job, instance) (timestamp({selector}))"), at).await;
     match of(selector).await {
         // `timestamp` fails for series that differ only in their names, and misses those that have ended within a range.
-        Err(Unanswered::Unsupported(_)) => of("up").await,
+        Err(Unanswered::Unsupported(_) | Unanswered::TooLarge(_)) => of("up").await,
         Ok(times) if times.iter().all(Vector::is_empty) => of("up").await,
         times => times,
     }
@@ -271,7 +315,7 @@ mod tests {
             ("topk(1, x)", ("a", "1"), ("b", "1"), false),
             ("topk(1, x)", ("a", "1"), ("b", "2"), true),
         ] {
-            let shape = Shape::from_expr(&parse_expr(query, &ParserOptions::ALL).unwrap());
+            let shape = Shape::from_query(query);
             let results =
                 [old, new].map(|(name, value)| Vector::from([(LabelSet::from_pairs([("i", name)]), value.into())]));
             assert_eq!(of_values(&results, &shape).is_some(), differs, "{query}: {results:?}");

@@ -1,4 +1,4 @@
-//! Compares the retention, the flags that change results, and the external labels.
+//! Compares the retention, the flags that change results, the external labels and the relabeling.
 
 use std::collections::BTreeSet;
 
@@ -9,8 +9,10 @@ use pharos_model::{LabelSet, TimestampMs};
 use pharos_node::flags::FEATURES;
 use serde_json::Value;
 
+use super::refusal::Unanswered;
+use super::relabeling;
 use super::report::Findings;
-use super::side::{Sides, Unanswered, Vector};
+use super::side::{Side, Sides, Vector};
 use crate::fields::text;
 use crate::inventory::labels;
 
@@ -20,7 +22,10 @@ pub(super) async fn compare(sides: &Sides, at: TimestampMs, found: &mut Findings
     {
         let text =
             keeps_less(&new, &old).then(|| format!("the retention is {new} in Pharos, but {old} in the old system"));
-        found.count(text, "Raise --storage.tsdb.retention.time or .size, and import again.");
+        found.count(
+            text,
+            "Give Pharos the same --storage.tsdb.retention.time and .size, or it will delete history sooner.",
+        );
     }
     if let Some([old, new]) = found.record("the feature flags", field(sides, "status/flags", "enable-feature").await) {
         let [old, new] = [old, new].map(|list| Vec::from_iter(FEATURES.iter().filter(|name| list.contains(**name))));
@@ -34,7 +39,9 @@ pub(super) async fn compare(sides: &Sides, at: TimestampMs, found: &mut Findings
         let text = (old_ms != new_ms).then(|| format!("the lookback is {new} in Pharos, but {old} in the old system"));
         found.count(text, "Give Pharos the same --query.lookback-delta.");
     }
-    if let Some([old, new]) = found.record("the external labels", external_labels(sides).await) {
+    if let Some([old, new]) = found.record("the external labels and the relabeling", configurations(sides).await) {
+        relabeling::compare(&old, &new, found);
+        let [old, new] = [old, new].map(|config| labels(&config["global"]["external_labels"]));
         let text =
             (old != new).then(|| format!("the external labels are {new} in Pharos, but {old} in the old system"));
         found.count(text, "Copy external_labels, because routes and silences match them.");
@@ -58,16 +65,29 @@ async fn field(sides: &Sides, path: &str, name: &str) -> Result<[String; 2], Una
     Ok([old.to_owned(), text(&sides.new.get(path).await?[name]).to_owned()])
 }
 
-async fn external_labels(sides: &Sides) -> Result<[String; 2], Unanswered> {
-    match field(sides, "status/config", "yaml").await?.map(|yaml| parse::<Value>(&yaml)) {
-        [Ok(Some(old)), Ok(Some(new))] => Ok([old, new].map(|config| labels(&config["global"]["external_labels"]))),
-        _ => Err(Unanswered::Unsupported("a configuration is empty or cannot be parsed".to_owned())),
+async fn configurations(sides: &Sides) -> Result<[Value; 2], Unanswered> {
+    Ok([configuration(&sides.old).await?, configuration(&sides.new).await?])
+}
+
+/// Returns the `prometheus.yml` that is in effect.
+pub(super) async fn configuration(side: &Side) -> Result<Value, Unanswered> {
+    match parse::<Value>(text(&side.get("status/config").await?["yaml"])) {
+        Ok(Some(config)) => Ok(config),
+        // Mimir shows an empty one.
+        Ok(None) if side.is_old => Err(Unanswered::Unsupported("the old system does not report them".to_owned())),
+        Ok(None) => Ok(Value::Null),
+        Err(_) => Err(Unanswered::Failed("a configuration is not YAML".to_owned())),
     }
 }
 
-/// Compares two retentions such as `15d or 10GiB`.
+/// Returns the time of a retention such as `15d or 10GiB`.
+pub(super) fn retention_ms(text: &str) -> Option<i64> {
+    text.split(" or ").find_map(|limit| parse_ms(limit).ok())
+}
+
+/// Compares two retentions by their times and sizes.
 fn keeps_less(one: &str, other: &str) -> bool {
-    let time_ms = |text: &str| text.split(" or ").find_map(|limit| parse_ms(limit).ok()).unwrap_or(i64::MAX);
+    let time_ms = |text: &str| retention_ms(text).unwrap_or(i64::MAX);
     let bytes = |text: &str| {
         text.split(" or ").find_map(|limit| parse::<ByteSize>(limit).ok()?).map_or(u64::MAX, |size| size.0)
     };

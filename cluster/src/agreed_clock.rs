@@ -197,6 +197,7 @@ impl AgreedClock {
         let mut state = self.state.lock();
         let was_off = state.is_off;
         let kept = state.agreement.filter(|kept| now.saturating_sub(kept.found_at) <= AGREEMENT_KEPT);
+
         match responses.opinion(own_ms, kept.map(|kept| kept.start_ms)) {
             ClockVote::Majority { start_ms } => {
                 let uses_own = own_ms.abs_diff(start_ms) <= limit_ms(was_off);
@@ -214,13 +215,16 @@ impl AgreedClock {
                 state.certainty = if opinion == ClockVote::Disputed { Certainty::Disputed } else { Certainty::Unknown };
             }
         }
+
         let settled_ms = responses.settled(state.settled.as_ref().map(SettledTime::start_ms));
         let known_ms = if let SettledBy::Voters(known_ms) = state.settled_by { known_ms } else { None };
         state.settled_by = SettledBy::Voters(settled_ms.or(known_ms));
+
         let ahead_ms = state.agreement.map_or(0, |agreement| own_ms.saturating_sub(agreement.start_ms));
         state.is_off = ahead_ms.unsigned_abs() > limit_ms(was_off);
         let is_off = state.is_off;
         drop(state);
+
         self.metrics.ahead_seconds.set(ahead_ms as f64 / 1e3);
         self.log_change(was_off, is_off, ahead_ms);
     }

@@ -255,6 +255,7 @@ impl<'a> Probes<'a> {
                 member.name
             ));
         }
+
         let mut clusters = self.members();
         let first = own.map(|own| ("this node's storage path", own));
         let first = first.or_else(|| clusters.next().map(|(address, member)| (address, member.cluster.as_str())))?;
@@ -276,10 +277,12 @@ impl<'a> Probes<'a> {
         if !routes.is_empty() {
             return Decision::Join { routes };
         }
+
         if !self.flags.join.is_empty() {
             let nodes = self.others().map(|(address, _)| address.to_owned()).collect();
             return Decision::Wait { nodes, reason: WaitReason::ForMember };
         }
+
         if let Some(reason) = self.conflicting_peers() {
             return Decision::Reject { reason };
         }
@@ -288,6 +291,7 @@ impl<'a> Probes<'a> {
         if !silent.is_empty() {
             return Decision::Wait { nodes: silent, reason: WaitReason::ForResponses };
         }
+
         match self.flags.initial_nodes.first() {
             Some(first) if *first != self.flags.address => {
                 Decision::Wait { nodes: vec![first.clone()], reason: WaitReason::ForBootstrap }
@@ -328,6 +332,7 @@ fn invalid_flags(own: &OwnState, flags: &BootstrapFlags) -> Option<String> {
     if name.is_empty() && !(initial_nodes.is_empty() && join.is_empty()) {
         return Some("the cluster has no name: give all its nodes the same --cluster.name".to_owned());
     }
+
     let twice = initial_nodes.iter().enumerate().find(|(at, node)| initial_nodes[..*at].contains(node));
     if let Some((_, twice)) = twice {
         return Some(format!("{twice} is twice in --cluster.initial-nodes={}", list(initial_nodes)));
@@ -339,6 +344,7 @@ fn invalid_flags(own: &OwnState, flags: &BootstrapFlags) -> Option<String> {
             list(initial_nodes)
         ));
     }
+
     let only_itself = !join.is_empty() && join.iter().all(|node| node == address);
     if *own == OwnState::Fresh && only_itself {
         return Some(format!("--cluster.join={} names only this node itself", list(join)));

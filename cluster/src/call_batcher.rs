@@ -73,12 +73,14 @@ where
             };
             PendingBatch { requests: BTreeSet::new(), round: round.boxed().shared() }
         };
+
         let round = {
             let mut waiting = self.waiting.lock();
             let waiting = waiting.get_or_insert_with(begin);
             waiting.requests.extend(requests);
             waiting.round.clone()
         };
+
         // A query asks for the metadata and for its partitions side by side, and both belong into one batch.
         yield_to_joined().await;
         round.await

@@ -114,6 +114,7 @@ pub fn plan_steps(
             view.silent_query_node().map(|node| Step::RemoveQueryNode { node }).or_else(|| protocol::next(view)),
         );
     }
+
     let mut at_rest = BTreeSet::new();
     for (partition, placed) in view.placement() {
         if view.is_busy(GroupKey::Partition(partition)) {
@@ -126,10 +127,12 @@ pub fn plan_steps(
         }
         steps.extend(progress::stale_replicas(view, partition, placed));
     }
+
     for step in leaders::leader_transfers(view, &at_rest, &steps) {
         at_rest.retain(|partition| step.group() != GroupKey::Partition(*partition));
         steps.push(step);
     }
+
     steps.extend(moves::next(view, &at_rest));
     steps
 }

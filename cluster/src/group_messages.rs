@@ -101,6 +101,7 @@ const UNCONFIRMED: u8 = 2;
 pub(crate) fn encode_read_indexes(points: &[Result<u64, ReadError>]) -> Bytes {
     let mut out = vec![VERSION];
     put_len32(&mut out, points.len());
+
     for point in points {
         match point {
             Ok(index) => {
@@ -126,6 +127,7 @@ pub(crate) fn encode_read_indexes(points: &[Result<u64, ReadError>]) -> Bytes {
             }
         }
     }
+
     Bytes::from(out)
 }
 

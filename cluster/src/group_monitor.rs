@@ -56,6 +56,7 @@ impl GroupMonitor {
         let mut opened = self.groups.changes();
         let mut gates: BTreeMap<GroupId, ElectionGate> = BTreeMap::new();
         let mut watched = self.watch_all();
+
         loop {
             tokio::select! {
                 _ = tick.tick() => self.update_elections(&mut gates),
@@ -100,11 +101,13 @@ impl GroupMonitor {
         let now = self.clock.monotonic();
         let groups = self.groups.all();
         gates.retain(|id, _| groups.iter().any(|group| group.id() == *id));
+
         // A leader that cannot write accepts no commands, and its heartbeats would prevent the election of another.
         let writes = self.space.check().is_ok();
         let disk = self.disk.lock().clone();
         let mut shut = 0;
         let mut longest_extension = Duration::ZERO;
+
         for group in groups {
             let status = group.status();
             group.advance_rollback_guard();
@@ -114,10 +117,12 @@ impl GroupMonitor {
             if group.set_yielding(yields) {
                 self.publish_status(&group);
             }
+
             if status.is_sole_voter(self.own) || !status.is_voter(self.own) {
                 set_elections(&group, &status, status.is_voter(self.own));
                 continue;
             }
+
             // Followers do not call each other, but they must be in contact to hold an election when the leader fails.
             status
                 .all_voters()
@@ -125,11 +130,13 @@ impl GroupMonitor {
                 .filter(|voter| *voter != self.own)
                 .for_each(|voter| self.peers.keep_alive(voter));
             self.links.lock().watch(status.all_voters());
+
             let could_vote = |voter| self.is_alive(voter) && !self.links.lock().is_stalled(voter);
             let majority = has_quorum(&status.voters, |voter| voter == self.own || could_vote(voter));
             let gate = gates.entry(group.id()).or_default();
             let (next, elects) = gate.step(majority, group.is_installing(), now, self.times);
             *gate = next;
+
             let eligible_leader = status.leader.filter(|leader| !group.excludes(*leader));
             let link = eligible_leader.map(|leader| self.links.lock().heartbeat_delay(leader)).unwrap_or_default();
             let follower = FollowerView {
@@ -139,14 +146,17 @@ impl GroupMonitor {
                 lacks_committed_entries: group.lacks_committed_entries(),
                 disk_latency: disk.speed.peak(),
             };
+
             let waits = follower.should_wait(self.times)
                 || group.awaits_shared_heartbeat()
                 || status.leader.is_none() && self.is_election_under_way(&group);
             set_elections(&group, &status, elects && writes && !yields && !waits);
             group.set_heartbeats(writes);
+
             shut += i64::from(!elects);
             longest_extension = longest_extension.max(follower.timeout_extension(self.times));
         }
+
         self.metrics.elections_blocked.set(shut);
         self.metrics.election_timeout_extension.set(longest_extension.as_secs_f64());
     }

@@ -47,6 +47,7 @@ impl SharedHeartbeats {
             if !status.is_leader {
                 continue;
             }
+
             if status.is_alone(self.own) {
                 sharing.push(group);
             } else if is_supported && let Some(heartbeat) = group.next_shared_heartbeat(&status) {
@@ -58,6 +59,7 @@ impl SharedHeartbeats {
                 group.set_ticking(true);
             }
         }
+
         let calls = by_node.iter().map(|(node, heartbeats)| self.send(*node, heartbeats));
         let refused: BTreeSet<GroupId> = join_all(calls).await.into_iter().flatten().collect();
         for group in &sharing {

@@ -105,6 +105,7 @@ impl LeaderSearch<'_> {
         if self.leader_hint.is_some() {
             self.candidates.clear();
         }
+
         while self.candidates.is_empty() {
             let redirect = self.leader_hint.take();
             if self.pause > Duration::ZERO {
@@ -117,6 +118,7 @@ impl LeaderSearch<'_> {
                 }
                 sleep(self.pause).await;
             }
+
             self.pause = (self.pause * 2).clamp(PAUSE_MIN, PAUSE_MAX);
             self.candidates = self.router.candidates(self.group).into();
             // A redirect is newer than the local replica's view, which does not change while its disk hangs.
@@ -124,10 +126,12 @@ impl LeaderSearch<'_> {
                 self.candidates.retain(|node| *node != leader);
                 self.candidates.push_front(leader);
             }
+
             self.router.routes.links.lock().watch(self.candidates.iter().copied());
             let excluded = self.router.excluded(self.group);
             self.candidates.retain(|node| !excluded.contains(node));
         }
+
         self.candidates.pop_front()
     }
 
@@ -229,6 +233,7 @@ impl LeaderRouter {
                 sleep(LEADERSHIP_CHECK_INTERVAL / 2).await;
             }
         };
+
         tokio::select! {
             biased;
             done = work => Ok(done),
@@ -296,6 +301,7 @@ impl LeaderRouter {
         if silent() {
             return Err(CallError::Unreachable { node: to, reason: reason() });
         }
+
         let falls_silent = async {
             while !silent() {
                 sleep(self.routes.silence_max / 4).await;
@@ -376,11 +382,13 @@ impl LeaderRouter {
         let mut last = ProposeError::NotLeader { leader: None };
         // After an unknown outcome, a later rejection does not prove that nothing was written.
         let mut unknown = None;
+
         while let Some(node) = search.next().await {
             if self.generation(group) > generation {
                 last = ProposeError::Stopped { reason: format!("{group} was restarted meanwhile") };
                 break;
             }
+
             let (linger, timeout) = (sending.linger, search.remaining());
             let proposal = Propose { group, generation, linger, timeout, command: command.clone() };
             match self.propose_at(node, proposal, outbox).await {
@@ -403,6 +411,7 @@ impl LeaderRouter {
                 Err(error) => return Err(unknown.unwrap_or(error)),
             }
         }
+
         Err(match (search.no_quorum, unknown) {
             (Some(lost), Some(_)) => ProposeError::OutcomeUnknown { reason: lost.to_string() },
             (Some(lost), None) => ProposeError::NoQuorum(lost),
@@ -421,6 +430,7 @@ impl LeaderRouter {
             let Some(group) = self.groups.get(group) else { return Err(ProposeError::NotLeader { leader: None }) };
             return self.propose_here(&group, generation, proposal.command, linger, timeout).await;
         }
+
         let bytes = proposal.command.len();
         let permit = self.forwarding.try_acquire_many(u32::try_from(bytes).unwrap_or(u32::MAX));
         let _permit = permit.map_err(|_| {
@@ -428,12 +438,14 @@ impl LeaderRouter {
             ProposeError::ForwardLimit { max: FORWARD_BYTES_MAX }
         })?;
         self.metrics.proposals_forwarded.inc();
+
         let call = async {
             match outbox {
                 Some(outbox) => outbox.send(node, proposal.encode(), timeout + CALL_MARGIN).await,
                 None => self.call(node, method::PROPOSE, proposal.encode(), timeout + CALL_MARGIN).await,
             }
         };
+
         match self.unless_excluded(node, group, call).await {
             Ok(response) => group_messages::decode_proposed(&response).unwrap_or_else(|error| {
                 Err(ProposeError::OutcomeUnknown {

@@ -133,6 +133,7 @@ impl Member {
     ) -> Result<Self, MemberError> {
         let started = start::start(fs, dir, open, &options).await?;
         let start::Started { node, network, book, random } = started;
+
         let gossip = options.gossip.clone().map(|gossip| {
             let local_node = LocalNode {
                 node: node.node_id(),
@@ -147,10 +148,12 @@ impl Member {
             };
             Arc::new(Gossip::new(local_node, gossip))
         });
+
         let peers: Arc<dyn Peers> = Arc::clone(&network) as _;
         let clock = Arc::clone(&options.clock);
         // Compare the clock with the other nodes' before anything uses it.
         ClockPoller { node: Arc::clone(&node), peers: Arc::clone(&peers), clock: Arc::clone(&clock) }.round().await;
+
         let gatherer = Arc::new(ReportCollector {
             node: Arc::clone(&node),
             peers,
@@ -170,6 +173,7 @@ impl Member {
             flags: options.flags.clone(),
             accepted: AtomicU64::new(0),
         });
+
         let member = Self {
             node,
             network,
@@ -185,6 +189,7 @@ impl Member {
             tasks: TaskTracker::new(),
             stop: CancellationToken::new(),
         };
+
         member.begin(&options, random);
         options.start_phase.send_replace(Phase::Member);
         Ok(member)
@@ -325,11 +330,13 @@ impl Member {
                 revision: known.revision,
                 ..peer_service::introduction_of(&self.flags, self.node.node_id(), cluster.clone())
             };
+
             // Members may have moved already, and callers need not be on this node's list.
             let listed = self.flags.initial_nodes.iter().cloned();
             let peers = listed.chain(known.members.into_values()).chain(self.book.take_callers()).collect();
             let mut survey = survey::survey(&self.network, &me, peers).await;
             survey.responses.push(me);
+
             let best = survey.best_cluster();
             if best.first().is_some_and(|member| member.cluster != cluster) {
                 return best.into_iter().map(|member| member.address.clone()).collect();

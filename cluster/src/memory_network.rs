@@ -123,6 +123,7 @@ impl MemoryNetwork {
         if let Some(hook) = hook {
             hook(from.own, to, method).await;
         }
+
         // Model silent packet loss: the sender gets no error while the link is cut.
         if from.left.load(Ordering::SeqCst) {
             return pending().await;
@@ -130,6 +131,7 @@ impl MemoryNetwork {
         if self.is_cut(from.own, to) {
             return Err(self.reset_when_healed(from.own, to, to).await);
         }
+
         let member = self.state.lock().nodes.get(&to).cloned();
         let found = member.and_then(|member| Some((member.clone(), member.service.upgrade()?)));
         found.ok_or(CallError::Unreachable { node: to, reason: "nobody is there".to_owned() })

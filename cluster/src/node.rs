@@ -534,6 +534,7 @@ impl RaftNode {
                 Err(_) => pending().await,
             }
         };
+
         let mut log = self.context.log.failed();
         let log_failed = async {
             match log.wait_for(Option::is_some).await {
@@ -541,6 +542,7 @@ impl RaftNode {
                 Err(_) => "the log is closed".to_owned(),
             }
         };
+
         tokio::select! {
             reason = log_failed => reason,
             reason = store_lost => reason,

@@ -267,6 +267,7 @@ impl Worker {
                     Next::Idle => break,
                 }
             }
+
             if in_flight.is_empty() && queue.is_done() {
                 return;
             }
@@ -286,6 +287,7 @@ impl Worker {
             commands.push(waiting.command);
             callers.push(waiting.response);
         }
+
         let started = self.clock.monotonic();
         match self.write(commands).await {
             Ok(Responses(responses)) => {
@@ -296,6 +298,7 @@ impl Worker {
             }
             Err(error) => fail_all(callers, &error),
         }
+
         self.proposer.queue.complete_entry();
         let took = self.clock.monotonic().saturating_sub(started);
         self.proposer.metrics.proposal_seconds.observe(took.as_secs_f64());
@@ -308,6 +311,7 @@ impl Worker {
         let sent = self.core.raft.client_write_ff(Commands(commands)).await;
         self.proposer.metrics.entries.inc();
         let outcome = sent.map_err(|fatal| ProposeError::Stopped { reason: fatal.to_string() })?;
+
         // Openraft responds when an entry is applied or truncated. An entry that a snapshot covers is neither, and
         // would wait forever.
         let covered = async {
@@ -319,6 +323,7 @@ impl Worker {
             outcome = outcome => outcome,
             () = covered => return Err(unknown("a snapshot replaced the log meanwhile")),
         };
+
         match outcome {
             Ok(Ok(written)) => Ok(written.data),
             // A snapshot that replaced the Raft log may contain an entry that openraft reports as discarded.

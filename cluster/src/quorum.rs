@@ -75,11 +75,13 @@ impl QuorumWatch {
         if self.links.lock().is_unresponsive(node) {
             return true;
         }
+
         let silence = self.peers.since_last_message(node);
         if silence.is_some_and(|silence| silence <= QUORUM_SILENCE_MAX) {
             self.suspects.lock().remove(&node);
             return false;
         }
+
         self.peers.keep_alive(node);
         let mut suspects = self.suspects.lock();
         let since = suspects.entry(node).or_insert_with(Instant::now);

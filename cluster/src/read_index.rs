@@ -114,6 +114,7 @@ impl ReadIndexer {
             self.router.metrics.read_fallbacks.inc_by(groups.len() as u64);
             self.request_from_leaders(groups, timeout.saturating_sub(began.elapsed()))
         };
+
         let mut confirming = pin!(async {
             let confirmed = self.votes.confirm(peers, votes).await;
             if !confirmed.is_empty() {
@@ -121,6 +122,7 @@ impl ReadIndexer {
             }
             confirmed
         });
+
         let delay = self.search_delay.lock().get() + self.router.grace();
         let Ok(confirmed) = tokio::time::timeout(delay.min(timeout / 2), &mut confirming).await else {
             // A late response ends the searches only if it confirms all groups, so that no search starts twice.
@@ -132,6 +134,7 @@ impl ReadIndexer {
                 indexes = searching => indexes,
             };
         };
+
         let mut indexes = fall_back(groups().filter(|group| !confirmed.contains_key(group)).collect()).await;
         indexes.extend(confirmed.into_iter().map(|(group, index)| (group, Ok(index))));
         indexes
@@ -155,6 +158,7 @@ impl ReadIndexer {
                 } else {
                     self.remote_read_index(node, group).await
                 };
+
                 match point {
                     Ok(index) => {
                         search.found(node);
@@ -170,11 +174,13 @@ impl ReadIndexer {
                     }
                 }
             }
+
             if let Some(lost) = search.no_quorum {
                 last = ReadError::NoQuorum(lost);
             }
             None
         };
+
         let found = tokio::time::timeout(timeout, request).await.ok().flatten();
         found.ok_or(last)
     }
@@ -228,6 +234,7 @@ impl ReadIndexer {
             .filter(|&voter| voter != own)
             .map(|voter| async move { (voter, self.confirm_by(voter, group.id(), status.term).await) })
             .collect();
+
         while !has_quorum(&status.voters, |voter| confirmed.contains(&voter)) {
             let possible = has_quorum(&status.voters, |voter| !denied.contains(&voter));
             match requests.next().await.filter(|_| possible) {

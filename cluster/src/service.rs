@@ -146,6 +146,7 @@ impl Serving {
         }
         let group = self.group(group)?;
         check_not_excluded(&group, from, request.vote.leader_id.term)?;
+
         if group.is_vote_suspended() {
             return Err(rejected(format!(
                 "the replica of {} on this node is still being copied and cannot vote",
@@ -155,6 +156,7 @@ impl Serving {
         if group.is_within_shared_lease() {
             return Err(rejected(format!("the leader of {} is still in contact with this node", group.id())));
         }
+
         let term = request.vote.leader_id.term;
         check_may_follow(&group, from, term)?;
         if !group.may_elect(request.last_log_id.as_ref().map(to_log_id)) {
@@ -269,6 +271,7 @@ async fn receive(group: &Group, header: SnapshotHeader, mut pieces: ByteStream) 
         warn!(group = %group.id(), error, "cannot store a Raft snapshot from another node, it will be sent again");
         rejected(format!("cannot store the Raft snapshot: {error}"))
     };
+
     let mut arrival = group.begin_snapshot_import(header.state).await.map_err(failed)?;
     let (mut left, mut crc) = (header.bytes, crc32fast::Hasher::new());
     loop {
@@ -281,6 +284,7 @@ async fn receive(group: &Group, header: SnapshotHeader, mut pieces: ByteStream) 
         crc.update(&piece);
         arrival = arrival.then(move |import| import.write(&piece)).await.map_err(failed)?;
     }
+
     if left > 0 || crc.finalize() != header.crc {
         return Err(rejected("the Raft snapshot was corrupted in transit"));
     }

@@ -238,6 +238,7 @@ impl ClusterStatus {
         });
         let planned = topology.next_era.as_ref().map_or(topology.newest_era().partitions, |next| next.era.partitions);
         let draining = present.iter().filter(|member| member.state == MemberState::Draining);
+
         Self {
             cluster: topology.cluster.clone(),
             revision: topology.revision,
@@ -325,6 +326,7 @@ impl View<'_> {
         let report = self.observed.nodes.get(&id);
         let silence = report.map(|report| report.silence);
         let is_led = |report: &&GroupReport| report.leader == id && self.has_live_quorum(report);
+
         NodeStatus {
             id: id.into(),
             state: member.state,
@@ -365,6 +367,7 @@ impl View<'_> {
                 }
                 Some(_) => PartitionState::Degraded,
             };
+
             let replica = |node: NodeId| ReplicaStatus {
                 node: node.into(),
                 lag: report.and_then(|report| report.lag(node)),
@@ -383,6 +386,7 @@ impl View<'_> {
                 }),
             }
         };
+
         (0..).zip(&self.topology.placement).map(partition).collect()
     }
 
@@ -405,6 +409,7 @@ impl View<'_> {
             let another = self.topology.active().any(|member| !report.voters.contains(&member.spec.id));
             report.leader == id || (report.voters.contains(&id) && another)
         });
+
         DrainStatus {
             node: id.into(),
             since_ms: member.since_ms,

@@ -227,6 +227,7 @@ impl DatagramFilter {
             Malformed::Foreign => DropReason::Foreign,
             Malformed::Version(version) => DropReason::Version(version),
         })?;
+
         let node = header.node;
         if node == self.own {
             return Err(DropReason::Own);
@@ -236,6 +237,7 @@ impl DatagramFilter {
             PeerMembership::Removed => return Err(DropReason::Removed(node)),
             PeerMembership::Unknown => return Err(DropReason::UnknownNode(node)),
         }
+
         let root = self.keys.get(header.key).ok_or(DropReason::OtherSecret(node))?;
         let sender = self.senders.entry(node).or_default();
         let known = sender.processes.iter().position(|process| process.process == header.process);
@@ -245,10 +247,12 @@ impl DatagramFilter {
         if !sender.within_rate(now) {
             return Err(DropReason::TooMany(node));
         }
+
         let cached = known.and_then(|at| sender.processes[at].key(header.key));
         let key = cached.unwrap_or_else(|| Arc::new(root.of_process(node, header.process)));
         let opened = datagram::open(&key, &header, bytes).ok_or(DropReason::Forged(node))?;
         sender.take(known, &header, key);
+
         let message = datagram::unpack(opened).ok_or(DropReason::Unreadable(node))?;
         Ok(OpenedDatagram { node, message })
     }

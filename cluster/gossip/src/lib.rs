@@ -173,6 +173,7 @@ impl Gossip {
         let sealer = Arc::new(Sealer::new(local_node.node, local_node.process, &keys));
         let filter =
             DatagramFilter::new(local_node.node, keys, Arc::clone(&local_node.members), options.metrics.clone());
+
         let info = NodeInfo {
             address: local_node.address.clone(),
             zone: local_node.zone.clone(),
@@ -180,6 +181,7 @@ impl Gossip {
             process: format!("{:016x}", local_node.process),
         };
         let published = GossipState { info: Some(info), ..GossipState::default() };
+
         Self {
             local_node,
             read: Mutex::new(Ok(options.secrets.clone())),
@@ -285,6 +287,7 @@ impl Gossip {
         let handle = spawn_chitchat(self.config(own), Vec::new(), &transport).await?;
         let ended = handle.termination_watcher();
         tokio::pin!(ended);
+
         let mut round = GossipRun { random, load: LoadWindow::default(), published_at: None };
         let mut looks = pharos_tick::ticks(self.options.times.refresh);
         loop {
@@ -328,12 +331,14 @@ impl Gossip {
         let now = self.local_node.clock.monotonic();
         let addresses = (self.local_node.addresses)();
         handle.with_chitchat(|chitchat| self.update_peers(chitchat, &addresses, now)).await;
+
         if round.published_at.is_some_and(|at| now.saturating_sub(at) < self.options.times.publish) {
             return Ok(());
         }
         round.published_at = Some(now);
         let counters = (self.options.read_load)();
         let load = round.load.record(counters, now, leads());
+
         let keys = {
             let mut published = self.published.lock();
             published.load = Some(load);
@@ -342,6 +347,7 @@ impl Gossip {
         let publish =
             |chitchat: &mut Chitchat| keys.iter().for_each(|(key, value)| chitchat.self_node_state().set(key, value));
         handle.with_chitchat(publish).await;
+
         self.filter.lock().keep_members();
         self.contact_unseen(handle, &addresses, &mut round.random).await
     }
@@ -369,6 +375,7 @@ impl Gossip {
             .map(|(_, address)| address.as_str());
         let called = random.choose_multiple(silent, CONTACTS_MAX);
         let found = join_all(called.iter().map(|address| self.look_up(address))).await;
+
         for (address, found) in called.into_iter().zip(found) {
             match found {
                 Some(found) => handle.gossip(found)?,

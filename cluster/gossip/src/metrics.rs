@@ -29,6 +29,7 @@ impl GossipMetrics {
         )?;
         let bytes =
             counters(registry, "pharos_gossip_bytes_total", "Bytes of gossip datagrams sent and received.", direction)?;
+
         Ok(Self {
             sent_datagrams: datagrams.with_label_values(&["sent"]),
             received_datagrams: datagrams.with_label_values(&["received"]),

@@ -86,6 +86,7 @@ impl PeerStates {
                 );
             }
         }
+
         self.heartbeats = heartbeats;
         self.of.extend(contacted);
         self.of.retain(|node, _| is_member(*node));

@@ -157,6 +157,7 @@ impl Socket for SealedSocket {
                 tokio::time::sleep(pause).await;
                 continue;
             }
+
             let (bytes, from) = match self.socket.recv_from(&mut self.buffer).await {
                 Ok(received) => received,
                 Err(error) if is_transient(&error) => {
@@ -166,6 +167,7 @@ impl Socket for SealedSocket {
                 Err(error) => return Err(error.into()),
             };
             self.slice.read(bytes);
+
             let from = SocketAddr::new(from.ip().to_canonical(), from.port());
             let now = self.clock.monotonic();
             let mut filter = self.filter.lock();

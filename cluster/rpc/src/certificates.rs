@@ -95,6 +95,7 @@ impl Shared {
         let reloaded = self.reload(files, &mut seen).await;
         let is_refused = reloaded.is_err();
         self.metrics.certificates_reloaded.set(i64::from(!is_refused));
+
         let error = reloaded.and_then(|()| self.guard.verify(address).map_err(|error| error.to_string())).err();
         let previous = std::mem::replace(&mut files.state.lock().error, error.clone());
         match error.filter(|error| previous.as_ref() != Some(error)) {
@@ -108,6 +109,7 @@ impl Shared {
             ),
             None => {}
         }
+
         self.show_expiry(&mut seen);
     }
 
@@ -129,8 +131,10 @@ impl Shared {
         if let Some(expiry_ms) = self.guard.authority_expiry_ms() {
             self.metrics.authority_expiry.with_label_values::<&str>(&[]).set(expiry_ms / 1000);
         }
+
         let Some(validity) = self.guard.validity() else { return };
         self.metrics.certificate_expiry.with_label_values::<&str>(&[]).set(validity.until_ms / 1000);
+
         let now = self.clock.monotonic();
         let is_due = seen.warned_at.is_none_or(|at| now.saturating_sub(at) >= WARN_AGAIN);
         if let Some(left) = expires_soon(validity, self.clock.now_ms()).filter(|_| is_due) {

@@ -40,6 +40,7 @@ pub(super) async fn open(shared: &Shared, address: &str, place: RunOn) -> Result
     shared.guard.check_address(address).map_err(|error| error.to_string())?;
     let io = shared.transport.connect(address).await.map_err(|error| format!("connect to {address}: {error}"))?;
     let io = shared.guard.secure_outgoing(io, address).await.map_err(|error| format!("TLS with {address}: {error}"))?;
+
     let wire = ConnectionMeter::new(Arc::clone(&shared.clock));
     let options = &shared.options;
     let (executor, streams) = Executor::new(shared.tasks.clone());
@@ -57,6 +58,7 @@ pub(super) async fn open(shared: &Shared, address: &str, place: RunOn) -> Result
         .handshake(TokioIo::new(MeteredIo::new(io, Arc::clone(&wire))))
         .await
         .map_err(|error| format!("HTTP/2 with {address}: {error}"))?;
+
     let driver = async move {
         let ended = tokio::select! {
             biased;
@@ -68,6 +70,7 @@ pub(super) async fn open(shared: &Shared, address: &str, place: RunOn) -> Result
             Err(error) => format!("the connection broke: {}", with_causes(&error)),
         }
     };
+
     let cut = CutOnDrop(Arc::clone(&wire));
     Ok(OpenConnection { channel: Channel(send), driver: Box::pin(driver), wire, executor, _cut: cut })
 }

@@ -135,6 +135,7 @@ pub(super) fn authenticate(
     if !ours.have_one_in_common(theirs) {
         return Err(AuthError::Protocol { caller: node, theirs, here: here.node, ours });
     }
+
     if caller.cluster != here.cluster {
         return Err(AuthError::Cluster { ours: here.cluster.clone(), theirs: caller.cluster, here: here.node });
     }
@@ -145,6 +146,7 @@ pub(super) fn authenticate(
     if to != here.node {
         return Err(AuthError::OtherNode { meant: to, here: here.node });
     }
+
     // A node that joined while this one was down is not known yet. It is accepted if its certificate matches the
     // address that it claims.
     let address = match members(node) {

@@ -144,6 +144,7 @@ impl Network {
             Security::Mutual(in_use) => setup.certificates.map(|read| Files::new(read, in_use)),
             Security::PlainOnLoopback | Security::Plain => None,
         };
+
         let identity = Identity {
             cluster: setup.cluster,
             node: setup.node,
@@ -151,6 +152,7 @@ impl Network {
             cluster_id: OnceLock::new(),
             spoken: setup.spoken,
         };
+
         let shared = Shared {
             identity,
             members: setup.members,
@@ -189,10 +191,12 @@ impl Network {
         let listener = shared.transport.listen(address).await;
         let listener = listener.map_err(|source| StartError::Listen { address: address.to_owned(), source })?;
         let bound = listener.address();
+
         let (serving, listener) = (Arc::clone(shared), Arc::new(tokio::sync::Mutex::new(listener)));
         shared.tasks.spawn(shared.supervisor.run("peer-listener", Need::Vital, move || {
             server::serve(Arc::clone(&serving), Arc::clone(&listener), Arc::clone(&service), Arc::clone(&join_handler))
         }));
+
         if shared.certificates.is_some() {
             let looking = Arc::clone(shared);
             let watch = move || Files::watch(Arc::clone(&looking));
@@ -262,6 +266,7 @@ impl Shared {
             Entry::Occupied(link) => return Ok(Arc::clone(link.get())),
             Entry::Vacant(entry) => entry,
         };
+
         if self.stop.is_cancelled() {
             return Err(unreachable("this node is shutting down"));
         }
@@ -270,6 +275,7 @@ impl Shared {
             PeerMembership::Removed => return Err(unreachable("it was removed from the cluster")),
             PeerMembership::Unknown => return Err(unreachable("no such node is known")),
         }
+
         let link = Arc::clone(entry.insert(PeerConnection::new(to, self)));
         let running = Arc::clone(&link);
         let task = self.supervisor.run("peer-link", Need::Optional, move || Arc::clone(&running).run());

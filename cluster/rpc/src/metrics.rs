@@ -133,11 +133,13 @@ impl RpcMetrics {
                 "Time that uploads waited because of their rate limit.",
             )?,
         )?;
+
         let class = |direction: &str| Classes {
             groups: calls.with_label_values(&[direction, "groups"]),
             application: calls.with_label_values(&[direction, "application"]),
         };
         let failure = |reason: &str| failures.with_label_values(&[reason]);
+
         Ok(Self {
             sent_calls: class("sent"),
             served_calls: class("served"),

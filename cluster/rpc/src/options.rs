@@ -78,6 +78,7 @@ impl RpcOptions {
         if let Some((field, _)) = at_least_one.into_iter().find(|(_, value)| *value == 0) {
             return Err(format!("{field} is 0, it has to be at least 1"));
         }
+
         if !(1..=1024).contains(&self.transfers_max) {
             return Err(format!("transfers_max is {}, it has to be from 1 to 1024", self.transfers_max));
         }
@@ -93,12 +94,14 @@ impl RpcOptions {
         if self.queue_bytes_max < self.body_bytes_max || self.serving_bytes_max < self.body_bytes_max {
             return Err("queue_bytes_max and serving_bytes_max have to be at least body_bytes_max".to_owned());
         }
+
         if self.retry_min.is_zero() || self.retry_max < self.retry_min {
             return Err("retry_min has to be above 0 and at most retry_max".to_owned());
         }
         if self.ping_every.is_zero() || self.silence_max < self.ping_every * 2 {
             return Err("ping_every has to be above 0, silence_max at least twice that".to_owned());
         }
+
         Ok(())
     }
 

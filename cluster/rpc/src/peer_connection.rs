@@ -89,6 +89,7 @@ impl PeerConnection {
         let mut failures = 0_u32;
         let stop = self.shared.stop.clone();
         self.reset_after_panic();
+
         let reason = loop {
             let address = match (self.shared.members)(self.node) {
                 PeerMembership::Member { address } => address,
@@ -100,6 +101,7 @@ impl PeerConnection {
                 () = stop.cancelled() => break "this node is shutting down",
                 reason = self.connect(&address, &mut failures) => self.disconnect(ConnectionState::Down(reason)),
             }
+
             failures = failures.saturating_add(1);
             tokio::select! {
                 biased;
@@ -108,6 +110,7 @@ impl PeerConnection {
                 () = sleep(backoff.jittered(failures, 0.5..=1.0, random.f64())) => {}
             }
         };
+
         self.shared.links.lock().remove(&self.node);
         self.shared.forget_unless_member(self.node);
         self.disconnect(ConnectionState::Closed(reason.to_owned()));
@@ -132,12 +135,14 @@ impl PeerConnection {
                 return reason;
             }
         };
+
         metrics.connects.inc();
         let _open = GaugeGuard::new(&metrics.connections_out);
         info!(node = %self.node, address, "connected to node");
         let began = self.shared.clock.monotonic();
         let reason = repolling(pin!(self.read_frames(opened, frames, address))).await;
         info!(node = %self.node, address, reason, "connection to node ended");
+
         if self.shared.clock.monotonic().saturating_sub(began) >= self.shared.options.retry_max {
             *failures = 0;
         }
@@ -218,11 +223,13 @@ impl PeerConnection {
             PeerMembership::Removed => return Err("it was removed from the cluster".to_owned()),
             PeerMembership::Unknown => return Err("no such node is known any more".to_owned()),
         }
+
         let options = &self.shared.options;
         let silence = wire.silence(self.shared.clock.monotonic());
         if silence > options.silence_max + *self.shared.grace.lock() {
             return Err(format!("no contact for {silence:?}"));
         }
+
         // This is a little more than the time between checks, so that heartbeats at every other check need no ping.
         if silence >= options.ping_every * 5 / 8 {
             let mut state = self.state.lock();
@@ -238,6 +245,7 @@ impl PeerConnection {
         let failures = &self.shared.metrics.failures;
         let (mut call, mut receiver) = self.begin_call(method, body)?;
         self.shared.metrics.sent_calls.count(method);
+
         let response = match timeout(time_limit, &mut receiver).await {
             Ok(response) => response,
             Err(_) => match call.give_up() {
@@ -249,6 +257,7 @@ impl PeerConnection {
             },
         };
         call.underway = false;
+
         // Not expected: the oneshot sender is always used before it is dropped.
         let response = response.unwrap_or_else(|_| {
             Err(CallError::NoResponse { node: self.node, reason: "the connection was closed".to_owned() })
@@ -277,10 +286,12 @@ impl PeerConnection {
             failures.unreachable.inc();
             return Err(unreachable(reason.clone()));
         }
+
         let (id, receiver) = state.calls.push(method, body).map_err(|full| {
             failures.queue_full.inc();
             unreachable(full.to_string())
         })?;
+
         let sender = state.sender.take();
         drop(state);
         wake(sender);

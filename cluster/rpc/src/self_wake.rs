@@ -46,6 +46,7 @@ pub fn repolling<F: Future + Unpin>(mut future: F) -> impl Future<Output = F::Ou
     poll_fn(move |outer| {
         signal.task.register(outer.waker());
         let began = Instant::now();
+
         for _ in 0..POLLS_MAX {
             signal.state.swap(POLLING, Ordering::AcqRel);
             let polled = Pin::new(&mut future).poll(&mut Context::from_waker(&waker));
@@ -57,6 +58,7 @@ pub fn repolling<F: Future + Unpin>(mut future: F) -> impl Future<Output = F::Ou
                 break;
             }
         }
+
         outer.waker().wake_by_ref();
         Poll::Pending
     })

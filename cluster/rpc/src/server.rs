@@ -60,6 +60,7 @@ pub(super) async fn serve(
         service,
         join_handler,
     });
+
     // The lock is uncontended, so it is held for as long as this task runs.
     let mut listener = listener.lock().await;
     loop {
@@ -80,6 +81,7 @@ async fn accept(state: &Arc<ServerState>, accepted: io::Result<Box<dyn Io>>) {
             return sleep(ACCEPT_RETRY).await;
         }
     };
+
     match Arc::clone(&state.connections).try_acquire_owned() {
         Ok(permit) => {
             let serving = connection::serve_connection(Arc::clone(state), io);

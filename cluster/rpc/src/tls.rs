@@ -182,6 +182,7 @@ impl Configs {
         let chain = certificates("certificate", &options.cert)?;
         let key = PrivateKeyDer::from_pem_slice(&options.key)
             .map_err(|error| TlsError::Pem { what: "key", reason: error.to_string() })?;
+
         let mut roots = RootCertStore::empty();
         let authorities = certificates("authority", &options.ca)?;
         let authority_expiry_ms = validity::authority_expiry_ms(&chain, &authorities);
@@ -189,6 +190,7 @@ impl Configs {
             roots.add(authority).map_err(|error| TlsError::Pem { what: "authority", reason: error.to_string() })?;
         }
         let roots = Arc::new(roots);
+
         Ok(Self {
             validity: chain.first().and_then(validity::validity),
             client: Arc::new(client(&provider, &roots, chain.clone(), key.clone_key())?),

@@ -48,13 +48,16 @@ fn balance(current: &[Replicas], costs: &[Option<u64>], accepts: impl Fn(NodeId)
         // The unknown partition may be a costly one, and equal numbers would then undo the changes that it has caused.
         return (total > SMALL_MICROCORES).then_some(leaders);
     }
+
     let usual = total.checked_div(costs.len() as u64)?.max(SMALL_MICROCORES);
     if costs.iter().flatten().all(|cost| *cost < usual + usual / 2) {
         return None;
     }
+
     let weights: Vec<u64> = costs.iter().flatten().map(|cost| cost + FIXED_MICROCORES).collect();
     let mut loads: BTreeMap<NodeId, u64> = current.iter().flatten().map(|node| (*node, 0)).collect();
     leaders.iter().zip(&weights).for_each(|(leader, weight)| *loads.entry(*leader).or_default() += weight);
+
     loop {
         let changes = current.iter().enumerate().flat_map(|(at, replicas)| replicas.iter().map(move |to| (at, *to)));
         let useful = changes.filter(|&(at, to)| {
@@ -64,6 +67,7 @@ fn balance(current: &[Replicas], costs: &[Option<u64>], accepts: impl Fn(NodeId)
         // A new leader starts with empty caches, so the costly partitions stay if they can.
         let best = useful.min_by_key(|&(at, to)| (Reverse(loads[&leaders[at]]), weights[at], loads[&to]));
         let Some((at, to)) = best else { return Some(leaders) };
+
         *loads.entry(leaders[at]).or_default() -= weights[at];
         *loads.entry(to).or_default() += weights[at];
         leaders[at] = to;

@@ -51,6 +51,7 @@ fn voters(view: View<'_>, report: &GroupReport) -> Vec<NodeId> {
     };
     let mut left: BTreeMap<NodeId, &Member> =
         view.topology.current_members().filter(may_vote).map(|member| (member.spec.id, member)).collect();
+
     let count = voter_count(left.len());
     let mut chosen: Vec<&Member> = Vec::new();
     while chosen.len() < count {
@@ -62,9 +63,11 @@ fn voters(view: View<'_>, report: &GroupReport) -> Vec<NodeId> {
             let stays = report.voters.contains(&node);
             (silent, !view.topology.is_active(node), in_zone, !stays, node != report.leader, node)
         };
+
         let Some(best) = left.values().copied().min_by_key(order) else { break };
         left.remove(&best.spec.id);
         chosen.push(best);
     }
+
     chosen.into_iter().map(|member| member.spec.id).collect()
 }

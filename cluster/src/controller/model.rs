@@ -25,21 +25,25 @@ fn run(seed: u64) {
     for _ in 0..random.below(5) {
         world.join();
     }
+
     // Half of the runs start from a converged cluster.
     if random.below(2) == 0 {
         (0..200).for_each(|_| world.round(false));
     }
+
     for _ in 0..FAULTY_ROUNDS {
         world.change();
         world.round(true);
         world.check();
     }
+
     world.heal();
     let settled = (0..CALM_ROUNDS).any(|_| {
         world.round(false);
         world.check();
         world.is_settled()
     });
+
     assert!(settled, "seed {seed} does not settle:\n{}", world.describe());
     assert_eq!(world.left(), Imbalance::default(), "seed {seed} has settled, and something is left");
     world.check_copies();

@@ -169,6 +169,7 @@ fn may_begin(
     let votes = |node: NodeId| reason == Reason::Damaged && report.voters.contains(&node);
     let stays_up = |node: NodeId| view.is_alive(node) && !view.topology.stop_leases.contains_key(&node);
     let can_come = moving.add.is_none_or(|node| stays_up(node) && (is_empty(node) || votes(node)));
+
     let after = PartitionPlacement { replica_move: Some(moving), ..placed.clone() }.after_move();
     let sound = |nodes: &[NodeId]| nodes.iter().filter(|node| view.is_healthy(**node, partition, placed)).count();
     let voters: Vec<NodeId> = report.voters.iter().copied().collect();
@@ -179,6 +180,7 @@ fn may_begin(
         // The remaining voters must be able to commit the change, and to continue on their own.
         Reason::Damaged => sound(&voters) > voters.len() / 2 && sound(&after) > after.len() / 2,
     };
+
     // A draining node transfers its leadership first, because that does not have to wait for data.
     let leads = moving.remove == Some(report.leader) && reason == Reason::Drained;
     let handed_over = !leads || !after.iter().any(|node| super::leaders::can_lead(view, report, *node));

@@ -50,15 +50,18 @@ fn advance_move(
     if after.is_reached(report) {
         return Some(Step::FinishMove { partition, epoch, replica_move });
     }
+
     // If a replica that stays in the group is damaged, rebuild it before any other change, because the group needs all
     // its healthy replicas in the meantime.
     let stays = placed.replicas.iter().filter(|node| Some(**node) != replica_move.remove);
     let hurt = stays.copied().any(|node| view.is_damaged(node, partition, placed));
+
     // Once the new node may have become a voter, the move can no longer be cancelled.
     let coming = replica_move.add.filter(|node| !report.voters.contains(node));
     let Some(coming) = coming else {
         let as_before =
             report.is_stable && report.voters.iter().eq(&placed.replicas.iter().copied().collect::<BTreeSet<_>>());
+
         // Without a quorum, the move is stuck until a node returns. If that node returns under a new id, it can be
         // added only after the move is cancelled.
         let silent = |node: &&NodeId| view.is_silent_for(**node, view.limits.move_silence_max);
@@ -68,6 +71,7 @@ fn advance_move(
         }
         return configure::next_config_change(view, guard, report, &after);
     };
+
     let lost = view.is_silent_for(coming, view.limits.move_silence_max) || view.is_damaged(coming, partition, placed);
     if !view.topology.is_active(coming) || lost || hurt {
         // Remove the learner from the group first. That step fails if it has become a voter in the meantime.
@@ -76,6 +80,7 @@ fn advance_move(
             false => Step::CancelMove { partition, epoch, replica_move },
         });
     }
+
     if view.is_alive(coming) && report.has_caught_up(coming, view.limits.lag_entries_max) {
         return configure::next_config_change(view, guard, report, &after);
     }

@@ -87,6 +87,7 @@ pub(crate) async fn stop(groups: &[Arc<Group>], log: &Arc<Log>, drain_max: Durat
             ),
         }
     }
+
     stop_log(log).await;
     join_all(groups.iter().map(|group| stop_core(&group.raft))).await;
 }

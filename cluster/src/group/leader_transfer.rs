@@ -65,14 +65,17 @@ impl Group {
         if !status.is_voter(to) {
             return Err(LeaderTransferError::NotVoter { node: to });
         }
+
         let last_before = self.last();
         // Writes are not paused for a target that is far behind.
         self.wait_matched(to, || last_before).await?;
+
         let hold = self.proposer.pause();
         let waited = SETTLE_MAX;
         let settled = tokio::time::timeout(waited, hold.wait_in_flight()).await;
         settled.map_err(|_| LeaderTransferError::ProposalsPending { waited })?;
         self.wait_matched(to, || self.last()).await?;
+
         let elect_max = if status.all_voters().len() <= 3 { SMALL_GROUP_ELECT_MAX } else { ELECT_MAX };
         self.send_timeout_now(to, status.term, elect_max).await?;
         self.metrics.transfers.inc();
@@ -98,6 +101,7 @@ impl Group {
         let extension = election_delay(self.links.lock().heartbeat_delay(node));
         let waited = elect_max + extension;
         let request = group_messages::TimeoutNow { group: self.id, term };
+
         let attempts = async {
             loop {
                 let response = self.peers.call(node, method::ELECT, request.encode(), CALL_MAX + extension).await?;
@@ -114,6 +118,7 @@ impl Group {
                 }
             }
         };
+
         tokio::time::timeout(waited, attempts).await.unwrap_or(Err(LeaderTransferError::NotElected { node, waited }))
     }
 
@@ -131,6 +136,7 @@ impl Group {
         if !(self.has_voted_for(leader, term) || self.has_voted_for(self.node_id, status.term) && after(&status)) {
             return false;
         }
+
         // Another election would void the vote that the leader has yet to send.
         let awaits_leader = after(&status) && self.awaited.waits().contains_key(&leader);
         if !awaits_leader {
@@ -139,6 +145,7 @@ impl Group {
                 return false;
             }
         }
+
         let mut changes = self.watch_status();
         let led = async {
             loop {
@@ -149,6 +156,7 @@ impl Group {
             }
         };
         drop(tokio::time::timeout(CALL_MAX / 4, led).await);
+
         let status = self.status();
         status.is_leader && after(&status)
     }

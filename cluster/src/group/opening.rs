@@ -178,6 +178,7 @@ async fn repair_vote(
     if lossy && !is_alone {
         return Err(GroupError::DataLost { group });
     }
+
     if start == StartMode::Bootstrap
         && log.last().is_none()
         && machine.applied().is_none()
@@ -227,6 +228,7 @@ impl RunningCore<'_> {
     async fn elect_sole_member(self) -> Result<(), GroupError> {
         let Self { node_id, id, start, raft, machine, log, resumed } = self;
         let core_error = |reason: String| GroupError::Core { group: id, reason };
+
         let initialized = raft.is_initialized().await.map_err(|error| core_error(error.to_string()))?;
         if !initialized && start == StartMode::Bootstrap {
             let members = BTreeMap::from([(node_id, BasicNode::default())]);
@@ -238,9 +240,11 @@ impl RunningCore<'_> {
         } else if resumed.is_none() {
             raft.trigger().elect().await.map_err(|error| core_error(error.to_string()))?;
         }
+
         raft.runtime_config().elect(true);
         let leads = raft.wait(None).current_leader(node_id, "leads").await;
         let term = leads.map_err(|error| core_error(error.to_string()))?.current_term;
+
         let mut progress = machine.progress();
         let own =
             |applied: &Option<LogId>| has_applied_own_entry(*applied, LeaderTerm { term, node: node_id }, resumed);

@@ -22,6 +22,7 @@ pub(super) async fn replay(
         Some(bytes) => Some(AppliedState::decode(bytes).map_err(|_| GroupError::Position { group })?),
         None => None,
     };
+
     let applied = state.as_ref().and_then(|state| state.applied).map(|id| id.index);
     let purged = log.gone().map(|id| id.index);
     if let Some(purged) = purged.filter(|_| applied < purged) {
@@ -36,12 +37,14 @@ pub(super) async fn replay(
         );
         return skip_lost_entries(context, log, restored).await;
     }
+
     let machine = StateMachineDriver::new(restored.machine, state, context.metrics.clone(), Arc::clone(&context.clock));
     let Some(committed) = log.hard_state().committed.map(|id| id.index) else { return Ok(machine) };
     let from = applied.map_or(0, |applied| applied + 1);
     if from > committed {
         return Ok(machine);
     }
+
     let _permit = context.replays.acquire().await;
     let (log, replaying) = (log.clone(), Arc::clone(&machine));
     let replayed = pharos_blocking::spawn(move || replay_range(&log, &replaying, from, committed)).await;
@@ -86,10 +89,12 @@ pub(super) fn replay_range(
             entries.push(from_entry(entry).map_err(|error| GroupError::Apply { group, reason: error.to_string() })?);
             next += 1;
         }
+
         if entries.is_empty() {
             return Err(GroupError::Apply { group, reason: format!("entry {next} is missing from the log") });
         }
         machine.apply(entries);
     }
+
     Ok(next - from)
 }

@@ -182,10 +182,12 @@ impl Group {
         if !status.is_leader || self.is_ended() {
             return None;
         }
+
         let is_stable = status.voters.len() == 1 && self.members_committed();
         let members = status.all_voters().into_iter().chain(status.learners.iter().copied());
         let match_index = members.filter_map(|node| Some((node, self.matched(node)?.index))).collect();
         let behind = self.backlogs.lock().iter().filter_map(|(node, of)| Some((*node, of.backlog()?))).collect();
+
         Some(GroupReport {
             leader: self.node_id,
             term: status.term,

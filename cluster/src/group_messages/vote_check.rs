@@ -62,6 +62,7 @@ pub(crate) fn decode_vote_checks(bytes: &[u8]) -> Result<Vec<VoteCheck>, Malform
 pub(crate) fn encode_votes_checked(checked: impl ExactSizeIterator<Item = VoteChecked>) -> Bytes {
     let mut out = vec![VERSION];
     put_len32(&mut out, checked.len());
+
     for checked in checked {
         match checked {
             VoteChecked::Unconfirmed => out.push(UNCONFIRMED),
@@ -81,6 +82,7 @@ pub(crate) fn encode_votes_checked(checked: impl ExactSizeIterator<Item = VoteCh
             }
         }
     }
+
     Bytes::from(out)
 }
 

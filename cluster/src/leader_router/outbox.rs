@@ -74,6 +74,7 @@ impl Outbox {
             waiting.push(request);
             return (call.clone(), waiting.len() - 1);
         }
+
         let waiting = Arc::new(Mutex::new(Some(vec![request])));
         let (router, requests) = (Arc::clone(&self.router), Arc::clone(&waiting));
         let responses = async move {
@@ -86,6 +87,7 @@ impl Outbox {
                 |error| CallError::NoResponse { node, reason: format!("its response is invalid: {error}") };
             decode_list(&response).map(Arc::from).map_err(unreadable)
         };
+
         let call = Call { waiting, responses: responses.boxed().shared() };
         calls.insert(node, call.clone());
         (call, 0)

@@ -56,6 +56,7 @@ pub(super) async fn announce(node: Arc<RaftNode>, addresses: NodeAddresses, cloc
                 }
             }
         }
+
         if topology.changed().await.is_err() {
             return;
         }
@@ -108,6 +109,7 @@ impl AddressRefresher {
         queried.dedup();
         queried.retain(|address| address != own);
         random.shuffle(&mut queried);
+
         let cluster = self.node.cluster();
         let me = introduction_of(&self.flags, self.node.node_id(), Some(cluster.id.clone()));
         let me = &me;
@@ -115,6 +117,7 @@ impl AddressRefresher {
         let responses = queried.into_iter().map(|address| async move { self.network.probe(&address, me).await });
         let responses: Vec<_> = stream::iter(responses).buffer_unordered(CONCURRENT_REQUESTS_MAX).collect().await;
         let mut responses: Vec<_> = responses.into_iter().flatten().collect();
+
         // The last response of a node counts. One that is still at its recorded address wins over a copy of its disk.
         responses.sort_by_key(|response| known.members.get(&response.node) == Some(&response.address));
         for response in responses {

@@ -110,6 +110,7 @@ fn admitted(steps: Vec<Step>, in_flight: impl Iterator<Item = Step>) -> Vec<Step
             *by_node.entry(node).or_default() += 1;
         }
     }
+
     let mut is_within_limits = |step: &Step| {
         let of_node = node(step).map(|node| by_node.entry(node).or_default());
         if all >= STEPS_AT_ONCE || of_node.as_ref().is_some_and(|count| **count >= STEPS_PER_NODE_MAX) {
@@ -129,6 +130,7 @@ impl ControllerLoop {
         let mut in_flight = InFlightSteps::default();
         let mut costs = KnownCosts::default();
         let mut stepped = false;
+
         loop {
             in_flight.pause(pause, stepped).await;
             stepped = false;
@@ -155,6 +157,7 @@ impl ControllerLoop {
             self.handle_divergences(&divergences).await;
             Ok::<_, crate::meta::MetaError>((topology, observed))
         };
+
         // Steps that finish while the reports are being collected still count as in flight, because the reports may
         // predate them.
         let before: Vec<Step> = in_flight.steps.values().cloned().collect();
@@ -167,9 +170,11 @@ impl ControllerLoop {
                 return (Vec::new(), stepped);
             }
         };
+
         costs.complete(&mut observed);
         let steps = controller::plan_steps(&topology, &observed, &self.limits, &before);
         self.metrics.rounds.inc();
+
         let decided = steps.len();
         let steps = admitted(steps, in_flight.steps.values().cloned());
         self.metrics.steps_deferred.inc_by((decided - steps.len()) as u64);
@@ -235,6 +240,7 @@ impl ControllerLoop {
             }
             _ => return Err("the step is not a metadata change".to_owned()),
         };
+
         let placed = meta.change_placement(*partition, *epoch, change).await;
         placed.map(drop).map_err(|error| error.to_string())
     }

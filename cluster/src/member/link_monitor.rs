@@ -41,6 +41,7 @@ impl LinkMonitor {
         let mut probe_ticks = pharos_tick::ticks(PROBE_INTERVAL);
         let mut probes = FuturesUnordered::new();
         let mut delays = CpuDelay::default();
+
         loop {
             tokio::select! {
                 biased;

@@ -78,6 +78,7 @@ impl JoinHandler for PeerService {
                 MemberChange::PutQuery { node: spec(http, zone), replaces }
             }
         };
+
         if let MemberChange::Put { replaces: Some(old), .. } = &change
             && let Some(address) = self.book.moved_to(*old)
         {
@@ -85,8 +86,10 @@ impl JoinHandler for PeerService {
                 "node {old} has moved from this address to {address}, which is not recorded yet"
             )));
         }
+
         let node = self.node()?;
         node.meta().change_members(change, self.clock.now_ms()).await.map_err(|error| rejected(with_causes(&error)))?;
+
         let topology = node.meta().read_topology().await.map_err(|error| rejected(with_causes(&error)))?;
         let cluster = topology.cluster.clone().ok_or_else(|| rejected("the cluster is not created yet"))?;
         let KnownMembers { revision, members, .. } = self.book.known();

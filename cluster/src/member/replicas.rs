@@ -18,6 +18,7 @@ pub(super) async fn reconcile_replicas(node: Arc<RaftNode>, every: Duration) {
         let now = topology.take_latest();
         let placed = (0..).map(PartitionId).zip(&now.placement);
         let own = placed.filter(|(_, placed)| placed.includes(node.node_id())).map(|(partition, _)| partition);
+
         if now.current_members().count() > 1
             && let Err(error) = node.record_other_members()
         {
@@ -26,12 +27,14 @@ pub(super) async fn reconcile_replicas(node: Arc<RaftNode>, every: Duration) {
         if let Err(error) = node.note_protocol() {
             warn!(error = &error as &dyn std::error::Error, "cannot write node.json, retrying");
         }
+
         let damaged = node.damaged_replicas();
         for partition in own.filter(|partition| node.replica(*partition).is_none() && !damaged.contains(partition)) {
             if let Err(error) = node.open_replica(partition).await {
                 warn!(%partition, error = &error as &dyn std::error::Error, "cannot open a replica, retrying");
             }
         }
+
         // The metadata group has stopped, so the node is shutting down.
         if let Ok(Err(_)) = tokio::time::timeout_at(pharos_tick::next_tick(every), topology.changed()).await {
             return;

@@ -77,6 +77,7 @@ impl ReportCollector {
             for (group, report) in report.leads {
                 add(&mut observed, GroupId(group), report);
             }
+
             let network_slow = excluded.contains(&node);
             // An older release reports only that it accepts no leadership, for which its disk is the other reason.
             let is_old = !Feature::StopLeases.is_in(report.protocol);
@@ -99,6 +100,7 @@ impl ReportCollector {
                 },
             );
         }
+
         // The leader of an earlier generation may not know yet that its partition was restarted.
         observed.partitions.retain(|id, report| Generation::of_term(report.term) >= topology.generation(*id));
         (observed, divergences)

@@ -68,10 +68,12 @@ pub(super) async fn start(
         }
         started => return started,
     };
+
     let through = other_addresses(&book, &options.flags);
     if through.is_empty() {
         return Err(error.into());
     }
+
     error!(
         error = &error as &dyn std::error::Error,
         "metadata on this node is missing or damaged: rejoining with a new node id, and copying its data from other nodes. Check the disk, no other action is needed"
@@ -253,12 +255,14 @@ impl MemberStarter<'_> {
         let flags = self.flags;
         let mut requested: usize = 0;
         let begun = tokio::time::Instant::now();
+
         loop {
             // A node that rejoins under a new id has `join` set, and never bootstraps.
             let decision = match self.options.times.alone_after.filter(|_| flags.join.is_empty()) {
                 Some(alone_after) => self.decide_merging(state, begun, alone_after).await?,
                 None => decide(state, flags, &self.probe(state).await?),
             };
+
             match decision {
                 Decision::Reject { reason } => return Err(MemberError::Refused { reason }),
                 Decision::Bootstrap => return Ok(StartOutcome::Bootstrap),
@@ -277,6 +281,7 @@ impl MemberStarter<'_> {
                     }
                 }
             }
+
             tokio::time::sleep(jittered(self.options.times.probe, random)).await;
         }
     }
@@ -294,12 +299,14 @@ impl MemberStarter<'_> {
             let survey = survey(self.network, &me, flags.initial_nodes.iter().cloned().collect()).await;
             return Ok(merging::decide(flags, &survey, begun.elapsed(), alone_after));
         };
+
         if !name.is_empty() && *name != flags.name {
             let reason = format!(
                 "the storage path belongs to a cluster with --cluster.label={name}: use that label, or another, empty --storage.path"
             );
             return Ok(Decision::Reject { reason });
         }
+
         let mut probes = self.probe(state).await?;
         probes.retain(
             |probe| matches!(&probe.response, Some(ProbeResponse::InCluster(member)) if member.cluster == *cluster),
@@ -314,6 +321,7 @@ impl MemberStarter<'_> {
             OwnState::Fresh => None,
             OwnState::Member { cluster, .. } => Some(cluster.clone()),
         };
+
         let me = introduction_of(&self.options.flags, self.own, cluster.clone());
         let me = &me;
         let requests = addresses(self.flags).into_iter().map(str::to_owned).map(|address| async move {
@@ -321,6 +329,7 @@ impl MemberStarter<'_> {
             (address, response)
         });
         let responses: Vec<_> = stream::iter(requests).buffer_unordered(PROBES_AT_ONCE).collect().await;
+
         let mut probes = Vec::new();
         for (address, response) in responses {
             let response = match response {
@@ -341,6 +350,7 @@ impl MemberStarter<'_> {
             };
             probes.push(Probe { address, response });
         }
+
         Ok(probes)
     }
 
@@ -356,12 +366,14 @@ impl MemberStarter<'_> {
         } else {
             Application::Storage(application)
         };
+
         let timeout = self.options.times.admission;
         let response = self.network.request_join(&via, &me, messages::encode(&application), timeout).await;
         let admission = match response {
             Ok(response) => messages::decode::<JoinResponse>(&response).map_err(|error| error.to_string()),
             Err(error) => Err(error.to_string()),
         };
+
         match admission {
             Ok(admission) => {
                 let members = admission.members.iter().cloned().collect();
@@ -414,6 +426,7 @@ impl MemberStarter<'_> {
         if let StartOutcome::Joined(admission) = entry {
             options.partitions = admission.cluster.partitions;
         }
+
         options.cluster = ClusterOptions {
             peers: Arc::clone(self.network) as Arc<dyn Peers>,
             service: Arc::clone(groups),

@@ -75,6 +75,7 @@ fn check_drop(
     if named {
         return Err(format!("partition {partition} belongs on this node"));
     }
+
     let Some(group) = node.replica(partition) else { return Ok(()) };
     if group.config() > config {
         return Err(format!("the step for partition {partition} is outdated: its members have changed since"));

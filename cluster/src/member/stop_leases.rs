@@ -52,6 +52,7 @@ impl StopLeases {
         if status.metadata.voters.is_empty() {
             status.metadata.voters = node.meta_group().status().all_voters().into_iter().map(NodeName::from).collect();
         }
+
         if let Some(obstacle) = status.stop_obstacle(&own) {
             return Err(obstacle);
         }
@@ -66,10 +67,12 @@ impl StopLeases {
                 Err(format!("no lease was granted: {reason}"))
             };
         }
+
         // A renewal must not shorten what an earlier request was promised.
         let left_ms = self.remaining_ms(&topology).get(&node.node_id()).copied().unwrap_or(0);
         let duration_ms = left_ms.max(duration.min(STOP_LEASE_MAX).as_millis() as u64);
         let lease = StopLease { revision: topology.revision + 1, process: self.process, duration_ms };
+
         let grant = meta.change_stop_lease(LeaseChange::Grant { node: node.node_id(), lease });
         let granted = within(duration.min(META_WAIT_MAX), grant).await;
         granted.map_err(|reason| format!("no lease was granted: {reason}"))?;
@@ -85,6 +88,7 @@ impl StopLeases {
             let topology = changes.take_latest();
             let is_kept = |revision: u64| topology.stop_leases.values().any(|lease| lease.revision == revision);
             self.first_seen.lock().retain(|revision, _| *revision > topology.revision || is_kept(*revision));
+
             let remaining = self.remaining_ms(&topology);
             for (&holder, lease) in &topology.stop_leases {
                 let has_expired = !remaining.contains_key(&holder) && node.meta_group().status().is_leader;
@@ -96,6 +100,7 @@ impl StopLeases {
                     }
                 }
             }
+
             // The metadata group has stopped, so the node is shutting down.
             if let Ok(Err(_)) = tokio::time::timeout_at(pharos_tick::next_tick(interval), changes.changed()).await {
                 return;

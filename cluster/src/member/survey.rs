@@ -28,15 +28,18 @@ pub(super) async fn survey(network: &Network, me: &Introduction, peers: BTreeSet
             |it: &&SocketAddr| addresses.iter().any(|other| other != *it && other.is_ipv4() == it.is_ipv4());
         queried.extend(addresses.iter().filter(is_one_of_several).map(ToString::to_string));
     }
+
     let mut responses = probe(network, me, queried).await;
     let is_silent = |peer: &String| *peer != me.address && responses.get(peer).is_some_and(Option::is_none);
     let silent = peers.into_iter().filter(is_silent).collect();
+
     // The list may name this node itself, under any name.
     let is_peer = |it: &Introduction| it.process != me.process && it.name == me.name;
     let named = responses.values().flatten().filter(|it| is_peer(it));
     let named = named.flat_map(|it| it.members.iter().map(|(_, address)| address).chain([&it.address]));
     let unqueried = named.filter(|address| !responses.contains_key(*address)).cloned().collect();
     responses.extend(probe(network, me, unqueried).await);
+
     // Members reach each other at their advertised addresses, so a response at another one is of no use.
     let usable = |(address, response): (String, Option<Introduction>)| {
         response.filter(|it| is_peer(it) && it.address == address)

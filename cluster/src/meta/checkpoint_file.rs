@@ -36,6 +36,7 @@ pub(super) fn write(
         Some(found) if found.raft_state == raft_state && found.content == content => {}
         _ => return Err(CheckpointError::Damaged { reason: "it reads back differently".to_owned() }),
     }
+
     match fs.rename(path, &previous(path)) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error.into()),
         // A crash between the two renames leaves only the previous checkpoint, which is sufficient together with the

@@ -244,6 +244,7 @@ impl MetaClient {
             PlacementChange::Prefer(leader) => Command::PreferLeader { partition, epoch, leader },
             PlacementChange::Restart(node) => Command::RestartPartition { partition, epoch, node },
         };
+
         match self.change(command).await? {
             CommandResult::Placed(placed) => Ok(placed),
             CommandResult::PlacedElsewhere(current) => Err(PlacementError::Conflict { current }),

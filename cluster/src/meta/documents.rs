@@ -119,6 +119,7 @@ impl Documents {
     ) -> Result<DocumentVersion, DocumentRejection> {
         check_name(name)?;
         let document = self.by_name.get(name);
+
         // Detect a retry by a caller that missed the first result. If the document has been changed since, the
         // timestamp must match too.
         let written = document.and_then(|document| document.version(expected.saturating_add(1)));
@@ -127,6 +128,7 @@ impl Documents {
             let same = written.content == content && written.rolled_back_to.is_none();
             same && (written.version == newest || written.at_ms == at_ms)
         });
+
         match repeated {
             Some(written) => Ok(written.clone()),
             None => self.add(name, expected, DocumentVersion { version: 0, at_ms, rolled_back_to: None, content }),
@@ -143,6 +145,7 @@ impl Documents {
     ) -> Result<DocumentVersion, DocumentRejection> {
         let Some(document) = self.by_name.get(name) else { return Err(DocumentRejection::Conflict(0)) };
         let current = document.current();
+
         let written = document.version(expected.saturating_add(1));
         let repeated = written.filter(|written| {
             written.rolled_back_to == Some(to) && (written.version == current.version || written.at_ms == at_ms)
@@ -150,6 +153,7 @@ impl Documents {
         if let Some(written) = repeated {
             return Ok(written.clone());
         }
+
         if current.version != expected {
             return Err(document.conflict(expected));
         }
@@ -160,6 +164,7 @@ impl Documents {
                 current.version
             )));
         };
+
         let content = old.content.clone();
         self.add(name, expected, DocumentVersion { version: 0, at_ms, rolled_back_to: Some(to), content })
     }
@@ -175,6 +180,7 @@ impl Documents {
             let conflict = |document: &Document| document.conflict(expected);
             return Err(self.by_name.get(name).map_or(DocumentRejection::Conflict(0), conflict));
         }
+
         if version.content.len() > DOCUMENT_BYTES_MAX {
             let bytes = version.content.len();
             return Err(DocumentRejection::Refused(format!(
@@ -184,6 +190,7 @@ impl Documents {
         if current == 0 && self.by_name.len() >= DOCUMENTS_MAX {
             return Err(DocumentRejection::Refused(format!("there are {DOCUMENTS_MAX} documents, which is the limit")));
         }
+
         let own = self.by_name.get(name);
         let others = self.bytes() - own.map_or(0, Document::bytes);
         let needed = own.map_or(0, |document| document.current().content.len()) + version.content.len();
@@ -192,9 +199,11 @@ impl Documents {
                 "all documents would take more than {DOCUMENTS_BYTES_MAX} bytes, old versions included: the others take {others}"
             )));
         }
+
         version.version = current + 1;
         let document = self.by_name.entry(name.to_owned()).or_insert_with(|| Document { versions: VecDeque::new() });
         document.versions.push_back(version.clone());
+
         // The previous version is never evicted, so that a rollback is always possible. The size check above has
         // reserved its space.
         while document.versions.len() > DOCUMENT_VERSIONS_MAX || others + document.bytes() > DOCUMENTS_BYTES_MAX {

@@ -94,6 +94,7 @@ impl Topology {
                 if self.is_voiding() {
                     self.abandon_next_era(number)?;
                 }
+
                 let next = self.next_era_mut(number)?;
                 if from_ms > next.era.from_ms {
                     (next.era.from_ms, next.is_fenced) = (from_ms, false);
@@ -229,6 +230,7 @@ fn check<'a>(founding: u16, eras: impl Iterator<Item = &'a Era>) -> Result<(), S
         let targets = || era.spread.iter().flat_map(|(tenant, targets)| targets.iter().map(move |it| (tenant, it)));
         let bytes =
             targets().map(|(tenant, it)| tenant.len() + it.job.len() + it.instance.as_ref().map_or(0, String::len));
+
         if number >= ERAS_MAX {
             return Err(format!("the cluster has reached the limit of {} changes of its partitions", ERAS_MAX - 1));
         } else if !(partitions..=PARTITIONS_MAX).contains(&era.partitions) {

@@ -58,6 +58,7 @@ impl Topology {
         if self.members.is_empty() {
             return Err("the cluster has no first member yet".to_owned());
         }
+
         let known = self.members.get(&id);
         if let Some(tombstone) = known.filter(|member| member.is_removed()) {
             return Err(removed(tombstone));
@@ -68,6 +69,7 @@ impl Topology {
         if replaces == Some(id) {
             return Err(format!("node {id} cannot replace itself"));
         }
+
         let others =
             || self.current_members().filter(|member| member.spec.id != id && Some(member.spec.id) != replaces);
         let taken = |address: &str, of: fn(&NodeSpec) -> &str| {
@@ -84,9 +86,11 @@ impl Topology {
         if let Some(reason) = taken.filter(|_| !may_share) {
             return Err(reason);
         }
+
         if known.is_some_and(|member| member.spec == spec) && replaces.is_none_or(|old| self.is_tombstone(old)) {
             return Ok(());
         }
+
         // Insert the new member before removing the old one, so that a cluster's only node can be replaced by force.
         let (state, since_ms) = known.map_or((new_state, at_ms), |member| (member.state, member.since_ms));
         let previous = self.members.insert(id, Member { spec, state, since_ms });
@@ -99,6 +103,7 @@ impl Topology {
             };
             return Err(reason);
         }
+
         self.next_revision();
         Ok(())
     }
@@ -135,6 +140,7 @@ impl Topology {
             self.next_revision();
             return Ok(());
         }
+
         if !self.active().any(|other| other.spec.id != id) {
             return Err(format!("node {id} is the last active one: the cluster would end"));
         }
@@ -142,6 +148,7 @@ impl Topology {
         if removed >= TOMBSTONES_MAX {
             return Err(format!("{removed} nodes were removed from this cluster, which is the limit"));
         }
+
         let lost = self.would_lose_quorum(id);
         if !force && let Some(first) = lost.first() {
             return Err(format!(
@@ -151,6 +158,7 @@ impl Topology {
                 lost.len()
             ));
         }
+
         self.change_state(id, MemberState::Removed, at_ms);
         Ok(())
     }

@@ -31,6 +31,7 @@ impl Topology {
             Some(_) => return Err(PlacementRejection::Conflict),
             None => (),
         }
+
         let ReplicaMove { add, remove } = moving;
         if (add.is_none() && remove.is_none()) || !self.move_fits(placed, moving) {
             let replicas: Vec<String> = placed.replicas.iter().map(|node| node.to_string()).collect();
@@ -45,6 +46,7 @@ impl Topology {
         if let Some(node) = add.filter(|node| self.stop_leases.contains_key(node)) {
             return Err(PlacementRejection::Refused(format!("node {node} has permission to stop")));
         }
+
         self.change_placement(partition, |placed| placed.replica_move = Some(moving));
         Ok(())
     }
@@ -84,6 +86,7 @@ impl Topology {
         if placed.epoch != epoch || placed.replica_move != Some(moving) {
             return Err(PlacementRejection::Conflict);
         }
+
         let replicas = if finish { placed.after_move() } else { placed.replicas.clone() };
         self.change_placement(partition, |placed| {
             (placed.epoch, placed.replicas, placed.replica_move) = (epoch + 1, replicas, None);
@@ -105,6 +108,7 @@ impl Topology {
         if placed.epoch != epoch || placed.replica_move.is_some() {
             return Err(PlacementRejection::Conflict);
         }
+
         let Some(at) = placed.replicas.iter().position(|node| *node == leader) else {
             return Err(PlacementRejection::Refused(format!("node {leader} has no replica of partition {partition}")));
         };

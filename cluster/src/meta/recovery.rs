@@ -41,6 +41,7 @@ impl Topology {
         if placed.epoch != epoch {
             return Err(PlacementRejection::Conflict);
         }
+
         if !self.has_lost_quorum(placed) {
             return refused(format!("partition {partition} has not lost its quorum"));
         }
@@ -50,6 +51,7 @@ impl Topology {
         let Some(generation) = placed.generation.next() else {
             return refused(format!("partition {partition} was restarted {} times, which is the limit", u16::MAX));
         };
+
         self.change_placement(partition, |placed| restart(placed, node, generation));
         self.void_fences();
         Ok(())
@@ -68,6 +70,7 @@ impl Topology {
         if let Some(cluster) = &mut self.cluster {
             cluster.id.clone_from(&takeover.cluster_id);
         }
+
         // The survivor may not have applied its own admission. It announces its addresses when it starts.
         if let Entry::Vacant(entry) = self.members.entry(survivor) {
             let spec = NodeSpec { id: survivor, peer: String::new(), http: String::new(), zone: String::new() };
@@ -80,6 +83,7 @@ impl Topology {
                 (member.state, member.since_ms) = (state, at_ms);
             }
         }
+
         let revision = self.next_revision();
         let partitions = self.placement.len().max(self.partitions_in_use().into());
         self.placement.resize_with(partitions, PartitionPlacement::default);
@@ -87,6 +91,7 @@ impl Topology {
             restart(placed, survivor, generation);
             placed.revision = revision;
         }
+
         self.void_fences();
         // Older releases do not know generations.
         self.raised_to = Some(PROTOCOL);

@@ -29,6 +29,7 @@ impl Topology {
         if is_id && name.len() == ID_DIGITS {
             return name.parse().map_err(|_| ResolveError::Unknown { name: name.to_owned() });
         }
+
         let lower = name.to_ascii_lowercase();
         let addresses =
             |member: &Member| [&member.spec.peer, &member.spec.http].map(|address| address.to_ascii_lowercase());
@@ -39,10 +40,12 @@ impl Topology {
         let of = |holds: &dyn Fn(&Member) -> bool| -> Vec<NodeId> {
             self.current_members().filter(|member| holds(member)).map(|member| member.spec.id).collect()
         };
+
         let mut found = of(&has_address);
         if found.is_empty() {
             found = of(&begins);
         }
+
         match found[..] {
             [] => Err(ResolveError::Unknown { name: name.to_owned() }),
             [node] => Ok(node),

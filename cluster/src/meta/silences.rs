@@ -85,10 +85,12 @@ impl Silences {
         if self.has(writes) {
             return Ok(());
         }
+
         let version = |id: &str| self.get(id).map_or(0, |silence| silence.version);
         if let Some((id, _)) = writes.iter().find(|(id, write)| version(id) != write.expected) {
             return Err(SilenceRejection::Conflict(id.clone(), version(id)));
         }
+
         let stays =
             |id: &str, silence: &SilenceText| silence.keep_until_ms >= forget_before_ms && !writes.contains_key(id);
         let others = self.iter().filter(|(id, silence)| stays(id, silence));
@@ -98,6 +100,7 @@ impl Silences {
         for (id, content_bytes) in others.chain(written) {
             (silences, bytes) = (silences + 1, bytes + id.len() + content_bytes);
         }
+
         let reason = if silences > SILENCES_MAX {
             format!("there are {} silences, no more than {SILENCES_MAX} are kept", self.len())
         } else if bytes > SILENCES_BYTES_MAX {

@@ -189,6 +189,7 @@ impl State {
                 "cluster name of {bytes} bytes, the limit is {CLUSTER_NAME_BYTES_MAX}"
             ));
         }
+
         let topology = Arc::make_mut(&mut self.topology);
         let name = cluster.name.clone();
         let bootstrapped = topology.cluster.get_or_insert(cluster);
@@ -196,6 +197,7 @@ impl State {
             bootstrapped.name = name;
         }
         let bootstrapped = bootstrapped.clone();
+
         if let Some(first_member) = first_member {
             topology.bootstrap(first_member.node, first_member.at_ms);
         }
@@ -243,6 +245,7 @@ impl State {
         if wanted.version <= self.deletions.version_floor(&tenant) {
             return CommandResult::Refused(format!("tenant {tenant} has been deleted"));
         }
+
         let key = (partition, tenant);
         let current = self.manifests.get(&key);
         // Treat a retry of a swap that has already been applied as a success. The caller missed the first result.
@@ -255,6 +258,7 @@ impl State {
         if current.is_none() && !self.layouts.allows_manifest(&key.1, partition, partitions) {
             return CommandResult::Refused(format!("tenant {} is not registered in partition {partition}", key.1));
         }
+
         self.manifests.insert(key, wanted.clone());
         CommandResult::Swapped(wanted)
     }
@@ -324,6 +328,7 @@ impl State {
             let version = document.version;
             return Err(damaged(format!("version {version}, this program knows those up to {DOCUMENT_VERSION}")));
         }
+
         let members = document.members.into_iter().map(|member| (member.spec.id, member)).collect();
         let topology = Topology {
             cluster: document.cluster,
@@ -340,6 +345,7 @@ impl State {
         {
             return Err(damaged(reason));
         }
+
         let manifests = document.manifests.into_iter().map(|row| ((row.partition, row.tenant), row.pointer)).collect();
         let partitions = topology.partitions_in_use();
         let store = document.store;

@@ -54,11 +54,13 @@ impl MetaStateMachine {
         if let Some(parent) = dir.parent() {
             fs.sync_dir(parent)?;
         }
+
         let path = dir.join("checkpoint");
         let (state, raft_state) = match checkpoint_file::newest(&*fs, &path)? {
             Some(found) => (State::from_json(&found.content)?, Some(found.raft_state)),
             None => (State::default(), None),
         };
+
         let topology = watch::Sender::new(Arc::clone(&state.topology));
         let documents = watch::Sender::new(Arc::clone(&state.documents));
         let silences = watch::Sender::new(Arc::clone(&state.silences));
@@ -78,6 +80,7 @@ impl MetaStateMachine {
             tenant_configs,
             metrics,
         };
+
         machine.count();
         machine.publish(&machine.state.read());
         Ok((machine, raft_state))

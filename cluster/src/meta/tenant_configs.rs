@@ -98,6 +98,7 @@ impl TenantConfigs {
         if after == *before {
             return Ok(());
         }
+
         self.check_growth(before.bytes(), after.bytes()).map_err(SilenceRejection::Refused)?;
         let items = before.groups().count().abs_diff(after.groups().count()).max(silences).max(1);
         (self.revision, self.at_ms) = (self.revision.saturating_add(items as u64), self.at_ms.max(at_ms));
@@ -105,6 +106,7 @@ impl TenantConfigs {
         if after.alertmanager != before.alertmanager {
             after.alertmanager_revision = self.revision;
         }
+
         if after.bytes() == 0 {
             self.tenants.remove(&tenant);
         } else {

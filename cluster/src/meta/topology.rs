@@ -232,6 +232,7 @@ impl Topology {
                 self.protocol()
             ));
         }
+
         let partitions = self.cluster.as_ref().map_or(0, |cluster| usize::from(cluster.partitions));
         let expected = if self.members.is_empty() { 0 } else { partitions };
         if self.eras.is_empty() && self.next_era.is_none() && self.placement.len() != expected {
@@ -240,6 +241,7 @@ impl Topology {
         if let Err(reason) = self.check_eras() {
             return Some(reason);
         }
+
         let wrong = |(at, placed): (usize, &PartitionPlacement)| {
             let reason = self.invalid_placement(placed)?;
             Some(format!("placement of partition {at}: {reason}"))

@@ -29,6 +29,7 @@ impl RaftNode {
             if last_led_at.elapsed() >= LEADERLESS_WAIT_MAX || self.health().disk_error.is_some() {
                 return false;
             }
+
             for (group, index) in self.reads.read_indexes(Vec::from_iter(behind), LEADERLESS_WAIT_MAX).await {
                 if let Ok(index) = index {
                     // The target never rises, so that new writes cannot keep a replica from reaching it.
@@ -36,6 +37,7 @@ impl RaftNode {
                     last_led_at = Instant::now();
                 }
             }
+
             if !self.groups_behind(&targets).is_empty() {
                 sleep(POLL_INTERVAL).await;
             }

@@ -36,9 +36,11 @@ impl Checkpointer {
                 _ = tick.tick() => {}
                 _ = stopping.wait_for(|stopping| *stopping) => return,
             }
+
             let groups = self.groups.all();
             last.retain(|id, _| groups.iter().any(|group| group.id() == *id));
             self.trim(&groups).await;
+
             // Limit each tick to as many checkpoints as there are groups, so that a checkpoint that frees no space is
             // not repeated endlessly.
             for _ in 0..groups.len() {
@@ -48,6 +50,7 @@ impl Checkpointer {
                     _ = stopping.wait_for(|stopping| *stopping) => return,
                 };
                 self.trim(std::slice::from_ref(&due)).await;
+
                 let now = self.clock.monotonic();
                 let last = last.entry(due.id()).or_insert(LastCheckpoint::at(now));
                 match made {
@@ -90,6 +93,7 @@ impl Checkpointer {
         // tick.
         let is_open = |group: &&Arc<Group>| self.groups.get(group.id()).is_some_and(|open| Arc::ptr_eq(&open, group));
         let groups: Vec<&Arc<Group>> = groups.iter().filter(is_open).collect();
+
         let load = |group: &&Arc<Group>| {
             // A newly opened group is treated as if it had a recent checkpoint.
             let head_start = head_start(self.policy.age_max, self.own, group.id());
@@ -106,6 +110,7 @@ impl Checkpointer {
             }
         };
         let loads: Vec<GroupLoad> = groups.iter().map(load).collect();
+
         // On a full disk, treat the WAL as over its size limit.
         let log_bytes = if is_short { u64::MAX } else { self.bytes_since_oldest(&loads) };
         next_due(&loads, log_bytes, &self.policy).map(|at| Arc::clone(groups[at]))

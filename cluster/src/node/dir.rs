@@ -128,6 +128,7 @@ impl NodeDir {
             io::ErrorKind::WouldBlock => DirError::Locked { dir: dir.to_owned(), lock: lock_path.clone() },
             _ => io_error(&lock_path, error),
         })?;
+
         let (named, copied) = [NAME_FILE, COPY_FILE].map(|name| read_identity(&*fs, &dir.join(name))).into();
         let mut dir = Self { fs, path: dir.to_owned(), identity: None, _lock: lock };
         match (named, copied) {
@@ -146,6 +147,7 @@ impl NodeDir {
                 }
             }
         }
+
         if dir.identity.is_none() && dir.has_log() {
             return Err(DirError::NoName { dir: dir.path, name: NAME_FILE });
         }

@@ -50,6 +50,7 @@ impl DiskMonitor {
             speed.sample(latency, grace, now);
             (was_slow, *speed)
         };
+
         match (was_slow, speed.is_slow()) {
             (false, true) => {
                 warn!(?latency, "the disk is slow: this node gives up its leaderships if others are faster")
@@ -57,6 +58,7 @@ impl DiskMonitor {
             (true, false) => info!("the disk is fast again"),
             _ => {}
         }
+
         self.slow.set(i64::from(speed.is_slow()));
         if speed.is_suspect() {
             self.log.probe_if_idle();

@@ -158,6 +158,7 @@ fn context(node_id: NodeId, log: Arc<Log>, had_others: bool, options: &NodeOptio
         let placed = topology.as_ref().and_then(|topology| topology.placement.get(usize::from(partition.0)));
         placed.is_none_or(|placed| placed.replicas == [node_id] && placed.replica_move.is_none())
     };
+
     GroupContext {
         log,
         is_sole: Arc::new(is_sole),
@@ -213,6 +214,7 @@ fn monitor(
         statuses,
         metrics: context.metrics.clone(),
     });
+
     let stops = stopping.subscribe();
     let watching = supervisor.run("elections", Need::Vital, move || Arc::clone(&monitor).run(stops.clone()));
     (tokio::spawn(watching), known)
@@ -289,10 +291,12 @@ impl NodeOpener<'_> {
         let fresh = Cluster { id, name: self.options.cluster.name.clone(), partitions: requested };
         let node = self.options.cluster.addresses.spec(self.context.node_id);
         let first = FirstMember { node, at_ms: self.options.clock.now_ms() };
+
         let cluster = meta.bootstrap(fresh, first).await?;
         if cluster.partitions != requested {
             return Err(NodeError::Partitions { stored: cluster.partitions, requested });
         }
+
         let newest = self.options.cluster.spoken.newest;
         if newest <= meta.topology().latest().protocol() {
             return Ok(cluster);
@@ -320,6 +324,7 @@ impl NodeOpener<'_> {
                 }
             }
         };
+
         tokio::select! {
             named = tokio::time::timeout(waited, named) => named.unwrap_or(Err(NodeError::JoinTimeout { waited })),
             // If the WAL fails in the meantime, the metadata will never arrive.
@@ -336,6 +341,7 @@ impl NodeOpener<'_> {
     ) -> Result<Vec<PartitionId>, NodeError> {
         let opening =
             partitions.map(|at| async move { (at, open_partition(self.context, at, start, self.open).await) });
+
         let mut damaged = Vec::new();
         let mut failed = None;
         for (partition, opened) in join_all(opening).await {

@@ -38,6 +38,7 @@ impl RaftNode {
         if let Some(group) = self.groups.remove(id) {
             group.close(self.drain_max).await;
         }
+
         // Drop the Raft log first, because a log without its store could not be reopened.
         let damaged = self.context.log.damage().has(id);
         // Write the drop record even if nothing is left of a damaged log, because it stores the configuration at which
@@ -45,12 +46,14 @@ impl RaftNode {
         if damaged || self.context.log.groups().contains(&id) {
             drop_log(&self.context.log.group(id), config).await?;
         }
+
         self.remove_store(partition).await?;
         if damaged {
             let log = Arc::clone(&self.context.log);
             let forgotten = blocking(move || log.clear_damaged(id)).await?;
             forgotten.map_err(|source| NodeError::Damage { source })?;
         }
+
         let unreadable = self.unreadable.lock().remove(&partition);
         let outvoted = self.outvoted.lock().remove(&partition).is_some();
         if damaged || unreadable || outvoted {

@@ -204,10 +204,12 @@ impl Survivor {
             let removed = blocking(move || remove(partition)).await?;
             removed.map_err(|source| NodeError::RemoveStore { partition, source })?;
         }
+
         let restored = blocking(move || open(partition)).await?;
         let restored = restored.map_err(|source| NodeError::Store { partition, source })?;
         let log = self.log.group(group_of(partition));
         let replica = StoppedReplica::open(log, restored, self.metrics.raft.clone(), Arc::clone(&self.clock))?;
+
         replica.apply_whole_log().await?;
         prepare(replica.machine(), replica.applied()).await.map_err(|source| NodeError::Store { partition, source })?;
         replica.restart(self.node_id, generation).await?;

@@ -30,10 +30,12 @@ impl Assignment {
         let zones: Vec<&str> = hosts.values().copied().collect::<BTreeSet<_>>().into_iter().collect();
         let position = |zone: &str| zones.binary_search(&zone).expect("every host's zone is among the zones");
         let zone_of: Vec<usize> = hosts.values().map(|zone| position(zone)).collect();
+
         let replication_factor = replication_factor.min(nodes.len());
         let known = |replicas: &Replicas| replicas.iter().filter_map(|node| nodes.binary_search(node).ok()).collect();
         let mut before: Vec<Vec<usize>> = current.iter().take(partitions.into()).map(known).collect();
         before.resize(partitions.into(), Vec::new());
+
         Self {
             zone_max: zone_max(&zone_of, zones.len(), replication_factor),
             replication_factor,
@@ -64,6 +66,7 @@ impl Assignment {
         let replicas = self.replication_factor * self.held.len();
         let mean = replicas.checked_div(self.nodes.len()).unwrap_or(0);
         let bound = replicas.div_ceil(self.nodes.len().max(1));
+
         for partition in 0..self.held.len() {
             while self.held[partition].len() < self.replication_factor {
                 let class = |node: usize| match self.holds[node].len() {
@@ -100,6 +103,7 @@ impl Assignment {
                 leads[*leader].insert(partition);
             }
         }
+
         let loads = |leads: &[BTreeSet<usize>]| leads.iter().map(BTreeSet::len).collect::<Vec<_>>();
         let best = |leads: &[BTreeSet<usize>], from: usize, to: usize| {
             let can = leads[from].iter().copied().filter(|partition| self.holds[to].contains(partition));
@@ -111,6 +115,7 @@ impl Assignment {
                 leads[to].insert(partition);
             }
         }
+
         for (node, partitions) in leads.iter().enumerate() {
             for partition in partitions {
                 let held = &mut self.held[*partition];
@@ -118,6 +123,7 @@ impl Assignment {
                 held.insert(0, node);
             }
         }
+
         let named = |held: &Vec<usize>| held.iter().map(|node| self.nodes[*node]).collect();
         self.held.iter().map(named).collect()
     }

@@ -30,6 +30,7 @@ fn from(source: usize, loads: &[usize], best: impl Fn(usize, usize) -> Option<us
         let mut fresh: Vec<usize> = (0..loads.len()).filter(|to| *to != source && reached_by[*to].is_none()).collect();
         // The emptiest node usually ends the path, which spares a large cluster the search of all others.
         fresh.sort_by_key(|to| loads[*to]);
+
         let mut found: Vec<usize> = Vec::new();
         for to in fresh {
             let Some(partition) = best(from, to) else { continue };
@@ -39,6 +40,7 @@ fn from(source: usize, loads: &[usize], best: impl Fn(usize, usize) -> Option<us
             }
             found.push(to);
         }
+
         found.sort_unstable();
         queue.extend(found);
     }

@@ -73,6 +73,7 @@ impl Queue {
         if bytes > max {
             return Err(ProposeError::TooLarge { bytes, max });
         }
+
         let (response, completed) = oneshot::channel();
         let mut state = self.state.lock();
         if state.closed {
@@ -82,6 +83,7 @@ impl Queue {
         if commands >= self.options.queue_commands_max || state.bytes + bytes > self.options.queue_bytes_max {
             return Err(ProposeError::Overloaded { commands, bytes: state.bytes });
         }
+
         let id = state.next_ticket;
         state.next_ticket += 1;
         state.bytes += bytes;
@@ -91,12 +93,14 @@ impl Queue {
         if sooner {
             state.due = Some(due);
         }
+
         // The worker sleeps until the due time that it last saw or until an entry completes, so wake it if this command
         // makes the entry due earlier.
         let batch_bytes = self.options.batch_bytes_min;
         let fills_batch = state.bytes >= batch_bytes && state.bytes - bytes < batch_bytes;
         let wakes = sooner || fills_batch || self.fills_entry(&state);
         drop(state);
+
         self.metrics.proposals.inc();
         self.metrics.queued_proposals.inc();
         self.metrics.queued_bytes.add(bytes as i64);
@@ -127,6 +131,7 @@ impl Queue {
         if !left.is_zero() && !state.closed && !self.fills_entry(&state) {
             return Next::Wait(left);
         }
+
         let mut bytes = 0;
         let mut batch = Vec::new();
         while let Some(next) = state.waiting.front() {
@@ -142,6 +147,7 @@ impl Queue {
             bytes = entry_bytes;
             batch.push(waiting);
         }
+
         if state.waiting.is_empty() {
             state.due = None;
         }

@@ -113,10 +113,12 @@ impl Appender {
             *self = Self::new(self.link.clone());
             return Err(unreachable("this node is giving up its leadership"));
         }
+
         let Some(request) = self.hold_if_notice(request) else { return Ok(Response::Success) };
         self.delivered = None;
         self.link.notices.supersede(self.link.to);
         let Some(last) = request.entries.last().map(|entry| entry.log_id) else { return self.heartbeat(request).await };
+
         if let Some(Delivery { prev, last: sent, snapshots_sent: snapshots_then, .. }) = self.delivery {
             self.keep_alive(request.vote, request.leader_commit);
             let outcome = self.finish_delivery().await;
@@ -127,6 +129,7 @@ impl Appender {
                 };
             }
         }
+
         let delivered = self.link.may_apply_late(&request).then(|| Delivered {
             last,
             committed: request.leader_commit.map(|committed| committed.index.min(last.index)),
@@ -251,6 +254,7 @@ impl Link {
             Response::Success => {}
             other => return Ok(Some(other)),
         }
+
         while !self.window.is_small(payload_bytes(&request.entries[present..absent - 1])) {
             let middle = present.midpoint(absent);
             match self.probe(request, middle).await? {
@@ -259,6 +263,7 @@ impl Link {
                 other => return Ok(Some(other)),
             }
         }
+
         request.prev_log_id = id_after(request, present);
         request.entries.drain(..present);
         Ok(None)

@@ -145,16 +145,19 @@ impl GroupNetwork {
         let copied = pharos_blocking::spawn(move || snapshot.into_snapshot()).await;
         let copied = copied.map_err(|panicked| failed(panicked.to_string()))?;
         let SnapshotCopy { state, export } = copied.map_err(|error| failed(error.to_string()))?;
+
         let any_size = Feature::LargeSnapshots.is_in(self.network.protocol.load(Ordering::Relaxed));
         let max = if any_size { u64::MAX } else { OLD_SNAPSHOT_BYTES_MAX };
         let Measure { bytes, crc } = measure(&export, max).await.map_err(|error| failed(error.to_string()))?;
         if bytes > max {
             return Err(LinkError::TooLarge { max });
         }
+
         let damage = export.damage();
         if self.holdback.holds(damage.is_some()) {
             return Err(LinkError::Damaged { damage: damage.unwrap_or_default() });
         }
+
         let header = wire::SnapshotHeader { group: self.network.group, vote, state, bytes, crc };
         let (moved, moves) = watch::channel(());
         let sent = self.network.peers.upload(node, method::SNAPSHOT, header.encode(), pieces(export, moved));
@@ -200,6 +203,7 @@ impl RaftNetwork<TypeConfig> for GroupNetwork {
         let mut heartbeats = network.appender(self.to);
         // Retain the entries that openraft will replicate after the snapshot.
         self.network.copies.note(self.to, committed.map_or(0, |last| last.index));
+
         let send = async {
             let snapshots = Arc::clone(&self.network.snapshots);
             // The semaphore is never closed.
@@ -207,6 +211,7 @@ impl RaftNetwork<TypeConfig> for GroupNetwork {
             let begun = Instant::now();
             let sent = self.send_snapshot(vote, *snapshot.snapshot).await;
             drop(permit);
+
             if let Err(error) = &sent {
                 self.log_error(error);
                 self.network.metrics.snapshots_failed.inc();
@@ -215,6 +220,7 @@ impl RaftNetwork<TypeConfig> for GroupNetwork {
             }
             sent
         };
+
         tokio::select! {
             closed = cancel => Err(closed.into()),
             never = heartbeats.keep_alive_forever(vote, committed, network.heartbeat) => match never {},

@@ -87,6 +87,7 @@ impl StateMachineDriver {
         let snapshot = restored.as_ref().map(meta);
         let applied = restored.unwrap_or_default();
         let checkpoints = Checkpoints { older: None, newest: applied.applied };
+
         Arc::new(Self {
             port,
             open: Mutex::new(true),
@@ -193,6 +194,7 @@ impl StateMachineDriver {
         if !*open {
             return Err(CheckpointError::Closed);
         }
+
         let state = self.applied.lock();
         let applied = state.clone();
         let captured = self.port.begin_checkpoint(applied.encode());
@@ -201,8 +203,10 @@ impl StateMachineDriver {
             self.metrics.checkpoints_failed.inc();
             return Err(error);
         }
+
         self.metrics.checkpoints.inc();
         self.metrics.checkpoint_seconds.observe(self.clock.monotonic().saturating_sub(started).as_secs_f64());
+
         {
             let mut saved = self.saved.lock();
             saved.unreported = Some(meta(&applied));

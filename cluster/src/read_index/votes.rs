@@ -72,6 +72,7 @@ impl VoteChecker {
                 None => plan.unchecked.push(id),
             }
         }
+
         let mut called = if groups == [META_GROUP] {
             self.last_leaders.lock().clone()
         } else {
@@ -84,6 +85,7 @@ impl VoteChecker {
             let silence = self.router.silence_of(peer);
             (silence > RESPONSIVE_SILENCE_MAX, !called.contains(&peer), silence)
         };
+
         for (vote, status) in votes {
             let peers = complete_quorum(&status.voters, self.router.own, vote.check.leader, cost);
             match peers.filter(|peers| peers.len() == 1 || self.supports_larger_quorums()) {

@@ -8,6 +8,7 @@ impl ClusterStatus {
         if self.cluster.is_none() {
             return vec!["The cluster has not been bootstrapped yet.".to_owned()];
         }
+
         let partitions = |state: PartitionState, singular: &str, plural: &str| match self
             .partitions
             .iter()
@@ -18,6 +19,7 @@ impl ClusterStatus {
             1 => Some(format!("1 partition {singular}.")),
             many => Some(format!("{many} partitions {plural}.")),
         };
+
         let leaderless = self.leaderless_text();
         let mut problems = Vec::new();
         problems.extend(partitions(PartitionState::Lost, "is lost", "are lost"));
@@ -26,6 +28,7 @@ impl ClusterStatus {
         problems.extend(self.metadata.leader.is_none().then(|| format!("The metadata group has {leaderless}.")));
         problems.extend(self.retention_problems.iter().cloned());
         problems.extend(self.input_problems.iter().cloned());
+
         let any_ships = self.nodes.iter().any(|node| node.health.ships_wal == Some(true));
         for node in &self.nodes {
             let name = self.short_name(&node.id);
@@ -36,6 +39,7 @@ impl ClusterStatus {
                 ));
             }
         }
+
         problems.extend(partitions(PartitionState::Degraded, "is degraded", "are degraded"));
         problems.extend(self.zone_problems());
         let is_moving = self.partitions.iter().any(|partition| partition.moving.is_some());
@@ -73,6 +77,7 @@ fn node_problems(node: &NodeStatus) -> Vec<String> {
     let replicas = |count: usize, state: &str| {
         (count > 0).then(|| format!("has {count} {} {state}", if count == 1 { "replica" } else { "replicas" }))
     };
+
     let is_only_slow = health.disk_slow && health.disk_error.is_none();
     let problems = [
         node.unresponsive.then(|| "does not report its status".to_owned()),
@@ -92,6 +97,7 @@ fn node_problems(node: &NodeStatus) -> Vec<String> {
         health.refuses_new_series.then(|| "refuses new series, because the heads are short of memory".to_owned()),
         health.sheds_queries.then(|| "sheds queries, because its process is near the memory limit".to_owned()),
     ];
+
     // A failing object store stalls all work, and is the only cause that needs to be named.
     let stalled = health.stalled_work.iter().filter(|_| health.object_store_error.is_none());
     let others = health.failed_scrapes.iter().chain(stalled).chain(&health.sender_problems);

@@ -162,10 +162,12 @@ impl GroupIndex {
                 self.forget(state, &dropped);
                 state.uncovered_bytes = 0;
             }
+
             state.push(entry.id, slot);
             state.cached_bytes += u64::from(bytes);
             self.cached_bytes.add(i64::from(bytes));
         }
+
         let committed = (state.hard.committed > state.committed_written).then_some(state.hard.committed).flatten();
         if committed.is_some() {
             state.committed_written = committed;

@@ -32,6 +32,7 @@ impl LogMetrics {
             HistogramOpts::new("prometheus_tsdb_wal_fsync_duration_seconds", "Duration of write-ahead log fsync.")
                 .buckets(prometheus::exponential_buckets(0.0001, 2.0, 16)?);
         let sync_seconds = register(registry, Histogram::with_opts(sync)?)?;
+
         Ok(Self {
             sync_seconds,
             corruptions: counter(

@@ -114,16 +114,19 @@ pub fn decode_at(bytes: &[u8], offset: u32, segment: u64) -> Option<Record<'_>> 
     if frame[..4] != MAGIC.to_le_bytes() {
         return None;
     }
+
     let payload_len = read_u32(&frame[LENGTH]) as usize;
     let len = record_len(payload_len);
     let record = bytes.get(..len)?;
     if read_u32(&frame[CHECKSUM]) != checksum(segment, offset, &record[CHECKED_FROM..]) {
         return None;
     }
+
     let batch_start = read_u32(&frame[BATCH]);
     if batch_start > offset {
         return None;
     }
+
     Some(Record {
         group: GroupId(read_u32(&frame[GROUP])),
         kind: Kind::from_byte(frame[KIND])?,

@@ -92,12 +92,14 @@ impl RecoveredGroup {
 pub(super) fn recover(fs: &dyn FileSystem, dir: &Path) -> Result<(Recovered, RecoveryReport), OpenError> {
     let first = read(fs, dir)?;
     let mut report = first.report;
+
     let io_error = |source| OpenError::Io { path: dir.to_owned(), source };
     let known = damage::read(fs, dir).map_err(io_error)?;
     report.damage.add(&known);
     if report.damage != known {
         damage::write(fs, dir, &report.damage).map_err(io_error)?;
     }
+
     if !first.repairs.is_empty() || report.damage != known {
         report.quarantined = repair::repair(fs, dir, first.repairs, &first.keep)?;
         report_damage(&report);
@@ -107,6 +109,7 @@ pub(super) fn recover(fs: &dyn FileSystem, dir: &Path) -> Result<(Recovered, Rec
         }
         return finish(dir, second.recovered, second.tail, report);
     }
+
     finish(dir, first.recovered, first.tail, report)
 }
 
@@ -117,6 +120,7 @@ fn report_damage(report: &RecoveryReport) {
     for GroupLoss { group, last, entries } in &report.losses {
         error!(%group, last, entries, "write-ahead log damaged: entries after the last intact one are lost on this node");
     }
+
     if report.damage.any {
         error!(
             "write-ahead log damaged, affected partitions unknown: in a cluster, all replicas of this node are copied again from other nodes. \
@@ -184,12 +188,14 @@ pub(super) fn read(fs: &dyn FileSystem, dir: &Path) -> Result<Reading, OpenError
         let path = path.to_owned();
         move |source| OpenError::Io { path, source }
     };
+
     let names = fs.list_files(dir).map_err(io_error(dir))?;
     let numbers: Vec<u64> = names.iter().filter_map(|name| segment::parse_name(name)).collect();
     let mut reader = LogScanner::default();
     let (Some(&first), Some(&last)) = (numbers.iter().min(), numbers.iter().max()) else {
         return Ok(reader.finish());
     };
+
     for number in first..=last {
         let position = if number == last { segment::SegmentPosition::Last } else { segment::SegmentPosition::NotLast };
         if !numbers.contains(&number) {
@@ -198,12 +204,14 @@ pub(super) fn read(fs: &dyn FileSystem, dir: &Path) -> Result<Reading, OpenError
             reader.unsound = Some(number);
             continue;
         }
+
         let path = segment::path(dir, number);
         let file = fs.open(&path).map_err(io_error(&path))?;
         let Left { bytes, lost } = read_what_is_left(&*file).map_err(io_error(&path))?;
         if let HeaderCheck::Version(version) = segment::check_header(&bytes, number) {
             return Err(OpenError::Version { path, version });
         }
+
         let mut scan = segment::scan(&bytes, number, position);
         let goes_on = position == segment::SegmentPosition::Last && !scan.sealed;
         if goes_on {
@@ -211,6 +219,7 @@ pub(super) fn read(fs: &dyn FileSystem, dir: &Path) -> Result<Reading, OpenError
         }
         reader.take(number, &scan, segment::is_repaired(&bytes))?;
         reader.recovered.segments.insert(number, SegmentFile::new(&file, bytes.len() as u64));
+
         if goes_on && !lost.is_empty() {
             // Do not append to a segment with unreadable sectors.
             reader.repairs.entry(number).or_default();
@@ -222,6 +231,7 @@ pub(super) fn read(fs: &dyn FileSystem, dir: &Path) -> Result<Reading, OpenError
             reader.tail = Some(Tail { segment: number, file, bytes, batch_start, end, leftover_end });
         }
     }
+
     Ok(reader.finish())
 }
 
@@ -285,6 +295,7 @@ impl LogScanner {
     fn take(&mut self, segment: u64, scan: &Scan<'_>, repaired: bool) -> Result<(), OpenError> {
         self.report.segments += 1;
         self.report.records += scan.records.len() as u64;
+
         let is_damaged = !scan.damage.is_empty();
         if is_damaged {
             self.repairs.insert(segment, scan.damage.clone());
@@ -294,11 +305,13 @@ impl LogScanner {
         if is_damaged || repaired {
             self.unsound = Some(segment);
         }
+
         let mut records = BTreeMap::new();
         // Base records are not counted, because the next segment repeats their content.
         for (_, record) in scan.records.iter().filter(|(_, record)| record.kind != Kind::Base) {
             *records.entry(record.group).or_default() += 1;
         }
+
         if let Some((before, read)) = self.damaged.take() {
             match bases(scan).filter(|_| !is_damaged) {
                 Some(counts) => {
@@ -308,8 +321,10 @@ impl LogScanner {
                 None => self.any = true,
             }
         }
+
         self.recovered.newest_records.clone_from(&records);
         self.track_damage(segment, is_damaged, records);
+
         for (offset, record) in &scan.records {
             let location = RecordLocation { segment, offset: *offset, len: record.len as u32 };
             let replay = self.groups.entry(record.group).or_default();
@@ -333,6 +348,7 @@ impl LogScanner {
         // If the last segment is damaged, no later segment can attribute the damage.
         let any = self.any || self.damaged.is_some();
         let mut damaged = BTreeSet::new();
+
         for (id, replay) in std::mem::take(&mut self.groups) {
             let highest = replay.highest.clone();
             let Replayed { group, lost, begins_late } = replay.finish(self.unsound);
@@ -342,6 +358,7 @@ impl LogScanner {
             if suspect || lost > 0 || begins_late {
                 damaged.insert(id);
             }
+
             if lost > 0 || begins_late {
                 let last = group.last();
                 keep.insert(id, last);
@@ -352,9 +369,11 @@ impl LogScanner {
             }
             self.recovered.groups.insert(id, group);
         }
+
         // Add the groups of which no record is left at all.
         damaged.extend(self.incomplete_groups.into_keys());
         self.report.damage = Damage::of(damaged, any);
+
         let Self { recovered, report, tail, repairs, .. } = self;
         Reading { recovered, report, tail, repairs, keep }
     }

@@ -49,6 +49,7 @@ pub(super) fn repair(
             Repaired::Replaced => quarantined.push(Quarantined { segment: number, ranges, copy: None }),
         }
     }
+
     quarantined.reverse();
     Ok(quarantined)
 }
@@ -77,10 +78,12 @@ fn repair_segment(
         }
         Err(error) => return Err(error),
     };
+
     let bytes = read_what_is_left(&*file)?.bytes;
     // Scan it as the last segment, so that a torn tail still counts only as a torn tail.
     let scan = segment::scan(&bytes, number, SegmentPosition::Last);
     let kept: Vec<&Record<'_>> = scan.records.iter().map(|(_, record)| record).filter(|r| keeps(keep, r)).collect();
+
     let copy = if damaged { Some(quarantine(fs, dir, number, &bytes)?) } else { None };
     write_segment(fs, dir, number, &kept)?;
     Ok(copy.map_or(Repaired::Rewritten, Repaired::Quarantined))

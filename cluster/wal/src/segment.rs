@@ -128,6 +128,7 @@ pub fn scan(bytes: &[u8], segment: u64, position: SegmentPosition) -> Scan<'_> {
     if check_header(bytes, segment) != HeaderCheck::Valid {
         scan.damage.push(0..HEADER_BYTES.min(bytes.len()));
     }
+
     let mut at = HEADER_BYTES;
     loop {
         match record::decode(bytes, at, segment) {
@@ -150,6 +151,7 @@ pub fn scan(bytes: &[u8], segment: u64, position: SegmentPosition) -> Scan<'_> {
             },
         }
     }
+
     scan.end = at;
     scan.leftover_end = at;
     match position {

@@ -79,6 +79,7 @@ impl Spares {
                 fs.remove_file(&path)?;
             }
         }
+
         let numbers = state.ready.iter().filter_map(|spare| segment::spare_number(&spare.path));
         state.next_number = numbers.max().map_or(0, |number| number + 1);
         space.set_spares(state.lens());
@@ -133,12 +134,14 @@ impl Spares {
             state.next_number += 1;
             state.next_number - 1
         };
+
         let spare = self.dir.join(segment::spare_name(number));
         if !unless_gone(self.fs.rename(path, &spare))? {
             return self.fs.sync_dir(&self.dir);
         }
         // Without this sync, a power loss could bring back the old name for a file that holds a newer segment by then.
         self.fs.sync_dir(&self.dir)?;
+
         self.add(Spare { path: spare, file, len });
         Ok(())
     }
@@ -167,6 +170,7 @@ impl Spares {
                         warn!(%error, dir = %self.dir.display(), "no space for another log segment: writes are rejected once this one is full. Make space on the disk");
                     }
                     self.space.set_unprepared(Some(error.to_string()));
+
                     let mut state = self.state.lock();
                     if !state.stopping {
                         self.changed.wait_for(&mut state, self.options.retry_interval);

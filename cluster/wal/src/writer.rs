@@ -128,12 +128,14 @@ impl Queue {
         if let Some(since) = state.writing_since.take() {
             state.latency = self.clock.monotonic().saturating_sub(since);
         }
+
         while state.requests.is_empty() {
             if state.stopping {
                 return None;
             }
             self.changed.wait(&mut state);
         }
+
         let mut bytes = 0;
         let mut batch = Vec::with_capacity(state.requests.len());
         while bytes < bytes_max
@@ -146,6 +148,7 @@ impl Queue {
             bytes += request.work.bytes();
             batch.push(request);
         }
+
         self.length.set(state.requests.len() as i64);
         Some(batch)
     }
@@ -360,18 +363,22 @@ impl Writer {
         if self.buffer.is_empty() {
             return Ok(());
         }
+
         while let Err(error) = self.current.file.write_all_at(&self.buffer, self.current.end) {
             self.stall(&error)?;
         }
         self.sync()?;
         self.resume();
+
         self.current.end += self.buffer.len() as u64;
         let metrics = &self.shared.metrics;
         metrics.batches.inc();
         metrics.records.inc_by(std::mem::take(&mut self.records));
         metrics.written_bytes.inc_by(self.buffer.len() as u64);
+
         self.buffer.clear();
         self.buffer.shrink_to(BUFFER_BYTES_KEPT);
+
         for (group, index, epoch, location) in self.placed.drain(..) {
             group.set_location(index, epoch, location);
         }
@@ -421,6 +428,7 @@ impl Writer {
         self.flush()?;
         self.encode(NO_GROUP, Kind::SegmentEnd, |_| {});
         self.flush()?;
+
         let next = self.current.segment + 1;
         loop {
             let Some(spare) = self.shared.spares.take() else { return Err(LogError::Stopped) };
@@ -438,6 +446,7 @@ impl Writer {
                 }
             }
         }
+
         self.groups.values_mut().for_each(|kept| kept.records = 0);
         self.resume();
         self.shared.add_segment(next, &self.current.file, self.current.len);
@@ -484,10 +493,12 @@ pub(super) fn start(
             Frame { segment, offset: bytes.len() as u32, batch_start: HEADER_BYTES as u32, group, kind: Kind::Base };
         record::encode(&mut bytes, frame, |out| payload::put_base(out, &kept.hard, kept.records, kept.last));
     }
+
     let end = bytes.len() as u64;
     if end > spare.len {
         return Err(io::Error::other(format!("the states of {} groups do not fit a segment", groups.len())));
     }
+
     spare.file.write_all_at(&bytes, 0)?;
     spare.file.sync_data()?;
     fs.rename(&spare.path, &segment::path(dir, segment))?;

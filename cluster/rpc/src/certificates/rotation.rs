@@ -65,6 +65,7 @@ impl Rotation<'_> {
     async fn try_on_peers(&self, options: &TlsOptions) -> Result<(), TlsError> {
         let candidate = ConnectionSecurity::new(&Security::Mutual(options.clone()))?;
         candidate.verify(&self.shared.identity.address)?;
+
         let nodes: Vec<_> = self.shared.links.lock().keys().copied().collect();
         let mut attempts = Vec::new();
         for node in nodes {
@@ -72,6 +73,7 @@ impl Rotation<'_> {
                 attempts.push(self.try_on_peer(&candidate, options, address));
             }
         }
+
         let mut has_response = false;
         let mut untried = None;
         for reception in join_all(attempts).await {
@@ -81,6 +83,7 @@ impl Rotation<'_> {
                 Reception::IsDown(error) => untried = Some(error),
             }
         }
+
         untried.filter(|_| !has_response && self.changes_authority(options)).map_or(Ok(()), Err)
     }
 

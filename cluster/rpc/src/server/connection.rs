@@ -39,6 +39,7 @@ pub(super) async fn serve_connection(state: Arc<ServerState>, io: Box<dyn Io>) {
     let deadline = sleep(shared.options.introduction_timeout);
     tokio::pin!(deadline);
     let dropped = |reason: &str| shared.metrics.dropped.with_label_values(&[reason]).inc();
+
     let (io, certificate) = tokio::select! {
         biased;
         () = shared.stop.cancelled() => return,
@@ -52,6 +53,7 @@ pub(super) async fn serve_connection(state: Arc<ServerState>, io: Box<dyn Io>) {
             }
         },
     };
+
     let wire = ConnectionMeter::new(Arc::clone(&shared.clock));
     let io = MeteredIo::new(io, Arc::clone(&wire));
     let connection_peer = Arc::new(ConnectionPeer::new(Arc::clone(shared), certificate, wire));
@@ -66,6 +68,7 @@ pub(super) async fn serve_connection(state: Arc<ServerState>, io: Box<dyn Io>) {
         () = &mut talk => return dropped("left"),
     }
     drop(slot);
+
     let _open = GaugeGuard::new(&shared.metrics.connections_in);
     let mut tick = pharos_tick::ticks(shared.options.ping_every);
     loop {
@@ -82,6 +85,7 @@ pub(super) async fn serve_connection(state: Arc<ServerState>, io: Box<dyn Io>) {
             }
         }
     }
+
     if let Some(node) = connection_peer.node.get() {
         shared.forget_unless_member(*node);
     }
@@ -96,6 +100,7 @@ async fn talk(state: &Arc<ServerState>, io: MeteredIo, connection_peer: Arc<Conn
     let join_handler =
         DoorServer::new(JoinServer { state: Arc::clone(state), connection_peer: Arc::clone(&connection_peer) })
             .max_decoding_message_size(JOIN_REQUEST_BYTES_MAX);
+
     let (executor, streams) = Executor::new(state.shared.tasks.clone());
     let service = service_fn(|request: Request<Incoming>| {
         // Hyper passes the future of this request to the executor before it accepts another.
@@ -103,6 +108,7 @@ async fn talk(state: &Arc<ServerState>, io: MeteredIo, connection_peer: Arc<Conn
         executor.run_next_on(if is_exchange { RunOn::ConnectionTask } else { RunOn::OwnTask });
         let (state, connection_peer) = (Arc::clone(state), Arc::clone(&connection_peer));
         let (mut peer, mut join_handler) = (peer.clone(), join_handler.clone());
+
         async move {
             if is_for::<DoorServer<JoinServer>>(&request) {
                 let Ok(_permit) = state.join_requests.try_acquire() else {
@@ -117,6 +123,7 @@ async fn talk(state: &Arc<ServerState>, io: MeteredIo, connection_peer: Arc<Conn
             respond(&connection_peer, &mut peer, request).await
         }
     });
+
     let connection = Builder::new(executor.clone())
         .timer(TokioTimer::new())
         .initial_stream_window_size(options.stream_window_bytes)
@@ -131,6 +138,7 @@ async fn talk(state: &Arc<ServerState>, io: MeteredIo, connection_peer: Arc<Conn
         .keep_alive_timeout(options.silence_max)
         .auto_date_header(false)
         .serve_connection(TokioIo::new(io), service);
+
     let served = tokio::select! {
         biased;
         served = connection => served,

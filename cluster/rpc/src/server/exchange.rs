@@ -86,6 +86,7 @@ impl Exchange {
                 Bytes::from_static(b"method numbers are below 65536"),
             ));
         };
+
         let (calls_max, bytes_max) = (options.serving_calls_max, options.serving_bytes_max);
         let Some(mut serving) = self.from.record.begin_call(frame.body.len(), calls_max, bytes_max) else {
             shared.metrics.rejected.with_label_values(&["busy"]).inc();
@@ -93,6 +94,7 @@ impl Exchange {
                 format!("too many calls from this caller at once: the limit is {calls_max} calls or {bytes_max} bytes");
             return Some(Frame::new(Kind::ResourceExhausted, id, reason.into()));
         };
+
         shared.metrics.served_calls.count(method);
         let service = Arc::clone(&self.state.service);
         let (node, body) = (self.from.node, frame.body);
@@ -102,6 +104,7 @@ impl Exchange {
         if let Poll::Ready(outcome) = unconstrained(&mut work).poll_unpin(cx) {
             return Some(build_response(id, outcome, options.body_bytes_max));
         }
+
         let (responses, bytes_max) = (self.response_sender.clone(), options.body_bytes_max);
         let task = shared.tasks.spawn(async move {
             let frame = build_response(id, work.await, bytes_max);
@@ -139,6 +142,7 @@ impl Stream for Exchange {
             this.running.remove(&frame.id);
             return Poll::Ready(Some(Ok(frame)));
         }
+
         for _ in 0..FRAMES_AT_ONCE {
             if this.ended {
                 return if this.running.is_empty() { Poll::Ready(None) } else { Poll::Pending };
@@ -154,6 +158,7 @@ impl Stream for Exchange {
                 Poll::Pending => return Poll::Pending,
             }
         }
+
         cx.waker().wake_by_ref();
         Poll::Pending
     }

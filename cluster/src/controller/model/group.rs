@@ -143,12 +143,14 @@ impl Group {
         let has = |group: &Self, node: NodeId| {
             alive.contains(&node) && group.replicas.contains_key(&node) && !group.damaged.contains(&node)
         };
+
         if self.leader.is_some_and(|leader| !has(self, leader)) {
             self.leader = None;
         }
         if self.leader.is_none() {
             self.elect(alive, random);
         }
+
         self.contacted.clear();
         let Some(leader) = self.leader else { return };
         self.append(random.below(4));
@@ -166,18 +168,21 @@ impl Group {
                 *matched = last.min(snapshot.max(*matched + speed));
             }
         }
+
         let counts = |node: NodeId| !self.damaged.contains(&node);
         let reached =
             |index: u64| self.config().has_majority(|node| counts(node) && self.replicas.get(&node) >= Some(&index));
         if let Some(index) = (self.committed + 1..=self.last).rev().find(|index| reached(*index)) {
             self.committed = index;
         }
+
         // The leader leaves joint consensus on its own.
         let begun_here = self.config().old.is_some() && self.config().term == self.term;
         if self.is_committed() && begun_here && random.below(3) == 0 {
             let config = self.config().clone();
             self.configure(config.voters, None, config.learners);
         }
+
         // A leader that is no longer a voter steps down.
         if self.is_committed() && !self.config().all_voters().contains(&leader) {
             self.leader = None;
@@ -195,11 +200,13 @@ impl Group {
                     && config.has_majority(|node| up(node) && self.replicas[&node] <= last)
             })
         };
+
         let candidates: Vec<NodeId> =
             self.replicas.keys().copied().filter(|node| up(*node) && votes_for(*node)).collect();
         if candidates.is_empty() || random.below(3) == 0 {
             return;
         }
+
         let leader = candidates[random.below(candidates.len() as u64) as usize];
         let last = self.replicas[&leader];
         assert!(last >= self.committed, "entry {} is lost, {leader} leads with {last}", self.committed);
@@ -209,6 +216,7 @@ impl Group {
         for (_, matched) in self.replicas.iter_mut().filter(|(node, _)| config.has_member(**node)) {
             *matched = last.min(*matched);
         }
+
         (self.leader, self.last) = (Some(leader), last);
         self.term += 1;
         self.append(1);

@@ -52,6 +52,7 @@ impl World {
             meta_voter_silence_max: Duration::from_secs(10),
             ..ControllerLimits::default()
         };
+
         let cluster = Cluster { id: "aa".to_owned(), name: "model".to_owned(), partitions };
         let mut topology = Topology { cluster: Some(cluster), ..Topology::default() };
         topology.bootstrap(spec(NodeId(1), 0), 0);
@@ -60,6 +61,7 @@ impl World {
         groups.insert(GroupKey::Meta, Group::new(NodeId(1)));
         let topology = Arc::new(topology);
         let first = Node { alive: true, lost: false, silent_since: 0, topology: Arc::clone(&topology) };
+
         Self {
             random: Random(seed),
             now: 0,
@@ -236,6 +238,7 @@ impl World {
             group.tick(&alive, &mut self.random);
         }
         self.nodes_follow(faulty);
+
         let observed = self.observe(faulty);
         if self.groups[&GroupKey::Meta].leader.is_some() {
             let mut steps = plan_steps(&self.topology, &observed, &self.limits, &[]);
@@ -245,6 +248,7 @@ impl World {
             }
             self.steps.extend(steps);
         }
+
         let steps = std::mem::take(&mut self.steps);
         for step in steps {
             if faulty && self.chance(3) {
@@ -254,6 +258,7 @@ impl World {
                 }
                 continue;
             }
+
             self.carry_out(&step);
             if faulty && self.chance(8) {
                 self.steps.push(step);
@@ -306,6 +311,7 @@ impl World {
                 },
             )
         };
+
         let fresh = Observed {
             meta: report(&GroupKey::Meta),
             partitions: partitions.filter_map(|at| Some((at, report(&GroupKey::Partition(at))?))).collect(),
@@ -313,9 +319,11 @@ impl World {
         };
         self.seen.push_front(fresh.clone());
         self.seen.truncate(LATE_MAX as usize);
+
         if !faulty {
             return fresh;
         }
+
         let mut mixed = fresh;
         let ages = self.seen.len() as u64;
         let (seen, random) = (&self.seen, &mut self.random);

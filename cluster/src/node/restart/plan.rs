@@ -69,10 +69,12 @@ pub(super) fn plan(
         if !topology.has_lost_quorum(placed) {
             return Err(PlanError::NotLost { partition });
         }
+
         let mut members = topology.current_members().map(|member| member.spec.id);
         if let Some(node) = members.find(|node| placed.includes(*node) && !ends.contains_key(node)) {
             return Err(PlanError::SilentReplica { partition, node });
         }
+
         // A node outside the placement counts too, because it may not have dropped its replica yet.
         let replicas = ends.iter().filter_map(|(node, ends)| Some((ends.get(&partition.0)?, *node)));
         let (node, source) = match replicas.max() {
@@ -83,6 +85,7 @@ pub(super) fn plan(
                 (least_loaded.ok_or(PlanError::NoNode { partition })?, RestartSource::ObjectStore)
             }
         };
+
         restarts.push(PartitionRestart { partition: partition.0, epoch: placed.epoch, node, source });
     }
     Ok(restarts)

@@ -86,6 +86,7 @@ pub(crate) fn best_scale(values: &[f64]) -> Option<u8> {
             near = scale;
         }
     }
+
     let mut fitting = 0;
     let mut best = (values.len() as f64 * EXCEPTION_COST_BYTES, None);
     for (scale, &count) in needing.iter().enumerate().filter(|(_, count)| **count > 0) {

@@ -43,9 +43,11 @@ impl Deletion<'_> {
         let Self { tenant, matchers, range } = *self;
         let encode = if log.can_remove_series() { record::delete_and_remove_series } else { record::delete_series };
         let command = encode(tenant, matchers, range)?;
+
         let catalog = reader.catalog();
         let change = catalog.begin_change(tenant).await;
         log.propose(catalog.partition(), command).await?;
+
         // Every write that precedes the command has been applied by now, and later ones are not to be deleted.
         let partition = reader.partition();
         let has_had_samples = partition.extent(tenant).is_some_and(|extent| extent.max_ts.is_some())

@@ -87,10 +87,12 @@ impl Importer {
         let change = self.catalog.begin_change(tenant).await;
         let manifest = self.catalog.current(tenant).await?;
         self.catalog.record_importing(now_ms);
+
         let position = manifest.import_position(&part.block);
         if position == Some(part.to) {
             return Ok(0);
         }
+
         let objects = self.catalog.retired_lately(&manifest, now_ms);
         if objects > RETIRED_MAX {
             return Err(ImportError::Busy { objects });
@@ -99,12 +101,14 @@ impl Importer {
         if position != *from {
             return Err(ImportError::Elsewhere { block: block.clone() });
         }
+
         let (block, from, to, partition) = (block.clone(), *from, *to, self.catalog.partition());
         let key = imported_key(tenant, partition, *window, 0, &block, owner, manifest.version);
         let resolutions_ms = part.resolutions_ms();
         let key_at =
             |&resolution_ms: &i64| if resolution_ms == 0 { key.clone() } else { downsampled_key(&key, resolution_ms) };
         let keys = Vec::from_iter(resolutions_ms.iter().map(key_at));
+
         let committed = async {
             let encode = move |sinks, caller: &CancelCheck| part.encode(sinks, caller);
             let written = write_together(self.catalog.bucket(), &keys, encode).await?;
@@ -113,6 +117,7 @@ impl Importer {
                 let entry = file_entry(keys[at].clone(), span, owner, manifest.version, &written[at]);
                 FileEntry { resolution_ms: resolutions_ms[at], ..entry }
             };
+
             let edit = Edit::Import { files: (0..written.len()).map(entry).collect(), block: block.clone(), from, to };
             let done = change.commit(&edit, owner, now_ms).await?;
             if done.import_position(&block) != Some(to) {
@@ -121,6 +126,7 @@ impl Importer {
             self.metrics.observe(tenant, partition, done.totals());
             Ok(written.first().map_or(0, |summary| summary.samples))
         };
+
         match committed.await {
             Ok(samples) => {
                 self.metrics.samples_sealed.inc_by(samples);

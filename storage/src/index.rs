@@ -148,6 +148,7 @@ impl Index {
     fn attach(&mut self, labels_at: usize, label_bytes: &[u8]) -> Slot {
         let hash = self.hash(label_bytes);
         self.labels_bytes_max = self.labels_bytes_max.max(label_bytes.len());
+
         let slot = self.free_slots.pop().unwrap_or(Slot(self.entries.len() as u32));
         for &pair in &self.label_pairs[labels_at..] {
             let postings = &mut self.postings[pair as usize];
@@ -156,6 +157,7 @@ impl Index {
             }
             postings.insert(slot.0);
         }
+
         let labels = (self.label_pairs.len() - labels_at) as u16;
         let entry = Entry { labels_at: labels_at as u32, hash, labels, live: true };
         if slot.0 as usize == self.entries.len() {
@@ -165,6 +167,7 @@ impl Index {
         }
         self.live.insert(slot.0);
         self.unpacked += 1;
+
         let entries = &self.entries;
         self.by_labels.insert_unique(spread(hash), slot.0, |&slot| spread(entries[slot as usize].hash));
         slot
@@ -174,6 +177,7 @@ impl Index {
     pub(crate) fn remove(&mut self, slot: Slot) {
         let entry = self.entries[slot.0 as usize];
         assert!(entry.live, "slot {} is removed twice", slot.0);
+
         for at in entry.range() {
             let pair = self.label_pairs[at];
             let postings = &mut self.postings[pair as usize];
@@ -182,10 +186,12 @@ impl Index {
                 self.pairs.mark_unused(PairId(pair));
             }
         }
+
         match self.by_labels.find_entry(spread(entry.hash), |&other| other == slot.0) {
             Ok(found) => drop(found.remove()),
             Err(_) => unreachable!("a live series is in the table"),
         }
+
         self.live.remove(slot.0);
         self.dead_labels += usize::from(entry.labels);
         self.entries[slot.0 as usize].live = false;

@@ -227,6 +227,7 @@ impl Manifest {
         if self.leader.is_none() {
             next.files.iter_mut().chain(&mut next.downsampled).for_each(FileEntry::narrow);
         }
+
         match edit {
             Edit::AddFile(file) => {
                 if self.covers(file.span(), file.level) {
@@ -285,6 +286,7 @@ impl Manifest {
             }
             Edit::Fence => {}
         }
+
         next.forget_imports(self, edit);
         next.drop_idle_tombstones();
         Some(next)
@@ -417,6 +419,7 @@ impl Manifest {
         let supersedes = |joined: &FileEntry, file: &FileEntry| {
             joined.level > file.level && joined.covers(file.span()) && joined.read_at_version <= before.version
         };
+
         // Use sets of keys, because a large import leaves thousands of files.
         let now_there: HashSet<&str> = self.all_files().map(|file| file.key.as_str()).collect();
         let there_before: HashSet<&str> = before.all_files().map(|file| file.key.as_str()).collect();
@@ -424,11 +427,13 @@ impl Manifest {
             now_there.contains(file.key.as_str()) || self.files.iter().any(|of| supersedes(of, file))
         };
         let gone = before.all_files().filter(|file| !is_kept(file));
+
         let is_new = |file: &&FileEntry| !there_before.contains(file.key.as_str());
         let may_have_imported =
             |file: &&FileEntry| file.is_imported() || (file.level > 0 && file.read_at_version > before.version);
         let imported_windows = self.downsampled.iter().filter(|file| file.has_imported_windows());
         let came = self.files.iter().filter(may_have_imported).chain(imported_windows).filter(is_new);
+
         let gone = gone.chain(came).map(|file| TimeRange::new(file.min_ts, file.max_ts));
         let deleted = self.tombstones.iter().filter(|tombstone| tombstone.version > before.version);
         gone.chain(deleted.map(Tombstone::range)).collect()

@@ -120,6 +120,7 @@ impl StorageMetrics {
     pub fn register(registry: &Registry) -> prometheus::Result<Self> {
         let counter = |name, help| metrics::counter(registry, name, help);
         let gauge = |name, help| metrics::gauge(registry, name, help);
+
         Ok(Self {
             blocks_loaded: gauge("prometheus_tsdb_blocks_loaded", "Number of data files in the current manifests.")?,
             blocks_bytes: gauge(

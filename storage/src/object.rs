@@ -229,10 +229,12 @@ impl Bucket {
             Ok((size, if is_whole { Some(self.read_body(&path, response).await?) } else { None }))
         };
         let (size, whole) = self.record_result("get", key, read.await)?;
+
         if let Some(bytes) = whole {
             self.metrics.read("get", key, bytes.len());
             return Ok(bytes);
         }
+
         let mut bytes = BytesMut::with_capacity(size as usize);
         while (bytes.len() as u64) < size {
             let from = bytes.len() as u64;
@@ -324,6 +326,7 @@ impl Bucket {
                     return Ok(PutOutcome::New);
                 }
             }
+
             let found = if may_be_ours { self.get(key).await } else { self.size(key).await.map(|_| Bytes::new()) };
             match found {
                 Ok(found) if may_be_ours && found == bytes => return Ok(PutOutcome::New),
@@ -331,6 +334,7 @@ impl Bucket {
                 Err(ObjectError::NotFound { .. }) => {}
                 Err(error) => return Err(self.record_result("create", key, put).err().unwrap_or(error)),
             }
+
             tokio::time::sleep(pause).await;
             pause *= 2;
         }

@@ -206,9 +206,11 @@ impl Partition {
             tracing::error!(path = %path.display(), reason, consequence, "damaged checkpoint renamed. Check the disk");
             metrics.counters().quarantined_checkpoints.inc();
         }
+
         let charged_bytes = AtomicU64::new(opened.state.charged_bytes());
         let state = Arc::new(RwLock::new(opened.state));
         metrics.watch(&state);
+
         let partition = Self {
             dir: dir.to_owned(),
             state,
@@ -273,11 +275,13 @@ impl Partition {
         if may_scan_head(encoded) {
             self.captures.complete(state);
         }
+
         let tenant = command.tenant().clone();
         let head_bytes = state.head(&tenant).map(Head::charged_bytes);
         let others_bytes = self.charged_bytes() - head_bytes.unwrap_or(0);
         let has_ceiling = matches!(&command, Command::Append(record) if record.ceiling_bytes.is_some());
         self.recorder.record(encoded);
+
         let mut watched = None;
         if let Command::Append(record) = &command {
             let until_ms = watermark(&record.tenant);
@@ -292,11 +296,13 @@ impl Partition {
             let samples: Vec<_> = numbers.flat_map(|number| state.head_at(number).0.take_behind_watermark()).collect();
             (!samples.is_empty()).then_some(BehindWatermark { tenant, samples })
         });
+
         if has_ceiling && head_bytes.is_none() {
             // Otherwise each refused tenant would still take memory.
             state.discard_new_head_if_empty();
         }
         self.charged_bytes.store(others_bytes + state.head(&tenant).map_or(0, Head::charged_bytes), Ordering::Relaxed);
+
         let flushed = state.flush_if_due(&*self.files);
         self.record_flush(state, &flushed);
         (response, behind)
@@ -317,9 +323,11 @@ impl Partition {
                 let (mut response, mut counts) = head.append(&record, &mut shared, others_bytes, |series, bytes| {
                     self.growth.lock().add(&record.tenant, series, bytes);
                 });
+
                 if let Some(from_ms) = late_from_ms.filter(|_| !response.rejected.is_empty()) {
                     state.append_late(&record, from_ms, &mut response, &mut counts);
                 }
+
                 self.metrics.count_append(&response, &counts);
                 if counts.samples > 0 {
                     self.change_log.note_samples(&record.tenant, record.touched());

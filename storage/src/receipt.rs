@@ -154,10 +154,12 @@ impl StoreReceipt {
                 bucket.create(&PartitionReceipt::key(partition), Bytes::new()).await?;
             }
         }
+
         // The versions are listed first, so that none of them names a later backup than this receipt does.
         let mut outdated = bucket.list(STORE_VERSIONS_DIRECTORY).await?;
         let states = StateObjects::list(bucket).await?;
         let Some((state, _)) = states.newest_with_key().await? else { return Ok(()) };
+
         let receipt = Self { state: state.to_owned(), partitions };
         let number = version_of(state).unwrap_or_default();
         let version = format!("{STORE_VERSIONS_DIRECTORY}/{number:020}-{partitions:05}");
@@ -166,6 +168,7 @@ impl StoreReceipt {
             let mark = own_mark(bucket).await?;
             bucket.put(key, encode(&mark, "", &receipt)).await?;
         }
+
         // A later leader may have named the same backup together with more partitions.
         outdated.retain(|key| version_of(key) != Some(number));
         delete_versions(bucket, &outdated).await;

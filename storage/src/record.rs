@@ -107,6 +107,7 @@ impl Command {
         let byte = reader.u8("command kind")?;
         let tenant = decode_tenant(&mut reader)?;
         let kind = RecordKind::from_byte(byte).ok_or(RecordError::UnknownKind(byte))?;
+
         match kind {
             RecordKind::Append
             | RecordKind::AppendMixed

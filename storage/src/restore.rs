@@ -75,6 +75,7 @@ impl StoredManifests {
     ) -> Result<Self, CommitError> {
         let found = Catalog::of_store(partition, bucket).find_newest(tenant).await?;
         let Some(found) = found else { return Ok(Self::default()) };
+
         let is_newer = match &found.origin {
             // A store that is older than the pointer is left to the comparison that reports it.
             Origin::Stored(newest) if own.is_some_and(|own| own.version > newest.pointer.version) => false,
@@ -95,6 +96,7 @@ pub async fn possible_partition_counts(bucket: &Bucket, count_max: u16) -> Resul
     let stored = stored_partitions(bucket).await?;
     let mut counts: Vec<u16> = (1..=count_max).collect();
     counts.retain(|count| stored.iter().all(|(_, partition)| partition.0 < *count));
+
     let indexes_each = (INDEXES_MAX / stored.len().max(1)).max(1);
     for (tenant, partition) in stored.into_iter().take(INDEXES_MAX) {
         let mut keys = bucket.list(&format!("{}/data", folder(&tenant, partition))).await?;
@@ -107,6 +109,7 @@ pub async fn possible_partition_counts(bucket: &Bucket, count_max: u16) -> Resul
                 Err(ObjectError::NotFound { .. }) => continue,
                 read => read?,
             };
+
             let tenant = tenant.clone();
             counts = run_blocking(move || {
                 // A corrupt index is rebuilt later, and the other indexes suffice here.
@@ -118,6 +121,7 @@ pub async fn possible_partition_counts(bucket: &Bucket, count_max: u16) -> Resul
             .await?;
         }
     }
+
     Ok(counts)
 }
 

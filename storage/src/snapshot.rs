@@ -69,6 +69,7 @@ impl DataSnapshot<'_> {
                 head_files.extend(self.write_block(tenant, target, span, key).await?);
             }
         }
+
         if self.with_head {
             let (partition, of) = (Arc::clone(self.partition), tenant.clone());
             for generation in run_blocking(move || Ok(partition.late_generations(&of))).await? {
@@ -76,13 +77,16 @@ impl DataSnapshot<'_> {
                 head_files.extend(self.write_overlapping(tenant, target, late, before.version).await?);
             }
         }
+
         let manifest = self.catalog.current(tenant).await?;
         drop(change);
+
         let (copied, left_over) = manifest.copied_with(head_files);
         for file in left_over {
             target.delete(&file.key).await?;
             target.delete(&file.index_key()).await?;
         }
+
         for file in manifest.all_files() {
             self.catalog.bucket().copy_to(target, &file.key, file.bytes, None).await?;
             // A node rebuilds an index that is missing or damaged.
@@ -90,6 +94,7 @@ impl DataSnapshot<'_> {
                 target.put(&file.index_key(), index).await?;
             }
         }
+
         let pointers = Arc::new(MemoryPointers::default());
         // Every release in the cluster must be able to restore the backup.
         pointers.set_manifest_format(self.catalog.manifest_format());

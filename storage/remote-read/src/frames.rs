@@ -37,16 +37,19 @@ impl Frames {
                 None => return Err("unexpected EOF".into()),
             }
         };
+
         let max = self.frame_bytes_max;
         if length > max {
             return Err(format!("message size exceeded the limit {max} bytes; got: {length} bytes"));
         }
+
         let length = usize::try_from(length).map_err(|error| error.to_string())?;
         while self.came.len() < CHECKSUM_BYTES + length {
             if !self.more().await? {
                 return Err("unexpected EOF".into());
             }
         }
+
         let checksum = self.came.get_u32();
         let message = self.came.split_to(length).freeze();
         match crc32c(&message) == checksum {

@@ -26,6 +26,7 @@ impl Metrics {
             "The number of in-flight remote read queries.",
             &["remote_name", "url"],
         )?;
+
         let help = "Histogram of the latency for remote read requests. Note that for streamed responses this is only the duration of the initial call and does not include the processing of the stream.";
         let buckets = DEFAULT_BUCKETS.iter().copied().chain([25.0, 60.0]).collect();
         let duration = metrics::register(
@@ -35,6 +36,7 @@ impl Metrics {
                 &["remote_name", "url", "response_type"],
             )?,
         )?;
+
         Ok(Self { total, running, duration })
     }
 

@@ -40,6 +40,7 @@ fn histogram(own: Histogram) -> FloatHistogram {
     let spans = |spans: Vec<BucketSpan>| {
         spans.into_iter().map(|span| Span { offset: span.offset, length: span.length }).collect::<Vec<_>>()
     };
+
     FloatHistogram {
         counter_reset_hint: match own.reset_hint {
             1 => CounterResetHint::CounterReset,

@@ -113,6 +113,7 @@ impl Store {
         if !self.config.required_matchers.iter().all(names) || range.is_empty() {
             return None;
         }
+
         let matcher = |r#type, name: &str, value: &str| LabelMatcher { r#type, name: name.into(), value: value.into() };
         let own = selector.iter().map(|own| {
             let r#type = match own.op {
@@ -123,9 +124,11 @@ impl Store {
             };
             matcher(r#type, &own.name, &own.value)
         });
+
         // An explicit matcher on an external label overrides the external label's value.
         let added = self.external_labels.iter().filter(|(name, _)| !selector.iter().any(|own| own.name == *name));
         let matchers = own.chain(added.clone().map(|(name, value)| matcher(0, name, value))).collect();
+
         let TimeRange { start_ms, end_ms } = range;
         let hints = Some(ReadHints { func: String::new(), start_ms, end_ms });
         let query = Query { start_timestamp_ms: start_ms, end_timestamp_ms: end_ms, matchers, hints };
@@ -158,6 +161,7 @@ impl Store {
         let request = ReadRequest { queries: vec![query.query.clone()], accepted_response_types };
         let body = snap::raw::Encoder::new().compress_vec(&request.encode_to_vec());
         let body = Bytes::from(body.map_err(|error| ReadError::NoResponse(error.to_string()))?);
+
         let response = self.client.send(Method::POST, &self.url, &self.headers(query), body).await;
         let response = response.map_err(|error| ReadError::NoResponse(self.not_sent(&error.problem)))?;
         let status = response.status();
@@ -166,6 +170,7 @@ impl Store {
             let text = format!("remote server {url} returned http status {status}: {}", text.trim_matches('\n'));
             return Err(ReadError::NoResponse(text));
         }
+
         let content_type = response.headers().get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
         let (content_type, code) = (content_type.unwrap_or_default().to_owned(), status.as_str().to_owned());
         let seconds = requested_at.elapsed().as_secs_f64();
@@ -176,11 +181,13 @@ impl Store {
             self.metrics.ended("chunked", if read.is_ok() { &code } else { "aborted_stream" });
             return read;
         }
+
         if content_type.starts_with("application/x-protobuf") {
             self.metrics.record_response("sampled", seconds);
             self.metrics.ended("sampled", &code);
             return read_sampled(response, query, memory).await;
         }
+
         self.metrics.record_response("unsupported", seconds);
         self.metrics.ended("unsupported", &code);
         Err(ReadError::NoResponse(format!("unsupported content type: {content_type}")))
@@ -215,6 +222,7 @@ async fn streamed(
             samples::add_chunks(&mut series, own, query.range).map_err(|error| broken(error.to_string()))?;
             check(&series).map_err(broken)?;
             memory.grow(series.memory_bytes()).map_err(ReadError::Memory)?;
+
             match all.last_mut().filter(|last| last.labels == series.labels) {
                 Some(last) => {
                     last.samples.append(&mut series.samples);
@@ -240,6 +248,7 @@ async fn read_sampled(
         memory.grow(piece.len()).map_err(ReadError::Memory)?;
         compressed.extend_from_slice(&piece);
     }
+
     let length = snap::raw::decompress_len(&compressed).map_err(|error| failed(error.to_string()))?;
     if length > compressed.len().saturating_mul(EXPANSION_MAX) {
         return Err(failed(format!(
@@ -247,6 +256,7 @@ async fn read_sampled(
             compressed.len()
         )));
     }
+
     // The message is held twice: as decompressed bytes and in decoded form.
     let transient = compressed.len() + 2 * length;
     memory.grow(2 * length).map_err(ReadError::Memory)?;
@@ -256,6 +266,7 @@ async fn read_sampled(
     if results.len() != 1 {
         return Err(ReadError::NoResponse(format!("responses: want 1, got {}", results.len())));
     }
+
     let mut all = Vec::new();
     for own in results.remove(0).timeseries {
         let series = samples::of_message(own, &query.added);
@@ -263,6 +274,7 @@ async fn read_sampled(
         memory.grow(series.memory_bytes()).map_err(ReadError::Memory)?;
         all.push(series);
     }
+
     memory.shrink(transient);
     Ok(all)
 }

@@ -63,17 +63,20 @@ impl RemoteRead {
     fn store(&self, config: &Config, entry: &RemoteReadConfig) -> Result<Store, StoreError> {
         let text = entry.url.as_ref().map(|url| url.expose()).unwrap_or_default();
         let shown_url = shown(entry);
+
         let mut headers = HeaderMap::new();
         for (name, value) in &entry.headers {
             let header = || StoreError::Header(name.clone());
             let value = secret_header(value).map_err(|_| header())?;
             headers.insert(HeaderName::try_from(name).map_err(|_| header())?, value);
         }
+
         let external = config.global.external_labels.iter().filter(|_| entry.filter_external_labels);
         let name = match entry.name.as_str() {
             "" => format!("{:016x}", XxHash3_64::oneshot(text.as_bytes()))[..6].to_owned(),
             name => name.to_owned(),
         };
+
         Ok(Store {
             url: Url::parse(text).map_err(|_| StoreError::Url(shown_url.clone()))?,
             headers,

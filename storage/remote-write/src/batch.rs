@@ -200,6 +200,7 @@ impl Batch {
         if times.len() < 2 {
             return None;
         }
+
         times.sort_unstable();
         let middle = times[(times.len() - 1) / 2];
         if middle < times[times.len() - 1] {
@@ -208,6 +209,7 @@ impl Batch {
         if times[0] < middle {
             return Some((self.filtered(|ts| ts < middle), self.filtered(|ts| ts >= middle)));
         }
+
         // All samples have the same timestamp, so each series has exactly one.
         let (mut first, mut second) = (Self::default(), Self::default());
         for (i, series) in self.series().enumerate() {

@@ -64,6 +64,7 @@ impl ClassicLayouts {
             Some(before) if is_over || **before == *histogram.custom_values => Arc::clone(before),
             _ => histogram.custom_values.as_slice().into(),
         };
+
         let float = |value| FloatSample { ts: *ts, value, start_ts: *start_ts };
         let mut buckets = histogram.buckets().peekable();
         let mut count = 0.0;
@@ -76,6 +77,7 @@ impl ClassicLayouts {
         }
         into.count.push(float(if is_over { histogram.sum } else { histogram.count }));
         into.sum.push(float(histogram.sum));
+
         let gone = before.iter().flat_map(|before| before.iter()).filter(|bound| !bounds.contains(bound));
         for bound in gone {
             // The staleness marker of a removed bucket has no start timestamp, because the histogram's does not apply
@@ -83,6 +85,7 @@ impl ClassicLayouts {
             let marker = FloatSample { ts: *ts, value: stale_nan(), start_ts: 0 };
             into.buckets.entry(Bound(*bound)).or_default().push(marker);
         }
+
         if is_over {
             self.0.remove(&key);
         } else {
@@ -115,6 +118,7 @@ impl ClassicSeries {
             bound.map(|bound| builder.set("le", &format_openmetrics(bound)));
             builder.build()
         };
+
         let mut all = Vec::with_capacity(self.buckets.len() + 2);
         for (Bound(bound), samples) in self.buckets {
             let own = exemplars.extract_if(.., |exemplar| exemplar.value <= bound).collect();

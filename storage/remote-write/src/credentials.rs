@@ -118,9 +118,11 @@ fn azure_identity(config: &AzureAdConfig) -> AzureIdentity {
             token_file: own.token_file_path,
         };
     }
+
     if let Some(own) = oauth {
         return AzureIdentity::Secret { tenant: own.tenant_id, client: own.client_id, secret: own.client_secret };
     }
+
     if let Some(own) = certificate {
         return AzureIdentity::Certificate(Certificate {
             tenant: own.tenant_id,
@@ -130,6 +132,7 @@ fn azure_identity(config: &AzureAdConfig) -> AzureIdentity {
             sends_chain: own.send_certificate_chain,
         });
     }
+
     match sdk {
         Some(own) => AzureIdentity::Environment { tenant: own.tenant_id },
         None => AzureIdentity::Managed { client: managed_identity.map(|own| own.client_id).unwrap_or_default() },

@@ -86,6 +86,7 @@ impl Runner {
         let deadline = self.sender.destination.config.queue_config.batch_send_deadline.as_std();
         let (source, clock, recipient) = (Arc::clone(&self.source), Arc::clone(&self.clock), self.recipient.clone());
         let _beginning = AbortOnDropHandle::new(tokio::spawn(begin_new_partitions(source, clock, recipient)));
+
         while !stop.is_cancelled() {
             let begun = Instant::now();
             let is_behind = tokio::select! {
@@ -93,12 +94,14 @@ impl Runner {
                 () = async { stop.cancelled().await; sleep(FINISH_MAX).await } => false,
             };
             self.sender.metrics.clear_pending();
+
             let pause = if is_behind { Duration::ZERO } else { deadline.saturating_sub(begun.elapsed()) };
             tokio::select! {
                 () = stop.cancelled() => {}
                 () = sleep(pause) => {}
             }
         }
+
         // Record in the Raft logs which time ranges were sent completely, so that the next leader does not resend them.
         let reported = join_all(self.sent.iter().map(|(partition, sent)| self.commit_sent_round(*partition, *sent)));
         let _ = tokio::time::timeout(FINISH_MAX, reported).await;
@@ -124,6 +127,7 @@ impl Runner {
         if !self.source.is_in_force() {
             return false;
         }
+
         let begun = Instant::now();
         let led = self.source.led();
         self.sent.retain(|partition, _| led.contains(partition));
@@ -135,10 +139,12 @@ impl Runner {
             }
             return is_behind;
         }
+
         let late_series = rounds.iter().map(|round| round.position.resend.series_count()).sum();
         let mut filler = self.filler.take().unwrap_or_else(|| Box::new(Filler::new(&self.sender.destination)));
         self.sender.metadata.begin_cycle();
         filler.begin(self.pace.shards, self.sender.message());
+
         let partitions = rounds.iter().map(|round| round.partition).collect();
         let sent = tokio::select! {
             sent = self.send(rounds, filler) => sent,
@@ -148,8 +154,10 @@ impl Runner {
                 return true;
             }
         };
+
         self.sent.extend(sent.rounds);
         self.filler = sent.filler;
+
         let (busy, failures) = self.sender.take_load();
         let cycle = Cycle {
             took: begun.elapsed(),
@@ -211,6 +219,7 @@ impl Runner {
         self.show_highest();
         let mut rounds = Rounds { are_all_known: true, ..Rounds::default() };
         let begin = |partition: PartitionId| async move { (partition, self.begin(partition, eras).await) };
+
         let mut begun = Vec::new();
         for (partition, round) in join_all(led.iter().copied().map(begin)).await {
             match round {
@@ -221,6 +230,7 @@ impl Runner {
                 }
             }
         }
+
         let barriers = self.barriers(begun.iter().map(|(round, _)| round), eras).await;
         for (round, has_more) in begun {
             if round.position.is_empty() || eras.awaited_by(&round.position).any(|ts| barriers.contains(&ts)) {
@@ -243,10 +253,12 @@ impl Runner {
         let sent_round = sent.and_then(Sent::whole_round);
         let seen = PartitionProgress { sent_round, newest_ms, settled_ms, step_ms: self.pace.step_ms };
         let mut is_repeated = true;
+
         let step = match (next_step(position.as_ref(), seen), &position) {
             (Step::Send, Some(position)) => eras.completion(position, sent).map_or(Step::Send, Step::Write),
             (step, _) => step,
         };
+
         match step {
             Step::Wait => return Ok(None),
             Step::Send => {}
@@ -267,6 +279,7 @@ impl Runner {
                 position = self.source.position(partition, &self.recipient).await?;
             }
         }
+
         let Some(position) = position.filter(|position| !position.is_empty()) else { return Ok(None) };
         let has_more =
             newest_ms.is_some_and(|newest_ms| newest_ms > position.watermark_ms) && position.watermark_ms < settled_ms;
@@ -281,6 +294,7 @@ impl Runner {
         let is_repeated = rounds.iter().any(|round| round.is_repeated);
         let mut shards = Shards::start(&self.sender, self.pace.shards, is_repeated);
         let mut sent = BTreeMap::new();
+
         // Each partition is sent up to its own end time. The earliest of these is the time up to which all partitions
         // will have been sent, which the metric for the highest sent timestamp reports.
         let until_ms = rounds.iter().map(|round| round.position.watermark_ms).min();
@@ -296,6 +310,7 @@ impl Runner {
                 Err(error) => warn!(%partition, %error, "cannot read samples for remote write, will retry"),
             }
         }
+
         for (shard, batch) in filler.finish() {
             shards.push(shard, batch).await;
         }
@@ -305,6 +320,7 @@ impl Runner {
         } else if let Some(until_ms) = until_ms {
             self.sender.metrics.set_highest_sent(until_ms);
         }
+
         let left = filler.left;
         self.sender.metrics.count_dropped(DropReason::DroppedSeries, left.dropped_series);
         self.sender.metrics.count_dropped(DropReason::CustomBuckets, left.custom_buckets);
@@ -345,6 +361,7 @@ impl Runner {
             Ok(selection) => selection,
             Err(error) => return (filler, Err(error)),
         };
+
         // Fetch the list of late-arriving samples after the storage read has started, so that `behind` lists every late
         // sample that the read can return.
         let behind = self.source.behind(partition, &self.recipient);
@@ -352,6 +369,7 @@ impl Runner {
             let exemplars = self.source.exemplars(partition, tenant).await;
             filler.begin_partition(partition, exemplars, position);
         }
+
         let mut wanted = RoundSelection { position: position.clone(), behind, part };
         loop {
             let mut batch = match selection.next().await {
@@ -359,6 +377,7 @@ impl Runner {
                 Ok(None) => return (filler, Ok(())),
                 Err(error) => return (filler, Err(error)),
             };
+
             let (mut from, count) = (0, batch.len());
             while from < count {
                 // Decoding and relabelling are CPU-bound, so they run on a blocking thread.
@@ -368,6 +387,7 @@ impl Runner {
                 });
                 let next;
                 (filler, batch, wanted, next) = filled.await.expect("filling batches does not panic");
+
                 while let Some((shard, full)) = filler.next_full() {
                     shards.push(shard, full).await;
                 }

@@ -78,12 +78,14 @@ impl Destination {
         let url = Url::parse(text).map_err(|_| DestinationError::Url(shown_url.clone()))?;
         let id = format!("{:032x}", XxHash3_128::oneshot(format!("{text}\n{}\n{number}", entry.name).as_bytes()));
         let remote_name = if entry.name.is_empty() { id[..6].to_owned() } else { entry.name.clone() };
+
         let mut headers = HeaderMap::new();
         for (name, value) in &entry.headers {
             let header = || DestinationError::Header(name.clone());
             let value = secret_header(value).map_err(|_| header())?;
             headers.insert(HeaderName::try_from(name).map_err(|_| header())?, value);
         }
+
         Ok(Self {
             id,
             remote_name,

@@ -31,6 +31,7 @@ impl Exemplars {
         let before = before.unwrap_or_default();
         let mut sent = HashMap::new();
         self.waiting.clear();
+
         for SeriesExemplars { labels, mut exemplars } in all {
             let hash = XxHash3_64::oneshot(&labels);
             let newest_ms = match before.get(&hash) {
@@ -38,12 +39,14 @@ impl Exemplars {
                 None if is_known => TimestampMs::MIN,
                 None => sent_ms.saturating_sub(AGE_MAX_MS),
             };
+
             sent.insert(hash, newest_ms);
             exemplars.retain(|exemplar| exemplar.ts > newest_ms);
             if !exemplars.is_empty() {
                 self.waiting.insert(labels, exemplars);
             }
         }
+
         self.sent.insert(partition, sent);
         self.partition = Some(partition);
     }

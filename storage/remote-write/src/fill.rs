@@ -176,6 +176,7 @@ impl Filler {
         if counts.samples() == 0 {
             return;
         }
+
         let shard = shard_of(series.labels, self.open.len());
         let Some(labels) = self.relabeller.relabel(series.labels) else {
             self.left.dropped_series.floats += counts.floats;
@@ -183,6 +184,7 @@ impl Filler {
             return;
         };
         self.series += 1;
+
         let mut room = SeriesBuffer {
             batch: &mut self.open[shard],
             full: &mut self.full,
@@ -191,6 +193,7 @@ impl Filler {
             batch_max: self.batch_max,
         };
         room.batch.begin_series(labels);
+
         let start_of = |starts: &[TimestampMs], i: usize| starts.get(i).copied().unwrap_or(0);
         for (i, (ts, value)) in
             series.ts.iter().zip(series.values).enumerate().filter(|(_, (ts, _))| times.contain(**ts))
@@ -198,6 +201,7 @@ impl Filler {
             let sample = FloatSample { ts: *ts, value: *value, start_ts: start_of(series.start_ts, i) };
             room.for_one_more().push_float(sample);
         }
+
         let histograms =
             series.histogram_ts.iter().zip(series.histograms).enumerate().filter(|_| counts.histograms > 0);
         let mut converted = ClassicSeries::default();
@@ -208,6 +212,7 @@ impl Filler {
                 layouts.convert(series.labels, &sample, &mut converted);
                 continue;
             }
+
             if !self.histograms {
                 continue;
             }
@@ -215,9 +220,11 @@ impl Filler {
                 self.left.custom_buckets.histograms += 1;
                 continue;
             }
+
             let start_ts = start_of(series.histogram_start_ts, i);
             room.for_one_more().push_histogram(HistogramSample { ts: *ts, histogram: histogram.clone(), start_ts });
         }
+
         if !converted.is_empty() {
             let exemplars = self.exemplars.take(series.labels).collect();
             for (labels, samples, exemplars) in converted.series(labels, exemplars) {

@@ -48,9 +48,11 @@ impl Relabeller {
             merge(labels, self.external.as_bytes(), &mut self.merged);
             &self.merged
         };
+
         if self.rules.is_empty() {
             return Some(labels).filter(|labels| !labels.is_empty());
         }
+
         let hash = XxHash3_128::oneshot(labels);
         if !self.remembered.contains_key(&hash) {
             let relabelled = apply(&self.rules, self.validation, labels);
@@ -62,6 +64,7 @@ impl Relabeller {
             self.remembered_bytes += bytes;
             self.remembered.insert(hash, relabelled);
         }
+
         match &self.remembered[&hash] {
             Relabelled::Unchanged => Some(labels),
             Relabelled::Dropped => None,

@@ -129,12 +129,14 @@ impl Shared {
         info!(remote_name, url = shown_url, "Starting remote write");
         let stop = CancellationToken::new();
         let (shared, token, of) = (Arc::clone(self), stop.clone(), destination.clone());
+
         let task = tokio::spawn(async move {
             if let Some(old) = old {
                 old.stop.cancel();
                 let _ = old.task.await;
             }
             let supervisor = shared.supervisor.clone();
+
             let start = move || {
                 let metrics = shared.metrics.of(&of.remote_name, &of.shown_url);
                 let clock = Arc::clone(&shared.clients.context.clock);
@@ -150,8 +152,10 @@ impl Shared {
                     }
                 })
             };
+
             supervisor.run("remote-write", Need::Optional, start).await;
         });
+
         Running { destination, stop, task }
     }
 }
@@ -162,6 +166,7 @@ async fn forget(shared: Arc<Shared>) {
     let mut missing: BTreeMap<(PartitionId, Recipient), Instant> = BTreeMap::new();
     loop {
         sleep(CLEANUP_INTERVAL).await;
+
         let configured = shared.configured.lock().clone();
         let known = shared.source.led().into_iter().flat_map(|partition| {
             shared.source.recipients(partition).into_iter().map(move |recipient| (partition, recipient))
@@ -172,6 +177,7 @@ async fn forget(shared: Arc<Shared>) {
             })
             .collect();
         missing.retain(|key, _| unknown.contains(key));
+
         for (partition, recipient) in unknown {
             let since = *missing.entry((partition, recipient.clone())).or_insert_with(Instant::now);
             if since.elapsed() >= POSITION_RETENTION {

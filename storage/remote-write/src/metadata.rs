@@ -21,6 +21,7 @@ pub(crate) async fn send_metadata(sender: Arc<Sender>, source: Arc<dyn Source>) 
     while !source.is_in_force() {
         sleep(ENABLED_POLL_INTERVAL).await;
     }
+
     loop {
         match sender.message() {
             WriteMessage::V2 => sender.metadata.expire(),

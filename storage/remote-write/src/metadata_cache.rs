@@ -75,6 +75,7 @@ impl MetadataCache {
         if self.is_expired.swap(false, Ordering::Relaxed) {
             *listing = Listing { by_name: self.list(), absent: HashSet::new() };
         }
+
         let labels =
             batch.series().filter_map(|series| iter_canonical(series.labels).find(|it| it.name == METRIC_NAME));
         for name in labels.map(|label| label.value) {
@@ -88,6 +89,7 @@ impl MetadataCache {
                 listing.absent.insert(name.to_owned());
             }
         }
+
         Arc::clone(&listing.by_name)
     }
 

@@ -119,6 +119,7 @@ impl Metrics {
                 [floats, histograms, exemplars].map(|(name, help)| make.counter(name, help, labels));
             Ok(PerKind { floats: floats?, histograms: histograms?, exemplars: exemplars? })
         };
+
         Ok(Self(Arc::new(All {
             sent: per_kind(
                 ("prometheus_remote_storage_samples_total", "Total number of samples sent to remote storage, including retries."),
@@ -211,6 +212,7 @@ impl Metrics {
         let (all, labels) = (&self.0, [remote_name, url]);
         let mut in_use = all.in_use.lock();
         *in_use.entry(labels.map(str::to_owned)).or_default() += 1;
+
         let counters = |kinds: &PerKind<IntCounterVec>| PerKind {
             floats: kinds.floats.with_label_values(&labels),
             histograms: kinds.histograms.with_label_values(&labels),
@@ -221,6 +223,7 @@ impl Metrics {
             histograms: all.dropped.histograms.with_label_values(&[remote_name, url, reason.as_str()]),
             exemplars: all.dropped.exemplars.with_label_values(&[remote_name, url, reason.as_str()]),
         };
+
         DestinationMetrics {
             all: self.clone(),
             labels: labels.map(str::to_owned),
@@ -318,6 +321,7 @@ impl Drop for DestinationMetrics {
             return;
         }
         in_use.remove(&self.labels);
+
         let labels: Vec<&str> = self.labels.iter().map(String::as_str).collect();
         let counters = [&all.sent, &all.failed, &all.retried];
         let counters = counters.into_iter().flat_map(|kinds| [&kinds.floats, &kinds.histograms, &kinds.exemplars]);
@@ -331,12 +335,14 @@ impl Drop for DestinationMetrics {
             &all.repeated_ranges,
         ];
         counters.chain(others).for_each(|vec| drop(vec.remove_label_values(&labels)));
+
         for reason in DropReason::ALL {
             let labels = [labels[0], labels[1], reason.as_str()];
             let _ = all.dropped.floats.remove_label_values(&labels);
             let _ = all.dropped.histograms.remove_label_values(&labels);
             let _ = all.dropped.exemplars.remove_label_values(&labels);
         }
+
         let gauges = [
             &all.pending.floats,
             &all.pending.histograms,

@@ -58,15 +58,18 @@ impl CycleSettings {
             took if took > deadline * 2 => self.step_ms / 2,
             _ => self.step_ms,
         };
+
         let lag_ms = match cycle.late_series * LATE_SHARE > cycle.series {
             true => self.lag_ms * 2,
             false => self.lag_ms * 9 / 10,
         };
+
         let paced = Self {
             step_ms: step_ms.clamp(STEP_MIN_MS, STEP_MAX_MS),
             lag_ms: lag_ms.clamp(LAG_MIN_MS, LAG_MAX_MS),
             ..self
         };
+
         // Do not reshard after failures, because more shards would only wait for the same destination.
         if cycle.has_failed || cycle.took.is_zero() { paced } else { paced.with_shards(cycle, deadline, queue) }
     }

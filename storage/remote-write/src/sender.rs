@@ -99,6 +99,7 @@ impl Sender {
             let before = part.counts();
             let outcome = self.send(&mut part).await;
             self.metrics.change_pending(before, -1);
+
             let (is_split, reason) = match outcome {
                 Outcome::Done => continue,
                 Outcome::TooLarge { reason } => (self.refusals.fetch_add(1, Ordering::Relaxed) < REFUSALS_MAX, reason),
@@ -108,6 +109,7 @@ impl Sender {
                     (is_repeated && KNOWN_SAMPLE.iter().any(|words| reason.contains(words)), reason)
                 }
             };
+
             if is_split {
                 // Exemplars are not worth additional requests.
                 self.metrics.count_failed(part.take_exemplars());
@@ -133,6 +135,7 @@ impl Sender {
             if batch.is_empty() {
                 return Outcome::Done;
             }
+
             let message = self.message();
             let body = match &encoded {
                 Some((of, body)) if *of == message => Bytes::clone(body),
@@ -142,10 +145,12 @@ impl Sender {
                     body
                 }
             };
+
             let (counts, bytes, begun) = (batch.counts(), body.len(), Instant::now());
             self.metrics.count_sent(counts);
             let response = self.request(message, body, attempt).await;
             self.metrics.duration.observe(begun.elapsed().as_secs_f64());
+
             let sent = RequestSummary {
                 message,
                 counts,
@@ -156,6 +161,7 @@ impl Sender {
                 Ok(response) => (judge(response.status, &response.headers, sent), response.reason()),
                 Err(reason) => (Verdict::Retry { after: None }, reason),
             };
+
             match verdict {
                 Verdict::Taken { refused } => {
                     self.busy.fetch_add(begun.elapsed().as_micros() as u64, Ordering::Relaxed);
@@ -313,6 +319,7 @@ impl Sender {
                 Ok(response) => response.reason(),
                 Err(reason) => reason,
             };
+
             if self.may_log() {
                 let Destination { remote_name, shown_url: url, .. } = &self.destination;
                 warn!(remote_name, url, err = reason, "Failed to send batch, retrying");
@@ -320,6 +327,7 @@ impl Sender {
             self.metrics.metadata_retried.inc_by(entries as u64);
             sleep(self.destination.backoff(attempt + 1)).await;
         }
+
         self.metrics.metadata_failed.inc_by(entries as u64);
     }
 }

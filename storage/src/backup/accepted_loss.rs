@@ -43,6 +43,7 @@ impl AcceptedLoss {
             if hole.kind == HoleKind::State && hole.tenant.is_none() {
                 continue;
             }
+
             let lost = LostSamples::uncounted(hole.min_time_ms, hole.max_time_ms.unwrap_or(now_ms));
             let tenants = match &hole.tenant {
                 Some(tenant) => vec![tenant.clone()],
@@ -51,6 +52,7 @@ impl AcceptedLoss {
             };
             ranges.extend(tenants.into_iter().map(|tenant| LostRange { tenant, partition, lost }));
         }
+
         if !ranges.is_empty() {
             ranges.extend(Self::read(bucket).await?.unwrap_or_default().ranges);
             json_object::write(bucket, KEY, &Self { ranges }).await?;

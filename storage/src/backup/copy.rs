@@ -70,11 +70,13 @@ pub async fn copy(from: &Bucket, to: &Bucket, progress: &CopyProgress, now_ms: T
     if began_ms.is_none() || !claim.restoring_from.is_empty() || !is_cluster {
         return Err(CopyError::UnfinishedSource);
     }
+
     if of_source.is_none()
         && let Some(hole) = Box::pin(check_receipts(from)).await?.holes.first()
     {
         return Err(CopyError::IncompleteSource(hole.to_string()));
     }
+
     // A restore from the target may begin at any time. These handles check its claim before each change. The claim
     // names another cluster than the source's does if that has been recovered since the previous copy.
     let found = read_claim(to).await?;
@@ -82,6 +84,7 @@ pub async fn copy(from: &Bucket, to: &Bucket, progress: &CopyProgress, now_ms: T
     let after = UnverifiedBucket::new(to.clone(), &claim.cluster);
     before.release();
     after.release();
+
     let transfer = Transfer::open(from, before.guarded(), progress).await?;
     let previous = prepare_target(&transfer, &claim).await?;
     let (of_source, next) = (of_source.unwrap_or_default(), Inventory::default());
@@ -90,6 +93,7 @@ pub async fn copy(from: &Bucket, to: &Bucket, progress: &CopyProgress, now_ms: T
             return Err(BackupError::Damaged { key: key.clone() }.into());
         }
     }
+
     Inventory { is_updating: true, ..previous.clone() }.write(to).await?;
     let mut run = Run { transfer, of_source, previous, next, needed: BTreeMap::new(), deleted: Vec::new() };
     let copied = Box::pin(run.copy_all()).await;
@@ -97,6 +101,7 @@ pub async fn copy(from: &Bucket, to: &Bucket, progress: &CopyProgress, now_ms: T
         return Err(CopyError::NotACopy);
     }
     copied?;
+
     if read_claim(from).await?.as_ref() != Some(&claim) {
         return Err(CopyError::SourceChanged);
     }
@@ -106,6 +111,7 @@ pub async fn copy(from: &Bucket, to: &Bucket, progress: &CopyProgress, now_ms: T
         // The claim brings the source's count of give-backs along, which is no give-back of the target.
         to.note_give_back(&claim);
     }
+
     run.transfer.to = after.guarded();
     (run.next.mark, run.next.began_ms) = (claim.mark, began_ms);
     // Nodes that wait for this copy must not write to it while it is pruned.
@@ -174,9 +180,11 @@ impl Run<'_> {
             self.needed.clear();
             self.deleted = deleted_now;
         }
+
         let mut partitions: BTreeSet<_> = partitions_in(from, &self.previous).await?.into_keys().collect();
         partitions.extend(self.of_source.partitions.keys().copied().map(PartitionId));
         partitions.retain(|partition| !self.needed.contains_key(partition));
+
         let mut chains = BTreeMap::new();
         for partition in partitions {
             let receipt = PartitionReceipt::read(from, partition).await?.unwrap_or_default();
@@ -186,6 +194,7 @@ impl Run<'_> {
             let is_lost = receipt.has_chain && (chain.is_empty() || lacks_end(from, partition).await?);
             chains.insert(partition, (expected, is_lost, chain));
         }
+
         let stored = stored_partitions(from).await?;
         let mut failure = None;
         let mut chosen = Vec::new();
@@ -201,6 +210,7 @@ impl Run<'_> {
                 Err(error) => return Err(error),
             }
         }
+
         // The state names the partitions, and the markers explain the manifests that have disappeared.
         let deleted = self.copy_state().await?;
         let mut files = Vec::new();
@@ -208,6 +218,7 @@ impl Run<'_> {
             files.push(files_of(manifests)?);
         }
         self.transfer.expect(files.iter().flatten());
+
         for ((partition, chain, manifests), files) in chosen.into_iter().zip(files) {
             // One damaged partition does not keep the others from being brought up to date.
             match Box::pin(self.copy_partition(partition, &chain, manifests, files)).await {
@@ -215,6 +226,7 @@ impl Run<'_> {
                 copied => copied?,
             }
         }
+
         failure.map_or(Ok(deleted == self.deleted), Err)
     }
 
@@ -235,6 +247,7 @@ impl Run<'_> {
         if let Some(end) = self.previous.chain_end(partition).filter(|end| last.is_some_and(|last| last < *end)) {
             return Err(BackupError::OlderSource { key: end.key(partition) });
         }
+
         let read = |tenant: TenantId| async move {
             let mut manifests = Vec::new();
             if let Some(newest) = StoredManifest::newest(from, &tenant, partition).await? {
@@ -244,6 +257,7 @@ impl Run<'_> {
             }
             Ok::<Manifests, BackupError>(manifests.into_iter().map(|manifest| (tenant.clone(), manifest)).collect())
         };
+
         let found: Vec<_> = stream::iter(tenants).map(read).buffered(Catalog::TENANTS_AT_ONCE).try_collect().await?;
         Ok(found.into_iter().flatten().collect())
     }
@@ -259,6 +273,7 @@ impl Run<'_> {
         if let Some(key) = copied.filter(|key| Some(*key) > state.as_ref()) {
             return Err(BackupError::OlderSource { key: key.clone() });
         }
+
         if let Some(key) = &state {
             self.transfer.put(key, from.get(key).await?).await?;
         }
@@ -268,6 +283,7 @@ impl Run<'_> {
         for key in &deleted {
             self.transfer.copy_unless_present(key).await?;
         }
+
         self.next.objects = state.into_iter().chain(deleted.iter().cloned()).collect();
         Ok(deleted)
     }
@@ -313,6 +329,7 @@ impl Run<'_> {
     ) -> Result<BTreeMap<String, u64>, BackupError> {
         let found: BTreeMap<_, _> = manifests.iter().map(|(tenant, manifest)| (tenant.as_str(), manifest)).collect();
         let inventories = [&self.previous, &self.of_source].into_iter();
+
         let mut versions = BTreeMap::new();
         for (tenant, copied) in
             inventories.filter_map(|of| of.partitions.get(&partition.0)).flat_map(|of| &of.manifests)
@@ -328,6 +345,7 @@ impl Run<'_> {
                 _ => return Err(BackupError::Damaged { key }),
             }
         }
+
         // A manifest whose commit fails disappears again. In the copy of an earlier release it looks committed, so
         // only the inventory counts.
         let is_original = self.of_source.began_ms.is_none();

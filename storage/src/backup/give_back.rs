@@ -162,6 +162,7 @@ impl GiveBack {
                     .insert(tenant.to_string(), repaired.pointer.version + 1);
             }
         }
+
         let manifests = &takeover.manifests;
         let roll_back = |rollback: Rollback| async move {
             let recorded = manifests.get(&folder(&rollback.tenant, rollback.partition)).and_then(Option::as_ref);
@@ -169,6 +170,7 @@ impl GiveBack {
         };
         stream::iter(rollbacks).map(roll_back).buffer_unordered(Catalog::TENANTS_AT_ONCE).try_collect::<()>().await?;
         takeover.undo_later_markers(bucket).await?;
+
         for partition in partitions_in(bucket, &Inventory::default()).await?.into_keys() {
             // The previous cluster replaces the chains only where it has heads. There they are the backup until then.
             if takeover.with_heads.as_ref().is_some_and(|with_heads| !with_heads.contains(&partition.0)) {
@@ -179,10 +181,12 @@ impl GiveBack {
             delete_records_of(bucket, partition, &takeover.by).await?;
             unprotect(bucket, partition).await?;
         }
+
         if let Some(state) = &takeover.state {
             StateObjects::list(bucket).await?.add(state.as_bytes()).await?;
         }
         AcceptedLoss::remove(bucket).await?;
+
         let mut claim = takeover.previous;
         claim.given_back += 1;
         for (partition, receipt) in receipts {

@@ -46,6 +46,7 @@ impl StoredManifest {
     ) -> Result<Option<Self>, BackupError> {
         let catalog = Catalog::of_store(partition, bucket);
         let Some(found) = catalog.find_newest(tenant).await? else { return Ok(None) };
+
         let mut forks = Vec::new();
         for pointer in found.forks(None) {
             let bytes = catalog.read_bytes(&pointer).await?;
@@ -53,6 +54,7 @@ impl StoredManifest {
             let files = catalog.files_of_fork(&found.manifest, &fork).await?.into_iter().cloned().collect();
             forks.push(Fork { key: pointer.key, text: String::from_utf8_lossy(&bytes).into_owned(), files });
         }
+
         match found.origin {
             Origin::Stored(newest) => {
                 let text = String::from_utf8_lossy(&catalog.read_bytes(&newest.pointer).await?).into_owned();
@@ -75,6 +77,7 @@ impl StoredManifest {
         if self.is_committed {
             return Ok(found);
         }
+
         let published = Catalog::of_store(partition, bucket).recover_pointer(tenant).await?;
         let published_version = published.as_ref().map_or(0, |pointer| pointer.version);
         for key in bucket.list(&format!("{}/manifests", folder(tenant, partition))).await? {
@@ -84,6 +87,7 @@ impl StoredManifest {
             if !may_be_current || version > self.pointer.version || key == self.pointer.key {
                 continue;
             }
+
             let bytes = bucket.get(&key).await?;
             let checksum = crc32fast::hash(&bytes);
             // The name has the checksum, unless a power loss has torn the object.
@@ -97,6 +101,7 @@ impl StoredManifest {
                 });
             }
         }
+
         Ok(found)
     }
 

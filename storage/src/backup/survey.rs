@@ -119,10 +119,12 @@ impl Survey<'_> {
         self.remove_scratch().await?;
         let heads = heads?;
         findings.with_heads.extend((!heads.is_empty()).then_some(partition.0));
+
         for damage in recorded_deletions(self.bucket, partition, None, false).await?.into_iter().filter_map(Result::err)
         {
             findings.holes.push(Hole::new(HoleKind::State, describe(&damage)));
         }
+
         let (catalog, heads) = (&Catalog::of_store(partition, self.bucket), &heads);
         let mut tenants: BTreeSet<TenantId> = tenants.iter().chain(heads.keys()).cloned().collect();
         tenants.extend(receipt.manifests.keys().filter_map(|tenant| TenantId::new(tenant).ok()));
@@ -131,6 +133,7 @@ impl Survey<'_> {
         let found: Vec<_> =
             stream::iter(tenants).map(of_tenant).buffered(Catalog::TENANTS_AT_ONCE).try_collect().await?;
         found.into_iter().for_each(|found| findings.merge(found));
+
         findings.holes.iter_mut().for_each(|hole| hole.partition = Some(partition.0));
         Ok(findings)
     }
@@ -145,13 +148,16 @@ impl Survey<'_> {
         self.remove_scratch().await?;
         let Loaded { intact, damage, listed_end } =
             Box::pin(load(self.bucket, partition, Arc::clone(&self.files), self.scratch)).await?;
+
         let last = intact.as_ref().map(|intact| intact.last);
         let heads = run_blocking(move || Ok(intact.as_ref().map(HeadEdge::all).unwrap_or_default())).await?;
         findings.shipped_until_ms = last.map(|last| last.until_ms);
+
         let missing = |end: ObjectName| format!("the shipped WAL ends before {}, which is missing", end.key(partition));
         // Names have the time of arrival. The timestamps are older than that if a tenant's senders lag.
         let newest_ms = heads.values().filter_map(|head| Some(head.samples?.max_time_ms)).min();
         let from_ms = findings.shipped_until_ms.map(|until_ms| until_ms.min(newest_ms.unwrap_or(until_ms)));
+
         if let Some(reason) = damage.as_ref().map(describe).or(expected.filter(|end| Some(*end) > last).map(missing)) {
             let until_ms = expected.max(listed_end).map(|end| end.until_ms);
             findings.holes.push(Hole::new(HoleKind::ShippedWal, reason).between(from_ms, until_ms));
@@ -162,6 +168,7 @@ impl Survey<'_> {
             let reason = "chain.end is missing, so the end of the shipped WAL may be missing too".to_owned();
             findings.holes.push(Hole::new(HoleKind::Receipt, reason).between(from_ms, None));
         }
+
         Ok(heads)
     }
 
@@ -237,11 +244,13 @@ impl Survey<'_> {
             findings.notes.push(format!("a repair gave up {count} samples of tenant {tenant} from {from} to {to}"));
             findings.has_accepted_loss = true;
         }
+
         let sizes = self.bucket.sizes(&format!("{}/data", folder(tenant, PartitionId(manifest.partition)))).await?;
         let depth = if self.is_deep { CheckDepth::Data } else { CheckDepth::Index };
         let files: Vec<_> = manifest.all_files().collect();
         let probes: Vec<_> = files.iter().map(|file| self.refusal_to_read(file, &sizes)).collect();
         let refusals: Vec<_> = stream::iter(probes).buffered(PROBES_AT_ONCE).try_collect().await?;
+
         for (file, refusal) in files.into_iter().zip(refusals) {
             if let Some(reason) = refusal {
                 findings
@@ -249,6 +258,7 @@ impl Survey<'_> {
                     .push(Hole::new(HoleKind::DataFile, reason).between(Some(file.min_ts), Some(file.max_ts)));
                 continue;
             }
+
             let is_listed = sizes.get(&file.key) == Some(&file.bytes) && sizes.contains_key(&file.index_key());
             let found = if is_listed && !self.is_deep { None } else { check_file(self.bucket, file, depth).await? };
             match found {
@@ -260,9 +270,11 @@ impl Survey<'_> {
                 Some(found) => findings.notes.push(format!("{}: {}. A node rebuilds it", found.key, found.reason)),
                 None => {}
             }
+
             let range = TenantRange { min_time_ms: file.min_ts, max_time_ms: file.max_ts, data_files: 1 };
             findings.add_range(tenant.to_string(), range);
         }
+
         Ok(())
     }
 

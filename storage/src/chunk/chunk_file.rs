@@ -188,6 +188,7 @@ impl ChunkFile {
         let file = files.open_or_create(&path)?;
         let capacity = capacity.max(len);
         let map = file.map(capacity)?;
+
         let segment = Self {
             id,
             path,
@@ -257,6 +258,7 @@ impl ChunkFile {
         let mut tail = self.tail.lock();
         let offset = self.written.load(Ordering::Acquire) + tail.len();
         let start = tail.len();
+
         tail.extend_from_slice(&[0; 4]);
         tail.extend_from_slice(&(stream.len() as u16).to_le_bytes());
         tail.push(header.count);
@@ -264,11 +266,13 @@ impl ChunkFile {
         tail.extend_from_slice(&header.series.0.to_le_bytes());
         tail.extend_from_slice(&header.prev.to_bits().to_le_bytes());
         tail.extend_from_slice(&header.max_ts.to_le_bytes());
+
         tail.extend_from_slice(stream);
         if !start_timestamps.is_empty() {
             tail.extend_from_slice(&(start_timestamps.len() as u16).to_le_bytes());
             tail.extend_from_slice(start_timestamps);
         }
+
         let crc = crc32fast::hash(&tail[start + 4..]);
         tail[start..start + 4].copy_from_slice(&crc.to_le_bytes());
         ChunkPtr::new(self.id, offset)
@@ -281,6 +285,7 @@ impl ChunkFile {
         if tail.is_empty() {
             return Ok(());
         }
+
         let backing = match self.backing.get() {
             Some(backing) => backing,
             None => {
@@ -291,6 +296,7 @@ impl ChunkFile {
                 self.backing.get_or_init(|| Backing { file, map })
             }
         };
+
         let written = self.written.load(Ordering::Acquire);
         backing.file.write_all_at(&tail, written as u64)?;
         self.written.store(written + tail.len(), Ordering::Release);
@@ -504,6 +510,7 @@ fn read_chunk(
     let bytes = &mut chunk.bytes;
     bytes.clear();
     chunk.stream_len = 0;
+
     take(0..CHUNK_HEADER_BYTES, bytes).ok_or(CUT_OFF)?;
     let header: [u8; CHUNK_HEADER_BYTES] = bytes[..].try_into().expect("as many bytes were taken");
     let [c0, c1, c2, c3, l0, l1, count, flags, ..] = header;
@@ -512,6 +519,7 @@ fn read_chunk(
     if stream_len > header.kind.stream_bytes_max() || count > CHUNK_SAMPLES_MAX || count == 0 {
         return Err("impossible header");
     }
+
     let mut end = CHUNK_HEADER_BYTES + stream_len;
     take(CHUNK_HEADER_BYTES..end, bytes).ok_or(CUT_OFF)?;
     if flags & FLAG_START_TIMESTAMPS != 0 {
@@ -520,6 +528,7 @@ fn read_chunk(
         end += START_TIMESTAMPS_LEN_BYTES;
         take(end..end + start_timestamps_len, bytes).ok_or(CUT_OFF)?;
     }
+
     if crc32fast::hash(&bytes[4..]) != u32::from_le_bytes([c0, c1, c2, c3]) {
         return Err("checksum mismatch");
     }

@@ -102,15 +102,18 @@ impl OpenChunk {
             if self.count >= CHUNK_SAMPLES_MAX {
                 return false;
             }
+
             let mut code = BitCode::default();
             let window = self.encode(&mut code, step, value_bits);
             if u32::from(self.bits) + code.len > (CHUNK_BYTES_MAX * 8) as u32 {
                 return false;
             }
+
             self.put(pool, code.bits, code.len);
             self.step = step;
             (self.leading, self.significant) = window;
         }
+
         self.newest_ts = ts;
         self.newest_bits = value_bits;
         self.count += 1;
@@ -181,6 +184,7 @@ impl OpenChunk {
             if at == 0 {
                 self.tail = pool.extend(self.tail);
             }
+
             let block = pool.payload_mut(self.tail);
             let mut at = u32::from(at);
             let before = at;
@@ -316,12 +320,14 @@ pub fn decode(stream: &[u8], count: u8, mut sample: impl FnMut(TimestampMs, u64)
     if count == 0 {
         return Ok(());
     }
+
     let mut reader = BitReader { bytes: stream, at: 0 };
     let mut ts = reader.take(64)? as i64;
     let mut value = reader.take(64)?;
     let mut step = 0_i64;
     let (mut leading, mut significant) = (0_u32, 0_u32);
     sample(ts, value);
+
     let mut left = u32::from(count) - 1;
     while left > 0 {
         // The two most common codes are read from one word: a run of unchanged samples, and a value in the same window.
@@ -336,6 +342,7 @@ pub fn decode(stream: &[u8], count: u8, mut sample: impl FnMut(TimestampMs, u64)
             left -= unchanged;
             continue;
         }
+
         left -= 1;
         if word >> 61 == 0b100 && significant > 0 && 3 + significant <= valid {
             value ^= word << 3 >> (64 - significant) << (64 - leading - significant);
@@ -344,6 +351,7 @@ pub fn decode(stream: &[u8], count: u8, mut sample: impl FnMut(TimestampMs, u64)
             sample(ts, value);
             continue;
         }
+
         let mut changed = false;
         if reader.bit()? {
             changed = true;
@@ -352,6 +360,7 @@ pub fn decode(stream: &[u8], count: u8, mut sample: impl FnMut(TimestampMs, u64)
                 changed = reader.bit()?;
             }
         }
+
         if changed {
             if reader.bit()? {
                 leading = reader.take(LEADING_BITS)? as u32;
@@ -362,6 +371,7 @@ pub fn decode(stream: &[u8], count: u8, mut sample: impl FnMut(TimestampMs, u64)
             }
             value ^= reader.take(significant)? << (64 - leading - significant);
         }
+
         ts = ts.wrapping_add(step);
         sample(ts, value);
     }

@@ -176,9 +176,11 @@ impl ChunkFiles {
             Some(last) if last.has_space_for(bytes) => last,
             _ => self.rotate(bytes),
         };
+
         let at = last.append(header, stream, start_timestamps);
         self.tail_bytes += bytes;
         self.out_of_order_until_ms = self.out_of_order_until_ms.max(header.out_of_order.then_some(header.max_ts));
+
         let coverage = self.coverage.last_mut().expect("there is a coverage for each segment");
         match coverage.binary_search_by_key(&head, |c| c.head) {
             Ok(position) => {
@@ -188,6 +190,7 @@ impl ChunkFiles {
             }
             Err(position) => coverage.insert(position, Coverage { head, newest_ts: header.max_ts, chunks: 1 }),
         }
+
         at
     }
 

@@ -43,6 +43,7 @@ pub(super) fn downsampled_merges(
             if !is_closed || !is_due(manifest, window, in_window, rule) {
                 continue;
             }
+
             let is_input = |it: &Resolutions<'_>| {
                 let is_plain = |file: &FileEntry| {
                     !file.is_shard() && !file.has_imported_windows() && !manifest.has_tombstone_for(file)
@@ -51,6 +52,7 @@ pub(super) fn downsampled_merges(
                     && window.start_ms <= it.times.start_ms
                     && all.iter().all(|other| other.positions == it.positions || !other.times.overlaps(it.times))
             };
+
             for run in in_window.split(|it| !is_input(it)) {
                 let alike = run.chunk_by(|a, b| a.files[0].is_imported() == b.files[0].is_imported());
                 for run in alike {
@@ -59,6 +61,7 @@ pub(super) fn downsampled_merges(
             }
         }
     }
+
     merges
 }
 

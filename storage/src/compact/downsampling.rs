@@ -31,8 +31,10 @@ pub(super) fn due_groups(
     if resolutions_ms.is_empty() {
         return Vec::new();
     }
+
     let copies = Copies::from_manifest(manifest);
     let lacks_copy = |file: &FileEntry| resolutions_ms.iter().any(|of_ms| copies.get(file, *of_ms).is_none());
+
     // Until its window is closed, a file waits for the merge that would write it again anyway.
     let width_ms = rule.widths_ms().first().copied().unwrap_or(rule.block_ms);
     let is_closed =
@@ -42,6 +44,7 @@ pub(super) fn due_groups(
             || files.iter().all(is_from_import)
             || files.iter().any(|file| file.end_ms <= rule.overdue_until_ms)
     };
+
     let mut groups = overlapping_groups(&manifest.files);
     groups.retain(|group| {
         let files = &manifest.files[group.clone()];

@@ -33,6 +33,7 @@ pub(super) fn encode(
 ) -> Result<(Vec<FileSummary>, Option<SeriesInOrder>), CompactError> {
     let columns = columns_of(series.indexes());
     let span_ms = span_ms(series.indexes());
+
     let mut sinks = sinks.into_iter();
     let mut writer = Writer::new(sinks.next().expect("there is a sink for the file"), columns.clone())?;
     let copies = resolutions_ms.iter().zip(sinks).map(|(resolution_ms, sink)| {
@@ -40,11 +41,13 @@ pub(super) fn encode(
         Ok::<_, CompactError>(DownsampledWriter { resolution_ms: *resolution_ms, writer, row: Downsampled::default() })
     });
     let mut copies = copies.collect::<Result<Vec<_>, _>>()?;
+
     let mut footprint = OutputFootprint::default();
     let mut is_full = false;
     while !is_full && let Some(labels) = series.next()? {
         caller.check()?;
         writer.append(&labels, series.samples())?;
+
         let mut finer: Option<&Downsampled> = None;
         for DownsampledWriter { resolution_ms, writer, row } in &mut copies {
             match finer {
@@ -54,11 +57,13 @@ pub(super) fn encode(
             writer.append_downsampled(&labels, &row.samples, &row.aggregates)?;
             finer = Some(row);
         }
+
         if let Some(shard_bytes) = shard_bytes {
             footprint.add_series(labels.as_bytes());
             is_full = footprint.bytes >= shard_bytes;
         }
     }
+
     // After the last series, this frees the indexes of the inputs before those of the outputs are encoded.
     let rest = is_full.then_some(series);
     let copies = copies.into_iter().map(|copy| copy.writer).collect();

@@ -45,6 +45,7 @@ impl Compactor {
         let open =
             |identity: FileIdentity| async move { self.cache.open_uncached(self.catalog.bucket(), &identity).await };
         let mut files = stream::iter(identities).map(open).buffered((AHEAD_ROWS_MAX / rows_max).max(1) as usize);
+
         let mut charge = self.memory.charge(0);
         let mut footprint = Footprint::new(limits, self.rule.may_shard && planned.files[0].resolution_ms == 0);
         let required = inputs_min(planned);
@@ -52,6 +53,7 @@ impl Compactor {
         let mut shard_bytes = None;
         let mut opened = Vec::new();
         let mut bytes = 0;
+
         while let Some(file) = files.try_next().await? {
             let measured;
             (measured, footprint) = run_blocking(move || Ok((footprint.add(file), footprint))).await?;
@@ -61,10 +63,12 @@ impl Compactor {
             } else {
                 footprint.exceeds_target()
             };
+
             if opened.len() >= required && is_too_much {
                 self.metrics.compactions_cut.inc();
                 break;
             }
+
             let entry = &planned.files[opened.len()];
             bytes = footprint.bytes();
             shard_bytes = footprint.shard_bytes();
@@ -75,9 +79,11 @@ impl Compactor {
                     bytes_max: limits.memory_bytes_max,
                 });
             }
+
             charge.resize(bytes);
             opened.push(SelectedFile::new(Arc::clone(manifest), entry, Arc::new(measured))?);
         }
+
         let Merge { level, files: taken } = cut(planned, opened.len());
         opened.truncate(taken.len());
         let file_bytes: u64 = planned.files[taken].iter().map(|file| file.bytes).sum();

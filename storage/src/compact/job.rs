@@ -40,6 +40,7 @@ impl Job {
         let end_ms = files.iter().map(|file| file.end_ms).max().expect("a merge has files");
         let span = BlockSpan::new(files[0].start_ms, end_ms);
         let (partition, version) = (PartitionId(manifest.partition), manifest.version);
+
         if files[0].resolution_ms > 0 {
             let key = if level == files[0].level {
                 rewritten_key(&files[0].key, files[0].resolution_ms, owner, version)
@@ -50,10 +51,12 @@ impl Job {
             };
             return Self { manifest: Arc::clone(manifest), files, level, begun_keys: Vec::new(), key, owner, span };
         }
+
         let is_merge = logical_files(&files).count() > 1;
         let awaits_block = level == 0 && (is_merge || end_ms > closed_until_ms);
         let is_open = end_ms > closed_until_ms;
         let are_imported = files.iter().all(FileEntry::is_imported);
+
         // If the span of the output covered blocks that the head may still receive, those blocks would appear to be
         // sealed.
         let key = if awaits_block && files.iter().all(FileEntry::has_ended_series) {

@@ -54,6 +54,7 @@ impl Compactor {
         while let Some(series) = remaining {
             let keys = job.begin_output(shard_bytes.map(|_| shard), &self.resolutions_ms);
             let resolutions_ms = self.resolutions_ms.clone();
+
             let (sender, receiver) = oneshot::channel();
             let encode = move |sinks, caller: &CancelCheck| {
                 let (summaries, rest) = encode(series, sinks, &resolutions_ms, shard_bytes, caller)?;
@@ -61,6 +62,7 @@ impl Compactor {
                 _ = sender.send(rest);
                 Ok(summaries)
             };
+
             let written = write_together::<CompactError>(self.catalog.bucket(), &keys, encode).await?;
             files.extend(job.entries(keys, &written, [&[0], &self.resolutions_ms[..]].concat()));
             remaining = receiver.await.expect("an encoder that succeeds returns the remaining series");
@@ -82,10 +84,12 @@ impl Compactor {
             let encode = move |mut sinks: Vec<UploadWriter>, caller: &CancelCheck| {
                 Ok(vec![rewrite_downsampled::rewrite(series, resolution_ms, sinks.remove(0), caller)?])
             };
+
             let keys = vec![job.begin_downsampled_output(resolution_ms)];
             let written = write_together::<CompactError>(self.catalog.bucket(), &keys, encode).await?;
             files.extend(job.entries(keys, &written, [resolution_ms]));
         }
+
         // A rewritten file keeps its span, so that it stays as old as the other resolutions of its samples.
         if !job.is_rewrite() {
             set_span(job, &mut files);

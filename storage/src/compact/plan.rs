@@ -61,6 +61,7 @@ fn logical_merges(files: &[FileEntry], closed_until_ms: TimestampMs, rule: &Merg
     let mut found: Vec<Merge> = Vec::new();
     for (level, width_ms) in (1..).zip(rule.widths_ms()) {
         let series_samples_max = if usize::from(level) < LEVEL_BLOCKS.len() { u64::MAX } else { SERIES_SAMPLES_MAX };
+
         let window_of = |group: &Range<usize>| {
             let files = &files[group.clone()];
             let end_ms = files.iter().map(|file| file.end_ms).max()?;
@@ -70,6 +71,7 @@ fn logical_merges(files: &[FileEntry], closed_until_ms: TimestampMs, rule: &Merg
                 || files.iter().all(|file| file.is_imported() && !file.has_ended_series());
             (is_within && is_closed && files.iter().all(|file| file.level < level)).then_some(window)
         };
+
         let mut of_level = Vec::new();
         for run in groups.chunk_by(|a, b| window_of(a).is_some() && window_of(a) == window_of(b)) {
             if window_of(&run[0]).is_some() {
@@ -84,6 +86,7 @@ fn logical_merges(files: &[FileEntry], closed_until_ms: TimestampMs, rule: &Merg
         }
         found.extend(of_level.into_iter().rev());
     }
+
     found.extend(late_merges(files, closed_until_ms, rule));
     found.extend(ended_merges(files, rule));
     found.extend(crowded_merges(files, &groups, closed_until_ms, rule));

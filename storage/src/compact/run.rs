@@ -42,6 +42,7 @@ impl Compactor {
         if !self.has_work(tenant, &known, closed_until_ms) {
             return Ok(None);
         }
+
         let mut with_deleted = None;
         if self.next_merge(tenant, &known, closed_until_ms).is_none() {
             with_deleted = self.next_with_deleted(tenant, &known, owner).await?;
@@ -49,6 +50,7 @@ impl Compactor {
                 return Ok(None);
             }
         }
+
         let plan = |manifest| self.plan(tenant, manifest, closed_until_ms, with_deleted.as_ref());
         let manifest = match self.catalog.begin_compaction(tenant, owner, self.clock.now_ms()).await {
             Ok(manifest) => manifest,
@@ -59,6 +61,7 @@ impl Compactor {
             }
         };
         let Some(planned) = plan(&manifest) else { return Ok(None) };
+
         let began = self.clock.monotonic();
         let mut compacted = self.run_planned(tenant, &manifest, planned, owner, closed_until_ms).await;
         if matches!(compacted, Err(CompactError::Read(ReadError::ObjectStore(_))))
@@ -67,6 +70,7 @@ impl Compactor {
             compacted = Err(cause.into());
         }
         let compacted = compacted.inspect_err(|error| self.record_failure(tenant, planned, error))?;
+
         self.metrics.compactions.inc();
         self.metrics.compaction_seconds.observe((self.clock.monotonic() - began).as_secs_f64());
         Ok(Some(compacted))
@@ -110,11 +114,13 @@ impl Compactor {
         let Inputs { opened, level, shard_bytes, charge } = self.open_inputs(manifest, planned).await?;
         let files = planned.files[..opened.len()].to_vec();
         let mut job = Job::new(manifest, files, level, tenant, owner, closed_until_ms);
+
         let compacted = match self.write(&mut job, opened, shard_bytes).await {
             Ok(output) => self.commit(tenant, &job, output, owner).await,
             Err(error) => Err(error),
         };
         drop(charge);
+
         if compacted.is_err() {
             self.catalog.record_not_compacted(tenant, job.begun_keys, owner).await;
         }
@@ -135,6 +141,7 @@ impl Compactor {
         let samples = by.iter().map(|file| file.samples).sum();
         job.check(samples, output.expired_samples)
             .inspect_err(|_| self.catalog.discard_compacted(tenant, begun_keys))?;
+
         let keys: Vec<_> = files.iter().map(|file| file.key.clone()).collect();
         let edit = Edit::Replace {
             keys: keys.clone(),
@@ -143,11 +150,13 @@ impl Compactor {
             drops_expired: output.expired_samples > 0,
         };
         let done = self.catalog.begin_change(tenant).await.commit(&edit, owner, self.clock.now_ms()).await?;
+
         let is_there = |entry: &FileEntry| done.all_files().any(|file| file == entry);
         if done.all_files().any(|file| keys.contains(&file.key)) || !by.iter().all(is_there) {
             return Err(CompactError::Overtaken);
         }
         self.cache.evict(&keys);
+
         let read: u64 = files.iter().map(|file| file.bytes).sum();
         self.metrics.compactions_sharded.inc_by(u64::from(by.len() > 1 && by[0].resolution_ms == 0));
         self.metrics.compaction_read_bytes.inc_by(read);

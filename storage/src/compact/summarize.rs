@@ -48,6 +48,7 @@ impl Compactor {
         let key = manifest.summary_key();
         let stored = self.cache.read_summary(bucket, &key).await?;
         let wanted: BTreeSet<FileId> = summarized_files(manifest).map(FileEntry::id).collect();
+
         if wanted.is_empty() && stored.is_some() {
             return Ok(bucket.delete(&key).await.map_err(ReadError::from)?);
         }
@@ -55,10 +56,12 @@ impl Compactor {
         if stored.file_ids().eq(wanted.iter().copied()) {
             return Ok(());
         }
+
         let _charge = self.memory.charge(stored.memory_bytes() * MEMORY_FACTOR);
         let builder = run_blocking(move || Ok(SummaryBuilder::from_earlier(&stored, &wanted))).await?;
         let (builder, unreadable) = self.add_new_files(builder, manifest).await?;
         let bytes = run_blocking(move || Ok(builder.finish().encode())).await?;
+
         // The tenant may have been deleted in the meantime.
         if self.catalog.current(tenant).await?.needs_summary() {
             bucket.put(&key, bytes).await.map_err(ReadError::from)?;
@@ -84,6 +87,7 @@ impl Compactor {
                 self.metrics.summary_omitted_files.inc();
                 continue;
             }
+
             match self.cache.open_uncached(self.catalog.bucket(), &FileIdentity::from(entry)).await {
                 Ok(file) => {
                     let _charge = self.memory.charge(file.memory_bytes());
@@ -100,6 +104,7 @@ impl Compactor {
                 }
             }
         }
+
         Ok((builder, unreadable))
     }
 }

@@ -28,6 +28,7 @@ impl Compactor {
             |planned: Planned<'_>| planned.files.iter().any(|file| !self.catalog.may_compact(&file.key, now_ms));
         let files: Vec<_> =
             files.filter(|file| !Planned::rewrite(manifest, &file.key).is_some_and(has_failed)).cloned().collect();
+
         let (mut found, mut keys) = (None, Vec::new());
         for file in files {
             match self.has_deleted(manifest, &file).await {
@@ -36,6 +37,7 @@ impl Compactor {
                 Some(true) | None => _ = found.get_or_insert(file.key),
             }
         }
+
         if !keys.is_empty() {
             let edit = Edit::NothingDeleted { keys, version: manifest.version };
             let done = self.catalog.begin_change(tenant).await.commit(&edit, owner, now_ms).await?;

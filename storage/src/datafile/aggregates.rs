@@ -113,6 +113,7 @@ impl AggregateLists {
     ) {
         aggregates.durations_ms.iter().for_each(|duration_ms| self.durations.push(Some(*duration_ms)));
         self.tail_secs = Some(aggregates.tail_secs).filter(|_| !aggregates.durations_ms.is_empty());
+
         let (mut mantissas, mut histograms) = (mantissas.iter(), aggregates.histogram_counts.iter());
         let mut float = 0;
         for (has_mantissa, is_histogram) in mantissa_def.iter().zip(histogram_def) {
@@ -122,10 +123,12 @@ impl AggregateLists {
                 self.doubles.iter_mut().for_each(|list| list.push(None));
                 continue;
             }
+
             let mantissa = if *has_mantissa == DEF_VALUE { mantissas.next().copied() } else { None };
             let base = Base { value: samples.values[float], mantissa, count: aggregates.counts[float] };
             self.counts.push(Some(base.count));
             let values = [aggregates.sums[float], aggregates.mins[float], aggregates.maxs[float]];
+
             for (i, value) in values.into_iter().enumerate() {
                 let (distance, double) = base.distance_of(i, value, scale);
                 self.mantissas[i].push(distance);

@@ -122,6 +122,7 @@ impl FileCache {
     /// size of its index.
     pub(crate) async fn pin_on_disk(&self, bucket: &Bucket, files: &[(FileIdentity, u64)]) -> Result<(), ReadError> {
         let Some(disk) = &self.disk else { return Ok(()) };
+
         let mut left = disk.bytes_max() / 2;
         let mut pinned = HashSet::new();
         let mut copies = Vec::new();
@@ -136,6 +137,7 @@ impl FileCache {
                 copies.push(self.copy_file(bucket, disk, file).boxed());
             }
         }
+
         disk.pin(&pinned);
         let observe = || disk.observe_unsealed(files.iter().map(|(file, _)| file.index_piece().file));
         observe();

@@ -53,11 +53,13 @@ where
             (UploadWriter { pieces, piece: Vec::new() }, queue)
         })
         .unzip();
+
     let encoding = run_blocking_with_waits(move |caller| Ok(encode(sinks, caller)));
     let sending = uploads.iter_mut().zip(queues).map(|(upload, queue)| send_all(queue, upload));
     let (encoded, uploaded) = tokio::join!(encoding, join_all(sending));
     let uploaded = uploaded.into_iter().collect::<Result<(), _>>();
     let encoded = encoded.map_err(E::from).and_then(|encoded| encoded);
+
     let summaries = match uploaded.map_err(E::from).and(encoded) {
         Ok(summaries) if summaries.iter().all(|summary| summary.rows > 0) => summaries,
         other => {
@@ -65,6 +67,7 @@ where
             return other.map(|_| Vec::new());
         }
     };
+
     for (upload, (key, summary)) in uploads.into_iter().zip(keys.iter().zip(&summaries)) {
         upload.finish().await?;
         bucket.put(&index_key(key), Bytes::from(summary.index.clone())).await?;

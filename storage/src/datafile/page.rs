@@ -63,10 +63,12 @@ impl PageWriter for ChunkSink {
         let header_len = chunk.bytes.len() - start;
         chunk.bytes.extend_from_slice(page.data());
         let len = chunk.bytes.len() - start;
+
         if page.page_type() != PageType::DICTIONARY_PAGE {
             let crc = crc32fast::hash(&chunk.bytes[start..]);
             chunk.pages.push(PageMetadata { offset: start as u64, len: to_i32(len)? as u32, rows: 0, crc });
         }
+
         let mut spec = PageWriteSpec::new();
         spec.page_type = page.page_type();
         spec.uncompressed_size = page.uncompressed_size() + header_len;
@@ -100,10 +102,12 @@ fn put_header(out: &mut Vec<u8>, page: &CompressedPage) -> Result<()> {
         field(out, delta, I32);
         put_varint(out, zigzag(i64::from(value)));
     };
+
     int(out, 1, page.page_type() as i32);
     int(out, 1, to_i32(page.uncompressed_size())?);
     int(out, 1, to_i32(page.data().len())?);
     int(out, 1, crc32fast::hash(page.data()) as i32);
+
     match page.compressed_page() {
         Page::DataPage { num_values, encoding, def_level_encoding, rep_level_encoding, .. } => {
             field(out, 1, STRUCT);
@@ -122,6 +126,7 @@ fn put_header(out: &mut Vec<u8>, page: &CompressedPage) -> Result<()> {
         // series.
         Page::DataPageV2 { .. } => return Err(ParquetError::General("unexpected version 2 page".to_owned())),
     }
+
     out.extend_from_slice(&[STOP, STOP]);
     Ok(())
 }
@@ -151,6 +156,7 @@ impl<V: Values> DecompressedPage<V> {
             .set_data_page_offset(0)
             .set_total_compressed_size(page.len() as i64)
             .build()?;
+
         let mut reader = SerializedPageReader::new(Arc::new(page), &meta, rows as usize, None)?;
         let Some(Page::DataPage { buf, num_values, encoding, def_level_encoding, rep_level_encoding, .. }) =
             reader.get_next_page()?
@@ -160,6 +166,7 @@ impl<V: Values> DecompressedPage<V> {
         if encoding != column.encoding() || [def_level_encoding, rep_level_encoding] != [Encoding::RLE; 2] {
             return Err(wrong("encoding"));
         }
+
         let mut rest = &buf[..];
         let mut levels = |max: i16| -> Result<EncodedLevels<'_>> {
             let (len, behind) = rest.split_first_chunk::<4>().ok_or_else(|| wrong("levels"))?;
@@ -169,6 +176,7 @@ impl<V: Values> DecompressedPage<V> {
             Ok(EncodedLevels { bytes, width: (i16::BITS - max.leading_zeros()) as usize, len: num_values as usize })
         };
         let (rep, def) = (levels(descriptor.max_rep_level())?, levels(descriptor.max_def_level())?);
+
         let rows = Rows::decode(rep, def, descriptor.max_def_level() as u8, rows as usize)?;
         let values = V::open(buf.slice(buf.len() - rest.len()..), rows.values())?;
         Ok(Self { rows: Arc::new(rows), values })

@@ -99,10 +99,12 @@ impl RowReader {
             };
             self.columns_of(*row).all(has_page)
         };
+
         // Read ahead only if a request is needed anyway.
         if rows.iter().take(needed).all(is_fetched) {
             return Vec::new();
         }
+
         let mut wanted = Vec::new();
         let mut ahead = 0;
         let mut last_page = [None; SampleColumn::ALL.len()];
@@ -122,6 +124,7 @@ impl RowReader {
                 }
             }
         }
+
         wanted
     }
 
@@ -195,16 +198,19 @@ impl RowReader {
         let times = self.file.index().row_range(row);
         let samples = self.file.index().row_samples(row) as usize;
         let (floats_before, histograms_before) = (out.ts.len(), out.histogram_ts.len());
+
         self.timestamp_page(row)?.append_row(row, &mut out.ts)?;
         let ts = &out.ts[floats_before..];
         if ts.len() != samples || ts.first() != Some(&times.start_ms) || ts.last() != Some(&times.end_ms) {
             return Err(format!("timestamps of row {row} do not match the index"));
         }
+
         let kept = ts.partition_point(|ts| *ts < range.start_ms)..ts.partition_point(|ts| *ts <= range.end_ms);
         if kept.is_empty() {
             out.ts.truncate(floats_before);
             return Ok(());
         }
+
         let kept = WantedSamples { len: samples, kept };
         match (layout.scale, layout.doubles, layout.histograms) {
             (Some(scale), false, false) => {
@@ -221,11 +227,13 @@ impl RowReader {
                 self.read_mixed(row, &ts, &kept, HistogramRun::new(wanted, out))?;
             }
         }
+
         match self.aggregate {
             _ if self.aggregate_columns(row).is_empty() => {}
             Aggregate::Ends { .. } => self.read_ends(row, &kept, range.start_ms, floats_before, out)?,
             aggregate => self.read_aggregates(row, aggregate, &kept, floats_before, out)?,
         }
+
         if layout.start_timestamps && self.with_start_timestamps {
             self.read_start_timestamps(row, &kept, floats_before, histograms_before, out)
         } else {

@@ -63,6 +63,7 @@ async fn read_index(bucket: &Bucket, key: &str, size: u64, crc: u32) -> std::res
         return Err(damaged(format!("{size} bytes is too short for a Parquet file")));
     }
     let metadata = read_footer(bucket, key, size).await?.map_err(|error| damaged(error.to_string()))?;
+
     let mut builder = IndexBuilder::default();
     let mut samples = 0;
     for (i, group) in metadata.row_groups().iter().enumerate() {
@@ -71,11 +72,13 @@ async fn read_index(bucket: &Bucket, key: &str, size: u64, crc: u32) -> std::res
         let bytes = bucket.get_range(key, range).await?;
         let group = GroupBytes { start, bytes, meta: group.clone() };
         let pages = offset_index(&metadata, i);
+
         let work = move || group.index_into(builder, &pages);
         let (grown, read) = run_blocking(move || Ok(work())).await?.map_err(|error| damaged(error.to_string()))?;
         builder = grown;
         samples += read;
     }
+
     match builder.span_ms() {
         0..=FILE_SPAN_MS_MAX => Ok(builder.finish(FileChecksum { bytes: size, crc, samples })),
         span_ms => Err(damaged(format!("it spans {span_ms} ms"))),
@@ -102,6 +105,7 @@ async fn read_footer(bucket: &Bucket, key: &str, size: u64) -> std::result::Resu
     if len > FOOTER_BYTES_MAX || len + TRAILER_BYTES > size {
         return Ok(Err(ParquetError::General(format!("footer of {len} bytes"))));
     }
+
     let mut tail_start = size - TRAILER_BYTES - len;
     let mut reader = ParquetMetaDataReader::new().with_page_index_policy(PageIndexPolicy::Required);
     loop {
@@ -112,6 +116,7 @@ async fn read_footer(bucket: &Bucket, key: &str, size: u64) -> std::result::Resu
         };
         let (parsed, returned) = run_blocking(parse).await?;
         reader = returned;
+
         match parsed {
             // The page index precedes the footer, so fetch more of the file.
             Err(ParquetError::NeedMoreData(needed))
@@ -173,6 +178,7 @@ impl GroupBytes {
         let last_ts = of_each_row("max_ts", rows, self.levels::<Int64Type>("max_ts", rows)?.values)?;
         let counts = of_each_row("n", rows, self.levels::<Int32Type>("n", rows)?.values)?;
         let scales = of_each_row("scale", rows, self.levels::<Int32Type>("scale", rows)?.values)?;
+
         let [mantissas, doubles] = [SampleColumn::Mantissas.path(), SampleColumn::Doubles.path()];
         let has_mantissas = rows_with_values(&self.levels::<Int64Type>(mantissas, rows)?);
         let has_mantissas = of_each_row(mantissas, rows, has_mantissas)?;
@@ -180,12 +186,14 @@ impl GroupBytes {
         let has_histograms = self.rows_of_optional::<ByteArrayType>(SampleColumn::Histograms, rows)?;
         let has_start_timestamps = self.rows_of_optional::<Int64Type>(SampleColumn::StartTimestamps, rows)?;
         let tails = self.tails(rows)?;
+
         if scales.iter().any(|scale| !(0..=i32::from(SCALE_MAX)).contains(scale)) {
             return Err(ParquetError::General(format!("a scale is not from 0 to {SCALE_MAX}")));
         }
         if first_ts.iter().zip(&last_ts).any(|(first, last)| first > last) {
             return Err(ParquetError::General("a row ends before it begins".to_owned()));
         }
+
         let mut samples = 0;
         for (row, labels) in labels.iter().enumerate() {
             let layout = RowLayout {
@@ -200,6 +208,7 @@ impl GroupBytes {
             builder.push_row(labels, facts);
             samples += u64::from(facts.samples);
         }
+
         let has = |column: SampleColumn| self.chunk(column.path()).is_some();
         let is_there = |column: SampleColumn| match column {
             SampleColumn::Timestamps | SampleColumn::Mantissas | SampleColumn::Doubles => true,
@@ -282,6 +291,7 @@ impl GroupBytes {
             let path = chunk.column_path().string();
             let label = if path == "name" { Some(METRIC_NAME) } else { label_of_column(&path) };
             let Some(label) = label else { continue };
+
             let levels = self.levels::<ByteArrayType>(&path, rows)?;
             let mut values = levels.values.iter();
             for (set, _) in sets.iter_mut().zip(&levels.def).filter(|(_, def)| **def == 1) {
@@ -289,6 +299,7 @@ impl GroupBytes {
                 set.insert(label.to_owned(), text(value)?);
             }
         }
+
         let keys = self.levels::<ByteArrayType>("labels_rest.key_value.key", rows)?;
         let values = self.levels::<ByteArrayType>("labels_rest.key_value.value", rows)?;
         let mut pairs = keys.values.iter().zip(&values.values);
@@ -303,6 +314,7 @@ impl GroupBytes {
                 set.insert(text(key)?, text(value)?);
             }
         }
+
         Ok(sets.iter().map(LabelSet::from_pairs).collect())
     }
 }

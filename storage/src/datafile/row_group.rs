@@ -66,6 +66,7 @@ impl RowGroup {
             let column = schema.columns().iter().find(|column| column.path().string() == path);
             column.cloned().expect("a column of the schema")
         };
+
         Ok(Self {
             rows: 0,
             samples: 0,
@@ -122,6 +123,7 @@ impl RowGroup {
         self.last_ts.push(ts[ts.len() - 1]);
         self.counts.push(ts.len() as i32);
         self.scales.push(values.scale.map_or(NO_SCALE, i32::from));
+
         self.ts.write_list(ts, 1, ts.len())?;
         self.mantissas.write_nullable_list(&values.mantissas, &values.mantissa_def)?;
         self.doubles.write_nullable_list(&values.doubles, &values.double_def)?;
@@ -132,6 +134,7 @@ impl RowGroup {
         if let Some(columns) = &mut self.aggregates {
             columns.append(&values.aggregates)?;
         }
+
         self.rows += 1;
         self.samples += ts.len() as u64;
         if self.rows.is_multiple_of(BUFFERED_ROWS) {
@@ -181,6 +184,7 @@ impl RowGroup {
         if !self.rows.is_multiple_of(BUFFERED_ROWS) {
             self.flush()?;
         }
+
         let mut closed = vec![self.name.close(None)?];
         for (_, column) in self.promoted {
             closed.push(column.close(None)?);
@@ -191,6 +195,7 @@ impl RowGroup {
         closed.push(self.last_ts.close(None)?);
         closed.push(self.counts.close(None)?);
         closed.push(self.scales.close(None)?);
+
         closed.push(self.ts.close(Some(SampleColumn::Timestamps))?);
         closed.push(self.mantissas.close(Some(SampleColumn::Mantissas))?);
         closed.push(self.doubles.close(Some(SampleColumn::Doubles))?);
@@ -198,6 +203,7 @@ impl RowGroup {
         if let Some(start_timestamps) = self.start_timestamps {
             closed.push(start_timestamps.close(Some(SampleColumn::StartTimestamps))?);
         }
+
         if let Some(AggregateColumns { counts, mantissas, doubles, durations, tails }) = self.aggregates {
             closed.push(counts.close(Some(SampleColumn::Counts))?);
             for (column, [of, _]) in mantissas.into_iter().zip(AGGREGATES) {
@@ -209,6 +215,7 @@ impl RowGroup {
             closed.push(durations.close(Some(SampleColumn::Durations))?);
             closed.push(tails.close(None)?);
         }
+
         Ok(closed)
     }
 }

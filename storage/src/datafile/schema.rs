@@ -267,6 +267,7 @@ pub(crate) fn sample_properties(columns: &FileColumns) -> WriterPropertiesPtr {
     let properties = SampleColumn::ALL.into_iter().fold(common_properties(), |properties, column| {
         properties.set_column_encoding(path(column), column.encoding())
     });
+
     Arc::new(
         properties
             .set_dictionary_enabled(false)

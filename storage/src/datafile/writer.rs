@@ -139,11 +139,13 @@ impl<W: Write + Send> Writer<W> {
         if layout.start_timestamps && !self.columns.start_timestamps {
             return Err(WriteError::StartTimestamps { labels: labels.clone() });
         }
+
         let group = match &mut self.group {
             Some(group) => group,
             None => self.group.insert(RowGroup::new(&self.columns)?),
         };
         group.append(labels, &self.split)?;
+
         let metadata = RowMetadata { first_ts, last_ts, samples: samples as u32, layout };
         if self.borrows_labels {
             self.index.push_metadata(metadata);
@@ -152,6 +154,7 @@ impl<W: Write + Send> Writer<W> {
         }
         self.samples += samples as u64;
         self.last = Some(labels.clone());
+
         if group.rows() >= GROUP_ROWS_MAX
             || group.samples() >= GROUP_SAMPLES_MAX
             || group.sample_bytes() >= GROUP_BYTES_MAX
@@ -186,6 +189,7 @@ impl<W: Write + Send> Writer<W> {
         let Some(group) = self.group.take() else { return Ok(()) };
         let columns = group.close()?;
         let mut group = self.file.next_row_group()?;
+
         let mut pages = Vec::new();
         for ClosedColumn { chunk, close, sample_column } in columns {
             let rows = close.rows_written;
@@ -198,6 +202,7 @@ impl<W: Write + Send> Writer<W> {
                 pages.push((column, with_rows(chunk.pages, &first_rows, rows)));
             }
         }
+
         let written = group.close()?;
         for (column, marks) in pages {
             let chunk_start = chunk_start(&written, column);

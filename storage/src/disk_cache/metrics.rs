@@ -19,12 +19,14 @@ impl DiskCacheMetrics {
     pub fn register(registry: &Registry) -> prometheus::Result<Self> {
         let counter = |name, help| register(registry, IntCounter::new(name, help)?);
         let gauge = |name, help| register(registry, IntGauge::new(name, help)?);
+
         let requests =
             Opts::new("pharos_storage_disk_cache_requests_total", "Lookups of indexes and pages in the disk cache.");
         let requests = register(registry, IntCounterVec::new(requests, &["kind", "result"])?)?;
         for kind in ["index", "page"] {
             ["hit", "miss"].iter().for_each(|result| drop(requests.with_label_values(&[kind, result])));
         }
+
         Ok(Self {
             bytes: gauge(
                 "pharos_storage_disk_cache_bytes",

@@ -58,15 +58,18 @@ impl Downsampled {
         };
         let is_break = |a, b| self.is_counter && is_break(a, b);
         let kept = kept(ts, resolution_ms, |i| is_stale(values[i]), is_break);
+
         let (samples, aggregates) = (&mut self.samples, &mut self.aggregates);
         if self.is_counter && from.histogram_ts.is_empty() {
             fill_durations(from, parts, &kept, resolution_ms, aggregates);
         }
+
         let mut next = 0;
         for at in kept {
             samples.ts.push(ts[at]);
             samples.values.push(values[at]);
             samples.start_ts.extend(start_ts.get(at));
+
             let mut all = Window::default();
             for (i, value) in values.iter().enumerate().take(at + 1).skip(next) {
                 match parts {
@@ -84,16 +87,19 @@ impl Downsampled {
         if ts.is_empty() {
             return;
         }
+
         let is_marker = |i: usize| is_stale(list[i].sum);
         let is_break =
             |a: usize, b: usize| is_reset(&list[a], &list[b]) || !start_ts.is_empty() && start_ts[a] != start_ts[b];
         let kept = kept(ts, resolution_ms, is_marker, is_break);
+
         let mut next = 0;
         for &at in &kept {
             let count = |i: usize| parts.map_or(i64::from(!is_marker(i)), |parts| parts.histogram_counts[i]);
             self.aggregates.histogram_counts.push((next..=at).map(count).sum());
             next = at + 1;
         }
+
         let samples = &mut self.samples;
         samples.histogram_ts.clone_from(ts);
         samples.histograms.clone_from(list);
@@ -114,6 +120,7 @@ fn fill_durations(
     let is_live = |i: &usize| !is_stale(from.values[*i]);
     // Each window ends with a window of the finer resolution, so the finer tail is an upper bound.
     let mut tail_ms = i64::from(parts.map_or(u8::MAX, |parts| parts.tail_secs)) * 1_000;
+
     let mut next = 0;
     for &at in kept {
         let first = (next..at).find(is_live).unwrap_or(at);
@@ -123,6 +130,7 @@ fn fill_durations(
         }
         next = at + 1;
     }
+
     out.tail_secs = (tail_ms / 1_000) as u8;
 }
 
@@ -139,6 +147,7 @@ fn kept(
     while let Some(first) = ts.get(start) {
         let end_ms = window_end(*first, resolution_ms);
         let end = start + ts[start..].iter().take_while(|ts| **ts <= end_ms).count();
+
         for at in (start..end).filter(|at| !is_marker(*at)) {
             match before.replace(at) {
                 None => kept.push(at),
@@ -152,6 +161,7 @@ fn kept(
                 Some(_) => {}
             }
         }
+
         let last = before.filter(|last| *last >= start && kept.last() != Some(last));
         kept.extend(last);
         kept.extend(Some(end - 1).filter(|last| is_marker(*last)));

@@ -172,6 +172,7 @@ impl Bounds {
         if ts >= self.in_order_from && newest.is_some_and(|newest| newest > self.future_from) {
             return Ok(AppendPath::OutOfOrder);
         }
+
         match self.out_of_order_from {
             Some(out_of_order_from) if ts >= out_of_order_from => Ok(AppendPath::OutOfOrder),
             Some(_) => Err(RejectReason::TooOld),
@@ -195,6 +196,7 @@ impl Head {
         let series_max = record.limits.series_max as usize;
         let (is_delta, counts) = (record.is_delta, AppendCounts::default());
         let charged_bytes_max = record.ceiling_bytes.map_or(u64::MAX, |ceiling| ceiling.saturating_sub(others_bytes));
+
         let mut appender = RecordAppender {
             bounds,
             is_delta,
@@ -212,6 +214,7 @@ impl Head {
         let mut response = AppendResponse::default();
         let mut values = Values::of(record);
         let start_timestamps = StartTimestamps::of(record);
+
         let mut deltas = Vec::with_capacity(record.delta_ids.len());
         for (at, &series) in record.known_refs.iter().enumerate() {
             if at % PRELOADED_SERIES == 0 {
@@ -222,6 +225,7 @@ impl Head {
                 response.unknown_refs.push(at as u32);
                 continue;
             };
+
             let sample = NewSample { ts: record.known_ts[at], value, start_ts: start_timestamps.stored(at) };
             self.note_arrival(slot, sample.ts);
             let zero_sample_ts = start_timestamps.created_zero_sample(at);
@@ -229,18 +233,21 @@ impl Head {
                 deltas.push(Delta { slot, id, sample, zero_sample_ts, position: SamplePosition::Known(at) });
                 continue;
             }
+
             if let Some(start) = zero_sample_ts {
                 self.insert_zero_sample(slot, start, sample, &mut appender);
             }
             let result = self.store_sample(slot, sample, &mut appender);
             record_result(result, SamplePosition::Known(at), &mut response, &mut appender.counts);
         }
+
         let mut last: Option<(&LabelSet, Slot)> = None;
         for (at, fresh) in record.fresh.iter().enumerate() {
             let position = record.known_refs.len() + at;
             let value = values.at(position, fresh.value_bits);
             let sample = NewSample { ts: fresh.ts, value, start_ts: start_timestamps.stored(position) };
             let (created_before, charged_before) = (appender.counts.series_created, self.series_charged_bytes());
+
             // Samples of one series are adjacent, so look up its labels only once.
             let known = last.filter(|(labels, _)| **labels == fresh.labels).map(|(_, slot)| Ok(slot));
             let found = known.unwrap_or_else(|| match record.delta_ids.get(position) {
@@ -252,6 +259,7 @@ impl Head {
             if let Ok(slot) = found {
                 self.note_arrival(slot, fresh.ts);
             }
+
             let zero_sample_ts = start_timestamps.created_zero_sample(position);
             if let (Ok(slot), Some(&id)) = (found, record.delta_ids.get(position)) {
                 deltas.push(Delta { slot, id, sample, zero_sample_ts, position: SamplePosition::Fresh(at) });
@@ -268,11 +276,13 @@ impl Head {
                 };
                 record_result(result, SamplePosition::Fresh(at), &mut response, &mut appender.counts);
             }
+
             // A series that returns after a pause is no growth.
             if appender.counts.series_created > created_before && !self.has_released_silent(fresh.labels.as_bytes()) {
                 on_created(&fresh.labels, self.series_charged_bytes() - charged_before);
             }
         }
+
         self.count_deltas(deltas, &mut appender, &mut response);
         let late_exemplars = match record.has_version_7_rules {
             true => LateExemplars::From(appender.bounds.out_of_order_from.unwrap_or(TimestampMs::MAX)),
@@ -284,6 +294,7 @@ impl Head {
                 false => appender.counts.exemplars_rejected += 1,
             }
         }
+
         (response, appender.counts)
     }
 
@@ -375,6 +386,7 @@ impl Head {
         if !in_order || appender.is_delta && newest.is_some() {
             return;
         }
+
         let zero;
         let value = match sample.value {
             SampleValue::Float(_) => SampleValue::Float(0.0_f64.to_bits()),
@@ -383,6 +395,7 @@ impl Head {
                 SampleValue::Histogram(&zero)
             }
         };
+
         self.append_in_order(slot, NewSample { ts: start, value, start_ts: 0 }, appender.shared.files);
         appender.counts.samples += 1;
     }

@@ -31,12 +31,14 @@ impl Head {
         regex_matches: &RegexMatches,
     ) -> Result<SeriesCounts, Undecided> {
         let slots = self.index.select_by(&request.matchers, regex_matches)?;
+
         let (mut counted, mut by_pair) = (SeriesCounts::default(), vec![0u32; self.index.pair_limit()]);
         for slot in slots.iter().filter(|slot| self.series[*slot as usize].chunk.newest_ts() >= request.range.start_ms)
         {
             counted.series += 1;
             self.index.pair_numbers(Slot(slot)).iter().for_each(|pair| by_pair[*pair as usize] += 1);
         }
+
         let is_wanted = |label: Label<'_>| names.is_none_or(|names| names.iter().any(|name| name == label.name));
         for (pair, count) in by_pair.into_iter().enumerate().filter(|(_, count)| *count > 0) {
             let piece = self.index.piece(pair as u32);

@@ -120,6 +120,7 @@ impl Head {
         head.max_ts = take_time(reader)?;
         let cells = bounded(reader, "occupied cell")?;
         head.occupied = (0..cells).map(|_| reader.signed("occupied cell")).collect::<Result<_, _>>()?;
+
         let mut scratch = Scratch { known_pairs: head.decode_pairs(reader)?, ..Scratch::default() };
         let count = reader.varint32("count of series")?;
         let mut last_ref = 0_u32;
@@ -128,6 +129,7 @@ impl Head {
             last_ref = last_ref.checked_add(step).ok_or(Malformed("series reference"))?;
             head.decode_series(SeriesRef(last_ref), reader, &mut scratch, refs)?;
         }
+
         head.decode_out_of_order(reader, refs)?;
         head.decode_tombstones(reader, refs)?;
         head.decode_exemplars(reader, refs)?;
@@ -135,6 +137,7 @@ impl Head {
         head.decode_start_timestamps(reader, refs)?;
         head.decode_delta_ids(reader, refs)?;
         head.decode_releases(reader, refs)?;
+
         for slot in (0..count).map(Slot) {
             head.note_newest(slot, head.newest_bits(slot));
         }
@@ -168,14 +171,17 @@ impl Head {
         if labels > LABELS_MAX {
             return Err(Malformed("count of labels"));
         }
+
         scratch.pairs.clear();
         for _ in 0..labels {
             let number = reader.varint32("number of a label pair")? as usize;
             scratch.pairs.push(*scratch.known_pairs.get(number).ok_or(Malformed("number of a label pair"))?);
         }
+
         let last_chunk = ChunkPtr::from_bits(reader.varint("location of a chunk")?);
         let chunk = decode_open_chunk(reader, &mut self.pool)?;
         self.open_chunks += usize::from(chunk.count() > 0);
+
         let slot = self.index.insert_pairs(&scratch.pairs, &mut scratch.labels);
         self.register_series(slot, Series { chunk, last_chunk, series, activity: Activity::Unknown });
         if refs.set_slot(self.head_number, series, slot) { Ok(()) } else { Err(Malformed("series reference")) }

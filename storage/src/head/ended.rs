@@ -128,6 +128,7 @@ impl Head {
                     let silence_s = if interval_s == 0 { SILENCE_DEFAULT_S } else { 2 * interval_s + SILENCE_EXTRA_S };
                     let is_overdue = interval_s > 0 && idle_s > interval_s + 1;
                     let is_awaited = is_overdue || (interval_s > 0 && idle_s >= awaited_s);
+
                     if idle_s >= silence_s && self.can_release(Slot(slot)) {
                         silent.push(Slot(slot));
                     } else if is_awaited && self.can_release(Slot(slot)) {
@@ -138,6 +139,7 @@ impl Head {
                 Activity::Silent | Activity::Marker => {}
             }
         }
+
         silent.into_iter().for_each(|slot| self.set_activity(slot, Activity::Silent));
         (self.ended.overdue, self.ended.awaited) = (overdue, awaited);
     }

@@ -143,6 +143,7 @@ impl Head {
         for matchers in matcher_sets {
             slots |= self.index.select_by(matchers, regex_matches)?;
         }
+
         let mut found: HashMap<Slot, Vec<Exemplar>> = HashMap::new();
         for (series, exemplar) in self.exemplars.iter().filter(|(_, exemplar)| range.contains(exemplar.ts)) {
             if let Some(slot) = refs.resolve(self.head_number, *series).filter(|slot| slots.contains(slot.0)) {
@@ -150,6 +151,7 @@ impl Head {
             }
         }
         found.values_mut().for_each(|exemplars| exemplars.sort_by_key(|exemplar| exemplar.ts));
+
         let labels = |slot| {
             let mut bytes = Vec::new();
             self.index.copy_labels(slot, &mut bytes);

@@ -22,11 +22,13 @@ impl Head {
         }
         self.dropped_until_ms = until_ms;
         self.seal_floor(until_ms);
+
         // Out-of-order samples are older than the newest sample of their series, so checking the newest sample
         // suffices.
         let empty = |slot: &Slot| self.series[slot.0 as usize].chunk.newest_ts() < until_ms;
         let gone: Vec<Slot> = self.index.live_slots().iter().map(Slot).filter(empty).collect();
         self.remove_all(&gone, shared);
+
         self.out_of_order.retain(|_, buffer| {
             buffer.retain(|&(ts, _)| ts >= until_ms);
             !buffer.is_empty()
@@ -41,6 +43,7 @@ impl Head {
             ranges.retain(|range| range.end_ms >= until_ms);
             !ranges.is_empty()
         });
+
         self.occupied = self.occupied.split_off(&until_ms.div_euclid(CELL_MS));
         self.last_cell = None;
         let first_cell = self.occupied.first().map(|cell| cell.saturating_mul(CELL_MS));
@@ -94,6 +97,7 @@ impl Head {
             if range.is_empty() {
                 continue;
             }
+
             touched += 1;
             if removes && end_ms == series.chunk.newest_ts() {
                 emptied.push(Slot(slot));
@@ -101,6 +105,7 @@ impl Head {
                 add_range(self.tombstones.entry(series.series).or_default(), range);
             }
         }
+
         self.remove_all(&emptied, shared);
         // Traces have no labels to match, and must not keep deleted samples from being written again.
         self.releases.retain_traces(|trace| trace.is_total || trace.ts < command.range.start_ms);

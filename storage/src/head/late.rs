@@ -92,6 +92,7 @@ impl Head {
                 response.rejected.push(rejected);
                 continue;
             }
+
             let series = match position {
                 SamplePosition::Known(at) => Some(record.known_refs[at]),
                 SamplePosition::Fresh(at) => response.fresh[at],
@@ -101,6 +102,7 @@ impl Head {
             let stored = slot
                 .filter(|slot| sample.ts >= self.dropped_until_ms && !self.is_deleted(*slot, sample.ts))
                 .and_then(|slot| self.find_sample(slot, sample, shared.files.list(), &mut counts.damaged_chunks));
+
             match (stored, position) {
                 (Some(true), _) => response.duplicates = response.duplicates.saturating_add(1),
                 (Some(false), _) => {
@@ -113,6 +115,7 @@ impl Head {
                 }
             }
         }
+
         late
     }
 

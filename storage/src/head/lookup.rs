@@ -46,6 +46,7 @@ impl<'a> ChunkWalk<'a> {
                     return Some(Err(damage));
                 }
             };
+
             self.next = header.prev;
             if header.max_ts >= self.from {
                 return Some(Ok(header));
@@ -91,6 +92,7 @@ impl Head {
         if let Some(found) = self.find_out_of_order(slot, sought) {
             return Some(found);
         }
+
         let series = &self.series[slot.0 as usize];
         let mut stream = Vec::new();
         series.chunk.copy_to(&self.pool, &mut stream);
@@ -101,6 +103,7 @@ impl Head {
         if in_open.is_some() {
             return in_open;
         }
+
         let mut walk = ChunkWalk::new(segments, series.series, series.last_chunk, sought.ts);
         let mut chunk = ChunkBytes::default();
         while let Some(read) = walk.next(&mut chunk) {
@@ -113,6 +116,7 @@ impl Head {
                 Err(_) => *damaged += 1,
             }
         }
+
         None
     }
 
@@ -168,6 +172,7 @@ impl SampleLookup<'_> {
         if first_ts(stream).is_none_or(|first| first > self.ts) {
             return None;
         }
+
         let mut found = None;
         let result = match kind {
             ChunkKind::Float => decode(stream, count, |ts, value_bits| {
@@ -181,6 +186,7 @@ impl SampleLookup<'_> {
                 }
             }),
         };
+
         *damaged += u64::from(result.is_err());
         found
     }

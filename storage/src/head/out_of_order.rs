@@ -52,6 +52,7 @@ impl Head {
     ) {
         let start_timestamps = self.start_timestamps.cut_out_of_order(slot, times);
         times.clear();
+
         let series = &mut self.series[slot.0 as usize];
         let mut stream = Vec::with_capacity(chunk.byte_len());
         chunk.copy_to(&self.pool, &mut stream);
@@ -63,6 +64,7 @@ impl Head {
             out_of_order: true,
             kind: ChunkKind::Float,
         };
+
         series.last_chunk = files.append(self.head_number, &header, &stream, &start_timestamps);
         chunk.clear(&mut self.pool);
     }

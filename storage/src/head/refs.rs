@@ -126,6 +126,7 @@ impl SeriesRefTable {
         if pages > PAGES_MAX || heads > reader.rest().len() {
             return Err(Malformed(FIELD));
         }
+
         let mut table = Self { pages: Vec::new(), open: vec![None; heads] };
         table.pages.resize_with(pages, || None);
         for head in 0..heads {
@@ -134,6 +135,7 @@ impl SeriesRefTable {
             if number as usize > pages || assigned > PAGE_REFS {
                 return Err(Malformed(FIELD));
             }
+
             let Some(number) = number.checked_sub(1) else { continue };
             table.open[head] = Some(number);
             if assigned < PAGE_REFS {

@@ -121,20 +121,24 @@ impl Head {
         if generation != self.releases.generation || self.releases.chosen.is_empty() {
             return;
         }
+
         let (series, mut traces, mut labels) = (self.index.len(), Vec::new(), Vec::new());
         for slot in std::mem::take(&mut self.releases.chosen).into_iter().map(Slot) {
             labels.clear();
             self.index.copy_labels(slot, &mut labels);
+
             let (ts, is_total) = (self.series[slot.0 as usize].chunk.newest_ts(), self.delta_ids.has(slot));
             // A trace would keep deleted samples from being written again.
             let has_deletions = !is_total && self.tombstones.contains_key(&self.series_at(slot));
             if ts != TimestampMs::MIN && !has_deletions {
                 traces.push(Trace { hash: XxHash3_64::oneshot(&labels), ts, bits: self.newest_bits(slot), is_total });
             }
+
             let charged_before = self.series_charged_bytes();
             self.remove_series(slot, shared);
             on_released(&LabelSet::from_canonical_trusted(&labels), charged_before - self.series_charged_bytes());
         }
+
         self.drop_orphaned_exemplars(shared);
         self.releases.add_traces(traces, series);
     }

@@ -213,6 +213,7 @@ impl HeadSelection {
         let mut samples = u64::from(series.out_of_order_len) + out_of_order_histograms as u64;
         let mut bytes = u64::from(series.out_of_order_len) * size_of::<(TimestampMs, u64)>() as u64
             + (out_of_order_histograms * OUT_OF_ORDER_HISTOGRAM_BYTES) as u64;
+
         let open = &self.streams[series.stream_at..][..usize::from(series.stream_len)];
         let mut decoded = SampleColumns::default();
         let wanted = HistogramRequest { range: requested, form: HistogramDetail::Whole };
@@ -220,6 +221,7 @@ impl HeadSelection {
             samples += decoded.len() as u64;
             bytes += decoded.len() as u64 * u64::from(series.stream_len) / u64::from(series.open_count.max(1));
         }
+
         let mut found = ChunkBytes::default();
         let mut walk = ChunkWalk::new(&self.segments, series.series, series.last_chunk, requested.start_ms);
         while let Some(Ok(header)) = walk.next(&mut found) {
@@ -228,6 +230,7 @@ impl HeadSelection {
             samples += share_within(requested, chunk, u64::from(header.count));
             bytes += share_within(requested, chunk, found.stream().len() as u64);
         }
+
         (samples, bytes)
     }
 
@@ -258,8 +261,10 @@ impl HeadSelection {
         if range.is_empty() {
             return Ok(());
         }
+
         let mut out_of_order =
             self.read_full_chunks(series, range, found, out).map_err(|damage| self.damaged(i, damage))?;
+
         let start_timestamps = self.start_timestamps.get(&series.series);
         let open = StoredChunk {
             stream: &self.streams[series.stream_at..][..usize::from(series.stream_len)],
@@ -270,6 +275,7 @@ impl HeadSelection {
         let form = self.form(series, out_of_order);
         open.decode(HistogramRequest { range, form }, out)
             .map_err(|reason| self.damaged(i, ChunkDamage { at: ChunkPtr::NONE, reason }))?;
+
         let (floats_before, histograms_before) = (out.ts.len(), out.histogram_ts.len());
         out_of_order.floats |= self.read_out_of_order(series, range, out);
         out_of_order.histograms |= self.read_out_of_order_histograms(series, range, out);
@@ -277,12 +283,14 @@ impl HeadSelection {
             start_timestamps.read_out_of_order(floats_before, histograms_before, out);
         }
         out.complete_start_timestamps();
+
         if out_of_order.floats && out.ts.len() > 1 {
             sort_columns(out);
         }
         if out_of_order.histograms && out.histogram_ts.len() > 1 {
             histograms::sort(out);
         }
+
         // The preceding sample comes from data files, which may have lost it, so the counter reset hint must not rely
         // on it.
         if start_ms == self.complete_from_ms
@@ -290,6 +298,7 @@ impl HeadSelection {
         {
             histograms::forget_before(first);
         }
+
         if let Some(deleted) = self.tombstones.get(&series.series) {
             remove_deleted(out, deleted);
         }

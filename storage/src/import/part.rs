@@ -65,6 +65,7 @@ impl ImportPart {
         let resolutions_ms = self.resolutions_ms();
         let open = |(sink, resolution_ms): (UploadWriter, &i64)| Writer::new(sink, self.columns(*resolution_ms));
         let mut writers = sinks.into_iter().zip(&resolutions_ms).map(open).collect::<Result<Vec<_>, _>>()?;
+
         let mut samples = SampleColumns::default();
         let mut row = Downsampled::default();
         for (at, labels) in self.labels.iter().enumerate() {
@@ -84,6 +85,7 @@ impl ImportPart {
                     if kept.is_empty() {
                         continue;
                     }
+
                     let given = Downsampled::from_imported(kept, aggregates);
                     for (writer, resolution_ms) in writers.iter_mut().zip(&resolutions_ms) {
                         row.take_from(&given, *resolution_ms);
@@ -92,6 +94,7 @@ impl ImportPart {
                 }
             }
         }
+
         writers.into_iter().map(finish).collect()
     }
 

@@ -128,6 +128,7 @@ impl Pairs {
         if let Some(found) = self.find_piece(piece) {
             return found;
         }
+
         let pair = self.ends.len() as u32;
         let text_grow = (self.text.len() / 8).max(256);
         if self.text.capacity() - self.text.len() < piece.len() {
@@ -137,18 +138,21 @@ impl Pairs {
         self.unused_bytes += piece.len();
         push_tight(&mut self.ends, self.text.len() as u32);
         self.has_series.resize(self.ends.len().div_ceil(64), 0);
+
         let (seed, text, ends) = (self.seed, &self.text, &self.ends);
         let rehash = |&other: &u32| {
             let start = if other == 0 { 0 } else { ends[other as usize - 1] as usize };
             Self::hash(seed, &text[start..ends[other as usize] as usize])
         };
         self.table.insert_unique(Self::hash(seed, piece), pair, rehash);
+
         let name = labels::parse(piece).name;
         push_tight(&mut self.name_tags, NameTag::of(name));
         match self.by_name.get_mut(name) {
             Some(named) => push_tight(&mut named.pairs, pair),
             None => drop(self.by_name.insert(name.into(), Named::new(pair))),
         }
+
         PairId(pair)
     }
 

@@ -37,6 +37,7 @@ impl Index {
     ) -> Result<RoaringBitmap, Undecided> {
         let (mut keeping, removing): (Vec<_>, Vec<_>) = matchers.iter().partition(|m| !m.matches_empty());
         keeping.sort_by_cached_key(|matcher| (self.listed_series(matcher).unwrap_or(usize::MAX), lookups(matcher)));
+
         let mut selected: Option<RoaringBitmap> = None;
         for matcher in keeping {
             let kept = match selected {
@@ -48,6 +49,7 @@ impl Index {
             }
             selected = Some(kept);
         }
+
         let mut selected = selected.unwrap_or_else(|| self.live.clone());
         for matcher in removing {
             self.remove_unsatisfied(&mut selected, matcher, regex_matches)?;
@@ -82,6 +84,7 @@ impl Index {
             }
             return Ok(selected);
         }
+
         if self.should_scan_series(&selected, matcher) {
             return self.filter_by_series(&selected, matcher, regex_matches);
         }
@@ -130,11 +133,13 @@ impl Index {
             let wanted = matcher.op == MatchOp::Regex;
             return Ok(self.filter_by_pair(selected, matcher, |pair| matching.contains(pair.0) == wanted));
         }
+
         if matcher.value.is_empty() {
             // No stored value is empty, so only the presence of the label matters.
             let present = !matcher.matches_empty();
             return Ok(self.filter_by_pair(selected, matcher, |_| present));
         }
+
         let mut known: HashMap<PairId, bool> = HashMap::new();
         let accepts = |pair| *known.entry(pair).or_insert_with(|| matcher.matches(self.pairs.value(pair)));
         Ok(self.filter_by_pair(selected, matcher, accepts))
@@ -165,6 +170,7 @@ impl Index {
         let mut add = |pair: PairId| self.postings[pair.0 as usize].union_into(&mut union);
         let satisfied = !matcher.matches_empty();
         let names_satisfied = is_positive(matcher);
+
         match union_values(matcher) {
             Some(values) => {
                 values.iter().filter_map(|value| self.pairs.find(&matcher.name, value)).for_each(&mut add);

@@ -84,6 +84,7 @@ impl Index {
                 if series == 0 {
                     continue;
                 }
+
                 let value = self.pairs.value(PairId(pair));
                 values += 1;
                 distinct.insert(value);
@@ -93,6 +94,7 @@ impl Index {
                     insert_if_larger(&mut stats.series_by_metric, limit, series, || value.to_owned());
                 }
             }
+
             stats.label_pairs += values as usize;
             if values > 0 {
                 insert_if_larger(&mut stats.values_by_label, limit, values, || name.to_owned());

@@ -135,6 +135,7 @@ impl SortedValues {
         if range.is_empty() {
             return found;
         }
+
         let (mut at, end) = (self.texts.range(range.start).start, self.texts.range(range.end - 1).end);
         let finder = memmem::Finder::new(literal);
         while let Some(hit) = finder.find(&self.texts.text().as_bytes()[at..end]) {

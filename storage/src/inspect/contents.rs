@@ -46,6 +46,7 @@ impl StoreContents {
         if !objects.contains_key(&format!("{ROOT}/cluster.json")) {
             return Err(InspectError::NoStore);
         }
+
         let (mut manifests, mut unreadable, mut lists) = (Vec::new(), Vec::new(), HashSet::new());
         for ((tenant, partition), keys) in pointers(objects.keys()) {
             match newest(bucket, &keys).await? {
@@ -59,6 +60,7 @@ impl StoreContents {
                 }
             }
         }
+
         Ok(Self { objects, manifests, unreadable, lists })
     }
 

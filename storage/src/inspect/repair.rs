@@ -45,6 +45,7 @@ pub async fn repair_file(
     // If the whole store is missing, for example because a directory is not mounted, the file must not be declared
     // lost.
     catalog.bucket().check_claim().await?;
+
     let manifest = catalog.current(tenant).await?;
     let Some(file) = manifest.all_files().find(|file| file.key == key || file.index_key() == key) else {
         return Ok(Repaired::Nothing);
@@ -52,6 +53,7 @@ pub async fn repair_file(
     let Some(finding) = check_file(catalog.bucket(), file, CheckDepth::Data).await? else {
         return Ok(Repaired::Nothing);
     };
+
     match finding.kind {
         FindingKind::IndexMissing | FindingKind::IndexDamaged => {
             write_index(catalog, file).await?;

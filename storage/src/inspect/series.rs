@@ -43,11 +43,13 @@ impl StoredSeries {
         for (manifest, entries) in files {
             opened.extend(open_files(bucket, &cache, &manifest, entries).await?);
         }
+
         let (bucket, runtime) = (bucket.clone(), Handle::current());
         run_blocking(move || {
             let SeriesRequest { matcher_sets, range } = request;
             let all = [Vec::new()];
             let matcher_sets = if matcher_sets.is_empty() { &all[..] } else { &matcher_sets };
+
             let mut chosen = Vec::new();
             for file in opened {
                 let (index, mut rows) = (file.file.index(), RoaringBitmap::new());
@@ -60,6 +62,7 @@ impl StoredSeries {
                     chosen.push((file, left_out));
                 }
             }
+
             Ok(Self(SeriesInOrder::new(bucket, runtime, chosen).within(range)))
         })
         .await

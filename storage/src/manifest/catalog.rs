@@ -229,11 +229,13 @@ impl Catalog {
             catalogs.iter().all(|catalog| Arc::ptr_eq(&catalog.pointers, &first.pointers)),
             "catalogs of one store"
         );
+
         let partitions: Vec<_> = catalogs.iter().map(|catalog| catalog.partition).collect();
         let pointers = match freshness {
             Freshness::Current => first.pointers.get(tenant, &partitions).await?,
             Freshness::LastKnown => first.pointers.last_known(tenant, &partitions).await?,
         };
+
         let wanted = || catalogs.iter().zip(pointers.iter().map(Option::as_ref));
         // Nearly every query finds all manifests in memory, and then needs no future for each.
         match wanted().map(|(catalog, pointer)| catalog.in_memory(tenant, pointer)).collect() {

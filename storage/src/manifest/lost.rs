@@ -42,14 +42,17 @@ impl Manifest {
                 self.lost.push(LostSamples::uncounted(Some(gone.min_ts), gone.max_ts));
             }
         }
+
         let known: HashSet<String> = self.all_files().map(|file| file.key.clone()).collect();
         self.take_out(&missing.iter().map(|gone| gone.key.clone()).collect::<Vec<_>>());
         self.forget_imports_of(missing);
+
         for file in stored.all_files().filter(|file| !known.contains(&file.key)) {
             if missing.iter().any(|gone| times(gone).overlaps(times(file))) {
                 self.insert(file);
             }
         }
+
         for tombstone in &stored.tombstones {
             if !self.tombstones.contains(tombstone) {
                 self.tombstones.push(tombstone.clone());

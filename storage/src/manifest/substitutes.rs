@@ -12,9 +12,11 @@ impl Manifest {
         let times = |file: &FileEntry| TimeRange::new(file.min_ts, file.max_ts);
         let incomplete = logical_files(&self.files).filter(|shards| shards.iter().any(|shard| missing.contains(shard)));
         let incomplete: Vec<_> = incomplete.map(FileEntry::from_shards).collect();
+
         for files in [&mut self.files, &mut self.downsampled] {
             files.retain(|file| !missing.contains(file));
         }
+
         for file in later.all_files().filter(|file| missing.iter().any(|gone| times(gone).overlaps(times(file)))) {
             let mut file = file.clone();
             // The head has samples of these blocks that the other cluster never saw, so they must not appear sealed.
@@ -26,6 +28,7 @@ impl Manifest {
                 self.insert(&file);
             }
         }
+
         let substitutes: Vec<_> = logical_files(&later.files).map(FileEntry::from_shards).collect();
         for gone in &incomplete {
             let contains = |file: &FileEntry| {
@@ -36,6 +39,7 @@ impl Manifest {
                 self.lost.push(LostSamples { min_ts: gone.min_ts, max_ts: gone.max_ts, samples: gone.samples });
             }
         }
+
         let is_replaced = |gone: &FileEntry| {
             let contains = |file: &FileEntry| file.min_ts <= gone.min_ts && gone.max_ts <= file.max_ts;
             missing.iter().any(|raw| gone.is_copy_of(raw))
@@ -45,6 +49,7 @@ impl Manifest {
         let unreplaced: Vec<_> =
             missing.iter().filter(|gone| gone.has_imported_windows() || !is_replaced(gone)).collect();
         self.record_lost_windows(unreplaced);
+
         self.forget_imports_of(missing);
         self.lost.len() == lost_before
     }

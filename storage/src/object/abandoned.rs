@@ -58,6 +58,7 @@ impl Bucket {
     async fn abort_uploads(&self, config: &MultipartConfig, now_ms: TimestampMs) -> Result<(), ObjectError> {
         let client =
             config.connect().map_err(|source| ObjectError::Store { key: ROOT.to_owned(), source: redacted(source) })?;
+
         let prefix = format!("{}/", self.path(ROOT)?);
         let mut marker = None;
         for _ in 0..PAGES_MAX {
@@ -69,11 +70,13 @@ impl Bucket {
                     self.abort_upload(&client, upload, &format!("{ROOT}/{below_root}")).await?;
                 }
             }
+
             match page.next_marker() {
                 Some(next) if marker.as_ref() != Some(&next) => marker = Some(next),
                 _ => return Ok(()),
             }
         }
+
         info!(pages = PAGES_MAX, "the bucket has more unfinished uploads than one search covers");
         Ok(())
     }
@@ -104,6 +107,7 @@ fn remove_below(files: &dyn FileSystem, dir: &Path, is_abandoned: &impl Fn(&Path
         }
         Ok(names) => names,
     };
+
     for name in names {
         let path = dir.join(&name);
         let staged = name
@@ -116,6 +120,7 @@ fn remove_below(files: &dyn FileSystem, dir: &Path, is_abandoned: &impl Fn(&Path
             }
             continue;
         };
+
         match is_abandoned(&path, name)
             .and_then(|is| if is { files.remove_file(&path).map(|()| true) } else { Ok(false) })
         {

@@ -100,6 +100,7 @@ impl Bucket {
     pub async fn claim(&self, cluster: &str, fresh_mark: &str) -> Result<String, ClaimError> {
         let claim = Claim::new(cluster, fresh_mark, Vec::new());
         let bytes = claim.encode();
+
         // Read first, because a node with a full disk must still start and an attempt to create needs space.
         let found = match self.get(CLAIM_KEY).await {
             Err(ObjectError::NotFound { .. }) => {
@@ -117,6 +118,7 @@ impl Bucket {
             }
             found => found?,
         };
+
         match serde_json::from_slice::<Claim>(&found) {
             Ok(Claim { format, .. }) if format != FORMAT => Err(ClaimError::Format { format }),
             Ok(Claim { cluster: found, .. }) if found != cluster => {

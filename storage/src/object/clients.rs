@@ -75,6 +75,7 @@ impl Clients {
             let store = store.map_err(|source| UrlError::Store { url: url.to_owned(), source: redacted(source) })?;
             Ok::<Arc<dyn ObjectStore>, UrlError>(Arc::new(LimitStore::new(store, CONCURRENCY_MAX)))
         };
+
         let part = Duration::from_secs((UPLOAD_PART_BYTES / UPLOAD_BYTES_PER_SECOND_MIN) as u64);
         Ok(Self {
             reads: client(READ_RETRY_MAX, READ_PAUSE_MAX, None)?,

@@ -34,6 +34,7 @@ impl Bucket {
         let Range { start, end } = response.range;
         let e_tag = response.meta.e_tag.clone();
         let mut body = Vec::with_capacity((end - start) as usize);
+
         loop {
             let len_before = body.len();
             let append = |chunk: Bytes| {
@@ -41,10 +42,12 @@ impl Bucket {
                 future::ok(())
             };
             let Err(error) = response.into_stream().try_for_each(append).await else { return Ok(body.into()) };
+
             let rest = start + body.len() as u64..end;
             if body.len() - len_before < PROGRESS_BYTES_MIN || rest.is_empty() {
                 return Err(error);
             }
+
             response = self.request_range(path, rest).await?;
             if response.meta.e_tag != e_tag {
                 return Err(error);

@@ -17,6 +17,7 @@ pub(super) fn open(url: &str, bucket: &str, environment: &Environment) -> Result
     let tokens = tokens.map_err(|error| UrlError::Credentials { url: url.to_owned(), source: error.into() })?;
     // `object_store` supports all other kinds of credentials by itself.
     let federated = tokens.is_federated().then(|| Arc::new(GoogleCredentials(tokens)));
+
     Clients::open(url, environment, |ClientSettings { retry, timeout, connector }| {
         let mut builder = GoogleCloudStorageBuilder::new().with_retry(retry).with_http_connector(connector);
         if let Some(timeout) = timeout {
@@ -27,6 +28,7 @@ pub(super) fn open(url: &str, bucket: &str, environment: &Environment) -> Result
             let Ok(key) = name.to_ascii_lowercase().parse() else { continue };
             builder = builder.with_config(key, value);
         }
+
         let account_keys = [GoogleConfigKey::ServiceAccount, GoogleConfigKey::ServiceAccountKey];
         let has_account = account_keys.iter().any(|key| builder.get_config_value(key).is_some());
         if let Some(credentials) = federated.clone().filter(|_| !has_account) {

@@ -32,6 +32,7 @@ impl ObjectMetrics {
             "pharos_object_store_pending_retries",
             "Objects that could not be deleted, listed or copied and await a retry. They block no other work.",
         )?;
+
         Ok(Self {
             retries,
             refused_writes: metrics::counter(

@@ -81,11 +81,13 @@ impl MultipartClient<'_> {
         if let Some(PageMarker { key, upload_id }) = after {
             url.query_pairs_mut().append_pair("key-marker", key).append_pair("upload-id-marker", upload_id);
         }
+
         let mut request = http::Request::get(url.as_str()).body(HttpRequestBody::empty()).map_err(failed)?;
         let credential = self.store.credentials().get_credential().await?;
         AwsAuthorizer::new(&credential, "s3", &self.config.region)
             .with_request_payer(self.config.is_requester_paying)
             .authorize(&mut request, None);
+
         let response = self.http.execute(request).await.map_err(failed)?;
         let status = format!("the service responded with {}", response.status());
         match response.status() {

@@ -26,15 +26,18 @@ pub(super) fn open(url: &str, bucket: &str, environment: &Environment) -> Result
     let unusable = |source| UrlError::Credentials { url: url.to_owned(), source };
     let profile = Profile::selected(&clouds(environment), &Disk).map_err(unusable)?;
     let settings = Settings { environment, profile };
+
     let (builder, options) = settings.builder(bucket);
     let builder = builder.with_credentials(Arc::new(settings.credentials().map_err(unusable)?));
     let ca_file = settings.ca_file().or_else(|| system_ca_file(environment)).map(str::to_owned);
+
     let clients = Clients::open(url, environment, |ClientSettings { retry, timeout, connector }| {
         let timeout = timeout.filter(|_| !environment.contains_key("AWS_TIMEOUT"));
         let key = AmazonS3ConfigKey::Client(ClientConfigKey::Timeout);
         let builder = timeout.into_iter().fold(builder.clone(), |builder, it| builder.with_config(key, it));
         builder.with_retry(retry).with_http_connector(Connector { ca_file: ca_file.clone(), ..connector }).build()
     })?;
+
     // A listing of uploads is always signed, so it would look for credentials that do not exist.
     let multipart = (!settings.is_on("AWS_SKIP_SIGNATURE")).then(|| MultipartConfig {
         builder,
@@ -108,10 +111,12 @@ impl Settings<'_> {
                 Err(_) => {}
             }
         }
+
         let has = |name: &str| self.environment.contains_key(name);
         if has("AWS_SSE_KMS_KEY_ID") && !has("AWS_SERVER_SIDE_ENCRYPTION") {
             warn!("AWS_SSE_KMS_KEY_ID has no effect without AWS_SERVER_SIDE_ENCRYPTION=aws:kms");
         }
+
         if let Some(endpoint) = self.endpoint() {
             if endpoint.starts_with("http://") {
                 options = options.with_allow_http(true);
@@ -123,6 +128,7 @@ impl Settings<'_> {
                 .with_virtual_hosted_style_request(hosted.is_some())
                 .with_config(AmazonS3ConfigKey::S3Endpoint, hosted.unwrap_or(endpoint));
         }
+
         // The bucket is set last, because `object_store` also takes one from AWS_BUCKET and AWS_BUCKET_NAME.
         (builder.with_region(self.region()).with_bucket_name(bucket).with_client_options(options.clone()), options)
     }

@@ -59,12 +59,14 @@ fn is_on(options: &ClientOptions, key: ClientConfigKey) -> bool {
 fn client_trusting(ca_file: &str, options: &ClientOptions) -> Result<HttpClient, AnyError> {
     let option = |key| options.get_config_value(&key);
     let duration = |key| option(key).map(|text| humantime::parse_duration(&text)).transpose();
+
     let files: Arc<dyn ConfigFiles> = Arc::new(Disk);
     let mut builder = reqwest::Client::builder()
         .use_preconfigured_tls(pharos_http_client::tls_client_trusting(ca_file, &files)?)
         .user_agent(option(ClientConfigKey::UserAgent).unwrap_or_else(|| "Pharos".to_owned()))
         .https_only(!is_on(options, ClientConfigKey::AllowHttp))
         .http1_only();
+
     if let Some(timeout) = duration(ClientConfigKey::Timeout)? {
         builder = builder.timeout(timeout);
     }
@@ -74,10 +76,12 @@ fn client_trusting(ca_file: &str, options: &ClientOptions) -> Result<HttpClient,
     if let Some(timeout) = duration(ClientConfigKey::PoolIdleTimeout)? {
         builder = builder.pool_idle_timeout(timeout);
     }
+
     if let Some(url) = option(ClientConfigKey::ProxyUrl) {
         let exceptions = option(ClientConfigKey::ProxyExcludes).and_then(|list| reqwest::NoProxy::from_string(&list));
         builder = builder.proxy(reqwest::Proxy::all(url)?.no_proxy(exceptions));
     }
+
     Ok(HttpClient::new(builder.build()?))
 }
 
@@ -97,6 +101,7 @@ impl HttpService for Transport {
             self.availability.record_success();
             return outcome.and_then(|response| check_offset(response, offset));
         }
+
         // A store without a feature, such as conditional writes, works, and a retry would not change its response.
         let is_unsupported = outcome.as_ref().is_ok_and(|response| response.status() == StatusCode::NOT_IMPLEMENTED);
         let is_retried = !is_unsupported && self.availability.record_failure(Instant::now(), self.retry_max);
@@ -110,6 +115,7 @@ impl HttpService for Transport {
                 format!("the service responded with {status} {text}").trim_end().to_owned()
             }
         };
+
         // The library does not retry errors of this kind.
         Err(HttpError::new(HttpErrorKind::Unknown, std::io::Error::other(problem)))
     }
@@ -123,15 +129,18 @@ impl Transport {
         let is_listing = has_parameter("list-type=2") || has_parameter("comp=list");
         let (returns_document, is_deletion) = (is_listing || request.method() == Method::POST, has_parameter("delete"));
         let secrets = sent_secrets(&request);
+
         let response = self.client.execute(request).await?;
         if response.status().is_success() && !returns_document {
             return Ok(response);
         }
+
         let (mut head, body) = response.into_parts();
         let mut body = body.bytes().await.map_err(|error| HttpError::new(HttpErrorKind::Request, error))?;
         if is_deletion && TRANSIENT_CODES.iter().any(|code| String::from_utf8_lossy(&body).contains(code)) {
             head.status = StatusCode::SERVICE_UNAVAILABLE;
         }
+
         // S3 repeats the session token if it has expired, or if the signature does not match.
         if !head.status.is_success() {
             body = secrets.quote(&body, usize::MAX).into();

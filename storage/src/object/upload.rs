@@ -44,6 +44,7 @@ impl Bucket {
             let is_intact = expected.is_none_or(|expected| expected == crc.finalize());
             if is_intact { target.ensure_owned().await } else { Err(ObjectError::Corrupt { key: key.to_owned() }) }
         };
+
         if let Err(error) = copying.await {
             upload.abort().await;
             return Err(error);

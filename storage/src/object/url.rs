@@ -28,11 +28,13 @@ impl Bucket {
             "az" if !rest.is_empty() => azure::open,
             _ => return Err(UrlError::Unknown(url.to_owned())),
         };
+
         let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
         // The name of the bucket and the prefix are in the path of every request, which errors quote.
         if (bucket.contains(':') && rest.contains('@')) || bucket.contains('?') || has_signature(prefix) {
             return Err(UrlError::HasCredentials(url.to_owned()));
         }
+
         let environment = environment.into_iter().filter(|(_, value)| !value.is_empty()).collect();
         let Clients { reads, writes, probes, availability, multipart } = open(url, bucket, &environment)?;
         let multipart = multipart.map(Arc::new);

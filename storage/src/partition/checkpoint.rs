@@ -129,6 +129,7 @@ pub(super) fn decode(bytes: &[u8], options: HeadOptions) -> Result<DecodedCheckp
     let (mut reader, heads, late) = split(&sections)?;
     let Files { raft_state, next_segment, segments } = decode_files(&mut reader, heads.len())?;
     let mut refs = SeriesRefTable::decode(&mut reader)?;
+
     let heads: Vec<_> = heads
         .iter()
         .enumerate()
@@ -141,6 +142,7 @@ pub(super) fn decode(bytes: &[u8], options: HeadOptions) -> Result<DecodedCheckp
             if reader.is_empty() { Ok(head) } else { Err(Malformed("end of a head")) }
         })
         .collect::<Result<_, _>>()?;
+
     let late = decode_late_heads(late, &heads)?;
     Ok(DecodedCheckpoint { raft_state, segments, next_segment, refs, heads, late })
 }

@@ -107,11 +107,13 @@ pub(super) fn open(
     for name in names.iter().filter(|name| name.ends_with(STAGED_SUFFIX)) {
         files.remove_file(&dir.join(name)).map_err(failed)?;
     }
+
     let mut found: Vec<_> = names.iter().filter_map(|name| CheckpointName::parse(name)).collect();
     found.sort_unstable();
     let next_sequence = found.last().map_or(1, |newest| newest.sequence + 1);
     let newest_generation =
         names.iter().filter_map(|name| name.strip_prefix(CHUNKS_PREFIX)?.parse().ok()).max().unwrap_or(0);
+
     let mut store = CheckpointStore {
         dir: dir.to_owned(),
         files,
@@ -121,6 +123,7 @@ pub(super) fn open(
         next_sequence,
         kept: VecDeque::new(),
     };
+
     let (whole, damaged) = store.newest_intact(&found).map_err(failed)?;
     let (loaded, passed_over, consequence) = match whole {
         Some(loaded) => (
@@ -139,8 +142,10 @@ pub(super) fn open(
             "there is no other checkpoint: the data is recovered from the WAL or from another replica",
         ),
     };
+
     let quarantined: io::Result<_> = passed_over.iter().map(|(name, error)| store.quarantine(*name, error)).collect();
     let quarantined: Vec<_> = quarantined.map_err(failed)?;
+
     if let Some(Loaded { name, state, raft_state }) = loaded {
         store.generation = name.generation;
         found.retain(|other| *other < name);
@@ -153,6 +158,7 @@ pub(super) fn open(
         }
         return Ok(OpenedStore { store, state, raft_state: Some(raft_state), quarantined, consequence });
     }
+
     store.generation = newest_generation + 1;
     store.newest_generation = store.generation;
     // Leave the chunk directory of a corrupt checkpoint untouched, so that an operator can inspect it.
@@ -301,16 +307,19 @@ impl CheckpointStore {
                 "the Raft snapshot is incomplete, or a newer one is already installed",
             ));
         };
+
         let generation = import.generation;
         let name = CheckpointName { generation, ..self.next_name() };
         replace(&*self.files, &name.path(&self.dir), &checkpoint::encode(&state, raft_state))?;
         import.keep();
         self.generation = generation;
+
         // The Raft log does not connect the older checkpoints to the new one, so they are useless.
         for kept in std::mem::take(&mut self.kept) {
             let path = kept.name.path(&self.dir);
             self.report(self.files.remove_file(&path), &path);
         }
+
         self.kept.push_back(LoadedCheckpoint { name, first_segment: first_segment(&state) });
         self.remove_unused();
         Ok(state)

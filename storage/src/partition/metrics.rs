@@ -59,8 +59,10 @@ impl Metrics {
             let counters = metrics::counters(registry, name, help, &["type"])?;
             Ok::<_, prometheus::Error>(counters.with_label_values(&[FLOAT]))
         };
+
         let heads = Arc::default();
         registry.register(Box::new(HeadGauges::new(Arc::clone(&heads))?))?;
+
         Ok(Self(Arc::new(Counters {
             samples: float_counter("prometheus_tsdb_head_samples_appended_total", "Samples appended to the heads.")?,
             out_of_order_samples: float_counter(
@@ -183,6 +185,7 @@ impl Metrics {
         own.damaged_chunks.inc_by(counts.damaged_chunks);
         own.duplicates.inc_by(u64::from(response.duplicates));
         own.stale_references.inc_by(response.unknown_refs.len() as u64);
+
         for rejected in &response.rejected {
             match rejected.reason {
                 RejectReason::OutOfOrder | RejectReason::UndecidableDelta => own.out_of_order.inc(),
@@ -278,6 +281,7 @@ impl HeadGauges {
         let (mut late_samples, mut late_bytes) = (0, 0);
         let (mut min_ts, mut max_ts) = (None::<i64>, None::<i64>);
         let mut exemplars_since_ms = None;
+
         let heads: Vec<_> = self.heads.lock().iter().filter_map(Weak::upgrade).collect();
         for state in heads {
             let state = state.read();
@@ -287,6 +291,7 @@ impl HeadGauges {
                 late_samples += late.samples;
                 late_bytes += state.heads[late.number as usize].charged_bytes();
             }
+
             for head in state.tenant_heads() {
                 let extent = head.extent(&state.files);
                 series += extent.series;
@@ -297,6 +302,7 @@ impl HeadGauges {
                 max_ts = max_ts.max(extent.max_ts);
             }
         }
+
         self.series.set(series as i64);
         self.chunks.set(chunks as i64);
         self.exemplars.set(exemplars as i64);
@@ -305,6 +311,7 @@ impl HeadGauges {
         self.damaged_files.set(damaged as i64);
         self.late_samples.set(late_samples as i64);
         self.late_bytes.set(late_bytes as i64);
+
         let (min_ts, max_ts) = (min_ts.unwrap_or(0), max_ts.unwrap_or(0));
         self.min_time.set(min_ts);
         self.max_time.set(max_ts);

@@ -61,6 +61,7 @@ impl Partition {
     ) -> HeadSelection {
         let estimated_bytes = head_of(&self.state.read()).map_or(0, Head::charged_bytes);
         let mut charge = self.copies.charge_in_turn(estimated_bytes as usize);
+
         let request = block_request(tenant, span);
         let state = self.state.read();
         let mut selection = match head_of(&state) {
@@ -68,6 +69,7 @@ impl Partition {
             None => HeadSelection::empty(request.range),
         };
         drop(state);
+
         selection.sort_by_labels();
         charge.resize(selection.memory_bytes());
         selection.with_charge(charge)
@@ -214,6 +216,7 @@ pub(super) fn with_samples(
         if found.len() >= limit {
             break;
         }
+
         caller.check()?;
         selection.read(i, range, &mut samples)?;
         if !samples.is_empty() {

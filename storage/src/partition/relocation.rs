@@ -32,6 +32,7 @@ impl State {
         let (mut numbers, mut seen) = (Vec::new(), HashSet::new());
         let (mut moved, mut freed, mut worthwhile) = (0, 0, 0);
         let closed_files = self.files.list().iter().count().saturating_sub(1);
+
         'files: for (_, coverage) in self.files.with_coverage().take(closed_files) {
             for part in coverage {
                 freed += part.chunks as usize;
@@ -39,6 +40,7 @@ impl State {
                 if part.newest_ts < head.dropped_until_ms() || !seen.insert(part.head) {
                     continue;
                 }
+
                 let chunks = self.files.chunks_of(part.head);
                 if !head.ends_before(idle_before_ms) || chunks > HEAD_CHUNKS_MAX {
                     break 'files;
@@ -46,10 +48,12 @@ impl State {
                 moved += chunks;
                 numbers.push(part.head);
             }
+
             if moved * GAIN_MIN <= freed {
                 worthwhile = numbers.len();
             }
         }
+
         numbers.truncate(worthwhile);
         numbers
     }

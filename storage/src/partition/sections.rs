@@ -120,6 +120,7 @@ impl SectionStream {
             if self.is_over {
                 return Err(malformed("end of file"));
             }
+
             if let Some(section) = &mut self.section {
                 let here = usize::try_from(section.left).unwrap_or(usize::MAX).min(bytes.len());
                 let (payload, rest) = bytes.split_at(here);
@@ -133,6 +134,7 @@ impl SectionStream {
                     take(section.kind, Part::Begin(section.left))?;
                 }
             }
+
             if let Some(section) = self.section.take_if(|section| section.left == 0) {
                 if section.hasher.finalize() != section.crc {
                     return Err(malformed("section: its checksum does not match"));
@@ -154,10 +156,12 @@ impl SectionStream {
         if head.len() < wanted {
             return Ok(rest);
         }
+
         let head = std::mem::take(&mut self.head);
         if let Some(magic) = self.magic.take() {
             return if head == magic { Ok(rest) } else { Err(malformed("magic number")) };
         }
+
         let mut reader = Reader::new(&head);
         let mut read = || Ok((reader.u8("section")?, reader.u64("section")?, reader.u32("section")?));
         let (kind, left, crc) = read().map_err(|Malformed(field)| malformed(field))?;

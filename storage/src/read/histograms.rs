@@ -53,6 +53,7 @@ impl<'a> HistogramRun<'a> {
         if !self.wanted.range.contains(ts) {
             return;
         }
+
         // Reset detection skips a staleness marker and compares with the sample before it, which therefore needs its
         // buckets.
         let looks_back = histogram.hint == CounterResetHint::Unknown || is_stale(f64::from_bits(histogram.sum_bits));
@@ -63,6 +64,7 @@ impl<'a> HistogramRun<'a> {
         {
             *last = Arc::new(before.to_float());
         }
+
         // The first histogram of the next run may be compared with the last one of this run.
         let form = if looks_back || is_last { HistogramDetail::Whole } else { self.wanted.form };
         push(self.out, form, ts, histogram);

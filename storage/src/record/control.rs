@@ -115,9 +115,11 @@ fn deletion(
     if matchers.len() > MATCHERS_MAX {
         return Err(TooManyMatchers { matchers: matchers.len() });
     }
+
     let mut out = begin(kind, tenant);
     put_signed(&mut out, range.start_ms);
     put_signed(&mut out, range.end_ms);
+
     put_varint(&mut out, matchers.len() as u64);
     for matcher in matchers {
         out.push(op_code(matcher.op));

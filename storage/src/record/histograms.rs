@@ -59,6 +59,7 @@ pub(super) fn decode(
         positions.push(position as u32);
         next = position + 1;
     }
+
     let histogram = |position| {
         let bytes = body.prefixed("histogram")?;
         Ok((position, wire::decode(bytes).map_err(|_| Malformed("histogram"))?))

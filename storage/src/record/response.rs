@@ -35,8 +35,10 @@ impl AppendResponse {
         if *self == Self::default() {
             return Vec::new();
         }
+
         let mut out = vec![ResponseKind::Append as u8];
         put_varint(&mut out, u64::from(self.duplicates));
+
         put_varint(&mut out, self.fresh.len() as u64);
         let mut last = 0_i64;
         for series in &self.fresh {
@@ -45,12 +47,14 @@ impl AppendResponse {
             put_signed(&mut out, step);
             last = series.map_or(last, |series| i64::from(series.0));
         }
+
         put_varint(&mut out, self.unknown_refs.len() as u64);
         let mut last = 0;
         for &position in &self.unknown_refs {
             put_signed(&mut out, i64::from(position) - last);
             last = i64::from(position);
         }
+
         put_varint(&mut out, self.rejected.len() as u64);
         for RejectedSample { position, reason } in &self.rejected {
             let (index, list) = match *position {
@@ -60,6 +64,7 @@ impl AppendResponse {
             put_varint(&mut out, (index as u64) << 1 | list);
             out.push(number(*reason));
         }
+
         if self.deferred > 0 {
             put_varint(&mut out, u64::from(self.deferred));
         }

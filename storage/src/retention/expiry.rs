@@ -94,11 +94,13 @@ impl SeriesExpiry {
         if !deletable(&manifest, &files, cutoff).is_empty() {
             delete(context, tenant, owner, &files, cutoff).await?;
         }
+
         let partition = context.catalog.partition();
         if let Some(error) = &unreadable {
             warn!(%error, %tenant, %partition, "cannot find the expired series of a data file, retrying");
         }
         context.metrics.stalls.record_attempt(Work::Expiry, partition, tenant, unreadable.as_ref());
+
         let partly = files.into_iter().filter(|it| !it.is_whole() && it.may_expire() && it.is_worth_rewriting());
         Ok(partly.filter(|it| keeps_precedence(&manifest, &it.file)).map(|it| it.file.key).collect())
     }
@@ -153,9 +155,11 @@ impl SeriesExpiry {
             if known.rules != cutoff.rules {
                 (known.rules, known.files) = (Arc::clone(&cutoff.rules), HashMap::new());
             }
+
             let listed: HashSet<_> = manifest.files.iter().map(|file| &file.key).collect();
             known.files.retain(|key, _| listed.contains(key));
             known.failed_reads.retain(|key, _| listed.contains(key));
+
             // The entries are cloned because a closure over borrowed entries makes a future that is not `Send`.
             let mut unknown: Vec<_> =
                 manifest.files.iter().filter(|file| !known.files.contains_key(&file.key)).cloned().collect();
@@ -163,12 +167,14 @@ impl SeriesExpiry {
             unknown.truncate(context.reads_max);
             (known.files.clone(), unknown)
         };
+
         let (read, failed) = read_shares(context, unknown, &cutoff.rules).await;
         if let Some(known) = self.0.lock().get_mut(&head_key).filter(|known| known.rules == cutoff.rules) {
             known.files.extend(read.iter().map(|(key, shares)| (key.clone(), Arc::clone(shares))));
             failed.iter().for_each(|(key, _)| *known.failed_reads.entry(key.clone()).or_default() += 1);
         }
         let unreadable = failed.into_iter().next().map(|(_, error)| error);
+
         let of_file = |file: &FileEntry| {
             let shares = known.get(&file.key).or_else(|| read.get(&file.key))?;
             let out = cutoff.out_of(shares, file.end_ms);
@@ -243,6 +249,7 @@ async fn read_shares(
 ) -> (HashMap<String, Arc<[Usage]>>, Vec<(String, ReadError)>) {
     let reads = files.into_iter().map(|file| async move { (shares(context, &file, rules).await, file.key) });
     let mut reads = stream::iter(reads).buffered(READS_AT_ONCE);
+
     let mut read = HashMap::new();
     let mut failed = Vec::new();
     while let Some((shares, key)) = reads.next().await {

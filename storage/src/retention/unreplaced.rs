@@ -19,6 +19,7 @@ pub(super) fn unreplaced(
     let copies = Copies::from_manifest(manifest);
     let needed = |file: &FileEntry| retained_resolutions(file, downsampled_ms, newest_ms);
     let lacks_copy = |file: &&FileEntry| needed(file).any(|resolution_ms| copies.get(file, resolution_ms).is_none());
+
     // A 5-minute file whose hourly file is lost takes its place.
     let mut kept: Vec<_> = manifest.downsampled.iter().filter(lacks_copy).collect();
     for group in overlapping_groups(&manifest.files) {
@@ -33,6 +34,7 @@ pub(super) fn unreplaced(
             }
         }
     }
+
     kept.into_iter().map(|file| file.key.as_str()).collect()
 }
 

@@ -53,6 +53,7 @@ impl BlockFile {
             aggregates: None,
         };
         let mut writer = Writer::new(sink, columns)?;
+
         let mut samples = SampleColumns::default();
         let mut cut = Cut::default();
         for i in 0..self.series.len() {
@@ -61,6 +62,7 @@ impl BlockFile {
                 writer.append(&self.series.labels(i), &samples)?;
             }
         }
+
         if let Some(TimeRange { start_ms, end_ms }) = cut.range {
             let series = cut.series;
             error!(
@@ -71,6 +73,7 @@ impl BlockFile {
                 "samples are lost: the disk cannot read them, the data file is written without them. Check the disk"
             );
         }
+
         let (summary, mut sink) = writer.finish()?;
         sink.flush()?;
         Ok(summary)

@@ -58,8 +58,10 @@ impl LateFlusher {
         if !run_blocking(move || Ok(partition.is_late_head_frozen(&of, generation))).await? {
             return Ok(SealReport::default());
         }
+
         let (files, copied) = self.write_and_commit(tenant, Flushed::Late(generation), owner, now_ms).await?;
         self.log.propose(id, copied.into_removal(tenant)).await?;
+
         let (files, samples) = (files.len(), files.iter().map(|file| file.samples).sum());
         self.metrics.late_files.inc_by(files as u64);
         self.metrics.samples_sealed.inc_by(samples);
@@ -81,10 +83,12 @@ impl LateFlusher {
         let id = self.catalog.partition();
         let before = self.catalog.current(tenant).await?;
         let version = before.version;
+
         let head = LateFiles { partition: &self.partition, tenant, flushed, owner, version, damage: self.damage };
         let name = flushed.name();
         let key_of = |span| late_key(tenant, id, span, &name, owner, version);
         let blocks = head.blocks(self.block_ms, key_of).await?;
+
         let committed = async {
             let files = head.write(&blocks, self.catalog.bucket()).await?;
             // A seal that was interrupted after its commit produces the same file again.
@@ -96,11 +100,13 @@ impl LateFlusher {
                 let manifest = change.commit(&Edit::Fence, owner, now_ms).await?;
                 return Ok((Vec::new(), Copied::from_commit(flushed, &files, &manifest)?));
             }
+
             let manifest = change.commit(&Edit::AddLateFiles(files.clone()), owner, now_ms).await?;
             self.metrics.observe(tenant, id, manifest.totals());
             let copied = Copied::from_commit(flushed, &files, &manifest)?;
             Ok::<_, SealError>((files, copied))
         };
+
         let committed = committed.await;
         drop(change);
         if committed.is_err() {
@@ -157,9 +163,11 @@ impl LateFiles<'_> {
                 Flushed::Ended(_) => Ok(partition.select_chosen_block(&tenant, span)),
             };
             let series = run_blocking(select).await?;
+
             let range = TimeRange::new(span.start_ms, span.end_ms - 1);
             let block = BlockFile { key: key.clone(), series, range, damage: self.damage };
             let Some(summary) = block.write(bucket).await? else { continue };
+
             let span = match (flushed, summary.times) {
                 // The end of the block may be hours ahead, and retention must not count from there.
                 (Flushed::Ended(_), Some((_, max_ts))) => BlockSpan { end_ms: max_ts + 1, ..span },

@@ -65,6 +65,7 @@ impl Sealer {
         let _ = self.catalog.collect_garbage(tenant, now_ms).await;
         self.catalog.begin_change(tenant).await.fence_older_leaders(owner, now_ms).await?;
         self.catalog.publish(tenant, now_ms).await;
+
         let mut report = SealReport { expired: self.expire(&run).await?, ..SealReport::default() };
         for _ in 0..STEPS_MAX {
             self.reload(tenant).await?;
@@ -82,6 +83,7 @@ impl Sealer {
             };
             self.propose(command).await?;
         }
+
         let manifest = self.catalog.current(tenant).await?;
         self.metrics.observe(tenant, self.catalog.partition(), manifest.totals());
         Ok(report)
@@ -113,10 +115,12 @@ impl Sealer {
             // This leader may have sealed the same block for a deleted tenant of the same name, and caches go by key.
             floor => compacted_key(run.tenant, self.catalog.partition(), span, 0, run.owner, floor),
         };
+
         if manifest.is_taken(span, &key) {
             drop(change);
             return Box::pin(self.flusher().write_and_commit(run.tenant, part, run.owner, run.now_ms)).await;
         }
+
         let (partition, of) = (Arc::clone(&self.partition), run.tenant.clone());
         let series = run_blocking(move || Ok(partition.select_block(&of, span))).await?;
         let range = TimeRange::new(span.start_ms, span.end_ms - 1);
@@ -124,11 +128,13 @@ impl Sealer {
         let Some(summary) = block.write(self.catalog.bucket()).await? else {
             return Ok((Vec::new(), Copied::from_commit(part, &[], &manifest)?));
         };
+
         let entry = file_entry(key.clone(), span, run.owner, manifest.version, &summary);
         let committed = change.commit(&Edit::AddFile(entry.clone()), run.owner, run.now_ms).await;
         if let Err(CommitError::Deposed { .. }) = &committed {
             self.catalog.delete_if_deposed(run.tenant, &key, run.owner).await;
         }
+
         let files = vec![entry];
         let copied = Copied::from_commit(part, &files, &*committed?)?;
         Ok((files, copied))

@@ -31,6 +31,7 @@ impl Sealer {
         let sample_ms = extent.and_then(|extent| extent.max_ts).unwrap_or(TimestampMs::MIN);
         let has_block = extent.is_some_and(|extent| next_step(&extent, &self.rule, now_ms).is_some());
         let needs_fence = self.catalog.check_leader(tenant, manifest, owner);
+
         if has_block || self.has_expired(manifest, sample_ms) {
             SealWork::Due
         } else if needs_fence {

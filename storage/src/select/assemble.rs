@@ -44,18 +44,21 @@ impl Assembly<'_> {
     ) -> Result<DecodedSeries, ReadError> {
         let in_files = |member: usize| self.sources[member].iter().filter(|source| source.origin != HEAD);
         let index = |source: &Source| self.files[source.origin as usize].file.index();
+
         let (mut batch, mut scratch) = (DecodedSeries::default(), SampleColumns::default());
         let all = (0..self.sources.len()).flat_map(in_files);
         let floats: usize =
             all.map(|source| readers[source.origin as usize].floats_within(source.row, self.range)).sum();
         // Add some slack, because the count is only an estimate for rows that extend beyond the range.
         batch.reserve(floats + floats / 16);
+
         self.assemble(batch, |member, at, labels, batch| {
             let source = &self.sources[member][at];
             let (file, row) = (source.origin as usize, source.row);
             let (reader, wanted) = (&mut readers[file], HistogramRequest { range: self.range, form: forms[member] });
             let hidden = self.files[file].deleted_ranges(labels);
             let is_plain = hidden.is_empty() && reader.reads_plain_floats(row);
+
             match batch.floats_from(index(source).row_range(row).start_ms).filter(|_| is_plain) {
                 Some(samples) => {
                     reader.read(row, wanted, samples)?;
@@ -82,6 +85,7 @@ impl Assembly<'_> {
         let Self { head, files, sources, range, aggregate, projection } = *self;
         // A tombstone may match any label.
         let projection = if files.iter().all(|file| file.hidden.is_empty()) { projection } else { Projection::ALL };
+
         let (mut scratch, mut labels) = (SampleColumns::default(), Vec::new());
         for (member, sources) in sources.iter().enumerate() {
             fill_label_bytes(head, files, sources[0], &projection, &mut labels);
@@ -93,6 +97,7 @@ impl Assembly<'_> {
                 series.merge(scratch.slices());
                 Ok(())
             };
+
             if self.has_overlapping_aggregates(sources) {
                 merge_layers(&self.layers(sources, read)?, aggregate, range, &mut batch);
             } else {
@@ -135,6 +140,7 @@ impl Assembly<'_> {
                 None => read(at, &mut layers[0].series)?,
             }
         }
+
         // The finer of two layers with the same samples must win.
         layers.sort_by_key(|layer| layer.resolution_ms);
         Ok(layers)

@@ -183,6 +183,7 @@ impl DecodedSeries {
             let rest = without_other_type(more, floats, histograms);
             return self.merge(rest.slices());
         }
+
         let SampleColumns { ts, values, start_ts, left_out, histogram_ts, histograms, histogram_start_ts } =
             &mut self.samples;
         // A reader that needs `left_out` never uses start timestamps, so only one of the two columns is merged.
@@ -192,6 +193,7 @@ impl DecodedSeries {
             (left_out, more.left_out)
         };
         Column { start: start.floats, ts, values, start_timestamps: beside }.merge(more.ts, more.values, more_beside);
+
         let appended = Column {
             start: start.histograms,
             ts: histogram_ts,
@@ -271,12 +273,14 @@ impl<V: Clone> Column<'_, V> {
         if start_timestamps.is_empty() && more_start_timestamps.is_empty() {
             return merge_column(start, ts, values, more_ts, more_values);
         }
+
         start_timestamps.resize(ts.len(), 0);
         if ts[start..].last() < more_ts.first() {
             start_timestamps.extend_from_slice(more_start_timestamps);
             start_timestamps.resize(ts.len() + more_ts.len(), 0);
             return merge_column(start, ts, values, more_ts, more_values);
         }
+
         let (mut own_ts, mut own_values, mut own_start_timestamps) =
             (ts.split_off(start), values.split_off(start), start_timestamps.split_off(start));
         let more_start_timestamps = more_start_timestamps.iter().copied().chain(std::iter::repeat(0));
@@ -284,6 +288,7 @@ impl<V: Clone> Column<'_, V> {
         let appended = start_timestamps::paired(&mut own_values, &mut own_start_timestamps, |pairs| {
             merge_column(0, &mut own_ts, pairs, more_ts, &more)
         });
+
         ts.append(&mut own_ts);
         values.append(&mut own_values);
         start_timestamps.append(&mut own_start_timestamps);
@@ -305,11 +310,13 @@ fn merge_column<V: Clone>(
         values.extend_from_slice(more_values);
         return true;
     }
+
     let mut old = ts.split_off(start).into_iter().zip(values.split_off(start)).peekable();
     let mut push = |(at, value)| {
         ts.push(at);
         values.push(value);
     };
+
     for (&at, value) in more_ts.iter().zip(more_values) {
         while let Some(before) = old.next_if(|(old_ts, _)| *old_ts < at) {
             push(before);
@@ -319,6 +326,7 @@ fn merge_column<V: Clone>(
             None => push((at, value.clone())),
         }
     }
+
     old.for_each(push);
     false
 }

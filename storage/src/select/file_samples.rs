@@ -52,6 +52,7 @@ pub(super) fn merge_visible(batch: &mut DecodedSeries, samples: SampleSlices<'_>
     if hidden.is_empty() {
         return batch.merge(samples);
     }
+
     let is_visible = |ts: i64| !hidden.iter().any(|range| range.contains(ts));
     let mut visible = SampleColumns {
         histogram_ts: samples.histogram_ts.to_vec(),
@@ -60,12 +61,14 @@ pub(super) fn merge_visible(batch: &mut DecodedSeries, samples: SampleSlices<'_>
         ..SampleColumns::default()
     };
     histograms::retain(&mut visible, is_visible);
+
     let floats = samples.ts.iter().zip(samples.values).filter(|(ts, _)| is_visible(**ts));
     (visible.ts, visible.values) = floats.unzip();
     let start_timestamps = samples.ts.iter().zip(samples.start_ts).filter(|(ts, _)| is_visible(**ts));
     visible.start_ts = start_timestamps.map(|(_, start)| *start).collect();
     let left_out = samples.ts.iter().zip(samples.left_out).filter(|(ts, _)| is_visible(**ts));
     visible.left_out = left_out.map(|(_, left_out)| *left_out).collect();
+
     batch.merge(visible.slices());
 }
 

@@ -134,6 +134,7 @@ impl OpenedFiles {
             let (files, is_past_raw) = files_of(manifest, range, downsampling, is_usable);
             (if with_originals { resolution::with_originals(manifest, &files) } else { files }, is_past_raw)
         };
+
         let (mut entries, mut is_past_raw) = files_of();
         loop {
             match Self::open_matching(bucket, cache, manifest, entries.clone(), matchers).await {
@@ -167,6 +168,7 @@ impl OpenedFiles {
             let pruned = prune(&summary, matchers, &mut entries);
             opened.unmatched_resolution_ms = pruned.iter().map(|file| file.resolution_ms).max().unwrap_or_default();
         }
+
         let mut files = open_in_order(bucket, cache, manifest, entries);
         while let Some(selected) = files.try_next().await? {
             if selected.file.index().lacks_value_for(matchers) {

@@ -120,6 +120,7 @@ impl SeriesInOrder {
                 );
                 input.advance();
             }
+
             if !self.samples().is_empty() {
                 return Ok(Some(labels));
             }

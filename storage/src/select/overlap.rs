@@ -52,6 +52,7 @@ pub(super) fn merge_layers(layers: &[Layer], aggregate: Aggregate, range: TimeRa
         all.iter_mut().filter(|it| layers[it.layer].imported_from_ms.is_some()).for_each(|it| it.from_ms -= 1);
     }
     all.sort_by_key(|interval| interval.from_ms);
+
     let (mut floats, mut rest) = (SampleColumns::default(), &all[..]);
     while !rest.is_empty() {
         let (group, later) = rest.split_at(count_overlapping(rest));
@@ -59,6 +60,7 @@ pub(super) fn merge_layers(layers: &[Layer], aggregate: Aggregate, range: TimeRa
         batch.open_omissions.may_undercount |= aggregate == Aggregate::Sum && sums_differ(group, layers);
         rest = later;
     }
+
     // A batch takes only one of these two columns.
     if aggregate == Aggregate::Last {
         floats.left_out.clear();
@@ -67,6 +69,7 @@ pub(super) fn merge_layers(layers: &[Layer], aggregate: Aggregate, range: TimeRa
         floats.start_ts.clear();
     }
     batch.merge(floats.slices());
+
     // Downsampled histograms have no aggregates, so their timestamps are enough to deduplicate them.
     for layer in layers {
         let samples = layer.series.first_open().slices();
@@ -108,12 +111,14 @@ fn count_overlapping(intervals: &[Interval]) -> usize {
 fn append_fullest(group: &[Interval], layers: &[Layer], aggregate: Aggregate, out: &mut SampleColumns) {
     let of = |layer: usize| group.iter().filter(move |interval| interval.layer == layer);
     let weight = |layer: &usize| of(*layer).map(|interval| interval.weight).reduce(i64::saturating_add);
+
     // Last values come without counts, so a few raw samples before an outage would outweigh a whole imported window.
     let lacks_counts = matches!(aggregate, Aggregate::Last | Aggregate::Ends { .. });
     let imported = group.iter().filter(|it| lacks_counts && layers[it.layer].imported_from_ms.is_some());
     let end_ms = imported.map(|it| it.ts).max();
     let rank = |layer: &usize| (end_ms.is_some_and(|end_ms| lasts_until(of(*layer), end_ms)), weight(layer));
     let fullest = (0..layers.len()).rev().max_by_key(rank).expect("a series has a layer");
+
     let start = out.ts.len();
     for interval in of(fullest) {
         out.ts.push(interval.ts);
@@ -121,12 +126,14 @@ fn append_fullest(group: &[Interval], layers: &[Layer], aggregate: Aggregate, ou
         out.start_ts.push(interval.start_ts);
         out.left_out.push(interval.left_out);
     }
+
     // Duplicates do not change an extreme, so all layers contribute to it.
     let pick: fn(f64, f64) -> f64 = match aggregate {
         Aggregate::Min => f64::min,
         Aggregate::Max => f64::max,
         Aggregate::Last | Aggregate::Sum | Aggregate::Ends { .. } => return,
     };
+
     let values = &mut out.values[start..];
     let extreme = group.iter().map(|interval| interval.value).filter(|value| !value.is_nan()).reduce(pick);
     if let Some(extreme) = extreme.filter(|extreme| !values.contains(extreme))

@@ -141,20 +141,24 @@ impl PartitionReader {
     ) -> Result<Option<Vec<Selection>>, ReadError> {
         let index_bytes: Vec<u64> = readers.iter().map(|reader| reader.known_index_bytes(request)).collect();
         readers.truncate(count_within(index_bytes.iter().copied()));
+
         // The series of a head are matched with the rows of its files by all their labels.
         let of_heads = if index_bytes.iter().all(|bytes| *bytes == 0) { projection } else { Projection::ALL };
         // Read the heads before the manifests: see the documentation of the `select` module.
         let heads = Self::select_heads(&readers, request, of_heads).await?;
         readers.truncate(heads.len());
+
         let files = Self::open_many(&readers, request, with_originals).await?;
         if files.iter().zip(&heads).any(|(opened, head)| !opened.files.is_empty() && head.is_projected()) {
             return Ok(None);
         }
+
         let costs =
             files.iter().zip(&heads).filter(|(opened, _)| !opened.files.is_empty()).flat_map(|(opened, head)| {
                 opened.files.iter().map(|it| it.file.index().select_cost(&request.matchers)).chain([Some(head.len())])
             });
         let is_quick = QuickBudget::default().covers(costs);
+
         let request = request.clone();
         let join = move |caller: &CancelCheck| {
             let parts = readers.into_iter().zip(heads).zip(files);
@@ -199,9 +203,11 @@ impl PartitionReader {
                 }
                 Ok(selected)
             });
+
             let slots = heads.iter_mut().filter(|head| head.is_none());
             slots.zip(selected.await?).for_each(|(slot, head)| *slot = Some(head));
         }
+
         Ok(heads.into_iter().map_while(|head| head).collect())
     }
 

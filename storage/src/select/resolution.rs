@@ -57,6 +57,7 @@ pub(super) fn files_of(
     if copies.is_empty() {
         return (files.into_iter().cloned().collect(), false);
     }
+
     let past_raw = past_raw(manifest, &copies, &is_usable);
     if let Some(downsampling) = downsampling {
         for file in &mut files {
@@ -66,6 +67,7 @@ pub(super) fn files_of(
         files.extend(&past_raw);
         files.sort_by_key(|file| (file.start_ms, file.level));
     }
+
     (files.into_iter().cloned().collect(), !past_raw.is_empty())
 }
 
@@ -106,12 +108,14 @@ fn past_raw<'a>(
 ) -> Vec<&'a FileEntry> {
     let mut left: Vec<&FileEntry> =
         copies.iter().copied().filter(|copy| original_of(manifest, copy).is_none()).collect();
+
     // Group by key stem: downsampled files of one raw file can end at different times after a deletion, and a rebuilt
     // manifest uses those times as their spans.
     let mut of_stem: HashMap<&str, Vec<&FileEntry>> = HashMap::new();
     for &copy in &left {
         of_stem.entry(group_of(copy)).or_default().push(copy);
     }
+
     // Separate imports of the same time can share a stem, so prefer a resolution that all of them have.
     let best_resolution_ms = |group: &[&FileEntry]| {
         let rank = |resolution_ms: &i64| {
@@ -120,6 +124,7 @@ fn past_raw<'a>(
         };
         group.iter().map(|copy| copy.resolution_ms).min_by_key(rank)
     };
+
     // The choice is made once per stem, because another query may mark a file as unusable at any time.
     let best: HashMap<_, _> = of_stem.into_iter().map(|(stem, group)| (stem, best_resolution_ms(&group))).collect();
     left.retain(|copy| best[group_of(copy)] == Some(copy.resolution_ms));

@@ -21,6 +21,7 @@ pub(super) fn rows_of(
     let serves = |copy: &SelectedFile, row: u32| {
         head_min_ts.is_none_or(|min_ts| copy.file.index().max_ts < min_ts) && has(copy, row, aggregate)
     };
+
     let mut all = Vec::with_capacity(opened.files.len());
     for (at, selected) in opened.files.iter().enumerate() {
         let mut rows = selected.file.index().select_for(&request.matchers, request.range, caller)?;
@@ -38,6 +39,7 @@ pub(super) fn rows_of(
         }
         all.push(rows);
     }
+
     Ok(Some(all))
 }
 

@@ -80,6 +80,7 @@ impl SeriesGrouper<'_> {
         let Self { head, files, table, series, bytes, other, .. } = self;
         fill_label_bytes(*head, files, source, &Projection::ALL, bytes);
         let hash = twox_hash::XxHash3_64::oneshot(bytes);
+
         let same = |known: &u32| {
             let (first, known_hash) = series[*known as usize];
             known_hash == hash && {
@@ -88,6 +89,7 @@ impl SeriesGrouper<'_> {
             }
         };
         let found = table.find(hash, same).copied();
+
         let number = found.unwrap_or_else(|| {
             let number = series.len() as u32;
             series.push((source, hash));

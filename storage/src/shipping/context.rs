@@ -82,6 +82,7 @@ impl ShippingMetrics {
             ObjectKind::ALL.iter().for_each(|kind| counters.with_label_values(&[kind.as_str()]).reset());
             Ok(counters)
         };
+
         Ok(Self {
             age_seconds: gauge(
                 "pharos_storage_unshipped_age_seconds",

@@ -67,6 +67,7 @@ pub async fn record_deletion(
     let Some(newest_ms) = newest_ms.max(sealed_until_ms.map(|until_ms| until_ms.saturating_sub(1))) else {
         return Ok(());
     };
+
     let range = TimeRange::new(range.start_ms, range.end_ms.min(newest_ms).min(now_ms));
     let (bucket, folder) = (catalog.bucket(), deletions_of_tenant(catalog.partition(), tenant));
     if !range.is_empty() {
@@ -92,6 +93,7 @@ pub(crate) async fn recorded_deletions(
     let mut records: Vec<_> = keys.into_iter().filter_map(|key| Some((RecordName::parse(&key)?, key))).collect();
     let newest_ms = records.iter().map(|(name, _)| name.deleted_at_ms).max();
     records.retain(|(name, _)| !applied.zip(name.position).is_some_and(|(applied, at)| applied.includes(at)));
+
     let read = |(name, key): (RecordName, String)| async move {
         Ok::<_, ObjectError>(match decode(&key, &bucket.get(&key).await?) {
             Ok(command) if has_marks => Ok(DeletionMark::unless_reached(name.deleted_at_ms, &command)),
@@ -100,6 +102,7 @@ pub(crate) async fn recorded_deletions(
         })
     };
     let mut commands: Vec<_> = stream::iter(records).map(read).buffered(RECORDS_AT_ONCE).try_collect().await?;
+
     commands.extend(newest_ms.filter(|_| has_marks).map(DeletionMark::raise).map(Ok));
     Ok(commands)
 }

@@ -95,6 +95,7 @@ pub(crate) async fn load(
 ) -> Result<Loaded, LoadError> {
     let mut chain = current_chain(bucket, partition).await?;
     let listed_end = chain.last().copied();
+
     let gap = chain.iter().enumerate().position(|(at, object)| object.number as usize != at);
     let reason = "the object before it is missing".to_owned();
     let mut damage = gap.map(|at| LoadError::Damaged { key: chain[at].key(partition), reason });
@@ -102,10 +103,12 @@ pub(crate) async fn load(
     if chain.is_empty() {
         return Ok(Loaded { intact: None, damage, listed_end });
     }
+
     let dir = dir.to_owned();
     let mut loader = run_blocking(move || Ok(Loader::open(files, &dir))).await??;
     let download = |name: ObjectName| async move { (name, bucket.get(&name.key(partition)).await) };
     let mut objects = stream::iter(chain).map(download).buffered(OBJECTS_AHEAD);
+
     while let Some((name, object)) = objects.next().await {
         let object = object?;
         let applying = move || {
@@ -114,6 +117,7 @@ pub(crate) async fn load(
         };
         let applied;
         (loader, applied) = run_blocking(applying).await?;
+
         match applied {
             Err(error @ LoadError::Damaged { .. }) => {
                 damage = Some(error);
@@ -122,6 +126,7 @@ pub(crate) async fn load(
             applied => applied?,
         }
     }
+
     let Loader { heads, last, versions, has_all_versions, .. } = loader;
     let intact = last.map(|last| Intact { heads: Arc::new(heads), last, versions, has_all_versions });
     Ok(Loaded { intact, damage, listed_end })
@@ -163,6 +168,7 @@ impl Loader {
     fn apply(&mut self, name: ObjectName, key: &str, object: &Bytes) -> Result<(), LoadError> {
         let damaged = |error: Malformed| LoadError::Damaged { key: key.to_owned(), reason: error.to_string() };
         let (versions, payload) = decode_with(key, object).map_err(damaged)?;
+
         match (name.kind, self.import.take()) {
             (ObjectKind::Part, Some(mut import)) => {
                 import.write(&payload)?;
@@ -185,6 +191,7 @@ impl Loader {
             }
             _ => return Err(damaged(Malformed("order of the objects"))),
         }
+
         self.versions.extend(versions.into_iter().flatten());
         self.last = Some(name);
         Ok(())

@@ -119,6 +119,7 @@ impl Replay {
             // The leader is the one that would replace the chain, and it records the adoption itself.
             return self.load_and_propose(&propose).await;
         }
+
         let stored = StoredChains::read(bucket, *partition).await?;
         let uses_ledger = Feature::ChainLedger.is_in(self.protocol) && !stored.all().is_empty();
         if uses_ledger && matches!(self.target, ReplayTarget::Group) {
@@ -130,6 +131,7 @@ impl Replay {
                 return Ok(Replayed::default());
             }
         }
+
         protect(bucket, *partition).await?;
         let replayed = self.load_and_propose(&propose).await?;
         if uses_ledger {
@@ -144,6 +146,7 @@ impl Replay {
         F: Future<Output = Result<Bytes, String>>,
     {
         self.remove_scratch().await?;
+
         let replaying = async {
             let Loaded { intact, damage, .. } =
                 load(&self.bucket, self.partition, Arc::clone(&self.files), &self.scratch).await?;
@@ -152,13 +155,16 @@ impl Replay {
                 Some(LoadError::Damaged { key, reason }) => warn!(key, reason, "the shipped WAL is damaged from here"),
                 _ => {}
             }
+
             // The chain has whatever was written into the deleted ranges afterwards, and puts it back.
             for command in self.deletions().await? {
                 propose(command).await.map_err(ReplayError::Propose)?;
             }
+
             let Some(intact) = intact else { return Ok(Replayed::default()) };
             self.propose_samples(intact, propose).await
         };
+
         let replayed = Box::pin(replaying).await;
         let removed = self.remove_scratch().await;
         replayed.and_then(|replayed| removed.map(|()| replayed))
@@ -216,6 +222,7 @@ where
 {
     let (sender, mut receiver) = mpsc::channel(1);
     let encoding = run_blocking_with_waits(move |_| encode(&sender));
+
     let proposing = async move {
         let mut replayed = Replayed::default();
         while let Some(records::Record { tenant, command, samples }) = receiver.recv().await {
@@ -230,6 +237,7 @@ where
         }
         Ok(replayed)
     };
+
     // A failed proposal drops the receiver, which stops the encoding, so that error is the cause.
     let (encoded, replayed) = futures::join!(encoding, proposing);
     let replayed = replayed?;

@@ -202,10 +202,12 @@ impl Shipper {
             Ok(()) if !self.catalog.bucket().defers_cleanup() => self.delete_some(&mut work.garbage).await,
             done => done,
         };
+
         if let Err(ShipError::Foreign(found)) = &done {
             self.progress.send_modify(|progress| progress.foreign = Some(found.clone()));
             self.catalog.bucket().suspect_mismatch();
         }
+
         // Such an attempt makes no request, and the backup should be current soon after the store is back.
         let is_held_back = matches!(done, Err(ShipError::Object(ObjectError::Unverified { .. })));
         let (error, partition) = (done.err().map(|error| with_causes(&error)), self.id());
@@ -214,6 +216,7 @@ impl Shipper {
             (None, 1..) => info!(%partition, "shipping the WAL works again"),
             _ => {}
         }
+
         work.failures = if error.is_some() { work.failures.saturating_add(1) } else { 0 };
         self.context.metrics.failures.inc_by(u64::from(error.is_some()));
         self.progress.send_modify(|progress| {
@@ -221,6 +224,7 @@ impl Shipper {
             progress.has_discarded_chains =
                 self.context.interval.is_none() && work.has_surveyed && work.garbage.objects().is_empty();
         });
+
         match work.failures {
             0 if self.context.interval.is_none() && work.garbage.objects().is_empty() => TICK_WHILE_OFF,
             failures if failures == 0 || is_held_back => TICK,
@@ -235,10 +239,12 @@ impl Shipper {
             self.context.metrics.overflows.inc();
             work.chain = None;
         }
+
         // A cluster that had the store for a while has replaced the chain.
         if work.chain.take_if(|chain| chain.takeovers != self.catalog.bucket().takeovers()).is_some() {
             self.progress.send_modify(|progress| progress.shipped = None);
         }
+
         let Some(chain) = &work.chain else {
             if self.look(|partition| partition.tenants().is_empty()).await? {
                 self.record_shipped(end, now_ms);
@@ -248,16 +254,19 @@ impl Shipper {
             let _permit = self.context.bases.acquire().await;
             return self.ship_base(work).await;
         };
+
         let backlog = Backlog {
             bytes: recorder.backlog_bytes(chain.position).unwrap_or(0),
             age: self.status().unshipped_age,
             is_awaited: self.awaited.load(Ordering::Relaxed) > chain.position,
             is_pressed: self.context.budget.is_half_used(),
         };
+
         let renews = is_renewal_due(self.context.clock.monotonic().saturating_sub(chain.started), chain.has_segments)
             || (!chain.has_format_2 && self.leadership.all_nodes_read_format_2());
         // A renewal does not wait for its turn, because the segments must keep flowing meanwhile.
         let permit = renews.then(|| self.context.bases.try_acquire().ok()).flatten();
+
         if chain.position == end {
             self.record_shipped(end, now_ms);
             // This fills the ledger of an idle partition once protocol version 9 has taken effect.
@@ -265,6 +274,7 @@ impl Shipper {
         } else if permit.is_some() || is_segment_due(backlog, interval) {
             self.ship_segments(work).await?;
         }
+
         if permit.is_some() { self.ship_base(work).await } else { Ok(()) }
     }
 

@@ -38,9 +38,11 @@ impl Symbols {
         let (bytes, len) =
             (head.u32().map_err(|reason| (reason, table))?, head.u32().map_err(|reason| (reason, table))?);
         reader.skip(8);
+
         // The checksum covers the symbol count, but not the table's length.
         reader.crc = crc32c::crc32c_append(reader.crc, &len.to_be_bytes());
         reader.left = u64::from(bytes).checked_sub(4).ok_or((Reason::Truncated(WHAT), table))?;
+
         let mut positions = Vec::new();
         for i in 0..len as usize {
             if i % STRIDE == 0 {
@@ -49,12 +51,14 @@ impl Symbols {
             reader.skip_text()?;
         }
         positions.push(reader.at);
+
         let (found, end) = (reader.finish()?, table + 4 + u64::from(bytes));
         let mut expected = [0; 4];
         index.read_exact_at(&mut expected, end).map_err(|error| (error.into(), end))?;
         if found != u32::from_be_bytes(expected) {
             return Err((Reason::Checksum(WHAT), table));
         }
+
         Ok(Self { by_position, len: len as usize, positions, cached: Mutex::default() })
     }
 

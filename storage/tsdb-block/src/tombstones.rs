@@ -23,14 +23,17 @@ impl Tombstones {
         if cursor.u32()? != MAGIC {
             return Err(Reason::Magic("a tombstones file"));
         }
+
         let version = cursor.byte()?;
         if version != VERSION {
             return Err(Reason::Version { what: WHAT, found: version.into() });
         }
+
         // The checksum does not cover the magic number and the version.
         if crc32c(cursor.rest) != u32::from_be_bytes(*checksum) {
             return Err(Reason::Checksum("the list of tombstones"));
         }
+
         let mut ranges: BTreeMap<SeriesRef, Vec<TimeRange>> = BTreeMap::new();
         while !cursor.rest.is_empty() {
             let series = SeriesRef(cursor.uvarint()?);

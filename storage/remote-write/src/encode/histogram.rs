@@ -15,6 +15,7 @@ const WHOLE_MAX: f64 = (1_u64 << 53) as f64;
 pub(super) fn put(out: &mut Vec<u8>, sample: &HistogramSample) {
     let histogram = &*sample.histogram;
     let is_whole = is_whole(histogram);
+
     // The count field identifies the kind of histogram, so it is written even if it is 0.
     if is_whole {
         put_tag(out, 1, 0);
@@ -23,6 +24,7 @@ pub(super) fn put(out: &mut Vec<u8>, sample: &HistogramSample) {
         put_tag(out, 2, 1);
         out.extend_from_slice(&histogram.count.to_bits().to_le_bytes());
     }
+
     put_double(out, 3, histogram.sum);
     put_signed(out, 4, i64::from(histogram.schema));
     put_double(out, 5, histogram.zero_threshold);
@@ -33,6 +35,7 @@ pub(super) fn put(out: &mut Vec<u8>, sample: &HistogramSample) {
         put_tag(out, 7, 1);
         out.extend_from_slice(&histogram.zero_count.to_bits().to_le_bytes());
     }
+
     put_side(out, 8, &histogram.negative_spans, &histogram.negative_buckets, is_whole);
     put_side(out, 11, &histogram.positive_spans, &histogram.positive_buckets, is_whole);
     put_integer(

@@ -19,6 +19,7 @@ pub(super) fn encode(batch: &Batch) -> Vec<u8> {
         series_bytes.clear();
         put_labels(&mut series_bytes, series.labels);
         series.floats.iter().for_each(|sample| put_sample(&mut series_bytes, sample));
+
         for exemplar in series.exemplars {
             bytes.clear();
             put_labels(&mut bytes, exemplar.labels.as_bytes());
@@ -26,11 +27,13 @@ pub(super) fn encode(batch: &Batch) -> Vec<u8> {
             put_integer(&mut bytes, 3, exemplar.ts as u64);
             put_bytes(&mut series_bytes, 3, &bytes);
         }
+
         for sample in series.histograms {
             bytes.clear();
             histogram::put(&mut bytes, sample);
             put_bytes(&mut series_bytes, 4, &bytes);
         }
+
         put_bytes(&mut out, 1, &series_bytes);
     }
     out

@@ -45,6 +45,7 @@ impl<'a> Symbols<'a> {
 pub(super) fn encode<'a>(batch: &'a Batch, metadata: &'a MetadataByName) -> Vec<u8> {
     let mut symbols = Symbols::new();
     let (mut all, mut series_bytes, mut bytes) = (Vec::new(), Vec::new(), Vec::new());
+
     for series in batch.series() {
         series_bytes.clear();
         symbols.put_labels(&mut series_bytes, series.labels);
@@ -55,12 +56,14 @@ pub(super) fn encode<'a>(batch: &'a Batch, metadata: &'a MetadataByName) -> Vec<
             put_integer(&mut bytes, 3, sample.start_ts as u64);
             put_bytes(&mut series_bytes, 2, &bytes);
         }
+
         for sample in series.histograms {
             bytes.clear();
             histogram::put(&mut bytes, sample);
             put_integer(&mut bytes, 17, sample.start_ts as u64);
             put_bytes(&mut series_bytes, 3, &bytes);
         }
+
         for exemplar in series.exemplars {
             bytes.clear();
             symbols.put_labels(&mut bytes, exemplar.labels.as_bytes());
@@ -68,14 +71,17 @@ pub(super) fn encode<'a>(batch: &'a Batch, metadata: &'a MetadataByName) -> Vec<
             put_integer(&mut bytes, 3, exemplar.ts as u64);
             put_bytes(&mut series_bytes, 4, &bytes);
         }
+
         let name = iter_canonical(series.labels).find(|label| label.name == METRIC_NAME);
         if let Some(metadata) = name.and_then(|label| metadata.of_series(label.value)) {
             bytes.clear();
             put_metadata(&mut bytes, metadata, &mut symbols);
             put_bytes(&mut series_bytes, 5, &bytes);
         }
+
         put_bytes(&mut all, 5, &series_bytes);
     }
+
     let mut out = symbols.out;
     out.extend_from_slice(&all);
     out

@@ -44,12 +44,14 @@ impl Rollback {
             Recorded::Unreadable => 0,
             Recorded::Manifest(recorded) => recorded.pointer.version + VERSION_GAP,
         };
+
         let is_later = |key: &&String| {
             matches!(key.rsplit('/').nth(1), Some("manifests" | "copies" | "pointers"))
                 && version_of(key).is_some_and(|version| version >= later_from)
         };
         let later = keys.iter().filter(is_later).cloned().collect();
         let mut rollback = Self { tenant, partition, later, repaired: None };
+
         let (mut manifest, missing) = match recorded {
             Recorded::Nothing => return Ok(rollback),
             Recorded::Unreadable => {
@@ -73,6 +75,7 @@ impl Rollback {
                 (manifest, gone)
             }
         };
+
         if !missing.is_empty() {
             let later =
                 if is_deleted { Manifest::empty(&rollback.tenant, partition) } else { rollback.newest(bucket).await? };
@@ -81,6 +84,7 @@ impl Rollback {
             } else {
                 "the restored cluster has deleted samples of this time"
             };
+
             let hole = Hole {
                 tenant: Some(rollback.tenant.to_string()),
                 partition: Some(partition.0),
@@ -88,9 +92,11 @@ impl Rollback {
                 max_time_ms: missing.iter().map(|file| file.max_ts).max(),
                 ..Hole::new(HoleKind::DataFile, reason.to_owned())
             };
+
             manifest.version = rollback.later.iter().filter_map(|key| version_of(key)).fold(later_from, u64::max) + 1;
             rollback.repaired = Some((StoredManifest::of(&rollback.tenant, &manifest), hole));
         }
+
         Ok(rollback)
     }
 

@@ -19,6 +19,7 @@ pub async fn check_receipts(bucket: &Bucket) -> Result<Findings, BackupError> {
             let reason = format!("{state} is missing, and with it documents, silences or changes of the partitions");
             findings.holes.push(Hole::new(HoleKind::State, reason));
         }
+
         let present = PartitionReceipt::partitions(bucket).await?;
         for partition in (0..partitions).map(PartitionId) {
             if present.contains(&partition) {
@@ -30,6 +31,7 @@ pub async fn check_receipts(bucket: &Bucket) -> Result<Findings, BackupError> {
             }
         }
     }
+
     if !has_all {
         let note = "the store lacks receipts, so a missing folder may go unnoticed: it is a snapshot, an earlier release \
                     wrote it, or its cluster has only just started";

@@ -69,14 +69,17 @@ impl HeadEdge {
             );
             Hole::new(HoleKind::ManifestOutdated, reason)
         };
+
         let last_ms = |end_ms: TimestampMs| end_ms.saturating_sub(1);
         let sealed = self
             .gap(manifest)
             .map(|(from_ms, end_ms)| hole("they are missing").between(from_ms, Some(last_ms(end_ms))));
+
         // Late samples are flushed to any block that is sealed.
         let until_ms = manifest.sealed_until_ms().map(last_ms);
         let has_late = self.has_flushed_late && (until_ms.is_some() || sealed.is_none());
         let late = has_late.then(|| hole("late samples may be missing").between(None, until_ms));
+
         let ended = self.has_released_series.then(|| hole("series that have ended may be missing"));
         sealed.into_iter().chain(late).chain(ended).collect()
     }

@@ -43,14 +43,17 @@ impl FileCache {
                 None => Ok(self.keep_summary(key, Arc::new(self.read_summary(bucket, key).await?.unwrap_or_default()))),
             }
         };
+
         if let Some(summary) = self.recent_summary(key) {
             return summary;
         }
+
         let error = match tokio::time::timeout(LOAD_TIMEOUT, load).await {
             Ok(Ok::<_, ReadError>(summary)) => return summary,
             Ok(Err(error)) => error.to_string(),
             Err(timeout) => timeout.to_string(),
         };
+
         self.metrics.summary_failures.inc();
         debug!(key, error, "cannot load a label summary, reading indexes instead");
         self.keep_summary(key, self.cached_summary(key).unwrap_or_default())

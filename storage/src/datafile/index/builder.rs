@@ -117,6 +117,7 @@ impl IndexBuilder {
             position[first_seen] = labels.len() as u32;
             labels.push(columns[first_seen].take().expect("each column has one name").finish(name));
         }
+
         let offset = |ts: TimestampMs| (ts - min_ts) as u32;
         let rows = self.rows.iter().map(|row| Row {
             first_offset_ms: offset(row.first_ts),
@@ -125,12 +126,14 @@ impl IndexBuilder {
             layout: row.layout,
         });
         let rows = RowTable::of(rows.collect());
+
         let shapes = self.runs.into_iter().map(|run| {
             let mut shape: Vec<u32> = run.columns.iter().map(|column| position[*column]).collect();
             shape.sort_unstable();
             (run.start, shape)
         });
         let (runs, run_labels) = build_runs(shapes, rows.len() as u32, &mut labels);
+
         let extremes = Extremes::of(&rows, &labels);
         Index { file, min_ts, max_ts, labels, runs, run_labels, rows, extremes, pages: self.pages }
     }
@@ -196,6 +199,7 @@ pub(super) fn build_runs(
     let mut run_labels = Vec::new();
     let mut filled = vec![0_u32; labels.len()];
     let mut shapes = shapes.peekable();
+
     while let Some((start, shape)) = shapes.next() {
         let end = shapes.peek().map_or(rows, |(next, _)| *next);
         let labels_start = run_labels.len() as u32;
@@ -209,6 +213,7 @@ pub(super) fn build_runs(
                 _ => segments.push(super::Segment { start, end, base }),
             }
         }
+
         runs.push(LabelRun { start, labels_start, labels_end: run_labels.len() as u32 });
     }
     (runs, run_labels)

@@ -90,6 +90,7 @@ impl Index {
             put_varint(out, column.values.len() as u64);
             column.values.iter().for_each(|value| put_prefixed(out, value.as_bytes()));
         }
+
         put_varint(out, self.runs.len() as u64);
         for (i, run) in self.runs.iter().enumerate() {
             let end = self.runs.get(i + 1).map_or(self.rows.len() as u32, |next| next.start);
@@ -98,6 +99,7 @@ impl Index {
             put_varint(out, labels.len() as u64);
             labels.iter().for_each(|label| put_varint(out, u64::from(label.column)));
         }
+
         for column in &self.labels {
             match &*column.ids {
                 Ids::Same => {}
@@ -126,6 +128,7 @@ impl Index {
         };
         let (min_ts, max_ts) = (reader.signed("first time")?, reader.signed("last time")?);
         let rows = read_count(&mut reader, "row count")? as u32;
+
         let (mut labels, value_counts) = read_label_tables(&mut reader)?;
         let shapes = read_shapes(&mut reader, rows, &labels)?;
         let (runs, run_labels) = build_runs(shapes.into_iter(), rows, &mut labels);
@@ -133,22 +136,26 @@ impl Index {
             let present = column.segments.iter().map(|segment| (segment.end - segment.start) as usize).sum();
             column.ids = Arc::new(read_ids(&mut reader, present, values)?);
         }
+
         let mut rows = read_rows(&mut reader, rows, min_ts, max_ts)?;
         let mut pages = <[Vec<PageMetadata>; SampleColumn::ALL.len()]>::default();
         if magic == *MAGIC_DOWNSAMPLED {
             pages[SampleColumn::Durations as usize] = durations::read(appendix, &mut rows, file.bytes)?;
         }
         let rows = RowTable::of(rows);
+
         let of_histograms = SampleColumn::Histograms as usize;
         for list in &mut pages[..of_histograms] {
             *list = read_pages(&mut reader, rows.len() as u64, file.bytes)?;
         }
+
         // Data files of the first version have no histogram column, regardless of the version of their index.
         if reader.rest() == [0] {
             reader.u8("page count")?;
         } else if !reader.is_empty() {
             pages[of_histograms] = read_pages(&mut reader, rows.len() as u64, file.bytes)?;
         }
+
         for column in &SampleColumn::ALL[of_histograms + 1..columns_of(&magic)] {
             // A downsampled file need not have start timestamps.
             if *column == SampleColumn::StartTimestamps
@@ -160,6 +167,7 @@ impl Index {
             }
             pages[*column as usize] = read_pages(&mut reader, rows.len() as u64, file.bytes)?;
         }
+
         let lacks = |column: SampleColumn, has: fn(RowLayout) -> bool| {
             pages[column as usize].is_empty() && rows.iter().any(|row| has(row.layout))
         };
@@ -171,6 +179,7 @@ impl Index {
         if !reader.is_empty() {
             return Err(Malformed("end").into());
         }
+
         let extremes = Extremes::of(&rows, &labels);
         Ok(Self { file, min_ts, max_ts, labels, runs, run_labels, rows, extremes, pages })
     }
@@ -220,20 +229,24 @@ pub(super) fn open_envelope(bytes: &[u8]) -> Result<Envelope<'_>, IndexError> {
     if ![MAGIC, MAGIC_START_TIMESTAMPS, MAGIC_DOWNSAMPLED, MAGIC_FLOATS].contains(&magic) {
         return Err(IndexError::Magic);
     }
+
     let (expected, found) = (u32::from_le_bytes(*crc), crc32fast::hash(content));
     if expected != found {
         return Err(IndexError::Checksum { expected, found });
     }
+
     let body_len = u64::from_le_bytes(*body_len);
     if body_len > INDEX_BYTES_MAX || body_len > (compressed.len() as u64).saturating_mul(EXPANSION_MAX) {
         return Err(IndexError::TooLarge(body_len));
     }
+
     let mut body = Vec::new();
     let decoder = zstd::stream::read::Decoder::with_buffer(compressed).map_err(|_| IndexError::Compression)?;
     decoder.take(body_len + 1).read_to_end(&mut body).map_err(|_| IndexError::Compression)?;
     if body.len() as u64 != body_len {
         return Err(IndexError::Compression);
     }
+
     let body_end = zstd::zstd_safe::find_frame_compressed_size(compressed).map_err(|_| IndexError::Compression)?;
     Ok(Envelope { magic: *magic, body, appendix: &compressed[body_end..] })
 }
@@ -261,6 +274,7 @@ fn read_label_tables(reader: &mut Reader<'_>) -> Result<(Vec<LabelColumn>, Vec<u
         {
             return Err(Malformed("label order"));
         }
+
         let mut values = StringTable::default();
         let count = read_count(reader, "value count")?;
         for i in 0..count {
@@ -271,6 +285,7 @@ fn read_label_tables(reader: &mut Reader<'_>) -> Result<(Vec<LabelColumn>, Vec<u
             values.bytes.push_str(value);
             values.ends.push(u32::try_from(values.bytes.len()).map_err(|_| Malformed("value table"))?);
         }
+
         values.bytes.shrink_to_fit();
         values.ends.shrink_to_fit();
         let (values, ids) = (Arc::new(values), Arc::new(Ids::Same));
@@ -296,6 +311,7 @@ fn read_shapes(reader: &mut Reader<'_>, rows: u32, labels: &[LabelColumn]) -> Re
         if len == 0 || len > rows - start || label_count > RUN_LABELS_MAX {
             return Err(Malformed("run"));
         }
+
         let mut shape: Vec<u32> = Vec::new();
         for _ in 0..label_count {
             let column = reader.varint32("run label")?;
@@ -305,9 +321,11 @@ fn read_shapes(reader: &mut Reader<'_>, rows: u32, labels: &[LabelColumn]) -> Re
             }
             shape.push(column);
         }
+
         shapes.push((start, shape));
         start += len;
     }
+
     if start != rows {
         return Err(Malformed("run"));
     }
@@ -320,6 +338,7 @@ fn read_ids(reader: &mut Reader<'_>, present: usize, values: usize) -> Result<Id
     let take = |reader: &mut Reader<'_>, width: usize| {
         reader.bytes(present.checked_mul(width).ok_or(Malformed(FIELD))?, FIELD).map(<[u8]>::to_vec)
     };
+
     match values {
         0..=1 => Ok(Ids::Same),
         2..=0x100 => {
@@ -346,9 +365,11 @@ fn read_rows(reader: &mut Reader<'_>, count: u32, min_ts: i64, max_ts: i64) -> R
     if count as usize > reader.rest().len() {
         return Err(Malformed("row count"));
     }
+
     let span = max_ts.checked_sub(min_ts).and_then(|span| u32::try_from(span).ok()).ok_or(Malformed("file times"))?;
     let mut rows =
         vec![Row { first_offset_ms: 0, last_offset_ms: 0, samples: 0, layout: RowLayout::default() }; count as usize];
+
     for row in &mut rows {
         row.samples = reader.varint32("samples of a row")?;
     }
@@ -363,6 +384,7 @@ fn read_rows(reader: &mut Reader<'_>, count: u32, min_ts: i64, max_ts: i64) -> R
     for row in &mut rows {
         row.layout = RowLayout::from_byte(reader.u8("row layout")?).ok_or(Malformed("row layout"))?;
     }
+
     Ok(rows)
 }
 

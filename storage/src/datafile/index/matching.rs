@@ -30,6 +30,7 @@ impl Index {
         if !self.overlaps(range) {
             return Ok(Vec::new());
         }
+
         let mut order: Vec<&Matcher> = matchers.iter().collect();
         order.sort_by_cached_key(|matcher| self.rank(matcher));
         let mut rows = RowSet::All(self.len() as u32);
@@ -40,6 +41,7 @@ impl Index {
             }
             rows = RowSet::Listed(kept);
         }
+
         let touches = |row: &u32| self.row_range(*row).overlaps(range);
         Ok(match rows {
             RowSet::All(count) => (0..count).filter(touches).collect(),
@@ -150,6 +152,7 @@ impl LabelColumn {
         if let Some(value) = matcher.single_value() {
             return Ok(self.values.find(value).map_or(MatchingValues::None, |id| MatchingValues::One(id as u32)));
         }
+
         let mut table = vec![false; self.values.len()];
         let mut any = false;
         match matcher.regex().filter(|_| matcher.op == MatchOp::Regex).and_then(|regex| regex.literal_set()) {
@@ -168,6 +171,7 @@ impl LabelColumn {
                 }
             }
         }
+
         Ok(if any { MatchingValues::Table(table) } else { MatchingValues::None })
     }
 

@@ -20,6 +20,7 @@ pub(super) fn read_pages(reader: &mut Reader<'_>, rows: u64, file_bytes: u64) ->
     let mut pages = Vec::new();
     let mut covered = 0_u64;
     let mut end = 0_u64;
+
     for _ in 0..reader.varint32("page count")? {
         let page = PageMetadata {
             offset: reader.varint(FIELD)?,
@@ -31,10 +32,12 @@ pub(super) fn read_pages(reader: &mut Reader<'_>, rows: u64, file_bytes: u64) ->
         if page.rows == 0 || page.offset < end || page_end > file_bytes {
             return Err(Malformed(FIELD));
         }
+
         end = page_end;
         covered += u64::from(page.rows);
         pages.push(page);
     }
+
     if covered != rows {
         return Err(Malformed(FIELD));
     }

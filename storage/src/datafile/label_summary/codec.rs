@@ -19,6 +19,7 @@ impl LabelSummary {
             put_varint(&mut out, positions.len() as u64 - 1);
             positions.clone().skip(1).for_each(|at| put_prefixed(&mut out, self.values.get(at as usize).as_bytes()));
         }
+
         put_varint(&mut out, self.entries.len() as u64);
         for FileLabels { listed, filter } in &self.entries {
             put_varint(&mut out, listed.serialized_size() as u64);
@@ -26,11 +27,13 @@ impl LabelSummary {
             put_varint(&mut out, filter_bytes(filter) as u64);
             filter.write_bitset(&mut out).expect("writing to memory cannot fail");
         }
+
         put_varint(&mut out, self.files.len() as u64);
         for (id, entry) in &self.files {
             out.extend_from_slice(&id.0.to_le_bytes());
             put_varint(&mut out, u64::from(*entry));
         }
+
         let checksum = crc32fast::hash(&out);
         put_u32(&mut out, checksum);
         out.into()
@@ -41,10 +44,12 @@ impl LabelSummary {
         require(crc32fast::hash(checked) == u32::from_le_bytes(*checksum), "checksum")?;
         let mut reader = Reader::new(checked);
         require(reader.array("magic number")? == *MAGIC, "magic number")?;
+
         let mut summary = Self::default();
         for _ in 0..reader.varint("count of labels")? {
             summary.read_label(&mut reader)?;
         }
+
         for _ in 0..reader.varint("count of entries")? {
             let listed =
                 RoaringBitmap::deserialize_from(reader.prefixed("bitmap")?).map_err(|_| Malformed("bitmap"))?;
@@ -52,12 +57,14 @@ impl LabelSummary {
             require(!bits.is_empty() && bits.len().is_multiple_of(FILTER_BLOCK_BYTES), "filter")?;
             summary.entries.push(FileLabels { listed, filter: Sbbf::new(bits) });
         }
+
         for _ in 0..reader.varint("count of files")? {
             let id = FileId(u128::from_le_bytes(reader.array("file")?));
             let entry = reader.varint32("entry")?;
             require((entry as usize) < summary.entries.len(), "entry")?;
             summary.files.insert(id, entry);
         }
+
         reader.end().map(|()| summary)
     }
 

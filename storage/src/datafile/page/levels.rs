@@ -122,6 +122,7 @@ fn row_starts(rep: EncodedLevels<'_>, rows: usize) -> Result<Vec<usize>> {
         }
         if starts.len() > rows { Err(wrong()) } else { Ok(()) }
     })?;
+
     if starts.len() == rows && starts.first() == Some(&0) { Ok(starts) } else { Err(wrong()) }
 }
 
@@ -135,6 +136,7 @@ fn definitions(def: EncodedLevels<'_>, present: u8) -> Result<Option<Vec<u8>>> {
     if all_present {
         return Ok(None);
     }
+
     let mut levels = Vec::new();
     def.each_run(|_, run| {
         match run {
@@ -155,6 +157,7 @@ impl<'a> EncodedLevels<'a> {
         let malformed = |error: pharos_model::binary::Malformed| ParquetError::General(error.to_string());
         let mut reader = Reader::new(self.bytes);
         let mut at = 0;
+
         while at < self.len {
             let header = reader.varint32("run of levels").map_err(malformed)? as usize;
             let run = if header & 1 == 1 {
@@ -165,6 +168,7 @@ impl<'a> EncodedLevels<'a> {
                 let level = reader.u8("level").map_err(malformed)?;
                 RleRun::Same { level, len: (header >> 1).min(self.len - at) }
             };
+
             let (RleRun::Same { len, .. } | RleRun::Packed { len, .. }) = run;
             take(at, run)?;
             at += len;

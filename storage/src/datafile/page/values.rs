@@ -144,6 +144,7 @@ impl DeltaBinaryPacked {
         let miniblocks = reader.varint("miniblocks").map_err(wrong)? as usize;
         let count = reader.varint("count").map_err(wrong)?;
         let first = unzigzag(reader.varint("first value").map_err(wrong)?);
+
         if !(1..=MINIBLOCKS_MAX).contains(&miniblocks) || !size.is_multiple_of(miniblocks) || count != len as u64 {
             return Err(damaged("head of a list of deltas"));
         }
@@ -151,6 +152,7 @@ impl DeltaBinaryPacked {
         if !(1..=MINIBLOCK_VALUES_MAX).contains(&blocks.values) || !blocks.values.is_multiple_of(8) {
             return Err(damaged("miniblock"));
         }
+
         let start = bytes.len() - reader.rest().len();
         let front = ReadPosition {
             read: 0,
@@ -161,6 +163,7 @@ impl DeltaBinaryPacked {
             smallest: 0,
             last: first,
         };
+
         let mut deltas =
             Self { bytes, len, blocks, front, marks: Arc::default(), at: front, block: Vec::new(), padded: Vec::new() };
         deltas.rewind();
@@ -189,10 +192,12 @@ impl DeltaBinaryPacked {
         if self.at.miniblock == self.blocks.miniblocks {
             self.begin_block()?;
         }
+
         let width = usize::from(self.bytes[self.at.widths + self.at.miniblock]);
         let taken = self.blocks.values / 8 * width;
         let packed = self.bytes.get(self.at.offset..self.at.offset + taken).filter(|_| width <= 64);
         let packed = packed.ok_or_else(|| damaged("miniblock"))?;
+
         let count = self.blocks.values.min(self.len - self.at.read);
         let (mut last, smallest) = (self.at.last, self.at.smallest);
         self.block.clear();
@@ -205,6 +210,7 @@ impl DeltaBinaryPacked {
             self.padded.clear();
             self.padded.extend_from_slice(packed);
             self.padded.resize(taken + size_of::<u128>(), 0);
+
             let padded = &self.padded[..];
             let mask = u64::MAX >> (64 - width);
             let delta_at = |bit: usize| -> u64 {
@@ -215,11 +221,13 @@ impl DeltaBinaryPacked {
                     (u128::from_le_bytes(word.try_into().expect("sixteen bytes")) >> (bit % 8)) as u64 & mask
                 }
             };
+
             self.block.extend((0..count).map(|i| {
                 last = last.wrapping_add(smallest).wrapping_add(delta_at(i * width) as i64);
                 last
             }));
         }
+
         self.at.last = last;
         self.at.of_block = 0;
         self.at.offset += taken;

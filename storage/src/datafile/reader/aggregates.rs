@@ -66,6 +66,7 @@ impl RowReader {
         let slot = position_of(aggregate).expect("there are columns to read");
         let [distances_of, doubles_of] = AGGREGATES[slot];
         let scale = self.file.index().row_layout(row).scale;
+
         let AggregatePages { counts, distances, doubles } = std::mem::take(&mut self.aggregates);
         let counts = self.page_with(SampleColumn::Counts, row, counts)?;
         let distances = self.page_with(distances_of, row, distances)?;
@@ -73,6 +74,7 @@ impl RowReader {
         if scale.is_some() {
             self.mantissa_page(row)?;
         }
+
         let AggregatePages { counts: open_counts, distances: open_distances, doubles: open_doubles } =
             &mut self.aggregates;
         let mut counts = ListCursor::new(open_counts.insert(counts).row(row)?);
@@ -83,9 +85,11 @@ impl RowReader {
             None => List::none(),
         };
         let mut mantissas = ListCursor::new(mantissas);
+
         counts.check_len(kept)?;
         distances.check_len(kept)?;
         doubles.check_len(kept)?;
+
         let mut left_out = Vec::with_capacity(kept.kept.len());
         for position in 0..kept.kept.end {
             let (mantissa, count) = (mantissas.at(position).copied(), counts.at(position).copied());
@@ -93,6 +97,7 @@ impl RowReader {
             if position < kept.kept.start {
                 continue;
             }
+
             let count = count.ok_or_else(|| format!("row {row} lacks the count of a sample"))?;
             let value = &mut out.values[floats + left_out.len()];
             let joined =
@@ -103,6 +108,7 @@ impl RowReader {
             }
             left_out.push((count - 1).max(0));
         }
+
         start_timestamps::append(&mut out.left_out, floats, &left_out);
         Ok(())
     }

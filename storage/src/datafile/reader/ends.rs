@@ -22,22 +22,26 @@ impl RowReader {
         self.read_aggregates(row, Aggregate::Min, kept, 0, &mut firsts)?;
         firsts.left_out.resize(last_ts.len(), 0);
         let durations_ms = &self.durations_of(row, kept)?[kept.kept.clone()];
+
         let most = floats + 2 * last_ts.len();
         out.ts.resize(most, 0);
         out.values.resize(most, 0.0);
         out.left_out.resize(most, 0);
         let (all_ts, values, all_left_out) = (&mut out.ts[..most], &mut out.values[..most], &mut out.left_out[..most]);
+
         let mut len = floats;
         let mut push = |ts, value, left_out| {
             (all_ts[len], values[len], all_left_out[len]) = (ts, value, left_out);
             len += 1;
         };
+
         let mut before_ms = TimestampMs::MIN;
         for (at, (ts, value)) in last_ts.into_iter().zip(last_values).enumerate() {
             let (first_ts, mut left_out) = (ts.saturating_sub(durations_ms[at]), firsts.left_out[at]);
             if first_ts <= before_ms || first_ts > ts || (first_ts < ts) != (left_out > 0) {
                 return Err(format!("durations of row {row} do not match its samples"));
             }
+
             if (start_ms..ts).contains(&first_ts) {
                 push(first_ts, firsts.values[at], 0);
                 left_out -= 1;
@@ -45,6 +49,7 @@ impl RowReader {
             push(ts, value, left_out);
             before_ms = ts;
         }
+
         out.ts.truncate(len);
         out.values.truncate(len);
         out.left_out.truncate(len);

@@ -39,9 +39,11 @@ impl DataFile {
         if wanted.is_empty() {
             return Ok(Vec::new());
         }
+
         let marks = wanted.iter().map(|(column, page)| self.index.pages(*column)[*page]);
         let ranges: Vec<_> = marks.clone().map(|mark| mark.offset..mark.offset + u64::from(mark.len)).collect();
         let parts = bucket.get_ranges(&self.key, &ranges).await?;
+
         let mut pages = Vec::with_capacity(wanted.len());
         for (((column, page), mark), bytes) in wanted.iter().copied().zip(marks).zip(parts) {
             if !is_intact(&bytes, mark) {
@@ -62,6 +64,7 @@ impl DataFile {
         let mark = |column, page: usize| self.index.pages(column)[page];
         let piece = |column, page| self.piece(column, page);
         let pieces: Vec<_> = wanted.iter().map(|(column, page)| piece(*column, *page)).collect();
+
         let (mut pages, mut missing) = (Vec::with_capacity(wanted.len()), Vec::new());
         for ((column, page), cached) in wanted.into_iter().zip(disk.get(&pieces).await) {
             match cached {
@@ -73,6 +76,7 @@ impl DataFile {
                 None => missing.push((column, page)),
             }
         }
+
         let fetched = self.fetch(bucket, missing).await?;
         disk.offer(fetched.iter().map(|(column, page, bytes)| (piece(*column, *page), bytes.clone())).collect());
         pages.extend(fetched);
@@ -86,9 +90,11 @@ impl DataFile {
             let stored = self.index.pages(column).iter().enumerate().filter(|(_, mark)| mark.len > 0);
             pages.extend(stored.map(|(page, _)| (column, page)));
         }
+
         // Neighbouring pages share a request.
         pages.sort_by_key(|(column, page)| self.index.pages(*column)[*page].offset);
         let pieces: Vec<Piece> = pages.iter().map(|(column, page)| self.piece(*column, *page)).collect();
+
         for (pages, pieces) in pages.chunks(COPIED_PAGES_MAX).zip(pieces.chunks(COPIED_PAGES_MAX)) {
             let mut missing = Vec::new();
             for (cached, &(column, page)) in disk.get(pieces).await.into_iter().zip(pages) {
@@ -96,6 +102,7 @@ impl DataFile {
                     missing.push((column, page));
                 }
             }
+
             for (column, page, bytes) in self.fetch(bucket, missing).await? {
                 disk.put(self.piece(column, page), bytes).await;
                 if !disk.touch(self.piece(column, page)) {

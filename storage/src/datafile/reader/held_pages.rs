@@ -74,12 +74,14 @@ impl RowReader {
     ) -> Result<DecompressedPage<V>, String> {
         let held = &mut self.fetched[column as usize];
         held.extract_if(..page, |_, _| true).for_each(drop);
+
         let invalid = |what: &str| format!("page {page} of {} {what}", column.path());
         let bytes = match held.get(&page).ok_or_else(|| invalid("was not fetched"))? {
             HeldPage::Cached(cached) => return cached.open().ok_or_else(|| invalid("belongs to another column")),
             HeldPage::Compressed(bytes) => bytes.clone(),
             HeldPage::Excerpted => return Err(invalid("was not fetched")),
         };
+
         let rows = self.file.index().pages(column)[page].rows;
         let mut open = DecompressedPage::new(column, bytes, rows).map_err(|error| error.to_string())?;
         if let Some(cache) = &self.cache {

@@ -63,6 +63,7 @@ impl RowReader {
         if layout.histograms {
             self.histogram_page(row)?;
         }
+
         let scale = layout.scale.unwrap_or_default();
         let mut mantissas = ListCursor::of(self.mantissas.as_mut().filter(|_| layout.scale.is_some()), row)?;
         let mut doubles = ListCursor::of(self.doubles.as_mut().filter(|_| layout.doubles), row)?;
@@ -70,12 +71,14 @@ impl RowReader {
         mantissas.check_len(kept)?;
         doubles.check_len(kept)?;
         histograms.check_len(kept)?;
+
         let mut chain = HistogramChain { run, before: None };
         for (position, &ts) in ts.iter().enumerate() {
             if let Some(bytes) = histograms.at(position) {
                 chain.push(ts, bytes, histograms.is_at_end())?;
                 continue;
             }
+
             let mantissa = mantissas.at(position).map(|mantissa| join(*mantissa, scale));
             let value = doubles.at(position).copied().or(mantissa);
             let value = value.ok_or_else(|| format!("row {row} has fewer values than samples"))?;

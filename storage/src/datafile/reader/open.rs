@@ -43,6 +43,7 @@ impl DataFile {
     ) -> Result<(Self, IndexOrigin), ReadError> {
         let piece = identity.index_piece();
         let file = |index| Self { disk: disk.cloned(), ..Self::new(identity, index) };
+
         if let Some(disk) = disk
             && let Some(bytes) = disk.get(&[piece]).await.pop().flatten()
         {
@@ -51,6 +52,7 @@ impl DataFile {
                 Err(_) => disk.remove(piece),
             }
         }
+
         let reason = match bucket.get(&identity.index_key).await {
             Ok(bytes) => match open_index(bytes.clone(), identity).await? {
                 Ok(index) => {
@@ -62,6 +64,7 @@ impl DataFile {
             Err(ObjectError::NotFound { .. }) => "it does not exist".to_owned(),
             Err(error) => return Err(error.into()),
         };
+
         warn!(index = %identity.index_key, reason, "rebuilding index from its data file");
         Ok((file(rebuild_index(bucket, identity).await?), IndexOrigin::Rebuilt))
     }

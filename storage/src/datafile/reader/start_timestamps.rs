@@ -19,10 +19,12 @@ impl RowReader {
         cells.check_len(kept)?;
         let all: Vec<_> = (0..kept.len).map(|position| cells.at(position).copied().unwrap_or(0)).collect();
         let all = &all[kept.kept.clone()];
+
         if !self.file.index().row_layout(row).histograms {
             start_timestamps::append(&mut out.start_ts, floats, all);
             return Ok(());
         }
+
         let list = self.histogram_page(row)?.row(row)?;
         let of = |wanted: bool| -> Vec<_> {
             let samples = all.iter().zip(kept.kept.clone());

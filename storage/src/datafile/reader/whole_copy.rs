@@ -44,6 +44,7 @@ impl RowReader {
             Some(tail_secs) => (self.durations_of(row, &all)?.to_vec(), tail_secs),
             None => (Vec::new(), 0),
         };
+
         let mut of = |slot: usize, aggregate| {
             let mut floats = SampleColumns { values: samples.values.clone(), ..SampleColumns::default() };
             // A row with histograms retains all of its floats, so each float is its own aggregate.
@@ -58,6 +59,7 @@ impl RowReader {
             }
             Ok::<_, String>(floats.values)
         };
+
         let (sums, mins, maxs) = (of(0, Aggregate::Sum)?, of(1, Aggregate::Min)?, of(2, Aggregate::Max)?);
         Ok(Aggregates { counts, sums, mins, maxs, histogram_counts, durations_ms, tail_secs })
     }

@@ -50,6 +50,7 @@ impl Head {
         if let Some(slot) = self.index.find(labels) {
             return Ok(slot);
         }
+
         let trace = self.releases.trace(labels);
         // Deletions leave the traces of totals in place, so those say nothing about what is stored.
         let resumed_ms = trace.filter(|trace| !appender.is_delta && !trace.is_total).map(|trace| trace.ts);
@@ -58,6 +59,7 @@ impl Head {
             AppendPath::Known => return Err(RejectReason::OutOfOrder),
             AppendPath::InOrder | AppendPath::OutOfOrder => {}
         }
+
         let spared = if appender.limits_active_series { self.ended_counts().markers as usize } else { 0 };
         // A series that only paused must not lose its place under the limit.
         let has_place = appender.limits_active_series && trace.is_some_and(|trace| trace.bits != STALE_NAN_BITS);
@@ -67,15 +69,18 @@ impl Head {
         if self.charged_bytes() >= appender.charged_bytes_max {
             return Err(RejectReason::MemoryLimit);
         }
+
         let slot = self.index.insert(labels);
         let Some(series) = appender.shared.refs.assign(self.head_number, slot) else {
             self.index.remove(slot);
             return Err(RejectReason::SeriesLimit);
         };
+
         let (chunk, last_chunk) = (OpenChunk::EMPTY, ChunkPtr::NONE);
         self.register_series(slot, Series { chunk, last_chunk, series, activity: Activity::Unknown });
         appender.counts.series_created += 1;
         appender.resumed_ms = resumed_ms;
+
         if let Some(total) = trace.filter(|_| appender.is_delta) {
             // Deltas are added to the newest sample. This copy of it is hidden, because it may have been deleted since.
             self.push_newest(slot, total.ts, SampleValue::Float(total.bits), 0, appender.shared.files);

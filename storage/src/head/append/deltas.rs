@@ -65,10 +65,12 @@ impl Head {
             let counted = self.delta_ids.open(slot, self.newest_ts(slot).unwrap_or(TimestampMs::MIN));
             let mut counting = Counting { counted, pending: None };
             counting.counted.keys.reserve_exact(of_series.len());
+
             for delta in of_series {
                 let result = self.count_delta(delta, &mut counting, appender);
                 record_result(result, delta.position, response, &mut appender.counts);
             }
+
             self.store_total(slot, counting.pending, appender);
             let newest_ms = self.newest_ts(slot).unwrap_or(TimestampMs::MIN);
             self.delta_ids.close(slot, counting.counted, newest_ms);
@@ -86,15 +88,18 @@ impl Head {
         let is_standby = is_of_standby(id);
         // A staleness marker counts nothing, so it must not pass for the copy of another server's delta.
         let id = if is_marker { id % (1 << DELTA_SOURCE_SHIFT) } else { id };
+
         let is_counted = counting.counted.contains((sample.ts, id));
         if is_counted == Some(true) || (is_marker && is_standby) {
             return Ok(StoredAs::Duplicate);
         }
+
         appender.bounds.route(sample.ts, None)?;
         is_counted.ok_or(RejectReason::UndecidableDelta)?;
         if is_standby {
             return Err(RejectReason::AwaitedDelta);
         }
+
         if let Some((at, total)) = &mut counting.pending
             && sample.ts <= *at
             && let Some(sum) = total.plus(sample.value)
@@ -110,11 +115,13 @@ impl Head {
             if at > appender.bounds.newest_allowed || Some(at) == self.newest_ts(slot) {
                 return Err(RejectReason::OutOfBounds);
             }
+
             if let Some(start) = delta.zero_sample_ts {
                 self.insert_zero_sample(slot, start, sample, appender);
             }
             counting.pending = Some((at, self.total_with(slot, sample.value)));
         }
+
         counting.counted.insert((sample.ts, id));
         Ok(StoredAs::InOrder)
     }

@@ -85,6 +85,7 @@ impl HeadCapture {
             out.extend_from_slice(&self.start);
             out.len()
         });
+
         for _ in 0..series_max.min(self.remaining()) {
             let previous = self.encoded.checked_sub(1).map_or(0, |at| self.series[at].series.0);
             let series = &self.series[self.encoded];
@@ -93,6 +94,7 @@ impl HeadCapture {
             series.put_chunks(head, out);
             self.encoded += 1;
         }
+
         if self.remaining() == 0 {
             let mut table = Vec::with_capacity(self.pairs.bytes.len() + 10);
             put_varint(&mut table, u64::from(self.pairs.len));

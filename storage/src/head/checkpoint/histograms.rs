@@ -17,6 +17,7 @@ impl Head {
         if self.histograms.is_empty() && self.out_of_order_histograms.is_empty() && !self.encodes_start_timestamps() {
             return;
         }
+
         let mut open: Vec<_> = self.histograms.iter().map(|(&slot, chunk)| (self.series_at(slot), chunk)).collect();
         open.sort_unstable_by_key(|&(series, _)| series);
         put_varint(out, open.len() as u64);
@@ -25,6 +26,7 @@ impl Head {
             out.push(chunk.count());
             put_prefixed(out, chunk.stream());
         }
+
         let mut out_of_order: Vec<_> = self
             .out_of_order_histograms
             .iter()
@@ -32,6 +34,7 @@ impl Head {
             .collect();
         out_of_order.sort_unstable_by_key(|&(series, _)| series);
         put_varint(out, out_of_order.len() as u64);
+
         let mut bytes = Vec::new();
         for (series, buffer) in out_of_order {
             put_varint(out, u64::from(series.0));
@@ -87,6 +90,7 @@ impl Head {
             if count >= OUT_OF_ORDER_HISTOGRAMS_MAX {
                 return Err(Malformed(FIELD));
             }
+
             let sample = |_| {
                 let ts = reader.signed(FIELD)?;
                 Ok((ts, wire::decode(reader.prefixed(FIELD)?).map_err(|_| Malformed(FIELD))?))

@@ -14,12 +14,14 @@ impl Head {
         if !self.encodes_start_timestamps() {
             return;
         }
+
         let open = self.by_reference(self.start_timestamps.open.iter());
         put_varint(out, open.len() as u64);
         for (series, (slot, column)) in open {
             put_varint(out, u64::from(series.0));
             put_prefixed(out, &column.clone().into_bytes(self.open_count(*slot).into()));
         }
+
         let out_of_order = self.by_reference(self.start_timestamps.out_of_order.iter());
         put_varint(out, out_of_order.len() as u64);
         for (series, (_, waiting)) in out_of_order {
@@ -41,12 +43,14 @@ impl Head {
         if reader.is_empty() {
             return Ok(());
         }
+
         self.start_timestamps.any = true;
         for _ in 0..bounded(reader, FIELD)? {
             let slot = self.decode_live(reader, refs, FIELD)?;
             let column = StartTimestampColumn::restore(reader.prefixed(FIELD)?, self.open_count(slot).into())?;
             self.start_timestamps.open.insert(slot, column);
         }
+
         for _ in 0..bounded(reader, FIELD)? {
             let slot = self.decode_live(reader, refs, FIELD)?;
             let count = bounded(reader, FIELD)?;

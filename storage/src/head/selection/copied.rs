@@ -59,10 +59,12 @@ impl HeadSelection {
             if samples.is_empty() {
                 continue;
             }
+
             piece.clear();
             codec::encode(&samples, &mut piece).map_err(|error| ReadError::Stopped(error.to_string()))?;
             put_prefixed(&mut out, self.label_bytes(i));
             put_prefixed(&mut out, &piece);
+
             if out.len() > HEAD_COPY_BYTES_MAX {
                 return Err(ReadError::Stopped(format!(
                     "the selector matches more than {HEAD_COPY_BYTES_MAX} bytes of recent samples in one partition: \
@@ -70,6 +72,7 @@ impl HeadSelection {
                 )));
             }
         }
+
         Ok(HeadCopy(out.into()))
     }
 

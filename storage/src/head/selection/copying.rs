@@ -68,6 +68,7 @@ impl Head {
             has_start_timestamps: request.start_timestamps && self.start_timestamps.any,
             ..HeadSelection::empty(request.range)
         };
+
         let expected = RESERVED_SERIES_MAX.min(slots.len() as usize);
         selection.series.reserve(expected);
         selection.labels.reserve(expected * LABEL_BYTES);
@@ -75,6 +76,7 @@ impl Head {
             true => selection.out_of_order.reserve(expected),
             false => selection.streams.reserve(expected * STREAM_BYTES),
         }
+
         let is_in_order = files.is_in_order_from(request.range.start_ms);
         self.index.visit_preloaded(slots, |some| self.copy_some(request, is_in_order, some, &mut selection));
         selection
@@ -97,6 +99,7 @@ impl Head {
         let needs_stream = |(slot, Series { chunk, .. }): &(Slot, &Series)| {
             chunk.newest_ts() > range.end_ms || !(request.newest_only || has_one_sample(slot, chunk))
         };
+
         OpenChunk::preload_streams(&self.pool, in_range.clone().filter(needs_stream).map(|(_, series)| &series.chunk));
         for (slot, series) in in_range {
             let has_hidden = selection.tombstones.contains_key(&series.series);
@@ -113,6 +116,7 @@ impl Head {
     fn copy_newest(&self, slot: Slot, series: &Series, selection: &mut HeadSelection) {
         let labels_at = selection.labels.len();
         self.index.copy_projected(slot, &selection.projection, &mut selection.labels);
+
         let out_of_order_at = selection.out_of_order.len();
         if selection.has_start_timestamps {
             let newest = self.start_timestamps.newest(slot, self.open_count(slot));
@@ -128,6 +132,7 @@ impl Head {
             }
             None => selection.out_of_order.push((series.chunk.newest_ts(), series.chunk.newest_bits())),
         }
+
         selection.series.push(SelectedSeries {
             series: series.series,
             last_chunk: ChunkPtr::NONE,
@@ -145,6 +150,7 @@ impl Head {
     fn copy_series(&self, slot: Slot, series: &Series, is_in_order: bool, selection: &mut HeadSelection) {
         let labels_at = selection.labels.len();
         self.index.copy_projected(slot, &selection.projection, &mut selection.labels);
+
         let stream_at = selection.streams.len();
         let open = self.histograms.get(&slot);
         match open {
@@ -153,6 +159,7 @@ impl Head {
         }
         let starts_earlier = first_ts(&selection.streams[stream_at..]).is_some_and(|ts| ts <= selection.range.start_ms);
         let needs_full_chunks = !(is_in_order && open.is_none() && starts_earlier);
+
         let out_of_order_at = selection.out_of_order.len();
         if let Some(buffer) = self.out_of_order.get(&slot) {
             selection.out_of_order.extend_from_slice(buffer);
@@ -160,6 +167,7 @@ impl Head {
         if let Some(out_of_order) = self.out_of_order_histograms.get(&slot) {
             selection.out_of_order_histograms.insert(series.series, out_of_order.clone());
         }
+
         if selection.has_start_timestamps {
             selection
                 .start_timestamps
@@ -169,6 +177,7 @@ impl Head {
             let ranges = selection.tombstones.entry(series.series).or_default();
             deleted.iter().for_each(|range| add_range(ranges, *range));
         }
+
         selection.series.push(SelectedSeries {
             series: series.series,
             last_chunk: if needs_full_chunks { series.last_chunk } else { ChunkPtr::NONE },

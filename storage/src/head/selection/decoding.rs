@@ -28,6 +28,7 @@ impl StoredChunk<'_> {
         if self.start_timestamps.is_empty() {
             return Ok(());
         }
+
         let start_timestamps =
             start_timestamps::decode(self.start_timestamps, self.count.into()).map_err(|malformed| malformed.0)?;
         let skipped = self.samples_before(wanted.range)?;
@@ -85,6 +86,7 @@ fn decode_floats(stream: &[u8], count: u8, range: TimeRange, out: &mut SampleCol
     if count == 0 {
         return Ok(());
     }
+
     // Writing to slots that exist keeps the lengths of the columns out of the loop.
     let start = out.ts.len();
     out.ts.resize(start + usize::from(count), 0);
@@ -95,6 +97,7 @@ fn decode_floats(stream: &[u8], count: u8, range: TimeRange, out: &mut SampleCol
             (*slot.0, *slot.1) = (ts, f64::from_bits(bits));
         }
     })?;
+
     // Most chunks lie entirely within the requested range.
     if range != TimeRange::ALL {
         let end = start + out.ts[start..].partition_point(|ts| *ts <= range.end_ms);

@@ -62,12 +62,14 @@ impl HeadSelection {
         if !self.copied.is_empty() {
             return false;
         }
+
         let series = &self.series[i];
         let mut samples = usize::from(series.open_count) + usize::from(series.out_of_order_len);
         let header_at = |at: ChunkPtr| {
             let segment = self.segments.get(at.segment())?;
             BUFFERS.with_borrow_mut(|buffers| segment.unverified_header(at.offset(), buffers.next_unused()))
         };
+
         let mut at = series.last_chunk;
         // A header that is corrupt gives a wrong result here, but the read then stops at that chunk.
         while samples <= samples_max
@@ -81,6 +83,7 @@ impl HeadSelection {
             samples += usize::from(header.count.max(CHUNK_SAMPLES_MAX / 8));
             at = header.prev;
         }
+
         let has_histograms = series.open_kind != ChunkKind::Float || !self.out_of_order_histograms.is_empty();
         samples <= samples_max && !has_histograms && self.late.heads.is_empty()
     }
@@ -112,10 +115,12 @@ impl HeadSelection {
         BUFFERS.with_borrow_mut(|buffers| {
             buffers.clear();
             self.load(series, range, found, buffers)?;
+
             let is_unsorted =
                 |kind| buffers.wanted.iter().any(|(header, _)| header.out_of_order && header.kind == kind);
             let unsorted =
                 NeedsSort { floats: is_unsorted(ChunkKind::Float), histograms: is_unsorted(ChunkKind::Histogram) };
+
             let form = self.form(series, unsorted);
             for (&(ChunkHeader { count, kind, .. }, range), bytes) in buffers.wanted.iter().zip(&buffers.bytes).rev() {
                 let start_timestamps = if self.has_start_timestamps { bytes.start_timestamps() } else { &[] };
@@ -123,6 +128,7 @@ impl HeadSelection {
                     .decode(HistogramRequest { range, form }, out)
                     .map_err(|reason| ChunkDamage { at: series.last_chunk, reason })?;
             }
+
             buffers.clear();
             Ok(unsorted)
         })
@@ -138,6 +144,7 @@ impl HeadSelection {
     ) -> Result<(), ChunkDamage> {
         let mut walk = ChunkWalk::new(&self.segments, series.series, series.last_chunk, range.start_ms);
         let mut positions = found.map(|found| found.of(series.series, series.last_chunk));
+
         loop {
             let bytes = buffers.next_unused();
             let read = match &mut positions {
@@ -145,6 +152,7 @@ impl HeadSelection {
                 None => walk.next(bytes),
             };
             let Some(header) = read.transpose()? else { return Ok(()) };
+
             let overlaps = |first: &TimestampMs| *first <= range.end_ms && header.max_ts >= range.start_ms;
             if let Some(first) = first_ts(bytes.stream()).filter(overlaps)
                 && !(found.is_some() && buffers.supersedes(&header))
@@ -152,6 +160,7 @@ impl HeadSelection {
                 let inside = range.start_ms <= first && header.max_ts <= range.end_ms;
                 buffers.wanted.push((header, if inside { TimeRange::ALL } else { range }));
             }
+
             if header.prev == ChunkPtr::NONE {
                 // Any earlier chunks are from before the series was rewritten without its deleted samples.
                 return Ok(());

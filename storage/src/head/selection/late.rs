@@ -31,28 +31,33 @@ impl HeadSelection {
         if heads.is_empty() {
             return self;
         }
+
         let mut by_labels: BTreeMap<&[u8], Vec<LateRow>> = BTreeMap::new();
         for (head, selection) in heads.iter().enumerate() {
             for row in 0..selection.len() {
                 by_labels.entry(selection.label_bytes(row)).or_default().push(LateRow { head, row });
             }
         }
+
         let mut rows = HashMap::new();
         for (at, series) in self.series.iter().enumerate() {
             rows.extend(by_labels.remove(self.label_bytes(at)).map(|late| (series.series, late)));
         }
+
         for (labels, late) in by_labels {
             // References are unique across the heads of a partition.
             let series = heads[late[0].head].series[late[0].row].series;
             self.push_without_samples(series, labels);
             rows.insert(series, late);
         }
+
         for head in &mut heads {
             // Merging changes the predecessors of histograms, so resets can only be detected from their buckets.
             head.totals_only = false;
             self.has_start_timestamps |= head.has_start_timestamps;
             self.min_ts = self.min_ts.into_iter().chain(head.min_ts).min();
         }
+
         Self { totals_only: false, late: LateSelections { heads, rows }, ..self }
     }
 

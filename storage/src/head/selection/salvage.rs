@@ -50,6 +50,7 @@ impl HeadSelection {
                 lost = lost.union(gap);
             }
         };
+
         let mut chunk = ChunkBytes::default();
         let mut later_max_ts = TimestampMs::MAX;
         for at in found.of(series.series, series.last_chunk) {
@@ -58,6 +59,7 @@ impl HeadSelection {
             if !header.out_of_order && header.max_ts >= later_max_ts {
                 continue;
             }
+
             if at != expected {
                 note(header.max_ts.saturating_add(1), newer_ts.saturating_sub(1));
             }
@@ -70,6 +72,7 @@ impl HeadSelection {
                 break;
             }
         }
+
         if expected != ChunkPtr::NONE && self.segments.get(expected.segment()).is_some() {
             note(range.start_ms, newer_ts.saturating_sub(1));
         }

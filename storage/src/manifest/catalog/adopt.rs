@@ -83,9 +83,11 @@ impl Change<'_> {
         manifest.version = version.max(expected) + VERSION_GAP;
         // A backup has no leader, which tells the next commit that its last blocks are incomplete.
         manifest.leader = manifest.leader.map(|_| owner);
+
         let retired: HashSet<String> = manifest.retired.iter().map(|retired| retired.key.clone()).collect();
         let obsolete = keys.into_iter().filter(|key| !retired.contains(key));
         manifest.retired.extend(obsolete.map(|key| Retired { key, since_ms: now_ms }));
+
         if self.make_current(expected, manifest, owner, now_ms).await?.is_none() {
             return Ok(false);
         }

@@ -52,10 +52,12 @@ impl<'a> Change<'a> {
             if current.fences(owner) || catalog.leadership.is_over(tenant, owner) {
                 return Err(CommitError::Deposed { partition, term: owner.term });
             }
+
             let Some(mut next) = current.apply(edit, now_ms) else {
                 catalog.publish(tenant, now_ms).await;
                 return Ok(current);
             };
+
             if catalog.bucket.is_guarded() && !Box::pin(self.is_newest_in_store(pointer.as_ref())).await? {
                 if catalog.pointer(tenant).await? != pointer {
                     continue;
@@ -63,18 +65,21 @@ impl<'a> Change<'a> {
                 catalog.bucket.suspect_mismatch();
                 return Err(ObjectError::Unverified { key: folder(tenant, partition) }.into());
             }
+
             next.leader = Some(owner);
             let before = pointer
                 .map(|pointer| [copy_key(&pointer.key), pointer.key, pointer_key(tenant, partition, pointer.version)]);
             next.retired.extend(before.into_iter().flatten().map(|key| Retired { key, since_ms: now_ms }));
             let deleted = catalog.garbage.deleted(tenant);
             next.retired.retain(|retired| !deleted.contains(&retired.key));
+
             if let Some(done) = self.make_current(current.version, next, owner, now_ms).await? {
                 catalog.garbage.forget_deleted(tenant, &deleted);
                 catalog.publish(tenant, now_ms).await;
                 return Ok(done);
             }
         }
+
         Err(CommitError::Contended { tenant: tenant.clone(), partition })
     }
 
@@ -116,8 +121,10 @@ impl<'a> Change<'a> {
         if self.version_floor == u64::MAX || self.version_floor != catalog.pointers.version_floor(tenant) {
             return Err(PointerError(format!("tenant {tenant} has been deleted")).into());
         }
+
         next.version = next.version.max(self.version_floor + 1);
         catalog.bucket.ensure_owned().await?;
+
         next.format = catalog.manifest_format();
         let bytes = Bytes::from(next.encode());
         let checksum = crc32fast::hash(&bytes);
@@ -125,6 +132,7 @@ impl<'a> Change<'a> {
         catalog.garbage.add_uncertain(tenant, [key.clone()]);
         catalog.bucket.put(&key, bytes.clone()).await?;
         catalog.cache_on_disk(&next, super::Slot::Proposed, bytes).await;
+
         let pointer = ManifestPointer { version: next.version, key: key.clone(), checksum };
         catalog.leadership.begin_swap(tenant);
         let swapped = catalog.pointers.compare_and_swap(tenant, catalog.partition, expected, pointer).await?;
@@ -133,6 +141,7 @@ impl<'a> Change<'a> {
             self.discard(key, now_ms).await?;
             return Ok(None);
         }
+
         catalog.garbage.settle(tenant, &key, &next);
         let next = Arc::new(next);
         catalog.cache_manifest(tenant, &next);

@@ -78,6 +78,7 @@ impl Catalog {
         {
             cached = peers.fetch(&tenant, self.partition, &pointer).await.and_then(decode);
         }
+
         let sizes = self.bucket.sizes(&format!("{}/data", folder(&tenant, self.partition))).await?;
         let listed = cached.iter().flat_map(|(manifest, _)| manifest.all_files());
         let files = listed.filter(|file| sizes.get(&file.key) != Some(&file.bytes)).cloned().collect();
@@ -113,6 +114,7 @@ impl Change<'_> {
                 manifest
             }
         };
+
         let mut obsolete = Vec::new();
         for part in ["manifests", "copies", "pointers"] {
             obsolete.extend(catalog.bucket.list(&format!("{}/{part}", folder(tenant, catalog.partition))).await?);
@@ -121,6 +123,7 @@ impl Change<'_> {
         obsolete
             .retain(|key| !retired.contains(key) && version_of(key).is_some_and(|version| version <= pointer.version));
         next.retired.extend(obsolete.into_iter().map(|key| Retired { key, since_ms: now_ms }));
+
         self.commit_without_leading(pointer.version, next, node, now_ms).await
     }
 

@@ -113,11 +113,13 @@ impl Change<'_> {
             self.catalog.bucket.check_claim().await?;
         }
         let manifest = manifest?;
+
         let is_new = self.catalog.check_leader(tenant, &manifest, owner);
         let writer = leadership.get(tenant);
         if is_new || writer.in_doubt {
             self.commit(&Edit::Fence, owner, now_ms).await?;
         }
+
         if self.catalog.is_sweep_due(tenant, &manifest, now_ms) {
             match self.find_leftovers(owner).await {
                 Ok(keys) => {
@@ -143,10 +145,12 @@ impl Change<'_> {
         let mut named: HashSet<_> = manifest.data_keys().collect();
         named.extend(manifest.retired.iter().map(|retired| retired.key.clone()));
         named.extend(pointer.into_iter().flat_map(|pointer| [copy_key(&pointer.key), pointer.key]));
+
         let mut leftovers = Vec::new();
         for part in SWEPT {
             let folder = format!("{}/{part}", folder(&self.tenant, self.catalog.partition));
             let keys = within(LIST_TIMEOUT, &folder, self.catalog.bucket.list(&folder)).await?;
+
             // A copy is written after the commit, and is then current or retired until it has been deleted.
             let is_foreign = |key: &&String| {
                 !named.contains(*key)
@@ -161,9 +165,11 @@ impl Change<'_> {
                 );
                 return Ok(Vec::new());
             }
+
             let is_left = |key: &String| owner_of(key).is_some_and(|of| of.precedes(owner)) && !named.contains(key);
             leftovers.extend(keys.into_iter().filter(is_left));
         }
+
         if !leftovers.is_empty() {
             info!(tenant = %self.tenant, objects = leftovers.len(), "deleting objects that earlier leaders left");
         }

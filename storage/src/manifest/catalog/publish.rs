@@ -119,11 +119,13 @@ impl Catalog {
             Err(error) if !self.bucket.is_local() && !is_loss(&error) => return Err(error),
             Err(error) => error,
         };
+
         let (manifest, bytes) = match self.read_object(&copy_key(&pointer.key), pointer.checksum).await {
             Ok(copy) => copy,
             Err(error) if !is_loss(&reason) || !is_loss(&error) => return Err(reason),
             Err(_) => return Err(CommitError::Lost { key: pointer.key.clone(), source: Box::new(reason) }),
         };
+
         error!(
             error = &reason as &dyn std::error::Error,
             key = pointer.key,
@@ -135,6 +137,7 @@ impl Catalog {
                 "cannot write the restored manifest, its copy stays in use"
             );
         }
+
         Ok(manifest)
     }
 

@@ -78,6 +78,7 @@ impl Catalog {
             };
             found.push(entry);
         }
+
         let mut files = without_superseded(&found);
         // It is no longer known whether a file had its whole block, so let the head seal whatever it still has of that
         // block again.
@@ -103,6 +104,7 @@ impl Catalog {
             }
             found => found?,
         };
+
         let span = if is_imported(&key) { imported_span(index.max_ts) } else { span };
         Ok(Some(FileEntry {
             key,
@@ -136,12 +138,14 @@ impl Catalog {
                 }
             }
         }
+
         let index = index_of(&self.bucket, data_key).await?;
         let (index, bytes) = run_blocking(move || {
             let bytes = Bytes::from(index.encode());
             Ok((index, bytes))
         })
         .await?;
+
         let len = bytes.len() as u64;
         self.bucket.put(&key, bytes).await?;
         Ok((index, len))

@@ -33,16 +33,19 @@ impl AppendRecord {
         if has_version_7_rules {
             kind = next_kind(reader)?;
         }
+
         let mut ceiling_bytes = None;
         if kind == RecordKind::AppendCeiling {
             ceiling_bytes = Some(reader.varint("memory ceiling")?);
             kind = next_kind(reader)?;
         }
+
         let has_ids = kind == RecordKind::AppendIdentifiedDelta;
         let is_delta = has_ids || kind == RecordKind::AppendDelta;
         if is_delta {
             kind = next_kind(reader)?;
         }
+
         let mut time = RecordTime::UNKNOWN;
         if kind == RecordKind::AppendTimed {
             let settled_ms = reader.signed("settled time")?;
@@ -50,10 +53,12 @@ impl AppendRecord {
             time = RecordTime { settled_ms, future_from_ms };
             kind = next_kind(reader)?;
         }
+
         let has_decimals = kind == RecordKind::AppendDecimals;
         if has_decimals {
             kind = next_kind(reader)?;
         }
+
         if !matches!(kind, RecordKind::Append | RecordKind::AppendMixed | RecordKind::AppendStarted) {
             return Err(Malformed("kind of append").into());
         }
@@ -81,13 +86,16 @@ impl AppendRecord {
             max_timestamp_ms: reader.signed("newest allowed time")?,
             series_max: reader.varint32("series limit")?,
         };
+
         let known = reader.varint32("count of known samples")? as usize;
         let fresh = reader.varint32("count of fresh samples")? as usize;
         let exemplars = reader.varint32("count of exemplars")? as usize;
         let histograms = if kind == RecordKind::Append { 0 } else { reader.varint32("count of histograms")? as usize };
         let start_rule = if kind == RecordKind::AppendStarted { Some(StartTimestampMode::take(reader)?) } else { None };
+
         let body_bytes = reader.varint("body length")?;
         let body = decompress(reader.rest(), body_bytes)?;
+
         // Each sample takes at least one byte of timestamp, and one or eight of value. Checking the counts bounds the
         // allocations below.
         let value_bytes_min = if has_decimals { 1 } else { VALUE_BYTES as u64 };
@@ -96,6 +104,7 @@ impl AppendRecord {
         if samples > SAMPLES_MAX || samples * (1 + value_bytes_min) > body_bytes || others > body_bytes {
             return Err(Malformed("sample counts").into());
         }
+
         let mut body = Reader::new(&body);
         let known_refs = decode_refs(&mut body, known)?;
         let mut known_ts = decode_timestamps(&mut body, known + fresh)?;
@@ -103,6 +112,7 @@ impl AppendRecord {
         let mut known_value_bits = take_values(&mut body, known + fresh)?;
         let fresh_ts = known_ts.split_off(known);
         let fresh_values = known_value_bits.split_off(known);
+
         let mut last = None;
         let fresh: Vec<_> = std::iter::zip(fresh_ts, fresh_values)
             .map(|(ts, value_bits)| {
@@ -110,9 +120,11 @@ impl AppendRecord {
                 Ok(FreshSeries { labels, ts, value_bits })
             })
             .collect::<Result<_, RecordError>>()?;
+
         let mut last = None;
         let exemplars =
             (0..exemplars).map(|_| decode_exemplar(&mut body, &mut last)).collect::<Result<_, RecordError>>()?;
+
         let histograms = histograms::decode(&mut body, histograms, known_ts.len() + fresh.len())?;
         let start_timestamps = match start_rule {
             Some(rule) => SampleStartTimestamps::take(&mut body, rule, known_ts.len(), fresh.len())?,
@@ -120,9 +132,11 @@ impl AppendRecord {
         };
         let ids = if has_ids { samples } else { 0 };
         let delta_ids = (0..ids).map(|_| body.u64("ID of a delta")).collect::<Result<_, _>>()?;
+
         if !body.is_empty() {
             return Err(Malformed("end of record").into());
         }
+
         Ok(Self {
             tenant,
             limits,

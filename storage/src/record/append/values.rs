@@ -24,12 +24,14 @@ pub(super) fn put_decimals(out: &mut Vec<u8>, values: &[u64]) -> bool {
             put_varint(out, (integer as u64) << 1);
             continue;
         }
+
         let (mantissa, scale) = decimal::shortest(value, MANTISSA_MAX, NO_SCALE - 1).unwrap_or((0, NO_SCALE));
         put_varint(out, (zigzag(mantissa) << SCALE_BITS | u64::from(scale)) << 1 | 1);
         if scale == NO_SCALE {
             out.extend_from_slice(&bits.to_le_bytes());
         }
     }
+
     let is_short = out.len() - start <= values.len() * DECIMAL_BYTES_MAX;
     if !is_short {
         out.truncate(start);

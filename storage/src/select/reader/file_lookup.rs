@@ -119,6 +119,7 @@ async fn visit_all<C: Collector>(
         }
     }
     let mut progress = progress.visit(cached, request).await?;
+
     let batch_bytes_max = BATCH_BYTES_MAX.min(memory.limit() / BATCH_SHARE);
     let mut left = uncached.as_slice();
     while !left.is_empty() && !progress.collector.is_full() {
@@ -130,6 +131,7 @@ async fn visit_all<C: Collector>(
         charge.try_resize(opened.iter().map(|selected| selected.file.memory_bytes()).sum())?;
         progress = progress.visit(opened, request).await?;
     }
+
     Ok(progress)
 }
 
@@ -147,6 +149,7 @@ async fn visit_summaries<C: Collector>(
         let entries: Vec<_> = of_partition.iter().map(|file| file.entry.clone()).collect();
         loads.push(async move { (partition, summary_for(bucket, cache, manifest, &entries).await, entries) }.boxed());
     }
+
     let mut loads = stream::iter(loads).buffered(SUMMARIES_AT_ONCE).boxed();
     let mut left = Vec::new();
     while let Some((partition, summary, mut entries)) = loads.next().await {
@@ -231,6 +234,7 @@ impl<C: Collector> Progress<C> {
             }
             self.charge.try_resize(self.collector.memory_bytes())?;
         }
+
         self.collector.release_files();
         Ok(self)
     }

@@ -56,11 +56,13 @@ impl PartitionReader {
         // earliest possible time as its newest.
         let mut newest = SelectRequest { newest_only: true, ..request.clone() };
         newest.range.start_ms = newest.range.start_ms.max(TimestampMs::MIN + 1);
+
         let quickly = |partition: &Partition, budget: &mut QuickBudget| partition.try_series(&newest, limit, budget);
         let of_head = move |partition: &Partition, request: &SelectRequest, caller: &CancelCheck| {
             partition.series(request, limit, caller)
         };
         let heads = Self::of_heads(&readers, &newest, quickly, of_head).await?;
+
         let mut series = Self::of_files(&readers, request, limits, || Series::new(limit)).await?.found;
         series.append(&mut heads.into_iter().flatten().collect());
         while series.len() > limit {
@@ -132,6 +134,7 @@ impl PartitionReader {
         if left.is_empty() {
             return Ok(heads);
         }
+
         let request = request.clone();
         run_blocking_cancellable(move |caller| {
             for partition in left {

@@ -99,10 +99,12 @@ impl MergedReader {
             for (file, rows) in opened.files.iter().zip(&mut rows) {
                 *rows = self.filtered(file, rows, &request, caller)?;
             }
+
             selected.resolution = selected.resolution.and(opened.resolution(&rows));
             selected.lost.extend(opened.lost);
             files.extend(opened.files.into_iter().zip(rows).filter(|(_, rows)| !rows.is_empty()));
         }
+
         // The sort is stable, so among overlapping files of a partition the same one wins as in any other read.
         files.sort_by_key(|(selected, _)| selected.start_ms);
         (selected.files, selected.rows) = files.into_iter().unzip();

@@ -144,16 +144,19 @@ impl Selection {
     ) -> Result<Self, ReadError> {
         let (bucket, cache) = origin.stores();
         let readers = files.iter().zip(&rows).map(|(file, rows)| reader_of(file, rows, request, cache)).collect();
+
         // Each series appears once in a head, so there is nothing to group without rows from files.
         let needs_sources = head.is_none() || rows.iter().any(|rows| !rows.is_empty());
         let series_sources = needs_sources.then(|| group_sources(head.as_ref(), &files, rows, caller)).transpose()?;
         // The head needs its buckets, because its first histogram is compared with the last one of a file.
         let head = head.map(|head| if series_sources.is_some() { head.with_buckets() } else { head });
+
         let is_small = |of: &SeriesSources| of.group_count() <= CACHED_SERIES_MAX && files.len() <= OPEN_FILES_MAX;
         let bucket = bucket.clone();
         let page_cache = cache.pages().filter(|_| series_sources.as_ref().is_some_and(is_small)).cloned();
         let condensed_cache = cache.pages().filter(|_| !files.is_empty()).cloned();
         let origin = files.iter().any(SelectedFile::is_copy).then(|| Box::new((origin, request.clone())));
+
         Ok(Self {
             bucket,
             range: request.range,
@@ -228,6 +231,7 @@ impl Selection {
         let (origin, request) = *self.origin.take().expect("it was selected with copies");
         let downsampling = request.downsampling.map(|wanted| Downsampling { resolution_ms: 0, ..wanted });
         let mut again = origin.select_after(&error, &SelectRequest { downsampling, ..request }).await?;
+
         let labels = |selection: &Self, source: Source| {
             let mut bytes = Vec::new();
             fill_label_bytes(selection.head.as_deref(), &selection.files, source, &Projection::ALL, &mut bytes);
@@ -240,6 +244,7 @@ impl Selection {
             let left = again.series_sources.take().ok_or(error)?;
             again.series_sources = Some(left.filtered(|sources| !done.contains(&labels(&again, sources[0]))));
         }
+
         again.fetched_bytes = self.fetched_bytes().into();
         *self = again;
         Ok(())
@@ -249,6 +254,7 @@ impl Selection {
         if let Some(error) = self.fetch_error.take() {
             return Err(error);
         }
+
         let Some(series_sources) = &self.series_sources else { return Ok(self.next_of_head()) };
         while self.next_series < self.series_count() {
             let (batch, end) = match &self.condenser {
@@ -281,6 +287,7 @@ impl Selection {
         let mut fetch_bytes = 0;
         let mut pages = vec![None; self.files.len()];
         let last = self.series_count().min(first + BATCH_SERIES_MAX);
+
         for series in first..last {
             for source in series_sources.of(series) {
                 let Some(selected) = self.files.get(source.origin as usize) else {
@@ -292,6 +299,7 @@ impl Selection {
                 let before = pages[source.origin as usize].replace(page);
                 fetch_bytes += if before.is_some_and(|before| before != page) { bytes } else { 0 };
             }
+
             if samples >= BATCH_SAMPLES_MAX || fetch_bytes >= BATCH_FETCH_BYTES_MAX {
                 return series + 1;
             }

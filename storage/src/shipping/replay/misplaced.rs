@@ -79,6 +79,7 @@ impl Misplaced {
         let mut by_home: BTreeMap<_, Vec<_>> = BTreeMap::new();
         let mut samples = SampleColumns::default();
         let schedule = self.layouts.schedule();
+
         for era in schedule.eras_in(TimeRange::ALL) {
             let layout = self.layouts.in_era(era);
             for series in 0..selection.len() {
@@ -86,6 +87,7 @@ impl Misplaced {
                 if home == self.partition {
                     continue;
                 }
+
                 selection.read(series, schedule.times_of(era), &mut samples)?;
                 let times = samples.ts.iter().chain(&samples.histogram_ts).copied();
                 if let Some((first, last)) = times.clone().min().zip(times.max()) {
@@ -118,6 +120,7 @@ impl Misplaced {
             }
             writer.send()
         };
+
         let Replayed { samples, rejected, .. } = propose_records(encode, &propose).await?;
         if rejected > 0 {
             warn!(tenant = %self.tenant, rejected, "some samples were not moved, because their partition has other values for them");

@@ -44,6 +44,7 @@ pub(super) fn send_all(
                 }
             }
         }
+
         let exemplars =
             if live.is_some() { Vec::new() } else { heads.exemplars(tenant, &[Vec::new()], TimeRange::ALL) };
         for series in exemplars {
@@ -52,6 +53,7 @@ pub(super) fn send_all(
                 writer.send_if_full()?;
             }
         }
+
         writer.send()?;
         send_late(heads, writer)?;
     }
@@ -62,6 +64,7 @@ pub(super) fn send_all(
 fn send_late(heads: &Partition, mut writer: RecordWriter<'_>) -> Result<(), ReadError> {
     let (tenant, mut samples) = (writer.tenant, SampleColumns::default());
     let generations = heads.late_generations(tenant);
+
     // A head from an old disk may not have closed their blocks yet. A sealer before protocol version 9 would drop
     // them from the head unwritten.
     if let Some(extent) = heads.extent(tenant).filter(|_| !generations.is_empty()) {
@@ -69,6 +72,7 @@ fn send_late(heads: &Partition, mut writer: RecordWriter<'_>) -> Result<(), Read
             writer.send_command(command, 0)?;
         }
     }
+
     for generation in generations {
         for window in heads.late_blocks(tenant, generation, WINDOW_MS) {
             let selection = heads.select_late_block(tenant, generation, window);
@@ -116,6 +120,7 @@ impl<'a> RecordWriter<'a> {
                 histograms += 1;
                 samples.histogram_start_ts.get(histograms - 1)
             };
+
             if let Some(&start_ts) = start_ts.filter(|start_ts| **start_ts != 0) {
                 self.builder.start_fresh(start_ts);
             }

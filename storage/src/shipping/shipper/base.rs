@@ -69,11 +69,13 @@ impl Shipper {
                 let versions = versions.as_ref().filter(|_| kind == ObjectKind::Base);
                 Ok((pieces, name, encode_with(&name.key(partition), versions, |out| out.extend_from_slice(&payload))))
             };
+
             let object;
             (pieces, name, object) = run_blocking(encoding).await?;
             if let Some(damage) = pieces.export.damage() {
                 return Err(ShipError::Damaged(damage));
             }
+
             if name.kind == ObjectKind::Base {
                 return Ok((name, object));
             }

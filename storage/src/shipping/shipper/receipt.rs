@@ -57,12 +57,14 @@ impl Shipper {
         if !self.leadership.all_nodes_read_format_2() {
             return Ok(());
         }
+
         let mut writes = self.receipt.lock().await;
         let (bucket, key) = (self.catalog.bucket(), PartitionReceipt::key(self.id()));
         let stored = within(REQUEST_TIMEOUT, &key, ReceiptVersions::read(bucket, self.id())).await?;
         if stored.current.is_none() {
             self.publish_all().await?;
         }
+
         let mut receipt = stored.current.clone().unwrap_or_default();
         receipt.has_chain = has_chain.unwrap_or(receipt.has_chain);
         for (tenant, version) in self.catalog.published_versions() {
@@ -72,6 +74,7 @@ impl Shipper {
         receipt
             .manifests
             .retain(|tenant, version| TenantId::new(tenant).is_ok_and(|id| !self.catalog.is_deleted(&id, *version)));
+
         if !writes.is_settled || stored.current.as_ref() != Some(&receipt) {
             // This shows that every later leader reads after this one, and so writes a higher version.
             self.leadership.confirm(self.id(), self.owner).await.map_err(ShipError::Leadership)?;

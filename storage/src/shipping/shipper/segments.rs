@@ -31,12 +31,14 @@ impl Shipper {
         let Some(chain) = &mut work.chain else { return Ok(()) };
         let recorder = self.partition.recorder();
         let (started_ms, end) = (self.context.monotonic_ms(), recorder.end());
+
         while chain.position < end {
             let until = chain.unconfirmed.as_ref().map_or(end, |segment| segment.end);
             let Some(commands) = recorder.read(chain.position, until, SEGMENT_BYTES_MAX) else { break };
             let segment_end = chain.position + commands.len() as u64;
             let caught_up_ms =
                 if segment_end == end { started_ms } else { self.progress.peek(|progress| progress.caught_up_ms) };
+
             let segment = match chain.unconfirmed.clone() {
                 Some(segment) => segment,
                 None => {
@@ -46,11 +48,14 @@ impl Shipper {
                     segment
                 }
             };
+
             let (key, versions) = (segment.name.key(self.id()), segment.versions.clone());
             let encoding = move || Ok(encode_with(&key, versions.as_ref(), |out| put_commands(out, &commands)));
             let object = run_blocking(encoding).await?;
+
             self.record(&mut work.unrecorded, KnownChains::up_to(segment.name)).await?;
             self.put(segment.name, object).await?;
+
             *chain =
                 Chain { last: segment.name, position: segment.end, has_segments: true, unconfirmed: None, ..*chain };
             recorder.discard_before(segment.end);

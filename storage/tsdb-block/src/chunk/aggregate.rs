@@ -100,11 +100,13 @@ impl AggregateChunk {
         if ![&sums, &mins, &maxs].into_iter().all(has_same_times) || !counts.iter().all(is_count) {
             return Err(ChunkError::Damaged);
         }
+
         // The raw values surround those of the windows, and the last one repeats a timestamp.
         let has_last = matches!(counters[..], [.., window, last] if window.ts == last.ts);
         let last_value = counters.pop_if(|_| has_last).map(|last| last.value);
         let first = (counters.len() > counts.len()).then(|| counters.remove(0));
         let has_counters = has_same_times(&counters);
+
         let window = |at: usize| Window {
             ts: counts[at].ts,
             count: counts[at].value as u32,

@@ -30,12 +30,14 @@ impl<'a> BitReader<'a> {
         if count == 0 {
             return Ok(0);
         }
+
         let (byte, shift) = (self.at / 8, (self.at % 8) as u32);
         self.at += count as usize;
         let word = match self.data[byte..].first_chunk::<8>() {
             Some(word) => u64::from_be_bytes(*word),
             None => self.data[byte..].iter().chain(&[0; 8]).take(8).fold(0, |word, byte| word << 8 | u64::from(*byte)),
         };
+
         let high = (word << shift) >> (64 - count);
         // An unaligned read may need its last bits from a ninth byte.
         match (count + shift).checked_sub(64) {

@@ -9,6 +9,7 @@ const STEP_SIZES: [u32; 5] = [0, 14, 17, 20, 64];
 pub(super) fn decode(mut bits: BitReader<'_>, mut take: impl FnMut(ChunkSample)) -> Result<(), Damaged> {
     let count = bits.bits(16)?;
     let (mut ts, mut step, mut value) = (0i64, 0i64, XorFloat::default());
+
     for i in 0..count {
         match i {
             0 => {
@@ -21,10 +22,12 @@ pub(super) fn decode(mut bits: BitReader<'_>, mut take: impl FnMut(ChunkSample))
                 step = step.wrapping_add(signed_high(bits.bits(size)?, size));
             }
         }
+
         if i > 0 {
             ts = ts.wrapping_add(step);
             value.read(&mut bits)?;
         }
+
         take(ChunkSample { ts, value: Value::Float(value.value), start_ms: 0 });
     }
     Ok(())

@@ -30,12 +30,14 @@ pub(super) fn decode(
     if count == 0 {
         return Ok(());
     }
+
     let layout = layout(&mut bits)?;
     let buckets = (buckets_of(&layout.positive_spans), buckets_of(&layout.negative_spans));
     // Each bucket takes at least one bit, which keeps a corrupt count from causing an excessive allocation.
     if buckets.0 + buckets.1 > bits.left() as u64 {
         return Err(Damaged);
     }
+
     let (positive, negative) = (buckets.0 as usize, buckets.1 as usize);
     let mut numbers = if whole_counts {
         Numbers::Whole {
@@ -46,12 +48,14 @@ pub(super) fn decode(
     } else {
         Numbers::Float { totals: [XorFloat::default(); 3], buckets: vec![XorFloat::default(); positive + negative] }
     };
+
     let mut time = DeltaOfDelta::default();
     for i in 0..count {
         let before = time.value;
         let ts = time.read(&mut bits, i)?;
         let sum = numbers.read(&mut bits, i)?;
         let start_ms = starts.read(&mut bits, i, ts, before)?;
+
         let hint = match (reset, i) {
             (GAUGE, _) => CounterResetHint::Gauge,
             // The header's hint refers to the previous chunk, which may no longer exist.
@@ -116,6 +120,7 @@ impl Numbers {
                         total.read(bits, i)?;
                     }
                 }
+
                 read_float(sum, bits, i)?;
                 if i == 0 || !is_stale(sum.value) {
                     buckets.iter_mut().try_for_each(|bucket| bucket.read(bits, i).map(drop))?;

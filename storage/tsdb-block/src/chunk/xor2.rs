@@ -9,6 +9,7 @@ use super::{ChunkSample, Value};
 pub(super) fn decode(mut bits: BitReader<'_>, mut take: impl FnMut(ChunkSample)) -> Result<(), Damaged> {
     let count = bits.bits(16)?;
     let mut starts = StartTimestamps::new(bits.byte()?);
+
     // Staleness markers are encoded separately. Each XOR is relative to the last value that was not a staleness marker.
     let (mut ts, mut step, mut known) = (0i64, 0i64, XorFloat::default());
     for i in 0..count {
@@ -32,6 +33,7 @@ pub(super) fn decode(mut bits: BitReader<'_>, mut take: impl FnMut(ChunkSample))
                     step = step.wrapping_add(signed(bits.bits(size)?, size));
                 }
                 ts = ts.wrapping_add(step);
+
                 match control {
                     0 => known.value,
                     1 if bits.bit()? => known.read_new_window(&mut bits)?,
@@ -41,6 +43,7 @@ pub(super) fn decode(mut bits: BitReader<'_>, mut take: impl FnMut(ChunkSample))
                 }
             }
         };
+
         let start_ms = starts.read(&mut bits, i, ts, before)?;
         take(ChunkSample { ts, value: Value::Float(value), start_ms });
     }

@@ -52,6 +52,7 @@ impl IndexWriter {
         let series = u32::try_from(self.out.at / ALIGNMENT);
         let series = series.map_err(|_| WriteError::TooLarge { file: self.out.path.clone() })?;
         self.all.push(series);
+
         let mut entry = Vec::new();
         put_varint(&mut entry, labels.len() as u64);
         for label in labels.iter() {
@@ -61,11 +62,13 @@ impl IndexWriter {
             self.postings.entry((name, value)).or_default().push(series);
         }
         put_chunks(&mut entry, chunks);
+
         let mut length = Vec::new();
         put_varint(&mut length, entry.len() as u64);
         self.out.put(&length)?;
         self.out.put(&entry)?;
         self.out.put(&crc32c(&entry).to_be_bytes())?;
+
         self.last = Some(labels.clone());
         Ok(())
     }
@@ -74,6 +77,7 @@ impl IndexWriter {
         let series_end = self.out.at;
         self.out.align(POSTINGS_ALIGNMENT)?;
         let postings_at = self.out.at;
+
         let postings: BTreeMap<_, _> = std::mem::take(&mut self.postings).into_iter().collect();
         let mut table = (postings.len() as u32 + 1).to_be_bytes().to_vec();
         let all = std::mem::take(&mut self.all);
@@ -82,8 +86,10 @@ impl IndexWriter {
             let [name, value] = [name, value].map(|number| Arc::clone(&self.texts[number as usize]));
             self.put_postings(&name, &value, &series, &mut table)?;
         }
+
         let table_at = self.out.at;
         put_part(&mut self.out, &table)?;
+
         // The label indices between the series and the postings are omitted, because no reader needs them any more.
         let parts = [self.symbols_at, self.series_at, series_end, table_at, postings_at, table_at];
         let contents: Vec<u8> = parts.into_iter().flat_map(u64::to_be_bytes).collect();

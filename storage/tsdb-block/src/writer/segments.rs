@@ -35,6 +35,7 @@ impl SegmentWriter {
         self.buffer.extend_from_slice(&chunk.data);
         let checksum = crc32c(&self.buffer[checked_from..]);
         self.buffer.extend(checksum.to_be_bytes());
+
         let bytes = self.buffer.len() as u64;
         if let Some(full) = self.open.take_if(|file| file.at + bytes > SEGMENT_BYTES_MAX) {
             full.finish()?;
@@ -49,6 +50,7 @@ impl SegmentWriter {
                 self.open.insert(file)
             }
         };
+
         let reference = (self.files - 1) << 32 | file.at;
         file.put(&self.buffer)?;
         Ok(reference)

@@ -36,11 +36,13 @@ pub(super) fn decode(bytes: &[u8], out: &mut SampleColumns) -> Result<(), Malfor
         require(times.is_sorted_by(|a, b| a < b), "order of timestamps")?;
         require(starts.is_empty() || starts.len() == times.len(), "number of start timestamps")?;
     }
+
     let mut bits = 0;
     for _ in 0..out.ts.len() {
         bits ^= read_difference(&mut reader)?;
         out.values.push(f64::from_bits(bits));
     }
+
     for _ in 0..out.histogram_ts.len() {
         let packed = wire::decode(reader.prefixed("histogram")?).map_err(|_| Malformed("histogram"))?;
         out.histograms.push(Arc::new(packed.to_float()));

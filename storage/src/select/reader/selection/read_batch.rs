@@ -64,11 +64,13 @@ impl Selection {
         let (head, files) = (self.head.clone(), Arc::clone(&self.files));
         let Self { range, aggregate, projection, .. } = *self;
         let sources: Vec<Vec<Source>> = series.map(|series| series_sources.of(series).to_vec()).collect();
+
         let ascends = |plan: &FilePlan| plan.rows.is_sorted_by_key(|wanted| wanted.member);
         if self.files.len() <= OPEN_FILES_MAX && plans.iter().all(ascends) {
             let (pages, readers) = (self.fetch(&plans).await?, Arc::clone(&self.readers));
             let forms: Vec<_> = sources.iter().map(|sources| self.form(sources)).collect();
             let is_quick = pages.iter().all(Vec::is_empty) && self.is_quick(&sources);
+
             let assemble = move || {
                 let mut readers = readers.lock();
                 plans.iter().zip(pages).for_each(|(plan, pages)| readers[plan.file].fetch_pages(pages));
@@ -77,6 +79,7 @@ impl Selection {
             };
             return if is_quick { assemble() } else { run_blocking(assemble).await };
         }
+
         let parts = self.read_parts(plans).await?;
         run_blocking(move || {
             Assembly { head: head.as_deref(), files: &files, sources: &sources, range, aggregate, projection }
@@ -124,6 +127,7 @@ impl Selection {
                 plan.rows.push(WantedRow { row: source.row, member, form, range });
             }
         }
+
         for series in ahead {
             for source in series_sources.of(series) {
                 if let Some(Some(plan)) = plans.get_mut(source.origin as usize) {
@@ -131,6 +135,7 @@ impl Selection {
                 }
             }
         }
+
         let mut plans: Vec<_> = plans.into_iter().flatten().collect();
         plans.iter_mut().for_each(|plan| plan.rows.sort_unstable_by_key(|wanted| (wanted.row, wanted.member)));
         plans
@@ -176,6 +181,7 @@ impl Selection {
             });
             missing.collect()
         };
+
         if wanted.iter().all(|(_, missing)| missing.is_empty()) {
             return Ok(vec![Vec::new(); wanted.len()]);
         }
@@ -198,16 +204,19 @@ impl Selection {
     async fn read_files(&self, plans: Vec<FilePlan>) -> Result<Vec<FileSamples>, ReadError> {
         let pages = self.fetch(&plans).await?;
         let readers = Arc::clone(&self.readers);
+
         run_blocking(move || {
             let mut readers = readers.lock();
             let mut parts = Vec::with_capacity(plans.len());
             for (plan, pages) in plans.into_iter().zip(pages) {
                 let reader = &mut readers[plan.file];
                 reader.fetch_pages(pages);
+
                 let mut part = FileSamples::new(plan.file);
                 for WantedRow { row, member, form, range } in plan.rows {
                     part.add(member, |samples| reader.read(row, HistogramRequest { range, form }, samples))?;
                 }
+
                 if plan.file >= OPEN_FILES_MAX {
                     reader.close_pages();
                 }

@@ -102,6 +102,7 @@ impl Selection {
         let series = self.next_series..self.next_series + supplies.len();
         let sources: Vec<Vec<Source>> = series.clone().map(|series| series_sources.of(series).to_vec()).collect();
         let parts = self.read_uncached(series_sources, series.clone(), &supplies).await?;
+
         let head = self.head.clone();
         let files = Arc::clone(&self.files);
         let cache = Arc::clone(&condenser.cache);
@@ -120,10 +121,12 @@ impl Selection {
         let mut samples = 0;
         let mut end = self.series_count().min(self.next_series + BATCH_SERIES_MAX);
         let mut reads_files = false;
+
         while self.next_series + batch.len() < end && samples < BATCH_SAMPLES_MAX {
             let series = self.next_series + batch.len();
             let sources = series_sources.of(series);
             let supplies: Vec<_> = sources.iter().map(|source| self.supply(condenser, *source, sources)).collect();
+
             for (source, supply) in sources.iter().zip(&supplies) {
                 match supply {
                     Supply::Cache(row) => samples += row.len(),
@@ -177,6 +180,7 @@ fn assemble(
 ) -> Result<DecodedSeries, ReadError> {
     let mut decoded: Vec<_> = rows_by_series(parts, supplies.len()).into_iter().map(Vec::into_iter).collect();
     let mut scratch = SampleColumns::default();
+
     assembly.assemble(DecodedSeries::default(), |member, at, labels, batch| {
         let source = assembly.sources[member][at];
         let mut samples = || decoded[member].next().map(|(part, row)| part.samples(row)).expect("the row was planned");
@@ -194,6 +198,7 @@ fn assemble(
                 }
             }
         }
+
         batch.open_omissions.condensed_samples += scratch.left_out.iter().sum::<i64>().unsigned_abs();
         batch.merge(scratch.slices());
         Ok(())

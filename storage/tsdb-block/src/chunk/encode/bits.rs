@@ -102,6 +102,7 @@ impl XorFloat {
         if difference == 0 {
             return out.put(0, 1);
         }
+
         out.put(1, 1);
         // The count of leading zeros is capped, because it is stored in five bits.
         let (leading, trailing) = (difference.leading_zeros().min(31), difference.trailing_zeros());
@@ -110,6 +111,7 @@ impl XorFloat {
             out.put(0, 1);
             return out.put(difference >> behind, 64 - before - behind);
         }
+
         self.window = Some((leading, trailing));
         let length = 64 - leading - trailing;
         out.put(1, 1);

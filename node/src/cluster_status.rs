@@ -47,10 +47,12 @@ impl Node {
         if let Some(member) = &self.member {
             return member.status().await;
         }
+
         let topology = self.meta().topology().latest();
         let replicas = self.cluster.replicas();
         let led = |partition: &PartitionId| Some((*partition, self.cluster.replica(*partition)?.report()?));
         let partitions = replicas.iter().filter_map(led).collect();
+
         let damaged = self.cluster.damaged_replicas();
         let (silence, revision) = (Duration::ZERO, topology.revision);
         let protocol = Some(self.cluster.protocol());
@@ -64,6 +66,7 @@ impl Node {
             clock_ahead_ms: None,
             health: self.cluster.health(),
         };
+
         let nodes = BTreeMap::from([(self.cluster.node_id(), own)]);
         let observed = Observed { meta: self.cluster.meta_group().report(), partitions, nodes };
         ClusterStatus::of(&topology, &observed, &ControllerLimits::default())

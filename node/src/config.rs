@@ -109,6 +109,7 @@ impl Metrics {
             "pharos_config_document_version",
             "Version of the document that provides the configuration in effect, or 0 if a file provides it.",
         )?;
+
         Ok(Self { successful, success_timestamp, hash, document_version })
     }
 
@@ -142,11 +143,13 @@ pub(crate) fn first(
         loaded_ms: clock.now_ms(),
         last_reload_successful: last_attempt == Origin::File,
     };
+
     if wanted.origin == Origin::File {
         info!(filename = %flags.config_file.display(), "using the configuration of --config.file");
         node.retention().apply(&file.config);
         return (from_file(Origin::File, file), rule_files);
     }
+
     match wanted.load_and_check(flags, clock) {
         Ok((loaded, rule_files)) => {
             info!(filename = %wanted.name(flags).display(), "using the configuration of the cluster's document, not --config.file");
@@ -245,10 +248,12 @@ impl App {
             let source = Source::of(&documents);
             let name = source.name(&self.flags);
             info!(filename = %name.display(), "Loading configuration file");
+
             let outcome = match source.load(&self.flags) {
                 Ok(loaded) => self.activate(loaded, source.origin, scraping).await,
                 Err(error) => Err(error.into()),
             };
+
             match &outcome {
                 Ok(()) => {
                     let took = self.clock.monotonic().saturating_sub(started);
@@ -275,6 +280,7 @@ impl App {
         let objects = self.kubernetes.applied();
         let own = objects.of_anonymous();
         objects.add_external_labels(&mut loaded);
+
         let rule_files = rules::read(&loaded, &self.flags, &self.parser_options)?;
         let documents = self.node.meta().documents().latest();
         let alertmanager = self.alertmanager.read(&documents).inspect_err(|error| self.alertmanager.failed(error))?;
@@ -285,12 +291,14 @@ impl App {
             .stores
             .open(&loaded.config)
             .map_err(|error| ReloadError::Apply(error.to_string()))?;
+
         if let Some(scraping) = scraping {
             // This is applied first, because it is all-or-nothing.
             self.remote_write.apply(&loaded.config).map_err(|error| ReloadError::Apply(error.to_string()))?;
             scraping.apply(&loaded, &objects.jobs).await.map_err(ReloadError::Apply)?;
             self.alertmanagers.apply(&loaded.config).await.map_err(|error| ReloadError::Apply(error.to_string()))?;
         }
+
         self.remote_read_clients.stores.set(stores);
         self.query_logs.apply(&self.engine, query_log);
         self.node.router().set_out_of_order_window(out_of_order_window(&loaded));
@@ -298,9 +306,11 @@ impl App {
         self.node.retention().apply(&loaded.config);
         self.engine.set_subquery_step(loaded.config.global.evaluation_interval.as_std());
         log::set_level(&loaded.config.runtime.log_level);
+
         self.alertmanager.set_rules(&loaded.config, rule_files.groups.iter().chain(&own.groups));
         self.alertmanager.apply(alertmanager).map_err(|error| ReloadError::Apply(error.to_string()))?;
         self.rules.apply(rule_files, &own.groups, &loaded).await;
+
         let now = self.clock.now_ms();
         self.show(Config {
             loaded,
@@ -328,6 +338,7 @@ impl App {
         if [LIMITS_DOCUMENT, RETENTION_DOCUMENT, AUTH_DOCUMENT].contains(&name) {
             check_unambiguous(text)?;
         }
+
         match name {
             DROP_DOCUMENT => {
                 check_unambiguous(text).and_then(|()| self.node.check_drop_rules(text)).map(|()| Vec::new())

@@ -70,10 +70,12 @@ pub(crate) fn warnings(rules: &DropRules, scope: &ReadScope, selectors: &[&[Matc
                 may_be_affected = may_be_affected || drops.may_affect(&stored);
             }
         }
+
         if may_be_affected {
             warnings.push(Warning::some_dropped(&part.tenant));
         }
     }
+
     warnings.sort();
     warnings.dedup();
     warnings

@@ -160,6 +160,7 @@ fn args_of(flag: &'static Flag) -> Vec<Arg> {
     if let Some(alias) = flag.alias {
         arg = arg.visible_alias(alias);
     }
+
     match flag.kind {
         Kind::Text(value) => vec![arg.value_name(value).action(ArgAction::Set).allow_hyphen_values(true)],
         Kind::Repeated(value) => vec![arg.value_name(value).action(ArgAction::Append)],
@@ -183,10 +184,12 @@ impl ServerFlags {
             .map(|flag| (flag.name.to_owned(), text_in_force(matches, flag)))
             .collect();
         take_old_names(&mut texts);
+
         let is_unsaid = !FLAGS.iter().any(|flag| flag.name == table::DOWNSAMPLING && is_given(matches, flag));
         let mut flags = Self::from_texts(texts, FLAGS.iter().filter_map(|flag| warning(matches, flag)).collect())?;
         flags.is_query_memory_given =
             FLAGS.iter().any(|flag| flag.name == "query.max-memory" && is_given(matches, flag));
+
         if is_unsaid {
             // A retention for downsampled data asks for that data. It would otherwise keep nothing.
             let has_retention = flags.node.downsampling.keep_ms.iter().any(Option::is_some);
@@ -203,16 +206,19 @@ impl ServerFlags {
         for (alias, name) in FLAGS.iter().filter_map(|flag| Some((flag.alias?, flag.name))) {
             texts.insert(alias.to_owned(), texts[name].clone());
         }
+
         let read = FlagReader(&texts);
         let chosen = features::choose(&texts["enable-feature"]);
         warnings.extend(chosen.warnings);
         let auto_reload = read.bool("config.auto-reload") || chosen.features.iter().any(|name| name == AUTO_RELOAD);
+
         let external_url = texts["web.external-url"].clone();
         let external_prefix = external_prefix(&external_url)?;
         let route_prefix = match texts["web.route-prefix"].as_str() {
             "" => external_prefix.clone(),
             given => prefix(given),
         };
+
         Ok(Self {
             config_file: PathBuf::from(&texts["config.file"]),
             config_auto_reload: if auto_reload { Some(read.duration("config.auto-reload-interval")?) } else { None },

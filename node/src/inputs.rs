@@ -63,6 +63,7 @@ pub(crate) fn start(app: &Arc<App>) -> prometheus::Result<()> {
     let differing = metrics::gauge(&app.registry, "pharos_inputs_differing", help)?;
     let help = "Requests for the inputs of another node that failed, timed out or had too large a response.";
     let failures = metrics::counter(&app.registry, "pharos_inputs_request_failures_total", help)?;
+
     if app.node.member.is_some() && !app.flags.node.is_query_node() {
         let monitor = Monitor { app: Arc::clone(app), served: Arc::default(), differing, failures };
         app.node.handlers.serve_download(&monitor.served, |served, request: InputsRequest| async move {
@@ -132,11 +133,13 @@ impl Monitor {
                 same => Ok(same),
             }
         };
+
         let error = match tokio::time::timeout(INTERVAL, download).await {
             Ok(Ok(inputs)) => return Some((peer, inputs?)),
             Ok(Err(error)) => error.to_string(),
             Err(timeout) => timeout.to_string(),
         };
+
         self.failures.inc();
         debug!(%peer, error, "cannot compare inputs with another node");
         None

@@ -25,6 +25,7 @@ pub fn write_stats(out: &mut Vec<u8>, stats: &QueryStats, detail: StatsDetail) {
         stats.exec_queue_secs + stats.eval_total_secs,
     )
     .expect("a Vec takes every write");
+
     out.extend_from_slice(br#","samples":{"#);
     if let (StatsDetail::All, Some(steps)) = (detail, &stats.samples_per_step) {
         out.extend_from_slice(br#""totalQueryableSamplesPerStep":"#);
@@ -35,6 +36,7 @@ pub fn write_stats(out: &mut Vec<u8>, stats: &QueryStats, detail: StatsDetail) {
         });
         out.push(b',');
     }
+
     write!(
         out,
         r#""totalQueryableSamples":{},"peakSamples":{}}}}}"#,

@@ -76,8 +76,10 @@ impl Kubernetes {
             let client = client.map_err(|error| StartError::Kubernetes(error.to_string()))?;
             (own.policy.parser, own.policy.grammar) =
                 (parser_options(|name| flags.feature(name)), flags.alertmanager.grammar);
+
             let is_upgrading = !node.cluster.supports(Feature::KubernetesObjects);
             let controller = Arc::new(Mutex::new(Controller::new(*own, client.clone(), is_upgrading)));
+
             let began = Instant::now();
             loop {
                 applied = step(&controller, node, inputs.clone(), false).await.applied;
@@ -89,6 +91,7 @@ impl Kubernetes {
             }
             enabled = Some((client, controller));
         }
+
         let (discovered, metrics) = (scraping.discovered(), Metrics::register(registry)?);
         Ok(Self {
             enabled,
@@ -158,9 +161,11 @@ async fn follow(app: &App, controller: &Arc<Mutex<Controller>>, mut events: Even
             node.cluster.meta_group().status().is_leader && node.cluster.supports(Feature::KubernetesObjects);
         let inputs = inputs(&app.config().loaded, app.alertmanager.global(), node);
         let Step { changes, applied } = step(controller, node, inputs, is_leader).await;
+
         app.apply_objects(applied.clone()).await;
         app.kubernetes.rounds.send_modify(|rounds| *rounds += 1);
         app.kubernetes.metrics.show(&applied);
+
         let mut pause = STEP_PAUSE;
         for (change, news) in changes {
             if let Err(error) = node.meta().change_kubernetes_objects(change).await {
@@ -173,6 +178,7 @@ async fn follow(app: &App, controller: &Arc<Mutex<Controller>>, mut events: Even
             // The leader applies its own changes sooner, but still limits their rate.
             (is_failing, pause) = (false, STEP_PAUSE / 2);
         }
+
         // This follows the verdicts, so that the newest Event of a failing object is not its acceptance.
         events.report_failures(&applied, is_leader);
         sleep(pause).await;
@@ -191,13 +197,16 @@ impl App {
         if Arc::ptr_eq(&old, &new) {
             return;
         }
+
         // The lock keeps a reload from running at the same time.
         let guard = self.scraping.lock().await;
         let (Some(scraping), config) = (guard.as_ref(), self.config()) else { return };
+
         let is_same = |(new, old): (&Arc<ScrapeConfig>, &Arc<ScrapeConfig>)| Arc::ptr_eq(new, old);
         if new.jobs.len() != old.jobs.len() || !new.jobs.iter().zip(&old.jobs).all(is_same) {
             new.note_failed_jobs(&scraping.apply_jobs(&config.loaded, &new.jobs).await);
         }
+
         let (own, own_before) = (new.of_anonymous(), old.of_anonymous());
         if own.groups != own_before.groups {
             let groups = self.rules.with_files(&own.groups);
@@ -208,10 +217,12 @@ impl App {
             let alertmanager = self.alertmanager.clone();
             off_thread(move || alertmanager.set_routings(own.routings.clone())).await;
         }
+
         self.tenants.set_objects(new.alerting.clone());
         let has_other_labels = new.external_labels != old.external_labels;
         *self.kubernetes.applied.lock() = new;
         drop(guard);
+
         if has_other_labels {
             // A failure has been logged, and the next successful reload adds the labels.
             let _ = self.reload().await;

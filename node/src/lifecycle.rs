@@ -16,12 +16,14 @@ pub async fn run_until_stopped(app: &App, signals: &mut Signals) -> Result<(), S
     let mut looks = tokio::time::interval(app.flags.config_auto_reload.unwrap_or(Duration::MAX));
     looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut moving = Box::pin(cluster_move::wanted(&app.node, &app.flags.node));
+
     loop {
         app.apply_document_change().await;
         app.follow_limits();
         app.node.follow_drop_rules();
         app.views.follow();
         app.alertmanager.follow(&documents.latest());
+
         tokio::select! {
             Ok(()) = documents.changed() => {}
             _ = looks.tick(), if app.flags.config_auto_reload.is_some() => app.reload_if_changed().await,

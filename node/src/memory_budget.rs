@@ -88,6 +88,7 @@ impl MemoryShares {
             head_copies: limit / 16,
             alerts: requested.alerts.unwrap_or(limit / 4),
         };
+
         let rest = shares.reserve() - limit / 16;
         let heads = limit / 100 * HEADS_PERCENT;
         let queries = rest - requested.heads.unwrap_or(heads).min(heads);
@@ -188,6 +189,7 @@ impl MemoryShares {
                 "the memory budget is overcommitted, so heavy queries and many series together can exhaust the memory. Lower --query.max-memory, --query.max-total-memory or --storage.head.max-memory"
             );
         }
+
         let as_value = |bytes: usize| i64::try_from(bytes).unwrap_or(i64::MAX);
         let help = "The memory that the node divides among its uses.";
         metrics::gauge(registry, "pharos_memory_limit_bytes", help)?.set(as_value(limit));

@@ -286,8 +286,10 @@ async fn open_groups(
         copies: context.shares.copy_budget(&context.memory, &context.registry)?,
         hash_seed: context.host.random_u64()?,
     }));
+
     pushgateway::register_metrics(&context.registry, &stores)?;
     disk_space::register_metrics(&context.registry, &config.storage_path)?;
+
     let opener = ClusterOpener {
         host: &*context.host,
         config,
@@ -319,13 +321,16 @@ fn local_partitions(
     let pointers = Arc::new(MetaPointers(cluster.meta().clone()));
     let grace_ms = i64::try_from(config.object_delete_delay.as_millis()).unwrap_or(i64::MAX);
     let locator = PartitionLocator::of(cluster, member.as_ref());
+
     let fallback = (!config.is_only_alertmanager).then(|| Fallback {
         files: host.files(),
         cache_dir: config.storage_path.join(MANIFESTS_DIR),
         peers: Arc::new(locator.clone()),
     });
+
     let disk_cache = disk_cache::open(config, host.files(), DiskCacheMetrics::register(registry)?);
     let shipping = ShippingContext::new(config.ship_interval, shares.shipping_buffer, clock.clone(), registry)?;
+
     Ok(Arc::new(LocalPartitions {
         cluster: cluster.clone(),
         locator,

@@ -11,6 +11,7 @@ const BUILD_LABELS: [&str; 7] = ["branch", "goarch", "goos", "goversion", "revis
 /// Registers `process_*`, `prometheus_ready`, `prometheus_build_info` and `pharos_build_info`.
 pub(crate) fn register(registry: &Registry) -> Result<(), prometheus::Error> {
     registry.register(Box::new(ProcessCollector::for_self()))?;
+
     let ready = IntGauge::new(
         "prometheus_ready",
         "Whether startup was fully completed and the server is ready for normal operation.",
@@ -18,6 +19,7 @@ pub(crate) fn register(registry: &Registry) -> Result<(), prometheus::Error> {
     // The metrics endpoint is served only once the node is ready.
     ready.set(1);
     registry.register(Box::new(ready))?;
+
     for (name, version) in
         [("prometheus_build_info", build_info::PROMETHEUS_VERSION), ("pharos_build_info", build_info::VERSION)]
     {

@@ -26,11 +26,13 @@ pub(crate) async fn start(app: &Arc<App>) {
     if app.node.member.is_none() || app.flags.node.is_only_alertmanager {
         return finish(app, app.tenants.loaded()).await;
     }
+
     app.tasks.spawn("readiness", Need::Vital, app.clone(), |app| async move {
         let mut has_caught_up = app.node.cluster.catch_up().await;
         if !has_caught_up {
             warn!("some replicas cannot catch up for lack of a quorum or of disk space, so the node stops waiting");
         }
+
         // The configuration may have changed while the node was down.
         app.apply_document_change().await;
         let loading = async {
@@ -38,6 +40,7 @@ pub(crate) async fn start(app: &Arc<App>) {
             app.tenants.loaded().await;
         };
         finish(&app, loading).await;
+
         while !has_caught_up {
             sleep(RETRY_PAUSE).await;
             has_caught_up = catch_up_late(&app.node.cluster).await;

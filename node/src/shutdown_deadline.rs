@@ -19,10 +19,12 @@ const LOG_WAIT: Duration = Duration::from_millis(100);
 pub fn enforce_shutdown_deadline(stop: CancellationToken, limit: Duration) -> io::Result<CancellationToken> {
     let has_begun = CancellationToken::new();
     let begin = has_begun.clone();
+
     let runtime = Builder::new_current_thread().enable_io().build()?;
     let entered = runtime.enter();
     let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
     drop(entered);
+
     let enforce = move || {
         runtime.block_on(async {
             tokio::select! {
@@ -31,6 +33,7 @@ pub fn enforce_shutdown_deadline(stop: CancellationToken, limit: Duration) -> io
                 () = stop.cancelled() => {}
             }
         });
+
         begin.cancel();
         thread::sleep(limit.saturating_sub(LOG_WAIT));
         drop(
@@ -40,5 +43,6 @@ pub fn enforce_shutdown_deadline(stop: CancellationToken, limit: Duration) -> io
         thread::sleep(LOG_WAIT);
         process::exit(1);
     };
+
     thread::Builder::new().name("shutdown".to_owned()).spawn(enforce).map(|_| has_begun)
 }

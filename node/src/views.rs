@@ -106,6 +106,7 @@ impl Views for ClusterViews {
                 }
                 None => CheckedQuery::from_length(text, 0),
             };
+
             let limits = self.node.limits();
             let spellings = if limits.has_blocked_queries(tenant) { self.spellings(text).await? } else { Vec::new() };
             limits
@@ -166,6 +167,7 @@ impl ClusterViews {
             if self.contains(name.as_str()) {
                 continue;
             }
+
             let (tenant, memory) = (name.clone(), Arc::new(memory.account(MemoryKind::Metadata)));
             let request = IndexRequest {
                 tenant,
@@ -176,6 +178,7 @@ impl ClusterViews {
                 outage: None,
             };
             let labels = Box::pin(self.node.label_names(request)).await.map_err(|error| error.to_string())?;
+
             if !labels.is_empty() || configs.tenants.contains_key(name.as_str()) {
                 return Err(format!("view {name} would hide the tenant of that name: choose another name"));
             }

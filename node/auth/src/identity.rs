@@ -193,6 +193,7 @@ impl Identity {
                 (role, requested.map_or_else(|| self.default_tenant(role), Ok)?)
             }
         };
+
         self.check(role, tenant).map(Some)
     }
 

@@ -171,6 +171,7 @@ impl Authenticator {
         {
             return Ok(Arc::clone(operator));
         }
+
         let AuthState::Policy(policy) = state else { return Err(Refusal::NoPolicy) };
         let identity = match credentials {
             Credentials::None => return Err(Refusal::NoCredentials),
@@ -183,6 +184,7 @@ impl Authenticator {
             Credentials::Certificate(names) => names.iter().find_map(|name| policy.by_certificate.get(name)),
             Credentials::Unrecognized => None,
         };
+
         let identity = identity.ok_or(Refusal::UnknownCredentials)?;
         if identity.has_expired(now_ms) { Err(Refusal::Expired) } else { Ok(Arc::clone(identity)) }
     }

@@ -109,13 +109,16 @@ impl Providers {
         if !provider.algorithms.contains(&jwt.algorithm) {
             return Err(invalid("auth.yml does not allow its algorithm"));
         }
+
         // The claims come first, so that a token that could never be valid causes no request for keys.
         provider.rules.check(&jwt.claims, now_ms)?;
+
         let keys = provider.keys.containing(&jwt.key_id, fetcher).await?;
         let verify = || keys.verifies(&jwt.key_id, jwt.algorithm, jwt.signed.as_bytes(), &jwt.signature);
         if !keys.verified.check(token, verify) {
             return Err(invalid("its signature is wrong"));
         }
+
         Ok(provider.rules.identity(&jwt.claims))
     }
 }
@@ -132,13 +135,16 @@ impl Provider {
             role_mapping,
             ..
         } = entry;
+
         let bearer_token_file = entry.bearer_token_file.unwrap_or_default();
         let connection = Connection { ca_file, bearer_token_file, proxy_from_environment };
         let source = KeySource::new(issuer, entry.jwks_url.as_deref(), connection)?;
+
         let audiences = entry.audience.map(OneOrMany::into_vec).unwrap_or_default();
         let claim_grants = ClaimGrants::new(entry.claim_grants.unwrap_or_default())?;
         let rules = ClaimRules { audiences, claim_grants, tenants_claim, roles_claim, role_mapping };
         rules.validate()?;
+
         let algorithms = if algorithms.is_empty() { vec![Algorithm::Rs256] } else { algorithms };
         Ok(Self { algorithms, rules, keys: Arc::new(KeyCache::new(source)) })
     }

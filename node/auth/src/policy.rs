@@ -86,11 +86,13 @@ impl Policy {
         if (self.mode, new.mode) == (Mode::Enforce, Mode::Report) {
             missing.insert("the enforcement of all authorization".to_owned());
         }
+
         let by_name: HashMap<&str, &Identity> = new.identities().map(|it| (it.name.as_str(), it)).collect();
         for (old, new) in self.identities().filter_map(|old| Some((old, *by_name.get(old.name.as_str())?))) {
             if old.expires_ms.is_some() && new.expires_ms.is_none() {
                 missing.insert(format!("the expiry of identity {:?}", old.name));
             }
+
             let reads_all = |tenant: &Option<TenantId>| {
                 [tenant.clone(), None]
                     .into_iter()
@@ -100,6 +102,7 @@ impl Policy {
                 missing.insert(format!("the matchers of identity {:?}", old.name));
             }
         }
+
         missing.into_iter().collect()
     }
 
@@ -111,14 +114,17 @@ impl Policy {
     fn add(&mut self, entry: &IdentityEntry) -> Result<(), String> {
         let expires = entry.expires.as_deref().map(DateTime::parse_from_rfc3339).transpose();
         let expires = expires.map_err(|_| "expires must be a time such as 2030-01-01T00:00:00Z")?;
+
         let mut grants = BTreeSet::new();
         for grant in entry.grants.iter().filter(|grant| grant.matchers.is_none()) {
             grants.extend(grant.expand()?);
         }
         let restricted = restricted_grants(&entry.grants, &grants)?;
+
         let expires_ms = expires.map(|time| time.timestamp_millis());
         let identity =
             Arc::new(Identity { name: entry.name.clone(), expires_ms, grants, restricted, notes: Vec::new() });
+
         let other = match (&entry.token_sha256, &entry.user, &entry.certificate_san) {
             (Some(hex), None, None) => {
                 let hash = TokenHash::parse(hex).ok_or("token_sha256 must be 64 hexadecimal digits, not the token")?;

@@ -55,6 +55,7 @@ impl Rehearsal<'_> {
             Some(inventory) => report.findings.holes = inventory.holes(self.bucket).await?,
             None => report.findings = Box::pin(check_receipts(self.bucket)).await?,
         }
+
         let (inventory, mut with_samples, mut unshipped) = (inventory.unwrap_or_default(), Vec::new(), Vec::new());
         for (partition, tenants) in partitions_in(self.bucket, &inventory).await? {
             let found = self.of_partition(&inventory, partition, &tenants).await?;
@@ -64,9 +65,11 @@ impl Rehearsal<'_> {
             }
             report.findings.merge(found);
         }
+
         // The state is read last, because a running cluster backs up a partition before it uses it.
         let (claim, state) = (self.bucket.read_claim().await?, self.read_state().await?);
         report.cluster = claim.map(|claim| claim.cluster).or(state.as_ref().map(|state| state.cluster.clone()));
+
         let Findings { holes, doubts, notes, shipped_until_ms, .. } = &mut report.findings;
         if shipped_until_ms.is_none() {
             doubts.push("the store has no shipped WAL, so it has only the samples that are in data files".to_owned());
@@ -78,10 +81,12 @@ impl Rehearsal<'_> {
                 unshipped.join(", partition ")
             ));
         }
+
         let Some(state) = state else {
             notes.push("the store has no backup of documents and silences".to_owned());
             return Ok(report);
         };
+
         report.partitions = Some(state.partitions);
         let count = state.partitions_of_all_eras();
         for (partition, tenant, range) in with_samples.into_iter().filter(|(partition, ..)| partition.0 >= count) {
@@ -93,6 +98,7 @@ impl Rehearsal<'_> {
                 ..Hole::new(HoleKind::State, "the backup of the state is older than the partition".to_owned())
             });
         }
+
         notes.extend(
             state.left_out().iter().map(|name| format!("{name} is not backed up, because the nodes have no key")),
         );
@@ -114,11 +120,13 @@ impl Rehearsal<'_> {
     ) -> Result<Findings, BackupError> {
         let Self { bucket, is_deep, scratch, .. } = *self;
         let (mut attempts, mut holes_before) = (0, Vec::new());
+
         loop {
             attempts += 1;
             let deletions = deletion_markers::read(bucket).await?;
             let floors: BTreeMap<_, _> =
                 deletions.iter().map(|(tenant, deletion)| (tenant.to_owned(), deletion.version_floor())).collect();
+
             let survey =
                 Survey { bucket, inventory, version_floors: &floors, is_deep, files: Arc::clone(&self.files), scratch };
             match Box::pin(survey.run(partition, tenants)).await {

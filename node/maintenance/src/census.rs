@@ -59,15 +59,18 @@ async fn take(
     let mut found = find_tenants(cluster, epoch).await?;
     let registry = meta.read_layouts().await?;
     found.retain(|tenant, _| !registry.has_record(tenant));
+
     for change in LayoutChange::of_census(epoch, found) {
         meta.change_layouts(change).await?;
     }
+
     // A restore can derive a missing layout from the data, but cannot tell that a layout is outdated.
     let tenants = meta.registry_status().tenants;
     let saved = backed_up.wait_for(|saved| (saved.epoch, saved.tenants) >= (epoch, tenants));
     if !timeout(STEP_TIMEOUT, saved).await.is_ok_and(|saved| saved.is_ok()) {
         return Err(CensusError::Backup);
     }
+
     meta.change_layouts(LayoutChange::FinishCensus { epoch }).await?;
     info!(epoch, tenants, "finished the census of tenants");
     Ok(())

@@ -83,6 +83,7 @@ impl Admin {
             end_ms: deletion.range.end_ms,
             now_ms: self.clock.now_ms(),
         };
+
         let (local, request) = (&*self.local, &request);
         let call = |node: NodeId| async move {
             if node == self.local.cluster.node_id() {
@@ -95,6 +96,7 @@ impl Admin {
                 Err(error @ CallError::NoResponse { .. }) => Some(Err(HeadLogError(error.to_string()).into())),
             }
         };
+
         let done = self.local.cluster.call_leader(partition, LEADER_MAX, call).await;
         done.unwrap_or_else(
             || Err(HeadLogError(format!("partition {partition} has no leader now, retry later")).into()),
@@ -117,12 +119,15 @@ async fn run(
         let message = format!("partition {partition} has not been compared with the object store yet, retry: {reason}");
         return Some(Err(HeadLogError(message).into()));
     }
+
     let log = RaftHeadLog(local.cluster.clone());
     if let Err(error) = deletion.run(&reader, &log, owner, now_ms).await {
         return Some(Err(error));
     }
+
     let applied = local.cluster.replica(partition)?.applied().latest()?;
     let position = LogPosition::new(&local.cluster.cluster().id, applied.term, applied.index);
+
     // Until the deletion is shipped, a restore would bring the series back.
     let shipped = local.shippers.flush(partition, SHIP_TIMEOUT).await;
     // A node that was deposed meanwhile may not have shipped the deletion, so the new leader must repeat it.
@@ -131,6 +136,7 @@ async fn run(
         let message = format!("the deletion in partition {partition} is not in the object store yet, retry: {reason}");
         return Some(Err(HeadLogError(message).into()));
     }
+
     // A recovery may start from a replica that has missed the deletion, whether or not the WAL is shipped.
     let Some(extent) = reader.partition().extent(deletion.tenant).filter(|_| log.can_remove_series()) else {
         return Some(Ok(()));

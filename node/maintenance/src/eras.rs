@@ -86,6 +86,7 @@ impl Eras {
     pub async fn request(&self, request: &EraRequest) -> Result<usize, EraError> {
         let meta = self.local.cluster.meta();
         let (topology, now_ms) = (meta.read_topology().await?, self.clock.now_ms());
+
         let current = newest(&topology);
         let mut era = current.clone();
         request.changes.iter().try_for_each(|change| change.apply(&mut era))?;
@@ -93,18 +94,21 @@ impl Eras {
             let is_pending = topology.next_era.is_some() && !topology.has_placeholder();
             return Ok(if is_pending { topology.eras.len() + 1 } else { topology.schedule().newest_change() });
         }
+
         if request.from_ms > Some(now_ms + START_AHEAD_MAX_MS) {
             return Err(EraError::TooFarAhead);
         }
         if !request.force && self.guard.usage_ratio() > MEMORY_RATIO_MAX {
             return Err(EraError::Memory(self.guard.usage_ratio()));
         }
+
         let schedule = topology.schedule();
         let previous_ms = schedule.times_of(schedule.newest_change()).start_ms;
         era.from_ms = match request.from_ms {
             Some(from_ms) => self.boundary_from(from_ms),
             None => self.regular_start().max(self.boundary_from(previous_ms.max(0) + 1)),
         };
+
         let (number, partitions) = (topology.eras.len() + 1, era.partitions);
         let (is_exact, founders) = (request.from_ms.is_some(), self.founders(&topology));
         meta.change_eras(EraChange::Plan { number, era, is_exact, founders }).await?;
@@ -118,6 +122,7 @@ impl Eras {
         let meta = self.local.cluster.meta();
         let topology = meta.read_topology().await?;
         let (schedule, next) = (topology.schedule(), topology.eras.len() + 1);
+
         let (number, outcome) = if topology.next_era.is_some() && !topology.is_voiding() {
             (next, topology.newest_era())
         } else {
@@ -130,8 +135,10 @@ impl Eras {
             }
             (schedule.newest_change(), outcome)
         };
+
         meta.change_eras(EraChange::Cancel { number }).await?;
         info!(era = number, "requested the cancellation of a change of the partitions");
+
         // The era may have become active in the meantime, and then needs a successor.
         let topology = meta.topology().latest();
         Ok((topology.eras.len() + usize::from(topology.next_era.is_some()), outcome))
@@ -177,6 +184,7 @@ impl Reshape {
             }
             Self::Spread { tenant, target } | Self::Unspread { tenant, target } => (tenant.to_string(), target),
         };
+
         let mut targets = era.spread.remove(&tenant).unwrap_or_default().to_vec();
         // A job stands for all of its instances.
         targets.retain(|known| !includes(target, known));
@@ -185,6 +193,7 @@ impl Reshape {
             (Self::Unspread { .. }, true) => return Err(EraError::Unspread(target.job.clone())),
             _ => {}
         }
+
         targets.sort();
         era.spread.extend((!targets.is_empty()).then(|| (tenant, targets.into())));
         Ok(())

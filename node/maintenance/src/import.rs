@@ -136,6 +136,7 @@ impl Admin {
         let layouts = self.router.layouts_for_write(tenant).await.map_err(|error| temporary(error.to_string()))?;
         let (shard, later) = (layouts.newest().shard().map(<[u16]>::to_vec), layouts.schedule().later());
         let schedule = (!later.is_empty()).then(|| (self.local.cluster.cluster().partitions, Arc::clone(later)));
+
         let manifests = self.local.manifests(tenant).await.map_err(|error| temporary(with_causes(&error)))?;
         let positions =
             manifests.iter().map(|manifest| manifest.import_position(block).map(ResumePosition::from)).collect();
@@ -143,6 +144,7 @@ impl Admin {
             manifest.import_positions(block).map(|(name, position)| (name.to_owned(), position.into())).collect()
         };
         let progress = Some(manifests.iter().map(progress_in).collect());
+
         let kept = self.kept_from(tenant, &manifests, newest_ms, bytes).await;
         let kept_from = kept.map_err(|error| temporary(with_causes(&error)))?;
         let retention = self.retention.text();
@@ -158,6 +160,7 @@ impl Admin {
             .current_members()
             .map(|member| member.spec.id)
             .filter(|node| *node != self.local.cluster.node_id());
+
         for node in self.local.locator.liveness.filter_alive(others) {
             match client::call(&**self.local.locator.peers(), node, &ImportProbe, PROBE_MAX).await {
                 Ok(_) => {}
@@ -183,10 +186,12 @@ impl Admin {
     ) -> Result<KeptFrom, CommitError> {
         let policy = self.retention.expected();
         let rule = policy.rule();
+
         let in_files = manifests.iter().flat_map(|manifest| &manifest.files).map(|file| file.max_ts);
         let stores = self.local.stores.all();
         let in_heads = stores.iter().filter_map(|(_, store)| store.extent(tenant)?.max_ts);
         let newest_ms = in_files.chain(in_heads).fold(newest_ms, TimestampMs::max).min(self.clock.settled_ms());
+
         let rules = policy.of_tenant(tenant);
         let mut by_size_ms = None;
         if let Some(bytes_max) = rule.bytes {
@@ -194,6 +199,7 @@ impl Admin {
             by_size_ms =
                 sizes.excess(bytes_max, self.local.bytes().saturating_add(bytes)).map(|excess| excess.until_ms);
         }
+
         let from_ms = |keep_ms: Option<i64>| keep_ms.map(|keep_ms| newest_ms.saturating_sub(keep_ms)).max(by_size_ms);
         // Downsampled files are kept at least as long as raw ones.
         let downsampled =
@@ -213,6 +219,7 @@ impl Admin {
         if resolution_ms > 0 && !self.local.cluster.supports(Feature::DownsampledImports) {
             return Err(ImportRefused { reason: DOWNSAMPLED_UNSUPPORTED.to_owned(), is_temporary: false });
         }
+
         let request = ImportRequest { tenant: tenant.as_str().to_owned(), now_ms: self.clock.now_ms() };
         let (request, part) = (&request, &part);
         let call = |node: NodeId| async move {
@@ -227,10 +234,12 @@ impl Admin {
                 ImportResponse::Failed(rejected) => Some(Err(rejected)),
             }
         };
+
         self.router.layouts_for_write(tenant).await.map_err(|error| temporary(error.to_string()))?;
         if partition >= self.local.cluster.partitions() {
             return Err(ImportRefused { reason: format!("there is no partition {partition}"), is_temporary: false });
         }
+
         let done = self.local.cluster.call_leader(PartitionId(partition), LEADER_MAX, call).await;
         done.unwrap_or_else(|| Err(temporary(format!("partition {partition} has no leader"))))
     }
@@ -271,6 +280,7 @@ async fn take(local: &LocalPartitions, tenant: &TenantId, part: Bytes, now_ms: T
         Ok(Err(error)) => return ImportResponse::Failed(unreadable(&error)),
         Err(panicked) => return ImportResponse::Failed(temporary(panicked.to_string())),
     };
+
     let (id, meta) = (PartitionId(part.header.partition), local.cluster.meta());
     if let Err(error) = meta.refresh_layouts().await {
         return ImportResponse::Failed(temporary(with_causes(&error)));
@@ -279,6 +289,7 @@ async fn take(local: &LocalPartitions, tenant: &TenantId, part: Bytes, now_ms: T
     if meta.topology().latest().next_era.as_ref().is_some_and(|next| next.era.from_ms <= times.end_ms) {
         return ImportResponse::Failed(temporary("a change of the partitions is being prepared"));
     }
+
     let Some(layouts) = meta.layouts_of(tenant) else {
         return ImportResponse::Failed(temporary(format!("tenant {tenant} is not registered yet")));
     };
@@ -288,6 +299,7 @@ async fn take(local: &LocalPartitions, tenant: &TenantId, part: Bytes, now_ms: T
         let reason = format!("series {labels} does not belong to partition {id}: {advice}");
         return ImportResponse::Failed(ImportRefused { reason, is_temporary: false });
     }
+
     let Some((reader, owner)) = local.led_partition(id) else { return ImportResponse::Elsewhere };
     let importer = Importer { catalog: reader.catalog().clone(), metrics: local.metrics.clone() };
     match importer.run(tenant, part.into_import(), owner, now_ms).await {

@@ -22,6 +22,7 @@ pub async fn move_misplaced_samples(local: &LocalPartitions, phase: &watch::Send
     if !local.cluster.supports(Feature::Layouts) {
         return Ok(());
     }
+
     let phase_before = phase.send_replace(Phase::CatchingUp { reason: None });
     for partition in local.partitions() {
         // The replica may be moved to another node meanwhile.
@@ -38,6 +39,7 @@ pub async fn move_misplaced_samples(local: &LocalPartitions, phase: &watch::Send
             sleep(RETRY_PAUSE).await;
         }
     }
+
     phase.send_replace(phase_before);
     Ok(())
 }

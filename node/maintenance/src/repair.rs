@@ -66,6 +66,7 @@ impl Admin {
         for tenant in self.local.tenants_with_files().await? {
             manifests.extend(self.local.manifests(&tenant).await?);
         }
+
         // The entries are cloned, because a closure over borrowed entries yields a future that cannot be boxed as
         // `Send`.
         let of_manifest = |manifest: Arc<Manifest>| {
@@ -75,6 +76,7 @@ impl Admin {
         };
         let files: Vec<_> = manifests.into_iter().flat_map(of_manifest).collect();
         let count = files.len();
+
         let bucket = self.local.catalogs.bucket();
         let checks = files.into_iter().map(|(tenant, partition, file)| {
             let bucket = bucket.clone();
@@ -93,6 +95,7 @@ impl Admin {
         if partition >= self.local.cluster.partitions() {
             return Err(format!("there is no partition {partition}"));
         }
+
         let (tenant, now_ms) = (tenant.as_str().to_owned(), self.clock.now_ms());
         let request = &RepairRequest { partition, tenant, key: key.to_owned(), now_ms };
         let call = |node: NodeId| async move {
@@ -105,12 +108,14 @@ impl Admin {
                     Err(error) => RepairResponse::Failed(error.to_string()),
                 }
             };
+
             match response {
                 RepairResponse::Done(done) => Some(Ok(done)),
                 RepairResponse::Failed(reason) => Some(Err(reason)),
                 RepairResponse::Elsewhere => None,
             }
         };
+
         let done = self.local.cluster.call_leader(PartitionId(partition), LEADER_MAX, call).await;
         done.unwrap_or_else(|| Err(format!("partition {partition} has no leader now, retry later")))
     }

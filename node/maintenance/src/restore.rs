@@ -66,6 +66,7 @@ impl Restore<'_> {
                 return Ok(());
             }
         }
+
         self.show(None);
         let mut unfinished = BTreeSet::new();
         while !is_over() {
@@ -77,6 +78,7 @@ impl Restore<'_> {
             }
             tokio::time::sleep(RETRY_PAUSE).await;
         }
+
         // Another node may have ended the restore. The marker of a failed replay would then stop shipping for good.
         for partition in unfinished {
             while let Err(error) = unprotect(bucket, partition).await {
@@ -84,6 +86,7 @@ impl Restore<'_> {
                 tokio::time::sleep(RETRY_PAUSE).await;
             }
         }
+
         self.phase.send_replace(Phase::Member);
         Ok(())
     }
@@ -118,6 +121,7 @@ impl Restore<'_> {
         let Adopter { cluster, bucket, clock, .. } = self.adopter;
         let meta = cluster.meta();
         let (state, keys) = preconditions::check(self.config, cluster.cluster().partitions, bucket).await?;
+
         if found.as_ref() != Some(&claim) {
             if found.is_some() && !meta.manifests().await?.is_empty() {
                 // The manifests may be those of a former leader that began the restore after `found` was read.
@@ -126,15 +130,18 @@ impl Restore<'_> {
             }
             Box::pin(self.take_over(found.as_ref(), &claim)).await?;
         }
+
         Box::pin(self.complete_takeover_record(&claim)).await?;
         Inventory::remove(bucket).await?;
         for earlier in &claim.restoring_from {
             Knock::new(bucket, earlier).clear().await?;
         }
+
         state.apply(meta, &keys, clock.settled_ms()).await?;
         let occasion = Occasion::Restore { claim: &claim, unfinished };
         let manifests = Box::pin(self.adopter.take_in(state.eras_of_lost_cluster(None), occasion)).await?;
         Box::pin(self.record_accepted_loss()).await?;
+
         meta.read_documents().await?;
         self.replace_claim(Some(&claim), &Claim::new(&claim.cluster, &claim.mark, Vec::new())).await?;
         info!(from = claim.restoring_from.join(","), manifests, "restored the cluster from the object store");
@@ -149,6 +156,7 @@ impl Restore<'_> {
         {
             return Err(RestoreError::Running { cluster: cluster.clone() });
         }
+
         let scratch = storage_path.join(SCRATCH_DIR).join("rehearsal");
         let rehearsal = Rehearsal { bucket, is_deep: false, key_file: None, files: host.files(), scratch: &scratch };
         let findings = rehearsal.run().await?.findings;
@@ -157,10 +165,12 @@ impl Restore<'_> {
         if !findings.holes.is_empty() && !self.config.accepts_loss {
             return Err(RestoreError::Incomplete { holes: findings.holes });
         }
+
         findings.holes.iter().for_each(|hole| warn!(%hole, "restoring without data that is missing from the store"));
         AcceptedLoss::add(bucket, &findings, clock.now_ms()).await?;
         findings.doubts.iter().for_each(|doubt| warn!("{doubt}"));
         findings.notes.iter().for_each(|note| info!("{note}"));
+
         // The record of an unfinished restore stays, so that the store can go back to the last cluster that used it.
         if let Some(previous) = found.filter(|found| found.restoring_from.is_empty()) {
             let mut takeover =
@@ -168,6 +178,7 @@ impl Restore<'_> {
             takeover.update(bucket).await?;
             takeover.write(bucket).await?;
         }
+
         self.replace_claim(found, claim).await
     }
 

@@ -105,6 +105,7 @@ impl RestoreError {
         if let Self::Backup(error) = self {
             return error.is_temporary();
         }
+
         matches!(
             self,
             Self::State(StateObjectError::Object(_))

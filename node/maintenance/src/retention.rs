@@ -260,6 +260,7 @@ impl Retention {
         if !self.is_query_node || record.nodes.is_empty() {
             record.declare(state.node, Declaration { limits, held_back: None });
         }
+
         let wanted = record
             .wanted(&RulesDigest::of(current_rules(&state.documents)))
             .expect("some node has declared its limits");
@@ -267,10 +268,12 @@ impl Retention {
             in_force.widen(&wanted);
             Arc::new(self.resolve_in(state, &in_force))
         });
+
         let is_suspended = self.suspended.get() != 0;
         let may_delete = state.is_synced && state.own.is_some() && !record.is_restored && !is_suspended;
         state.wanted = Arc::new(self.resolve_in(state, &wanted));
         state.enforced = in_force.clone().filter(|_| may_delete).unwrap_or_default();
+
         let is_immediate = self.is_standalone || (in_force.is_none() && record.announced.is_none());
         state.expected = match is_immediate && !record.is_restored && !is_suspended {
             true => Arc::clone(&state.wanted),

@@ -43,11 +43,13 @@ impl Admin {
     async fn usage_by_rule(&self, tenant: &TenantId, policy: &ResolvedPolicy) -> Result<Vec<RuleUsage>, CommitError> {
         let rules = policy.of_tenant(tenant);
         let mut found: Vec<RuleUsage> = (0..=rules.selectors.len()).map(|rule| named(tenant, &rules, rule)).collect();
+
         let stores = self.local.stores.all();
         let in_heads = stores.iter().filter_map(|(_, store)| store.extent(tenant)?.max_ts);
         let sample_ms = in_heads.max().unwrap_or(TimestampMs::MIN);
         let of_tenant_ms = NewestSamples::default().of(tenant, &self.local, &*self.clock).await;
         let newest = Newest { sample_ms, settled_ms: self.clock.settled_ms() }.or_later(of_tenant_ms);
+
         let expiry = SeriesExpiry::default();
         let catalogs: Vec<&Arc<Catalog>> = self.local.all_catalogs();
         for (catalog, manifest) in catalogs.iter().zip(Catalog::current_of(&catalogs, tenant).await?) {
@@ -64,6 +66,7 @@ impl Admin {
                 downsampled_ms: policy.downsampled_ms(),
                 downsamples: policy.needs_downsampling(),
             };
+
             for retained in expiry.find(&context, tenant, &manifest, &cutoff).await? {
                 for ((rule, share), found) in retained.shares.iter().enumerate().zip(&mut found) {
                     found.usage += *share;

@@ -123,15 +123,18 @@ async fn ship_while_leading(local: &LocalPartitions, partition: PartitionId) {
         stores: local.stores.clone(),
         bucket: local.catalogs.bucket().clone(),
     });
+
     loop {
         let Some((reader, owner)) = local.led_partition(partition) else {
             pharos_tick::tick(CHECK_INTERVAL).await;
             continue;
         };
+
         let (store, catalog) = (Arc::clone(reader.partition()), Arc::clone(reader.catalog()));
         let shipper = Shipper::new(store, catalog, owner, leadership.clone(), shippers.context.clone());
         let shipper = Arc::new(shipper);
         shippers.insert(partition, Arc::clone(&shipper));
+
         let is_same = || {
             let now = local.led_partition(partition);
             now.is_some_and(|(other, term)| term == owner && Arc::ptr_eq(other.partition(), reader.partition()))
@@ -145,6 +148,7 @@ async fn ship_while_leading(local: &LocalPartitions, partition: PartitionId) {
             () = Box::pin(shipper.run()) => {}
             () = deposed => {}
         }
+
         shippers.remove(partition);
     }
 }

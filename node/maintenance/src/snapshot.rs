@@ -78,14 +78,17 @@ impl Admin {
         let number = self.snapshots.host.random_u64().map_err(|error| SnapshotError::Name(error.to_string()))?;
         let time = DateTime::from_timestamp_millis(self.clock.now_ms()).unwrap_or_default();
         let name = format!("{}-{number:016x}", time.format("%Y%m%dT%H%M%SZ"));
+
         let partitions = || LocalPartitions::partitions(&self.local);
         if let Some(partition) = partitions().find(|partition| self.local.stores.get(*partition).is_none()) {
             return Err(SnapshotError::NoLocalReplica(partition));
         }
         // Like a query, this waits until the local replicas have every acknowledged sample.
         let readers = self.local.readers(&partitions().collect::<Vec<_>>()).await?;
+
         let target = self.snapshots.create(&name)?;
         target.replace_claim(&Claim::new(INCOMPLETE, MARK, Vec::new())).await?;
+
         for reader in &readers {
             let partition = reader.catalog().partition();
             // The term only names the files, in a directory that has no other writer, so this node need not be the
@@ -98,12 +101,14 @@ impl Admin {
                 owner: WriterTerm { node: self.local.cluster.node_id().0, term },
                 with_head: !skip_head,
             };
+
             let mut receipt = PartitionReceipt::default();
             for tenant in tenants(reader).await? {
                 receipt.manifests.insert(tenant.to_string(), snapshot.write(&tenant, &target).await?.version);
             }
             receipt.write(&target, partition).await?;
         }
+
         self.snapshots.state.write_to(&target).await?;
         target.replace_claim(&Claim::new(&self.local.cluster.cluster().id, MARK, Vec::new())).await?;
         Ok(name)

@@ -73,6 +73,7 @@ impl StateBackup {
         registry: &Registry,
     ) -> Result<Self, OpenError> {
         StateKeys::read(config.state_key_file.as_deref())?;
+
         Ok(Self {
             cluster,
             clock,
@@ -107,6 +108,7 @@ impl StateBackup {
                 let current = self.local_contents();
                 // A cluster that had the store for a while has replaced the receipt.
                 let wanted_receipt = self.cluster.supports(Feature::ShippedWalFormat2).then(|| bucket.takeovers());
+
                 if !self.cluster.meta_group().status().is_leader {
                     saved = None;
                     self.next_era.send_replace(None);
@@ -130,6 +132,7 @@ impl StateBackup {
                 }
             }
         };
+
         futures::future::join(backups, census::run(&self.cluster, backed_up)).await;
     }
 
@@ -158,6 +161,7 @@ impl StateBackup {
         // The file is read each time, so that keys can be rotated without a restart.
         let keys = StateKeys::read(self.key_file.as_deref())?;
         let objects = StateObjects::list(bucket).await?;
+
         // If the nodes were started from old copies of their disks, or the cluster was recovered from a node that
         // lagged, the backup has changes that they lack.
         let own = &self.cluster.cluster().id;
@@ -169,18 +173,21 @@ impl StateBackup {
             if let Some(evidence) = forgotten_eras(&self.cluster, &saved).await? {
                 return Err(RestoreError::StoreIsNewer { evidence, cluster: own.clone() });
             }
+
             restore_eras(&self.cluster, Arc::clone(&saved.eras)).await?;
             let changes = saved.apply(self.cluster.meta(), &keys, self.clock.settled_ms()).await?;
             if changes > 0 {
                 info!(changes, "took over documents and silences that are newer in the object store than on disk");
             }
         }
+
         let (state, contents) = self.capture(&keys).await?;
         let (left_out, partitions) = (state.left_out(), state.partitions_of_all_eras());
         objects.add(&off_thread(move || state.encode()).await).await?;
         if self.cluster.supports(Feature::ShippedWalFormat2) {
             Box::pin(StoreReceipt::update(bucket, partitions)).await?;
         }
+
         if left_out.len() as i64 > self.left_out.get() {
             warn!(
                 documents = left_out.join(","),
@@ -197,6 +204,7 @@ impl StateBackup {
         let mut state = SavedState::of(self.cluster.cluster(), &self.retention_flags, &documents, &silences, keys)?;
         state.tenant_layouts = meta.read_layouts().await?;
         let registry = state.tenant_layouts.status();
+
         let tenants = meta.read_tenant_configs().await?;
         let objects = meta.kubernetes_objects();
         let objects_revision = objects.revision;
@@ -204,11 +212,13 @@ impl StateBackup {
             let keys = keys.clone();
             state.kubernetes_objects = off_thread(move || SavedObjects::of(&objects, &keys)).await?;
         }
+
         // The eras are read last, so that they have all partitions that the registry names.
         let topology = meta.read_topology().await?;
         let (eras, next_era) = (topology.eras.len(), topology.next_era.clone());
         state.eras = Arc::clone(&topology.eras);
         state.fenced_era = next_era.clone().filter(|next| next.is_fenced).map(|next| next.era);
+
         let contents = Contents {
             documents,
             silences,

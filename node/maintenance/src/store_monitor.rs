@@ -94,6 +94,7 @@ impl StoreMonitor {
         // A new cluster fails instead of waiting, because a store that has never worked is probably misconfigured.
         let is_existing = cluster.meta().store().is_some();
         let can_wait = config.has_bucket() && is_existing;
+
         let process = adopter.host.random_u64()?;
         let monitor = Self {
             store: UnverifiedBucket::new(adopter.bucket.clone(), &cluster.cluster().id),
@@ -108,10 +109,12 @@ impl StoreMonitor {
             adopter,
         };
         monitor.store.set_defers_cleanup(is_existing && monitor.counter.is_some());
+
         if config.catches_up(&monitor.cluster.cluster().id) {
             let keys = StateKeys::read(config.state_key_file.as_deref())?;
             Box::pin(monitor.catch_up(&keys, phase)).await?;
         }
+
         match monitor.verify_claim(if can_wait { CHECK_TIMEOUT } else { Duration::MAX }).await {
             Err(OpenError::Claim(error)) if can_wait && error.is_outage() => {
                 monitor.report(Some(with_causes(&error)));
@@ -119,6 +122,7 @@ impl StoreMonitor {
             }
             verified => verified?,
         }
+
         monitor.admit();
         Box::pin(monitor.compare_at_start()).await?;
         Ok(monitor)
@@ -264,6 +268,7 @@ impl StoreMonitor {
             (Err(ClaimError::OtherCluster { found, .. }), _) => return Err(self.lose_store(found).await),
             (claimed, _) => claimed?,
         };
+
         self.replaced.send_replace(None);
         if !self.is_shared {
             return Ok(());

@@ -52,11 +52,13 @@ impl Policy {
         let (id, spec) = (ObjectId::of(Kind::Prometheus, prometheus), &prometheus["spec"]);
         let selections = SELECTORS.into_iter().map(|(kind, name)| Ok((kind, selection(spec, name, &id.namespace)?)));
         let selections: Vec<_> = selections.collect::<Result<_, Rejection>>()?;
+
         let mut keys =
             Translator::new(self, id.clone(), TenantId::anonymous(), None).convert("spec", spec, PROMETHEUS)?;
         scrape::check_classes(take_list(&mut keys, "classes"))?;
         keys.remove("additional");
         let mut global = global(&self.global, keys)?;
+
         let labels = spec["externalLabels"].as_object().into_iter().flatten();
         let labels = labels.filter_map(|(name, value)| Some((name.clone(), text(value)?.to_owned())));
         global.external_labels.extend(labels.filter(|(name, value)| !name.is_empty() && value != POD_NAME));
@@ -64,6 +66,7 @@ impl Policy {
         if !own_label.is_empty() {
             global.external_labels.insert(own_label.to_owned(), format!("{}/{}", id.namespace, id.name));
         }
+
         self.selections.extend(selections);
         (self.global, self.adopted) = (global, Some(prometheus.clone()));
         Ok(())
@@ -106,6 +109,7 @@ pub(crate) fn additional_jobs<'a>(
     let mut reader = translator.with_sources(sources);
     let keys = reader.convert("spec", spec, &[("additionalScrapeConfigs=additional", Secret)])?;
     let Some(written) = keys.get("additional").and_then(text) else { return Ok(Vec::new()) };
+
     let jobs = match reader.missing {
         Some(_) if spec[ADDITIONAL]["optional"] == true => Ok(Vec::new()),
         Some(missing) => Err(missing),
@@ -115,6 +119,7 @@ pub(crate) fn additional_jobs<'a>(
             ))
         }),
     };
+
     Ok(jobs.unwrap_or_else(|problem| {
         unavailable.insert(ADDITIONAL.to_owned(), problem);
         Vec::new()

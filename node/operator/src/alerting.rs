@@ -31,6 +31,7 @@ pub(crate) fn fragment<'a>(
         return Err(Rejection::at("spec.route", "it needs a receiver"));
     }
     confine(translator, &mut keys);
+
     let receiver = |translator: &mut Translator<'_>, at: usize| {
         let converted =
             translator.convert(&format!("spec.receivers[{at}]"), &spec["receivers"][at], receivers::RECEIVER);
@@ -39,6 +40,7 @@ pub(crate) fn fragment<'a>(
     let blanks = (0..items(&spec["receivers"]).count()).map(|at| receiver(translator, at));
     let blanks = blanks.collect::<Result<Vec<_>, _>>()?;
     let config = parse(translator, keys, &blanks)?;
+
     let mut receivers = config.receivers.clone();
     let (mut reader, mut unavailable) = (translator.with_sources(sources), BTreeMap::new());
     for (at, (blank, parsed)) in blanks.iter().zip(&mut receivers).enumerate() {
@@ -52,6 +54,7 @@ pub(crate) fn fragment<'a>(
             Err(problem) => drop(unavailable.insert(parsed.name.clone(), problem)),
         }
     }
+
     let untrusted_namespace = (!translator.is_trusted).then(|| translator.id.namespace.clone());
     Ok(Fragment { config, receivers, untrusted_namespace, unavailable, bytes: 0 })
 }
@@ -64,6 +67,7 @@ fn confine(translator: &Translator<'_>, keys: &mut Keys) {
         MatcherStrategy::OnNamespaceExceptForAlertmanagerNamespace => *namespace != translator.policy.own_namespace,
         MatcherStrategy::None => false,
     };
+
     let add_matcher = |owner: &mut Keys, key: &str| {
         let (mut matchers, own) = (take_list(owner, key), routing::matcher("namespace", "=", namespace));
         if is_confined && (key == "matchers" || !matchers.contains(&own)) {
@@ -71,10 +75,12 @@ fn confine(translator: &Translator<'_>, keys: &mut Keys) {
         }
         owner.insert(key.to_owned(), matchers.into());
     };
+
     if let Some(route) = keys.get_mut("route").and_then(Value::as_object_mut) {
         route.insert("continue".to_owned(), true.into());
         add_matcher(route, "matchers");
     }
+
     let mut rules = take_list(keys, "inhibit_rules");
     for rule in rules.iter_mut().filter_map(Value::as_object_mut) {
         add_matcher(rule, "source_matchers");
@@ -88,8 +94,10 @@ fn parse(translator: &mut Translator<'_>, mut keys: Keys, receivers: &[Value]) -
     let routes = Vec::from_iter(keys.remove("route"));
     keys.insert("route".to_owned(), json!({"receiver": ROOT, "routes": routes}));
     keys.insert("receivers".to_owned(), receivers.iter().cloned().chain([json!({"name": ROOT})]).collect());
+
     let (policy, text) = (translator.policy, format!("{:#}", Value::from(keys)));
     translator.charge(text.len())?;
+
     let read = |global| Config::parse_part(&text, global, policy.grammar).map_err(|error| error.to_string());
     let read_untrusted = || {
         check_settings(&text)?;
@@ -103,8 +111,10 @@ fn parse(translator: &mut Translator<'_>, mut keys: Keys, receivers: &[Value]) -
         })?;
         check_sns(&config).map(|()| config)
     };
+
     let config = if translator.is_trusted { read(policy.alertmanager.clone()) } else { read_untrusted() };
     let mut config = config.map_err(|error| Rejection::of_parser("spec", &error))?;
+
     config.receivers.pop();
     config.route.routes.iter_mut().for_each(|route| route.is_separate = true);
     Ok(config)

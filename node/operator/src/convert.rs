@@ -51,15 +51,18 @@ pub fn convert(objects: &Objects, parser: ParserOptions) -> Converted {
         Ok(warnings) => converted.warnings = warnings,
         Err(problem) => converted.problems.push(problem),
     }
+
     if !objects.other_kinds.is_empty() {
         let kinds = Vec::from_iter(objects.other_kinds.iter().map(String::as_str)).join(", ");
         converted.warnings.push(format!("objects of these kinds are not converted: {kinds}"));
     }
+
     let mut jobs = Vec::new();
     let mut seen = BTreeSet::new();
     for (id, object) in objects.sorted() {
         let mut translator = Translator::new(&policy, id, TenantId::anonymous(), Some(&objects.sources));
         translator.is_strict = false;
+
         let outcome = match translator.id.kind {
             _ if object["spec"].is_null() => Err(Rejection::at("spec", "it is missing")),
             Kind::PrometheusRule => rule_file(&mut translator, &object["spec"]).map(|text| {
@@ -80,11 +83,13 @@ pub fn convert(objects: &Objects, parser: ParserOptions) -> Converted {
                 Ok(())
             }),
         };
+
         let ignored = translator.ignored.iter().filter(|_| outcome.is_ok());
         converted.warnings.extend(ignored.map(|path| format!("{}: {path} is ignored", translator.id)));
         converted.problems.extend(outcome.err().map(|problem| format!("{}: {problem}", translator.id)));
         converted.references.extend(translator.references);
     }
+
     converted.scrape_configs = print(&json!({"scrape_configs": jobs})).unwrap_or_default();
     converted
 }
@@ -99,11 +104,13 @@ fn checked_jobs(translator: &mut Translator<'_>, spec: &Value) -> Result<Vec<Key
             let reason = "it is missing, so targets would be discovered in all namespaces: pass --default-namespace";
             return Err(Rejection::at("metadata.namespace", reason));
         }
+
         // The server's interval is not known here, and may be shorter than the timeout.
         let timeout = draft.keys.get("scrape_timeout").and_then(|text| duration::parse_ms(text.as_str()?).ok());
         if let Some(interval) = timeout.filter(|_| !is_adopted).map(PromDuration).map(scrape::interval_for) {
             draft.keys.entry("scrape_interval").or_insert_with(|| interval.to_string().into());
         }
+
         if let Some(missing) = draft.missing {
             return Err(missing);
         }
@@ -113,6 +120,7 @@ fn checked_jobs(translator: &mut Translator<'_>, spec: &Value) -> Result<Vec<Key
         }
         Ok(draft.keys)
     };
+
     scrape::drafts(translator, spec)?.into_iter().map(|draft| check(draft, translator)).collect()
 }
 

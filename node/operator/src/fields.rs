@@ -109,10 +109,12 @@ impl<'a> Translator<'a> {
             if let Rule::Include(included) = rule {
                 self.add(path, from, included, to, known)?;
             }
+
             for entry in names.split_whitespace() {
                 let (name, key) = entry.split_once('=').map_or((entry, None), |(name, key)| (name, Some(key)));
                 known.push(name);
                 let key = || key.map_or_else(|| snake_case(name), str::to_owned);
+
                 let value = match (rule, &from[name]) {
                     (Rule::Or(default), value) if is_empty(value) => Some(default()),
                     (Rule::Verbatim, value) if !value.is_null() => Some(value.clone()),
@@ -195,15 +197,18 @@ impl<'a> Translator<'a> {
         if name.is_empty() && (from.is_object() || from.is_null()) {
             return Ok(None);
         }
+
         if !is_object_name(name) {
             return Err(Rejection::at(path, format!("it needs the name and key of a {kind:?} in the same namespace")));
         }
+
         let reference = Reference { kind, namespace: self.id.namespace.clone(), name: name.to_owned() };
         self.references.insert(reference.clone());
         let found = self.sources.map(|sources| {
             let object = sources.get(&reference).ok_or_else(|| Rejection::Missing(reference.clone()))?;
             kind.value(object, entry).ok_or_else(|| Rejection::NoKey(reference.clone(), entry.to_owned()))
         });
+
         let text = match found {
             // A file with a URL often ends with a line break.
             Some(Ok(text)) if key.ends_with("url") => text.trim().to_owned(),
@@ -214,6 +219,7 @@ impl<'a> Translator<'a> {
             }
             None => placeholder(key, name, entry),
         };
+
         self.charge(text.len())?;
         Ok(Some(text.into()))
     }

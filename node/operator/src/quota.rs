@@ -22,6 +22,7 @@ impl Quota {
         if policy.is_trusted(namespace) {
             return Ok(());
         }
+
         let added = match output {
             Output::Jobs(jobs) => {
                 [1, jobs.iter().map(Job::mechanisms).sum(), 0, 0, 0, jobs.iter().map(|job| job.bytes).sum()]
@@ -32,6 +33,7 @@ impl Quota {
             }
             Output::Alerting(fragment) => [1, 0, 0, fragment.integrations(), fragment.routes(), fragment.bytes],
         };
+
         let used = self.0.entry(namespace.to_owned()).or_default();
         let totals: Usage = std::array::from_fn(|at| used[at] + added[at]);
         let Limits { objects, jobs, rules, integrations, routes, bytes } = policy.limits;
@@ -41,6 +43,7 @@ impl Quota {
                 return Err(Rejection::Invalid(format!("its namespace would have {total} {what}, the limit is {max}")));
             }
         }
+
         *used = totals;
         Ok(())
     }

@@ -42,6 +42,7 @@ pub(crate) fn jobs<'a>(
 ) -> Result<Vec<Job>, Rejection> {
     let blanks = drafts(translator, spec)?;
     let configs = blanks.iter().map(|draft| load(translator, draft)).collect::<Result<Vec<_>, _>>()?;
+
     let filled = drafts(&mut translator.with_sources(sources), spec);
     let jobs = blanks.into_iter().zip(configs).enumerate().map(|(at, (blank, checked))| {
         let config = match filled.as_ref().map(|drafts| &drafts[at]) {
@@ -53,6 +54,7 @@ pub(crate) fn jobs<'a>(
                 loaded.ok().and_then(|(config, _)| config.ok()).ok_or_else(Rejection::unusable_secret)
             }
         };
+
         let config = config.unwrap_or_else(|problem| {
             unavailable.insert(checked.job_name.clone(), problem);
             ScrapeConfig { http: Default::default(), discovery: Default::default(), ..checked }

@@ -43,6 +43,7 @@ pub enum Output {
 pub fn translate(policy: &Policy, kind: Kind, object: &Value, tenant: &TenantId, sources: &Sources) -> Translation {
     let mut translator = Translator::new(policy, ObjectId::of(kind, object), tenant.clone(), None);
     let (spec, mut unavailable) = (&object["spec"], BTreeMap::new());
+
     let budget = if translator.is_trusted { usize::MAX } else { PATTERN_BYTES_MAX };
     let outcome = regex::with_budget(budget, || match kind {
         Kind::PrometheusRule => rules::groups(&mut translator, spec).map(Output::Rules),
@@ -55,6 +56,7 @@ pub fn translate(policy: &Policy, kind: Kind, object: &Value, tenant: &TenantId,
         }
         _ => scrape::jobs(&mut translator, spec, sources, &mut unavailable).map(Output::Jobs),
     });
+
     let outcome = outcome.map_err(|error| Rejection::at("spec", error)).and_then(|(outcome, pattern_bytes)| {
         let (mut output, bytes) = (outcome?, pattern_bytes + translator.bytes);
         match &mut output {
@@ -64,6 +66,7 @@ pub fn translate(policy: &Policy, kind: Kind, object: &Value, tenant: &TenantId,
         }
         Ok(output)
     });
+
     let ignored = translator.ignored.into_iter().take(IGNORED_MAX).collect();
     Translation { outcome, unavailable, references: translator.references, ignored }
 }

@@ -243,11 +243,13 @@ impl Readers for LocalPartitions {
         if !self.is_clustered {
             return self.current_readers(partitions);
         }
+
         let points = self.cluster.read_indexes(partitions.iter().copied(), READ_INDEX_TIMEOUT).await;
         // Unlike `Elsewhere`, this error is final. A retry on the unreachable nodes would only hide it.
         if let Some(Err(lost)) = points.values().find(|point| matches!(point, Err(ReadIndexError::NoQuorum(_)))) {
             return Err(ReadError::Stopped(lost.to_string()));
         }
+
         let catch_up_max = CATCH_UP_MAX + self.cluster.grace() * CATCH_UP_GRACES;
         let mut readers = Vec::with_capacity(partitions.len());
         for &id in partitions {
@@ -258,6 +260,7 @@ impl Readers for LocalPartitions {
             };
             readers.push(self.reader_at(id, index, catch_up_max).await?);
         }
+
         Ok(readers)
     }
 

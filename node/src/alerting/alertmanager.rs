@@ -143,12 +143,14 @@ impl OwnAlertmanager {
         if self.is_query_node {
             return Ok(None);
         }
+
         let current = documents.get(ALERTMANAGER_DOCUMENT).map(|document| document.current());
         if let Some(current) = current.filter(|current| !current.content.trim().is_empty()) {
             let name = format!("document {ALERTMANAGER_DOCUMENT} version {}", current.version);
             let (version, text) = (current.version, current.content.clone());
             return Ok(Some(Source { name, version, text, dir: self.dir() }));
         }
+
         let Some(file) = &self.host.context.flags.config_file else {
             // If the Alertmanager is already running, its document was removed.
             let (name, dir) = ("no configuration".to_owned(), PathBuf::new());

@@ -29,6 +29,7 @@ pub async fn prepare(
     range: TimeRange,
 ) -> Result<(Backfill, Vec<String>), ReplayRefused> {
     let RuleSet { groups, not_loaded } = RuleSet::uploaded(app, &tenant, file, Arc::clone(&rules)).await?;
+
     let id = random_bytes().map_err(|error| ReplayError::Unavailable(error.to_string()))?;
     let job = Backfill {
         tenant: tenant.to_string(),
@@ -41,6 +42,7 @@ pub async fn prepare(
         schedules: groups.iter().filter(|it| plan::has_recording_rules(&it.group)).map(|it| schedule(it)).collect(),
         progress: BackfillProgress { next_ms: range.start_ms, ..BackfillProgress::default() },
     };
+
     let unknown = not_loaded.iter().filter(|name| job.schedules.contains_key(*name));
     let mut warnings: Vec<String> = unknown
         .map(|name| format!("group {name:?} is not loaded, so its timestamps are those that it would have in {file:?}"))

@@ -85,6 +85,7 @@ impl BudgetMonitor {
         let budget = &self.node.alert_budget;
         let (own_posted, mut loan) = (budget.account(ANONYMOUS, Use::Posted), self.queries.loan());
         let as_value = |bytes: usize| i64::try_from(bytes).unwrap_or(i64::MAX);
+
         loop {
             // A query node holds no alerts.
             if !self.alertmanager.is_query_node {
@@ -92,12 +93,14 @@ impl BudgetMonitor {
             }
             own_posted.set(self.alertmanager.get().map_or(0, |alertmanager| alertmanager.posted_bytes()));
             self.tenants.charge_posted_alerts();
+
             let mut total = 0;
             for (used_for, name) in USES {
                 let bytes = budget.used(used_for);
                 metrics.used.with_label_values(&[name]).set(as_value(bytes));
                 total += bytes;
             }
+
             loan.resize(total.saturating_sub(self.shares.alerts_in_reserve()));
             metrics.limit.set(as_value(budget.limit()));
             metrics.refusals.inc_by(budget.take_refusals());

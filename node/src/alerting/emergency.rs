@@ -47,6 +47,7 @@ pub(crate) fn start(app: &App, store: ClusterStore, scraping: ScrapeSetup) -> pr
     if node.member.is_none() || app.flags.node.is_only_alertmanager || app.flags.node.is_query_node() {
         return Ok(());
     }
+
     let rules = app.rules.manager().clone();
     let context = Context {
         is_enabled: app.flags.rules_run_in_emergency,
@@ -60,6 +61,7 @@ pub(crate) fn start(app: &App, store: ClusterStore, scraping: ScrapeSetup) -> pr
         lookback_ms: app.flags.query_lookback.as_millis() as i64,
         metrics,
     };
+
     app.tasks.spawn("emergency-evaluation", Need::Optional, Arc::new(context), pharos_emergency::run);
     Ok(())
 }

@@ -168,6 +168,7 @@ impl HealthMonitor {
         if alerts.is_empty() {
             return;
         }
+
         let now = self.node.clock().now_ms();
         let alert = |(labels, summary): (LabelSet, String)| {
             let runbook = format!("{}/runbooks#{}", self.external_url, labels.get_or_empty("alertname").to_lowercase());
@@ -182,6 +183,7 @@ impl HealthMonitor {
         let (alerts, interval_ms) = (alerts.into_iter().map(alert).collect(), INTERVAL.as_millis() as i64);
         let batch =
             Arc::new(AlertBatch { group: GROUP.into(), record: 0, slot: now, interval_ms, is_newest: true, alerts });
+
         self.external_alertmanagers.notify(batch.clone());
         if let Some(alertmanager) = self.alertmanager.get()
             && previous.raising.as_ref().is_none_or(AbortOnDropHandle::is_finished)

@@ -77,6 +77,7 @@ impl HistoryRecorder {
             "pharos_alert_history_lost_events_total",
             "Notifications and silences that the alert history lacks, because they were refused or its queue was full.",
         )?;
+
         let shared = Shared {
             node,
             sink,
@@ -141,6 +142,7 @@ impl HistoryRecorder {
                 is_retried: true,
                 ..SampleBatch::default()
             });
+
             let lost = loop {
                 match self.shared.sink.append(batch.clone()).await {
                     Ok(outcome) => break outcome.rejected.len(),

@@ -104,13 +104,16 @@ impl Host {
             }
             return Ok(());
         }
+
         let (config, peers) = (ActiveConfig::new(config, version), node.alertmanager_peers(self.tenant.clone()));
         let alertmanager =
             Alertmanager::open(node.id().0, dir, self.settings(), config, senders, peers, node.clock().clone())?;
         let instance = AlertmanagerInstance { alertmanager, silences, templates, external_url };
+
         // The first flush would otherwise send notifications for silenced alerts.
         instance.load_silences(node.clock().now_ms());
         before_start(&instance);
+
         let tasks = Tasks::new(node.supervisor().clone());
         let name = if self.tenant.is_some() { "tenant-alertmanager" } else { "alertmanager-dispatch" };
         tasks.spawn(name, Need::Optional, instance.alertmanager.clone(), Alertmanager::run);

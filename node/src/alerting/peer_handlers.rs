@@ -33,12 +33,14 @@ pub(crate) fn serve_own(handlers: &Handlers, own: &Arc<OwnAlertmanager>) {
                 }
                 return Err(rejected(NOT_CONFIGURED));
             };
+
             let is_small = messages.len() <= INLINE_BYTES_MAX;
             let receive = move || alertmanager.receive(from.0, &messages);
             let received = if is_small { receive() } else { off_thread(receive).await };
             received.map(|()| Empty).map_err(|error| rejected(error.to_string()))
         },
     );
+
     serve_alerting(handlers, own, None);
 }
 

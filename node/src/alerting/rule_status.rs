@@ -91,12 +91,14 @@ impl Node {
     ) -> Result<ClusterResponse<Vec<GroupStatus>>, UnreportedGroup> {
         let until = Instant::now() + LEADER_WAIT_MAX;
         let allows_partial = completeness != Completeness::Required;
+
         loop {
             let (evaluated, silent) = self.request_rules(rules, tenant, lists, memory).await;
             let (merged, unreported) = merge(&rules.configured(), evaluated);
             let Some(unreported) = unreported else {
                 return Ok(ClusterResponse { merged, warnings: Vec::from_iter(self.emergency.warning()) });
             };
+
             if Instant::now() > until || allows_partial && Outage::is_suspected(&self.local) {
                 let silent = silent.into_iter().map(|reason| format!("; {reason}")).collect();
                 let error =
@@ -119,6 +121,7 @@ impl Node {
     ) -> (Vec<EvaluatedGroup>, Vec<String>) {
         let mut evaluated = self.emergency.evaluated_here(tenant.map_or(ANONYMOUS, TenantId::as_str), rules);
         let mut silent = Vec::new();
+
         let locator = &self.local.locator;
         let lists = self.cluster.supports(Feature::AlertMemory).then_some(lists);
         let responses = match tenant.map(TenantId::to_string) {
@@ -131,6 +134,7 @@ impl Node {
             }
             None => locator.request_from_others(&RulesRequest(lists), memory).await,
         };
+
         for (node, response) in responses {
             match response {
                 Ok(groups) => evaluated.extend(groups),
@@ -156,6 +160,7 @@ fn merge(
             newest.insert(key, status);
         }
     }
+
     let mut unreported = None;
     let status_of = |group: &Arc<ConfiguredGroup>| {
         let status = newest.remove(&(group.file_key.clone(), group.group.name.clone())).unwrap_or_else(|| {
@@ -165,6 +170,7 @@ fn merge(
         // Nodes may have the same file in different directories.
         GroupStatus { file: group.file.clone(), ..status }
     };
+
     let mut merged: Vec<GroupStatus> = configured.iter().map(status_of).collect();
     merged.sort_by(|one, other| (&one.file, &one.name).cmp(&(&other.file, &other.name)));
     (merged, unreported)

@@ -56,6 +56,7 @@ pub(crate) fn read(loaded: &Loaded, flags: &ServerFlags, parser: &ParserOptions)
     // Two patterns may match the same file.
     paths.sort();
     paths.dedup();
+
     let mut read = RuleFiles::default();
     for path in paths {
         let text = read_text(&Disk, &path).map_err(|error| vec![error.to_string()]);
@@ -65,6 +66,7 @@ pub(crate) fn read(loaded: &Loaded, flags: &ServerFlags, parser: &ParserOptions)
             let warning = "the file has more than one YAML document: only the first is read";
             read.warnings.push(format!("{}: {warning}", path.display()));
         }
+
         // Use a relative path as the key, because nodes may have their files in different directories.
         let file_key = path.strip_prefix(folder).unwrap_or(&path).display().to_string();
         read.groups.extend(checked.groups.into_iter().map(|mut group| {
@@ -107,6 +109,7 @@ impl Rules {
         let node = Arc::clone(&store.node);
         let log = Arc::new(node.rule_log(store.tenant.clone()));
         let metrics = RuleMetrics::register(registry)?;
+
         let manager = Arc::new(RuleManager::new(Ports {
             leadership,
             store: Arc::new(store),
@@ -117,6 +120,7 @@ impl Rules {
             metrics: metrics.clone(),
             permits: flags.rules_side_by_side_max.map(|max| Arc::new(Semaphore::new(max.min(Semaphore::MAX_PERMITS)))),
         }));
+
         node.serve_rules(Arc::clone(&manager));
         Ok(Self { manager, files: Mutex::default(), external_url, outage: flags.rules_outage, metrics, threads })
     }

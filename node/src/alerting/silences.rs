@@ -116,6 +116,7 @@ impl ClusterSilences {
                 Some(problem) => taken.left_out.push(format!("silence {:?}: {problem}", silence.id)),
             }
         }
+
         for some in fit.chunks(SILENCE_WRITES_MAX) {
             let _turn = self.turn(some.iter().map(|silence| pattern_bytes(&silence.matchers)).sum()).await;
             let write = |silences: &Silences, now| {
@@ -156,6 +157,7 @@ impl ClusterSilences {
                     SilenceError::TooMany { .. } if self.tenant.is_some() => WriteError::TenantLimit(error),
                     other => other.into(),
                 })?;
+
                 let write = |silence: &Silence| {
                     let expected = texts.get(&silence.id).map_or(0, |text| text.version);
                     let keep_until_ms = silence.ends_at.saturating_add(self.limits.retention_ms);
@@ -166,6 +168,7 @@ impl ClusterSilences {
             if writes.is_empty() {
                 return Ok(outcome);
             }
+
             match self.write(writes).await {
                 Ok(()) => {
                     if let Some(history) = &self.history {
@@ -220,6 +223,7 @@ impl Follower {
         if Arc::ptr_eq(&self.read, now) {
             return;
         }
+
         for (id, _) in self.read.iter().filter(|(id, _)| now.get(id).is_none()) {
             silences.remove(id);
         }
@@ -236,6 +240,7 @@ impl Follower {
                 }
             }
         }
+
         self.read = now.clone();
     }
 }

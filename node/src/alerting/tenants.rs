@@ -85,6 +85,7 @@ impl Tenants {
         alertmanager::tenants_on_disk(&hosts.storage_path)
             .iter()
             .try_for_each(|tenant| alertmanagers.update(tenant))?;
+
         let external_url = hosts.external_url.clone();
         let settings = Settings { external_labels: LabelSet::empty(), external_url, outage: flags.rules_outage };
         let context = ruler::Context {

@@ -131,6 +131,7 @@ impl Peers for ClusterPeers {
             }
             None => client::call_or_upload(peers, to, &AlertsRequest(messages)).await,
         };
+
         match &sent {
             Ok(_) => self.rejections.end(to),
             Err(CallError::Rejected { reason }) if self.rejections.should_warn(to) => {

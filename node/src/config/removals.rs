@@ -30,6 +30,7 @@ pub fn find_removal(name: &str, old: &str, new: &str) -> Option<Removal> {
         let (old, new) = (list(&tree(old)?), list(&tree(new)?));
         Some(Vec::from_iter(old.difference(&new).cloned()))
     };
+
     let removed = match name {
         AUTH_DOCUMENT => {
             let mut removed = Policy::read(old).ok()??.protections_missing_in(Policy::read(new).ok()?.as_ref());
@@ -42,9 +43,11 @@ pub fn find_removal(name: &str, old: &str, new: &str) -> Option<Removal> {
         _ => return None,
     };
     let effect = (!removed.is_empty()).then(|| format!("removes {}", listed(&removed)));
+
     if tree(new).is_some_and(|new| is_blank(&new)) {
         return effect.map(|effect| Removal::Accident(format!("it is empty, which {effect}")));
     }
+
     // An editor removes whole lines, which only in `auth.yml` is too dangerous to accept on a warning.
     let rest = old.strip_prefix(new).filter(|rest| !rest.trim().is_empty());
     let is_within_line = |rest: &str| old.ends_with('\n') && !new.ends_with('\n') && !rest.starts_with(['\r', '\n']);

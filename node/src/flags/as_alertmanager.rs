@@ -149,11 +149,13 @@ impl ServerFlags {
             let addresses: Vec<String> = given[flag].split(',').map(peers::without_needless_brackets).collect();
             given.insert(flag, addresses.join(","));
         }
+
         if !given[TLS_CONFIG].is_empty() {
             let reason = "is not supported: use --cluster.tls-cert-file, --cluster.tls-key-file, --cluster.tls-ca-file and \
                           --cluster.gossip-secret-file";
             return Err(FlagError::Value { flag: TLS_CONFIG, value: given[TLS_CONFIG].clone(), reason: reason.into() });
         }
+
         let mut texts: BTreeMap<String, String> = FLAGS
             .iter()
             .filter(|flag| flag.effect != Effect::Agent)
@@ -169,6 +171,7 @@ impl ServerFlags {
                 };
             }
         }
+
         for (name, text) in [
             ("config.file", NOTHING),
             ("web.enable-remote-write-receiver", "false"),
@@ -177,13 +180,16 @@ impl ServerFlags {
         ] {
             texts.insert(name.to_owned(), text.to_owned());
         }
+
         let (listens, has_tls) = (matches.contains_id(LISTEN), !given[TLS_CERT].is_empty());
         let ip = if has_tls { None } else { peers::ip_towards(&given[PEERS]) };
         let own = OwnAddress { listen: &given[LISTEN], advertise: &given[ADVERTISE], host_name, ip };
         let cluster = peers::cluster(&own, &given[PEERS], listens, &given["cluster.label"], has_tls);
         texts.extend(cluster.into_iter().map(|(name, text)| (name.to_owned(), text)));
+
         // The nodes have no data files to share, so each uses a local store.
         texts.insert("object-store".to_owned(), own_store(&texts["storage.path"]));
+
         let warnings = ALERTMANAGER.iter().filter_map(|flag| warning(matches, flag)).collect();
         let mut flags = Self::from_texts(texts, warnings).map_err(with_own_flag_name)?;
         let start_delay_ms = duration::parse_ms(&span(START_DELAY, &given[START_DELAY])?).unwrap_or(0);

@@ -42,6 +42,7 @@ pub(super) fn read_cluster(texts: &BTreeMap<String, String>) -> Result<Option<Cl
             None => Ok(None),
         };
     }
+
     let listen = match flags.text(LISTEN) {
         port if port.starts_with(':') => format!("0.0.0.0{port}"),
         full => full.to_owned(),
@@ -54,6 +55,7 @@ pub(super) fn read_cluster(texts: &BTreeMap<String, String>) -> Result<Option<Cl
         }
         given => given.to_owned(),
     };
+
     let name = flags.text("cluster.name");
     if name.is_empty() {
         return Err(
@@ -64,6 +66,7 @@ pub(super) fn read_cluster(texts: &BTreeMap<String, String>) -> Result<Option<Cl
         let reason = "is required in a multi-node cluster: all nodes must reach the same data files, at s3://BUCKET/PREFIX or at file:///DIR on a shared file system; if this node ran standalone before, the store must contain the contents of objects/ from its storage path";
         return Err(flags.error("object-store", reason));
     }
+
     let tls = flags.tls()?;
     let (initial_nodes, join) = one_list(&advertise, flags.list("cluster.initial-nodes"), flags.list("cluster.join"));
     let gossip_secret = Some(flags.text(GOSSIP_SECRET)).filter(|path| !path.is_empty()).map(PathBuf::from);
@@ -71,6 +74,7 @@ pub(super) fn read_cluster(texts: &BTreeMap<String, String>) -> Result<Option<Cl
         let reason = "is required with TLS, which does not encrypt gossip datagrams: use a file with the same secret on all nodes; generate one with `openssl rand -hex 32`";
         return Err(flags.error(GOSSIP_SECRET, reason));
     }
+
     let is_query_node = match flags.text(ROLE) {
         "" | "storage" => false,
         "query" if join.is_empty() => {
@@ -79,6 +83,7 @@ pub(super) fn read_cluster(texts: &BTreeMap<String, String>) -> Result<Option<Cl
         "query" => true,
         _ => return Err(flags.error(ROLE, "must be storage or query")),
     };
+
     Ok(Some(ClusterConfig {
         is_query_node,
         name: name.to_owned(),

@@ -26,6 +26,7 @@ impl KubernetesFlags {
         if !read.bool("kubernetes.read-objects") {
             return Ok(None);
         }
+
         let mut policy = Policy {
             own_namespace: read.0["kubernetes.own-namespace"].clone(),
             trusted_namespaces: list(&read.0["kubernetes.trusted-namespaces"]).map(str::to_owned).collect(),
@@ -42,15 +43,18 @@ impl KubernetesFlags {
             ..Policy::default()
         };
         policy.trusted_namespaces.insert(policy.own_namespace.clone());
+
         for (kind, selector) in parse(read, "kubernetes.selector", selectors)? {
             policy.selections.entry(kind).or_default().objects = Some(selector);
         }
+
         let of_namespaces = parse(read, "kubernetes.namespace-selector", selectors)?;
         let namespaces: Vec<String> = list(&read.0["kubernetes.namespaces"]).map(str::to_owned).collect();
         let needs_labels = !of_namespaces.is_empty() || matches!(policy.tenancy, Tenancy::NamespaceLabel(_));
         for (kind, selector) in of_namespaces {
             policy.selections.entry(kind).or_default().namespaces = selector;
         }
+
         let kinds: Vec<Kind> = parse(read, "kubernetes.kinds", |text| list(text).map(kind).collect())?;
         Ok(Some(Box::new(Self {
             kubeconfig: read.0["kubernetes.kubeconfig"].clone(),

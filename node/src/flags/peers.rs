@@ -75,10 +75,12 @@ pub(super) fn cluster(
         let cleared = OF_MEMBERS.iter().chain(&["cluster.listen-address"]);
         return cleared.map(|flag| (*flag, String::new())).collect();
     }
+
     let address = own.address(&peers);
     peers.push(&address);
     peers.sort_unstable();
     peers.dedup();
+
     vec![
         // The Alertmanager's default label is empty.
         ("cluster.name", if name.is_empty() { "alertmanager" } else { name }.to_owned()),

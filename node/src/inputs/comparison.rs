@@ -84,6 +84,7 @@ impl Comparison {
             }
         }
         self.previous.clone_from(&found.inputs);
+
         self.silent.0.retain(|id, _| silent.contains(&NodeId(*id)));
         for node in silent {
             if self.silent.observe(node.0, now) >= REPORT_AFTER {
@@ -109,11 +110,13 @@ impl Comparison {
     fn compare(&mut self, own: &Items, nodes: &[(NodeId, NodeInputs)], now: Duration) -> Differences {
         self.differing.expire(now);
         self.undone.expire(now);
+
         let mut found = Differences::default();
         for (number, own) in own.buckets().iter().enumerate() {
             if !nodes.iter().any(|(_, inputs)| inputs.buckets.contains_key(&number)) {
                 continue;
             }
+
             let buckets: Vec<&Bucket> = nodes.iter().map(|(_, it)| it.buckets.get(&number).unwrap_or(own)).collect();
             let items: BTreeMap<&u64, &Item> = buckets.iter().copied().flatten().collect();
             for (id, item) in items {
@@ -121,6 +124,7 @@ impl Comparison {
                 if contents.iter().all(|content| *content == Some(item.content)) {
                     continue;
                 }
+
                 let lacking = lacking_owners(item.owner, nodes, &contents);
                 let is_overdue = !lacking.is_empty() && self.undone.observe(*id, now) >= ALERT_AFTER;
                 if self.differing.observe(*id, now) >= REPORT_AFTER {

@@ -71,6 +71,7 @@ impl Applied {
             }
             objects.insert(id.clone(), AppliedObject { translated, unavailable: BTreeMap::new() });
         }
+
         let external_labels = translator.policy.global.external_labels.iter();
         let external_labels = external_labels.map(|(name, value)| (name.clone(), value.clone())).collect();
         Self { records, objects, jobs, alerting: Arc::new(alerting), external_labels, ..Self::default() }

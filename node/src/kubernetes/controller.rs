@@ -110,19 +110,23 @@ impl Controller {
             self.origin = Origin::Replicated;
             info!("using the replicated Kubernetes objects");
         }
+
         // A restore may have brought back a part of the objects, which stay in effect until they have been listed.
         if let (Origin::Own { records, .. }, None) = (&mut self.origin, &self.watching) {
             *records = Arc::clone(&self.stored.records);
         }
+
         let has_new_policy = self.follow_policy(inputs);
         let has_new_sources = self.sources.refresh();
         let changes = self.judge(is_leader, has_new_policy);
+
         let records = self.records();
         let (is_listed, is_upgrading) = match self.origin {
             Origin::Own { is_upgrading, .. } => (self.has_judged_all(), is_upgrading),
             Origin::Replicated => (true, false),
         };
         let has_new_records = is_listed != self.applied.is_listed || !Arc::ptr_eq(&records, &self.applied.records);
+
         if has_new_policy || has_new_sources || has_new_records {
             let mut applied = Applied::of(records, &mut self.translator, &self.sources, is_upgrading);
             let references = applied.objects.values().flat_map(|object| &object.translated.translation.references);
@@ -132,6 +136,7 @@ impl Controller {
             self.applied = Arc::new(applied);
             self.translator.forget_unused();
         }
+
         Step { changes, applied: self.applied.clone() }
     }
 
@@ -178,6 +183,7 @@ impl Controller {
             self.watching = None;
             return Vec::new();
         }
+
         let previous = self.records();
         let watching = self
             .watching
@@ -187,6 +193,7 @@ impl Controller {
         if let Some(last) = watching.last.as_ref().filter(|last| !has_new_policy && last.basis.is_same(&basis)) {
             return last.changes.clone();
         }
+
         let mut judge = Judge {
             translator: &mut self.translator,
             sources: &self.sources.values,
@@ -195,6 +202,7 @@ impl Controller {
         };
         let (wanted, translations) = judge.judge(&basis.seen, &basis.previous);
         let changes = if is_leader { self.stored.changes(&wanted) } else { Vec::new() };
+
         watching.last = Some(Pass { basis, changes: changes.clone(), _translations: translations });
         self.translator.forget_unused();
         match &mut self.origin {

@@ -39,6 +39,7 @@ impl Events {
     ) -> (Self, impl Future<Output = ()>) {
         let (queue, mut queued) = mpsc::channel::<Value>(QUEUED_MAX);
         let events = Self { queue, clock, dropped: dropped.clone(), problems: BTreeMap::new() };
+
         let sending = async move {
             let mut is_failing = false;
             while let Some(event) = queued.recv().await {
@@ -100,6 +101,7 @@ impl Events {
             "lastTimestamp": now,
             "count": 1,
         });
+
         let has_room = is_warning || self.queue.capacity() > QUEUED_MAX / 2;
         if !has_room || self.queue.try_send(event).is_err() {
             self.dropped.inc();

@@ -68,16 +68,19 @@ impl Judge<'_> {
         for (scope, state) in &seen.objects {
             all.extend(state.objects.values().map(|object| (ObjectId::of(scope.kind, object), Some(object))));
         }
+
         // At a limit, unchanged objects come before updates, and updates before new objects.
         let mut all = Vec::from_iter(all);
         all.sort_by_cached_key(|(id, object)| match previous.objects.get(id).and_then(|it| it.accepted.as_ref()) {
             Some(accepted) => u8::from(object.is_some_and(|object| object != accepted)),
             None => 2,
         });
+
         let awaited = self.prometheus.filter(|_| self.translator.policy.adopted.is_none());
         let is_complete = previous.is_complete || seen.is_complete() && awaited.is_none();
         let mut records = Records { objects: BTreeMap::new(), summary: seen.summary(), is_complete };
         let (mut taken, mut others, mut unlisted) = (Taken::default(), Usage::default(), 0);
+
         for (id, object) in all {
             let old = previous.objects.get(&id);
             let labels = seen.labels_of(&id.namespace).filter(|_| awaited.is_none_or(|awaited| *awaited == id));
@@ -89,6 +92,7 @@ impl Judge<'_> {
                 }
                 (None, None) => continue,
             };
+
             let is_trusted = self.translator.policy.is_trusted(&id.namespace);
             if record.accepted.is_none() {
                 if !others.has_room(&OTHERS_MAX, &id.namespace, is_trusted, 1) {
@@ -99,6 +103,7 @@ impl Judge<'_> {
             }
             records.objects.insert(id, record);
         }
+
         let warnings = &mut records.summary.warnings;
         warnings.extend(awaited.map(|id| format!("no object is added or changed until {id} has been accepted")));
         warnings.extend((unlisted > 0).then(|| format!("{unlisted} more objects are not in effect, and not listed")));
@@ -125,6 +130,7 @@ impl Judge<'_> {
             reason: String::new(),
             accepted: None,
         };
+
         let selected = match id.kind {
             Kind::Prometheus => Ok(()),
             Kind::AlertmanagerConfig if !self.notifies => {
@@ -132,6 +138,7 @@ impl Judge<'_> {
             }
             _ => policy.select(id.kind, object, labels),
         };
+
         if let Err(reason) = selected {
             (record.verdict, record.reason) = (Verdict::NotSelected, reason);
         } else if let Err(reason) = tenant.and_then(|tenant| self.admit(id, object, &tenant, taken)) {
@@ -146,6 +153,7 @@ impl Judge<'_> {
         } else {
             record.accepted = Some(object.clone());
         }
+
         record.reason.truncate(record.reason.floor_char_boundary(REASON_BYTES_MAX));
         record
     }
@@ -160,6 +168,7 @@ impl Judge<'_> {
         if taken.over_limit.get(&id.namespace).is_some_and(|count| *count >= OVER_LIMIT_MAX) {
             return Err(format!("{OVER_LIMIT_MAX} other objects of its namespace already exceed a limit"));
         }
+
         let translated = self.translator.get(id, object, tenant, self.sources);
         taken.translations.push(translated.clone());
         let (policy, bytes) = (&self.translator.policy, translated.bytes);
@@ -167,6 +176,7 @@ impl Judge<'_> {
         if id.kind == Kind::Prometheus {
             policy.clone().adopt(object).map_err(|rejection| rejection.to_string())?;
         }
+
         let is_trusted = policy.is_trusted(&id.namespace);
         let admitted = if taken.bytes.has_room(&ACCEPTED_MAX, &id.namespace, is_trusted, RECORD_BYTES + bytes) {
             taken.quota.admit(policy, &id.namespace, output).map_err(|rejection| rejection.to_string())

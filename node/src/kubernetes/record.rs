@@ -91,6 +91,7 @@ impl Stored {
         let gone = known.objects.keys().filter(|id| !wanted.objects.contains_key(*id)).map(|id| (key(id), None, None));
         let has_new_summary = wanted.summary != known.summary || wanted.is_complete && !known.is_complete;
         let summary = has_new_summary.then(|| (Arc::from(SUMMARY_KEY), Some(text(&wanted.summary)), None));
+
         let (mut changes, mut room) = (Vec::<Change>::new(), 0);
         // Removals come last, so that a rule that has moved between objects is never absent.
         for (key, text, news) in written.chain(gone).chain(summary) {
@@ -101,6 +102,7 @@ impl Stored {
                 room = OBJECT_CHANGE_BYTES_MAX;
             }
             room = room.saturating_sub(bytes);
+
             let (change, of_change) = changes.last_mut().expect("the first write adds one");
             change.completes = &*key == SUMMARY_KEY && wanted.is_complete;
             change.writes.insert(key, text);

@@ -61,16 +61,19 @@ impl App {
         let permit = self.kubernetes.counting.clone().lock_owned().await;
         let (applied, targets) = (self.kubernetes.applied(), self.kubernetes.discovered.known());
         let enabled = self.kubernetes.enabled.is_some();
+
         off_thread(move || {
             let (_permit, deadline, mut is_cut) = (permit, Instant::now() + COUNTING_MAX, false);
             let mut count = |job: &Job| {
                 is_cut = Instant::now() > deadline;
                 Some(job.survivors(targets.get(&job.config.job_name).filter(|_| !is_cut)?))
             };
+
             let records = applied.records.objects.values();
             let shown = records
                 .filter(|it| is_visible(&it.tenant) && namespace.as_ref().is_none_or(|name| *name == it.id.namespace));
             let objects = shown.map(|it| ObjectStatus::of(it, applied.objects.get(&it.id), &mut count)).collect();
+
             let summary = &applied.records.summary;
             // The leader's warnings can name the namespaces of other tenants.
             let mut warnings = match (is_visible(ANONYMOUS), summary.failing_watches) {
@@ -95,6 +98,7 @@ impl ObjectStatus {
             let targets = if has_failed { None } else { count(job) };
             JobStatus { name, targets, explanation: targets.and_then(|survivors| job.explain(survivors)) }
         };
+
         Self {
             id: record.id.clone(),
             tenant: record.tenant.clone(),
@@ -141,6 +145,7 @@ impl Metrics {
                 "Kubernetes Events that were not created, because their queue was full or the request failed.",
             )?,
         };
+
         metrics.show(&Applied::default());
         Ok(metrics)
     }

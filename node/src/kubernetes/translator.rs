@@ -53,6 +53,7 @@ impl Translator {
         if let Some(known) = self.known.get(id).into_iter().flatten().filter_map(Weak::upgrade).find(is_current) {
             return known;
         }
+
         let bytes = object.to_string().len();
         let translation = if bytes > OBJECT_BYTES_MAX {
             Err(format!("it has {bytes} bytes as JSON, and the limit is {OBJECT_BYTES_MAX}: split it"))
@@ -69,6 +70,7 @@ impl Translator {
             ignored: Vec::new(),
             unavailable: BTreeMap::new(),
         });
+
         if let Ok(Output::Jobs(jobs)) = &mut translation.outcome {
             // Discovery in "this cluster" means the one that the objects come from.
             let all =
@@ -77,6 +79,7 @@ impl Translator {
                 discovery.kubeconfig_file.clone_from(&self.kubeconfig);
             }
         }
+
         let translated = Arc::new(Translated {
             object: object.clone(),
             tenant: tenant.clone(),

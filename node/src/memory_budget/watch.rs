@@ -78,6 +78,7 @@ impl MemoryWatch {
                 "1 while the node holds back queries because its real memory is near the limit.",
             )?,
         };
+
         app.tasks.spawn("real memory", Need::Optional, watch, Self::run);
         Ok(())
     }
@@ -89,17 +90,20 @@ impl MemoryWatch {
             if round % LIMIT_EVERY == 0 {
                 limit = Some(follow_limit(&app, limit));
             }
+
             let (resident, limit) = (resident::bytes(&children), limit.unwrap_or(usize::MAX));
             if round % LIMIT_EVERY == 0 {
                 // Until a new child has loaded its program, it reports the node's memory, so it is measured only later.
                 children = resident::children();
             }
+
             let usage = Usage { resident, limit, queries: app.memory.used() };
             app.memory.set_real_limit(usage.room_for_queries());
             let is_short = app.memory.take_has_shed() || usage.is_short(app.memory_shares.queries);
             calm = if is_short { 0 } else { calm.saturating_add(1) };
             self.publish(&app, usage, calm < CALM_MEASUREMENTS);
             drop(app);
+
             if round % LIMIT_EVERY == 0 && !children.is_empty() {
                 // The next tick may come at once.
                 tokio::time::sleep(INTERVAL).await;

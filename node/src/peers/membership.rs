@@ -89,8 +89,10 @@ impl ClusterOpener<'_> {
             }
             return Ok(OpenedCluster { cluster, member: None, formation: None });
         };
+
         let of_cluster = &with_free_port(of_cluster)?;
         let options = self.member_options(of_cluster)?;
+
         // A node that is only an Alertmanager stores no samples, and must work without the peers that it lists.
         let initial_nodes = if self.config.is_only_alertmanager { 1 } else { of_cluster.initial_nodes.len() };
         let formation = Formation::begin(self.host.files(), self.dir, initial_nodes);
@@ -104,6 +106,7 @@ impl ClusterOpener<'_> {
     fn node_options(&self) -> Result<NodeOptions, OpenError> {
         let wal = self.host.wal_options();
         let entry_bytes_max = wal.record_bytes_max.saturating_sub(RECORD_OVERHEAD_BYTES) as usize;
+
         Ok(NodeOptions {
             partitions: self.config.partitions,
             fresh: NewIds {
@@ -164,11 +167,13 @@ impl ClusterOpener<'_> {
                 "gossip between nodes is not encrypted: anyone who can reach the port can read and forge it. Set the same --cluster.gossip-secret-file on all nodes"
             );
         }
+
         let socket = self
             .host
             .bind_gossip(&of_cluster.listen)
             .map_err(|source| OpenError::Gossip { address: of_cluster.listen.clone(), source })?;
         let Some(socket) = socket else { return Ok(None) };
+
         Ok(Some(GossipOptions {
             socket: Arc::new(socket),
             secrets,

@@ -81,6 +81,7 @@ impl ClusterPartitions {
             "pharos_query_remote_head_waits_total",
             "Copies of heads, and lookups of spread targets, that had to wait because too many others were running.",
         )?;
+
         let requests = Arc::new(Semaphore::new(REQUESTS_MAX));
         Ok(Self { local, locator, is_query_node, memory, requests, waits, copied_bytes, outage: None })
     }
@@ -129,10 +130,12 @@ impl AllPartitions for ClusterPartitions {
             }
             Some(HeadAccess::Unreachable) => return Ok(HeadCopy::empty()),
         };
+
         let choose = |plan: &ReadPlan| {
             let node = replicas.iter().find(|node| !plan.has_lost(&worker_of(**node)));
             node.copied().ok_or(NoReplica { partition: partition.0.into() })
         };
+
         let (mut plan, mut reasons) = (ReadPlan::new(ReadKind::HeadCopy, None), Vec::new());
         let mut next = choose(&plan).ok();
         while let Some(node) = next {
@@ -144,6 +147,7 @@ impl AllPartitions for ClusterPartitions {
                 let request = CopyRequest::new(partition, request, filter, unconfirmed.clone());
                 self.download(node, &request).await.map_err(|error| error.to_string())
             };
+
             let reason = match copied {
                 Ok(copy) => return Ok(copy),
                 Err(reason) => reason,
@@ -151,6 +155,7 @@ impl AllPartitions for ClusterPartitions {
             reasons.push(reason.clone());
             next = plan.retry(QueryError::Worker { worker: worker_of(node), reason }, choose).await.ok();
         }
+
         reasons.dedup();
         Err(ReadError::Stopped(format!(
             "cannot read the recent samples of partition {partition}: {}",

@@ -74,6 +74,7 @@ impl ClusterIndex<'_> {
             Some(layouts) => request.partitions(&layouts).into_iter().collect(),
             None => self.local.partitions().collect(),
         };
+
         let mut on_best_replicas = BTreeMap::<_, Vec<_>>::new();
         let mut files_only = Vec::new();
         if let Some(outage) = &request.outage {
@@ -91,6 +92,7 @@ impl ClusterIndex<'_> {
                 }
             }
         }
+
         let mut shares = match plan.assign(&partitions)? {
             Some(snapshot) => snapshot.shares().to_vec(),
             None if partitions.is_empty() => Vec::new(),
@@ -117,9 +119,11 @@ impl ClusterIndex<'_> {
                 Err(error) => failed = Some(error),
             }
         }
+
         if let Some(error) = failed {
             return Err(error);
         }
+
         for files in &assignment.files_only {
             all.extend(Box::pin(run_on_files(files, what, request)).await?);
         }
@@ -140,6 +144,7 @@ impl ClusterIndex<'_> {
             self.local.check_layouts(version, partitions).map_err(|_| QueryError::OutdatedLayout { worker: None })?;
             return Ok(found);
         }
+
         let wire = WireRequest::new(what, request, partitions).chosen_in(version);
         let broken = |reason: String| QueryError::Worker { worker: worker_of(node), reason };
         let peers = &**self.local.locator.peers();
@@ -148,6 +153,7 @@ impl ClusterIndex<'_> {
             DownloadError::Memory(error) => error.into(),
             DownloadError::Call(error) => broken(error.to_string()),
         })?;
+
         let found = response.map_err(|failure| failure.of(worker_of(node)))?;
         let found: Vec<IndexResult> = found.into_iter().map(IndexResult::from).collect();
         request.memory.try_grow(found.iter().map(IndexResult::memory_bytes).sum())?;

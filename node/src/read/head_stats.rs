@@ -52,9 +52,11 @@ impl HeadStatsTotals {
         self.chunks += chunks;
         self.min_ts = self.min_ts.into_iter().chain(min_ts).min();
         self.max_ts = self.max_ts.max(max_ts);
+
         add(&mut self.series_by_metric, index.series_by_metric);
         add(&mut self.value_bytes_by_label, index.value_bytes_by_label);
         add(&mut self.series_by_pair, index.series_by_pair);
+
         // Nodes of older releases report only counts.
         let counts = |(name, count)| LabelValues { name, count, ..LabelValues::default() };
         let labels = match index.label_values.is_empty() {

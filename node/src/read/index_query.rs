@@ -160,6 +160,7 @@ pub(crate) async fn run_index_query(
         _ if unconfirmed.is_empty() => local.readers_for(&request.tenant, partitions).await?,
         _ => local.readers_despite(unconfirmed, partitions).await?,
     };
+
     let limits = &request.up_to(request.limit);
     let texts = |texts: Vec<StringList>| texts.into_iter().map(IndexResult::Texts).collect();
     let found: Vec<IndexResult> = match what {
@@ -214,6 +215,7 @@ pub(crate) async fn run_index_query(
             return Ok(vec![IndexResult::Newest(found)]);
         }
     };
+
     request.memory.try_grow(found.iter().map(IndexResult::memory_bytes).sum())?;
     Ok(found)
 }
@@ -240,6 +242,7 @@ pub(crate) async fn run_on_files(
                 return Err(NoReplica { partition: files.catalog.partition().0.into() }.into());
             }
         };
+
         request.memory.try_grow(texts.memory_bytes())?;
         found.push(IndexResult::Texts(texts));
     }
@@ -256,10 +259,12 @@ async fn series<F: Future<Output = Result<Vec<BTreeSet<LabelSet>>, LookupError>>
     // A larger reservation would be rejected even if there are only a few series. A quarter is left for the indexes.
     let affordable = (request.memory.limit() / 4 * 3 / SERIES_BYTES / groups.max(1)).max(1);
     let mut limit = SERIES_FIRST.min(affordable).min(request.limit);
+
     loop {
         let estimated = limit.saturating_mul(groups).saturating_mul(SERIES_BYTES);
         request.memory.try_grow(estimated)?;
         let lists = read_up_to(limit).await?;
+
         if limit == request.limit || lists.iter().all(|list| list.len() < limit) {
             let found: Vec<_> = lists.into_iter().map(|list| IndexResult::Series(list.into_iter().collect())).collect();
             let bytes: usize = found.iter().map(IndexResult::memory_bytes).sum();
@@ -269,6 +274,7 @@ async fn series<F: Future<Output = Result<Vec<BTreeSet<LabelSet>>, LookupError>>
             }
             return Ok(found);
         }
+
         drop(lists);
         request.memory.shrink(estimated);
         let more = limit.saturating_mul(SERIES_GROWTH).min(request.limit);

@@ -96,6 +96,7 @@ impl Node {
                 outage = self.outage_behind_delay(scope) => outage,
             },
         };
+
         let found = until(ends, read(Some(Arc::clone(&outage)))).await??;
         let warnings: Vec<_> =
             outage.warnings().into_iter().map(|text| Warning::new(WarningKind::Partial, text)).collect();

@@ -26,6 +26,7 @@ pub(crate) fn serve_worker(handlers: &Handlers, worker: &Worker, runtimes: Query
     let foreground = (worker.clone(), runtimes.requests);
     let rules = (worker.clone(), runtimes.rules);
     let background = (worker.clone(), runtimes.background);
+
     handlers.serve_call(&foreground, |(worker, threads), WorkerRequest(request)| async move {
         if Worker::responds_quickly(&request) {
             return Ok(Raw(worker.respond(&request).await.into()));
@@ -33,6 +34,7 @@ pub(crate) fn serve_worker(handlers: &Handlers, worker: &Worker, runtimes: Query
         let response = AbortOnDropHandle::new(threads.spawn(async move { worker.respond(&request).await }));
         response.await.map(|bytes| Raw(bytes.into())).map_err(|panicked| rejected(panicked.to_string()))
     });
+
     handlers.serve_stream(&foreground, |(worker, threads), FragmentRequest(request)| async move {
         Ok(run_fragment(worker, request, &threads).await)
     });
@@ -79,6 +81,7 @@ async fn run_fragment(worker: Worker, request: Bytes, threads: &Handle) -> ByteS
         }
     });
     let work = AbortOnDropHandle::new(work);
+
     // The headers of the response wait for its first piece, so that a small response wakes the caller once.
     let first = receiver.recv().await;
     let rest = stream::unfold((receiver, work), |(mut receiver, work)| async move {

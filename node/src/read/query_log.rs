@@ -105,16 +105,19 @@ fn line(ended: &EndedQuery<'_>, now_ms: TimestampMs) -> Vec<u8> {
     if let Err(error) = ended.outcome {
         fields["error"] = error.to_string().into();
     }
+
     let mut out = fields.to_string().into_bytes();
     out.pop();
     out.extend_from_slice(b",\"stats\":");
     write_stats(&mut out, ended.outcome.unwrap_or(&QueryStats::default()), StatsDetail::Basic);
+
     if let Some(origin) = ended.origin {
         let origin = serde_json::to_vec(origin).expect("texts always have a JSON form");
         out.push(b',');
         // Append the object's fields without its braces.
         out.extend_from_slice(&origin[1..origin.len() - 1]);
     }
+
     out.extend_from_slice(b"}\n");
     out
 }

@@ -99,17 +99,20 @@ impl RemoteReadClients {
         if *tenant != TenantId::anonymous() {
             return Ok(all);
         }
+
         let stores = self.stores.stores();
         let stored_from = match stores.iter().all(Store::reads_recent) {
             true => TimestampMs::MAX,
             false => self.stored_from(tenant).await?,
         };
+
         let reads = stores.iter().map(|store| {
             let until = if store.reads_recent() { TimestampMs::MAX } else { stored_from };
             let queries = queries(store, selectors, until).into_iter().map(|query| query.as_ref().map(&adapt));
             read_all(store, queries.collect(), memory)
         });
         let reads = join_all(reads.collect::<Vec<_>>()).await;
+
         for (store, read) in stores.iter().zip(reads) {
             match read {
                 Ok(lists) => all.series.iter_mut().zip(lists).for_each(|(of, list)| of.push(list)),

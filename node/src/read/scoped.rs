@@ -119,6 +119,7 @@ impl ScopedIndex<'_> {
     ) -> Result<LabelCounts, QueryError> {
         let stored: Option<Vec<String>> = names
             .map(|names| names.iter().filter_map(|name| self.scope.stored_name(name)).map(str::to_owned).collect());
+
         let mut sum = LabelCounts::default();
         for part in self.requests(&request) {
             let of_nodes = self.node.label_counts(stored.clone(), &part).await?;
@@ -129,6 +130,7 @@ impl ScopedIndex<'_> {
             };
             sum = off_thread(merge).await;
         }
+
         sum.labels.retain(|name, _| names.is_none_or(|names| names.contains(name)));
         Ok(sum)
     }

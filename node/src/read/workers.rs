@@ -84,11 +84,13 @@ impl Placement for WorkerPlacement {
         let alive = self.0.liveness.filter_alive(topology.query_nodes().map(|member| member.spec.id));
         let usable = topology.query_nodes().map(|member| &member.spec);
         let usable: Vec<&NodeSpec> = usable.filter(|it| it.id == self.0.own || alive.contains(&it.id)).collect();
+
         // After a query node has failed, the replicas get the retries, because other query nodes may be starting or
         // stopping too.
         if usable.is_empty() || topology.query_nodes().any(|member| lost.contains(&member.spec.id)) {
             return Ok(None);
         }
+
         let readers = spread_over(&usable, tenant, partitions);
         let replicas = self.0.shares(partitions.iter().copied(), &lost)?;
         Ok(Some(PlacementSnapshot::of_query_nodes(of_workers(readers), of_workers(replicas))))

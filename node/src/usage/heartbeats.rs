@@ -67,11 +67,13 @@ impl Heartbeats {
                     "node {node} could not record all reads before {time}, so only a later period shows unused metrics"
                 ));
             }
+
             let restarted = pairs().rfind(|(last, next)| has(next, FIRST) && !has(last, LAST)).map(|(last, _)| last);
             let removed = samples.last().filter(|last| !has(last, LAST) && members.iter().all(|it| it.id != *node));
             if let Some(last) = removed.or(restarted) {
                 problems.push(format!("node {node} ended without storing its reads after {}", rfc3339(last.ts)));
             }
+
             if let Some((last, next)) = pairs().rfind(|(last, next)| next.ts - last.ts > silence_max_ms) {
                 problems.push(format!(
                     "node {node} recorded nothing from {} to {}",
@@ -80,6 +82,7 @@ impl Heartbeats {
                 ));
             }
         }
+
         for Member { id, since_ms } in members {
             let samples = self.0.get(id).map(Vec::as_slice).unwrap_or_default();
             let due_ms = from_ms.max(*since_ms);

@@ -57,10 +57,12 @@ impl<'a> Index<'a> {
             if !self.reads.node.has_scoped_reads() {
                 return Err(QueryError::Execution("upgrade all nodes before you count series by label".to_owned()));
             }
+
             let (scope, names) = (ReadScope::of(self.tenant.clone()), [label.to_owned()]);
             let index = self.reads.node.scoped(&scope);
             let count = |memory| index.label_counts(Some(&names[..]), self.request(&selector, memory));
             let (mut counts, _memory) = self.reads.lookups.run(self.tenant, count).await?;
+
             let mut values = counts.labels.remove(label).unwrap_or_default();
             let without = counts.series.saturating_sub(values.values().sum::<u64>());
             values.extend((without > 0).then(|| (String::new(), without)));

@@ -73,16 +73,19 @@ impl Pending {
             self.lost_ms = Some(now_ms);
             return false;
         }
+
         let (reads, bytes) = (self.tenants.entry(tenant.clone()).or_default(), target.bytes());
         let key = (target, reader);
         if let Some(last_ms) = reads.last_ms.get_mut(&key) {
             *last_ms = now_ms;
             return true;
         }
+
         if bytes > TEXT_BYTES_MAX || reads.bytes + bytes > TENANT_BYTES_MAX || self.bytes + bytes > NODE_BYTES_MAX {
             reads.lost_ms = Some(now_ms);
             return false;
         }
+
         reads.last_ms.insert(key, now_ms);
         reads.bytes += bytes;
         self.bytes += bytes;

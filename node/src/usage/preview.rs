@@ -50,6 +50,7 @@ impl App {
                 let wanted = new.0.get(tenant).unwrap_or(&none);
                 let added = wanted.without(&old);
                 let (added_rules, removed_rules) = (added.rules().count(), old.without(wanted).rules().count());
+
                 if added_rules + removed_rules > 0 {
                     let (series, dropped_series) = saving(Index::of_active_series(&self.reads, tenant), &added).await?;
                     let (conflicts, tenant) = (conflicts(self, tenant, &added).await, tenant.to_string());
@@ -101,6 +102,7 @@ async fn conflicts(app: &App, tenant: &TenantId, added: &TenantDrops) -> Vec<Str
     if added.rules().next().is_none() {
         return Vec::new();
     }
+
     for rule in added.rules() {
         let is_sent = match names_of(rule) {
             Some(names) => names.iter().any(|name| is_forwarded(app, tenant, Some(name.as_str()))),
@@ -108,6 +110,7 @@ async fn conflicts(app: &App, tenant: &TenantId, added: &TenantDrops) -> Vec<Str
         };
         found.extend(is_sent.then(|| (Conflict::Certain, format!("remote_write forwards {}", selector_text(rule)))));
     }
+
     let stored = StoredDrops::read(Index::of_active_series(&app.reads, tenant), added).await;
     for RuleRead { rule, selector } in rule_reads(app, tenant).await {
         if added.may_affect(&selector)
@@ -116,6 +119,7 @@ async fn conflicts(app: &App, tenant: &TenantId, added: &TenantDrops) -> Vec<Str
             found.insert((conflict, format!("the rule {rule} reads {}", selector_text(&selector))));
         }
     }
+
     let more = found.len().saturating_sub(CONFLICTS_MAX);
     let listed = found.into_iter().take(CONFLICTS_MAX).map(|(_, text)| text);
     listed.chain((more > 0).then(|| format!("and {more} more"))).collect()

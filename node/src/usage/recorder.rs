@@ -89,12 +89,14 @@ impl Recorder {
             return;
         }
         *is_finished = bits == LAST;
+
         let usage = Box::pin(reads.node.usage().collect(None)).await;
         if usage.has_all_series {
             let exists = |tenant: &TenantId| usage.tenants.contains_key(tenant.as_str());
             self.pending.lock().retain_tenants(exists);
             self.heartbeats_ms.lock().retain(|tenant, _| exists(tenant));
         }
+
         let tenants: Vec<TenantId> = usage.tenants.keys().filter_map(|name| TenantId::new(name).ok()).collect();
         let mut errors = Vec::<String>::new();
         for some in tenants.chunks(CONCURRENT_TENANTS) {
@@ -105,6 +107,7 @@ impl Recorder {
             let results = join_all(stores).await;
             errors.extend(results.into_iter().filter_map(Result::err));
         }
+
         if let Some(err) = errors.first() {
             warn!(tenants = errors.len(), %err, "cannot store all reads for the usage report");
         }
@@ -117,9 +120,11 @@ impl Recorder {
         if names.iter().all(|name| name == USAGE_METRIC) || reads.node.meta().deletions().is_deleting(tenant.as_str()) {
             return Ok(());
         }
+
         let range = TimeRange::new(reads.node.clock().now_ms() - WINDOW_MS, TimestampMs::MAX);
         let existing = Index { reads, tenant, range }.series(vec![Matcher::equal(METRIC_NAME, USAGE_METRIC)]);
         let existing = existing.await.map_err(|error| error.to_string())?;
+
         let (now_ms, previous_ms) = (reads.node.clock().now_ms(), self.heartbeats_ms.lock().get(tenant).copied());
         let (waiting, node_lost_ms) = {
             let pending = self.pending.lock();
@@ -128,6 +133,7 @@ impl Recorder {
         let mut fresh = samples(&waiting, now_ms);
         let excess =
             remove_excess(&mut fresh, &existing, series_max(reads.node.router().partition_series_limit(tenant)));
+
         if previous_ms.is_none() {
             bits |= FIRST;
         }
@@ -136,14 +142,17 @@ impl Recorder {
         }
         // The heartbeat comes first, so that it is the last series that a limit refuses.
         fresh.insert(0, heartbeat(&reads.node.id().to_string(), bits, now_ms));
+
         // The nodes write the same series, each by its own clock.
         let batch = SampleBatch { tenant: tenant.clone(), fresh, may_be_any_age: true, ..SampleBatch::default() };
         let outcome = reads.node.router().append(Arc::new(batch)).await.map_err(|error| error.to_string())?;
         self.heartbeats_ms.lock().insert(tenant.clone(), now_ms);
+
         // A duplicate means that another node has stored the same read.
         let refused: Vec<_> =
             outcome.rejected.iter().filter(|(_, reason)| *reason != RejectReason::DuplicateTimestamp).collect();
         self.lost.inc_by((excess + refused.len()) as u64);
+
         // Refused reads are given up, because their retries would make every later period incomplete.
         let mut pending = self.pending.lock();
         pending.remove(tenant, &waiting);

@@ -116,12 +116,15 @@ impl App {
             for target in rules.iter().flat_map(|read| Target::of(&read.selector)) {
                 uses.entry(target).or_default().readers.insert("rule".to_owned());
             }
+
             let (from_ms, to_ms) = period.unzip();
             let tenant = request.tenant.to_string();
             let mut report = UsageReport { tenant, from_ms, to_ms, problems, lacks_reads, ..UsageReport::default() };
+
             // A selector may match only the series of a job that is not running now.
             let range = TimeRange::new(from_ms.unwrap_or(TimestampMs::MAX).min(index.range.start_ms), TimestampMs::MAX);
             let by_name = report.resolve(self, Index { range, ..index }, uses, &request.ignored).await?;
+
             let mut old = BTreeSet::<String>::new();
             if let Some((from_ms, to_ms)) = period {
                 let range =
@@ -129,12 +132,15 @@ impl App {
                 let names = Index { range, ..index }.names(Vec::new()).await?;
                 old.extend(names.iter().map(str::to_owned));
             }
+
             let counts = index.counts(METRIC_NAME, Vec::new()).await?;
             let bytes_per_series = self.node.usage().bytes_per_series(&request.tenant).await;
             report.list_metrics(self, &request.tenant, counts, by_name, &old, bytes_per_series);
+
             let range = TimeRange::new(self.clock.now_ms() - STORED_PERIOD_MS, TimestampMs::MAX);
             let stored = Index { range, ..index }.stored_bytes().await?;
             report.metrics.iter_mut().for_each(|metric| metric.stored_bytes = stored.get(&metric.name).copied());
+
             if let Some(label) = &request.by {
                 report.count_by(self, index, label).await?;
             }
@@ -166,12 +172,14 @@ impl UsageReport {
                         unresolved += 1;
                         continue;
                     };
+
                     let names = index.names(matchers).await?;
                     names.iter().for_each(|name| by_name.entry(name.to_owned()).or_default().add(&used));
                     self.selectors.push(SelectorUsage { selector, metrics: names.len(), used });
                 }
             }
         }
+
         if unresolved > 0 {
             self.lacks_reads = true;
             self.problems.push(format!("{unresolved} selectors without a metric name were not looked up"));
@@ -202,11 +210,13 @@ impl UsageReport {
                 }
             }
         }
+
         for (name, series) in counts {
             let mut used = by_name.remove(&name).unwrap_or_default();
             if is_forwarded(app, tenant, Some(name.as_str())) {
                 used.readers.insert("remote_write".to_owned());
             }
+
             let is_exempt = is_protected(&name) || recorded.contains(&name);
             let state = if !is_exempt && drops.covers(&[Matcher::equal(METRIC_NAME, name.as_str())]) {
                 State::Dropped
@@ -223,11 +233,13 @@ impl UsageReport {
             } else {
                 State::Unused
             };
+
             self.series += series;
             self.unused_series += if state == State::Unused { series } else { 0 };
             let memory_bytes = bytes_per_series.map(|bytes| bytes * series);
             self.metrics.push(MetricUsage { name, series, memory_bytes, stored_bytes: None, state, used });
         }
+
         self.metrics.sort_by(|a, b| b.series.cmp(&a.series).then_with(|| a.name.cmp(&b.name)));
     }
 
@@ -244,6 +256,7 @@ impl UsageReport {
             };
             unused = index.counts(label, vec![matcher]).await?;
         }
+
         for (value, series) in index.counts(label, Vec::new()).await? {
             let unused_series = unused.get(&value).copied().unwrap_or(0);
             self.values.push(ValueUsage { value, series, unused_series });

@@ -35,6 +35,7 @@ pub(super) async fn rule_reads(app: &App, tenant: &TenantId) -> Vec<RuleRead> {
                 let is_direct = sources.contains(&tenant) || (sources.is_empty() && *owner == tenant);
                 let view = sources.iter().find_map(|name| views.get(name.as_str()));
                 let in_view = view.as_deref().map(|view| view.sources_of(&tenant)).unwrap_or_default();
+
                 if is_direct || !in_view.is_empty() {
                     for rule in &group.rules {
                         let name = format!("{} in group {} of tenant {owner}", rule.name(), group.name);

@@ -46,6 +46,7 @@ impl Stored {
     pub async fn read(reads: &Reads, engine: &Engine, tenant: &TenantId, since_ms: i64) -> Result<Self, QueryError> {
         let (now_ms, options) =
             (reads.node.clock().now_ms(), QueryOptions { is_unobserved: true, ..QueryOptions::default() });
+
         // The heartbeats are read first, so that the reads cover at least their period.
         let matchers = vec![Matcher::equal(METRIC_NAME, USAGE_METRIC), Matcher::equal("reader", "")];
         let range = TimeRange::new(now_ms - since_ms + 1, now_ms);
@@ -55,6 +56,7 @@ impl Stored {
         let (Value::Matrix(series), Value::Vector(elements)) = (of_nodes.value, of_reads.value) else {
             unreachable!("samples are a matrix, and a function of a range is a vector")
         };
+
         let heartbeats = series.into_iter().map(|it| (it.labels.get_or_empty(NODE_LABEL).to_owned(), it.samples));
         let heartbeats = Heartbeats(heartbeats.collect());
         let silence_max = reads.interval.saturating_mul(SILENT_INTERVALS_MAX);
@@ -76,6 +78,7 @@ impl Stored {
             let last_read_ms = Some((seconds * 1000.0).round() as TimestampMs);
             uses.entry(target).or_default().add(&Use { last_read_ms, readers: BTreeSet::from([label("reader")]) });
         }
+
         Ok(Self { period: heartbeats.period(), problems, lacks_reads: heartbeats.have_loss(), uses })
     }
 

@@ -22,6 +22,7 @@ pub(super) fn structure_bytes(json: &[u8]) -> usize {
     let mut depth = 0_usize;
     let mut entries = 0;
     let mut entries_max = 0;
+
     let mut rest = json.iter();
     while let Some(byte) = rest.next() {
         match byte {
@@ -44,6 +45,7 @@ pub(super) fn structure_bytes(json: &[u8]) -> usize {
             _ => {}
         }
     }
+
     bytes + entries_max * MAP_ENTRY_BYTES
 }
 

@@ -161,6 +161,7 @@ impl<'de> Visitor<'de> for SourceVisitor {
         let mut source =
             SourceConfig { tenant: None, urls: Vec::new(), timeout: TIMEOUT_DEFAULT, http, cloud: None, kind: None };
         let mut clouds = Vec::new();
+
         while let Some(key) = map.next_key::<String>()? {
             match key.as_str() {
                 "tenant" => {
@@ -180,6 +181,7 @@ impl<'de> Visitor<'de> for SourceVisitor {
                 }
             }
         }
+
         source.http.check().map_err(M::Error::custom)?;
         let http = &source.http;
         let has_credentials = http.basic_auth.is_some() || http.authorization.is_some() || http.oauth2.is_some();
@@ -188,6 +190,7 @@ impl<'de> Visitor<'de> for SourceVisitor {
                 "at most one of basic_auth, authorization, oauth2, sigv4, azuread or google_iam must be configured",
             ));
         }
+
         Ok(SourceConfig { cloud: clouds.pop(), ..source })
     }
 }

@@ -41,11 +41,13 @@ pub(super) fn reconstruct(count: f64, sum: f64, listed: &[ListedBucket]) -> Opti
         }
     }
     negative.reverse();
+
     // The zero bucket may cut off a part of its neighbours, so the widest bucket shows the schema.
     let widest = positive.iter().chain(&negative).map(|cell| cell.outer / cell.inner).reduce(f64::max);
     if let Some(ratio) = widest {
         histogram.schema = -ratio.log2().log2().round().clamp(-100.0, 100.0) as i32;
     }
+
     let may_be_custom = histogram.schema <= 0 && listed.iter().all(|bucket| bucket.0 == POSITIVE);
     // A difference of histograms may have a negative zero bucket, which is not listed.
     let excess = listed.iter().map(|(_, _, _, count)| count.0).sum::<f64>() - count;
@@ -53,8 +55,10 @@ pub(super) fn reconstruct(count: f64, sum: f64, listed: &[ListedBucket]) -> Opti
     if may_be_custom || excess > ROUNDING * magnitude || !(SCHEMA_MIN..=SCHEMA_MAX).contains(&histogram.schema) {
         return None;
     }
+
     (histogram.positive_spans, histogram.positive_buckets) = side(&positive, histogram.schema)?;
     (histogram.negative_spans, histogram.negative_buckets) = side(&negative, histogram.schema)?;
+
     let given = listed.iter().map(|&(rule, Float(lower), Float(upper), _)| (rule, lower, upper));
     let is_same = histogram.disjoint_buckets().map(|it| (it.boundary_rule(), it.lower, it.upper)).eq(given);
     is_same.then_some(histogram)

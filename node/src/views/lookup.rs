@@ -106,10 +106,12 @@ impl<'a> ViewLookup<'a> {
         let (Some(matcher_sets), Some(range)) = (matcher_sets, self.scope.range(&view.name, self.range)) else {
             return Ok(Found::default());
         };
+
         // The view's label has the name of each source that has any matching series.
         let is_own_label = matches!(self.kind, LookupKind::Values(name) if name == view.label);
         let (kind, limit) = if is_own_label { (LookupKind::Names, Some(1)) } else { (self.kind, self.limit) };
         let asked = Asked { kind, matcher_sets, range, limit, read_path, memory };
+
         let outcome = match &source.backend {
             Backend::Tenant(tenant) => {
                 Box::pin(asked.of_tenant(app, tenant, self.outage)).await.map_err(SourceError::from)
@@ -123,6 +125,7 @@ impl<'a> ViewLookup<'a> {
                 return Ok(Found { warnings: vec![warning], ..Found::default() });
             }
         };
+
         // The caller notices that its own limit was reached, but not that the source has a lower one.
         if limit.is_some_and(|limit| found.strings.len() + found.series.len() >= limit) {
             found.warnings.retain(|warning| warning.kind != WarningKind::Truncated);
@@ -157,6 +160,7 @@ impl Asked<'_> {
             let (tenant, matcher_sets) = (tenant.clone(), self.matcher_sets.clone());
             IndexRequest { tenant, matcher_sets, range, limit, memory, outage: outage.cloned() }
         };
+
         let (strings, series) = match self.kind {
             LookupKind::Names => {
                 (app.lookups.run(tenant, |memory| index.label_names(request(memory))).await?.0, Vec::new())
@@ -168,9 +172,11 @@ impl Asked<'_> {
                 (StringList::default(), app.lookups.run(tenant, |memory| index.series(request(memory))).await?.0)
             }
         };
+
         let label_bytes: usize = series.iter().map(|labels| labels.as_bytes().len()).sum();
         let structure = strings.len() * LISTED_STRING_BYTES + series.len() * OBJECT_BYTES;
         self.memory.try_grow(2 * (strings.memory_bytes() + label_bytes) + structure)?;
+
         let all: &[Matcher] = &[];
         let mut warnings = about_lookback(&scope, [(all, range.start_ms)]);
         warnings.extend(app.observe_read(&scope, Reader::Lookup, &self.matcher_sets));

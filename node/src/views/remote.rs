@@ -99,6 +99,7 @@ impl RemoteSource for HttpSource {
             params.push(("time", seconds(grid.start_ms)));
             "query"
         };
+
         Box::pin(async move {
             let charge = move |bytes: usize| memory.try_grow(bytes);
             let path = vec![endpoint.to_owned()];
@@ -134,6 +135,7 @@ impl HttpSource {
             let share = call.ends.saturating_duration_since(Instant::now()) / (urls.len() - tried) as u32;
             let limit = self.config.timeout.min(share);
             let attempt = timeout(limit, Box::pin(self.attempt(&urls[at], call, limit, decode))).await;
+
             let (counter, problem) = match attempt {
                 Ok(Err(SourceError::Unavailable(problem))) => (&self.metrics.failed, problem),
                 Err(_) => {
@@ -146,9 +148,11 @@ impl HttpSource {
                     return outcome;
                 }
             };
+
             counter.inc();
             problems.push(redact::urls_in(&problem).into_owned());
         }
+
         let problem = problems.join("; ");
         self.note_failure(problem.clone());
         Err(SourceError::Unavailable(problem))
@@ -175,15 +179,18 @@ impl HttpSource {
         let client = self.client()?;
         let mut headers = self.headers(call);
         let (url, form) = encode(base, self.config.kind(), call, limit);
+
         if let Some(cloud) = &client.cloud {
             let authorized = cloud.authorize(&call.method, url.expose(), &mut headers, &form).await;
             authorized.map_err(|error| SourceError::Unavailable(error.to_string()))?;
         }
+
         let sent = client.http.send(call.method.clone(), url.expose(), &headers, form).await;
         let mut received = sent.map_err(|error| SourceError::Unavailable(error.problem))?;
         if let (Some(cloud), 401 | 403) = (&client.cloud, received.status().as_u16()) {
             cloud.forget().await;
         }
+
         let encoding = Encoding::from_header(received.headers().get(CONTENT_ENCODING).and_then(|it| it.to_str().ok()));
         let mut collector = BodyCollector::new(encoding, BODY_LIMITS, Vec::new());
         while let Some(piece) = received.chunk().await.map_err(|it| SourceError::Unavailable(body_problem(&it)))? {
@@ -198,9 +205,11 @@ impl HttpSource {
                 }
             }
         }
+
         let body = collector.finish().map_err(corrupt)?;
         let (structure, body) = off_thread(move || (structure_bytes(&body), body)).await;
         (call.charge)(structure).map_err(SourceError::Memory)?;
+
         let status = received.status().as_u16();
         let secrets = SentSecrets::from_response(&received);
         off_thread(move || match status {
@@ -248,6 +257,7 @@ fn encode(base: &RedactedUrl, kind: SourceKind, call: &Call<'_>, limit: Duration
     if is_form {
         with_params.set_query(None);
     }
+
     let common = [
         // Thanos and VictoriaMetrics would otherwise leave out their own stores that are down.
         ("partial_response", "false".to_owned()),
@@ -259,6 +269,7 @@ fn encode(base: &RedactedUrl, kind: SourceKind, call: &Call<'_>, limit: Duration
             with_params.query_pairs_mut().append_pair(name, value);
         }
     }
+
     if is_form {
         (RedactedUrl::from(url), Bytes::from(with_params.query().unwrap_or_default().to_owned()))
     } else {

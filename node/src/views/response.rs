@@ -152,6 +152,7 @@ fn series_of(element: Element) -> Result<Series, String> {
     let labels = element.metric.0;
     let floats = element.value.into_iter().chain(element.values.unwrap_or_default());
     let samples = floats.map(|(at, value)| Sample { ts: ms(at), value: value.0 }).collect();
+
     let mut histograms = Vec::new();
     for (at, histogram) in element.histogram.into_iter().chain(element.histograms.unwrap_or_default()) {
         let decoded = match histogram {
@@ -161,6 +162,7 @@ fn series_of(element: Element) -> Result<Series, String> {
             }
             _ => None,
         };
+
         let Some(histogram) = decoded else {
             return Err(format!(
                 "it returns {labels} as a native histogram whose buckets do not show an exponential schema: \

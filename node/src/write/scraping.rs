@@ -143,6 +143,7 @@ impl Scraping {
         let metrics = DiscoveryMetrics::new(registry)?;
         let discovery_options = discovery_options(client.clone(), metrics);
         let discovery = Discovery::start(discovery_options.clone());
+
         let options = ScrapeOptions {
             context: client,
             sink,
@@ -158,6 +159,7 @@ impl Scraping {
             bodies_bytes_max: context.bodies_bytes_max,
             query_memory: context.query_memory,
         };
+
         let manager = ScrapeManager::start(options.clone(), discovery.targets());
         Ok(Self { options: discovery_options, discovery, manager, scrape_options: options, _threads: context.threads })
     }

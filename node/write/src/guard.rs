@@ -111,6 +111,7 @@ impl MemoryGuard {
             rounds: watch::Sender::default(),
             metrics,
         };
+
         guard.measure(Vec::new());
         Ok(Arc::new(guard))
     }
@@ -214,11 +215,13 @@ impl MemoryGuard {
         plan.refusing_since_ms = scope.map(|_| previous.refusing_since_ms.unwrap_or_else(|| self.clock.now_ms()));
         self.metrics.usage_ratio.set(ratio);
         self.local.cluster.set_refuses_new_series(scope.is_some());
+
         if scope != previous.widest_scope() || !plan.suspects().eq(previous.suspects()) {
             self.metrics.offenders.reset();
             for Offender { tenant, metric, label } in plan.suspects() {
                 self.metrics.offenders.with_label_values(&[tenant, metric, label]).set(1);
             }
+
             let causes = plan.suspects().map(|cause| format!("{cause} of tenant {}", cause.tenant));
             let causes: Vec<_> = causes.chain(plan.is_stalled.then(|| plan::STALLED.to_owned())).collect();
             match scope {
@@ -231,6 +234,7 @@ impl MemoryGuard {
                 None => info!(ratio, "accepting all new series again"),
             }
         }
+
         self.plan.send_replace(Arc::new(plan));
     }
 }
@@ -255,12 +259,14 @@ impl State {
         if is_sweep_due {
             self.swept_at = now;
         }
+
         let previous = std::mem::take(&mut self.ending);
         for (id, store) in stores {
             store.set_clock(now);
             if is_sweep_due {
                 store.sweep(self.hold.held_for(now));
             }
+
             if is_short {
                 let found = store.ending_bytes().map(|bytes| Ending {
                     ended_bytes: bytes.ended,
@@ -281,11 +287,13 @@ impl State {
                 self.offenders.remove_growth(tenant.as_str(), metric, bytes);
             }
         }
+
         if self.hold.is_holding() {
             // Just below the first threshold, refusals neither begin nor end.
             load.used_bytes = load.used_bytes.min((load.limit_bytes as f64 * (METRICS_FROM - 0.01)) as u64);
         }
         self.offenders.decide(load, now);
+
         // The largest partition is the most likely to have many series of an offender.
         let mut by_size: Vec<&Partition> = stores.iter().map(|(_, store)| &**store).collect();
         by_size.sort_by_cached_key(|store| std::cmp::Reverse(store.charged_bytes()));
@@ -293,6 +301,7 @@ impl State {
             let tenant = TenantId::new(tenant).ok()?;
             by_size.iter().find_map(|store| store.most_varied_label(&tenant, metric))
         });
+
         self.offenders.find_largest(load, || {
             let LargestMetric { tenant, metric, label } = by_size.first()?.largest_metric()?;
             Some(Offender { tenant: tenant.as_str().to_owned(), metric, label })

@@ -187,6 +187,7 @@ impl WriteRouter {
             max_timestamp_ms: self.clock.now_ms() + FUTURE_TOLERANCE.as_millis() as i64,
             series_max: self.limits.load().of(&batch.tenant).saturating_mul(self.copies(routing)),
         };
+
         let has_version_7_rules = self.cluster.supports(Feature::LateSamples);
         let has_ids = !batch.delta_ids.known.is_empty() || !batch.delta_ids.fresh.is_empty();
         let has_delta_ids = has_ids && self.cluster.supports(Feature::DeltaIds);
@@ -194,6 +195,7 @@ impl WriteRouter {
         let allows_decimals = self.cluster.supports(Feature::DecimalValues);
         let (mut time, start_timestamps) = (self.time_for(batch), self.start_timestamps);
         time.settled_ms = time.settled_ms.min(self.backlog_from_ms(batch, routing).unwrap_or(TimestampMs::MAX));
+
         RecordRules {
             limits,
             time,
@@ -230,6 +232,7 @@ impl WriteRouter {
         if batch.in_order_only {
             self.send_moved_markers(&batch, route).await?;
         }
+
         let batch = route.routing.without_old_handles(batch);
         self.fix_reference_times(&batch, &route.routing).await?;
         match (&batch.scrape_markers, self.guard.as_deref().filter(|_| !batch.fresh.is_empty())) {
@@ -237,11 +240,13 @@ impl WriteRouter {
             (None, Some(guard)) => self.append_guarded(guard, &batch, route, &mut outcome).await?,
             (None, None) => drop(self.propose(&batch, route, Selection::default(), &mut outcome).await?),
         }
+
         // Deltas cannot be late.
         if route.routing.has_changed_layout() && !(outcome.rejected.is_empty() || batch.in_order_only || batch.is_delta)
         {
             Box::pin(self.store_sealed_backlog(&batch, route, &mut outcome)).await?;
         }
+
         route.routing.stamp(&batch, &mut outcome.handles);
         // These samples are counted with the batch that follows.
         if batch.creates_series_only || (batch.scrape_markers.is_some() && !outcome.unknown_handles.is_empty()) {
@@ -269,6 +274,7 @@ impl WriteRouter {
         if eras.is_empty() {
             return self.propose_together(batch, route, selection, outcome).await;
         }
+
         let mut delayed = Vec::new();
         for times in eras {
             let selection = Selection { times: Some(times), ..selection.clone() };
@@ -291,6 +297,7 @@ impl WriteRouter {
         {
             rules.limits.max_timestamp_ms = rules.limits.max_timestamp_ms.min(route.routing.span_end_ms(ts));
         }
+
         let selected = Arc::clone(&selection);
         let partitions =
             scan_batch(batch, &route.routing, move |batch, routing| split(batch, &selected, rules, routing)).await?;
@@ -305,6 +312,7 @@ impl WriteRouter {
             for PartResponse { partition, positions, response } in responses? {
                 let from = outcome.rejected.len();
                 merge(outcome, partition, &positions, &response)?;
+
                 let held_back = match selection.ceiling(partition) {
                     Some(Ceiling::Series(_)) => RejectReason::SeriesLimit,
                     _ => RejectReason::MemoryLimit,
@@ -316,6 +324,7 @@ impl WriteRouter {
                 }));
             }
         }
+
         Ok(delayed)
     }
 
@@ -361,6 +370,7 @@ impl WriteRouter {
             let response = self.send_command(partition, command, route, linger, outbox).await?;
             Ok(PartResponse { partition, positions, response })
         };
+
         // A part that stopped for tokio's budget before it was queued could be passed by the next.
         tokio::task::unconstrained(stream::iter(parts).map(propose).buffered(PARTS_OUTSTANDING_MAX).try_collect()).await
     }
@@ -434,6 +444,7 @@ impl Sink for WriteRouter {
                 "nodes of an older release cannot accumulate delta samples: upgrade all nodes".into(),
             ));
         }
+
         let mut route = self.route(&batch.tenant).await?;
         let mut deadline = None;
         loop {
@@ -445,6 +456,7 @@ impl Sink for WriteRouter {
             if route.refusal().is_none() || Instant::now() >= *deadline.get_or_insert(Instant::now() + REROUTE_MAX) {
                 return appended;
             }
+
             // The parts that passed before a fence was raised are then reported as duplicates.
             route = Box::pin(self.reroute(&batch.tenant, &route)).await?;
         }
@@ -476,6 +488,7 @@ fn merge(
     if *response == dropped_tenants::REFUSED {
         return Err(tenant_deleted());
     }
+
     let response = AppendResponse::decode(response)
         .map_err(|error| unavailable(format!("partition {partition} returned an invalid append response: {error}")))?;
     if response.deferred > 0 {
@@ -484,6 +497,7 @@ fn merge(
             retry_after: RETRY_AFTER,
         });
     }
+
     for (&position, series) in fresh.iter().zip(&response.fresh) {
         outcome.handles[position] = series.map(|series| handle(PartitionId(partition as u16), series));
     }

@@ -87,6 +87,7 @@ impl Ledger {
         let grants = self.grants.get(tenant).into_iter().flatten();
         grants.filter(|grant| !grant.ended_before(usage.counted_at)).for_each(|grant| uncounted.add(&grant.counts));
         let at_best = if now.saturating_sub(usage.counted_at) > COUNT_AGE_MAX { Verdict::Wait } else { Verdict::Admit };
+
         let mut verdicts = Vec::new();
         for metric in series {
             let Usage { limits, counts, .. } = usage;
@@ -94,6 +95,7 @@ impl Ledger {
             let in_flight = uncounted.of(metric) + admitted.of(metric);
             let of_metric = usage.judge(limits.series_per_metric, counts.metrics.get(metric).copied(), in_flight);
             let verdict = at_best.max(of_tenant).max(of_metric);
+
             if verdict == Verdict::Admit {
                 admitted.series += 1;
                 if limits.series_per_metric.is_some() {
@@ -102,6 +104,7 @@ impl Ledger {
             }
             verdicts.push(verdict);
         }
+
         (verdicts, admitted)
     }
 

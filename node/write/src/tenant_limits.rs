@@ -208,6 +208,7 @@ impl TenantLimits {
 pub fn check(text: &str, protocol: u32) -> Result<(), String> {
     let limits = Limits::read(text, None)?;
     limits.series().tenants.keys().try_for_each(|tenant| tenant_ids::check(tenant, protocol))?;
+
     if limits.limits_rule_alerts() && !Feature::AlertMemory.is_in(protocol) {
         return Err(
             "nodes of an older release do not know ruler_max_alerts_size_bytes: upgrade all nodes first".to_owned()
@@ -224,6 +225,7 @@ pub fn check(text: &str, protocol: u32) -> Result<(), String> {
     if limits.has_mimir_settings() && !Feature::MimirSettings.is_in(protocol) {
         return Err("it has keys that nodes of an older release do not know: upgrade all nodes first".to_owned());
     }
+
     Ok(())
 }
 

@@ -103,10 +103,12 @@ impl UsageSource {
                 merged.entry(tenant).or_default().rule_rate += rate;
             }
         }
+
         let missing = self.local.partitions().count().saturating_sub(partitions.len());
         if missing > 0 {
             warnings.push(format!("no leader has reported for {missing} of the partitions, so series are missing"));
         }
+
         for (tenant, counts) in partitions.into_values().flatten() {
             merged.entry(tenant).or_default().counts.add(&counts);
         }

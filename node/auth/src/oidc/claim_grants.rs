@@ -84,12 +84,14 @@ impl ClaimGrants {
         let held: BTreeSet<(&str, &str)> = trusted
             .flat_map(|name| values_or_keys(claims, name).into_iter().map(move |value| (name.as_str(), value)))
             .collect();
+
         let (mut granted, mut used) = (Granted::default(), BTreeSet::new());
         for rule in &self.rules {
             let required = || rule.required.iter().map(|(name, value)| (name.as_str(), value.as_str()));
             if !required().all(|pair| held.contains(&pair)) {
                 continue;
             }
+
             let captured =
                 rule.capture.iter().flat_map(|it| held.iter().filter_map(move |pair| Some((*pair, it.tenant(*pair)?))));
             let (pairs, tenants): (Vec<_>, Vec<_>) = captured.unzip();
@@ -98,6 +100,7 @@ impl ClaimGrants {
                 rule.grants.iter().for_each(|grant| granted.add(grant, &tenants));
             }
         }
+
         for name in &self.names {
             granted.notes.extend(note_on_unused(claims, name, "grant", |value| used.contains(&(name.as_str(), value))));
         }
@@ -113,6 +116,7 @@ impl Rule {
         if claims.is_empty() || claims.values().any(String::is_empty) || entries.is_empty() {
             return Err("it needs claims, each with a value, and grants".to_owned());
         }
+
         let placeholders: usize = claims.values().map(|value| value.matches(PLACEHOLDER).count()).sum();
         let (patterns, required): (Vec<_>, Vec<_>) =
             claims.into_iter().partition(|(_, value)| value.contains(PLACEHOLDER));
@@ -120,6 +124,7 @@ impl Rule {
             let (prefix, suffix) = pattern.split_once(PLACEHOLDER)?;
             Some(Capture { claim, prefix: prefix.to_owned(), suffix: suffix.to_owned() })
         });
+
         let mut grants = Vec::new();
         for mut entry in entries {
             let matchers = entry.parse_matchers()?;
@@ -128,6 +133,7 @@ impl Rule {
                 let with_matchers = |grant| RuleGrant { grant, is_captured, matchers: matchers.clone() };
                 entry.expand().map(|expanded| grants.extend(expanded.into_iter().map(with_matchers)))
             };
+
             if has_placeholder {
                 // The roles are validated as those of any other tenant.
                 add(
@@ -140,6 +146,7 @@ impl Rule {
                 add(&entry, false)?;
             }
         }
+
         if placeholders != usize::from(grants.iter().any(|grant| grant.is_captured)) {
             return Err(format!("if {PLACEHOLDER} is used, it must be in claims once, and in the tenants of a grant"));
         }
@@ -173,6 +180,7 @@ impl<'a> Granted<'a> {
         let reads_all_of =
             |tenant: &Option<TenantId>| whole.contains(&Grant { role: Role::Read, tenant: tenant.clone() });
         let of_all_tenants = selectors.get(&None).map(Vec::as_slice).unwrap_or_default();
+
         let (mut restricted, mut has_conflict) = (BTreeMap::new(), false);
         for (tenant, own) in selectors.iter().filter(|(tenant, _)| !reads_all_of(tenant) && !reads_all_of(&None)) {
             if let Some(matchers) = union(&[own.as_slice(), of_all_tenants].concat()) {
@@ -183,6 +191,7 @@ impl<'a> Granted<'a> {
                 has_conflict = true;
             }
         }
+
         if has_conflict {
             // The selector of all tenants would otherwise apply alone in the tenant with the conflict.
             restricted.remove(&None);

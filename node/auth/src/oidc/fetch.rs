@@ -48,11 +48,13 @@ impl KeySource {
         if issuer.is_empty() {
             return Err("issuer is required".to_owned());
         }
+
         let discovery = format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/'));
         let location = match jwks_url {
             Some(url) => Location::KeySet(secure_url("jwks_url", url)?),
             None => Location::Discovery(secure_url("issuer", &discovery)?),
         };
+
         // A redirect could lead to a server without TLS.
         let mut http = HttpClientConfig { follow_redirects: false, ..HttpClientConfig::default() };
         http.tls_config.ca_file = ca_file;
@@ -62,6 +64,7 @@ impl KeySource {
             credentials_file: bearer_token_file,
             ..Authorization::default()
         });
+
         Ok(Self { issuer, location, http })
     }
 }

@@ -53,9 +53,11 @@ impl KeyCache {
             let age = fetcher.monotonic().saturating_sub(cached.fetched_at);
             (age < age_max && cached.keys.contains(key_id)).then(|| Arc::clone(&cached.keys))
         };
+
         if let Some(keys) = younger_than(REFRESH_AFTER) {
             return Ok(keys);
         }
+
         // A provider that is known to be down does not delay the requests whose key is cached.
         if let Some(keys) = younger_than(KEYS_AGE_MAX).filter(|_| self.cached.load().is_failing) {
             if let Ok(next_fetch) = Arc::clone(&self.next_fetch).try_lock_owned() {
@@ -63,11 +65,13 @@ impl KeyCache {
             }
             return Ok(keys);
         }
+
         let next_fetch = Arc::clone(&self.next_fetch).lock_owned().await;
         let has_fetched = match self.fetch_if_due(next_fetch, fetcher) {
             Some(fetch) => fetch.await.unwrap_or(false),
             None => false,
         };
+
         let unknown = Refusal::InvalidJwt("its issuer does not publish its signing key");
         younger_than(KEYS_AGE_MAX).ok_or(if has_fetched { unknown } else { Refusal::NoSigningKey })
     }
@@ -81,6 +85,7 @@ impl KeyCache {
         if fetcher.monotonic() < *next_fetch {
             return None;
         }
+
         let (cache, fetcher) = (Arc::clone(self), fetcher.clone());
         Some(tokio::spawn(async move {
             let fetched = fetcher.fetch(&cache.source).await;

@@ -11,10 +11,12 @@ pub(super) fn union(selectors: &[&[Matcher]]) -> Option<Vec<Matcher>> {
     let mut shared: Vec<Matcher> = selectors.first()?.iter().filter(is_shared).cloned().collect();
     let rests: Vec<Vec<&Matcher>> =
         selectors.iter().map(|selector| selector.iter().filter(|it| !shared.contains(it)).collect()).collect();
+
     // A selector with nothing but the shared matchers includes all others.
     if rests.iter().any(Vec::is_empty) {
         return Some(shared);
     }
+
     let name = &rests[0][0].name;
     let pattern = |rest: &Vec<&Matcher>| match rest[..] {
         [only] if only.name == *name && only.op == MatchOp::Equal => {
@@ -26,6 +28,7 @@ pub(super) fn union(selectors: &[&[Matcher]]) -> Option<Vec<Matcher>> {
         }
         _ => None,
     };
+
     let patterns: BTreeSet<String> = rests.iter().map(pattern).collect::<Option<_>>()?;
     shared.push(Matcher::new(MatchOp::Regex, name, Vec::from_iter(patterns).join("|")).ok()?);
     Some(shared)

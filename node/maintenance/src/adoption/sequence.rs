@@ -31,6 +31,7 @@ impl Adopter {
     pub(crate) async fn take_in(&self, eras: Arc<[Era]>, mut occasion: Occasion<'_>) -> Result<usize, RestoreError> {
         restore_eras(&self.cluster, eras).await?;
         self.create_partitions().await?;
+
         let mut outdated = Vec::new();
         if let Occasion::CatchUp { may_skip } = occasion {
             outdated = self.confirm(self.find_outdated().await?).await?;
@@ -39,8 +40,10 @@ impl Adopter {
             }
             info!(manifests = outdated.len(), "taking over data that is newer in the object store than on disk");
         }
+
         SavedState::restore_layouts(&self.bucket, self.cluster.meta()).await?;
         self.apply_deletions().await?;
+
         // One at a time, so that only one partition is in memory twice.
         for partition in self.partitions() {
             self.check_occasion(&occasion).await?;
@@ -50,6 +53,7 @@ impl Adopter {
             }
             replayed?;
         }
+
         // The manifests come last, so that a cluster which crashes before it has all deletions is still seen as outdated.
         self.check_occasion(&occasion).await?;
         match occasion {

@@ -20,12 +20,14 @@ impl Eras {
         let Some(series_min) = self.spread_target_series else { return };
         let interval = Duration::from_millis((self.block_ms / CHECKS_PER_BLOCK) as u64).max(CHECK_INTERVAL_MIN);
         let mut is_failing = false;
+
         loop {
             tokio::time::sleep(interval).await;
             let changes = self.find_huge_targets(series_min).await;
             if changes.is_empty() {
                 continue;
             }
+
             let request = EraRequest { changes, from_ms: None, force: false };
             let requested = self.request(&request).await;
             match &requested {

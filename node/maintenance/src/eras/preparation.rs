@@ -75,6 +75,7 @@ impl Eras {
                 }
                 continue;
             };
+
             let advanced = self.advance(&topology, next, &mut fenced).await;
             cluster.set_era_obstacle(advanced.as_ref().err().map(|error| with_causes(error)));
             let Err(error) = advanced else { continue };
@@ -82,6 +83,7 @@ impl Eras {
             if std::mem::replace(&mut last_error, error.clone()) != error {
                 warn!(error, "cannot prepare the change of the partitions yet, retrying");
             }
+
             // Partitions may be fenced at a start that has passed. A failure here is noticed in the next round.
             if self.is_near(next) || if topology.is_voiding() { is_blocked } else { next.is_exact } {
                 drop(self.postpone(&topology).await);
@@ -96,6 +98,7 @@ impl Eras {
         if !next.is_exact && self.is_near(next) {
             return Ok(self.postpone(topology).await?);
         }
+
         let end = EraEnd { era: topology.eras.len() as u64, at_ms: from_ms };
         if topology.has_placeholder() {
             // It moves no series, and so needs no fences. Those of its predecessor must still follow a postponement.
@@ -113,15 +116,18 @@ impl Eras {
             if !is_replicated {
                 return Ok(self.local.cluster.restart_unused_partitions(topology).await?);
             }
+
             let limit = if self.is_near(next) { STEP_TIMEOUT } else { MANIFESTS_TIMEOUT.min(self.time_left(next)) };
             timeout(limit, self.check_files(from_ms)).await.map_err(|_| PreparationError::ManifestsTimeout)??;
         }
+
         let (meta, mut backed_up) = (self.local.cluster.meta(), self.backed_up.clone());
         meta.change_eras(EraChange::Fence { number, from_ms, restarts }).await?;
         let saved = backed_up.wait_for(|saved| saved.as_ref().is_some_and(|it| it.is_fenced && it.era == next.era));
         if !timeout(STEP_TIMEOUT, saved).await.is_ok_and(|saved| saved.is_ok()) {
             return Err(PreparationError::Backup);
         }
+
         meta.change_eras(EraChange::Activate { number, from_ms }).await?;
         info!(era = number, from_ms, partitions = next.era.partitions, "the change of the partitions is scheduled");
         Ok(())

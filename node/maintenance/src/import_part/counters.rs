@@ -40,16 +40,19 @@ pub(super) fn courses(chunk: &AggregateChunk) -> Vec<Course> {
     let mut corrected = before;
     let mut courses = Vec::with_capacity(chunk.windows.len());
     let certain = certain_last_values(chunk);
+
     for (at, window) in chunk.windows.iter().enumerate() {
         let error = window.counter.abs() * ROUNDING;
         let increase = window.counter - corrected;
         let rises_to = |last: f64| before <= window.min && (before + increase - last).abs() <= error;
+
         let last = match certain[at] {
             Some(last) => last,
             None if rises_to(window.max) || !increase.is_finite() => window.max,
             None => last_after_reset(before, increase, window, chunk.windows.get(at + 1)),
         };
         let last = last.min(window.max).max(window.min);
+
         let peak = before + increase - last;
         let reset = if peak > error && peak >= before - error {
             // A reset before the window shows by itself. A query may already have seen it in another replica.
@@ -62,6 +65,7 @@ pub(super) fn courses(chunk: &AggregateChunk) -> Vec<Course> {
             // Without a corrected value, only the extremes can show a reset.
             (window.min < before).then_some(Reset { peak: None, low: window.min })
         };
+
         courses.push(Course { reset, last });
         before = last;
         corrected = window.counter;

@@ -25,6 +25,7 @@ pub(super) fn read<'a>(
             is_behind_gap = !is_taken;
         })?;
     }
+
     order(&mut out.ts, &mut out.values, &mut out.start_ts);
     if order(&mut out.histogram_ts, &mut out.histograms, &mut out.histogram_start_ts) {
         out.histograms.iter_mut().for_each(|histogram| forget_before(&mut Arc::make_mut(histogram).counter_reset_hint));
@@ -39,6 +40,7 @@ fn push(out: &mut SampleColumns, sample: ChunkSample, is_behind_gap: bool) {
             start_timestamps.push(sample.start_ms);
         }
     };
+
     match sample.value {
         Value::Float(value) => {
             put_start(&mut out.start_ts, out.ts.len());

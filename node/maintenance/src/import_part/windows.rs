@@ -123,6 +123,7 @@ impl Row {
         let Selected { window, course, first } = selected;
         let bounds = [self.samples.ts.last().map(|ts| ts + 1), first.map(|first| first.ts)];
         let mut from_ms = bounds.into_iter().flatten().fold(start_ms, TimestampMs::max).min(window.ts);
+
         let mean = mean(window);
         let mut rest = *window;
         for Sample { ts, value } in self.kept_apart(selected, from_ms) {
@@ -136,6 +137,7 @@ impl Row {
                 from_ms = ts + 1;
             }
         }
+
         // The samples are taken to be evenly spaced.
         let width_ms = window.ts - from_ms + 1;
         let duration_ms = width_ms * i64::from(rest.count - 1) / i64::from(rest.count);
@@ -149,11 +151,13 @@ impl Row {
         if !self.is_counter {
             return Vec::from_iter(before.is_none().then(|| at_start(mean(window))));
         }
+
         // Only the first sample of a chunk shows a reset since the previous chunk.
         let first = first.map(|first| first.value);
         let opening = first.or(course.reset.is_none().then_some(window.min));
         let opening = opening.filter(|opening| before.is_none_or(|before| opening < before));
         let mut kept = Vec::from_iter(opening.map(at_start));
+
         if let Some(Reset { peak, low }) = course.reset {
             let starts_row = before.is_none() && kept.is_empty();
             // A peak lasts one millisecond, so that graphs do not show the sum of several.

@@ -34,6 +34,7 @@ impl NewestPointers {
             pointers
                 .insert((PartitionId(partition), tenant), manifest_pointers::read(pointer.version, &pointer.object)?);
         }
+
         let deletions = deletion_markers::read(bucket).await?;
         let mut outdated = Vec::new();
         let mut newest_term = 0;
@@ -46,12 +47,14 @@ impl NewestPointers {
                 outdated.push(key);
                 continue;
             }
+
             // The pointer to a lost manifest makes the recovered cluster report the loss.
             let catalog = Catalog::new(partition, bucket.clone(), Arc::new(MemoryPointers::default()), NEVER_DELETE_MS);
             let published = catalog.recover_pointer(&tenant).await?;
             let newer = published.filter(|published| own.is_none_or(|own| own.version < published.version));
             pointers.extend(newer.map(|pointer| (key, pointer)));
         }
+
         pointers.retain(|(_, tenant), pointer| pointer.version > deletions.version_floor(tenant.as_str()));
         let terms = pointers.values().filter_map(ManifestPointer::writer).map(|writer| writer.term);
         Ok(Self { newest_term: terms.fold(newest_term, u64::max), pointers, outdated })

@@ -22,6 +22,7 @@ pub(super) async fn check(
         if bucket.read_claim().await?.is_none() && stored_tenants(bucket).await?.is_empty() {
             return Err(RestoreError::Empty);
         }
+
         // The counts below would be misleading for a cluster that had grown.
         let mut holes = Box::pin(check_receipts(bucket)).await?.holes;
         holes.retain(|hole| hole.kind == HoleKind::State && !config.accepts_loss);
@@ -31,12 +32,14 @@ pub(super) async fn check(
         check_partitions(partitions, &possible_partition_counts(bucket, PARTITIONS_MAX).await?)?;
         return Ok((SavedState::unknown(), keys));
     };
+
     // Without a claim, only the backup says whose store this is.
     if let (None, Some(wanted)) = (bucket.read_claim().await?, &config.restore_from)
         && *wanted != saved.cluster
     {
         return Err(RestoreError::OtherCluster { wanted: wanted.clone(), found: saved.cluster });
     }
+
     check_partitions(partitions, &[saved.partitions])?;
     if !saved.retention_flags.is_empty() && retention_flags(config).is_empty() {
         return Err(RestoreError::Retention { flags: saved.retention_flags });
@@ -45,6 +48,7 @@ pub(super) async fn check(
     if let Some(document) = saved.undecryptable(&keys).filter(|_| config.state_key_file.is_none() || !keys.is_empty()) {
         return Err(RestoreError::MissingKey { document });
     }
+
     Ok((saved.awaiting_missing_documents(&keys), keys))
 }
 

@@ -126,12 +126,14 @@ impl RetentionCoordinator {
             }
             Ok(self.advance(record, facts))
         };
+
         // The local replica shows whether there is anything to do, so an idle cluster sends no request.
         let (documents, known) = (self.local.cluster.meta().documents().latest(), self.retention.record());
         let mut record = known.clone();
         if !is_first && advance(&mut record, &self.facts(&documents))?.is_none() && record == known {
             return Ok(());
         }
+
         let question = self.update(advance).await?;
         self.retention.set_synced();
         match question {
@@ -178,11 +180,13 @@ impl RetentionCoordinator {
             let documents = meta.read_documents().await?;
             let known = Record::read(&documents, &self.local.cluster.cluster().id);
             let known = known.map_err(RetentionError::InvalidRecord)?;
+
             let (mut record, facts) = (known.clone(), self.facts(&documents));
             let outcome = change(&mut record, &facts)?;
             if record == known {
                 return Ok(outcome);
             }
+
             let version = documents.get(RETENTION_RECORD_DOCUMENT).map_or(0, |document| document.current().version);
             attempts += 1;
             match meta.put_document(RETENTION_RECORD_DOCUMENT, version, record.encode(), facts.now_ms).await {

@@ -114,6 +114,7 @@ impl Measurement<'_> {
         if !sees_all && is_first_decision {
             self.horizon = Horizon::Now;
         }
+
         let mut impact = Impact::default();
         // The heads come first, so that a block that is sealed meanwhile is seen at least once.
         self.add_heads(sees_all, &mut impact);
@@ -122,6 +123,7 @@ impl Measurement<'_> {
                 self.add_files(&tenant, &mut impact).await?;
             }
         }
+
         let (kept_bytes, wanted_bytes) = (self.kept.rule().bytes, self.wanted.rule().bytes);
         if let Some(bytes_max) = wanted_bytes.filter(|_| wanted_bytes != kept_bytes) {
             let sizes = file_sizes::collect(self.local, Some(&self.local.locator.liveness)).await?;
@@ -158,12 +160,14 @@ impl Measurement<'_> {
             let late = store.due_late_heads(newest_ms, 0).into_iter().filter(|_| is_change);
             oldest.extend(late.map(|(tenant, _)| (tenant, TimestampMs::MIN)));
         }
+
         if is_change && !sees_all {
             // The heads on other nodes may have samples of any tenant and any age.
             let named = self.kept.rules.iter().chain(&self.wanted.rules).flat_map(|rules| rules.tenants());
             let mut tenants = named.cloned().chain([TenantId::anonymous()]).chain(oldest.iter().map(|it| it.0.clone()));
             impact.has_unsealed = tenants.any(|tenant| self.differs_in_raw(&tenant));
         }
+
         for (tenant, min_ts) in oldest.into_iter().filter(|(tenant, _)| self.differs_in_raw(tenant)) {
             let rules = self.wanted.of_tenant(&tenant);
             // It is not known which rules match in a head. Under unchanged settings, only a certain loss counts.
@@ -185,9 +189,11 @@ impl Measurement<'_> {
             }
         };
         let times: Vec<TimestampMs> = self.horizon_ms().into_iter().chain(sample_ms).collect();
+
         let (catalogs, bytes_before, mut stored_bytes) = (self.local.all_catalogs(), impact.bytes, 0);
         for (catalog, manifest) in catalogs.iter().zip(Catalog::current_of(&catalogs, tenant).await?) {
             stored_bytes += manifest.bytes();
+
             let mut lost = BTreeMap::<String, Usage>::new();
             for &newest_ms in &times {
                 let wanted = self.expired(&self.wanted, catalog, tenant, &manifest, newest_ms).await?;
@@ -201,6 +207,7 @@ impl Measurement<'_> {
                     }
                 }
             }
+
             for file in manifest.all_files() {
                 if let Some(usage) = lost.get(&file.key) {
                     impact.bytes += usage.bytes;
@@ -210,6 +217,7 @@ impl Measurement<'_> {
                 }
             }
         }
+
         impact.is_large |= impact.bytes - bytes_before > stored_bytes / 2;
         Ok(())
     }
@@ -235,6 +243,7 @@ impl Measurement<'_> {
             downsampled_ms: policy.downsampled_ms(),
             downsamples: policy.needs_downsampling(),
         };
+
         Ok(SeriesExpiry::expired(&context, tenant, manifest, &cutoff).await?)
     }
 }

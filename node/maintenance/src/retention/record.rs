@@ -132,11 +132,13 @@ impl Record {
         if !facts.is_clock_disputed {
             self.forget_times_after(facts.now_ms + facts.notice_ms);
         }
+
         let wanted = self.wanted(&facts.rules)?;
         if facts.is_suspended {
             self.mark_restored();
             return None;
         }
+
         if self.acts_as_prometheus(facts) && self.in_force.as_ref().is_none_or(|it| it.limits != wanted.limits) {
             let rules = self.in_force.take().map_or_else(|| [RulesDigest::of("")].into(), |old| old.rules);
             (self.in_force, self.approved_until_ms) = (Some(Policy { limits: wanted.limits, rules }), 0);
@@ -144,10 +146,12 @@ impl Record {
         if let Some(in_force) = &mut self.in_force {
             in_force.widen(&wanted);
         }
+
         if self.in_force.as_ref() == Some(&wanted) && !self.is_restored && self.held_back(facts.now_ms).is_none() {
             self.announced = None;
             return None;
         }
+
         self.announced.take_if(|announced| announced.policy != wanted);
         let is_deferred = self.deferred_ms.is_some_and(|deferred_ms| facts.now_ms < deferred_ms + IMPACT_AGE_MS_MAX);
         match &self.announced {

@@ -62,6 +62,7 @@ impl AnnouncedChange {
         let deletes = record.impact(facts.now_ms).unwrap_or_default();
         let has_unknown_members = record.undeclared(&facts.members).next().is_some();
         let due_ms = (!announced.is_cancelled && !has_unknown_members).then_some(announced.since_ms + facts.notice_ms);
+
         let choices = "run `pharos cluster retention cancel` or `pharos cluster retention confirm`";
         let next = match due_ms {
             Some(due_ms) => {
@@ -74,6 +75,7 @@ impl AnnouncedChange {
                 format!("That waits for the nodes that have not reported their retention. Upgrade them, or {choices}.")
             }
         };
+
         let description = format!("{} That would delete {}.", cause(announced, record), losses(&deletes));
         let summary = format!("{description} {next}");
         Self { id: announced.since_ms, due_ms, is_cancelled: announced.is_cancelled, deletes, description, summary }

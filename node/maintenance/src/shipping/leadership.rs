@@ -73,6 +73,7 @@ impl Leadership for RaftLeadership {
             skips_damage: true,
             protocol: self.cluster.protocol(),
         };
+
         let while_leading = |command| async move {
             // Under a later leader, the heads may lack samples because it has deleted them.
             self.check_last_entry(partition, owner)?;

@@ -58,6 +58,7 @@ impl SavedObjects {
         if others.is_none() {
             warn!("of the Kubernetes objects, only rules can be restored: the others need the API server");
         }
+
         let (mut changes, mut room) = (Vec::<ObjectChange>::new(), 0);
         let saved = self.rules.iter().chain(others.iter().flatten());
         for (key, record) in saved.filter(|(key, _)| !current.records.contains_key(*key)) {
@@ -69,10 +70,12 @@ impl SavedObjects {
                 });
                 room = OBJECT_CHANGE_BYTES_MAX;
             }
+
             room = room.saturating_sub(bytes);
             let change = changes.last_mut().expect("the first record adds one");
             change.writes.insert(Arc::clone(key), Some(Arc::clone(record)));
         }
+
         if let Some(last) = changes.last_mut() {
             last.completes = self.is_complete && others.is_some();
         }

@@ -87,6 +87,7 @@ impl SavedState {
             };
             saved.insert(name.to_owned(), SavedDocument { version: *version, at_ms: *at_ms, content, view_names });
         }
+
         Ok(Self {
             cluster: cluster.id.clone(),
             partitions: cluster.partitions,
@@ -212,6 +213,7 @@ impl SavedState {
             if current.is_some_and(|current| current.version >= saved.version || current.at_ms >= saved.at_ms) {
                 continue;
             }
+
             let text = self.text(name, keys).or_else(|| {
                 warn!(document = name, "a document cannot be restored from the object store: push it again");
                 awaiting_views(&saved.view_names)
@@ -220,10 +222,12 @@ impl SavedState {
             meta.put_document(name, current.map_or(0, |current| current.version), text, saved.at_ms).await?;
             changes += 1;
         }
+
         let writes = self.newer_silences(&*meta.read_silences().await?, now_ms);
         for batch in writes.chunks(SILENCE_WRITES_MAX) {
             meta.write_silences(batch.iter().cloned().collect(), now_ms).await?;
         }
+
         if let Some(tenants) = &self.tenant_configs {
             changes += tenants.apply(meta, keys, now_ms).await?;
         }
@@ -235,6 +239,7 @@ impl SavedState {
                 meta.change_kubernetes_objects(change).await?;
             }
         }
+
         Ok(changes + writes.len())
     }
 

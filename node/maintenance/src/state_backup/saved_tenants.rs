@@ -47,6 +47,7 @@ impl SavedTenants {
         if current.revision >= self.plain.revision {
             return Ok(0);
         }
+
         let changes = self.changes(&current, keys, now_ms);
         for (tenant, change) in &changes {
             match meta.change_tenant(tenant, change.clone(), self.plain.at_ms).await {
@@ -57,6 +58,7 @@ impl SavedTenants {
                 result => result?,
             }
         }
+
         meta.advance_tenant_revision(self.plain.revision).await?;
         Ok(changes.len())
     }

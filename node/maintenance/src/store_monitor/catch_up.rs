@@ -32,12 +32,14 @@ impl StoreMonitor {
                 Err(OpenError::Restore(error)) if error.is_temporary() => with_causes(&error),
                 Err(error) => return Err(error),
             };
+
             let waiting = Phase::CatchingUp { reason: Some(reason) };
             if phase.send_replace(waiting.clone()) != waiting {
                 warn!("{waiting}");
             }
             sleep(CHECK_INTERVAL_WHILE_FAILING).await;
         }
+
         phase.send_replace(Phase::Member);
         Ok(())
     }
@@ -48,21 +50,25 @@ impl StoreMonitor {
         cluster.meta().refresh_layouts().await?;
         let age = self.disk_age().await?;
         let old_disk = counter.as_ref().filter(|_| matches!(age, DiskAge::Old { .. }));
+
         let saved = SavedState::read(&adopter.bucket).await?;
         let topology = cluster.meta().read_topology().await?;
         // A fenced era may have become active after the backup, unless this disk is current and still prepares it.
         let is_preparing = topology.next_era.is_some() && topology.eras.len() == saved.eras.len() && old_disk.is_none();
         let eras =
             if is_preparing { saved.eras.clone() } else { saved.eras_of_lost_cluster(topology.next_era.as_ref()) };
+
         // Without ledgers, only the counter can spare a current disk the replay of all chains.
         let may_skip = age == DiskAge::Current && !cluster.supports(Feature::ChainLedger);
         Box::pin(adopter.take_in(eras, Occasion::CatchUp { may_skip })).await?;
+
         // An old disk must not serve with revoked credentials, or notify silenced alerts. This follows the deletions,
         // which would drop the configuration of a tenant that has since been created again.
         let own = &cluster.cluster().id;
         if saved.cluster == *own || supersedes(own, &saved.cluster) {
             Box::pin(saved.apply(cluster.meta(), keys, adopter.clock.settled_ms())).await?;
         }
+
         if let Some(counter) = old_disk {
             counter.advance().await?;
         }

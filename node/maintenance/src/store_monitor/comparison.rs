@@ -33,6 +33,7 @@ impl StoreMonitor {
         if !self.is_shared {
             return Ok(());
         }
+
         let comparison = async {
             if let Some(evidence) = self.find_newer().await? {
                 return Ok(Some(evidence));
@@ -45,6 +46,7 @@ impl StoreMonitor {
             }
             Ok::<_, OpenError>(None)
         };
+
         match timeout(START_DELAY_MAX, comparison).await {
             Ok(Ok(Some(evidence))) => Err(self.store_is_newer(evidence)),
             _ => Ok(()),
@@ -80,6 +82,7 @@ impl StoreMonitor {
         if circumstances() != before {
             return;
         }
+
         match found {
             Ok(Some(mismatch)) => self.report_mismatch(mismatch),
             Ok(None) => {
@@ -116,9 +119,11 @@ impl StoreMonitor {
                 self.cluster.cluster().id
             )));
         }
+
         if let Some(foreign) = local.shippers.foreign_object() {
             return Ok(Some(self.store_is_newer(foreign.to_string()).to_string()));
         }
+
         let committed = self.committed_manifests().await;
         let missing = self.find_missing(committed).await?;
         self.compare_mark().await?;

@@ -54,6 +54,7 @@ impl StoreMonitor {
             let is_stored = pointer.is_stored(self.bucket()).await?;
             Ok::<_, ObjectError>((!is_stored).then_some((subject, pointer)))
         };
+
         loop {
             let checked: Vec<_> =
                 stream::iter(suspects).map(check).buffered(Catalog::TENANTS_AT_ONCE).try_collect().await?;
@@ -61,6 +62,7 @@ impl StoreMonitor {
             if missing.is_empty() {
                 return Ok(missing);
             }
+
             // A manifest may have been replaced and deleted meanwhile. Its successor is checked then.
             suspects = self.committed_manifests().await;
             suspects.retain(|subject, _| missing.contains_key(subject));
@@ -93,6 +95,7 @@ impl StoreMonitor {
             let is_unfinished = inventory.is_some_and(|inventory| inventory.is_updating) && !accepts_loss;
             return Ok(is_unfinished.then(|| format!("the last copy to the object store has not ended. {ADVICE}")));
         }
+
         let examine = |((tenant, partition), pointer)| catalogs.get(partition).examine_missing(tenant, pointer);
         let examinations: Vec<_> = missing.into_iter().map(examine).collect();
         let missing: Vec<_> = stream::iter(examinations).buffered(Catalog::TENANTS_AT_ONCE).try_collect().await?;
@@ -100,12 +103,14 @@ impl StoreMonitor {
             state.incomplete_rounds = state.incomplete_rounds.saturating_add(1);
             state.incomplete_rounds
         });
+
         // An outdated copy may also lack the records of deletions, which another run brings along.
         let is_harmless = inventory.is_none() && missing.iter().all(MissingManifest::has_all_files);
         let is_accepted = accepts_loss && (rounds > PEER_ROUNDS_MAX || missing.iter().all(MissingManifest::is_cached));
         if !is_harmless && !is_accepted {
             return Ok(advice(&missing));
         }
+
         Inventory::remove(&self.adopter.bucket).await?;
         for manifest in missing {
             self.replace(manifest).await?;

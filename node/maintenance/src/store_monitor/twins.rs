@@ -53,6 +53,7 @@ impl StoreMonitor {
         let signal_key = format!("{DIRECTORY}/{}.twins", self.cluster.cluster().id);
         let signal = bucket.get_optional(&signal_key).await?.unwrap_or_default();
         let change = counter.find_change().await?;
+
         let is_signalled = !signal.is_empty() && previous.signal.as_ref().is_some_and(|before| *before != signal);
         previous.signal = Some(signal);
         if is_signalled || change == CounterChange::Twin {
@@ -63,6 +64,7 @@ impl StoreMonitor {
             previous.quiet_rounds = previous.quiet_rounds.saturating_add(1);
             self.note_quiet(previous.quiet_rounds);
         }
+
         let is_due = previous.advanced_at.is_none_or(|at| at.elapsed() >= COUNT_INTERVAL);
         match change {
             CounterChange::Twin => {

@@ -106,17 +106,20 @@ impl Maintenance {
         let (retention, available_bytes) = (self.retention.wanted().rule(), self.retention.available_bytes());
         let newest = NewestSamples::default();
         let summarizes = self.local.cluster.supports(Feature::FileSummaries);
+
         for (reader, owner) in self.local.led_partitions() {
             // If the tenants cannot be listed or a manifest cannot be read, sealing logs the error.
             let versions = reader.catalog().versions().await.unwrap_or_default();
             let tenants = versions.len().max(reader.partition().tenant_count());
             let shares = tenants as u64 * u64::from(self.local.cluster.partitions());
             let mut compactor = self.compactor(&reader, &retention, shares, available_bytes);
+
             for (tenant, version) in versions {
                 tokio::task::coop::consume_budget().await;
                 let Ok(manifest) = reader.catalog().listed(&tenant, version).await else { continue };
                 let overdue_until_ms = self.overdue_until_ms(&reader, &tenant, &manifest, &newest).await;
                 compactor.rule.overdue_until_ms = overdue_until_ms;
+
                 // Retention by series is always evaluated, because the manifest does not show what has expired.
                 if self.retention.enforced().of_series(&tenant).is_some()
                     || compactor.has_work(&tenant, &manifest, closed_until_ms(&reader, &tenant))
@@ -130,6 +133,7 @@ impl Maintenance {
                 }
             }
         }
+
         self.compact_all(large, self.merges_at_once).await
             + self.compact_all(small, self.merges_at_once * SMALL_MERGES_PER_MERGE).await
     }
@@ -147,16 +151,19 @@ impl Maintenance {
         let Some(keep_ms) = policy.of_tenant(tenant).shortest_ms().filter(|_| policy.needs_downsampling()) else {
             return TimestampMs::MIN;
         };
+
         let extent = reader.partition().extent(tenant);
         let Some(sample_ms) = extent.and_then(|extent| extent.max_ts.filter(|ts| *ts >= extent.dropped_until_ms))
         else {
             return TimestampMs::MAX;
         };
+
         let settled_ms = self.clock.settled_ms();
         // The lookup reads the metadata, so it is made only if a current sample would expire a file.
         if manifest.files.iter().all(|file| settled_ms.saturating_sub(file.end_ms) < keep_ms) {
             return TimestampMs::MIN;
         }
+
         let of_tenant_ms = newest.of(tenant, &self.local, &*self.clock).await;
         newest_ms(manifest, Newest { sample_ms, settled_ms }.or_later(of_tenant_ms)).saturating_sub(keep_ms)
     }
@@ -173,18 +180,21 @@ impl Maintenance {
         let Candidate { reader, tenant, shares, overdue_until_ms } = &candidate;
         // Check leadership again, because the previous merge may have outlasted it.
         let Some(owner) = self.local.owner(reader.catalog().partition()) else { return false };
+
         let (enforced, mut left_out) = (self.retention.enforced(), None);
         if enforced.of_series(tenant).is_some() {
             let in_head_ms = reader.partition().extent(tenant).and_then(|extent| extent.max_ts);
             let newest_sample_ms = in_head_ms.max(newest.of(tenant, &self.local, &*self.clock).await);
             left_out = self.expire_series(reader, tenant, &enforced, owner, newest_sample_ms).await;
         }
+
         // Files are sized for the shortest retention that may come, because a merge cannot be undone.
         let wanted = self.retention.wanted();
         let retention = RetentionRule { time_ms: wanted.of_tenant(tenant).default_ms, ..wanted.rule() };
         let mut compactor = self.compactor(reader, &retention, *shares, self.retention.available_bytes());
         compactor.retention = left_out;
         compactor.rule.overdue_until_ms = *overdue_until_ms;
+
         let has_more = match compactor.run(tenant, owner, closed_until_ms(reader, tenant)).await {
             Ok(compacted) => compacted.is_some(),
             // The failure has been logged and is retried later. The other files need not wait for a damaged one.
@@ -207,6 +217,7 @@ impl Maintenance {
         let available_bytes = available_bytes.map(|bytes| bytes / self.merges_at_once as u64);
         let needs_downsampling = self.retention.expected().needs_downsampling();
         let makes_copies = self.downsampling.makes_copies(retention.bytes.is_some()) || needs_downsampling;
+
         Compactor {
             catalog: reader.catalog().clone(),
             cache: self.local.cache.clone(),
@@ -256,6 +267,7 @@ impl Maintenance {
         };
         let newest =
             Newest { sample_ms: newest_sample_ms.unwrap_or(TimestampMs::MIN), settled_ms: self.clock.settled_ms() };
+
         let expired = async {
             let newest_ms = newest_ms(&*catalog.current(tenant).await?, newest);
             let cutoff = SeriesCutoff {
@@ -266,6 +278,7 @@ impl Maintenance {
             };
             Ok::<_, CommitError>((self.expiry.run(&context, tenant, owner, &cutoff).await?, cutoff))
         };
+
         match expired.await {
             Ok((rewrite, cutoff)) => Some(LeftOut { cutoff, rewrite }),
             Err(error) => {

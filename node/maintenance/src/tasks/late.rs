@@ -43,6 +43,7 @@ impl Maintenance {
     async fn flush_late(&self, damage: &Damage) -> Duration {
         let block_ms = self.seal_interval.as_millis() as i64;
         let (led, now_ms) = (self.local.led_partitions(), self.clock.now_ms());
+
         // A checkpoint may be holding the lock of a partition.
         let find = move || {
             let mut due = Vec::new();
@@ -52,6 +53,7 @@ impl Maintenance {
             }
             due
         };
+
         let (mut has_failed, mut has_succeeded) = (false, false);
         for (reader, owner, (tenant, generation)) in pharos_blocking::spawn(find).await.unwrap_or_default() {
             let partition = reader.catalog().partition();
@@ -59,11 +61,13 @@ impl Maintenance {
             if self.local.owner(partition) != Some(owner) {
                 continue;
             }
+
             let (head, now) = ((partition, tenant.clone()), self.clock.monotonic());
             let flusher = self.flusher(&reader, damage.verdict(&head, now));
             let flushed = flusher.run(&tenant, generation, owner, self.clock.now_ms()).await;
             damage.note(head, &flushed, now);
             self.metrics.stalls.record_attempt(Work::LateFlush, partition, &tenant, flushed.as_ref().err());
+
             has_succeeded |= flushed.is_ok();
             if let Err(error) = flushed {
                 has_failed = true;
@@ -71,6 +75,7 @@ impl Maintenance {
                 warn!(error, %tenant, %partition, "cannot write late samples to data files, retrying: they stay in memory and in the WAL");
             }
         }
+
         if !has_failed {
             // A flush that seemed to fail may have dropped its head, which then has no further attempt.
             self.metrics.stalls.forget_where(|work, _, _| work == Work::LateFlush);

@@ -71,6 +71,7 @@ impl Maintenance {
         self.resign();
         let after_ms = self.expired_by_size_until().await;
         self.local.report_damage();
+
         let (newest, mut deferred) = (NewestSamples::default(), Vec::new());
         for (reader, owner) in self.local.led_partitions() {
             let partition = reader.catalog().partition();
@@ -86,6 +87,7 @@ impl Maintenance {
                 }
             }
         }
+
         for (pass, takeovers) in deferred {
             pass.run_all(takeovers, SMALL_SEALS_AT_ONCE).await;
         }
@@ -126,11 +128,13 @@ impl PartitionPass<'_> {
         for (tenant, extent) in self.reader.partition().extents() {
             tenants.entry(tenant).or_default().extent = Some(extent);
         }
+
         let check = |(tenant, listed): (TenantId, Listed)| async move {
             let work = self.check(&tenant, listed).await;
             (tenant, listed.extent.map_or(0, |extent| extent.series), work)
         };
         let mut checked = stream::iter(tenants).map(check).buffer_unordered(Catalog::TENANTS_AT_ONCE);
+
         let mut plan = Plan::default();
         while let Some((tenant, series, work)) = checked.next().await {
             match work {
@@ -141,6 +145,7 @@ impl PartitionPass<'_> {
             }
             tokio::task::coop::consume_budget().await;
         }
+
         // A random choice, so that takeovers that keep failing do not block the garbage collection of other tenants.
         let order = RandomState::new();
         plan.takeovers.sort_by_cached_key(|tenant| order.hash_one(tenant));
@@ -200,6 +205,7 @@ impl PartitionPass<'_> {
         let (block_ms, partition) =
             (self.maintenance.seal_interval.as_millis() as i64, self.reader.catalog().partition());
         let (head, now) = ((partition, tenant.clone()), clock.monotonic());
+
         let mut rule = SealRule {
             block_ms,
             out_of_order_window_ms: router.sealing_window_ms(),
@@ -209,9 +215,11 @@ impl PartitionPass<'_> {
         rule.grace_ms += seal_delay_ms(block_ms, partition, local.cluster.partitions());
         let quiet = idle.lock().unchanged_for(head.clone(), extent.and_then(|extent| extent.max_ts), now);
         rule.idle = quiet.as_millis() as i64 >= rule.idle_seal_delay_ms();
+
         // Retention by series is enforced together with compaction, not here.
         let retention = retention.enforced();
         let time_ms = retention.rule().time_ms.filter(|_| retention.of_series(tenant).is_none());
+
         if let Some(extent) = extent.filter(|_| quiet.as_millis() as i64 >= block_ms / QUIET_PARTS) {
             // A head has ended if it received samples until just before a change of the layout.
             let has_ended = extent
@@ -226,6 +234,7 @@ impl PartitionPass<'_> {
                 rule.tenant_newest_ms = newest_ms.map(|newest_ms| newest_ms.saturating_sub(lag_ms));
             }
         }
+
         Sealer {
             partition: self.reader.partition().clone(),
             catalog: self.reader.catalog().clone(),

@@ -74,11 +74,13 @@ impl Worker {
                 self.closed_at.clear();
                 continue;
             }
+
             if !has_markers {
                 // An outage of the store is reported elsewhere.
                 let taken = self.take_over_markers().await;
                 has_markers = taken.map_err(|error| debug!(%error, "cannot apply the deletions in the store")).is_ok();
             }
+
             let mut is_failing = false;
             for (tenant, deletion) in deletion_markers::in_progress(&self.local.cluster.meta().deletions()) {
                 if let Err(error) = Box::pin(self.step(&tenant, deletion)).await {
@@ -89,6 +91,7 @@ impl Worker {
                 }
             }
             was_failing = is_failing;
+
             if is_failing || !has_markers {
                 sleep(RETRY_PAUSE).await;
             }
@@ -128,6 +131,7 @@ impl Worker {
     async fn finish(&self, tenant: &TenantId, deletion: TenantDeletion) -> Result<(), StepError> {
         // After a recovery, only the store may know that the deletion has finished and that the objects are new.
         self.take_over_markers().await?;
+
         for folder in tenant_objects::folders(tenant, self.local.cluster.partitions()) {
             // Stray objects are deleted too, because they may be copies of the tenant's data.
             let keys: Vec<String> = self.bucket().sizes(&folder).await?.into_keys().collect();
@@ -140,6 +144,7 @@ impl Worker {
             }
             self.bucket().remove_empty_directories(&folder).await;
         }
+
         // The marker comes first. Otherwise a restore could resume the deletion after the name has been reused.
         deletion_markers::write(self.bucket(), tenant, deletion.finished()).await?;
         deletion_markers::apply(&self.local.cluster, tenant, deletion.finished()).await?;

@@ -58,6 +58,7 @@ impl Fragment {
         if let Some(name) = self.receivers().find(|name| base.senders.contains_key(*name)).or(interval) {
             return Err(Rejection::at("spec", format!("alertmanager.yml already uses the name {name:?}")));
         }
+
         let (options, templates) = match &self.untrusted_namespace {
             None => (options.clone(), Arc::clone(&base.templates)),
             Some(namespace) => {
@@ -68,6 +69,7 @@ impl Fragment {
                 )
             }
         };
+
         let mut unavailable = self.unavailable.clone();
         for receiver in &self.receivers {
             let senders = receiver.integrations.iter().map(|integration| {
@@ -85,6 +87,7 @@ impl Fragment {
             });
             base.senders.insert(receiver.name.clone(), senders.collect());
         }
+
         base.config.route.routes.splice(..0, route.routes);
         base.config.receivers.extend(receivers);
         base.config.inhibit_rules.extend(inhibit_rules);

@@ -72,6 +72,7 @@ impl Objects {
         if let Some(of_items) = name.strip_suffix("List").filter(|of| !of.is_empty() || object["items"].is_array()) {
             return items(&object["items"]).for_each(|item| self.add_as(item, of_items));
         }
+
         self.added += usize::from(!name.is_empty() && text(&object["metadata"]["name"]).is_some());
         let mut object = object.clone();
         if let Some(namespace) = &self.options.default_namespace
@@ -80,6 +81,7 @@ impl Objects {
         {
             object["metadata"]["namespace"] = namespace.as_str().into();
         }
+
         match name {
             "Secret" => self.add_source(SourceKind::Secret, object),
             "ConfigMap" => self.add_source(SourceKind::ConfigMap, object),
@@ -105,6 +107,7 @@ impl Objects {
                 return;
             }
         };
+
         let subject = match text(&object["metadata"]["name"]) {
             Some(name) => format!("the object {name}"),
             None => {

@@ -51,6 +51,7 @@ pub(super) fn adopt(objects: &Objects, policy: &mut Policy) -> Result<Vec<String
     let wanted = objects.options.prometheus.as_ref();
     let mut servers = Vec::from_iter(&objects.servers);
     servers.retain(|(id, _)| wanted.is_none_or(|(namespace, name)| id.namespace == *namespace && id.name == *name));
+
     match (servers.as_slice(), wanted) {
         ([], None) => Ok(Vec::new()),
         ([], Some((namespace, name))) => Err(format!("Prometheus {namespace}/{name}: the input has no such object")),

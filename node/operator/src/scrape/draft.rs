@@ -42,16 +42,19 @@ impl Draft {
         let mut defaults = self.defaults_of(translator, class)?;
         let enforced =
             translator.policy.enforced_label(&translator.id).map(|label| set(label, &translator.id.namespace));
+
         let lists = [("relabel_configs", steps, confinement(translator)), ("metric_relabel_configs", vec![], vec![])];
         for (key, mut list, last) in lists {
             list.extend(take_list(&mut defaults, key).into_iter().chain(take_list(&mut self.keys, key)));
             list.extend(enforced.clone().into_iter().chain(last));
             self.keys.extend((!list.is_empty()).then(|| (key.to_owned(), list.into())));
         }
+
         for (key, value) in defaults {
             self.keys.entry(key).or_insert(value);
         }
         self.missing = translator.missing.take();
+
         // Each static target gets a copy of the labels of its group.
         let groups = self.keys.get("static_configs").into_iter().flat_map(items);
         let copied: usize =
@@ -67,10 +70,12 @@ impl Draft {
         if credentials.iter().any(|key| self.keys.contains_key(*key)) {
             class.remove("authorization");
         }
+
         // An object chooses its targets, so it could have the token sent to its author.
         if !translator.is_trusted && class.remove("authorization").is_some() {
             translator.ignored.insert("the authorization of its scrape class".to_owned());
         }
+
         if let Some(own) = self.keys.get_mut("tls_config").and_then(Value::as_object_mut) {
             let common = class.remove("tlsConfig").unwrap_or_default();
             for key in ["ca", "cert", "key"] {
@@ -79,6 +84,7 @@ impl Draft {
                 }
             }
         }
+
         translator.convert_adopted("the scrape class", &class.into(), CLASS)
     }
 

@@ -31,12 +31,14 @@ pub(super) fn steps(
     if !is_selected || !(names.is_null() || items(names).any(|name| name == namespace)) {
         return None;
     }
+
     let address = match port {
         "https-metrics" => "${1}:${2}",
         "http-metrics" => "${1}:10255",
         "cadvisor" => "${1}:4194",
         _ => return None,
     };
+
     let kind = format!("{prefix}_address_target_kind");
     let of_service = [meta_label("service", "label", "k8s-app"), kind.clone()];
     let mut steps = vec![
@@ -45,6 +47,7 @@ pub(super) fn steps(
         json!({"action": "drop", "source_labels": ["__meta_kubernetes_node_replaced"], "regex": "true"}),
         json!({"source_labels": [NAMESPACE, "__address__"], "regex": ";(.+):([0-9]+)", "target_label": "__address__", "replacement": address}),
     ];
+
     // Only the targets of the role `node` lack a namespace, so it is set last.
     let mut set = |label: &str, value: &str| {
         let sources = [NAMESPACE, "__meta_kubernetes_node_name"];
@@ -54,6 +57,7 @@ pub(super) fn steps(
         set(&meta_label("service", "label", name), value);
         set(&meta_label("service", "labelpresent", name), "true");
     }
+
     set("__meta_kubernetes_service_name", if name.is_empty() { &translator.id.name } else { name });
     set(&format!("{prefix}_port_name"), port);
     set(&kind, "Node");

@@ -21,14 +21,17 @@ pub(crate) fn load(translator: &Translator<'_>, draft: &Draft) -> Result<ScrapeC
     let (policy, path) = (translator.policy, draft.path.as_str());
     let parsed = parse::<ScrapeConfig>(&draft.text()).map_err(|error| Rejection::at(path, error.message))?;
     let mut config = parsed.unwrap_or_default();
+
     let inherits_too_short = config.scrape_interval.0 == 0 && config.scrape_timeout > policy.global.scrape_interval;
     if inherits_too_short && policy.adopted.is_none() {
         config.scrape_interval = interval_for(config.scrape_timeout);
     }
     config.complete(&policy.global).map_err(|error| Rejection::at(path, error))?;
+
     if policy.reserved_jobs.contains(&config.job_name) {
         return Err(Rejection::at(path, format!("prometheus.yml already has a job named {:?}", config.job_name)));
     }
+
     name_own_namespace(policy, &mut config.discovery);
     if !translator.is_trusted {
         confine(translator, path, &mut config.discovery)?;
@@ -36,6 +39,7 @@ pub(crate) fn load(translator: &Translator<'_>, draft: &Draft) -> Result<ScrapeC
             config.keep_dropped_targets = DROPPED_TARGETS_MAX;
         }
     }
+
     enforce(policy, &mut config);
     Ok(config)
 }
@@ -65,6 +69,7 @@ fn confine(translator: &Translator<'_>, path: &str, discovery: &mut DiscoveryCon
             translator.check_privilege(&format!("{path}: the server {server:?}"))?;
         }
     }
+
     // Without a server of its own, discovery uses the service account of the node.
     for sd in discovery.kubernetes_sd_configs.iter_mut().filter(|sd| sd.api_server.is_none()) {
         if let Some(name) = sd.namespaces.names.iter().find(|name| !name.is_empty() && !is_object_name(name)) {

@@ -50,6 +50,7 @@ pub(super) fn drafts(translator: &mut Translator<'_>, spec: &Value) -> Result<Ve
         _ => ("endpoints", "endpoints"),
     };
     let (class, selector) = (class(policy, spec)?, steps::selector(translator, "spec", spec)?);
+
     let mut discovery = steps::discovery(translator, "spec", role, spec);
     if let Some(attach) = [&spec["attachMetadata"], &class["attachMetadata"]].into_iter().find(|it| !it.is_null()) {
         discovery["attach_metadata"] = json!({"node": attach["node"] == true});
@@ -58,6 +59,7 @@ pub(super) fn drafts(translator: &mut Translator<'_>, spec: &Value) -> Result<Ve
         let roles = [role].into_iter().chain((role != "pod").then_some("service"));
         discovery["selectors"] = roles.map(|role| json!({"role": role, "label": selector.to_string()})).collect();
     }
+
     let monitor = Monitor { spec, class, keys: translator.convert("spec", spec, MONITOR)?, role, discovery, selector };
     let draft = |(at, endpoint)| {
         let (path, name) = (format!("spec.{field}[{at}]"), format!("{}/{at}", translator.id.path()));
@@ -80,6 +82,7 @@ impl Monitor<'_> {
         let running = (endpoint["filterRunning"] != false).then(|| {
             json!({"action": "drop", "source_labels": ["__meta_kubernetes_pod_phase"], "regex": "(Failed|Succeeded)"})
         });
+
         let (mut steps, mut discoveries) = (vec![steps::first()], vec![self.discovery.clone()]);
         let port_name = text(&endpoint["port"]).unwrap_or_default();
         if is_pod {
@@ -91,6 +94,7 @@ impl Monitor<'_> {
         if self.discovery["selectors"].is_null() {
             steps.extend(steps::selecting(of, &self.selector));
         }
+
         let (labels_end, port) = (steps.len(), port_filter(is_pod, &prefix, endpoint));
         steps.extend(
             port.iter().map(|(label, port)| json!({"action": "keep", "source_labels": [label], "regex": port})),
@@ -101,6 +105,7 @@ impl Monitor<'_> {
         });
         let (selector, port) = (self.selector.to_string(), port.unwrap_or_default());
         draft.filter = Filter { labels_end, port_end: steps.len(), candidate, selector, port, mechanisms: 1 };
+
         if is_pod {
             steps.extend(renamed(&[
                 ("namespace", "namespace"),
@@ -112,6 +117,7 @@ impl Monitor<'_> {
             steps.extend(texts(&self.spec["targetLabels"]).map(|label| copy_label("service", label, label)));
         }
         steps.extend(self.common_labels(translator, of, endpoint));
+
         draft.keys.extend(self.keys.clone());
         draft.keys.insert("kubernetes_sd_configs".to_owned(), discoveries.into());
         draft.finish(translator, self.class, steps)

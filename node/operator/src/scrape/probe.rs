@@ -30,10 +30,12 @@ pub(super) fn draft(translator: &mut Translator<'_>, spec: &Value) -> Result<Dra
     let mut draft = Draft::new("spec".to_owned(), translator.id.path(), translator.convert("spec", spec, PROBE)?);
     draft.keys.extend(translator.convert("spec.prober", &spec["prober"], PROBER)?);
     draft.keys.extend(parameters(spec).map(|parameters| ("params".to_owned(), parameters.into())));
+
     let prober = spec["prober"]["url"].as_str().unwrap_or_default();
     if translator.is_strict && !is_host_and_port(prober) {
         return Err(Rejection::at("spec.prober.url", "it must be a host or host:port, without a scheme or path"));
     }
+
     let mut steps = vec![steps::first()];
     steps.extend(text(&spec["jobName"]).map(|name| set("job", name)));
     let (path, targets) = match (&spec["targets"]["staticConfig"], &spec["targets"]["ingress"]) {
@@ -45,6 +47,7 @@ pub(super) fn draft(translator: &mut Translator<'_>, spec: &Value) -> Result<Dra
             let (end, selector) = (steps.len(), selector.to_string());
             draft.filter =
                 Filter { labels_end: end, port_end: end, candidate: "Ingress", selector, ..Filter::default() };
+
             steps.extend(ingress_steps());
             let discovery = steps::discovery(translator, path, "ingress", ingress);
             draft.keys.insert("kubernetes_sd_configs".to_owned(), json!([discovery]));
@@ -58,6 +61,7 @@ pub(super) fn draft(translator: &mut Translator<'_>, spec: &Value) -> Result<Dra
             ("spec.targets.staticConfig", fixed)
         }
     };
+
     steps.extend([rename("__param_target", "instance"), set("__address__", prober)]);
     draft.keys.extend(translator.convert(path, targets, TARGETS)?);
     draft.finish(translator, class, steps)

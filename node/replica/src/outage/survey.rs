@@ -54,6 +54,7 @@ impl Outage {
             let refresh = timeout(CONFIRM_TIMEOUT, local.cluster.meta().refresh_layouts());
             let (refreshed, indexes) =
                 join(refresh, local.cluster.read_indexes(local.partitions(), CONFIRM_TIMEOUT)).await;
+
             let mut unconfirmed = Unconfirmed { metadata: !matches!(refreshed, Ok(Ok(()))), ..Unconfirmed::default() };
             let mut waits = Vec::new();
             for (partition, index) in indexes {
@@ -63,6 +64,7 @@ impl Outage {
                     unconfirmed.partitions.insert(partition.0);
                 }
             }
+
             let (caught_up, reports) = join(join_all(waits), progress_of(&local, &unconfirmed.partitions)).await;
             let caught_up = caught_up.into_iter().flatten().collect();
             let best = most_advanced(reports, local.locator.own);

@@ -11,6 +11,7 @@ impl Outage {
         let stale = read.iter().filter(|partition| self.best.contains_key(partition)).count();
         let unreachable = read.len() - stale;
         let total = self.local.cluster.partitions();
+
         let mut gaps = Vec::new();
         if stale > 0 {
             gaps.push(format!("no quorum for {stale} of {total} partitions, so their newest samples may be missing"));
@@ -26,6 +27,7 @@ impl Outage {
         if gaps.is_empty() {
             return Vec::new();
         }
+
         let missing = self.missing_addresses();
         if !missing.is_empty() {
             gaps.push(format!("{} cannot be reached", missing.join(", ")));

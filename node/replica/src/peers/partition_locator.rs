@@ -111,16 +111,19 @@ fn shares(
             local => local,
         };
         let mut node = node.ok_or(NoReplica { partition: id.0.into() })?;
+
         if avoided.contains(&(node, id)) {
             let is_fit =
                 |other: &NodeId| !avoided.contains(&(*other, id)) && is_alive(*other) && !has_fallen_silent(*other);
             node = candidates().find(is_fit).unwrap_or(node);
         }
+
         match shares.iter_mut().find(|(known, _)| *known == node) {
             Some((_, partitions)) => partitions.push(id),
             None => shares.push((node, vec![id])),
         }
     }
+
     Ok(shares)
 }
 

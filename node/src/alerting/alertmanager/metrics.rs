@@ -37,6 +37,7 @@ impl Metrics {
         let gauge = |name: &str, help: &str| metrics::register(registry, Gauge::new(name, help)?);
         let watched = Arc::default();
         registry.register(Box::new(Now::new(Arc::clone(&watched))?))?;
+
         Ok(Self {
             successful: gauge(
                 "alertmanager_config_last_reload_successful",
@@ -71,6 +72,7 @@ impl Now {
         let plain = |name: &str, help: &str, count: fn(&Counts) -> usize| {
             Ok::<_, prometheus::Error>((IntGauge::new(name, help)?, count))
         };
+
         Ok(Self {
             alertmanager,
             alerts: by_state("alertmanager_alerts", "How many alerts by state.")?,

@@ -38,11 +38,13 @@ impl OwnAlertmanager {
                 Ok(Err(error)) => Some(with_causes(&error)),
                 Err(_) => Some(format!("not written within {} s", WRITE_MAX.as_secs())),
             };
+
             if let Some(error) = reason {
                 let again = format!("pharos silence import {}", file.display());
                 warn!(file = %file.display(), error, again, "failed to import some or all silences from another Alertmanager");
             }
         }
+
         warn_left_out(&file, &left_out);
     }
 

@@ -62,6 +62,7 @@ pub(crate) fn start(app: &Arc<App>, led: Arc<OwnedPartitions>) -> prometheus::Re
             "Errors after which a backfill job was retried or has failed.",
         )?,
     };
+
     app.tasks.spawn("backfill", Need::Optional, worker, Worker::run);
     Ok(())
 }
@@ -133,6 +134,7 @@ impl Worker {
         while let Some(slice) = replay.next_slice().await? {
             let range = TimeRange::new(progress.next_ms, slice.end_ms);
             let mut warning = warning_of(&Comparison::of_surplus(&plan, range, &slice.outputs, &history).await?);
+
             let mut unrecorded = Vec::new();
             for output in slice.outputs.iter().filter(|output| !output.series.is_empty()) {
                 unrecorded.push(Unrecorded::from_output(&plan, output, &history).await?);
@@ -146,6 +148,7 @@ impl Worker {
 
             let results = unrecorded.iter().flat_map(|part| part.samples());
             let mut samples = write::store(app.node.router(), &tenant, results).await?;
+
             let mut has_displaced = false;
             for written in &unrecorded {
                 let comparison = Comparison::new(&plan, written, &history).await?;
@@ -154,6 +157,7 @@ impl Worker {
                 has_displaced |= !comparison.displaced.is_empty();
                 warning = warning.or_else(|| warning_of(&comparison));
             }
+
             self.samples.inc_by(samples);
             (progress.next_ms, progress.samples) = (slice.end_ms + 1, progress.samples + samples);
             progress.error.clear();
@@ -166,11 +170,13 @@ impl Worker {
                     None => {}
                 }
             }
+
             self.report(job, progress).await?;
             if Instant::now() >= turn_ends && self.own_jobs().len() > 1 {
                 return Ok(());
             }
         }
+
         info!(%tenant, id = job.id, samples = progress.samples, "finished a backfill");
         self.report(job, &BackfillProgress { state: BackfillState::Done, error: String::new(), ..progress.clone() })
             .await

@@ -22,6 +22,7 @@ pub(super) async fn store(
     let new_batch =
         || SampleBatch { tenant: tenant.clone(), may_be_any_age: true, is_retried: true, ..SampleBatch::default() };
     let (mut batch, mut bytes, mut stored) = (new_batch(), 0, 0);
+
     for (labels, (ts, point)) in samples {
         if let Point::Histogram(histogram) = point {
             // A live rule also skips a histogram that cannot be stored, such as one with negative buckets.
@@ -31,11 +32,13 @@ pub(super) async fn store(
         }
         batch.fresh.push(FreshSample { labels: labels.clone(), sample: Sample { ts: *ts, value: point.float() } });
         bytes += size_of::<FreshSample>() + labels.as_bytes().len();
+
         if bytes >= BATCH_BYTES_MAX {
             stored += append(router, std::mem::replace(&mut batch, new_batch())).await?;
             bytes = 0;
         }
     }
+
     Ok(if batch.fresh.is_empty() { stored } else { stored + append(router, batch).await? })
 }
 
@@ -48,12 +51,14 @@ async fn append(router: &WriteRouter, batch: SampleBatch) -> Result<u64, ReplayE
         tokio::time::sleep(*retry_after).await;
         result = router.append(Arc::clone(&batch)).await;
     }
+
     let outcome = result.map_err(|error| match error {
         AppendError::TooLarge { .. } | AppendError::TooManyTenants { .. } | AppendError::View(_) => {
             ReplayError::Failed(error.to_string())
         }
         _ => ReplayError::Unavailable(error.to_string()),
     })?;
+
     // A value that a series already has at a timestamp is kept.
     match outcome.rejected.iter().find(|(_, reason)| *reason != RejectReason::DuplicateTimestamp) {
         Some((_, reason)) => Err(ReplayError::Failed(format!("samples were rejected: {reason}"))),

@@ -46,6 +46,7 @@ impl RuleSet {
         if file.len().max(namespace.as_ref().map_or(0, String::len)) > FILE_NAME_BYTES_MAX {
             return Err(ReplayRefused::Invalid(format!("a file's name can have at most {FILE_NAME_BYTES_MAX} bytes")));
         }
+
         let config = app.config();
         let global = &config.loaded.config.global;
         let (key, interval_ms, offset_ms) = if tenant.as_str() == ANONYMOUS {
@@ -55,12 +56,14 @@ impl RuleSet {
             let stem = file.trim_end_matches(".yml").trim_end_matches(".yaml");
             (namespace_file(tenant, namespace.as_deref().unwrap_or(stem)), INTERVAL_MS_DEFAULT, None)
         };
+
         let (loaded, mut set) = (loaded_groups(app, tenant).await?, Self::default());
         for mut group in groups {
             let files: Vec<&str> =
                 loaded.iter().filter(|it| it.group.name == group.name).map(|it| &*it.file_key).collect();
             let found = loaded_file(&files, &key);
             set.not_loaded.extend(found.is_none().then(|| group.name.clone()));
+
             let (file_key, interval_ms) = (found.unwrap_or(&key).to_owned(), group.interval_ms.unwrap_or(interval_ms));
             let offset_ms = offset_ms.unwrap_or_else(|| app.tenants.delay_ms(tenant, &file_key, &group.name));
             group.query_offset_ms.get_or_insert(offset_ms);

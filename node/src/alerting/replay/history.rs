@@ -168,5 +168,6 @@ fn by_step(outcome: QueryOutcome, steps: Steps) -> Result<RangeResult, ReplayErr
             }
         }
     }
+
     Ok(RangeResult { series, steps: at_steps, memory: Box::new(outcome.memory) })
 }

@@ -80,6 +80,7 @@ impl Store for ClusterStore {
                 requires_recent_remote: true,
                 ..QueryOptions::default()
             };
+
             let outcome = match self.parsed.get(expression) {
                 Some((shown, tree)) => self.engine.instant_parsed(&self.tenant, shown, tree, at, options).await,
                 None => self.engine.instant(&self.tenant, expression, at, options).await,
@@ -103,6 +104,7 @@ impl Store for ClusterStore {
     fn of_group(&self, configured: &ConfiguredGroup) -> Option<Arc<dyn Store>> {
         let ConfiguredGroup { file, file_key, group, interval_ms } = configured;
         let origin = QueryOrigin::RuleGroup { file: file.clone(), name: group.name.clone() };
+
         let parser = &self.engine.options().parser;
         // An expression that does not parse reports its error when it is evaluated.
         let parse = |rule: &Rule| {
@@ -110,6 +112,7 @@ impl Store for ClusterStore {
         };
         // Cached patterns are in no memory budget, so uploaded rules are parsed for each evaluation.
         let parsed = group.rules.iter().filter(|_| !self.has_uploaded_rules()).filter_map(parse);
+
         let sources = ReadScope::new(group.source_tenants.iter().cloned().map(Into::into).collect());
         let partition =
             partition::of_rule_group(&self.tenant, file_key, &group.name, self.node.cluster.cluster().partitions);
@@ -273,6 +276,7 @@ impl ClusterStore {
         // The index in `samples` of each sample in the batch.
         let mut indices = Vec::with_capacity(samples.len());
         let mut rejected = Vec::new();
+
         for (index, NewSample { labels, ts, point }) in samples.into_iter().enumerate() {
             let value = match point {
                 Point::Float(value) => value,
@@ -291,6 +295,7 @@ impl ClusterStore {
             indices.push(index);
             batch.fresh.push(FreshSample { labels, sample: Sample { ts, value } });
         }
+
         // A staleness marker is the last sample of its series, so its handle is not worth caching.
         let outcome = if in_order_only {
             self.node.router().append(Arc::new(batch)).await
@@ -298,8 +303,10 @@ impl ClusterStore {
             self.receiver.append_labelled(&batch).await
         };
         let outcome = outcome.map_err(|error| error.to_string())?;
+
         let stored = indices.len().saturating_sub(outcome.rejected.len());
         self.node.usage.rates.of_rules.add(&self.tenant, stored, self.node.clock().monotonic());
+
         rejected.extend(outcome.rejected.into_iter().filter_map(|(index, refusal)| match index {
             SamplePosition::Fresh(index) => {
                 let limit = outcome.limit_refusal.clone().filter(|_| refusal == RejectReason::SeriesLimit);

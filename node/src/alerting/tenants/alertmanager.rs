@@ -76,6 +76,7 @@ impl Service for TenantAlertmanager {
             if !Self::is_configured(&config, &objects) {
                 return self.delete().await;
             }
+
             let source = (config.alertmanager_revision, limits, objects.routings.clone());
             if self.built_from.lock().as_ref() != Some(&source) {
                 block_in_place(|| self.build(&config, &objects, &source.1))?;
@@ -84,6 +85,7 @@ impl Service for TenantAlertmanager {
                 self.configure(&instance.alertmanager, &config, &objects, &source.1);
                 instance.reload_silences(self.host.context.node.clock().now_ms()).await;
             }
+
             *self.built_from.lock() = Some(source);
             Ok(())
         })

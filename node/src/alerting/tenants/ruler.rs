@@ -58,6 +58,7 @@ impl Service for TenantRuler {
             peers: node.alertmanager_peers(Some(tenant.clone())),
             clock: node.clock().clone(),
         };
+
         let manager = RuleManager::new(Ports {
             store: Arc::new(ClusterStore { tenant: tenant.clone(), ..context.store.clone() }),
             log: Some(Arc::new(node.rule_log(tenant.clone()))),
@@ -68,6 +69,7 @@ impl Service for TenantRuler {
             metrics: context.metrics.clone(),
             permits: None,
         });
+
         let config_memory = node.alert_budget.account(tenant.as_str(), Use::Configs);
         Self { manager: Arc::new(manager), tenant, context, applied: Mutex::default(), config_memory }
     }
@@ -108,6 +110,7 @@ impl TenantRuler {
     ) -> (Vec<ConfiguredGroup>, Result<(), String>) {
         let running = self.manager.configured();
         let running: BTreeMap<_, _> = running.iter().map(|it| ((&*it.file, &*it.group.name), &it.group)).collect();
+
         let (mut groups, mut result) = (Vec::new(), Ok(()));
         for (namespace, name, stored) in config.groups() {
             let file = group_names::file(&self.tenant, namespace);

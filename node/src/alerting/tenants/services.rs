@@ -130,6 +130,7 @@ impl<S: Service> Services<S> {
     ) -> Arc<Self> {
         metrics.failures.with_label_values(&[S::NAME]).reset();
         metrics.services.with_label_values(&[S::NAME]).set(0);
+
         let tasks = Tasks::new(node.supervisor().clone());
         let services = Arc::new(Self {
             context,
@@ -208,10 +209,12 @@ impl<S: Service> Services<S> {
             none => none.insert(start_threads(S::NAME)?),
         };
         let _runtime = threads.handle().enter();
+
         let started_after = self.deletion_id(tenant);
         let service = Arc::new(S::new(tenant.clone(), self.context.clone()));
         let ((desired, changes), (report, applied)) = (watch::channel(desired), watch::channel(Applied::default()));
         self.metrics.services.with_label_values(&[S::NAME]).inc();
+
         let follower = Follower { tenant: tenant.clone(), started_after, changes, report };
         self.tasks.spawn(
             TASK,
@@ -225,6 +228,7 @@ impl<S: Service> Services<S> {
     async fn watch_changes(self: Arc<Self>) -> io::Result<()> {
         let (mut changes, mut limits) = (self.node.meta().tenant_configs(), self.node.limits().changes());
         let mut object_changes = self.objects.clone();
+
         loop {
             let (configs, objects) = (changes.take_latest(), object_changes.take_latest());
             self.metrics.bytes.set(configs.bytes() as i64);
@@ -233,6 +237,7 @@ impl<S: Service> Services<S> {
                     self.desired(&tenant).publish(&running.desired);
                 }
             }
+
             let new = configs.tenants.keys().chain(objects.keys()).filter(|name| self.get(name).is_none());
             for tenant in new.filter_map(|name| TenantId::new(name).ok()) {
                 let Desired { config, objects, .. } = self.desired(&tenant);
@@ -240,6 +245,7 @@ impl<S: Service> Services<S> {
                     self.update(&tenant)?;
                 }
             }
+
             // The node owns both senders, so they outlive this task.
             tokio::select! {
             _ = changes.changed() => {}
@@ -261,6 +267,7 @@ impl<S: Service> Services<S> {
                 self.metrics.services.with_label_values(&[S::NAME]).dec();
                 return self.update(&tenant).expect("only the first service can fail to start");
             }
+
             let error = catch_panic(service.apply(config.clone(), objects.clone(), limits)).await.flatten().err();
             let previous = report.send_replace(Applied { revision, error: error.clone() });
             if let Some(error) = &error {
@@ -271,6 +278,7 @@ impl<S: Service> Services<S> {
             } else if !S::is_configured(&config, &objects) && self.remove(&tenant) {
                 return;
             }
+
             tokio::select! {
                 _ = changes.changed() => {}
                 () = sleep(RETRY_PAUSE), if error.is_some() => {}

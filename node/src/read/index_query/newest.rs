@@ -91,6 +91,7 @@ async fn of_units(
 ) -> Result<Vec<(LabelSet, Newest)>, QueryError> {
     let mut found: Vec<(LabelSet, Newest)> = Vec::new();
     let mut scratch = SampleColumns::default();
+
     // The selections of all partitions may be too large to hold at once.
     while !left.is_empty() {
         let selections = source.select(left, select, Projection::ALL).await?;

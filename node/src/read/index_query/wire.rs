@@ -354,6 +354,7 @@ impl From<&WireValue> for NewestValue {
             WireValue::Float(value) => return Self::Float(f64::from_bits(*value)),
             WireValue::Histogram(of) => of,
         };
+
         let [zero_threshold, zero_count, count, sum] = of.numbers.map(f64::from_bits);
         Self::Histogram(Arc::new(FloatHistogram {
             counter_reset_hint: HINTS.get(usize::from(of.hint)).copied().unwrap_or_default(),

@@ -102,6 +102,7 @@ impl Hold {
     pub(super) fn decide(&mut self, load: Load, ending: Ending, now: Duration) {
         let elapsed = now.saturating_sub(std::mem::replace(&mut self.decided_at, now));
         self.spent = if self.is_holding() { self.spent + elapsed } else { self.spent.saturating_sub(elapsed) };
+
         let fits_without = |bytes: u64| load.ratio() - load.share(bytes) < METRICS_FROM;
         let has_ended = ending.is_worth_a_release(load) && fits_without(ending.ended_bytes);
         self.watch_releases(has_ended.then_some(ending.ended_bytes), load, now);
@@ -109,10 +110,12 @@ impl Hold {
             (self.phase, self.blocks_live_series) = (Phase::Clear, false);
             return;
         }
+
         let was_calm = self.short_at.is_none_or(|at| now.saturating_sub(at) >= CALM_MIN);
         if matches!(self.phase, Phase::Over) || self.held_for(now).is_some_and(|held| held > BRIEF) {
             self.short_at = Some(now);
         }
+
         let (since, mut until, mut overdue) = match self.phase {
             Phase::Over => return,
             Phase::Holding { since, until, overdue } => (since, until, overdue),
@@ -120,6 +123,7 @@ impl Hold {
             Phase::Clear if load.ratio() >= ALL_FROM => (now, now, Overdue::Meaningless),
             Phase::Clear => (now, now + GRACE, if was_calm { Overdue::Likely } else { Overdue::Meaningless }),
         };
+
         let overdue_share = load.share(ending.overdue_bytes);
         let is_early = now.saturating_sub(since) <= UNBIASED;
         if overdue == Overdue::Likely && is_early && overdue_share >= OVERDUE_MIN {
@@ -127,6 +131,7 @@ impl Hold {
         } else if overdue == Overdue::Likely && !is_early && self.blocks_live_series {
             overdue = Overdue::Meaningless;
         }
+
         self.is_overlap = overdue == Overdue::Ending && fits_without(ending.ended_bytes + ending.overdue_bytes);
         let may_be_ending = overdue != Overdue::Meaningless
             && !self.blocks_live_series
@@ -135,6 +140,7 @@ impl Hold {
         if has_ended || self.is_overlap || may_be_ending {
             until = now + GRACE;
         }
+
         let is_over = now >= until || self.is_stalled || self.spent >= HOLD_MAX;
         self.phase = if is_over { Phase::Over } else { Phase::Holding { since, until, overdue } };
     }

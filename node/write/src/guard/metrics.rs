@@ -26,10 +26,12 @@ impl GuardMetrics {
         for scope in [Scope::Metric, Scope::Tenant, Scope::All] {
             refused.with_label_values(&[scope.name()]);
         }
+
         let usage_ratio = Gauge::new(
             "pharos_memory_head_usage_ratio",
             "The part of its budget for heads that the fullest node of the cluster uses.",
         )?;
+
         Ok(Self {
             refused,
             usage_ratio: metrics::register(registry, usage_ratio)?,

@@ -86,6 +86,7 @@ impl Plan {
                 *size = (*size).max(Some(bytes));
             }
         }
+
         let unlimited = |size_bytes| Allowance { size_bytes, room_bytes: u64::MAX, load: Load::default() };
         let mut allowances: Vec<_> = sizes.iter().map(|size| size.map(unlimited)).collect();
         let mut nodes = Vec::with_capacity(reports.len());
@@ -96,6 +97,7 @@ impl Plan {
             let used_bytes = held.iter().filter_map(|at| sizes[*at]).fold(report.uncharged_bytes, u64::saturating_add);
             let load = Load { used_bytes, limit_bytes: report.limit_bytes };
             nodes.push((load, ending_of(&held, reports)));
+
             let room = report.limit_bytes as f64 * (CEILING_MIN - load.ratio()).max(CEILING_STEP);
             let room_bytes = ((room / held.len() as f64).round() as u64).max(1);
             for at in held {
@@ -105,6 +107,7 @@ impl Plan {
                 }
             }
         }
+
         Self { allowances, nodes, ..Self::default() }
     }
 

@@ -89,6 +89,7 @@ impl WriteRouter {
             }
             delayed.extend(postponed);
             record_refused(guard, &plan, batch, &refused, outcome);
+
             let is_held = !held.is_empty();
             if is_held && batch.known.iter().any(|known| !is_stale(known.value)) {
                 guard.note_held_live_series();
@@ -98,6 +99,7 @@ impl WriteRouter {
             if delayed.is_empty() && waiting.is_empty() {
                 return Ok(());
             }
+
             let next_round = async {
                 if is_held {
                     sleep(RELEASE_PAUSE).await;
@@ -116,6 +118,7 @@ impl WriteRouter {
                 self.refuse_overdue(guard, &delayed, &waiting, outcome);
                 return Ok(());
             }
+
             (pending, is_repeat) = (vec![false; batch.fresh.len()], true);
             delayed.into_iter().chain(waiting).for_each(|at| pending[at] = true);
         }

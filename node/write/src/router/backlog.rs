@@ -42,12 +42,14 @@ impl WriteRouter {
                 _ => outcome.rejected.push((position, reason)),
             }
         }
+
         if late.contains(&true) {
             // Late samples create no series in a head, so they need no admission.
             let selection =
                 Selection { fresh: Some(late), is_repeat: true, may_be_any_age: true, ..Selection::default() };
             self.propose(batch, route, selection, outcome).await?;
         }
+
         Ok(())
     }
 }

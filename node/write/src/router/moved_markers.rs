@@ -43,6 +43,7 @@ impl WriteRouter {
         for marker in batch.known.iter().filter(is_moved) {
             by_partition.entry(open_handle(marker.series).0).or_default().push(marker);
         }
+
         let sending = SendOptions { linger: Duration::ZERO, timeout: WRITE_MAX, repeat: OnUnknownOutcome::Retry };
         let mut fresh = Vec::new();
         for (&partition, markers) in &by_partition {
@@ -57,6 +58,7 @@ impl WriteRouter {
                 }
             }
         }
+
         let tenant = batch.tenant.clone();
         Ok((!fresh.is_empty()).then(|| SampleBatch { tenant, fresh, in_order_only: true, ..SampleBatch::default() }))
     }

@@ -31,6 +31,7 @@ impl WriteRouter {
         if !is_needed || !self.cluster.supports(Feature::LateSamples) {
             return Ok(());
         }
+
         let partitions = scan_batch(batch, routing, partitions_of).await?;
         let sending = SendOptions { linger: Duration::ZERO, timeout: WRITE_MAX, repeat: OnUnknownOutcome::Retry };
         let read_reference = |id: PartitionId| async move {
@@ -42,6 +43,7 @@ impl WriteRouter {
             request.set_reference_ms(id, reference_ms);
             Ok::<_, AppendError>(())
         };
+
         let missing: Vec<_> = partitions.into_iter().filter(|id| request.reference_ms(*id).is_none()).collect();
         try_join_all(missing.into_iter().map(read_reference)).await.map(drop)
     }

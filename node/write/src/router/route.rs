@@ -89,10 +89,12 @@ impl WriteRouter {
         if layout_epoch == 0 && self.shard_size(tenant) > 0 {
             return None;
         }
+
         // Each batch checks this itself. If a task renewed the routings, a batch that a fence refused could outrun it.
         if let Some(routing) = self.routings.read().get(tenant).filter(|it| it.is_of(&topology, layout_epoch)) {
             return Some(Arc::clone(routing));
         }
+
         let (registration, layout_epoch) = meta.registration(tenant);
         let layouts = match registration {
             Registration::Registered(layout) => topology.schedule().of_tenant(tenant, layout),
@@ -100,6 +102,7 @@ impl WriteRouter {
             Registration::AwaitsCensus | Registration::New => return None,
         };
         let routing = Arc::new(TenantRouting::new(tenant, &layouts, layout_epoch, Arc::clone(&topology)));
+
         let mut routings = self.routings.write();
         if routings.values().next().is_some_and(|other| !other.is_of(&topology, layout_epoch)) {
             *routings = Default::default();
@@ -121,6 +124,7 @@ impl WriteRouter {
         if meta.registry_status().epoch == 0 {
             meta.change_layouts(LayoutChange::Advance { epoch: 1 }).await?;
         }
+
         let awaits_census = || meta.registration(tenant).0 == Registration::AwaitsCensus;
         if awaits_census() {
             // The first census allows layout 0 at once, so that it does not hold up the tenants that already write.
@@ -129,12 +133,14 @@ impl WriteRouter {
             if is_wide && meta.registry_status().epoch == 1 && register(0).await.is_ok() {
                 return Ok(());
             }
+
             let mut changes = meta.registry_changes();
             let census = async { while awaits_census() && changes.changed().await.is_ok() {} };
             if timeout(CENSUS_WAIT_MAX, census).await.is_err() {
                 return register(0).await;
             }
         }
+
         register(self.shard_size(tenant)).await
     }
 }

@@ -94,6 +94,7 @@ pub(super) fn split(
     let known = if selection.is_repeat { &[][..] } else { &batch.known[..] };
     splitter.expect_known(known);
     let times = selection.times.unwrap_or(TimeRange::ALL);
+
     let mut histograms = batch.histograms.known.iter().peekable();
     let mut start_timestamps = batch.start_timestamps.known.iter().peekable();
     let is_plain = histograms.peek().is_none() && start_timestamps.peek().is_none() && !batch.is_delta;
@@ -106,6 +107,7 @@ pub(super) fn split(
         if !times.contains(sample.ts) {
             continue;
         }
+
         let (partition, series) = open_handle(sample.series);
         let open = splitter.open(partition);
         match histogram {
@@ -120,6 +122,7 @@ pub(super) fn split(
         }
         open.positions.known.push(position);
     }
+
     let mut histograms = batch.histograms.fresh.iter().peekable();
     let mut start_timestamps = batch.start_timestamps.fresh.iter().peekable();
     for (position, fresh) in batch.fresh.iter().enumerate() {
@@ -128,6 +131,7 @@ pub(super) fn split(
         if !selection.includes(position) || !times.contains(fresh.sample.ts) {
             continue;
         }
+
         let partition = splitter.partition_of(&fresh.labels, fresh.sample.ts);
         let start = start.and_then(|(_, start)| splitter.prepare_start(partition, *start, fresh.sample.ts));
         let open = splitter.open(partition);
@@ -143,11 +147,13 @@ pub(super) fn split(
         }
         open.positions.fresh.push(position);
     }
+
     let is_included = selection.exemplar_filter(batch);
     for exemplar in batch.exemplars.iter().filter(|it| is_included(&it.series) && times.contains(it.exemplar.ts)) {
         let partition = splitter.partition_of(&exemplar.series, exemplar.exemplar.ts);
         splitter.open(partition).record.push_exemplar(&exemplar.series, &exemplar.exemplar);
     }
+
     splitter.finish()
 }
 
@@ -252,18 +258,21 @@ impl<'a> Splitter<'a> {
             Some(Ceiling::Series(series_max)) => (AppendLimits { series_max, ..self.rules.limits }, None),
             None => (self.rules.limits, None),
         };
+
         let mut record = AppendRecordBuilder::new(self.batch.tenant.clone(), limits);
         record.set_ceiling(ceiling_bytes);
         record.use_start_timestamps(StartTimestampMode { zero_samples: inserts_zeros, ..self.rules.start_timestamps });
         record.use_version_7_rules(self.rules.has_version_7_rules);
         record.limit_active_series(self.rules.limits_active_series);
         record.allow_decimals(self.rules.allows_decimals);
+
         let (request, time) = (self.batch.request.as_ref(), self.rules.time);
         let reference_ms = request.and_then(|request| request.reference_ms(PartitionId(partition as u16)));
         let settled_ms = reference_ms.map_or(time.settled_ms, |reference_ms| reference_ms.min(time.settled_ms));
         record.set_time(RecordTime { settled_ms, ..time });
         record.create_series_only(self.batch.creates_series_only);
         record.set_delta(self.batch.is_delta);
+
         let expected = self.expected[partition];
         record.reserve_known(expected);
         let positions = SamplePositions { known: Vec::with_capacity(expected), fresh: Vec::new() };

@@ -41,6 +41,7 @@ impl WriteRouter {
                 return Ok(outcome);
             }
         }
+
         let deadline = Instant::now() + SETTLED_WAIT_MAX;
         while !self.can_judge_age(batch) {
             if Instant::now() >= deadline {
@@ -48,6 +49,7 @@ impl WriteRouter {
             }
             sleep(POLL_INTERVAL).await;
         }
+
         self.append_by(route, Arc::clone(batch)).await
     }
 }

@@ -50,10 +50,12 @@ fn normalize(node: &mut Expr) {
             remove_parens(child);
         }
     }
+
     if let Some(selector) = node.selector_mut() {
         let name = selector.matchers.iter().find(|it| it.name == METRIC_NAME && it.op == MatchOp::Equal);
         selector.name = name.map(|it| it.value.clone()).filter(|name| is_legacy_metric_name(name));
     }
+
     match &mut node.kind {
         ExprKind::Aggregate(aggregate) => aggregate.grouping.sort_unstable(),
         ExprKind::Binary(binary) => {

@@ -14,11 +14,13 @@ impl Keys {
             }
         });
         config.translation_strategy = self.otel_translation_strategy.or(of_suffixes).or(config.translation_strategy);
+
         if let Some(names) = &self.promote_otel_resource_attributes {
             let names = names.split(',').map(str::trim).filter(|name| !name.is_empty());
             config.promote_resource_attributes = names.map(str::to_owned).collect();
             config.promote_all_resource_attributes = false;
         }
+
         for (setting, own) in [
             (&mut config.keep_identifying_resource_attributes, self.otel_keep_identifying_resource_attributes),
             (&mut config.convert_histograms_to_nhcb, self.otel_convert_histograms_to_nhcb),

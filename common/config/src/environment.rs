@@ -22,6 +22,7 @@ pub fn expand(text: &str, lookup: &Lookup<'_>, mut unset: impl FnMut(&str)) -> S
         }
         rest = tail;
     }
+
     out.push_str(rest);
     out
 }
@@ -51,6 +52,7 @@ fn split_name(rest: &str) -> (Name<'_>, &str) {
             Some(end) => (Name::Is(&inner[..end]), &inner[end + 1..]),
         };
     }
+
     match rest.chars().next() {
         Some(c) if is_special(c) => (Name::Is(&rest[..1]), &rest[1..]),
         _ => {

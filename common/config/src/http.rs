@@ -233,12 +233,14 @@ impl Validate for HttpClientConfig {
             let text = "at most one of basic_auth password, password_file & password_ref must be configured";
             check_one_source(!basic.password.is_empty(), &basic.password_file, &basic.password_ref, text)?;
         }
+
         self.check_authorization()?;
         if let Some(oauth2) = &self.oauth2 {
             let text = "at most one of basic_auth, oauth2 & authorization must be configured";
             refuse(self.basic_auth.is_some(), text)?;
             oauth2.check_credentials()?;
         }
+
         self.proxy.check_keys()?;
         for (name, header) in &self.http_headers {
             header.check_name(name)?;
@@ -280,15 +282,18 @@ impl HttpClientConfig {
             let text = "at most one of authorization credentials & credentials_file must be configured";
             let (file, reference) = (&authorization.credentials_file, &authorization.credentials_ref);
             check_one_source(!authorization.credentials.is_empty(), file, reference, text)?;
+
             authorization.auth_type = authorization.auth_type.trim().to_owned();
             if authorization.auth_type.is_empty() {
                 authorization.auth_type = "Bearer".into();
             }
+
             let text = "authorization type cannot be set to \"basic\", use \"basic_auth\" instead";
             refuse(authorization.auth_type.eq_ignore_ascii_case("basic"), text)?;
             let text = "at most one of basic_auth, oauth2 & authorization must be configured";
             return refuse(self.basic_auth.is_some() || self.oauth2.is_some(), text);
         }
+
         let credentials = std::mem::take(&mut self.bearer_token);
         let credentials_file = std::mem::take(&mut self.bearer_token_file);
         if !credentials.is_empty() || !credentials_file.is_empty() {
@@ -310,6 +315,7 @@ impl OAuth2 {
     fn check_credentials(&self) -> Result<(), Invalid> {
         refuse(self.client_id.is_empty(), "oauth2 client_id must be configured")?;
         refuse(self.token_url.is_none(), "oauth2 token_url must be configured")?;
+
         if self.grant_type != JWT_BEARER {
             let text = "at most one of oauth2 client_secret, client_secret_file & client_secret_ref must be configured \
                         using grant-type=client_credentials";
@@ -320,6 +326,7 @@ impl OAuth2 {
                 text,
             );
         }
+
         let text = "at most one of oauth2 client_certificate_key, client_certificate_key_file & \
                     client_certificate_key_ref must be configured using grant-type=urn:ietf:params:oauth:grant-type:jwt-bearer";
         let (file, reference) = (&self.client_certificate_key_file, &self.client_certificate_key_ref);

@@ -89,6 +89,7 @@ impl LabelLimits {
         let exceeds = |bytes: usize, limit: usize| limit > 0 && bytes > limit;
         let full_metric = || labels.clone().find(|(name, _)| *name == METRIC_NAME).map_or("", |(_, value)| value);
         let metric = || shorten(full_metric());
+
         self.check_count(labels.clone().count(), full_metric)?;
         let mut set_bytes = 0;
         for (name, value) in labels.clone() {
@@ -107,6 +108,7 @@ impl LabelLimits {
                 });
             }
         }
+
         if exceeds(set_bytes, self.set_bytes_max) {
             return Err(LabelLimitError::Set { metric: metric(), bytes: set_bytes, limit: self.set_bytes_max });
         }

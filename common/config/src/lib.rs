@@ -106,6 +106,7 @@ impl Config {
                 return Err(Invalid::new(format!("invalid {what} file path {}", quote(bad))));
             }
         }
+
         let mut names: Vec<&str> = Vec::new();
         for job in &mut self.scrape_configs {
             job.complete(&self.global)?;
@@ -115,9 +116,11 @@ impl Config {
             }
             names.push(&job.job_name);
         }
+
         let validation = self.global.metric_name_validation_scheme.unwrap_or(NameValidation::Utf8);
         self.alerting.validate(validation)?;
         self.remote_write.iter().try_for_each(|write| write.validate(validation))?;
+
         let too_many = format!("at most {} remote_write entries are supported", remote::WRITE_DESTINATIONS_MAX);
         error::refuse(self.remote_write.len() > remote::WRITE_DESTINATIONS_MAX, too_many)?;
         unique_names("write", self.remote_write.iter().map(|write| write.name.as_str()))?;

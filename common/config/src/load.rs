@@ -93,6 +93,7 @@ pub fn load_text(
     let invalid = |invalid| ConfigError::Invalid { path: name.to_owned(), invalid };
     let (config, has_more_documents) =
         parse_first::<Config>(&text).map_err(|at| ConfigError::Parse { path: name.to_owned(), at })?;
+
     let mut config = config.unwrap_or_default();
     config.global.extra_scrape_metrics.get_or_insert(defaults.extra_scrape_metrics);
     if defaults.protobuf_first && config.global.scrape_protocols.is_empty() {
@@ -101,18 +102,22 @@ pub fn load_text(
     if config.runtime.log_level.is_empty() {
         config.runtime.log_level = defaults.log_level;
     }
+
     let mut warnings = Vec::new();
     warnings.extend(unseen::odd_quote(&text));
     if has_more_documents {
         warnings.push("the file has more than one YAML document: what follows the first is not read".to_owned());
     }
+
     expand_external_labels(&mut config, environment, &mut warnings);
     config.complete().map_err(invalid)?;
     config.set_directory(dir);
+
     let mut texts = XxHash3_64::with_seed(0);
     texts.write(text.as_bytes());
     let scrape_configs = all_scrape_configs(&config, fs, &mut texts)?;
     let rule_files = all_matches("rule files", &config.rule_files, fs)?;
+
     warnings.extend(unused::warnings(&config, &scrape_configs));
     let yaml = print(&shown(&config, defaults.retention, defaults.out_of_order_window)).map_err(invalid)?;
     Ok(Loaded { config, scrape_configs, rule_files, text, hash: texts.finish(), yaml, warnings })
@@ -164,11 +169,13 @@ fn all_scrape_configs(
 ) -> Result<Vec<Arc<ScrapeConfig>>, ConfigError> {
     let mut jobs: Vec<Arc<ScrapeConfig>> = config.scrape_configs.iter().cloned().map(Arc::new).collect();
     let mut origins = vec!["main config file".to_owned(); jobs.len()];
+
     for path in all_matches("scrape config files", &config.scrape_config_files, fs)? {
         let text = read_text(fs, &path).map_err(|source| ConfigError::Read { path: path.clone(), source })?;
         // Hash the length too, so that the same lines split differently across files give a different hash.
         texts.write(&(text.len() as u64).to_le_bytes());
         texts.write(text.as_bytes());
+
         let file: Option<ScrapeConfigFile> =
             parse(&text).map_err(|at| ConfigError::Parse { path: path.clone(), at })?;
         for mut job in file.unwrap_or_default().scrape_configs {
@@ -180,6 +187,7 @@ fn all_scrape_configs(
                     format!("found multiple scrape configs with job name {name}, first found in {}", origins[first]);
                 return Err(invalid(Invalid::new(text)));
             }
+
             job.set_directory(path.parent().unwrap_or(Path::new("")));
             jobs.push(Arc::new(job));
             origins.push(quote(&path.to_string_lossy()));

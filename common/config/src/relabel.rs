@@ -158,12 +158,14 @@ impl RelabelConfig {
         if self.modulus == 0 && action == A::HashMod {
             return refuse("relabel configuration for hashmod requires non-zero modulus".into());
         }
+
         let equal = matches!(action, A::KeepEqual | A::DropEqual);
         let changes_case = matches!(action, A::Lowercase | A::Uppercase);
         let needs_target = equal || changes_case || matches!(action, A::Replace | A::HashMod);
         if needs_target && self.target_label.is_empty() {
             return refuse(format!("relabel configuration for {action} action requires 'target_label' value"));
         }
+
         let target_ok = match action {
             A::Replace if self.target_label.contains('$') => is_label_template(&self.target_label, validation),
             _ => !needs_target || validation.is_label_name(&self.target_label),
@@ -171,12 +173,14 @@ impl RelabelConfig {
         if !target_ok {
             return refuse(format!("{} is invalid 'target_label' for {action} action", quote(&self.target_label)));
         }
+
         if (changes_case || equal) && self.replacement != DEFAULT_REPLACEMENT {
             return refuse(format!("'replacement' can not be set for {action} action"));
         }
         if action == A::LabelMap && !is_label_template(&self.replacement, validation) {
             return refuse(format!("{} is invalid 'replacement' for {action} action", quote(&self.replacement)));
         }
+
         let plain = self.modulus == 0 && self.separator == DEFAULT_SEPARATOR && self.replacement == DEFAULT_REPLACEMENT;
         if equal && !(plain && self.regex.is_zero()) {
             return refuse(format!(
@@ -217,6 +221,7 @@ impl RelabelConfig {
                 return Some(true);
             }
         };
+
         set_within(labels, &self.target_label, &value, room).then_some(true)
     }
 
@@ -298,6 +303,7 @@ fn is_label_template(text: &str, validation: NameValidation) -> bool {
 fn is_legacy_template(text: &str) -> bool {
     let mut rest = text;
     let mut started = false;
+
     while let Some(c) = rest.chars().next() {
         if let Some(tail) = rest.strip_prefix('$') {
             let word = |s: &str| s.bytes().take_while(|b| b.is_ascii_alphanumeric() || *b == b'_').count();

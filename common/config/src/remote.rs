@@ -128,6 +128,7 @@ impl Validate for RemoteWriteConfig {
         check_headers(&self.headers)?;
         self.http.check()?;
         self.queue_config.validate()?;
+
         let configured: Vec<_> = [
             ("basic_auth", self.http.basic_auth.is_some()),
             ("authorization", self.http.authorization.is_some()),
@@ -139,6 +140,7 @@ impl Validate for RemoteWriteConfig {
         .into_iter()
         .filter_map(|(name, set)| set.then_some(name))
         .collect();
+
         if configured.len() > 1 {
             return Err(Invalid::new(format!(
                 "at most one of basic_auth, authorization, oauth2, sigv4, azuread or google_iam must be configured. \

@@ -112,6 +112,7 @@ impl Validate for SigV4Config {
         let text =
             "must provide a AWS SigV4 Access key and Secret Key if credentials are specified in the SigV4 config";
         refuse(self.access_key.is_empty() != self.secret_key.is_empty(), text)?;
+
         let given = [
             ("external_id", !self.external_id.is_empty()),
             ("session_name", !self.session_name.is_empty()),
@@ -120,11 +121,13 @@ impl Validate for SigV4Config {
         for (key, is_given) in given {
             refuse(is_given && self.role_arn.is_empty(), format!("{key} can only be used with role_arn"))?;
         }
+
         let name = &self.session_name;
         let is_name =
             (2..=64).contains(&name.len()) && name.chars().all(|c| c.is_ascii_alphanumeric() || "_+=,.@-".contains(c));
         let text = "session_name must match ^[\\w+=,.@-]{2,64}$ (2-64 alphanumeric and +=,.@- characters)";
         refuse(!name.is_empty() && !is_name, text)?;
+
         for (key, value) in &self.tags {
             refuse(key.is_empty(), "tag key must not be empty")?;
             refuse(key.len() > 128, format!("tag key {} exceeds maximum length of 128", quote(key)))?;
@@ -141,6 +144,7 @@ impl Validate for AzureAdConfig {
         }
         let is_known = matches!(self.cloud.as_str(), "AzurePublic" | "AzureGovernment" | "AzureChina");
         refuse(!is_known, "must provide a cloud in the Azure AD config")?;
+
         let ways = [
             self.managed_identity.is_some(),
             self.workload_identity.is_some(),
@@ -153,6 +157,7 @@ impl Validate for AzureAdConfig {
                     in the Azure AD config";
         refuse(ways == 0, text)?;
         refuse(ways > 1, "cannot provide multiple authentication methods in the Azure AD config")?;
+
         self.check_ids()?;
         let is_scope =
             self.scope.chars().all(|c| c.is_ascii_alphanumeric() || c.is_ascii_whitespace() || "_:/.-".contains(c));
@@ -168,21 +173,25 @@ impl AzureAdConfig {
         let malformed = |way: &str, key: &str, value: &str| {
             refuse(!is_uuid(value), format!("the provided Azure {way} {key} is invalid"))
         };
+
         if let Some(managed) = self.managed_identity.as_ref().filter(|managed| !managed.client_id.is_empty()) {
             malformed("Managed Identity", "client_id", &managed.client_id)?;
         }
+
         if let Some(workload) = &self.workload_identity {
             for (key, value) in [("client_id", &workload.client_id), ("tenant_id", &workload.tenant_id)] {
                 missing("Workload Identity", key, value)?;
                 malformed("Workload Identity", key, value)?;
             }
         }
+
         if let Some(oauth) = &self.oauth {
             missing("OAuth", "client_id", &oauth.client_id)?;
             missing("OAuth", "client_secret", oauth.client_secret.expose())?;
             missing("OAuth", "tenant_id", &oauth.tenant_id)?;
             malformed("OAuth", "client_id", &oauth.client_id)?;
         }
+
         if let Some(certificate) = &self.certificate {
             missing("Certificate", "client_id", &certificate.client_id)?;
             missing("Certificate", "tenant_id", &certificate.tenant_id)?;

@@ -221,6 +221,7 @@ pub fn check_url(text: &str) -> Result<(), &'static str> {
     if text.contains("://") {
         return Url::parse(text).map(drop).map_err(|_| "invalid scheme, host or port");
     }
+
     let first = text.split(['/', '?', '#']).next().unwrap_or_default();
     let is_scheme = |scheme: &str| {
         scheme.starts_with(|c: char| c.is_ascii_alphabetic())

@@ -244,6 +244,7 @@ impl ScrapeConfig {
         if self.body_size_limit.0 == 0 {
             self.body_size_limit = global.body_size_limit;
         }
+
         for (own, default) in [
             (&mut self.sample_limit, global.sample_limit),
             (&mut self.target_limit, global.target_limit),
@@ -256,6 +257,7 @@ impl ScrapeConfig {
                 *own = default;
             }
         }
+
         if self.scrape_failure_log_file.is_empty() {
             self.scrape_failure_log_file.clone_from(&global.scrape_failure_log_file);
         }

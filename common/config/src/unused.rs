@@ -77,6 +77,7 @@ fn of_remote_write(entries: &[RemoteWriteConfig]) -> Vec<String> {
             ),
             ("round_robin_dns", entry.round_robin_dns, "connections use the address that the resolver returns"),
         ];
+
         let of_keys = keys.into_iter().filter(|(_, is_used, _)| *is_used);
         let of_keys =
             of_keys.map(|(key, _, meaning)| format!("{path}.{key} is accepted but has no effect yet: {meaning}"));

@@ -129,6 +129,7 @@ pub fn read_what_is_left(file: &dyn File) -> io::Result<Left> {
         Err(error) if is_lost(&error) => error,
         read => return Ok(Left { bytes: read?, lost: Vec::new() }),
     };
+
     let mut bytes = vec![0; usize::try_from(file.size()?).map_err(io::Error::other)?];
     let mut lost = Vec::new();
     for (at, page) in bytes.chunks_mut(UNREADABLE_BYTES).enumerate() {
@@ -141,6 +142,7 @@ pub fn read_what_is_left(file: &dyn File) -> io::Result<Left> {
             read => read?,
         }
     }
+
     tracing::error!(?file, %error, ?lost, "part of a file is unreadable, check the disk");
     Ok(Left { bytes, lost })
 }

@@ -120,6 +120,7 @@ extern "C" fn handle(signal: libc::c_int, info: *mut libc::siginfo_t, context: *
         slot.faults.fetch_add(1, Ordering::Relaxed);
         return;
     }
+
     // SAFETY: the value was written before this handler was installed, or is all zeros, which means the default action.
     let previous = unsafe { (*PREVIOUS.0.get()).assume_init_ref() };
     match previous.sa_sigaction {

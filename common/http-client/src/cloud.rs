@@ -220,6 +220,7 @@ impl TokenClient {
     /// Sends the request and returns the response body. A status other than 2xx is an error.
     async fn request_token(&self, issuer: &'static str, request: TokenRequest<'_>) -> Result<String, CloudError> {
         let TokenRequest { method, url, headers, body, time_max } = request;
+
         let requested = async {
             let mut response = self.0.send(method, url, &headers, body.clone()).await?;
             let mut read = Vec::new();
@@ -230,14 +231,17 @@ impl TokenClient {
                     return Err(broken(format!("the body exceeds {RESPONSE_BYTES_MAX} bytes")));
                 }
             }
+
             let (status, text) = (response.status(), String::from_utf8_lossy(&read).trim().to_owned());
             if status.is_success() {
                 return Ok(text);
             }
+
             let mut secrets = SentSecrets::from_response(&response);
             secrets.add_fields(&body);
             Err(CloudError::Rejected { issuer, status, message: secrets.quote(text.as_bytes(), ERROR_CHARS_MAX) })
         };
+
         tokio::time::timeout(time_max, requested).await.unwrap_or_else(|_| Err(RequestError::timeout(url).into()))
     }
 }

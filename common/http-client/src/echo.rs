@@ -63,11 +63,13 @@ impl SentSecrets {
             let pair = form_decoded(&pair.replace('+', "%2B").replace('&', "%26"));
             self.add_basic(&BASE64_STANDARD.encode(pair));
         }
+
         for pair in url.query().into_iter().flat_map(|query| query.split('&')) {
             let query = format!("?{pair}");
             if redact::url(&query) == query || OWN_PARAMETERS.iter().any(|name| pair.starts_with(name)) {
                 continue;
             }
+
             insert(&mut self.parameters, pair);
             insert(&mut self.parameters, &form_decoded(pair));
             if let Some((_, value)) = pair.split_once('=').filter(|(_, value)| value.len() >= PARAMETER_BYTES_MIN) {
@@ -109,6 +111,7 @@ impl SentSecrets {
                 .iter()
                 .chain(&self.parameters)
                 .filter_map(|secret| strip_secret(rest, secret.expose()));
+
             // The longest match wins, because one secret may begin with another. A mask is not masked again.
             if let Some(after) = ends.chain(rest.strip_prefix(MASK)).min_by_key(|after| after.len()) {
                 masked.push_str(MASK);
@@ -215,6 +218,7 @@ fn strip_escape(text: &str, wanted: char) -> Option<&str> {
     if wanted.is_ascii_alphanumeric() {
         return None;
     }
+
     let strip = |escape: String| {
         let (start, rest) = text.split_at_checked(escape.len())?;
         start.eq_ignore_ascii_case(&escape).then_some(rest)
@@ -222,6 +226,7 @@ fn strip_escape(text: &str, wanted: char) -> Option<&str> {
     let of_url = |mark: &str| wanted.to_string().bytes().map(|byte| format!("{mark}{byte:02x}")).collect::<String>();
     let of_json =
         |mark: &str| wanted.to_string().encode_utf16().map(|unit| format!("{mark}u{unit:04x}")).collect::<String>();
+
     // A URL within a URL, and JSON within JSON, are escaped twice.
     match *text.as_bytes().first()? {
         b'%' => [of_url("%"), of_url("%25")].into_iter().find_map(strip),

@@ -113,9 +113,11 @@ fn transport_problem(url: &Url, error: &SendError) -> String {
         root = source;
         io_kind = root.downcast_ref::<io::Error>().map(io::Error::kind).or(io_kind);
     }
+
     if error.source().is_none() {
         return "request failed".into();
     }
+
     let host = url.host_str().unwrap_or_default();
     let address = format!("{host}:{}", url.port_or_known_default().unwrap_or_default());
     match (error.is_connect(), io_kind) {

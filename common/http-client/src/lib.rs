@@ -147,6 +147,7 @@ impl HttpClient {
         let mut headers = own.clone();
         headers.insert(USER_AGENT, self.0.context.user_agent.clone());
         self.configured_headers(&mut headers)?;
+
         if course.has_left {
             redirect::remove_sensitive(&mut headers);
             return Ok(headers);
@@ -154,6 +155,7 @@ impl HttpClient {
         if own.contains_key(AUTHORIZATION) {
             return Ok(headers);
         }
+
         let authorization = match &self.0.tokens {
             Some(tokens) => Some(tokens.header().await?),
             // Credentials in the URL take precedence, and reqwest sends them.
@@ -274,6 +276,7 @@ impl Transport {
     fn build(&self, tls: &tls::TlsFiles) -> Result<Connections, ClientError> {
         let server_name = tls.server_name().filter(|_| self.socket.is_none());
         let tls = RouteTls { config: tls.client_config(self.enable_http2)?, server_name };
+
         let mut builder = Client::builder()
             .no_proxy()
             .redirect(reqwest::redirect::Policy::none())
@@ -286,6 +289,7 @@ impl Transport {
         if !self.enable_http2 {
             builder = builder.http1_only();
         }
+
         let rules = match &self.socket {
             // Proxies do not apply to a Unix socket.
             Some(socket) => {
@@ -294,6 +298,7 @@ impl Transport {
             }
             None => proxy::rules(&self.proxy, &self.proxies),
         };
+
         if let Some(firewall) = &self.firewall {
             // These settings make connections that do not use the resolver.
             if !rules.is_empty() || tls.server_name.is_some() || self.socket.is_some() {
@@ -301,6 +306,7 @@ impl Transport {
             }
             builder = builder.dns_resolver(Arc::new(firewall.clone()));
         }
+
         let mut routes = Vec::new();
         let mut proxy_secrets = SentSecrets::default();
         for rule in rules {
@@ -318,6 +324,7 @@ impl Transport {
         if tls.server_name.is_some() {
             routes.push(Route::direct(&tls));
         }
+
         let client = builder.build().map_err(|_| ClientError::Build)?;
         Ok(Connections { client, routes: routes.into(), firewall: self.firewall.clone(), proxy_secrets })
     }

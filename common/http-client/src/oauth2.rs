@@ -69,6 +69,7 @@ impl TokenSource {
             (&config.client_secret, &config.client_secret_file)
         };
         let secret = SecretSource::new("oauth2 client secret", inline.clone(), file.clone());
+
         let transport_config = HttpClientConfig {
             tls_config: config.tls_config.clone(),
             proxy: config.proxy.clone(),
@@ -76,6 +77,7 @@ impl TokenSource {
         };
         let transport = Transport::new(&transport_config, context, firewall);
         transport.check()?;
+
         let context = context.clone();
         Ok(Self { config, url, secret, context, transport, cached: Mutex::new(None) })
     }
@@ -109,14 +111,17 @@ impl TokenSource {
         } else {
             self.request_with_secret(&connections, &secret).await?
         };
+
         if !status.is_success() {
             return Err(ClientError::Token(status.to_string()));
         }
+
         let malformed = || ClientError::Token("the response contains no access_token".into());
         let response: TokenResponse = serde_json::from_slice(&body).map_err(|_| malformed())?;
         if response.access_token.is_empty() {
             return Err(malformed());
         }
+
         let token_type = response.token_type.filter(|t| !t.is_empty() && !t.eq_ignore_ascii_case("bearer"));
         let header = typed(token_type.as_deref().unwrap_or("Bearer"), &Secret::new(response.access_token))?;
         let seconds = response.expires_in.and_then(|value| value.as_u64().or_else(|| value.as_str()?.parse().ok()));
@@ -179,8 +184,10 @@ impl TokenSource {
         if let Some(value) = authorization {
             request = request.header(AUTHORIZATION, value);
         }
+
         let unreachable = |e: &(dyn Error + 'static)| ClientError::Token(super::error::body_problem(e));
         let mut response = connections.send(request).await.map_err(|e| unreachable(&e))?;
+
         let mut body = Vec::new();
         while let Some(chunk) = response.chunk().await.map_err(|e| unreachable(&e))? {
             body.extend_from_slice(&chunk);

@@ -56,9 +56,11 @@ impl HttpClient {
     ) -> BoxFuture<'a, Result<Response, RequestError>> {
         Box::pin(async move {
             let connections = self.0.transport.connections().map_err(|error| RequestError::client(url, error))?;
+
             let (mut course, mut headers) = (RedirectChain::new(url), headers.clone());
             let mut secrets = connections.proxy_secrets.clone();
             secrets.add_url(url);
+
             for _ in 0..=REDIRECTS_MAX {
                 let sent = self.headers(&course, &headers).await.map_err(|error| RequestError::client(url, error))?;
                 secrets.add_headers(&sent);
@@ -66,10 +68,12 @@ impl HttpClient {
                     connections.client.request(method.clone(), course.at.clone()).headers(sent).body(body.clone());
                 let mut response =
                     connections.send(request).await.map_err(|error| RequestError::transport(url, &error))?;
+
                 if continues_with_get(&response) {
                     (method, body) = (Method::GET, Bytes::new());
                     headers.remove(CONTENT_TYPE);
                 }
+
                 let is_kept = method == Method::GET
                     || matches!(response.status(), StatusCode::TEMPORARY_REDIRECT | StatusCode::PERMANENT_REDIRECT);
                 if !is_kept || !self.follow(&mut course, &response) {
@@ -77,6 +81,7 @@ impl HttpClient {
                     return Ok(response);
                 }
             }
+
             Err(RequestError::redirects(url))
         })
     }

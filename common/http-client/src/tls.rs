@@ -164,17 +164,20 @@ impl TlsFiles<'_> {
         if self.config.insecure_skip_verify {
             return Ok(ServerVerifier::Anyone);
         }
+
         let Trusted { roots, own } =
             if self.ca.is_empty() { SYSTEM_ROOTS.clone() } else { Trusted::new(certificates("CA cert", &self.ca)?) };
         if roots.is_empty() && self.ca.is_empty() {
             // A machine without root certificates can still scrape over plain HTTP.
             return Ok(ServerVerifier::Nobody);
         }
+
         let unusable = |e: rustls::client::VerifierBuilderError| ClientError::Certificate {
             what: "CA cert".into(),
             problem: e.to_string(),
         };
         let roots = WebPkiServerVerifier::builder_with_provider(roots, PROVIDER.clone()).build().map_err(unusable)?;
+
         let name = self.server_name();
         if name.is_none() && !self.config.server_name.is_empty() {
             return Err(ClientError::ServerName(self.config.server_name.clone()));

@@ -40,11 +40,14 @@ impl Metrics {
         let used =
             Opts::new("pharos_query_memory_bytes", "Memory used by queries and by lookups of labels and series.");
         let used = IntGaugeVec::new(used, &["kind"]).expect(VALID);
+
         let rejected = "Times that a query or a lookup of labels and series was denied more memory. It may have waited and started again.";
         let rejected = Opts::new("pharos_query_memory_refused_total", rejected);
         let rejected = IntCounterVec::new(rejected, &["kind"]).expect(VALID);
+
         let limit = gauge("pharos_query_memory_limit_bytes", "Limit of pharos_query_memory_bytes in total.");
         limit.set(i64::try_from(limit_bytes).unwrap_or(i64::MAX));
+
         Self {
             used_by: MemoryKind::ALL.map(|kind| used.with_label_values(&[kind.as_str()])),
             rejected_by: MemoryKind::ALL.map(|kind| rejected.with_label_values(&[kind.as_str()])),

@@ -31,18 +31,21 @@ fn parse_with(text: &str, suffix: &str) -> Result<i64, ByteSizeError> {
         Some(b'+') => (false, &text[1..]),
         _ => (false, text),
     };
+
     if rest == "0" {
         return Ok(0);
     }
     if rest.is_empty() {
         return Err(invalid());
     }
+
     let mut bytes = 0.0;
     while !rest.is_empty() {
         let number_len = rest.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(rest.len());
         let (number, tail) = rest.split_at(number_len);
         let unit_len = tail.find(|c: char| c.is_ascii_digit() || c == '.').unwrap_or(tail.len());
         let (unit, tail) = tail.split_at(unit_len);
+
         let number: f64 = number.parse().map_err(|_| invalid())?;
         if unit.is_empty() {
             return Err(ByteSizeError::MissingUnit(text.to_owned()));
@@ -52,6 +55,7 @@ fn parse_with(text: &str, suffix: &str) -> Result<i64, ByteSizeError> {
                 .ok_or_else(|| ByteSizeError::UnknownUnit { unit: unit.to_owned(), text: text.to_owned() })?;
         rest = tail;
     }
+
     // The largest float below 2^63 is an integer, so the cast is exact.
     if bytes >= i64::MAX as f64 {
         return Err(ByteSizeError::OutOfRange);

@@ -43,6 +43,7 @@ pub fn parse_ms(text: &str) -> Result<i64, DurationError> {
         "0" => return Ok(0),
         _ => {}
     }
+
     let invalid = || DurationError::Invalid(text.to_owned());
     let (mut rest, mut next_unit, mut total) = (text, 0, 0u64);
     while !rest.is_empty() {
@@ -51,6 +52,7 @@ pub fn parse_ms(text: &str) -> Result<i64, DurationError> {
         if number.is_empty() || unit.is_empty() {
             return Err(invalid());
         }
+
         let number: u64 = number.parse().map_err(|_| invalid())?;
         let at = UNITS
             .iter()
@@ -59,6 +61,7 @@ pub fn parse_ms(text: &str) -> Result<i64, DurationError> {
         if at < next_unit {
             return Err(invalid());
         }
+
         total = number
             .checked_mul(UNITS[at].1)
             .and_then(|part| total.checked_add(part))

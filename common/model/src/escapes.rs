@@ -38,6 +38,7 @@ fn push_escape<'a>(out: &mut Vec<u8>, text: &'a str, quote: u8) -> Option<&'a st
             return Some(&text[1..]);
         }
     };
+
     // `from_str_radix` would also accept a sign.
     let digits = text.get(from..to).filter(|digits| !digits.starts_with('+'))?;
     let value = u32::from_str_radix(digits, radix).ok()?;

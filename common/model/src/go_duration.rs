@@ -10,12 +10,14 @@ pub fn parse_ns(text: &str) -> Result<i64, String> {
         Some(rest) => (-1.0, rest),
         None => (1.0, text.strip_prefix('+').unwrap_or(text)),
     };
+
     if rest == "0" {
         return Ok(0);
     }
     if rest.is_empty() {
         return Err(invalid());
     }
+
     let mut ns = 0.0;
     while !rest.is_empty() {
         let digits = rest
@@ -23,6 +25,7 @@ pub fn parse_ns(text: &str) -> Result<i64, String> {
             .ok_or_else(|| format!("time: missing unit in duration {text:?}"))?;
         let number: f64 = rest[..digits].parse().map_err(|_| invalid())?;
         rest = &rest[digits..];
+
         let unit_end = rest.find(|c: char| c.is_ascii_digit() || c == '.').unwrap_or(rest.len());
         let (_, unit_ns) = UNITS
             .into_iter()
@@ -31,6 +34,7 @@ pub fn parse_ns(text: &str) -> Result<i64, String> {
         ns += number * unit_ns;
         rest = &rest[unit_end..];
     }
+
     if ns >= i64::MAX as f64 { Err(invalid()) } else { Ok((sign * ns) as i64) }
 }
 

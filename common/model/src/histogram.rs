@@ -248,6 +248,7 @@ impl FloatHistogram {
                 return Err(HistogramError::NotForCustomBuckets(part));
             }
         }
+
         let mut before = f64::NEG_INFINITY;
         for (at, &bound) in self.custom_values.iter().enumerate() {
             // The first bound may be -Inf, as in Prometheus.
@@ -256,11 +257,13 @@ impl FloatHistogram {
             }
             before = bound;
         }
+
         let end = self.positive_spans.iter().map(|span| i64::from(span.offset) + i64::from(span.length)).sum::<i64>();
         // There is one more bucket above the last bound.
         if end > self.custom_values.len() as i64 + 1 {
             return Err(HistogramError::BeyondCustomBounds { index: end - 1, bounds: self.custom_values.len() });
         }
+
         match self.positive_spans.first() {
             Some(span) if span.offset < 0 => {
                 Err(HistogramError::SpanOffset { side: Side::Positive, at: 0, offset: span.offset })

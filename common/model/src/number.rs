@@ -160,6 +160,7 @@ fn hexadecimal(text: &str) -> Option<f64> {
     if whole.len() + fraction.len() < 2 {
         return None;
     }
+
     let (mut mantissa, mut scale, mut sticky) = (0u64, 0i64, false);
     for (at, digit) in whole.bytes().chain(fraction.bytes()).enumerate() {
         let digit = u64::from(char::from(digit).to_digit(16)?);
@@ -173,6 +174,7 @@ fn hexadecimal(text: &str) -> Option<f64> {
             scale -= 4;
         }
     }
+
     Some(scaled(mantissa, sticky, scale.saturating_add(binary_exponent(exponent)?)))
 }
 
@@ -196,6 +198,7 @@ fn scaled(mantissa: u64, sticky: bool, exponent: i64) -> f64 {
     if leading > 1023 {
         return f64::INFINITY;
     }
+
     // `unit` is the binary exponent of the result's lowest bit.
     let unit = (leading - 52).max(-1074);
     let dropped = unit.saturating_sub(exponent);
@@ -211,6 +214,7 @@ fn scaled(mantissa: u64, sticky: bool, exponent: i64) -> f64 {
         Ok(64) => u64::from(mantissa > 1 << 63 || mantissa == 1 << 63 && sticky),
         _ => 0,
     };
+
     let power = match unit {
         -1074..=-1023 => f64::from_bits(1 << (unit + 1074)),
         _ => f64::from_bits(((unit + 1023) as u64) << 52),

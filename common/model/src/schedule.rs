@@ -218,21 +218,25 @@ impl Layouts {
         for other in self.schedule.eras_in(range).filter(|_| dividing.contains(home)) {
             let (layout, times) = (self.in_era(other), self.schedule.times_of(other));
             let range = TimeRange::new(range.start_ms.max(times.start_ms), range.end_ms.min(times.end_ms));
+
             let mut add = |partition, jobs: Option<&BTreeSet<String>>| {
                 let read = reads.entry(partition).or_insert(PartitionRead { partition, range, jobs: jobs.cloned() });
                 read.range = read.range.union(range);
                 read.jobs = read.jobs.take().zip(jobs).map(|(own, more)| &own | more);
             };
+
             if let Some(only) = layout.of_matchers(&self.tenant, matchers) {
                 add(only, None);
                 continue;
             }
+
             layout.overlapping(&dividing, home).into_iter().for_each(|partition| add(partition, None));
             let jobs = self.rehashed_jobs_at(&dividing, &layout, home, matchers);
             if !jobs.is_empty() {
                 layout.partitions().for_each(|partition| add(partition, Some(&jobs)));
             }
         }
+
         reads.into_values().collect()
     }
 

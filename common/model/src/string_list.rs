@@ -78,6 +78,7 @@ impl StringList {
         {
             return only.clone();
         }
+
         let shared = shared_prefix(&lists);
         let mut positions: Vec<SortKey> = Vec::with_capacity(lists.iter().map(|list| list.len()).sum());
         for (list, texts) in lists.iter().enumerate() {
@@ -86,9 +87,11 @@ impl StringList {
                 SortKey { key: key(rest), list: list as u32, at: at as u32 }
             }));
         }
+
         let text = |position: &SortKey| lists[position.list as usize].bytes(position.at as usize);
         // The lists form sorted runs, which a stable sort merges. The eight-byte key decides almost every comparison.
         positions.sort_by(|a, b| a.key.cmp(&b.key).then_with(|| text(a).cmp(text(b))));
+
         let mut merged = Self {
             text: String::with_capacity(lists.iter().map(|list| list.text.len()).sum()),
             ends: Vec::with_capacity(positions.len()),

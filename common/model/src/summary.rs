@@ -67,6 +67,7 @@ impl<const N: usize> SummaryVec<N> {
     fn metric(&self, values: &[String; N], series: &Series) -> proto::Metric {
         let mut sorted: Vec<f64> = series.newest.iter().copied().collect();
         sorted.sort_by(f64::total_cmp);
+
         let quantiles = self.quantiles.iter().map(|quantile| {
             let rank = ((sorted.len() as f64 * quantile).ceil() as usize).clamp(1, sorted.len());
             let mut point = proto::Quantile::default();
@@ -74,16 +75,19 @@ impl<const N: usize> SummaryVec<N> {
             point.set_value(sorted[rank - 1]);
             point
         });
+
         let mut summary = proto::Summary::default();
         summary.set_sample_sum(series.sum);
         summary.set_sample_count(series.count);
         summary.set_quantile(quantiles.collect());
+
         let labels = self.labels.iter().zip(values).map(|(name, value)| {
             let mut label = proto::LabelPair::default();
             label.set_name((*name).into());
             label.set_value(value.clone());
             label
         });
+
         let mut metric = proto::Metric::default();
         metric.set_label(labels.collect());
         metric.set_summary(summary);

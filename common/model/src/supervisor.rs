@@ -138,6 +138,7 @@ impl Supervisor {
             loop {
                 let ended = catch_panic(async { start().await }).await;
                 let Some(reason) = ended.unwrap_or_else(|panic| Some(format!("it panicked: {panic}"))) else { return };
+
                 let pause = shared.note_failure(task, need, &reason);
                 tracing::error!(task, reason, ?pause, "a background task failed, restarting it");
                 (shared.sleep)(pause).await;

@@ -22,6 +22,7 @@ pub fn decode(mut bytes: Vec<u8>) -> Result<String, NotText> {
     if let Some(rest) = bytes.strip_prefix(&UTF16_MARK_BIG) {
         return utf16(rest, u16::from_be_bytes);
     }
+
     // UTF-8 text contains no zero bytes, so a zero next to the first character indicates UTF-16 without a byte-order
     // mark.
     match bytes.as_slice() {
@@ -29,9 +30,11 @@ pub fn decode(mut bytes: Vec<u8>) -> Result<String, NotText> {
         [0, second, ..] if *second != 0 => return utf16(&bytes, u16::from_be_bytes),
         _ => {}
     }
+
     if bytes.starts_with(&UTF8_MARK) {
         bytes.drain(..UTF8_MARK.len());
     }
+
     String::from_utf8(bytes).map_err(|error| {
         let (good, bad) = error.as_bytes().split_at(error.utf8_error().valid_up_to());
         let good = String::from_utf8_lossy(good);

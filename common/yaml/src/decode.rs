@@ -150,12 +150,14 @@ impl Decoder {
         if !matches!(node.content, Content::Mapping(_)) {
             return self.report_unexpected(node, wanted).map(|()| None);
         }
+
         let abort = |message: &str| Abort(format!("yaml: {message}"));
         let mapping =
             mapping::resolve(node, false, Precedence::Own, &self.work).map_err(|problem| abort(&problem.message))?;
         for entry in &mapping.entries {
             self.work.count(entry.is_aliased).map_err(abort)?;
         }
+
         let has_duplicates = mapping.flaws.iter().any(|flaw| matches!(flaw, Flaw::Duplicate { .. }));
         for flaw in mapping.flaws {
             match flaw {
@@ -169,6 +171,7 @@ impl Decoder {
                 }
             }
         }
+
         Ok((!has_duplicates).then_some(mapping.entries))
     }
 

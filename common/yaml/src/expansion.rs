@@ -36,8 +36,10 @@ pub fn check_expansion(text: &str, bytes_max: usize) -> Result<(), String> {
             }
             _ => continue,
         };
+
         anchors.insert(anchor, extent);
         current = Extent { bytes: current.bytes + extent.bytes + 1, depth: current.depth.max(extent.depth + 1) };
+
         if current.bytes > bytes_max {
             return Err(format!("yaml: the document expands to more than {bytes_max} bytes"));
         }

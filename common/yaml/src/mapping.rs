@@ -66,6 +66,7 @@ impl<'n, 't> Resolver<'n, 't, '_> {
         let Content::Mapping(pairs) = &node.content else {
             return Err(Problem::at(node, "map merge requires map or sequence of maps as the value"));
         };
+
         let mut own_lines: HashMap<Cow<'n, str>, usize> = HashMap::with_capacity(pairs.len());
         let mut deferred = None;
         for (key, value) in pairs {
@@ -78,6 +79,7 @@ impl<'n, 't> Resolver<'n, 't, '_> {
                 self.merge(value, is_aliased)?;
                 continue;
             }
+
             let (key, position) = (scalar.text().map_err(|error| Problem::at(key_node, error))?, key_node.position);
             match own_lines.insert(key.clone(), position.0) {
                 Some(first_line) => self.reject(Flaw::Duplicate { key, position, first_line }, key_node, is_aliased)?,
@@ -85,6 +87,7 @@ impl<'n, 't> Resolver<'n, 't, '_> {
                 None => self.insert(Entry { key, key_node, value, is_aliased })?,
             }
         }
+
         deferred.map_or(Ok(()), |value| self.merge(value, is_aliased))
     }
 

@@ -191,6 +191,7 @@ fn integer(text: &str) -> Option<Value<'static>> {
         b'+' => ("", &text[1..]),
         _ => ("", text),
     };
+
     let lower = digits.to_ascii_lowercase();
     let (digits, base) = match lower.as_bytes() {
         [b'0', b'x', ..] => (&lower[2..], 16),
@@ -199,6 +200,7 @@ fn integer(text: &str) -> Option<Value<'static>> {
         [b'0', _, ..] => (&lower[1..], 8),
         _ => (lower.as_str(), 10),
     };
+
     if !digits.starts_with(|first: char| first.is_ascii_alphanumeric()) {
         return None;
     }

@@ -135,6 +135,7 @@ impl<'t, I: BorrowedInput<'t>> Reader<'t, I> {
         if self.nodes > NODES_MAX {
             return problem(format!("the document has more than {NODES_MAX} values"));
         }
+
         let (content, anchor) = match event {
             Event::Scalar(text, style, anchor, tag) => (Content::Scalar(scalar(text, style, tag.as_deref())), anchor),
             Event::SequenceStart(_, anchor, _) => (Content::Sequence(self.sequence()?), anchor),
@@ -145,6 +146,7 @@ impl<'t, I: BorrowedInput<'t>> Reader<'t, I> {
             },
             other => return problem(format!("unexpected {other:?}")),
         };
+
         let node = Rc::new(Node { position, content });
         if anchor != 0 {
             self.anchors.insert(anchor, Rc::clone(&node));

@@ -158,11 +158,13 @@ impl File for SimFile {
         if let Some(kind) = state.faults.write_error {
             return Err(kind.into());
         }
+
         let dark = state.operate()?;
         let has_space = state.faults.space_left.is_none_or(|left| bytes.len() as u64 <= left);
         if state.faults.copies_on_write && !has_space {
             return Err(io::ErrorKind::StorageFull.into());
         }
+
         let node = state.nodes.get_mut(&self.node).expect("a file keeps its node");
         let growth = (offset + bytes.len() as u64).saturating_sub(node.data.len() as u64);
         if let Some(left) = &mut state.faults.space_left {
@@ -174,6 +176,7 @@ impl File for SimFile {
             }
             *left -= growth;
         }
+
         node.write(bytes, offset as usize);
         if dark { Err(state.lose_power()) } else { Ok(()) }
     }

@@ -119,6 +119,7 @@ impl AzureTokens {
     async fn fetch(&self, identity: &AzureIdentity) -> Result<TokenResponse, CloudError> {
         let variable = |name: &str| self.clouds.variable(name).to_owned();
         let or = |own: &str, name: &str| if own.is_empty() { variable(name) } else { own.to_owned() };
+
         match identity {
             AzureIdentity::Secret { tenant, client, secret } => {
                 self.log_in(tenant, client, &[("client_secret", secret.expose())]).await
@@ -135,6 +136,7 @@ impl AzureTokens {
                     let names = "AZURE_FEDERATED_TOKEN_FILE, AZURE_TENANT_ID and AZURE_CLIENT_ID";
                     return Err(CloudError::Credentials(format!("no Azure workload identity: {names} must be set")));
                 }
+
                 let token = self.read(&file)?;
                 let proof = [("client_assertion_type", ASSERTION), ("client_assertion", token.trim())];
                 self.log_in(&tenant, &client, &proof).await

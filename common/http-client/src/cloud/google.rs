@@ -103,14 +103,17 @@ impl GoogleTokens {
 
     async fn fetch(&self) -> Result<TokenResponse, CloudError> {
         let Some((path, text)) = self.read()? else { return self.of_machine().await };
+
         let failed = |problem: &str| CloudError::Credentials(format!("Google credentials in {path}: {problem}"));
         // The parser's error is discarded because it could quote a key.
         let credentials = serde_json::from_str(&text).map_err(|_| failed("not a valid credentials file"))?;
+
         // The credentials file can override the token endpoint.
         let url = |own: Option<String>| match own.filter(|own| own != TOKENS) {
             Some(own) => own.parse().map_err(|_| CloudError::Url(own.clone())),
             None => self.clouds.url(TOKENS),
         };
+
         match credentials {
             Credentials::ServiceAccount { client_email, private_key, private_key_id, token_uri } => {
                 let audience = token_uri.clone().unwrap_or_else(|| TOKENS.to_owned());

@@ -27,9 +27,11 @@ pub fn sign_get(
     let host = url.port().map_or(host.to_owned(), |port| format!("{host}:{port}"));
     let target = url.query().map_or(url.path().to_owned(), |query| format!("{}?{query}", url.path()));
     let signed = format!("date: {date}\n(request-target): get {target}\nhost: {host}");
+
     let signature = rsa_signature(signed.as_bytes(), key, SignatureScheme::RSA_PKCS1_SHA256)
         .map_err(|problem| CloudError::Credentials(format!("Oracle Cloud private key: {problem}")))?;
     let signature = BASE64_STANDARD.encode(signature);
+
     let text = format!(
         "Signature version=\"1\",keyId=\"{key_id}\",algorithm=\"rsa-sha256\",headers=\"date (request-target) host\",\
          signature=\"{signature}\""

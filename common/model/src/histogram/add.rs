@@ -40,12 +40,14 @@ impl FloatHistogram {
         let hints_collided = self.combine_hints(other)?;
         self.count += sign * other.count;
         self.sum += sign * other.sum;
+
         if !self.has_layout_of(other) {
             let mut parts = Parts::take(self);
             let bounds_reconciled = parts.add(term);
             parts.put_back(self);
             return Ok(Adjustments { hints_collided, bounds_reconciled });
         }
+
         self.zero_count += sign * other.zero_count;
         for (sums, counts) in [
             (&mut self.positive_buckets, &other.positive_buckets),
@@ -67,6 +69,7 @@ impl FloatHistogram {
         let lost = lost.get_or_insert_with(|| self.zero_compensation());
         add_float(&mut self.count, &mut lost.count, other.count);
         add_float(&mut self.sum, &mut lost.sum, other.sum);
+
         if !self.has_layout_of(other) {
             let mut parts = Parts::join(Parts::take(self), Parts::take(lost));
             let bounds_reconciled = parts.add(Term { histogram: other, sign: 1.0 });
@@ -75,6 +78,7 @@ impl FloatHistogram {
             lost_parts.put_back(lost);
             return Ok(Adjustments { hints_collided, bounds_reconciled });
         }
+
         add_float(&mut self.zero_count, &mut lost.zero_count, other.zero_count);
         for (sums, lost, counts) in [
             (&mut self.positive_buckets, &mut lost.positive_buckets, &other.positive_buckets),

@@ -126,15 +126,18 @@ impl Mean {
                 return Ok(());
             }
         }
+
         if self.value.uses_custom_buckets() != other.value.uses_custom_buckets() {
             return Err(IncompatibleSchemas);
         }
+
         for mean in [&mut *self, &mut other] {
             mean.become_incremental();
             let share = mean.count / count;
             mean.value.mul(share);
             mean.lost.iter_mut().for_each(|lost| lost.mul(share));
         }
+
         self.seen.settled(add_with_lost(&mut self.value, &mut self.lost, &other.value, other.lost.as_ref())?);
         self.count = count;
         Ok(())

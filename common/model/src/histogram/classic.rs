@@ -71,6 +71,7 @@ impl ClassicHistogram {
         let at = self.buckets.partition_point(|bucket| bucket.le < le);
         let before = at.checked_sub(1).and_then(|before| self.buckets.get(before).copied());
         let after = self.buckets.get(at).copied();
+
         if le.is_nan() {
             return self.fail(ClassicError::NanBound);
         }
@@ -83,6 +84,7 @@ impl ClassicHistogram {
         if before.is_some_and(|before| count < before.count) || after.is_some_and(|after| count > after.count) {
             return self.fail(ClassicError::NotCumulative { le, count });
         }
+
         self.buckets.insert(at, CumulativeBucket { le, count });
         Ok(())
     }
@@ -125,6 +127,7 @@ impl ClassicHistogram {
         if count != all.count {
             return Err(ClassicError::CountMismatch { count, le: all.le, in_bucket: all.count });
         }
+
         let bounded = &self.buckets[..self.buckets.partition_point(|bucket| bucket.le < f64::INFINITY)];
         let mut before = 0.0;
         let counts =
@@ -138,6 +141,7 @@ impl ClassicHistogram {
             custom_values: bounded.iter().map(|bucket| bucket.le).collect(),
             ..FloatHistogram::default()
         };
+
         let is_whole = is_whole(count) && self.buckets.iter().all(|bucket| is_whole(bucket.count));
         native.compact_keeping(if is_whole { EMPTY_BUCKETS_KEPT } else { 0 });
         Ok(native)

@@ -28,12 +28,14 @@ impl FloatHistogram {
         if lower >= upper {
             return 0.0.into();
         }
+
         let (mut lower_rank, mut upper_rank, mut rank) = (None, None, 0.0);
         for bucket in self.disjoint_buckets() {
             lower_rank = lower_rank.or_else(|| self.rank_in(bucket, rank, lower));
             upper_rank = upper_rank.or_else(|| self.rank_in(bucket, rank, upper));
             rank += bucket.count;
         }
+
         // If there are NaN observations, ranks are capped at the number of observations in buckets.
         let is_sum_nan = self.sum.is_nan();
         let all = if is_sum_nan { rank } else { self.count };

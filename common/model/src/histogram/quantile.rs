@@ -41,6 +41,7 @@ impl FloatHistogram {
         if self.count == 0.0 || q.is_nan() {
             return f64::NAN.into();
         }
+
         // Search from the nearer end to reduce rounding errors. NaN observations rank at the upper end, so always
         // search from below if there may be any.
         let has_nan = self.sum.is_nan();
@@ -48,10 +49,12 @@ impl FloatHistogram {
         let rank = (if from_below { q } else { 1.0 - q }) * self.count;
         let mut buckets = self.disjoint_buckets();
         let (bucket, count) = if from_below { reach(rank, &mut buckets) } else { reach(rank, buckets.by_ref().rev()) };
+
         let bucket = match self.bounded(bucket) {
             Ok(bucket) => bucket,
             Err(value) => return value.into(),
         };
+
         let count = if count > self.count { self.count } else { count };
         if count < rank {
             if has_nan {
@@ -60,6 +63,7 @@ impl FloatHistogram {
             // The total count is inconsistent with the buckets.
             return bucket.upper.into();
         }
+
         let rank_in_bucket = if from_below { rank - (count - bucket.count) } else { count - rank };
         if has_nan {
             // NaN observations are in the total count but in no bucket, which skews the quantile upwards. The sum is

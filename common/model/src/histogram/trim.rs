@@ -92,18 +92,21 @@ impl TrimSide {
             Self::Below(limit) => (upper <= limit, lower < limit),
             Self::Above(limit) => (lower >= limit, upper > limit),
         };
+
         if is_whole {
             return Part { count, middle: observations.middle(lower, upper) };
         }
         if !is_cut {
             return Part::NOTHING;
         }
+
         if lower == f64::NEG_INFINITY {
             return self.of_lowest(upper, count);
         }
         if upper == f64::INFINITY {
             return self.of_highest(count);
         }
+
         match self {
             Self::Below(limit) => Part {
                 count: count * bucket.fraction_below(limit, observations.spread),

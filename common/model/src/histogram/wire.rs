@@ -42,10 +42,12 @@ pub fn put(out: &mut Vec<u8>, histogram: &PackedHistogram) {
     if layout.zero_threshold_bits != 0 {
         put_u64(out, layout.zero_threshold_bits);
     }
+
     put_spans(out, &layout.positive_spans);
     put_spans(out, &layout.negative_spans);
     put_varint(out, layout.custom_bound_bits.len() as u64);
     layout.custom_bound_bits.iter().for_each(|bits| put_u64(out, *bits));
+
     put_u64(out, histogram.sum_bits);
     for &number in &histogram.numbers {
         match layout.counts {
@@ -60,10 +62,12 @@ pub fn put_after(out: &mut Vec<u8>, histogram: &PackedHistogram, before: &Packed
     if histogram.layout != before.layout {
         return put(out, histogram);
     }
+
     let hint = hint_code(histogram.hint);
     if histogram.has_data_of(before) {
         return out.push(hint | FLAG_AFTER | FLAG_SAME);
     }
+
     out.push(hint | FLAG_AFTER);
     let kinds = kinds(histogram.layout.counts);
     let changes: Vec<u64> = values(histogram)
@@ -71,6 +75,7 @@ pub fn put_after(out: &mut Vec<u8>, histogram: &PackedHistogram, before: &Packed
         .zip(kinds)
         .map(|((now, before), kind)| change(kind, now, before))
         .collect();
+
     for part in changes.chunks(8) {
         out.push(part.iter().rev().fold(0, |bits, change| bits << 1 | u8::from(*change != 0)));
     }
@@ -181,10 +186,12 @@ fn read_whole(reader: &mut Reader<'_>, flags: u8, hint: CounterResetHint) -> Res
     if flags & FLAG_ZERO_THRESHOLD != 0 && zero_threshold_bits == 0 {
         return Err(Malformed("zero threshold"));
     }
+
     let (positive_spans, negative_spans) = (read_spans(reader)?, read_spans(reader)?);
     let bounds = read_count(reader, FLOAT_BYTES)?;
     let custom_bound_bits = (0..bounds).map(|_| reader.u64(CUT_OFF)).collect::<Result<_, _>>()?;
     let layout = Layout { counts, schema, zero_threshold_bits, positive_spans, negative_spans, custom_bound_bits };
+
     let sum_bits = reader.u64(CUT_OFF)?;
     // Each number takes at least one byte, which bounds the allocation.
     if layout.number_count() > reader.rest().len() as u64 {
@@ -195,6 +202,7 @@ fn read_whole(reader: &mut Reader<'_>, flags: u8, hint: CounterResetHint) -> Res
         CountKind::Float => reader.u64(CUT_OFF),
     };
     let numbers = (0..layout.number_count()).map(number).collect::<Result<_, _>>()?;
+
     let histogram = PackedHistogram { hint, layout: Arc::new(layout), sum_bits, numbers };
     let valid = histogram.to_float().validate().is_ok() && encoded_len_max(&histogram) <= HISTOGRAM_BYTES_MAX;
     if valid { Ok(histogram) } else { Err(Malformed("invalid")) }

@@ -20,6 +20,7 @@ pub(super) fn absorbed<C: Count>(
                 if bounds::inner(index, schema) >= threshold {
                     break;
                 }
+
                 total = total.plus(count);
                 let outer = bounds::exponential(index, schema);
                 if outer > threshold {

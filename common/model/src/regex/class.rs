@@ -55,6 +55,7 @@ pub(super) fn bracketed(text: &str, fold_case: bool) -> Result<(ClassUnicode, &s
         Some(rest) => (true, rest),
         None => (false, &text[1..]),
     };
+
     let mut class = ClassUnicode::empty();
     // A closing bracket in the first position is a literal.
     let mut first = true;
@@ -75,6 +76,7 @@ pub(super) fn bracketed(text: &str, fold_case: bool) -> Result<(ClassUnicode, &s
             rest = tail;
         }
     }
+
     if negated {
         class.negate();
     }
@@ -152,11 +154,13 @@ fn unicode(text: &str, fold_case: bool) -> Result<(ClassUnicode, &str)> {
             (whole, &whole[2..])
         }
     };
+
     let (inverted, name) = match name.strip_prefix('^') {
         Some(name) => (true, name),
         None => (false, name),
     };
     let negated = text.starts_with("\\P") != inverted;
+
     let class = unicode_table(name).ok_or_else(|| invalid(whole))?;
     Ok((finish(class, fold_case, negated), &text[whole.len()..]))
 }
@@ -181,6 +185,7 @@ pub(super) fn escaped_char(text: &str) -> Result<(u32, &str)> {
     let after = &text[1..];
     let Some(c) = after.chars().next() else { return Err(error("trailing backslash at end of expression", "")) };
     let rest = &after[c.len_utf8()..];
+
     let code = match c {
         'a' => 0x07,
         'f' => 0x0c,

@@ -34,9 +34,11 @@ fn emit(node: &Node, precedence: Precedence, names: &[Option<String>], out: &mut
         Node::Literal(text) => precedence == Precedence::Repeated && text.chars().nth(1).is_some(),
         Node::Class(_) | Node::Any { .. } | Node::Capture(..) => false,
     };
+
     if grouped {
         out.push_str("(?:");
     }
+
     match node {
         Node::Empty => {}
         Node::Literal(text) => regex_syntax::escape_into(text, out),
@@ -70,6 +72,7 @@ fn emit(node: &Node, precedence: Precedence, names: &[Option<String>], out: &mut
             }
         }
     }
+
     if grouped {
         out.push(')');
     }

@@ -119,6 +119,7 @@ fn literals(node: &Node, bytes: &mut usize) -> Option<Vec<String>> {
                 if size > PRODUCT_MAX && product.len() > 1 && set.len() > 1 || size > LITERALS_MAX {
                     return None;
                 }
+
                 let text_bytes = |set: &[String]| set.iter().map(String::len).sum::<usize>();
                 spend(bytes, size, text_bytes(&product) * set.len() + text_bytes(&set) * product.len())?;
                 product = product.iter().flat_map(|head| set.iter().map(move |tail| format!("{head}{tail}"))).collect();

@@ -250,6 +250,7 @@ impl<'a> Parser<'a> {
         let rest = self.rest();
         let Some(close) = rest.find('}') else { return Ok(None) };
         let inner = &rest[1..close];
+
         let (min, max) = match inner.split_once(',') {
             None => (inner, Some(inner)),
             Some((min, "")) => (min, None),
@@ -258,12 +259,14 @@ impl<'a> Parser<'a> {
         if !is_count(min) || max.is_some_and(|max| !is_count(max)) {
             return Ok(None);
         }
+
         // A count that overflows is beyond the limit anyway.
         let value = |text: &str| text.parse().unwrap_or(u32::MAX);
         let (min, max) = (value(min), max.map(value));
         if min > REPEAT_MAX || max.is_some_and(|max| max > REPEAT_MAX || min > max) {
             return Err(error("invalid repeat count", &rest[..=close]));
         }
+
         self.at += close + 1;
         Ok(Some((min, max)))
     }
@@ -275,6 +278,7 @@ impl<'a> Parser<'a> {
             self.open(None, true);
             return Ok(());
         }
+
         let name_at = if rest.len() > 4 && rest.starts_with("(?P<") {
             4
         } else if rest.len() > 3 && rest.starts_with("(?<") {
@@ -282,11 +286,13 @@ impl<'a> Parser<'a> {
         } else {
             return self.flags_group();
         };
+
         let Some(end) = rest.find('>') else { return Err(error("invalid named capture", rest)) };
         let name = rest.get(name_at..end).unwrap_or_default();
         if name.is_empty() || !name.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_') {
             return Err(error("invalid named capture", &rest[..=end]));
         }
+
         self.at += end + 1;
         self.open(Some(name.to_owned()), true);
         Ok(())
@@ -304,6 +310,7 @@ impl<'a> Parser<'a> {
     fn flags_group(&mut self) -> Result<()> {
         let start = self.at;
         self.at += 2;
+
         let mut flags = self.flags;
         let (mut on, mut seen) = (true, true);
         while let Some(c) = self.peek() {
@@ -328,6 +335,7 @@ impl<'a> Parser<'a> {
             }
             seen = true;
         }
+
         Err(error("invalid or unsupported Perl syntax", &self.pattern[start..self.at]))
     }
 

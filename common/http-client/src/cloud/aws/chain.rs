@@ -59,12 +59,14 @@ impl CredentialChain {
         if is_set("AWS_ACCESS_KEY_ID") != is_set("AWS_SECRET_ACCESS_KEY") {
             return failed("AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY must be set together");
         }
+
         let variables = [
             "AWS_ACCESS_KEY_ID",
             "AWS_WEB_IDENTITY_TOKEN_FILE",
             "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI",
             "AWS_CONTAINER_CREDENTIALS_FULL_URI",
         ];
+
         let profile = Profile::selected(&self.clouds, &*self.context.fs)?;
         let mut settings = ["aws_access_key_id", "role_arn", "credential_process"].iter().chain(&SIGN_IN_SETTINGS);
         let has_source = variables.into_iter().any(is_set) || settings.any(|key| !profile.get(key).is_empty());
@@ -83,10 +85,12 @@ impl CredentialChain {
         if let Some(region) = known {
             return Ok(region);
         }
+
         let profile = Profile::read(self.profile_name(), &self.clouds, &*self.context.fs)?.unwrap_or_default();
         if !profile.get("region").is_empty() {
             return Ok(profile.get("region").to_owned());
         }
+
         let document =
             async { self.instance_metadata().await?.get("/latest/dynamic/instance-identity/document").await };
         let document = document.await.map_err(|error| {
@@ -94,6 +98,7 @@ impl CredentialChain {
                 "no AWS region is configured, and the instance metadata provides none: {error}"
             ))
         })?;
+
         let broken =
             |error: serde_json::Error| CloudError::Broken { issuer: "AWS metadata", problem: error.to_string() };
         serde_json::from_str::<Machine>(&document).map(|machine| machine.region).map_err(broken)
@@ -126,6 +131,7 @@ impl CredentialChain {
         if !identity.access_key.is_empty() && !identity.secret_key.is_empty() {
             return Ok(static_keys(identity.access_key.expose(), identity.secret_key.expose(), ""));
         }
+
         if identity.profile.is_empty() {
             if let Some(keys) = self.environment_keys() {
                 return Ok(keys);
@@ -135,6 +141,7 @@ impl CredentialChain {
                 return self.assume_by_token(role, variable("AWS_ROLE_SESSION_NAME"), file).await;
             }
         }
+
         let name = self.profile_name();
         match self.profile_keys(name, PROFILES_MAX).await? {
             Some(keys) => Ok(keys),
@@ -153,6 +160,7 @@ impl CredentialChain {
         let (role, source) = (profile.get("role_arn"), profile.get("source_profile"));
         let own = || static_keys(id, secret, profile.get("aws_session_token"));
         let has_own = !id.is_empty() && !secret.is_empty();
+
         if !profile.get("web_identity_token_file").is_empty() && !role.is_empty() {
             let (session, file) = (profile.get("role_session_name"), profile.get("web_identity_token_file"));
             return self.assume_by_token(role, session, file).await.map(Some);
@@ -162,6 +170,7 @@ impl CredentialChain {
             let failed = |problem| failed(&format!("requires MFA, and `aws configure export-credentials` {problem}"));
             return keys.map(Some).map_err(failed);
         }
+
         let found = if !source.is_empty() && !role.is_empty() && source != name {
             if left == 0 {
                 return Err(failed("has too long a chain of source profiles"));
@@ -190,6 +199,7 @@ impl CredentialChain {
         } else {
             return Ok(None);
         };
+
         if role.is_empty() {
             return Ok(Some(found));
         }
@@ -224,6 +234,7 @@ impl CredentialChain {
         if !relative.is_empty() {
             return self.container_keys(&self.clouds.url(&format!("{CONTAINER_METADATA_URL}{relative}"))?).await;
         }
+
         if !full.is_empty() {
             let url = Url::parse(full).map_err(|_| CloudError::Url(full.to_owned()))?;
             let host = url.host_str().unwrap_or_default();
@@ -234,6 +245,7 @@ impl CredentialChain {
             }
             return self.container_keys(&url).await;
         }
+
         let list = "/latest/meta-data/iam/security-credentials/";
         let none = |error: CloudError| {
             CloudError::Credentials(format!(

@@ -39,18 +39,21 @@ pub fn sign(
     if !keys.token.is_empty() {
         headers.insert(TOKEN, secret_header(keys.token.expose())?);
     }
+
     let signed = signed_headers(url, headers);
     let names = signed.iter().map(|(name, _)| &**name).collect::<Vec<_>>().join(";");
     let lines: String = signed.iter().map(|(name, value)| format!("{name}:{value}\n")).collect();
     // Every service except S3 requires the path to be escaped a second time.
     let (path, query) = (escape(url.path(), true), canonical_query(url));
     let request = format!("{method}\n{path}\n{query}\n{lines}\n{names}\n{}", sha256(body));
+
     let parts = [&time[..8], scope.region, scope.service, "aws4_request"];
     let scope = parts.join("/");
     let text = format!("AWS4-HMAC-SHA256\n{time}\n{scope}\n{}", sha256(request.as_bytes()));
     let key = Secret::new(format!("AWS4{}", keys.secret.expose()));
     let chain = parts.into_iter().chain([&*text]);
     let signature = hex(&chain.fold(key.expose().as_bytes().to_vec(), |key, part| hmac_sha256(&key, part)));
+
     let credential = format!("Credential={}/{scope}", keys.id);
     let text = format!("AWS4-HMAC-SHA256 {credential}, SignedHeaders={names}, Signature={signature}");
     headers.insert(AUTHORIZATION, secret_header(&text)?);

@@ -92,6 +92,7 @@ impl GoogleTokens {
             }
             _ => return Err(failed("only a file or a URL is supported, not AWS, a certificate or an executable")),
         };
+
         let Some(field) = source.format.as_ref().and_then(|format| format.subject_token_field_name.as_ref()) else {
             return Ok(text.trim().to_owned());
         };

@@ -92,6 +92,7 @@ impl History {
     fn add(&mut self, series: &LabelSet, samples: &[Sample]) -> Result<(), MemoryError> {
         let entry_bytes = ENTRY_BYTES + series.as_bytes().len();
         let events = samples.iter().copied().filter(|sample| !is_stale(sample.value));
+
         match (series.metric_name(), series.get(STATE_LABEL)) {
             (Some(ALERTS), Some(state @ ("pending" | "firing"))) => {
                 let alert = series.filter(|name| name != METRIC_NAME && name != STATE_LABEL);
@@ -110,6 +111,7 @@ impl History {
             }
             _ => {}
         }
+
         Ok(())
     }
 

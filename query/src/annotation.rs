@@ -75,6 +75,7 @@ impl Annotations {
         let mut seen = self.seen.lock();
         let full = seen.len() >= ANNOTATIONS_MAX && !note.severity.is_about_input();
         let key = (note.severity, note.text);
+
         match seen.get_mut(&key) {
             None if full => {}
             None => drop(seen.insert(key, AnnotationPosition { span, raised_by, monotonicity: note.monotonicity })),

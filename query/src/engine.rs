@@ -243,9 +243,11 @@ impl Engine {
         let scan_partitions = threads.min(source.partitions()).max(1);
         let session = Session::new(scan_partitions, threads)
             .map_err(|e| QueryError::from_datafusion(&e, options.memory_limit))?;
+
         let metrics = Metrics::new(options.max_concurrency);
         let cache = (options.results_cache_bytes > 0)
             .then(|| ResultsCache::new(options.results_cache_bytes, &options.memory, metrics.results_cache.clone()));
+
         Ok(Self {
             source,
             subquery_step_ms: AtomicI64::new(positive_ms(options.subquery_step)),

@@ -104,6 +104,7 @@ fn insert(columns: &mut SampleColumns, sample: MemorySample) {
             let previous = index.checked_sub(1).filter(|at| float_before < Some(&columns.histogram_ts[*at]));
             let hint = as_stored(&histogram, previous.map(|at| &*columns.histograms[at]));
             let stored = FloatHistogram { counter_reset_hint: hint, ..(*histogram).clone() };
+
             insert_at(&mut columns.histograms, at, Arc::new(stored));
             insert_start(&mut columns.histogram_start_ts, columns.histogram_ts.len(), at, start_ts);
             insert_at(&mut columns.histogram_ts, at, ts);

@@ -128,6 +128,7 @@ impl ReadPlan {
             self.is_refreshed = true;
             return Ok(choose(self)?);
         }
+
         let Some(worker) = self.failed_node(&error) else { return Err(error) };
         if let (Some(placement), Some(partition)) = (&self.placement, error.unreadable_replica()) {
             placement.avoid_replica(&worker, partition);
@@ -135,10 +136,12 @@ impl ReadPlan {
         if self.lost.len() >= self.kind.failed_nodes_max() {
             return Err(error);
         }
+
         // This read leaves out the whole node, because its other replicas may lag too, and each would cost a wait.
         self.lost.push(worker.clone());
         // If no other replica can replace the node, the original error says more, because it names the node.
         let Ok(chosen) = choose(self) else { return Err(error) };
+
         self.kind.log_retry(&worker, &error);
         if let Some(retries) = &self.retries {
             retries.inc();

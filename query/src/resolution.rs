@@ -104,6 +104,7 @@ pub(crate) fn downsampling(
         }
         (Resolution::Auto | Resolution::Step, _) => None,
     };
+
     let at = |resolution_ms| Downsampling { aggregate, resolution_ms };
     let exact = |resolution_ms: i64| match accuracy {
         Accuracy::Exact => Some(at(resolution_ms)),
@@ -116,6 +117,7 @@ pub(crate) fn downsampling(
         }
         Accuracy::Near => None,
     };
+
     Some(near_ms.map(at).or_else(|| aligned(scan, grid).find_map(exact)).unwrap_or(at(0)))
 }
 

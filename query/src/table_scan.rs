@@ -85,6 +85,7 @@ impl TableScan {
         };
         let summaries = self.buckets.map(|buckets| Summaries::new(buckets, memory.new_empty()));
         let mut reader = Reader { scan: self, query, summaries, out };
+
         while !units.is_empty() {
             let selections = query.source.select(units, &request, Projection::ALL).await.map_err(fail)?;
             units = &units[selections.len()..];
@@ -95,6 +96,7 @@ impl TableScan {
                 reader.read_selection(selection, own).await?;
             }
         }
+
         reader.write_summaries().await?;
         reader.out.flush().await
     }
@@ -120,6 +122,7 @@ impl Reader<'_> {
     async fn read_selection(&mut self, mut selection: Box<dyn Selection>, memory: MemoryReservation) -> Result<()> {
         self.query.count_selection(&*selection)?;
         warn_of_gaps(&*selection, self.query);
+
         let (mut decoded, mut labels) = (SampleColumns::default(), Vec::new());
         loop {
             self.query.checkpoint().await?;
@@ -127,6 +130,7 @@ impl Reader<'_> {
             let Some(batch) = selection.next_batch().await.map_err(fail)? else { return Ok(()) };
             self.query.count_fetched(selection.fetched_bytes() - fetched_before, &self.scan.matchers)?;
             memory.try_resize(selection.memory_bytes() + batch.memory_bytes())?;
+
             for i in 0..batch.len() {
                 self.scan.project(batch.label_bytes(i), &mut labels);
                 let samples = batch.samples(i, &mut decoded).map_err(fail)?;

@@ -60,6 +60,7 @@ impl Checker<'_> {
                 self.expr(inner);
             }
         }
+
         expr.value_type()
     }
 
@@ -96,9 +97,11 @@ impl Checker<'_> {
             }
             _ => {}
         }
+
         if function.id == FunctionId::Info {
             self.info_selector(span, call);
         }
+
         for (i, arg) in call.args.iter_mut().enumerate() {
             let wanted = match (function.args.get(i), function.arity) {
                 (Some(wanted), _) => *wanted,
@@ -149,6 +152,7 @@ impl Checker<'_> {
         let op = binary.op;
         let operator_span = self.operator_span(binary);
         let matching = binary.matching.as_mut().expect("the parser gives every operator a matching");
+
         if binary.return_bool && !op.is_comparison() {
             self.error(operator_span, "bool modifier can only be used on comparison operators");
         }
@@ -156,6 +160,7 @@ impl Checker<'_> {
         if op.is_comparison() && !binary.return_bool && both_scalar {
             self.error(operator_span, "comparisons between scalars must use BOOL modifier");
         }
+
         if op.is_set() && matching.card == Cardinality::OneToOne {
             matching.card = Cardinality::ManyToMany;
         }
@@ -165,11 +170,13 @@ impl Checker<'_> {
                 self.error(operator_span, format!("label {label} must not occur in ON and GROUP clause at once"));
             }
         }
+
         for (side, got) in [(&binary.lhs, lhs), (&binary.rhs, rhs)] {
             if !matches!(got, ValueType::Scalar | ValueType::Vector) {
                 self.error(side.span, "binary expression must contain only scalar and instant vector types");
             }
         }
+
         let fills = matching.fill_left.is_some() || matching.fill_right.is_some();
         let quoted = quote(op.as_str());
         if lhs != ValueType::Vector || rhs != ValueType::Vector {
@@ -189,6 +196,7 @@ impl Checker<'_> {
                 self.error(span, "filling in missing series not allowed for set operators");
             }
         }
+
         if op.is_set() && (lhs == ValueType::Scalar || rhs == ValueType::Scalar) {
             self.error(span, format!("set operator {quoted} not allowed in binary scalar expression"));
         }

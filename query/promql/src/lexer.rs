@@ -84,6 +84,7 @@ impl<'a> Lexer<'a> {
                 State::Histogram => self.histogram(),
                 State::Buckets => self.buckets(),
             };
+
             match scanned {
                 Ok(Some(kind)) => {
                     return Ok(Token { kind, start: self.start, text: &self.input[self.start..self.pos] });
@@ -133,6 +134,7 @@ impl<'a> Lexer<'a> {
 
     fn statements(&mut self) -> Scanned {
         use {BinaryOp as B, TokenKind as T};
+
         if self.peek() == Some('#') {
             return self.comment();
         }
@@ -143,6 +145,7 @@ impl<'a> Lexer<'a> {
                 () => Ok(Some(T::Eof)),
             };
         };
+
         Ok(Some(match c {
             c if is_space(c) => {
                 self.take_while(is_space);
@@ -223,12 +226,14 @@ impl<'a> Lexer<'a> {
     /// Scans a token inside `{...}`, where there are no keywords and the operators differ.
     fn inside_braces(&mut self) -> Scanned {
         use TokenKind as T;
+
         if self.peek() == Some('#') {
             return self.comment();
         }
         let Some(c) = self.advance() else {
             return Err("unexpected end of input inside braces".into());
         };
+
         Ok(Some(match c {
             c if is_space(c) => {
                 self.take_while(is_space);
@@ -262,6 +267,7 @@ impl<'a> Lexer<'a> {
         let Some(c) = self.advance() else {
             return Err("unexpected end of input in duration expression".into());
         };
+
         Ok(Some(match c {
             ']' => {
                 self.bracket_open = false;

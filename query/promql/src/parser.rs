@@ -117,6 +117,7 @@ impl<'a> Parser<'a> {
         if let Some(token) = self.lookahead {
             return Ok(token);
         }
+
         loop {
             match self.lexer.next_token() {
                 Ok(token) if token.kind == TokenKind::Comment => {}

@@ -170,6 +170,7 @@ fn write_matching(f: &mut Formatter<'_>, matching: &VectorMatching) -> fmt::Resu
         Cardinality::OneToMany => Some(" group_right "),
         Cardinality::OneToOne | Cardinality::ManyToMany => None,
     };
+
     if matching.on || !matching.labels.is_empty() || group.is_some() {
         f.write_str(if matching.on { " on " } else { " ignoring " })?;
         write_labels(f, &matching.labels)?;
@@ -178,6 +179,7 @@ fn write_matching(f: &mut Formatter<'_>, matching: &VectorMatching) -> fmt::Resu
         f.write_str(group)?;
         write_labels(f, &matching.include)?;
     }
+
     match (matching.fill_left, matching.fill_right) {
         (Some(left), Some(right)) if left.to_bits() == right.to_bits() => {
             write!(f, " fill ({})", number::format_g(left))

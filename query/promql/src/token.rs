@@ -214,6 +214,7 @@ impl Token<'_> {
                 quote(self.text)
             }
         };
+
         match self.kind {
             TokenKind::Eof => "end of input".into(),
             TokenKind::Comment => format!("comment {}", quoted()),

@@ -39,11 +39,13 @@ impl History {
                 timelines.entry(alert).or_default().periods = periods;
             }
         }
+
         let mut notifications: Vec<_> = self.notifications.iter().filter(|it| range.contains(it.ts)).collect();
         notifications.sort_by_key(|notification| notification.ts);
         for notification in notifications {
             timelines.entry(&notification.alert).or_default().notifications.push(notification);
         }
+
         let mut timelines = Vec::from_iter(timelines);
         timelines.sort_by_key(|(_, timeline)| {
             let changed = timeline.periods.last().map(|period| period.end_ms.unwrap_or(period.start_ms));

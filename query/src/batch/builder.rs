@@ -78,6 +78,7 @@ impl BatchBuilder {
         self.present.resize(bits + self.words, 0);
         self.values.resize(floats + self.steps, 0.0);
         self.row_histograms.clear();
+
         let (present, values) = (&mut self.present[bits..], &mut self.values[floats..]);
         let written = write(PointsOut { present, values, histograms: &mut self.row_histograms });
         if written.is_err() || self.present[bits..].iter().all(|word| *word == 0) {
@@ -85,6 +86,7 @@ impl BatchBuilder {
             self.values.truncate(floats);
             return written;
         }
+
         self.histograms.push(self.drop_name.len(), Some(&self.row_histograms), &self.present[bits..]);
         self.labels.append_value(labels);
         self.label_bytes += labels.len();

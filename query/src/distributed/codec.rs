@@ -124,6 +124,7 @@ impl PhysicalExtensionCodec for PlanCodec {
         } else {
             return internal_err!("{} is not a PromQL plan node", node.name());
         };
+
         out.extend(node.to_versioned_bytes());
         Ok(())
     }
@@ -165,6 +166,7 @@ fn check(operator: &Operator, inputs: &[Arc<dyn ExecutionPlan>]) -> Result<()> {
     if grid.n > STEPS_MAX || operator.steps() > STEPS_MAX || !(1..=PARTITIONS_MAX).contains(partitions) {
         return internal_err!("invalid plan: {op} with {} steps in {partitions} partitions is out of range", grid.n);
     }
+
     if let Some(input) = inputs.iter().find(|input| steps_of(&input.schema()).is_none()) {
         return internal_err!("invalid plan: {op} has the input {}, which does not produce series rows", input.name());
     }
@@ -174,6 +176,7 @@ fn check(operator: &Operator, inputs: &[Arc<dyn ExecutionPlan>]) -> Result<()> {
     if inputs.len() < least_inputs(op) || params(op).any(|input| input >= inputs.len()) {
         return internal_err!("invalid plan: {op} has only {} inputs", inputs.len());
     }
+
     let own = match &**op {
         Op::Scan(_) | Op::Raw { .. } => *partitions,
         _ => inputs.first().map_or(1, |input| input.output_partitioning().partition_count()),

@@ -77,12 +77,14 @@ pub(crate) async fn track_changes_on_workers(
         let probes = probes.remove(&share.worker).unwrap_or_default();
         track_on_worker(channels, &share.worker, query, Tracking { tracked, since }, probes)
     });
+
     let (mut of_workers, mut changed, mut empty_reads) = (Vec::new(), Vec::new(), Vec::new());
     for ((changes, empty), share) in try_join_all(calls).await?.into_iter().zip(shares) {
         of_workers.push(WorkerVersion { share: share.clone(), worker_revision: changes.worker_revision });
         changed.extend(changes.changed);
         empty_reads.extend(empty);
     }
+
     query.empty_reads.get_or_init(|| empty_reads);
     if earlier.is_some_and(|earlier| earlier.contains(&None)) {
         changed.push(TimeRange::ALL);

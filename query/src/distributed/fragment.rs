@@ -192,6 +192,7 @@ impl FragmentExec {
         let has_ended = Arc::new(AtomicBool::new(false));
         let mut partition =
             Partition { running: Arc::clone(&running), rows: Some(rows), steps, has_ended: Arc::clone(&has_ended) };
+
         // Produce batches on a separate task, so that the consumer stays free to notice cancellation.
         let mut made = RecordBatchReceiverStream::builder(self.schema(), BATCHES_AHEAD);
         let sender = made.tx();
@@ -203,6 +204,7 @@ impl FragmentExec {
             }
             Ok(())
         });
+
         let taker = ConsumerGuard { running, records: made.build(), has_ended };
         let records = futures::stream::try_unfold(taker, |mut taker| async move {
             Ok(taker.records.try_next().await?.map(|record| (record, taker)))
@@ -214,9 +216,11 @@ impl FragmentExec {
         if let Some(running) = self.running.get() {
             return Ok(Arc::clone(running));
         }
+
         let worker_context = task.session_config().get_extension::<WorkerContext>();
         let worker_context =
             worker_context.ok_or_else(|| internal_datafusion_err!("a fragment runs outside of a worker"))?;
+
         let mut query = self.settings.context(&worker_context)?;
         if let Some(view) = view {
             query.source = view;
@@ -227,6 +231,7 @@ impl FragmentExec {
         if let Some(scope) = &self.scope {
             query.restrict(scope.clone());
         }
+
         let query = Arc::new(query);
         let task = Arc::new(query_task(task.session_config(), &task.runtime_env(), Arc::clone(&query)));
         let open = AtomicUsize::new(self.input.output_partitioning().partition_count());
@@ -257,6 +262,7 @@ impl Partition {
             },
             Err(error) => StreamTrailer::Failed(self.running.failure(&error)),
         };
+
         self.rows = None;
         self.has_ended.store(true, Ordering::Release);
         trailer_row(self.steps, &word.to_bytes()).map(Some)

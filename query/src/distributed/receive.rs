@@ -73,11 +73,13 @@ impl Received {
         let Some(record) = records.try_next().await? else {
             return Err(self.lost("the response stream ended without a trailer".into()));
         };
+
         let batch = RowBatch::new(record)?;
         let Some(word) = batch.as_trailer() else {
             self.query.reserve_samples(batch.points())?;
             return Ok(Some(batch.into_record()));
         };
+
         self.records = None;
         let word = StreamTrailer::from_bytes(word).map_err(|error| self.lost(error.to_string()))?;
         if let StreamTrailer::Counted(_, _, fetched) = word {
@@ -86,6 +88,7 @@ impl Received {
         if let StreamTrailer::Downsampled(_, resolution_ms) | StreamTrailer::Counted(_, resolution_ms, _) = word {
             self.query.record_resolution(resolution_ms);
         }
+
         match word {
             StreamTrailer::Done(mut report)
             | StreamTrailer::Downsampled(mut report, _)
@@ -98,6 +101,7 @@ impl Received {
             }
             StreamTrailer::Failed(failure) => return Err(fail(failure.of(&self.worker))),
         }
+
         Ok(None)
     }
 

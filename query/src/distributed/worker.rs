@@ -53,10 +53,12 @@ impl Worker {
     pub fn at(worker_context: WorkerContext, incarnation: u64) -> Self {
         let worker_context = Arc::new(worker_context);
         let of_sessions = Arc::clone(&worker_context);
+
         // Build the base state once, because every fragment of every query needs a session.
         let base = bare_state();
         let task = TaskContext::from(&base)
             .with_session_config(base.config().clone().with_extension(Arc::clone(&worker_context)));
+
         let session = move |mut query: WorkerQueryContext| {
             let mut state = base.clone();
             let config = query.builder.config().take().unwrap_or_default();
@@ -64,6 +66,7 @@ impl Worker {
                 config.with_extension(Arc::clone(&of_sessions)).with_distributed_user_codec(PlanCodec);
             std::future::ready(Ok(state))
         };
+
         Self {
             inner: datafusion_distributed::Worker::from_session_builder(session),
             worker_context,
@@ -117,6 +120,7 @@ impl Worker {
                     Some(tracking) => Some(self.track_changes(&*view, tracking).await?),
                     None => None,
                 };
+
                 probes.iter().try_for_each(|probe| self.check(&probe.units))?;
                 let mut are_empty =
                     try_join_all(probes.iter().map(|probe| view.has_nothing(&probe.units, &probe.request))).await?;
@@ -124,6 +128,7 @@ impl Worker {
                 if view.layout_epoch() != layout_epoch {
                     are_empty.fill(false);
                 }
+
                 Ok(WorkerResponse::Prepared { changes, are_empty })
             }
             WorkerRequest::Estimate { request, units } => {

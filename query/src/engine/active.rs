@@ -106,6 +106,7 @@ impl ActiveQueries {
             context: Mutex::default(),
             end: Notify::new(),
         });
+
         let mut entries = self.0.lock();
         entries.last += 1;
         let number = entries.last;

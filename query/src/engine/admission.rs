@@ -27,13 +27,16 @@ impl Engine {
             options.bypass_cache = true;
             options.shared_scans = None;
         }
+
         let timeout = options.timeout.map_or(self.options.timeout, |own| own.min(self.options.timeout));
         let started = self.clock.monotonic();
         let ends = tokio::time::Instant::now() + timeout;
+
         // The text of a cross-tenant query must not appear in the list of one of its tenants.
         let shared = options.scope.as_ref().filter(|scope| scope.is_cross_tenant() && scope.first() == tenant);
         let owner = shared.map_or_else(|| tenant.to_string(), ToString::to_string);
         let listed = self.active.add(owner, text, times, &self.clock, options.origin.clone());
+
         let begun = RegisteredQuery {
             started,
             ends,
@@ -62,14 +65,17 @@ impl Engine {
             (false, true) => Class::Background,
             (false, false) => begun.class,
         };
+
         let entered = self.gate.enter(tenant, class);
         let permit = tokio::time::timeout_at(begun.ends, entered).await.map_err(over_time(PHASE_QUEUE))??;
         let queued = self.clock.monotonic().saturating_sub(arrived);
         self.metrics.took(QueryPhase::QueueTime, queued);
+
         begun.listed.set_runs(true);
         let is_background = is_busy(arrived + queued);
         begun.is_background.store(is_background, Ordering::Relaxed);
         self.metrics.background.inc_by(is_background.into());
+
         let load = loads.map(|loads| loads.count(tenant, &*self.clock));
         let started = arrived + queued;
         Ok(QueryPermit { queued, started, engine: self, tenant, listed: &begun.listed, _load: load, _permit: permit })

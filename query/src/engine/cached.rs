@@ -108,6 +108,7 @@ impl QueryRun<'_> {
             }
             self.engine.metrics.results_cache.count_request(Outcome::Bypass);
         }
+
         if context.slice_ms.is_some()
             && let Query::Rows(plan) = &query
             && let Some(steps) = Steps::of(&self.times.grid())
@@ -116,6 +117,7 @@ impl QueryRun<'_> {
             let (extent, sorting) = Box::pin(self.evaluate_steps(&plan, steps, context)).await?;
             return Ok((Value::Matrix(Arc::unwrap_or_clone(extent.series)), sorting));
         }
+
         self.value(&self.prepare(query, context).await?, context).await
     }
 
@@ -128,14 +130,17 @@ impl QueryRun<'_> {
         {
             return None;
         }
+
         let plan = passes::rewrite(plan.clone());
         let reach = reach_of(&plan)?;
         let steps = Steps::of(&self.times.grid())?;
         if steps.first_ms < -TIME_MAX_MS || steps.last_ms > TIME_MAX_MS {
             return None;
         }
+
         let until_ms = self.engine.clock.now_ms().saturating_sub(SETTLED_AFTER_MS);
         let settled = steps.until(reach.stable_until(until_ms)?)?;
+
         let settings = self.settings();
         let key = Key {
             tenant: self.tenant.clone(),
@@ -146,6 +151,7 @@ impl QueryRun<'_> {
             lookback_ms: settings.lookback_ms,
             subquery_step_ms: settings.subquery_step_ms,
         };
+
         Some(CacheableQuery { key, plan, reach, steps, until_ms, settled })
     }
 

@@ -88,6 +88,7 @@ impl Engine {
             let memory = Arc::new(self.options.memory.account(MemoryKind::Query));
             let expression = Expression::text(request.text);
             let run = QueryRun { engine: self, tenant, expression, times, options: &options, begun: &begun, memory };
+
             let explained = async {
                 if let Some(view) = run.global_view()? {
                     let explained = tokio::time::timeout_at(begun.ends, run.explain_view(view, request.analyze)).await;
@@ -97,6 +98,7 @@ impl Engine {
                 let explained = tokio::time::timeout_at(begun.ends, run.explain(request.analyze)).await;
                 explained.map_err(over_time(PHASE_EVALUATION))?
             };
+
             let explained = begun.listed.unless_canceled(explained).await;
             begun.listed.set_outcome(explained.as_ref().map(|_| 0));
             explained
@@ -130,16 +132,20 @@ impl QueryRun<'_> {
         query.empty_reads = Vec::new().into();
         query.measures = analyze;
         let query = Arc::new(query);
+
         self.begun.listed.set_context(&query);
         let _waiting = query.cancel_on_drop();
         lowered.annotations.iter().for_each(|annotation| query.annotations.add(annotation.clone()));
+
         self.catch_up(&query, &partitions).await?;
         let prepared = self.prepare(lowered.query.clone(), &query).await?;
         let estimates = try_join_all(self.reads(&prepared, &query).into_iter().map(|read| self.estimate(read))).await?;
+
         let begun = self.now();
         let value = if analyze { Some(self.value(&prepared, &query).await?.0) } else { None };
         let took = self.now() - begun;
         self.engine.metrics.read(query.samples_read());
+
         let plan = match &prepared {
             PlannedQuery::Rows(rows) => {
                 Tree { estimates: estimates.into(), sources: Vec::new(), analyze }.of(&rows.physical)
@@ -149,6 +155,7 @@ impl QueryRun<'_> {
                 leaf(other, estimated, value.as_ref().map(|value| (value, took)))
             }
         };
+
         let (warnings, infos) = query.annotations.render(self.expression.text);
         Ok(Explanation { plan, warnings, infos })
     }

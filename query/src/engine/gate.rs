@@ -101,6 +101,7 @@ impl Gate {
                 state.queue(class).start(tenant);
                 return Ok(permit(None));
             }
+
             if state.backlog() == 0 {
                 state.backlog_since = Instant::now();
             }
@@ -110,8 +111,10 @@ impl Gate {
                 self.refused.iter().for_each(IntCounter::inc);
                 return Err(error);
             }
+
             state.queue(class).push(tenant)
         };
+
         let permit = permit(Some(ticket));
         started.await.expect("a waiter stays in the queue until it starts or its permit is dropped");
         Ok(permit)

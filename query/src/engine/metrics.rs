@@ -70,6 +70,7 @@ impl Metrics {
     pub(super) fn new(concurrent_max: usize) -> Self {
         const VALID: &str = "names and help are constants that the library accepts";
         let gauge = |name: &str, help: &str| IntGauge::with_opts(Opts::new(name, help)).expect(VALID);
+
         let metrics = Self {
             queries: gauge("prometheus_engine_queries", "The current number of queries being executed or waiting."),
             concurrent_max: gauge("prometheus_engine_queries_concurrent_max", "The max number of concurrent queries."),
@@ -152,6 +153,7 @@ impl Metrics {
             .expect(VALID),
             results_cache: results_cache::Metrics::default(),
         };
+
         metrics.concurrent_max.set(i64::try_from(concurrent_max).unwrap_or(i64::MAX));
         metrics
     }

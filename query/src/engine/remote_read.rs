@@ -43,12 +43,14 @@ impl QueryRun<'_> {
         if stores.is_none() && overlay.is_none() {
             return Ok(RemoteOutcome::default());
         }
+
         let source = Arc::new(GatheredSource::default());
         let mut context = self.context(None);
         (context.source, context.shared_scans, context.keeps_matchers) = (source.clone(), None, true);
         let context = Arc::new(context);
         lowered.annotations.iter().for_each(|annotation| context.annotations.add(annotation.clone()));
         let prepared = self.prepare(lowered.query.clone(), &context).await?;
+
         let selectors = selectors(self.requests(&prepared, &context));
         let memory = RemoteMemory::new(context.reserve_result(), context.limits.memory_bytes_max);
         let RemoteSeries { series, warnings, missing_recent } = match (stores, self.scope()) {
@@ -58,12 +60,14 @@ impl QueryRun<'_> {
             }
             (Some(stores), None) => stores.read(self.tenant, &self.options.read_path, &selectors, &memory).await?,
         };
+
         if let Some(failure) = missing_recent.filter(|_| self.options.requires_recent_remote) {
             return Err(QueryError::RemoteStore(failure));
         }
         if overlay.is_none() && series.iter().flatten().all(Vec::is_empty) {
             return Ok(RemoteOutcome { warnings, evaluated: None });
         }
+
         let (mut gathered, mut paid) = (Vec::with_capacity(selectors.len()), Vec::new());
         for (selector, mut parts) in selectors.into_iter().zip(series) {
             let (own, own_memory) = self.own_samples(tree, &selector, &context).await?;
@@ -77,6 +81,7 @@ impl QueryRun<'_> {
             gathered.push((selector, series));
         }
         source.fill(gathered);
+
         self.begun.listed.set_context(&context);
         let _waiting = context.cancel_on_drop();
         let evaluated = self.value(&prepared, &context).await;
@@ -100,6 +105,7 @@ impl QueryRun<'_> {
         let selector = Selector { matchers: selector.matchers.clone(), shift: TimeShift::default() };
         let query = Query::Raw { selector, range, span: Span { start: 0, end: 0 } };
         let lowered = Lowered { query, annotations: Vec::new() };
+
         let options = QueryOptions {
             max_samples: Some(u64::MAX),
             scope: self.options.scope.clone(),
@@ -115,6 +121,7 @@ impl QueryRun<'_> {
             begun: self.begun,
             memory: Arc::clone(&self.memory),
         };
+
         let (context, evaluated) = Box::pin(run.run_with_retries(tree, &lowered)).await?;
         let (Value::Matrix(series), _) = evaluated? else { unreachable!("samples are a matrix") };
         context.annotations.list().into_iter().for_each(|annotation| outer.annotations.add(annotation));

@@ -65,6 +65,7 @@ fn vector(mut rows: RowBuffer, is_ordered: bool, at: TimestampMs, query: &QueryC
         let made = |row: Row<'_>| VectorElement { labels: final_labels(row), ts: at, point: row.point(0) };
         elements.extend(batch.rows().map(made));
     }
+
     if is_ordered {
         reject_equal(&elements, query)?;
     } else {
@@ -73,6 +74,7 @@ fn vector(mut rows: RowBuffer, is_ordered: bool, at: TimestampMs, query: &QueryC
             return Err(same_labelset());
         }
     }
+
     query.keep_for_result(memory);
     Ok(Value::Vector(elements))
 }
@@ -94,6 +96,7 @@ fn matrix(mut rows: RowBuffer, grid: &Grid, query: &QueryContext) -> Result<Valu
     let mut series: Vec<Series> = Vec::new();
     let mut positions: HashMap<LabelSet, usize> = HashMap::new();
     let mut joined: HashSet<usize> = HashSet::new();
+
     while let Some(batch) = rows.pop() {
         query.check_deadline()?;
         memory.try_grow(result_bytes(&batch))?;
@@ -103,6 +106,7 @@ fn matrix(mut rows: RowBuffer, grid: &Grid, query: &QueryContext) -> Result<Valu
                 .histogram_steps()
                 .map(|(step, histogram)| HistogramSample { ts: grid.at(step), histogram: Arc::clone(histogram) });
             let labels = final_labels(row);
+
             match positions.get(&labels) {
                 Some(&place) => {
                     series[place].samples.extend(samples);
@@ -116,10 +120,12 @@ fn matrix(mut rows: RowBuffer, grid: &Grid, query: &QueryContext) -> Result<Valu
             }
         }
     }
+
     for place in joined {
         query.check_deadline()?;
         put_in_order(&mut series[place])?;
     }
+
     query.keep_for_result(memory);
     sorted(series, query)
 }

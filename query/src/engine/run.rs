@@ -67,23 +67,28 @@ impl QueryRun<'_> {
         let prepared = self.now();
         metrics.took(QueryPhase::PrepareTime, prepared - begun);
         let (tree, lowered) = lowered?;
+
         let observed = self.observe(&lowered.query);
         self.begun.usage.call_once(|| self.record_usage(&tree));
+
         let remote = self.evaluate_with_remote(&tree, &lowered).await?;
         let (query, evaluated) = match remote.evaluated {
             Some(evaluated) => evaluated,
             None => self.run_with_retries(&tree, &lowered).await?,
         };
+
         let done = self.now();
         let sorting = evaluated.as_ref().map_or(Duration::ZERO, |(_, sorting)| *sorting);
         metrics.took(QueryPhase::InnerEval, done - prepared - sorting);
         metrics.took(QueryPhase::ResultSort, sorting);
         metrics.read(query.samples_read());
+
         let (value, _) = evaluated?;
         let (mut warnings, infos) = query.annotations.render(self.expression.text);
         warnings.extend(remote.warnings);
         warnings.extend(self.lookback_warnings(&lowered.query));
         warnings.extend(observed);
+
         let stats = QueryStats {
             total_queryable_samples: query.samples_read(),
             peak_samples: query.samples_peak(),
@@ -139,6 +144,7 @@ impl QueryRun<'_> {
             memory_bytes_max: engine.options.memory_limit,
             deadline: self.begun.deadline,
         };
+
         let source = match (&self.options.source, &self.options.shared_scans) {
             (Some(source), _) => source.view().unwrap_or_else(|| Arc::clone(source)),
             (None, Some(shared)) => Arc::clone(&shared.source),
@@ -149,16 +155,20 @@ impl QueryRun<'_> {
         if let Some(scope) = self.scope() {
             query.restrict(scope.clone());
         }
+
         query.type_and_unit_labels = engine.options.type_and_unit_labels;
         query.use_start_timestamps = engine.options.use_start_timestamps;
         query.resolution = self.options.resolution;
         query.shared_scans = self.options.shared_scans.clone();
+
         let workers = engine.workers.as_ref().filter(|_| snapshot.is_some());
         query.concurrent_joins = workers.map(|workers| Arc::clone(&workers.concurrent_joins));
         query.snapshot = snapshot;
+
         if self.options.per_step_stats {
             query.count_per_step(self.times.grid());
         }
+
         query
     }
 

@@ -121,12 +121,14 @@ impl QueryRun<'_> {
             let Value::Matrix(series) = value else { unreachable!("the result of a range query is a matrix") };
             slices.push(Extent { steps: slice, series: Arc::new(series) });
             sorting += sorted_in;
+
             // The result of each slice has had the whole limit.
             let limit_bytes = context.limits.memory_bytes_max;
             if slices.len() > 1 && context.result_bytes() > limit_bytes {
                 return Err(QueryError::MemoryLimit { limit_bytes });
             }
         }
+
         Ok((Extent { steps, series: Arc::new(extents::into_series(slices)) }, sorting))
     }
 }

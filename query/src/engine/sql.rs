@@ -97,13 +97,16 @@ impl Statement {
         let entered = timeout_at(begun.ends, engine.sql_processes.enter(&request.tenant));
         let _slot = entered.await.map_err(over_time(PHASE_QUEUE))??;
         let turn = engine.turn(begun, &request.tenant).await?;
+
         let context = Arc::new(self.context(memory));
         let query = Arc::clone(&context.query);
         begun.listed.set_context(&query);
         let _waiting = query.cancel_on_drop();
+
         let ended = timeout_at(begun.ends, self.run_in_process(context).boxed()).await;
         engine.metrics.read(query.samples_read());
         ended.map_err(over_time(PHASE_EVALUATION))??;
+
         Ok(QueryStats {
             total_queryable_samples: query.samples_read(),
             peak_samples: query.samples_peak(),

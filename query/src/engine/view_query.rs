@@ -86,9 +86,11 @@ impl QueryRun<'_> {
         let (context, prepared) = self.prepare_view(view, &plan, parts).await?;
         let _waiting = context.cancel_on_drop();
         let value = self.view_value(&prepared, &context).await?;
+
         let (own_warnings, own_infos) = context.annotations.render(self.expression.text);
         warnings.extend(own_warnings);
         infos.extend(own_infos);
+
         let total = self.now() - self.begun.started;
         let stats = QueryStats {
             total_queryable_samples: context.samples_read(),
@@ -137,6 +139,7 @@ impl QueryRun<'_> {
         if self.options.staleness_markers || self.options.overlay.is_some() {
             return Err(QueryError::Execution(format!("view {} has no stored samples to read", view.name)));
         }
+
         let _turn = self.engine.turn(self.begun, self.tenant).await?;
         let (tree, lowered) = self.lowered().await?;
         // The sources cannot be told to leave out old samples.
@@ -144,10 +147,12 @@ impl QueryRun<'_> {
             let text = format!("the query reaches further back than the max_query_lookback of view {}", view.name);
             return Err(QueryError::Execution(text));
         }
+
         let enforced = self.options.scope.as_ref().map(|scope| scope.tenants()[0].matchers.clone()).unwrap_or_default();
         let (view, tree, settings, grid) = (Arc::clone(view), tree.into_owned(), self.settings(), self.times.grid());
         let planned = async move { ViewPlan::new(&view, &tree, &enforced, &settings, grid, sums) };
         let plan = on_task(self.engine.threads_of(self.begun), planned).await?;
+
         let memory = RemoteMemory::new(self.context(None).reserve_result(), self.engine.options.memory_limit);
         memory.try_grow(plan.requests.iter().flatten().map(|request| request.text.len()).sum())?;
         Ok(Gathered { plan: Arc::new(plan), parts: Vec::new(), warnings: Vec::new(), infos: Vec::new(), memory })
@@ -158,10 +163,12 @@ impl QueryRun<'_> {
         let ends = now + self.begun.ends.saturating_duration_since(now).mul_f64(SOURCES_TIME_SHARE);
         let read_path = view.path_after(&self.options.read_path)?;
         let asking = Asking { view, read_path, ends, memory: &gathered.memory };
+
         let mut asked = Vec::new();
         for (source, requests) in gathered.plan.requests.iter().enumerate() {
             asked.push(self.ask_or_leave_out(&asking, source, requests));
         }
+
         let (mut warnings, mut infos) = (BTreeSet::new(), BTreeSet::new());
         let responses = try_join_all(asked).await?;
         for (parts, left_out) in responses {
@@ -173,6 +180,7 @@ impl QueryRun<'_> {
             }
             gathered.parts.extend(parts);
         }
+
         gathered.warnings.extend(warnings);
         gathered.infos.extend(infos);
         Ok(())
@@ -191,6 +199,7 @@ impl QueryRun<'_> {
             for request in batch {
                 asked.push(self.ask(asking, source, request));
             }
+
             match try_join_all(asked).await {
                 Ok(more) => parts.extend(more.into_iter().flatten()),
                 Err(error) => {
@@ -199,6 +208,7 @@ impl QueryRun<'_> {
                 }
             }
         }
+
         Ok((parts, None))
     }
 
@@ -212,6 +222,7 @@ impl QueryRun<'_> {
             ends: asking.ends,
             read_path: &asking.read_path,
         };
+
         let response = match &view.sources[source].backend {
             Backend::Remote(remote) => remote.query(sent, memory).await?,
             Backend::Tenant(tenant) => {
@@ -226,6 +237,7 @@ impl QueryRun<'_> {
                 SourceResponse::of_outcome(self.ask_tenant(tenant, sent).await?, memory)?
             }
         };
+
         if let (None, Some(found)) = (request.fetch, response.series.first()) {
             let scope = SourceScope { label: &view.label, source: &view.sources[source].name, enforced: &[] };
             return Err(scope.conflict(&found.labels));
@@ -252,6 +264,7 @@ impl QueryRun<'_> {
             scope: self.engine.views.as_ref().map(|views| views.limit_reads(ReadScope::of(tenant.clone()))),
             ..QueryOptions::default()
         };
+
         let grid = request.grid;
         let step_ms = (grid.n > 1).then_some(grid.step_ms);
         let times = Times { start_ms: grid.start_ms, end_ms: grid.range().end_ms, step_ms };

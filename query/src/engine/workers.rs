@@ -33,6 +33,7 @@ impl QueryRun<'_> {
         let era = self.engine.source.era_at(TimestampMs::MAX);
         let units =
             |partitions: Vec<PartitionId>| partitions.into_iter().map(move |partition| ReadUnit::new(era, partition));
+
         if let (Some(snapshot), Some(workers)) = (&query.snapshot, &self.engine.workers) {
             let own = partitions_since(&*self.engine.source, self.tenant, &[], TimestampMs::MIN);
             let shares = snapshot.of_replicas().divide(units(own));
@@ -42,12 +43,14 @@ impl QueryRun<'_> {
                 .unwrap_or_default();
             return track_changes_on_workers(&*workers.channels, &shares, probes, query, until_ms, since).await;
         }
+
         let (tenant, units) = (self.tenant.clone(), units(self.partitions_of_plan(plan)).collect());
         let earlier = match since {
             Some(DataVersion::Here(revision)) => Some(revision),
             _ => None,
         };
         let relied = query.source.track_changes(&TrackedRange { tenant, units, until_ms }, earlier).await?;
+
         let mut changed = relied.changed;
         if since.is_some() && earlier.is_none() {
             changed.push(TimeRange::ALL);

@@ -108,6 +108,7 @@ impl Accumulator for Avg {
             }
             Self::into_mean(lanes, steps, step);
         }
+
         let count = lanes[2 * steps + step] + 1.0;
         let kept = (count - 1.0) / count;
         let mut state = KahanSum { sum: kept * lanes[step], lost: kept * lanes[steps + step] };
@@ -132,6 +133,7 @@ impl Accumulator for Avg {
         let (own_is_mean, other_is_mean) = (lanes[3 * steps + step] != 0.0, other[3 * steps + step] != 0.0);
         let more = KahanSum { sum: other[step], lost: other[steps + step] };
         let count = other[2 * steps + step];
+
         if !own_is_mean && !other_is_mean {
             let mut state = KahanSum { sum: lanes[step], lost: lanes[steps + step] };
             state.add(more.sum);
@@ -142,6 +144,7 @@ impl Accumulator for Avg {
                 return;
             }
         }
+
         if !own_is_mean {
             Self::into_mean(lanes, steps, step);
         }

@@ -63,6 +63,7 @@ fn run_with<A: Accumulator>(call: OperatorContext, rule: Rule) -> RowStream {
         let mut input = call.rows(0)?;
         let mut groups = Groups::<A>::new(call.grid.n, rule);
         let reservation = QueryContext::reserve(&call.task, "aggregate");
+
         while let Some(batch) = input.try_next().await? {
             for row in batch.rows() {
                 match call.stage {
@@ -72,6 +73,7 @@ fn run_with<A: Accumulator>(call: OperatorContext, rule: Rule) -> RowStream {
             }
             reservation.try_resize(groups.bytes())?;
         }
+
         let (sent, annotations) = match call.stage {
             Stage::Partial | Stage::Combine => groups.into_states(&call.query)?,
             Stage::Whole | Stage::Final => groups.into_rows(&call.query)?,
@@ -120,6 +122,7 @@ impl<A: Accumulator> Groups<A> {
         grouping.key_of(row.labels, &mut key);
         let at = self.slot(&key, row.drop_name);
         self.key = key;
+
         let mut folded = row.present;
         if self.rule != Rule::Counted && row.has_histograms() {
             self.histograms.name_group(at, metric_name(row.labels));
@@ -128,6 +131,7 @@ impl<A: Accumulator> Groups<A> {
             self.folded.extend((0..self.words).map(|word| row.float_word(word)));
             folded = &self.folded;
         }
+
         let steps = self.steps;
         let lanes = &mut self.lanes[at * A::LANES * steps..(at + 1) * A::LANES * steps];
         let present = &mut self.present[at * self.words..(at + 1) * self.words];
@@ -145,6 +149,7 @@ impl<A: Accumulator> Groups<A> {
         let (key, metric_name) = split_state_key(row.labels);
         let at = self.slot(key, row.drop_name);
         let steps = self.steps;
+
         self.folded.clear();
         self.folded.extend_from_slice(&row.present[..self.words]);
         if Histograms::are_in(row, steps) {
@@ -152,6 +157,7 @@ impl<A: Accumulator> Groups<A> {
             self.histograms.merge(at, row);
             Histograms::leave_floats(row, steps, &mut self.folded);
         }
+
         let lanes = &mut self.lanes[at * A::LANES * steps..(at + 1) * A::LANES * steps];
         let present = &mut self.present[at * self.words..(at + 1) * self.words];
         each_run(present, &self.folded, |run, first| {

@@ -20,12 +20,14 @@ pub(super) fn run(call: OperatorContext) -> Result<RowStream> {
         let mut input = call.rows(0)?;
         let mut counts = Counts::new(grouping, label, call.grid.n);
         let reservation = QueryContext::reserve(&call.task, "count_values");
+
         while let Some(batch) = input.try_next().await? {
             for row in batch.rows() {
                 counts.add(row);
             }
             reservation.try_resize(counts.bytes())?;
         }
+
         let mut output = BatchWriter::new(call.grid.n);
         for (labels, count) in &counts.rows {
             call.query.check_deadline()?;

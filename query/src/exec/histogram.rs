@@ -29,6 +29,7 @@ pub(super) fn run(call: OperatorContext) -> Result<RowStream> {
         };
         let params = call.params(params).await?;
         let input = CollectedRows::from_input(&call, 0).await?;
+
         let mut evaluation = Evaluation {
             call: &call,
             histogram,
@@ -39,11 +40,13 @@ pub(super) fn run(call: OperatorContext) -> Result<RowStream> {
             output: RowMerger::new(call.grid.n),
         };
         evaluation.check_quantiles();
+
         let reservation = QueryContext::reserve(&call.task, "histogram");
         for (key, group) in &evaluation.groups() {
             evaluation.group(key, group)?;
             reservation.try_resize(evaluation.output.bytes())?;
         }
+
         call.query.annotations.add_function_annotations(evaluation.annotations.times(call.evaluations), arg_spans);
         evaluation.output.finish(&call.query)
     }))
@@ -123,6 +126,7 @@ impl Evaluation<'_> {
                 group.drop_name |= row.drop_name;
                 group.native.push(id);
             }
+
             if row.float_steps().next().is_none() {
                 continue;
             }
@@ -139,6 +143,7 @@ impl Evaluation<'_> {
                 }
             }
         }
+
         groups
     }
 
@@ -159,6 +164,7 @@ impl Evaluation<'_> {
                         scalar_values(&self.params[i]).iter().map(|phi| format_openmetrics(*phi)).collect();
                     texts.sort();
                     texts.dedup();
+
                     for text in texts {
                         let result = self.result_row(key, group, |evaluation, step, found, annotations| {
                             let phi = evaluation.params[i].at(step);
@@ -199,11 +205,13 @@ impl Evaluation<'_> {
         let steps = self.call.grid.n;
         let mut result = ResultRow { present: vec![0; steps.div_ceil(64)], values: vec![0.0; steps] };
         let mut found = Vec::with_capacity(group.buckets.len());
+
         for step in 0..steps {
             self.call.query.check_deadline()?;
             self.buckets_at(step, group, &mut found);
             let native = group.native.iter().map(|id| self.rows.get(*id)).filter(|row| is_set(row.present, step));
             let native = native.filter_map(|row| row.histograms?.get(step)).next();
+
             let at_step = match (found.is_empty(), native) {
                 (true, None) => continue,
                 (true, Some(native)) => StepHistogram::Native(native),
@@ -214,11 +222,13 @@ impl Evaluation<'_> {
                     continue;
                 }
             };
+
             if let Some(value) = eval(self, step, at_step, &mut annotations) {
                 result.present[step / 64] |= 1 << (step % 64);
                 result.values[step] = value;
             }
         }
+
         self.annotations = annotations.list;
         Ok(result)
     }
@@ -264,6 +274,7 @@ impl Evaluation<'_> {
             StepHistogram::Classic(found) => found,
             StepHistogram::Native(native) => return self.native_quantile(phi, native, annotations),
         };
+
         let (value, raised) = buckets::quantile(phi, found);
         if let Some(raised) = raised {
             let ts: TimestampMs = self.call.grid.at(step);

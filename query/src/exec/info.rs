@@ -86,6 +86,7 @@ fn winners(infos: &CollectedRows, members: &[RowId], steps: usize, query: &Query
             wins: vec![0; steps.div_ceil(64)],
         })
         .collect();
+
     for step in 0..steps {
         query.check_deadline()?;
         let mut best: Option<usize> = None;
@@ -100,10 +101,12 @@ fn winners(infos: &CollectedRows, members: &[RowId], steps: usize, query: &Query
             }
             best = Some(if time > known { at } else { other });
         }
+
         if let Some(best) = best {
             series[best].wins[step / 64] |= 1 << (step % 64);
         }
     }
+
     Ok(series)
 }
 
@@ -123,6 +126,7 @@ fn enrich(info: &InfoCall, index: &Index, row: Row<'_>, output: &mut RowMerger) 
         Some(infos) if !is_info && !target.is_empty() => infos.as_slice(),
         _ => &[],
     };
+
     // A series without an info series is kept if all label matchers match the empty string.
     let kept_bare = is_info || info.labels.iter().all(Matcher::matches_empty);
     let mut present = vec![0u64; row.present.len()];
@@ -134,6 +138,7 @@ fn enrich(info: &InfoCall, index: &Index, row: Row<'_>, output: &mut RowMerger) 
         let enriched = with_data_labels(info, &labels, &found)?;
         output.add(Row { labels: enriched.as_bytes(), present: &present, ..row })?;
     }
+
     Ok(())
 }
 
@@ -174,6 +179,7 @@ fn with_data_labels(info: &InfoCall, base: &LabelSet, found: &[&LabelSet]) -> Re
             data.set(label.name, label.value);
         }
     }
+
     let mut labels = base.to_builder();
     for label in data.iter() {
         labels.set(label.name, label.value);

@@ -151,6 +151,7 @@ fn newest(
             (Some(float), None) => StepSample::Float(float),
             (None, None) => continue,
         };
+
         let Some(ts) = sample.live_ts(&samples) else { continue };
         let reaches_next = || {
             let next = match (floats.ts.get(next_float), histograms.ts.get(next_histogram)) {
@@ -162,6 +163,7 @@ fn newest(
             };
             next.live_ts(&samples).is_some_and(|next| wide_lookback.reaches(ts, next))
         };
+
         if ts > reference.saturating_sub(lookback_ms) || !wide_lookback.spans.is_empty() && reaches_next() {
             found(step, sample);
         }
@@ -204,10 +206,12 @@ fn smoothed(samples: Samples<'_>, times: ReferenceTimes<'_>, lookback_ms: i64, o
         while next < live.len() && samples.ts[live[next]] <= reference {
             next += 1;
         }
+
         let Some(before) = next.checked_sub(1).map(|i| live[i]) else { continue };
         if samples.ts[before] <= reference.saturating_sub(lookback_ms) {
             continue;
         }
+
         let after = live.get(next).copied().filter(|after| samples.ts[*after] <= reference.saturating_add(lookback_ms));
         let (t0, v0) = (samples.ts[before], samples.values[before]);
         let value = match after {
@@ -233,6 +237,7 @@ fn smoothed_mixed(
     let mut live = SampleColumns::default();
     let samples = without_stale(series.samples, &mut live);
     smoothed(samples.floats, times, lookback_ms, out);
+
     for (step, reference) in times.iter() {
         let around = |ts: &[TimestampMs]| {
             ts.partition_point(|ts| *ts <= reference.saturating_sub(lookback_ms))
@@ -242,11 +247,13 @@ fn smoothed_mixed(
         if histograms.is_empty() {
             continue;
         }
+
         if !floats.is_empty() {
             annotations.add(annotations::mixed_kinds(series.metric_name));
             out.unset(step);
             continue;
         }
+
         let seen = samples.histograms.slice(histograms);
         if let Some(histogram) = smoothed_histogram(seen, reference, series.metric_name, annotations) {
             out.set(step, histogram);
@@ -262,6 +269,7 @@ pub(super) fn without_stale<'a>(samples: SeriesSamples<'a>, live: &'a mut Sample
     if !stale_float && !(0..histograms.ts.len()).any(|at| histograms.is_stale(at)) {
         return samples;
     }
+
     live.clear();
     for at in (0..floats.ts.len()).filter(|at| !is_stale(floats.values[*at])) {
         live.ts.push(floats.ts[at]);
@@ -269,11 +277,13 @@ pub(super) fn without_stale<'a>(samples: SeriesSamples<'a>, live: &'a mut Sample
         live.start_ts.extend(float_start_ts.get(at));
         live.left_out.extend(left_out.get(at));
     }
+
     for at in (0..histograms.ts.len()).filter(|at| !histograms.is_stale(*at)) {
         live.histogram_ts.push(histograms.ts[at]);
         live.histograms.push(Arc::clone(&histograms.list[at]));
         live.histogram_start_ts.extend(histograms.start_ts.get(at));
     }
+
     (&*live).into()
 }
 

@@ -39,6 +39,7 @@ pub(super) fn run(call: OperatorContext) -> Result<RowStream> {
     Ok(once(async move {
         let (left, right) = concurrent::collect_sides(&call).await?;
         let Op::Match { op, matching, return_bool, names } = &*call.op else { unreachable!("planned as a match") };
+
         let mut sides = Sides::new(&left.rows, &right.rows, matching, call.grid.words());
         let duplicate = sides.first_duplicate();
         if let Some(duplicate) = &duplicate {
@@ -46,6 +47,7 @@ pub(super) fn run(call: OperatorContext) -> Result<RowStream> {
             // Only those earlier steps still need to be evaluated.
             sides.end_before(duplicate.step());
         }
+
         let mut join = Join {
             op: *op,
             return_bool: *return_bool,
@@ -63,6 +65,7 @@ pub(super) fn run(call: OperatorContext) -> Result<RowStream> {
             pairs: 0,
             has_collision: false,
         };
+
         let reservation = QueryContext::reserve(&call.task, "match");
         for group in sides.groups() {
             join.group(group)?;
@@ -71,12 +74,14 @@ pub(super) fn run(call: OperatorContext) -> Result<RowStream> {
             }
         }
         reservation.try_resize(join.output.bytes())?;
+
         if join.has_collision {
             return Err(fail(collision(matching.card)));
         }
         if let Some(duplicate) = duplicate {
             return Err(fail(duplicate.error(matching)));
         }
+
         call.add_annotations(join.points.annotations);
         join.output.finish(&call.query)
     }))
@@ -113,9 +118,11 @@ impl Join<'_> {
             (self.matching.fill_left.map(|fill| fill.0), self.matching.fill_right.map(|fill| fill.0));
         let (fill_many, fill_one) = if self.swapped { (fill_right, fill_left) } else { (fill_left, fill_right) };
         let fill_one = fill_one.map(|fill| (fill, self.sides.union(self.sides.one, group.one)));
+
         self.is_single_pair = group.many.len() <= 1 && group.one.len() <= 1;
         self.taken.clear();
         self.matched.fill(0);
+
         for many in group.many {
             let many = self.sides.many.get(*many);
             for one in group.one {
@@ -128,6 +135,7 @@ impl Join<'_> {
                 self.pair(Side::Row(many), Side::Fill(*fill), bits)?;
             }
         }
+
         if let Some(fill) = fill_many {
             // A pair for which the operator is undefined, such as a float and a histogram, does not count as a match.
             // The fill value therefore also applies at its steps.
@@ -138,6 +146,7 @@ impl Join<'_> {
                 self.pair(Side::Fill(fill), Side::Row(one), bits)?;
             }
         }
+
         Ok(())
     }
 
@@ -148,6 +157,7 @@ impl Join<'_> {
         if bits.iter().all(|word| *word == 0) {
             return Ok(());
         }
+
         let (left, right) = if self.swapped { (one, many) } else { (many, one) };
         let has_histograms = left.has_histograms() || right.has_histograms();
         if has_histograms {
@@ -156,6 +166,7 @@ impl Join<'_> {
             self.points.annotations.add(annotations::incompatible_types("float", self.op.as_str(), "float"));
             return Ok(());
         }
+
         // Check for duplicate matches, which are an error. Steps at which the operator is undefined for this pair have
         // already been removed from `bits` and do not count. Steps at which a comparison is false do count, so the
         // check comes before the comparison filter.
@@ -166,6 +177,7 @@ impl Join<'_> {
             self.has_collision = true;
             return Ok(());
         }
+
         self.matched.iter_mut().zip(&bits).for_each(|(matched, bits)| *matched |= bits);
         if has_histograms {
             self.points.filter(&mut bits);
@@ -178,6 +190,7 @@ impl Join<'_> {
                 operands.compute(self.op, &mut self.values);
             }
         }
+
         if bits.iter().all(|word| *word == 0) {
             return Ok(());
         }

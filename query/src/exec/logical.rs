@@ -64,6 +64,7 @@ impl Binder {
         if grid.n > STEPS_MAX || grid.n as u64 > self.samples_max {
             return Err(fail(QueryError::TooManySamples { phase: "query execution" }));
         }
+
         match &plan.op {
             Op::Repeat if grid.n == 1 => self.bind(&plan.inputs[0], grid),
             Op::Repeat => {
@@ -76,6 +77,7 @@ impl Binder {
                 if inner_grid.n == 0 {
                     return node(&Plan::vector(Op::Empty, Vec::new(), plan.span), grid, Vec::new());
                 }
+
                 let mut inputs = vec![self.bind(&plan.inputs[0], inner_grid)?];
                 for scalar in &plan.inputs[1..] {
                     inputs.push(self.bind(scalar, grid)?);

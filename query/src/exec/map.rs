@@ -94,6 +94,7 @@ impl Mapper {
             });
             let Ok(()) = written;
         }
+
         call.add_annotations(std::mem::take(&mut self.annotations));
         output.finish()
     }

@@ -142,6 +142,7 @@ impl Reader {
             if samples.is_empty() && histograms.is_empty() {
                 continue;
             }
+
             let series = Series { labels: LabelSet::from_canonical_trusted(batch.label_bytes(i)), samples, histograms };
             self.call.count_read(weight(&series));
             query.reserve_samples(weight(&series))?;
@@ -151,6 +152,7 @@ impl Reader {
             });
             query.release_samples(weight(&series));
         }
+
         output.finish()
     }
 }
@@ -178,6 +180,7 @@ fn histograms_in_window(
     let read = window.read_range(&Grid::instant(end + window.offset_ms));
     let with_markers = with_markers(window);
     let live = (0..raw.ts.len()).filter(|at| with_markers || !raw.is_stale(*at));
+
     let modifier = match window.selection {
         Selection::Plain => {
             let inside = live.filter(|at| end - window.range_ms < raw.ts[*at] && raw.ts[*at] <= end);
@@ -187,6 +190,7 @@ fn histograms_in_window(
         Selection::Anchored => "anchored",
         Selection::Smoothed => "smoothed",
     };
+
     if live.into_iter().any(|at| read.contains(raw.ts[at])) {
         return Err(QueryError::Execution(format!("{modifier} modifier is not supported with histograms")));
     }
@@ -208,11 +212,13 @@ fn extended(samples: Samples<'_>, smoothed: bool, start: TimestampMs, end: Times
             (None, _) => fallback.map(|i| samples.values[i]),
         }
     };
+
     if samples.ts.last().is_none_or(|last| *last <= start) {
         return Vec::new();
     }
     let Some(left) = value_at(start, Some(0)) else { return Vec::new() };
     let Some(right) = value_at(end, Some(0)) else { return Vec::new() };
+
     let inside = samples.ts.iter().zip(samples.values).filter(|(ts, _)| **ts > start && **ts < end);
     std::iter::once(Sample { ts: start, value: left })
         .chain(inside.map(|(ts, value)| Sample { ts: *ts, value: *value }))

@@ -224,6 +224,7 @@ impl ExecutionPlan for OperatorExec {
         let Operator { op, stage, grid, span, partitions, share } = self.operator.clone();
         let is_leaf = matches!(*op, Op::Scan(_) | Op::Raw { .. });
         let given = Counters::given(&self.metrics, partition);
+
         let call = OperatorContext {
             op,
             stage,
@@ -241,6 +242,7 @@ impl ExecutionPlan for OperatorExec {
             projection: self.projection,
             inputs: self.projected_inputs(),
         };
+
         let query = Arc::clone(&call.query);
         let rows = Timed::new(self.run(call)?, given.clone(), Arc::clone(query.clock()));
         let records = rows.and_then(move |batch| {
@@ -250,6 +252,7 @@ impl ExecutionPlan for OperatorExec {
             let held = query.reserve_samples(samples);
             std::future::ready(held.map(|()| batch.into_record()))
         });
+
         Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), records.boxed())))
     }
 

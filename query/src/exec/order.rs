@@ -18,6 +18,7 @@ pub fn sort_by<T>(
         go_on()?;
         slice.sort_by(&mut compare);
     }
+
     while width < list.len() {
         width = width.saturating_mul(2);
         for two in list.chunks_mut(width) {
@@ -26,6 +27,7 @@ pub fn sort_by<T>(
             two.sort_by(&mut compare);
         }
     }
+
     Ok(())
 }
 

@@ -21,6 +21,7 @@ pub(super) fn run(call: OperatorContext) -> Result<RowStream> {
         let Op::Quantile { grouping, phi, vector } = &*call.op else { unreachable!("planned as a quantile") };
         let phi = call.param(*phi).await?;
         warn_outside(&phi, call_ending_with(*vector), &call);
+
         let input = CollectedRows::from_input(&call, 0).await?;
         let mut groups: HashMap<Vec<u8>, (bool, Vec<RowId>)> = HashMap::new();
         let mut key = Vec::new();
@@ -31,13 +32,16 @@ pub(super) fn run(call: OperatorContext) -> Result<RowStream> {
             *drop_name |= row.drop_name;
             members.push(id);
         }
+
         if input.rows.rows().any(|row| row.has_histograms()) {
             let note = annotations::ignored_in_aggregation("quantile");
             call.query.annotations.add(Annotation { note, span: *vector });
         }
+
         let reservation = QueryContext::reserve(&call.task, "quantile");
         let members_max = groups.values().map(|(_, members)| members.len()).max().unwrap_or(0);
         reservation.try_grow(groups.len() * call.grid.n * 8 + members_max * size_of::<Row<'_>>())?;
+
         let mut output = BatchWriter::new(call.grid.n);
         let mut values = Vec::new();
         for (key, (drop_name, members)) in &groups {
@@ -55,6 +59,7 @@ pub(super) fn run(call: OperatorContext) -> Result<RowStream> {
                 Ok::<_, DataFusionError>(())
             })?;
         }
+
         output.finish()
     }))
 }

@@ -58,6 +58,7 @@ impl RangeEval {
         let metric_name = metric_name(labels);
         let around = SeriesContext { metric_name, go_on: &go_on };
         self.kernel.eval_series(samples, around, points, &mut annotations)?;
+
         let has_floats = (0..present.len()).any(|at| present[at] & !histograms.word(at) != 0);
         if self.function.wants_counter() && has_floats {
             self.check_counter(metric_name, labels, query);
@@ -65,6 +66,7 @@ impl RangeEval {
         if !annotations.is_empty() {
             query.annotations.add_function_annotations(annotations, &self.arg_spans);
         }
+
         if self.kernel.window().selection == Selection::Plain && !query.counts_per_step() {
             call.count_read(self.kernel.samples_read());
         } else {
@@ -73,6 +75,7 @@ impl RangeEval {
         if !samples.histograms.is_empty() {
             self.count(samples.histograms.ts, |range| samples.histograms.slice(range).weight(), call);
         }
+
         Ok(())
     }
 
@@ -106,6 +109,7 @@ impl RangeEval {
             }
             weight(first..end)
         };
+
         if call.query.counts_per_step() {
             let reads: Vec<(usize, u64)> = (0..grid.n).map(|step| (step, read_at(step))).collect();
             total = reads.iter().map(|(_, samples)| samples).sum();
@@ -127,6 +131,7 @@ pub(super) fn over_subquery(call: OperatorContext) -> Result<RowStream> {
         };
         let inner = window.grid(&call.grid).expect("the grid was made when the plan was bound");
         let params = call.params(&range_call.params).await?;
+
         let kernel_window = RangeWindow {
             range_ms: window.range_ms,
             offset_ms: window.shift.offset_ms,
@@ -141,11 +146,13 @@ pub(super) fn over_subquery(call: OperatorContext) -> Result<RowStream> {
             samples: SampleColumns::default(),
             labels: Vec::new(),
         };
+
         let steps = call.grid.n;
         Ok::<_, DataFusionError>(
             rows.map(move |batch| rows_eval.eval(&batch?, steps, &call).map(batches)).try_flatten(),
         )
     };
+
     Ok(futures::stream::once(evaluated).try_flatten().boxed())
 }
 

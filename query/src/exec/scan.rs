@@ -74,12 +74,14 @@ impl Scanner {
             if self.evaluator.is_full() || self.parallel_rows.is_some() && !self.evaluator.is_empty() {
                 return self.evaluator.finish().map(Some);
             }
+
             if let Some(rows) = &mut self.parallel_rows {
                 match rows.try_next().await? {
                     Some(batch) => return Ok(Some(batch)),
                     None => self.parallel_rows = None,
                 }
             }
+
             if let Some((series, first)) = self.pending.take() {
                 let stopped = self.evaluator.evaluate(&*series, first..series.len())?;
                 self.pending = (stopped < series.len()).then_some((series, stopped));
@@ -88,6 +90,7 @@ impl Scanner {
                 }
                 continue;
             }
+
             self.call.query.checkpoint().await?;
             if let Some(selected) = &mut self.selected {
                 match selected.next_batch(&**self.call.query.clock()).await? {
@@ -96,6 +99,7 @@ impl Scanner {
                 }
                 continue;
             }
+
             match self.selections.next().await {
                 Some(selected) => {
                     let selected = selected?;

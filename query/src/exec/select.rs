@@ -54,11 +54,13 @@ pub(super) fn selections(
     let (query, span) = (Arc::clone(&call.query), call.span);
     let is_instant = matches!(&*call.op, Op::Scan(scan) if !matches!(scan.read, Read::Range { .. }));
     let projection = call.projection;
+
     // Whether a query exceeds its limit on fetched bytes must not depend on the rows that earlier queries have left.
     let needs_samples = request.start_timestamps || query.counts_per_step() || source.fetched_bytes_max() < u64::MAX;
     let condensing = condensing(&call.op, &call.grid).filter(|_| !needs_samples);
     let ahead_bytes = AHEAD_BYTES_MAX.min(query.limits.memory_bytes_max / AHEAD_SHARE / call.partitions);
     let planned_epoch = call.share.as_ref().map(|_| query.layout_epoch);
+
     let selects = futures::stream::try_unfold(own, move |mut left| {
         let (source, request, task) = (Arc::clone(&source), request.clone(), Arc::clone(&task));
         let (read, clock, query) = (counters.clone(), Arc::clone(&clock), Arc::clone(&query));
@@ -66,6 +68,7 @@ pub(super) fn selections(
             if left.is_empty() {
                 return Ok(None);
             }
+
             if planned_epoch.is_some_and(|planned| planned > source.layout_epoch()) {
                 source.refresh_layouts().await.map_err(fail)?;
             }
@@ -75,6 +78,7 @@ pub(super) fn selections(
             if planned_epoch.is_some_and(|planned| planned < source.layout_epoch()) {
                 return Err(fail(QueryError::OutdatedLayout { worker: None }));
             }
+
             // Only a selection shows whether raw samples have expired. Selecting again reads no samples, and leaves
             // the queries over raw samples as cheap as they can be.
             let resolutions = selections.iter().map(|selection| selection.resolution());
@@ -84,19 +88,23 @@ pub(super) fn selections(
                 selections.clear();
                 selections = read.waiting(&*clock, source.select(units, &wider, projection)).await.map_err(fail)?;
             }
+
             left.drain(..selections.len());
             for lost in selections.iter().flat_map(|selection| selection.lost()) {
                 query.annotations.warn(Warning::lost_file(lost).in_promql(), span);
             }
+
             // A selector for one host matches nothing in most partitions.
             selections.retain(|it| it.series_count() > 0 || it.resolution() != ResolutionRead::default());
             if let Some(condensing) = condensing {
                 selections.iter_mut().for_each(|selection| selection.condense(condensing));
             }
+
             if query.fetch_counter.limits_bytes() {
                 // Counting bytes reads chunks.
                 inline::leave().await;
             }
+
             let matchers: Arc<[Matcher]> = request.matchers.clone().into();
             let selected =
                 |selection| Selected::new(selection, &task, read.clone(), Arc::clone(&query), Arc::clone(&matchers));
@@ -104,9 +112,11 @@ pub(super) fn selections(
             if selected.len() > 1 {
                 read.waiting(&*clock, fetch_ahead(&mut selected, ahead_bytes)).await?;
             }
+
             Ok::<_, DataFusionError>(Some((futures::stream::iter(selected).map(Ok), left)))
         }
     });
+
     Ok(selects.try_flatten().boxed())
 }
 

@@ -112,6 +112,7 @@ async fn or(call: &OperatorContext) -> Result<Vec<RowBatch>> {
         presence.add(grouping, row);
         merger.add(row)?;
     }
+
     let mut right = call.rows(1)?;
     let reservation = QueryContext::reserve(&call.task, "set operator");
     while let Some(batch) = right.try_next().await? {
@@ -124,5 +125,6 @@ async fn or(call: &OperatorContext) -> Result<Vec<RowBatch>> {
         }
         reservation.try_resize(merger.bytes() + presence.bytes())?;
     }
+
     merger.finish(&call.query)
 }

@@ -107,11 +107,13 @@ impl Reader {
             if let Some(next) = self.partition.backlog.lock().next(consumer) {
                 return next;
             }
+
             let mut source = self.partition.source.lock().await;
             // Another consumer may have produced the next batch while this one waited for the lock.
             if self.partition.backlog.lock().has_next(consumer) {
                 continue;
             }
+
             let stream = match &mut *source {
                 Some(stream) => stream,
                 None => source.insert(self.evaluate()?),

@@ -25,6 +25,7 @@ pub(super) fn run(call: OperatorContext) -> Result<RowStream> {
             .ids()
             .map(|id| (LabelSet::from_canonical_trusted(input.rows.get(id).labels), input.rows.get(id).values[0], id))
             .collect();
+
         match by {
             SortBy::Value { descending } => {
                 // Drop histograms, because they cannot be ordered by value.
@@ -42,6 +43,7 @@ pub(super) fn run(call: OperatorContext) -> Result<RowStream> {
                 sort_by(&mut order, compare, || call.query.check_deadline())?;
             }
         }
+
         let mut output = BatchWriter::new(call.grid.n);
         for (_, _, id) in order {
             call.query.check_deadline()?;

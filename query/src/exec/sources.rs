@@ -18,6 +18,7 @@ pub(super) fn run(call: OperatorContext, index: usize, filter: Vec<Matcher>) -> 
     let Some((grid, list)) = call.query.responses.get(index).filter(|(grid, _)| *grid == call.grid).cloned() else {
         return internal_err!("the sources were not asked for input {index} at these steps");
     };
+
     let mut builder = BatchBuilder::new(grid.n);
     let mut next = 0;
     // Rows have room for every step, so they may be much larger than the series. They are made one batch at a time.
@@ -32,6 +33,7 @@ pub(super) fn run(call: OperatorContext, index: usize, filter: Vec<Matcher>) -> 
         }
         (!builder.is_empty()).then(|| builder.finish())
     });
+
     Ok(futures::stream::iter(batches).boxed())
 }
 

@@ -48,6 +48,7 @@ pub(super) fn run(call: OperatorContext) -> Result<RowStream> {
             TopKKind::LimitRatio => check_ratio(&k, *whole, &call),
             _ => check_count(&k),
         };
+
         let pick = |rows: &RowBuffer| match kind {
             TopKKind::LimitRatio => by_ratio(rows, &k, &call),
             _ => {
@@ -55,6 +56,7 @@ pub(super) fn run(call: OperatorContext) -> Result<RowStream> {
                 TopK::new(*kind, rows, grouping, call.grid.n, memory)?.pick(&k, &call.query)
             }
         };
+
         let mut input = call.rows(0)?;
         let mut gathered = CollectedRows::new(&call);
         let mut has_histograms = false;
@@ -69,17 +71,20 @@ pub(super) fn run(call: OperatorContext) -> Result<RowStream> {
                 rest_bytes = PICK_BYTES.max(2 * gathered.rows.bytes());
             }
         }
+
         // An error in the input of any partition comes first, so the stage that merges them reports the parameter.
         let is_merged_later = (call.partitions > 1 || call.query.is_fragment) && *kind != TopKKind::LimitRatio;
         if usable.is_err() && is_merged_later || !usable.map_err(fail)? {
             return Ok(Vec::new());
         }
+
         if let Some(name) = ignores_histograms(*kind)
             && has_histograms
         {
             let note = annotations::ignored_in_aggregation(name);
             call.query.annotations.add(Annotation { note, span: *whole });
         }
+
         pick(&gathered.rows)
     }))
 }
@@ -224,6 +229,7 @@ impl<'a> TopK<'a> {
     ) -> Result<Self> {
         let ids: Vec<RowId> = rows.ids().collect();
         memory.try_resize(ids.len() * (steps.div_ceil(64) * 8 + ROW_BYTES))?;
+
         let mut keys = Keys::default();
         let mut key = Vec::new();
         let mut groups: Vec<usize> = Vec::with_capacity(ids.len());
@@ -231,16 +237,19 @@ impl<'a> TopK<'a> {
             grouping.key_of(rows.get(*id).labels, &mut key);
             groups.push(keys.intern(&key));
         }
+
         // Number the groups in key order, which is the order in which an instant query returns them.
         let mut order: Vec<(&[u8], usize)> = keys.iter().zip(0..).collect();
         order.sort_unstable();
         let mut rank = vec![0; order.len()];
         order.iter().enumerate().for_each(|(position, (_, at))| rank[*at] = position);
+
         let mut group_rows = vec![0; rank.len()];
         for group in &mut groups {
             *group = rank[*group];
             group_rows[*group] += 1;
         }
+
         Ok(Self { kind, rows, ids, groups, group_rows, steps, memory })
     }
 
@@ -248,9 +257,11 @@ impl<'a> TopK<'a> {
         let words = self.steps.div_ceil(64);
         let mut kept = vec![0u64; self.ids.len() * words];
         let mut best_first = Vec::new();
+
         let step_bytes = self.step_bytes(k).max(1);
         let steps_at_once = (HEAPS_BYTES / step_bytes).clamp(1, 64).min(self.steps);
         self.memory.try_grow(steps_at_once * step_bytes)?;
+
         for steps in slices(self.steps, steps_at_once) {
             query.check_deadline()?;
             for (at, heap) in self.pick_steps(&steps, k, query)?.into_iter().enumerate() {
@@ -263,6 +274,7 @@ impl<'a> TopK<'a> {
                 }
             }
         }
+
         let mut output = BatchWriter::new(self.steps);
         // An instant query returns the best row of each group first. A range query keeps the input order.
         let order = if self.steps == 1 { best_first } else { (0..self.ids.len()).collect() };
@@ -293,10 +305,12 @@ impl<'a> TopK<'a> {
         let counts: Vec<usize> = steps.clone().map(|step| k.at(step) as usize).collect();
         let heap_count = self.group_rows.len() * steps.len();
         let mut heaps: Vec<_> = std::iter::repeat_with(BinaryHeap::new).take(heap_count).collect();
+
         for (at, id) in self.ids.iter().enumerate() {
             if at % ROWS_PER_CHECK == 0 {
                 query.check_deadline()?;
             }
+
             let row = self.rows.get(*id);
             let ordered = ignores_histograms(self.kind).is_some();
             let is_candidate = |step: usize| is_set(row.present, step) && !(ordered && row.is_histogram(step));
@@ -305,6 +319,7 @@ impl<'a> TopK<'a> {
                 offer(&mut heaps[self.groups[at] * steps.len() + step - steps.start], candidate, *count);
             }
         }
+
         Ok(heaps)
     }
 }

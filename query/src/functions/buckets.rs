@@ -58,6 +58,7 @@ pub fn quantile(phi: f64, buckets: &mut Vec<Bucket>) -> (f64, Option<Monotonicit
     if phi > 1.0 {
         return (f64::INFINITY, None);
     }
+
     if !sort_and_merge(buckets) {
         return (f64::NAN, None);
     }
@@ -66,6 +67,7 @@ pub fn quantile(phi: f64, buckets: &mut Vec<Bucket>) -> (f64, Option<Monotonicit
     if unbounded.count == 0.0 {
         return (f64::NAN, None);
     }
+
     let rank = phi * unbounded.count;
     let bounded = &buckets[..buckets.len() - 1];
     // Find the first bucket that reaches the rank. A NaN count never reaches it.
@@ -81,6 +83,7 @@ pub fn quantile(phi: f64, buckets: &mut Vec<Bucket>) -> (f64, Option<Monotonicit
             below.upper_bound + (bucket.upper_bound - below.upper_bound) * share
         }
     };
+
     (value, raised)
 }
 
@@ -146,6 +149,7 @@ fn make_cumulative(buckets: &mut [Bucket]) -> Option<MonotonicityFix> {
         if bucket.count == highest {
             continue;
         }
+
         if is_noise(highest, bucket.count) {
             bucket.count = highest;
         } else if bucket.count < highest {
@@ -159,6 +163,7 @@ fn make_cumulative(buckets: &mut [Bucket]) -> Option<MonotonicityFix> {
             highest = bucket.count;
         }
     }
+
     raised
 }
 

@@ -20,6 +20,7 @@ pub fn quantile(phi: f64, values: &mut [f64]) -> f64 {
     if phi > 1.0 {
         return f64::INFINITY;
     }
+
     let rank = phi * (values.len() - 1) as f64;
     let weight = rank - rank.floor();
     let (_, lower, above) = values.select_nth_unstable_by(rank.floor() as usize, nan_first);
@@ -28,6 +29,7 @@ pub fn quantile(phi: f64, values: &mut [f64]) -> f64 {
         // Ignore the next value, because an infinite value multiplied by a zero weight would give NaN.
         return lower;
     }
+
     let upper = above.iter().copied().min_by(nan_first).unwrap_or(lower);
     lower * (1.0 - weight) + upper * weight
 }

@@ -195,10 +195,12 @@ impl RangeKernel {
         self.samples_read = 0;
         let windows =
             Windows::new(samples.ts, &self.grid, &self.window, &mut self.samples_read).within_samples().until(is_over);
+
         let Scratch { rate, counts, values, queue, .. } = &mut self.scratch;
         let range_secs = self.window.range_secs();
         let selection = self.window.selection;
         let out = &mut out;
+
         match (self.function, selection) {
             (F::Rate, Selection::Plain) => rate::extrapolated::<true, true>(windows, samples, range_secs, rate, out),
             (F::Increase, Selection::Plain) => {
@@ -280,6 +282,7 @@ impl RangeKernel {
                 }
             }
         }
+
         Ok(())
     }
 }

@@ -13,10 +13,12 @@ impl Lowering<'_> {
         if aggregate.op == AggregateOp::CountValues {
             return self.count_values(aggregate, grouping, span);
         }
+
         let mut inputs = vec![self.plan(&aggregate.expr)?];
         if let Some(param) = &aggregate.param {
             inputs.push(self.plan(param)?);
         }
+
         let kind = |kind| Op::Aggregate { kind, grouping: grouping.clone() };
         let picks = |kind| Op::AggregateK { kind, grouping: grouping.clone(), k: Param::Input(1), whole: span };
         let vector = aggregate.expr.without_parens().span;
@@ -36,6 +38,7 @@ impl Lowering<'_> {
             AggregateOp::Quantile => Op::Quantile { grouping, phi: Param::Input(1), vector },
             AggregateOp::CountValues => unreachable!("handled above"),
         };
+
         // Warnings point at the parameter if there is one, and otherwise at the vector.
         let at = aggregate.param.as_ref().map_or(vector, |param| param.without_parens().span);
         Ok(Plan::vector(op, inputs, at))

@@ -16,10 +16,12 @@ impl Lowering<'_> {
         let (left, right) =
             self.with_buckets(buckets, |lowering| (lowering.plan(&binary.lhs), lowering.plan(&binary.rhs)));
         let (left, right) = (left?, right?);
+
         let changed = changes_meaning(binary.op) || binary.return_bool;
         let names = if changed { self.changed() } else { NameRule::Keep };
         let with_scalar =
             |scalar_left| MapFunction::WithScalar { op: binary.op, scalar_left, return_bool: binary.return_bool };
+
         Ok(match (left.shape, right.shape) {
             (Shape::Scalar, Shape::Scalar) if is_trim(binary.op) => {
                 let text = format!("operator \"{}\" not allowed for Scalar operations", binary.op.as_str());

@@ -21,6 +21,7 @@ impl Lowering<'_> {
         if let Some(function) = RangeFunction::of(call.function.id) {
             return self.range_call(function, call, span);
         }
+
         let args = &call.args;
         Ok(match call.function.id {
             F::Pi => Plan::constant(std::f64::consts::PI, span),
@@ -82,6 +83,7 @@ impl Lowering<'_> {
         if scalars.len() < function.parameters() {
             scalars.extend(function.default_parameter().map(|value| Plan::constant(value, span)));
         }
+
         let names = if function.keeps_name() { NameRule::Keep } else { self.changed() };
         let arg_spans = call.args.iter().map(|arg| arg.without_parens().span).collect();
         let range_call = |first: usize| RangeCall {
@@ -89,6 +91,7 @@ impl Lowering<'_> {
             params: (first..first + scalars.len()).map(Param::Input).collect(),
             arg_spans,
         };
+
         let matrix = call.args[matrix_at].without_parens();
         let (plan, source_unique) = match &matrix.kind {
             ExprKind::Matrix(selector) => {
@@ -101,6 +104,7 @@ impl Lowering<'_> {
                     lookback_ms: range.lookback_ms,
                     call,
                 };
+
                 // `changes` compares the buckets of native histograms.
                 let buckets = if function == RangeFunction::Changes { Buckets::Needed } else { self.buckets };
                 let selected = self.selector(&selector.selector)?;
@@ -117,6 +121,7 @@ impl Lowering<'_> {
             }
             _ => unreachable!("nothing else is a range vector"),
         };
+
         Ok(if names == NameRule::Drop && !source_unique { merged(plan, true) } else { plan })
     }
 
@@ -203,6 +208,7 @@ impl Lowering<'_> {
             };
             reject_invalid_text(call, arg, what)?;
         }
+
         let relabel = match call.function.id {
             FunctionId::LabelReplace => {
                 Relabel::Replace { destination: text(1), replacement: text(2), source: text(3), pattern: text(4) }
@@ -212,6 +218,7 @@ impl Lowering<'_> {
                 Relabel::Join { destination: text(1), separator: text(2), sources }
             }
         };
+
         // Validate the arguments here, before any series is read.
         relabel.kernel()?;
         let input = self.plan(&call.args[0])?;
@@ -227,12 +234,14 @@ impl Lowering<'_> {
                 (0, HistogramCall::Quantiles { label })
             }
         };
+
         let is_scalar = |arg: &&Expr| arg.value_type() == pharos_promql::ValueType::Scalar;
         let vector = &call.args[vector_at];
         let mut inputs = vec![self.with_buckets(Buckets::Needed, |lowering| lowering.plan(vector))?];
         for arg in call.args.iter().filter(is_scalar) {
             inputs.push(self.plan(arg)?);
         }
+
         let params = (1..inputs.len()).map(Param::Input).collect();
         let arg_spans = call.args.iter().map(|arg| arg.without_parens().span).collect();
         let op = Op::Histogram { call: histogram, params, names: self.changed(), arg_spans };

@@ -15,6 +15,7 @@ const TARGET_INFO: &str = "target_info";
 impl Lowering<'_> {
     pub(super) fn info(&mut self, call: &Call, span: Span) -> Result<Plan, QueryError> {
         let base = self.plan(&call.args[0])?;
+
         let given = call.args.get(1).and_then(|arg| arg.without_parens().selector());
         let matchers = given.map(|selector| selector.matchers.clone()).unwrap_or_default();
         let (mut names, labels): (Vec<Matcher>, Vec<Matcher>) =
@@ -26,6 +27,7 @@ impl Lowering<'_> {
             let any_info = Matcher::new(MatchOp::Regex, METRIC_NAME, ".+_info").expect("a constant that compiles");
             names.push(any_info);
         }
+
         let matchers = labels.iter().chain(&names).cloned().collect();
         let shift = self.common_shift(&call.args[0])?;
         let read = Read::FloatTime { lookback_ms: self.settings.instant_lookback_ms() };
@@ -59,6 +61,7 @@ impl Lowering<'_> {
             found.push(Some(within(outer, self.shift(&selector.offset, selector.at)?)));
             return Ok(true);
         }
+
         let (outer, children) = match &expr.kind {
             ExprKind::Subquery(subquery) => {
                 (within(outer, self.shift(&subquery.offset, subquery.at)?), expr.children())
@@ -67,6 +70,7 @@ impl Lowering<'_> {
             ExprKind::Call(call) if call.function.id == FunctionId::Info => (outer, vec![&call.args[0]]),
             _ => (outer, expr.children()),
         };
+
         let mut has_selector = false;
         for child in children {
             has_selector |= self.collect_shifts(child, outer, found)?;

@@ -20,6 +20,7 @@ impl Lowering<'_> {
         for child in expr.children_mut() {
             self.resolve(child)?;
         }
+
         if let ExprKind::Call(call) = &expr.kind
             && let Some(value) = self.settings.value_of(call.function.id)
         {
@@ -27,6 +28,7 @@ impl Lowering<'_> {
             let number = Expr::new(expr.span, ExprKind::Number(NumberLiteral { value, is_duration: false }));
             expr.kind = ExprKind::Paren(Box::new(number));
         }
+
         match &mut expr.kind {
             // A duration is printed in whole milliseconds.
             ExprKind::Number(number) => number.is_duration = false,
@@ -44,6 +46,7 @@ impl Lowering<'_> {
             }
             _ => {}
         }
+
         Ok(())
     }
 

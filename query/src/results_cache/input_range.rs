@@ -107,12 +107,14 @@ pub fn reach_of(plan: &Plan) -> Option<InputRange> {
         Op::RangeOverSubquery { window, .. } => {
             let (inner, scalars) = plan.inputs.split_first()?;
             let inner = reach_of(inner)?;
+
             let end_ms = window.shift.reference(0);
             let steps = TimeRange::new(end_ms.saturating_sub(window.range_ms), end_ms);
             let seen = inner.around.map(|around| {
                 let start_ms = steps.start_ms.saturating_add(around.start_ms);
                 TimeRange::new(start_ms, steps.end_ms.saturating_add(around.end_ms))
             });
+
             let own = match window.shift.is_pinned() {
                 true => InputRange { pinned: seen, around: None },
                 false => InputRange { around: seen, pinned: None },

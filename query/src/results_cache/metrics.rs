@@ -40,6 +40,7 @@ impl Default for Metrics {
         const VALID: &str = "names and help are constants that the library accepts";
         let by =
             |name: &str, help: &str, label: &str| IntCounterVec::new(Opts::new(name, help), &[label]).expect(VALID);
+
         Self {
             requests: by(
                 "pharos_query_results_cache_requests_total",

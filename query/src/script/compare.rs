@@ -82,12 +82,14 @@ pub(super) fn vector(expected: &[ExpectedSeries], elements: &[VectorElement], or
                 format!("the series at position {index}"),
             ));
         }
+
         // A missing value means 0, as in Prometheus' runner.
         let value = series.values.first().unwrap_or(&SequenceValue::Float(0.0));
         if !is_expected(value, &element.point) {
             return Err(Difference::new(format!("{} {}", series.labels, show_expected(value)), got()));
         }
     }
+
     all_found(expected, |labels| elements.iter().any(|element| element.labels == *labels))
 }
 
@@ -95,6 +97,7 @@ fn matrix(expected: &[ExpectedSeries], got: &[Series], start_ms: TimestampMs, st
     if !got.is_sorted_by(|a, b| a.labels <= b.labels) {
         return Err(Difference::new("series sorted by labels", "another order"));
     }
+
     for series in got {
         let points = points_of(series);
         let show_got = || {
@@ -104,6 +107,7 @@ fn matrix(expected: &[ExpectedSeries], got: &[Series], start_ms: TimestampMs, st
         let Some(own) = expected.iter().rfind(|expected| expected.labels == series.labels) else {
             return Err(Difference::new("no such series", show_got()));
         };
+
         let wanted: Vec<(TimestampMs, &SequenceValue)> = (0i64..)
             .zip(&own.values)
             .filter(|(_, value)| !matches!(value, SequenceValue::Omitted))
@@ -117,6 +121,7 @@ fn matrix(expected: &[ExpectedSeries], got: &[Series], start_ms: TimestampMs, st
             return Err(Difference::new(format!("{} {}", own.labels, wanted.join(" ")), show_got()));
         }
     }
+
     all_found(expected, |labels| got.iter().any(|series| series.labels == *labels))
 }
 
@@ -180,6 +185,7 @@ pub(super) fn annotations(kind: &str, expected: &Annotations, got: &[impl AsRef<
     if expected.none && !got.is_empty() {
         return Err(Difference::new(format!("no {kind}"), shown()));
     }
+
     if expected.texts.is_empty() {
         return Ok(());
     }

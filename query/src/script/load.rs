@@ -61,9 +61,11 @@ fn collect(load: &Load, series: &LoadedSeries, native: &mut Native) {
     if part == ClassicPart::Bucket && bound.is_none() {
         return;
     }
+
     let mut labels = series.labels.to_builder();
     labels.set(METRIC_NAME, name).remove(BUCKET_LABEL);
     let by_time = native.entry(labels.build()).or_default();
+
     for sample in samples(load, series) {
         let Point::Float(value) = sample.point else { continue };
         let classic = by_time.entry(sample.ts).or_default();

@@ -85,6 +85,7 @@ impl Runner {
                 got,
             }
         };
+
         let written = Expression { text: &eval.text, tree: Some(&eval.expr) };
         match eval.time {
             EvalTime::Range { start_ms, end_ms, step_ms } => {
@@ -95,6 +96,7 @@ impl Runner {
             }
             EvalTime::Instant { at_ms } => {
                 self.instant(eval, written, at_ms).await.map_err(failure(String::new()))?;
+
                 let Some((pinned, at_times)) = variants::pinned(&eval.expr, at_ms) else { return Ok(()) };
                 let pinned = Expression { text: &eval.text, tree: Some(&pinned) };
                 let one_time = [at_times[eval.line % at_times.len()]];
@@ -115,13 +117,16 @@ impl Runner {
     async fn instant(&self, eval: &Eval, expression: Expression<'_>, at: TimestampMs) -> Result<(), Difference> {
         let outcome = self.query(expression, Times::instant(at)).await;
         let Some(value) = check(eval, outcome)? else { return Ok(()) };
+
         if !eval.may_run_as_range() || !variants::means_the_same_over_a_range(&eval.text) {
             return Ok(());
         }
+
         let in_range = |difference: Difference| Difference::new(difference.expected, difference.got + " (as a range)");
         let around = times(at - AROUND_MS, at + AROUND_MS, AROUND_MS);
         let ranged = self.query(expression, around).await;
         let ranged = ranged.map_err(|error| in_range(Difference::new("a matrix", error.to_string())))?;
+
         if eval.ordered {
             return Ok(());
         }

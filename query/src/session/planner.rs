@@ -57,10 +57,12 @@ impl RowsPlanner {
         if reach == InputScope::Leaf {
             return self.leaf(node, gathered(inputs)?, query);
         }
+
         let Some((rows, scalars)) = inputs.split_first() else {
             return Ok(Arc::new(OperatorExec::new(Operator::over(node, Stage::Whole, &[]), Vec::new())));
         };
         let scalars = gathered(scalars)?;
+
         // All stages of the node share its scalars, so that they are evaluated once.
         let shared = Arc::new(SharedScalars::new(inputs.len()));
         let operator = |stage, rows: Input| {
@@ -72,12 +74,14 @@ impl RowsPlanner {
         let over_all = |stage, rows: &Input| -> Result<Input> {
             Ok(Arc::new(operator(stage, collect_at_coordinator(rows, query)?).shared_in_group(node, query)))
         };
+
         // A plan that is too deep to send is split, and its upper part runs on the coordinator.
         let rows = &if is_spread(rows) && !has_depth_left(rows) {
             collect_at_coordinator(rows, query)?
         } else {
             Arc::clone(rows)
         };
+
         let (is_apart, is_spread) = (runs_per_partition(rows), is_spread(rows));
         match reach {
             // Partitions stay separate and share the scalar arguments.
@@ -102,6 +106,7 @@ impl RowsPlanner {
             let operator = Operator::leaf(node, if is_small(node, query) { 1 } else { self.scan_partitions }, None);
             return Ok(Arc::new(OperatorExec::new(operator, scalars).shared_in_group(node, query)));
         }
+
         let leaf = |partitions, share| -> Input {
             Arc::new(OperatorExec::new(Operator::leaf(node, partitions, share), scalars.clone()))
         };
@@ -111,6 +116,7 @@ impl RowsPlanner {
             // The operator still runs, because its parameters may be invalid.
             return Ok(leaf(1, shares.into_iter().next()));
         }
+
         let partitions = self.scan_partitions.min(longest).max(1);
         // The library needs a default plan for the leaf. It never runs, because there are always several tasks, each
         // with its own variant. If it did run, it would fail.

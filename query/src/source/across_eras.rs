@@ -81,10 +81,12 @@ async fn select_unit(
     if era > layouts.schedule().newest_era() || home.0 >= layouts.schedule().partitions() {
         return Err(ReadError::Stopped(format!("partition {home} does not exist in era {era}")));
     }
+
     let is_uniform = layouts.is_uniform(era, &request.matchers, request.range);
     let filter = (!is_uniform).then(|| SeriesFilter { layout: layouts.in_era(era), partition: home.0 });
     let mut reads = layouts.reads_of(era, home, &request.matchers, request.range);
     reads.retain(|read| read.jobs.is_none() || rehashed.has_target_in(home));
+
     let copies: Vec<_> = reads.into_iter().map(|read| read_head(all, read, request, filter.as_ref())).collect();
     let parts = stream::iter(copies).buffered(HEADS_AT_ONCE).try_collect().await?;
     let bucket = all.catalog(home).bucket().clone();

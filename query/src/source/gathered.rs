@@ -102,6 +102,7 @@ fn merged_columns(parts: Vec<Series>) -> SampleColumns {
     }
     samples.sort_by_key(|(ts, store, _)| (*ts, *store));
     samples.dedup_by_key(|(ts, ..)| *ts);
+
     let (mut columns, mut before) = (SampleColumns::default(), None);
     for (ts, store, point) in samples {
         match point {
@@ -121,6 +122,7 @@ fn merged_columns(parts: Vec<Series>) -> SampleColumns {
         }
         before = Some(store);
     }
+
     columns
 }
 

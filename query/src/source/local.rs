@@ -82,11 +82,13 @@ impl Local {
         if direct.is_empty() {
             return Ok(None);
         }
+
         let readers = self.readers_of_units(&request.tenant, direct).await?;
         // Getting the readers has waited for the metadata, which may have revealed a new era.
         if self.count_direct(&direct[..1], request) == 0 {
             return Ok(None);
         }
+
         // A selector for one pod or host matches nothing in most partitions.
         let are_empty: Vec<bool> = readers.iter().map(|reader| reader.has_nothing(request)).collect();
         let others = readers.into_iter().zip(&are_empty).filter(|(_, is_empty)| !**is_empty).map(|(reader, _)| reader);
@@ -224,6 +226,7 @@ impl SeriesSource for Local {
             Some(Revision::Partitions(relied)) if of_same(relied) => Some(relied),
             _ => None,
         };
+
         let readers = self.readers_of_units(&tracked.tenant, &tracked.units).await?;
         let relies = tracked.units.iter().zip(&readers).enumerate().map(|(at, (unit, reader))| {
             let earlier = earlier.map(|relied| relied[at].1);
@@ -234,12 +237,14 @@ impl SeriesSource for Local {
         });
         let (relied, changed): (Vec<_>, Vec<_>) = try_join_all(relies).await?.into_iter().unzip();
         let mut changed = changed.concat();
+
         // A caller that does not know the newest era has left out its partitions.
         let newest_era = self.readers.schedule().era_at(tracked.until_ms);
         let is_incomplete = tracked.units.iter().any(|unit| unit.era() < newest_era);
         if since.is_some() && (earlier.is_none() || is_incomplete) {
             changed.push(TimeRange::ALL);
         }
+
         Ok(ChangesSince { revision: Revision::Partitions(Arc::new(relied)), changed })
     }
 }

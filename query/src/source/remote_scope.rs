@@ -48,6 +48,7 @@ pub(crate) async fn read_in_scope(
         let remote = RemoteScope { scope, part };
         let (positions, own): (Vec<usize>, Vec<RemoteSelector>) =
             selectors.iter().enumerate().filter_map(|(at, requested)| Some((at, remote.selector(requested)?))).unzip();
+
         let read = stores.read(&part.tenant, read_path, &own, memory).await?;
         all.warnings.extend(read.warnings);
         all.missing_recent = all.missing_recent.or(read.missing_recent);
@@ -57,5 +58,6 @@ pub(crate) async fn read_in_scope(
             }
         }
     }
+
     Ok(all)
 }

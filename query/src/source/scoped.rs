@@ -57,10 +57,12 @@ impl ScopedSource {
         if era > 0 && source.layout(era, &request.tenant).is_none() {
             source.refresh_layouts().await?;
         }
+
         let may_match = units_in_era(source, era, request);
         if !units.first().is_some_and(|first| may_match.contains(*first)) {
             return Ok(None);
         }
+
         let own: Vec<_> = units.iter().filter(|unit| may_match.contains(**unit)).map(|unit| unit.partition()).collect();
         source.catch_up(&request.tenant, &own).await?;
         let selection = source.select(&units[..1], request, Projection::ALL).await?.pop();

@@ -76,6 +76,7 @@ async fn run(session: Arc<Session>, client: Arc<Client>, job: Job) -> Result<(),
     let prepared = session.prepare(&job, &client).await?;
     let schema = Arc::clone(&prepared.schema);
     let mut encoder = Encoder::new(job.format, &schema, Arc::clone(&client))?;
+
     let (mut left, mut is_truncated) = (job.rows_max, false);
     if left > 0 {
         let mut batches = prepared.execute();
@@ -90,6 +91,7 @@ async fn run(session: Arc<Session>, client: Arc<Client>, job: Job) -> Result<(),
     if left == job.rows_max {
         encoder.write(&RecordBatch::new_empty(schema))?;
     }
+
     let warnings = client.texts(Call::Finish(is_truncated)).await;
     encoder.finish(&warnings.map_err(|it| error::of_execution(&it))?)
 }

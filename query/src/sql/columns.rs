@@ -111,6 +111,7 @@ impl Content {
         let floats = |of: fn(&Summary) -> f64| -> ArrayRef {
             Arc::new(summaries.iter().map(|it| (it.floats > 0).then(|| of(it))).collect::<Float64Array>())
         };
+
         match self {
             Self::Time => times(samples.iter().map(|it| it.0).chain(summaries.iter().map(|it| it.first_ms)).collect()),
             Self::Value => Arc::new(samples.iter().map(|it| it.1.map(one_nan)).collect::<Float64Array>()),

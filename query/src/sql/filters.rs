@@ -58,6 +58,7 @@ impl<'a> Condition<'a> {
                 }
             }
         };
+
         Some(Self { column, op, value })
     }
 

@@ -125,6 +125,7 @@ impl FlightService for FlightSql {
             session::CLOSE => Some(arrow_flight::Result::new(session::close())),
             other => return Err(unsupported(other)),
         };
+
         Ok(Response::new(stream::iter(result.map(Ok)).boxed()))
     }
 
@@ -203,6 +204,7 @@ impl From<QueryError> for Status {
             | QueryError::MemoryLimit { .. }
             | QueryError::Memory(MemoryError::TooMuch { .. }) => Code::ResourceExhausted,
         };
+
         Self::new(code, error.to_string())
     }
 }

@@ -66,6 +66,7 @@ fn check_tokens(tokens: &[TokenWithSpan]) -> Result<(), QueryError> {
             Token::RParen => depth = depth.saturating_sub(1),
             _ => operators += 1,
         }
+
         if depth > PARENTHESES_MAX {
             return Err(error_at(span.start, &format!("parentheses are nested more than {PARENTHESES_MAX} deep")));
         }
@@ -74,6 +75,7 @@ fn check_tokens(tokens: &[TokenWithSpan]) -> Result<(), QueryError> {
             return Err(error_at(span.start, &reason));
         }
     }
+
     Ok(())
 }
 

@@ -37,6 +37,7 @@ use crate::error::fail;
 pub(super) async fn plan(job: &Job, state: &SessionState, client: &Arc<Client>) -> Result<LogicalPlan> {
     let mut statement = parse(&job.text).map_err(fail)?;
     correct_syntax(&mut statement)?;
+
     let (mut known, mut has_named_columns) = (Known::default(), false);
     loop {
         let tables = Tables { state, client, now_ms: job.now_ms, known: &known };
@@ -44,6 +45,7 @@ pub(super) async fn plan(job: &Job, state: &SessionState, client: &Arc<Client>) 
             Ok(plan) => return Ok(plan),
             Err(error) => error,
         };
+
         match known.missing.get_mut().take() {
             None if !has_named_columns && has_equal_names(&error) => {
                 name_columns(&mut statement);

@@ -68,9 +68,11 @@ impl Process {
         command.env_clear().env("_RJEM_MALLOC_CONF", JEMALLOC_OPTIONS);
         command.envs(std::env::vars_os().filter(|(name, _)| name == "LD_LIBRARY_PATH" || name == "RUST_BACKTRACE"));
         let child = command.spawn()?;
+
         let ((messages, writer), (frames, queued)) = (messages.into_split(), mpsc::channel(QUEUED_FRAMES_MAX));
         tokio::spawn(write_frames(queued, writer));
         running.inc();
+
         Ok(Self {
             id: child.id().expect("the process has not been awaited"),
             child: Some((child, memory)),
@@ -95,9 +97,11 @@ impl Process {
         let limit_bytes = context.query.limits.memory_bytes_max;
         let server = Arc::new(Server::new(context, &job));
         let (calls, mut failures) = Calls::new(Arc::clone(&server), self.frames.clone());
+
         self.is_idle = false;
         let Self { id, messages, frames, grants, growth, is_background, .. } = self;
         let (growth, frames) = (&*growth.insert(server.reserve()), &*frames);
+
         let demote = async {
             demoted.await;
             *is_background = true;
@@ -108,6 +112,7 @@ impl Process {
             let _ = frames.send(frame(&ToChild::Start(job))).await;
             exchange(messages, calls, &server, out).await
         };
+
         let ended = tokio::select! {
             biased;
             never = demote => match never {},
@@ -116,6 +121,7 @@ impl Process {
             Err(error) = measure_memory(*id, growth) => Err(error),
             ended = work => ended,
         };
+
         match ended {
             Ok(ended) => {
                 self.is_idle = matches!(timeout(STOP_WITHIN, self.until_idle(&server)).await, Ok(Ok(())));

@@ -42,6 +42,7 @@ impl Scans {
         for warning in context.host.observe(&scan.matchers) {
             context.query.annotations.warn(warning, pharos_promql::Span::default());
         }
+
         let may_match = partitions_of(&*context.query.source, &request);
         let units: Vec<ReadUnit> = may_match.filter(|_| !scan.range.is_empty()).collect();
         let mut shares = Vec::new();
@@ -54,6 +55,7 @@ impl Scans {
         if shares.is_empty() {
             shares.push(Share { worker: None, units: Vec::new() });
         }
+
         Ok(Arc::new(Self { context, scan, shares }))
     }
 

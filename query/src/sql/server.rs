@@ -68,6 +68,7 @@ impl Server {
         query.checkpoint().await?;
         let (call, regex_bytes) = regex::with_budget(SCAN_REGEX_BYTES_MAX, || Call::from_bytes(encoded))
             .map_err(|error| fail(QueryError::Parse(error.to_string())))?;
+
         let (source, opened) = match call.map_err(|error| internal_datafusion_err!("{error}"))? {
             Call::Metrics => return replies.send_texts(host.metrics().await.map_err(fail)?.iter()).await,
             Call::Labels(metric) => return replies.send_texts(host.labels(metric).await.map_err(fail)?.iter()).await,
@@ -93,6 +94,7 @@ impl Server {
                 (Source::History(batches.into()), Opened { shares: 1, ..Opened::default() })
             }
         };
+
         replies.send(Opened { source: self.add(source)?, ..opened }.to_bytes()).await
     }
 

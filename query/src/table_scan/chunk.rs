@@ -66,11 +66,13 @@ impl ChunkWriter {
             let by_bytes = CHUNK_LABEL_BYTES_MAX.saturating_sub(self.label_bytes) / labels.len().max(1);
             let room = (CHUNK_ROWS_MAX - before).min(by_bytes.max(1));
             list(&mut self.chunk).extend(rows.by_ref().take(room));
+
             let added = self.chunk.rows() - before;
             if added > 0 {
                 self.chunk.runs.push((LabelSet::from_canonical_trusted(labels), added));
                 self.label_bytes += added * labels.len();
             }
+
             if added < room {
                 return Ok(());
             }

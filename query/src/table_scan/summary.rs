@@ -146,6 +146,7 @@ impl Summaries {
             self.groups.insert(labels.to_vec(), Group::default());
             self.bytes += labels.len() + size_of::<Group>() + 2 * SUMMARY_BYTES;
         }
+
         let group = self.groups.get_mut(labels).expect("the group was just added");
         let (before, ts, values) = (group.list.len(), samples.floats.ts, samples.floats.values);
         let mut at = 0;
@@ -157,11 +158,13 @@ impl Summaries {
             let (end_ms, summary) = group.bucket(ts[at], self.buckets);
             at += summary.add_floats(&ts[at..], &values[at..], *end_ms);
         }
+
         for (_, &ts) in samples.histograms.ts.iter().enumerate().filter(|(at, _)| !samples.histograms.is_stale(*at)) {
             let (_, summary) = group.bucket(ts, self.buckets);
             summary.histograms += 1;
             summary.cover(ts, ts);
         }
+
         self.bytes += (group.list.len() - before) * SUMMARY_BYTES;
         if self.bytes > self.memory.size() { self.memory.try_resize(self.bytes + RESERVATION_BYTES) } else { Ok(()) }
     }

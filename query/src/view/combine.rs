@@ -66,6 +66,7 @@ pub(crate) fn combine(view: &View, plan: &ViewPlan, parts: Vec<Part>) -> Result<
             lists[fetch].push(Series { labels, ..series });
         }
     }
+
     let is_raw = matches!(plan.lowered.query, Query::Raw { .. });
     let mut combined: Vec<Combined> = Vec::new();
     for (mut list, fetch) in lists.into_iter().zip(&plan.fetches) {
@@ -76,6 +77,7 @@ pub(crate) fn combine(view: &View, plan: &ViewPlan, parts: Vec<Part>) -> Result<
         }
         combined.push((fetch.grid, Arc::from(list)));
     }
+
     Ok(combined)
 }
 

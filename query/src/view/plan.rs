@@ -60,6 +60,7 @@ impl ViewPlan {
             Query::Raw { .. } => (whole, vec![Fetch { expr: tree, kind: LeafKind::Exact, grid }]),
             _ => bind_leaves(&split(tree, &view.label, sums)?, settings, grid)?,
         };
+
         let mut requests = Vec::new();
         for source in &view.sources {
             let scope = SourceScope { label: &view.label, source: &source.name, enforced };
@@ -127,11 +128,13 @@ fn requests_of(
             requests.push(Request { fetch: Some(index), text: Arc::clone(&text), grid });
         }
     }
+
     if !requests.is_empty() {
         let (probes, at_ms) = scope.probes(reads);
         let probe = |text: String| Request { fetch: None, text: text.into(), grid: Grid::instant(at_ms) };
         requests.extend(probes.into_iter().map(probe));
     }
+
     check_count(requests.len())?;
     Ok(requests)
 }

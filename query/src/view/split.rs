@@ -92,6 +92,7 @@ impl Splitter<'_> {
         if matches!(&expr.kind, ExprKind::Call(call) if call.function.id == FunctionId::Info) {
             return Err(QueryError::Execution("a view does not support info(): use a join instead".to_owned()));
         }
+
         let mut places = Vec::new();
         for child in expr.children_mut() {
             places.push(self.place(child)?);
@@ -101,6 +102,7 @@ impl Splitter<'_> {
             let is_vector = matches!(&expr.kind, ExprKind::Call(call) if call.function.returns == ValueType::Vector);
             return Ok(if is_vector { Place::Here } else { Place::Anywhere });
         }
+
         if !places.contains(&Place::Here) {
             if self.keeps_sources_apart(expr) {
                 return Ok(Place::Source);
@@ -110,6 +112,7 @@ impl Splitter<'_> {
                 return Ok(Place::Here);
             }
         }
+
         for (child, place) in expr.children_mut().into_iter().zip(places) {
             if place == Place::Source {
                 self.cut(child)?;
@@ -161,6 +164,7 @@ impl Splitter<'_> {
         if expr.children().into_iter().any(is_label) {
             return false;
         }
+
         let lists_label = |labels: &[String]| labels.iter().any(|name| name == self.label);
         match &expr.kind {
             ExprKind::Call(call) => is_per_series(call.function.id),
@@ -186,6 +190,7 @@ impl Splitter<'_> {
             ExprKind::Aggregate(aggregate) => aggregate,
             _ => return None,
         };
+
         let splits_sums = self.sums == Sums::AtSources;
         // A division would drop the metric name.
         let keeps_name = !aggregate.without && aggregate.grouping.iter().any(|name| is_metadata_label(name));
@@ -196,6 +201,7 @@ impl Splitter<'_> {
             A::Avg if splits_sums && !keeps_name => return Some(self.mean(aggregate, expr.span)),
             _ => return None,
         };
+
         let partial = self.leaf(expr.clone(), kind, Vec::new());
         Some(aggregated(aggregate, op, partial, expr.span))
     }

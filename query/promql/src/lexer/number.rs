@@ -57,9 +57,11 @@ impl Lexer<'_> {
             self.take('_');
             hexadecimal = true;
         }
+
         let is_digit = move |c: char| if hexadecimal { c.is_ascii_hexdigit() } else { c.is_ascii_digit() };
         let is_exponent = |c: char| matches!(c, 'e' | 'E');
         let may_not_follow = |c: char| matches!(c, '.' | '_' | 'e' | 'E');
+
         self.take('.');
         self.take_if(is_digit);
         let (mut got_dot, mut got_exponent) = (false, false);
@@ -94,6 +96,7 @@ impl Lexer<'_> {
                 _ => break,
             }
         }
+
         if self.pos == begin {
             return false;
         }

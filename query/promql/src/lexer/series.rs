@@ -14,6 +14,7 @@ impl Lexer<'_> {
             self.state = State::Statements;
             return Ok(None);
         };
+
         Ok(Some(match c {
             '{' if self.take('{') => {
                 self.state = State::Histogram;
@@ -54,6 +55,7 @@ impl Lexer<'_> {
         let Some(c) = self.advance() else {
             return incomplete(None);
         };
+
         Ok(Some(match c {
             c if is_space(c) => return self.space(),
             c if is_alpha(c) => return self.histogram_word(),
@@ -77,6 +79,7 @@ impl Lexer<'_> {
         use Descriptor as D;
         self.take_while(is_alpha);
         let word = self.input[self.start..self.pos].to_ascii_lowercase();
+
         let key = match word.as_str() {
             "sum" => D::Sum,
             "count" => D::Count,
@@ -96,6 +99,7 @@ impl Lexer<'_> {
             "gauge" => return Ok(Some(TokenKind::ResetHint(CounterResetHint::Gauge))),
             _ => return Err(format!("bad histogram descriptor found: {}", self.quoted_word())),
         };
+
         if self.peek() != Some(':') {
             return Err("missing `:` for histogram descriptor".into());
         }
@@ -109,6 +113,7 @@ impl Lexer<'_> {
         let Some(c) = self.advance() else {
             return invalid(None);
         };
+
         Ok(Some(match c {
             c if is_space(c) => return self.space(),
             '-' => T::Operator(BinaryOp::Sub),

@@ -40,9 +40,11 @@ impl Lexer<'_> {
             None => return Err("escape sequence not terminated".into()),
             Some(c) => return Err(format!("unknown escape sequence {}", unicode_name(c))),
         };
+
         if base == 16 {
             self.advance();
         }
+
         let mut value: u32 = 0;
         for _ in 0..digits {
             let Some(c) = self.advance() else {
@@ -53,6 +55,7 @@ impl Lexer<'_> {
             };
             value = value.wrapping_mul(base).wrapping_add(digit);
         }
+
         if value > max || (0xd800..0xe000).contains(&value) {
             return Err("escape sequence is an invalid Unicode code point".into());
         }

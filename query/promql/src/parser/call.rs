@@ -47,10 +47,12 @@ impl Parser<'_> {
         if self.take_if(TokenKind::RightParen)?.is_some() {
             return Ok((args, depth));
         }
+
         loop {
             let arg = self.expression()?;
             depth = depth.max(arg.depth);
             args.push(*arg.expr);
+
             let mut comma = self.take_if(TokenKind::Comma)?;
             while let Some(at) = comma
                 && !self.peek_kind()?.begins_expression()
@@ -58,6 +60,7 @@ impl Parser<'_> {
                 self.error(at.span(), "trailing commas not allowed in function call args");
                 comma = self.take_if(TokenKind::Comma)?;
             }
+
             if comma.is_none() {
                 self.expect(TokenKind::RightParen)?;
                 return Ok((args, depth));
@@ -87,10 +90,12 @@ impl Parser<'_> {
                 span = Span::new(name.start, self.last_closing);
             }
         }
+
         if let Some(complaint) = self.aggregate_complaint(op, args.len()) {
             self.error(span, complaint);
             return Ok(self.placeholder(span));
         }
+
         let mut args = args.into_iter();
         let param = if op.has_param() { args.next().map(Box::new) } else { None };
         let expr = Box::new(args.next().expect("the arguments were counted"));

@@ -97,6 +97,7 @@ impl Parser<'_> {
             fill_left: None,
             fill_right: None,
         };
+
         matching.on = self.take_keyword(Keyword::On)?;
         if matching.on || self.take_keyword(Keyword::Ignoring)? {
             matching.labels = self.grouping_labels()?;
@@ -114,6 +115,7 @@ impl Parser<'_> {
                 }
             }
         }
+
         self.fill_modifiers(&mut matching)?;
         Ok(BinaryModifiers { return_bool, matching })
     }

@@ -23,18 +23,22 @@ impl Parser<'_> {
         if self.take_if(TokenKind::Colon)?.is_some() {
             return self.subquery(tree, range);
         }
+
         let close = self.expect_in(TokenKind::RightBracket, BEHIND_RANGE)?;
         let span = Span { end: close.span().end, ..tree.expr.span };
         let brackets = open.span().to(close.span());
+
         let ExprKind::Vector(selector) = tree.expr.kind else {
             self.error(brackets, "ranges only allowed for vector selectors");
             return Ok(self.placeholder(span));
         };
+
         if selector.offset != DurationValue::ZERO {
             self.error(brackets, "no offset modifiers allowed before range");
         } else if selector.at.is_some() {
             self.error(brackets, "no @ modifiers allowed before range");
         }
+
         self.tree(span, ExprKind::Matrix(MatrixSelector { selector, range }), 0)
     }
 
@@ -78,6 +82,7 @@ impl Parser<'_> {
             }
             Ok(at) => at,
         };
+
         let Some((_, slot)) = time_shift(expr) else {
             self.error(span, format!("@ {SELECTOR_NEEDED}"));
             return Ok(());
@@ -86,6 +91,7 @@ impl Parser<'_> {
             self.error(span, "@ <timestamp> may not be set multiple times");
             return Ok(());
         }
+
         *slot = Some(at);
         expr.span = Span::new(span.start as usize, self.last_closing);
         Ok(())
@@ -119,6 +125,7 @@ impl Parser<'_> {
             self.error(span, format!("{name} modifier is experimental and not enabled"));
             return;
         }
+
         if matches!(expr.kind, ExprKind::Subquery(_)) {
             self.error(span, format!("{name} modifier is not supported for subqueries"));
             return;
@@ -127,6 +134,7 @@ impl Parser<'_> {
             self.error(span, format!("{name} modifier not implemented"));
             return;
         };
+
         if anchored {
             selector.anchored = true;
         } else {

@@ -82,14 +82,17 @@ impl Parser<'_> {
             }
             _ => return self.unexpected_in(MATCHER),
         };
+
         let Some(op) = self.peek_match_op()? else {
             return self.unexpected_in(MATCH_OPERATOR);
         };
         self.take()?;
+
         let value = self.expect_in(TokenKind::String, MATCH_VALUE)?;
         let (Some(name_text), Some(value_text)) = (name_text, self.utf8_text(value)) else {
             return Ok(None);
         };
+
         match Matcher::new(op, name_text, value_text) {
             Ok(matcher) => Ok(Some(matcher)),
             Err(error) => {

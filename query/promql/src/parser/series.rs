@@ -188,11 +188,13 @@ impl Parser<'_> {
                 return Ok(());
             }
         };
+
         self.take()?;
         let step = self.histogram()?;
         let Some(Repetition { count, span }) = self.repetition(values.len(), 1)? else {
             return self.unexpected();
         };
+
         let (mut current, hint_given) = (base.histogram, step.hint_given);
         for i in 0..count {
             if i > 0 {
@@ -206,12 +208,14 @@ impl Parser<'_> {
             }
             values.push(Literal { histogram: current.clone(), hint_given }.value());
         }
+
         Ok(())
     }
 
     /// Parses a histogram literal, `{{key:value key:value}}`.
     fn histogram(&mut self) -> Parse<Literal> {
         self.expect(TokenKind::OpenHistogram)?;
+
         let mut fields = Fields::default();
         let mut seen = Vec::new();
         loop {
@@ -222,24 +226,28 @@ impl Parser<'_> {
             if space == seen.is_empty() {
                 return self.unexpected_in(if seen.is_empty() { VALUES } else { HISTOGRAM });
             }
+
             let context = if seen.is_empty() { VALUES } else { HISTOGRAM };
             let token = self.peek()?;
             let TokenKind::Descriptor(key) = token.kind else {
                 return self.unexpected_in(context);
             };
             self.take()?;
+
             if seen.contains(&key) {
                 self.error(Span::default(), format!("duplicate key \"{}\" in histogram", token.text));
             }
             seen.push(key);
             self.within(context, |parser| parser.histogram_field(key, &mut fields))?;
         }
+
         Ok(fields.into_literal())
     }
 
     fn histogram_field(&mut self, key: Descriptor, fields: &mut Fields) -> Parse<()> {
         use Descriptor as D;
         self.expect(TokenKind::Colon)?;
+
         let histogram = &mut fields.histogram;
         match key {
             D::Schema => histogram.schema = self.int32()?,
@@ -260,6 +268,7 @@ impl Parser<'_> {
                 _ => return self.unexpected(),
             },
         }
+
         Ok(())
     }
 

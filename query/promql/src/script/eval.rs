@@ -92,6 +92,7 @@ impl Eval {
 
 pub(super) fn parse(line: usize, text: &str, lines: &mut Lines<'_>) -> Result<Eval, ScriptError> {
     let mut eval = parse_command(line, text)?;
+
     let mut position = 0;
     while let Some((line, text)) = lines.next_in_command() {
         let failed = |problem| ScriptError { line, problem };
@@ -102,6 +103,7 @@ pub(super) fn parse(line: usize, text: &str, lines: &mut Lines<'_>) -> Result<Ev
             eval.fail = Some(matched);
             break;
         }
+
         if let Some(range) = text.strip_prefix("expect range vector") {
             let (start_ms, end_ms, step_ms) =
                 parse_range(line, range.trim_start(), ScriptErrorKind::ExpectRangeVector)?;
@@ -120,6 +122,7 @@ pub(super) fn parse(line: usize, text: &str, lines: &mut Lines<'_>) -> Result<Ev
             add_series(&mut eval, line, position, text)?;
         }
     }
+
     Ok(eval)
 }
 
@@ -158,6 +161,7 @@ fn parse_command(line: usize, text: &str) -> Result<Eval, ScriptError> {
         }
         _ => return Err(failed(ScriptErrorKind::Eval)),
     };
+
     let expr = parse_expr(text, &ParserOptions::ALL).map_err(|errors| failed(errors.into()))?;
     let mut eval = Eval {
         line,
@@ -170,6 +174,7 @@ fn parse_command(line: usize, text: &str) -> Result<Eval, ScriptError> {
         infos: Annotations::default(),
         expected: Expected::Series(Vec::new()),
     };
+
     match command {
         "eval" => {}
         "eval_fail" => eval.fail = Some(TextMatch::Any),
@@ -178,6 +183,7 @@ fn parse_command(line: usize, text: &str) -> Result<Eval, ScriptError> {
         "eval_ordered" if kind == "instant" => eval.ordered = true,
         _ => return Err(failed(ScriptErrorKind::Eval)),
     }
+
     Ok(eval)
 }
 

@@ -45,6 +45,7 @@ pub(super) fn parse(line: usize, text: &str, lines: &mut Lines<'_>) -> Result<Lo
     if step.is_empty() {
         return Err(ScriptError { line, problem: ScriptErrorKind::Load });
     }
+
     let mut load = Load { step_ms: duration_ms(line, "step", step)?, with_nhcb, series: Vec::new() };
     let mut default_starts = Vec::new();
     let mut pending: Option<PendingStarts> = None;
@@ -60,6 +61,7 @@ pub(super) fn parse(line: usize, text: &str, lines: &mut Lines<'_>) -> Result<Lo
             }
             continue;
         }
+
         let description = parse_series(line, text)?;
         let samples = description.values.len();
         let start_offsets_ms = match pending.take() {
@@ -71,10 +73,12 @@ pub(super) fn parse(line: usize, text: &str, lines: &mut Lines<'_>) -> Result<Lo
             Some(starts) => starts.offsets,
             None => default_starts.iter().copied().cycle().take(samples).collect(),
         };
+
         let (labels, values) = (description.labels, description.values);
         load.series.retain(|other| other.labels != labels);
         load.series.push(LoadedSeries { line, labels, values, start_offsets_ms });
     }
+
     lone(pending)?;
     Ok(load)
 }
@@ -124,6 +128,7 @@ fn parse_offset_item(item: &str, last: i64) -> Result<(usize, Option<i64>, i64),
         None if text.is_empty() => Ok(0),
         None => Err("expected `x<count>`"),
     };
+
     if let Some(rest) = item.strip_prefix('_') {
         return match (rest.is_empty(), repetition(rest)?) {
             (true, _) => Ok((1, None, 0)),
@@ -131,9 +136,11 @@ fn parse_offset_item(item: &str, last: i64) -> Result<(usize, Option<i64>, i64),
             (false, count) => Ok((count, None, 0)),
         };
     }
+
     if let Some(rest) = item.strip_prefix('*') {
         return Ok((repetition(rest)?.saturating_add(1), Some(last), 0));
     }
+
     let (offset, rest) = split_duration(item)?;
     if rest.starts_with(['+', '-']) {
         let (step, rest) = split_duration(rest)?;
@@ -142,6 +149,7 @@ fn parse_offset_item(item: &str, last: i64) -> Result<(usize, Option<i64>, i64),
         }
         return Ok((repetition(rest)?.saturating_add(1), Some(offset), step));
     }
+
     Ok((repetition(rest)?.saturating_add(1), Some(offset), 0))
 }
 

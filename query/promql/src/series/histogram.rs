@@ -27,16 +27,19 @@ pub(crate) fn combine(base: &FloatHistogram, step: &FloatHistogram, how: Combine
             "cannot apply this operation on histograms with a mix of exponential and custom bucket schemas".into()
         );
     }
+
     let sign = if how == Combine::Add { 1.0 } else { -1.0 };
     let mut out = base.clone();
     out.count += sign * step.count;
     out.sum += sign * step.sum;
     out.counter_reset_hint = combined_hint(base.counter_reset_hint, step.counter_reset_hint);
+
     if base.schema == CUSTOM_BUCKETS_SCHEMA {
         combine_custom(&mut out, base, step, sign);
     } else {
         combine_exponential(&mut out, base, step, sign);
     }
+
     Ok(out)
 }
 
@@ -68,6 +71,7 @@ fn combine_exponential(out: &mut FloatHistogram, base: &FloatHistogram, step: &F
     let threshold = common_zero_threshold(base, step);
     out.zero_threshold = threshold;
     out.zero_count = 0.0;
+
     let (mut positive, mut negative) = (Buckets::new(), Buckets::new());
     for (side, sign) in [(base, 1.0), (step, sign)] {
         out.zero_count += sign * side.zero_count;
@@ -86,6 +90,7 @@ fn combine_exponential(out: &mut FloatHistogram, base: &FloatHistogram, step: &F
             }
         }
     }
+
     (out.positive_spans, out.positive_buckets) = packed(&positive);
     (out.negative_spans, out.negative_buckets) = packed(&negative);
 }
@@ -96,6 +101,7 @@ fn common_zero_threshold(base: &FloatHistogram, step: &FloatHistogram) -> f64 {
     if base.zero_threshold == step.zero_threshold {
         return threshold;
     }
+
     loop {
         let cut = [base, step]
             .into_iter()
@@ -107,6 +113,7 @@ fn common_zero_threshold(base: &FloatHistogram, step: &FloatHistogram) -> f64 {
             .filter(|(index, count, schema)| *count != 0.0 && upper_bound(index - 1, *schema) < threshold)
             .map(|(index, _, schema)| upper_bound(index, schema))
             .fold(threshold, f64::max);
+
         if cut == threshold {
             return threshold;
         }

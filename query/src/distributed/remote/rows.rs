@@ -61,6 +61,7 @@ pub(super) fn write(batches: SendableRecordBatchStream, framing: Framing) -> imp
     let schema = batches.schema();
     let writer = StreamWriter::try_new(Vec::new(), &schema).map_err(DataFusionError::from);
     let batches = batches.map(Some).chain(stream::once(std::future::ready(None)));
+
     let pieces = batches.scan(Some(writer), move |state, batch| {
         let written = state.take().map(|writer| {
             let mut writer = writer?;
@@ -69,6 +70,7 @@ pub(super) fn write(batches: SendableRecordBatchStream, framing: Framing) -> imp
                 Some(batch) => writer.write(&batch?)?,
                 None => writer.finish()?,
             }
+
             let waits = may_wait && writer.get_ref().len() < UNCOMPRESSED_BYTES_MAX;
             let bytes = if waits { Vec::new() } else { std::mem::take(writer.get_mut()) };
             *state = Some(Ok(writer));
@@ -76,6 +78,7 @@ pub(super) fn write(batches: SendableRecordBatchStream, framing: Framing) -> imp
         });
         std::future::ready(written)
     });
+
     pieces.flat_map(move |written: Result<Vec<u8>>| {
         let cut: Vec<_> = match written {
             Ok(bytes) => framing.frames(&bytes).into_iter().map(Ok).collect(),

@@ -57,6 +57,7 @@ pub(crate) async fn scan_on_worker(
     out: &mut ChunkWriter,
 ) -> Result<()> {
     let lost = |reason: String| fail(QueryError::Worker { worker: share.worker.clone(), reason });
+
     let request = Request::Scan(ScanRequest {
         settings: Settings::of(query),
         scope: query.scope().cloned(),
@@ -64,6 +65,7 @@ pub(crate) async fn scan_on_worker(
         units: share.units.to_vec(),
     });
     let pieces = transport.stream(&share.worker, request.to_bytes()).await.map_err(lost)?;
+
     let mut batches = pin!(rows::read(pieces, Framing::Plain));
     while let Some(batch) = batches.try_next().await.map_err(|error| lost(error.to_string()))? {
         match Message::from_batch(&batch).ok_or_else(|| lost("the response cannot be decoded".into()))? {
@@ -75,6 +77,7 @@ pub(crate) async fn scan_on_worker(
             Message::Failed(failure) => return Err(fail(failure.of(&share.worker))),
         }
     }
+
     Err(lost("the stream ended before the last row".into()))
 }
 
@@ -82,11 +85,13 @@ impl Worker {
     pub(super) fn scan_table(&self, request: ScanRequest) -> Result<ByteStream> {
         let ScanRequest { settings, scope, scan, units } = request;
         self.check(&units).map_err(fail)?;
+
         let mut query = settings.context(&self.worker_context)?;
         if let Some(scope) = scope {
             query.restrict(scope);
         }
         let query = Arc::new(query);
+
         let (reading, protocol) = (Arc::clone(&query), (self.worker_context.protocol)());
         let chunks = produce(&Handle::current(), |mut out| async move {
             // A scope prunes partitions by this node's layouts.
@@ -95,6 +100,7 @@ impl Worker {
             }
             scan.read(&reading, &units, &reading.reserve_result(), &mut out).await
         });
+
         let batches = stream::unfold(Some((chunks, query)), move |state| async move {
             let (mut chunks, query) = state?;
             let last = match chunks.next().await {
@@ -107,6 +113,7 @@ impl Worker {
             };
             Some((last.to_batch(), None))
         });
+
         Ok(rows::write(Box::pin(RecordBatchStreamAdapter::new(Message::schema(), batches)), Framing::Plain).boxed())
     }
 }

@@ -138,6 +138,7 @@ impl Tree {
             children.extend_from_slice(&self.sources[*index]);
         }
         children.extend(node.children().into_iter().map(|child| explained(self, child)));
+
         let partitions = node.operator().partitions;
         let inputs: Vec<PlanEstimate> = children.iter().map(|child| child.estimated).collect();
         Explained {

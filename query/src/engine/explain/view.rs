@@ -28,17 +28,20 @@ impl QueryRun<'_> {
             };
             let run = self.at_times(times);
             let Gathered { plan, parts, mut warnings, mut infos, memory: _memory } = gathered;
+
             let _turn = self.engine.turn(self.begun, self.tenant).await?;
             let (context, prepared) = run.prepare_view(&view, &plan, parts).await?;
             let _waiting = context.cancel_on_drop();
             if analyze {
                 run.view_value(&prepared, &context).await?;
             }
+
             let sources = sources(&view, &plan);
             let plan = match &prepared {
                 PlannedQuery::Rows(rows) => Tree { estimates: VecDeque::new(), sources, analyze }.of(&rows.physical),
                 other => Explained { children: sources.concat(), ..leaf(other, PlanEstimate::default(), None) },
             };
+
             let (own_warnings, own_infos) = context.annotations.render(self.expression.text);
             warnings.extend(own_warnings);
             infos.extend(own_infos);

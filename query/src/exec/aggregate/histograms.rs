@@ -98,6 +98,7 @@ impl Histograms {
             self.annotations.add(annotations::ignored_in_aggregation(name));
             return;
         }
+
         for (step, histogram) in row.histogram_steps() {
             let result = match self.states.get_mut(&(group, step)) {
                 None => {
@@ -237,12 +238,14 @@ impl Histograms {
                 State::Sum(sum) => sum.into_state(),
                 State::Mean(mean) => mean.into_state(),
             };
+
             let hints = u32::from(state.reset_seen) * RESET_SEEN + u32::from(state.not_reset_seen) * NOT_RESET_SEEN;
             out.values[step] = f64::from(hints);
             if self.rule == Rule::Mean {
                 out.values[2 * self.steps + step] = state.count;
                 out.values[3 * self.steps + step] = f64::from(state.is_mean);
             }
+
             out.set(step, Point::from(state.value));
             if let Some(lost) = state.lost {
                 out.set(self.steps + step, Point::from(lost));

@@ -95,6 +95,7 @@ impl Evaluator {
         let held = samples.weight();
         query.reserve_samples(held)?;
         self.read.add_samples(held);
+
         if !query.use_start_timestamps {
             samples = samples.without_start_timestamps();
         }
@@ -102,6 +103,7 @@ impl Evaluator {
             reduce_to_totals(samples.histograms.list, &mut self.totals);
             samples.histograms = HistogramSamples { list: &self.totals, ..samples.histograms };
         }
+
         let (sent, marked) = self.names.apply(labels, false, &mut self.labels);
         let evaluated = match &mut self.kernel {
             Kernel::Instant { read, shift } => self.builder.push_points(sent, marked, |mut out: PointsOut<'_>| {
@@ -123,10 +125,12 @@ impl Evaluator {
                     // They are in the window of every step.
                     self.call.count_read(omissions.condensed_samples * grid.n as u64);
                 }
+
                 let live = instant::without_stale(samples, &mut self.live);
                 self.builder.push_points(sent, marked, |out: PointsOut<'_>| range.eval(live, labels, out, &self.call))
             }
         };
+
         query.release_samples(held);
         evaluated.map_err(fail)
     }

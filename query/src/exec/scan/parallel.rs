@@ -64,6 +64,7 @@ pub(super) fn rows(selected: Selected, evaluators: Vec<Evaluator>, call: &Operat
     let parallel = evaluators.len();
     let (free, call) = (Arc::new(Mutex::new(evaluators)), call.clone());
     let runs = runs(selected, call.clone());
+
     let made = runs.map(move |run| {
         let (free, call) = (Arc::clone(&free), call.clone());
         async move {
@@ -81,6 +82,7 @@ pub(super) fn rows(selected: Selected, evaluators: Vec<Evaluator>, call: &Operat
             made
         }
     });
+
     made.buffered(parallel).map_ok(|made| batches(made.rows)).try_flatten().boxed()
 }
 

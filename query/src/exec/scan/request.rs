@@ -44,10 +44,12 @@ pub fn request_of(scan: &Scan, grid: &Grid, tenant: &TenantId) -> SelectRequest 
         SampleWindow::Instant(read) => read.range(grid, &scan.selector.shift),
         SampleWindow::Range(window) => window.read_range(grid),
     };
+
     // An instant selector at a single evaluation time needs only the newest sample of each series, unless it is
     // smoothed.
     let newest_only =
         grid.n == 1 && matches!(look, SampleWindow::Instant(read) if !matches!(read, InstantRead::Smoothed { .. }));
+
     SelectRequest {
         tenant: tenant.clone(),
         matchers: scan.selector.matchers.clone(),

@@ -21,9 +21,11 @@ pub(in crate::functions) fn between_ends(
     if seen.ts[last] <= bounds.start_ms || (smoothed && seen.ts[first] > bounds.end_ms) {
         return None;
     }
+
     if !have_same_bucket_kind(rate.counter, seen.slice(first..last + 1), report) {
         return None;
     }
+
     let left = if smoothed && seen.ts[first] < bounds.start_ms {
         interpolate(seen, first, bounds.start_ms, rate.counter, report)?
     } else {
@@ -34,11 +36,13 @@ pub(in crate::functions) fn between_ends(
     } else {
         (*seen.list[last]).clone()
     };
+
     let is_gauge = |histogram: &FloatHistogram| histogram.counter_reset_hint == CounterResetHint::Gauge;
     let are_gauges = is_gauge(&left) && is_gauge(&right);
     if !rate.counter && !are_gauges {
         report.annotations.add(annotations::not_a_gauge(report.metric_name));
     }
+
     let mut difference = right.clone();
     let subtracted = difference.sub(&left);
     report.combined(subtracted, Operation::Subtraction).then_some(())?;
@@ -46,6 +50,7 @@ pub(in crate::functions) fn between_ends(
         let crossed = smoothed && seen.ts[first] < bounds.start_ms;
         add_reset_corrections(&mut difference, [&left, &right], seen.slice(first..last + 1), crossed, report)?;
     }
+
     if let Some(secs) = rate.per_secs {
         difference.div(secs);
     }
@@ -86,12 +91,14 @@ pub(in crate::functions) fn interpolate(
     if time_ms == series.ts[at + 1] {
         return Some((**to).clone());
     }
+
     let share = (time_ms - series.ts[at]) as f64 / (series.ts[at + 1] - series.ts[at]) as f64;
     let mut result = (**to).clone();
     if counter && to.detect_reset(from) {
         result.mul(share);
         return Some(result);
     }
+
     let subtracted = result.sub(from);
     report.combined(subtracted, Operation::Subtraction).then_some(())?;
     result.mul(share);
@@ -119,6 +126,7 @@ fn add_reset_corrections(
     if next > last {
         return Some(());
     }
+
     // Skip the histogram that the right end derives from, because the right end carries the same reset hint.
     let between = seen.list[next..last].iter().map(|histogram| &**histogram);
     for histogram in between.chain([right]) {
@@ -128,5 +136,6 @@ fn add_reset_corrections(
         }
         before = histogram;
     }
+
     Some(())
 }

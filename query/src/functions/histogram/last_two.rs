@@ -32,6 +32,7 @@ pub(in crate::functions) fn between_last_two(
     if secs == 0.0 {
         return None;
     }
+
     let by_start = is_start_reset((before.start_ts, before.ts), (last.start_ts, last.ts));
     match (before.value, last.value) {
         (Value::Float(from), Value::Float(to)) => {
@@ -66,11 +67,13 @@ fn histogram_difference(
     if !rate && is_gauge.contains(&false) {
         report.annotations.add(annotations::not_a_gauge(report.metric_name));
     }
+
     let mut difference = to.clone();
     if !rate || !(by_start || to.detect_reset(from)) {
         let subtracted = difference.sub(from);
         report.combined(subtracted, Operation::Subtraction).then_some(())?;
     }
+
     difference.counter_reset_hint = CounterResetHint::Gauge;
     difference.compact();
     Some(difference)

@@ -55,6 +55,7 @@ pub(in crate::functions) fn rate(
         sampled: (seen.ts[last] - seen.ts[0]) as f64 / 1000.0,
         gaps: last as f64,
     };
+
     let first = &seen.list[0];
     let start = start_of(seen.start_ts, 0);
     let mut result;
@@ -75,6 +76,7 @@ pub(in crate::functions) fn rate(
             .then(|| extrapolation.sampled * (first.count / result.count));
         extrapolation.factor(to_zero)
     };
+
     result.mul(rate.per_secs.map_or(factor, |secs| factor / secs));
     Some(result)
 }
@@ -91,6 +93,7 @@ fn increase(
     if counter && seen.list.iter().any(|histogram| is_gauge(histogram)) {
         report.annotations.add(annotations::not_a_counter(report.metric_name));
     }
+
     // If a reset follows the first histogram, that histogram is ignored, regardless of its layout.
     let second = &seen.list[1];
     let nothing = FloatHistogram {
@@ -99,12 +102,14 @@ fn increase(
         ..FloatHistogram::default()
     };
     let from = if counter && resets[1] { &nothing } else { first };
+
     let between = if counter { &seen.list[1..seen.list.len() - 1] } else { &[] };
     let custom = from.uses_custom_buckets();
     if last.uses_custom_buckets() != custom || between.iter().any(|h| h.uses_custom_buckets() != custom) {
         report.mixed_schemas();
         return None;
     }
+
     let schema = between.iter().map(|histogram| histogram.schema).fold(last.schema.min(from.schema), i32::min);
     let mut increase =
         last.copy_to_schema(schema).expect("the coarsest schema of exponential or the one of custom buckets");
@@ -112,6 +117,7 @@ fn increase(
     if !report.combined(subtracted, Operation::Subtraction) {
         return None;
     }
+
     if counter {
         warn_of_overlap(seen, report);
         for at in (2..seen.list.len()).filter(|at| resets[*at]) {
@@ -123,6 +129,7 @@ fn increase(
     } else if !is_gauge(first) || !is_gauge(last) {
         report.annotations.add(annotations::not_a_gauge(report.metric_name));
     }
+
     increase.counter_reset_hint = CounterResetHint::Gauge;
     increase.compact();
     Some(increase)

@@ -20,18 +20,21 @@ pub fn at(
     if seen.ts.get(next) == Some(&time_ms) {
         return Some(Arc::clone(&seen.list[next]));
     }
+
     let before = next.checked_sub(1)?;
     if next == seen.ts.len() {
         // Clear the reset hint, because it describes a pair of samples and not the carried value.
         let carried = FloatHistogram { counter_reset_hint: CounterResetHint::Unknown, ..(*seen.list[before]).clone() };
         return Some(Arc::new(carried));
     }
+
     let mut report = Report { annotations, metric_name };
     let around = [&seen.list[before], &seen.list[next]];
     if around[0].uses_custom_buckets() != around[1].uses_custom_buckets() {
         report.mixed_schemas();
         return None;
     }
+
     let counter = around.iter().any(|histogram| histogram.counter_reset_hint != CounterResetHint::Gauge);
     extended::interpolate(seen, before, time_ms, counter, &mut report).map(Arc::new)
 }

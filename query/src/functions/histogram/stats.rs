@@ -47,6 +47,7 @@ pub fn reduce_to_totals(list: &[Arc<FloatHistogram>], totals: &mut Vec<Arc<Float
             (CounterResetHint::Unknown, Some(_)) => CounterResetHint::NotCounterReset,
             (hint, _) => hint,
         };
+
         totals.push(match has_totals_only(histogram) && hint == histogram.counter_reset_hint {
             true => Arc::clone(histogram),
             false => Arc::new(FloatHistogram {
@@ -57,6 +58,7 @@ pub fn reduce_to_totals(list: &[Arc<FloatHistogram>], totals: &mut Vec<Arc<Float
                 ..FloatHistogram::default()
             }),
         });
+
         if !is_stale(histogram.sum) {
             before = Some(histogram);
         }

@@ -40,6 +40,7 @@ fn difference(window: &Window, seen: Samples<'_>, ends: Ends) -> Option<f64> {
     if seen.ts[end] <= window.start_ms || seen.ts[first] > window.end_ms {
         return None;
     }
+
     let left = if ends.smoothed && seen.ts[first] < window.start_ms {
         interpolate(seen, first, window.start_ms, ends.counter)
     } else {
@@ -50,6 +51,7 @@ fn difference(window: &Window, seen: Samples<'_>, ends: Ends) -> Option<f64> {
     } else {
         seen.values[end]
     };
+
     let mut difference = right - left;
     if ends.counter {
         // Samples exactly on the boundaries are already included in `left` and `right`. The last sample is after the

@@ -39,6 +39,7 @@ fn extreme(
 ) {
     queue.clear();
     let mut seen = 0;
+
     for window in windows.filter(|window| !window.is_empty()) {
         for at in seen.max(window.first)..window.end {
             let value = samples.values[at];
@@ -51,6 +52,7 @@ fn extreme(
             queue.push_back(at);
         }
         seen = window.end;
+
         while queue.front().is_some_and(|&at| at < window.first) {
             queue.pop_front();
         }

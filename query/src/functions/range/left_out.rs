@@ -24,11 +24,13 @@ impl RangeKernel {
         self.samples_read = 0;
         let windows =
             Windows::new(samples.ts, &self.grid, &self.window, &mut self.samples_read).within_samples().until(is_over);
+
         let Scratch { rate, totals, .. } = &mut self.scratch;
         count_up(left_out, totals);
         let count = |first: usize, end: usize| (totals[end] - totals[first]) as f64;
         // Skip the raw samples that the first sample represents, because they precede it.
         let counter = (samples, |first, last| count(first + 1, last + 1));
+
         let range_secs = self.window.range_secs();
         match self.function {
             F::Rate => rate::with_gaps::<true, true>(windows, counter, range_secs, rate, out),

@@ -45,6 +45,7 @@ impl RangeKernel {
         let mut report = Report { annotations, metric_name: around.metric_name };
         let ended = Cell::new(None);
         let is_over = || (around.go_on)().map_err(|error| ended.set(Some(error))).is_err();
+
         if !series.left_out.is_empty() && left_out::counts(self.function) {
             self.eval_left_out(&is_over, series.floats, series.left_out, &mut out.floats());
         } else if series.float_start_ts.is_empty() || !self.function.knows_start_timestamps() {
@@ -53,6 +54,7 @@ impl RangeKernel {
             self.eval_started(&is_over, series, &mut out, &mut report)?;
         }
         ended.take().map_or(Ok(()), Err)?;
+
         if !series.histograms.is_empty() {
             self.eval_histograms(series, &mut out, &mut report, around.go_on)?;
         }
@@ -71,6 +73,7 @@ impl RangeKernel {
         let windows = Windows::new(series.floats.ts, &self.grid, &self.window, &mut self.samples_read).until(is_over);
         let range_secs = self.window.range_secs();
         let mut floats = out.floats();
+
         match (self.function, self.window.selection) {
             (function @ (RangeFunction::Rate | RangeFunction::Increase), Selection::Plain) => {
                 let per_secs = (function == RangeFunction::Rate).then_some(range_secs);
@@ -90,6 +93,7 @@ impl RangeKernel {
             }
             _ => return self.eval_until(is_over, series.floats, floats, report.annotations),
         }
+
         Ok(())
     }
 
@@ -105,6 +109,7 @@ impl RangeKernel {
         if self.rate().is_some_and(|rate| rate.counter) && self.window.selection == Selection::Plain {
             histogram::rate::resets(series.histograms, &mut resets);
         }
+
         let (mut unused, mut also_unused) = (0, 0);
         let floats = Windows::new(series.floats.ts, &self.grid, &self.window, &mut unused);
         let histograms = Windows::new(series.histograms.ts, &self.grid, &self.window, &mut also_unused);
@@ -114,6 +119,7 @@ impl RangeKernel {
                 // Invalid factors are an error even if the window has only histograms.
                 factors(&self.parameters, histograms.step)?;
             }
+
             let seen = series.slice(floats.samples(), histograms.samples());
             let resets = if resets.is_empty() { &[] } else { &resets[histograms.samples()] };
             match self.decide(&histograms, seen, resets, report) {
@@ -122,6 +128,7 @@ impl RangeKernel {
                 StepOutcome::Point(point) => out.set(histograms.step, point),
             }
         }
+
         Ok(())
     }
 
@@ -136,6 +143,7 @@ impl RangeKernel {
         let HistogramSamples { ts, list, .. } = seen.histograms;
         let (first_float, last_float) = (seen.floats.ts.first(), seen.floats.ts.last());
         let (first, last) = (ts[0], ts[ts.len() - 1]);
+
         match self.function {
             F::Rate | F::Increase | F::Delta | F::SumOverTime | F::AvgOverTime if first_float.is_some() => {
                 report.mixed_kinds();

@@ -97,6 +97,7 @@ pub(super) fn extrapolated<const COUNTER: bool, const RATE: bool>(
         *windows.samples_read() = scratch.kept.samples_read;
         return;
     }
+
     let is_complete =
         scratch.in_blocks::<COUNTER>(&mut windows, samples, |first, last| (last - first) as f64, divisor, out);
     if is_complete && out.values.len() <= BLOCK_STEPS && samples.ts.len() <= KEPT_SAMPLES_MAX {
@@ -151,18 +152,21 @@ impl Scratch {
     ) {
         self.spans.clear();
         self.spans.reserve(windows.size_hint().1.unwrap_or(0).min(BLOCK_STEPS));
+
         let mut previous = None;
         let block = std::iter::from_fn(|| windows.next_unchecked()).take(BLOCK_STEPS);
         for window in block.filter(|window| window.len() >= 2) {
             let (step, first, last) = (window.step, window.first, window.end - 1);
             let times_ms = [ts[first] - window.start_ms, window.end_ms - ts[last], ts[last] - ts[first]];
             let key = (times_ms[0], times_ms[1], times_ms[2], gaps(first, last));
+
             // With regular scrapes, consecutive windows have the same shape, which takes six divisions to compute.
             let shape = match previous {
                 Some((known, shape)) if known == key => shape,
                 _ => Shape::new(times_ms, key.3, divisor),
             };
             previous = Some((key, shape));
+
             self.spans.push(Span { step, first, last, shape });
             present[step / 64] |= 1 << (step % 64);
         }
@@ -187,6 +191,7 @@ impl Scratch {
                 }
                 increase = lost.iter().fold(increase, |increase, lost| increase + lost);
             }
+
             // A counter is not extrapolated below zero. No extrapolation exceeds 1.1 times the sampled time, so that
             // cannot happen to one that starts above twice its increase.
             let may_reach_zero = COUNTER && first_value <= 2.0 * increase && increase > 0.0 && first_value >= 0.0;
@@ -197,6 +202,7 @@ impl Scratch {
             };
             out[*step] = increase * factor;
         }
+
         true
     }
 }

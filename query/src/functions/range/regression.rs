@@ -18,6 +18,7 @@ pub(super) fn fit(samples: Samples<'_>, origin_ms: TimestampMs) -> Line {
     let mut sum_y = KahanSum::default();
     let mut sum_xy = KahanSum::default();
     let mut sum_xx = KahanSum::default();
+
     let flat = samples.values[0];
     // Skip the first value, because a lone NaN would not equal itself.
     if samples.values[1..].iter().all(|&y| y == flat) {
@@ -27,6 +28,7 @@ pub(super) fn fit(samples: Samples<'_>, origin_ms: TimestampMs) -> Line {
             Line { slope: 0.0, intercept: flat }
         };
     }
+
     for (&ts, &y) in samples.ts.iter().zip(samples.values) {
         let x = (ts - origin_ms) as f64 / 1e3;
         sum_x.add(x);
@@ -34,6 +36,7 @@ pub(super) fn fit(samples: Samples<'_>, origin_ms: TimestampMs) -> Line {
         sum_xy.add(x * y);
         sum_xx.add(x * x);
     }
+
     let n = samples.values.len() as f64;
     let (sum_x, sum_y) = (sum_x.value(), sum_y.value());
     let covariance = sum_xy.value() - sum_x * sum_y / n;

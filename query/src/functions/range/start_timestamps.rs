@@ -60,17 +60,20 @@ fn increase(window: &Window, series: SamplesWithStart<'_>) -> Option<f64> {
     let Samples { ts, values } = series.samples;
     let lost: f64 = (first + 1..=last).filter(|at| series.is_reset(*at)).fold(0.0, |sum, at| sum + values[at - 1]);
     let increase = values[last] - values[first] + lost;
+
     let extrapolation = Extrapolation {
         to_start: (ts[first] - window.start_ms) as f64 / 1000.0,
         to_end: (window.end_ms - ts[last]) as f64 / 1000.0,
         sampled: (ts[last] - ts[first]) as f64 / 1000.0,
         gaps: (last - first) as f64,
     };
+
     let start = series.start_ts[first];
     if start != 0 && window.start_ms < start && start < ts[first] {
         let factor = extrapolation.begin_at((ts[last] - start) as f64 / 1000.0);
         return Some((increase + values[first]) * factor);
     }
+
     if first == last {
         return None;
     }

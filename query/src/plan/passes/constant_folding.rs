@@ -42,11 +42,13 @@ fn inline_params(mut plan: Plan) -> Plan {
             dropped.push(index);
         }
     }
+
     for param in params {
         if let Param::Input(index) = param {
             *index -= dropped.iter().filter(|gone| **gone < *index).count();
         }
     }
+
     let mut at = 0;
     plan.inputs.retain(|_| {
         at += 1;

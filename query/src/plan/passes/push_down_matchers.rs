@@ -25,6 +25,7 @@ use crate::plan::{Grouping, Matching, Op, Plan, SetOp};
 /// Pushes matchers down, processing the plan bottom-up.
 pub(super) fn push_down(mut plan: Plan) -> Plan {
     plan.inputs = plan.inputs.into_iter().map(push_down).collect();
+
     match &plan.op {
         Op::Match { matching, .. } if can_skip_unmatched(matching, &plan.inputs) => {
             let on = matching.on.clone();
@@ -41,6 +42,7 @@ pub(super) fn push_down(mut plan: Plan) -> Plan {
         }
         _ => {}
     }
+
     plan
 }
 

@@ -116,6 +116,7 @@ impl ScalarUDFImpl for Function {
 pub(super) fn local_sum(time: Expr, operator: Operator, interval: Expr, zone: Arc<str>) -> Expr {
     let (zoned, span) = (nanoseconds(Some(&zone)), DataType::Interval(IntervalUnit::MonthDayNano));
     let (to_local, from_local) = (Conversion::ToLocal(Arc::clone(&zone)), Conversion::FromLocal(zone));
+
     let apply = move |args: &[ColumnarValue]| -> Result<ColumnarValue> {
         let arrays = ColumnarValue::values_to_arrays(args)?;
         let shift = |times: &ArrayRef| match operator {
@@ -127,6 +128,7 @@ pub(super) fn local_sum(time: Expr, operator: Operator, interval: Expr, zone: Ar
         let agrees = cmp::eq(&to_local.apply(Arc::clone(&instant))?, &local)?;
         Ok(ColumnarValue::Array(zip::zip(&agrees, &instant, &from_local.apply(local)?)?))
     };
+
     let args = vec![
         datafusion::logical_expr::cast(time, zoned.clone()),
         datafusion::logical_expr::cast(interval, span.clone()),

@@ -12,6 +12,7 @@ pub(super) fn correct(term: Expr) -> Result<Expr> {
     let Expr::InList(membership) = term else { return Ok(term) };
     let varies =
         |part: &Expr| Ok(matches!(part, Expr::Column(_) | Expr::OuterReferenceColumn(..) | Expr::ScalarSubquery(_)));
+
     let (mut comparisons, mut constants) = (Vec::new(), Vec::new());
     for item in membership.list {
         if item.exists(varies)? {
@@ -20,6 +21,7 @@ pub(super) fn correct(term: Expr) -> Result<Expr> {
             constants.push(item);
         }
     }
+
     let Some(mut is_member) = disjunction(comparisons) else {
         return Ok(membership.expr.in_list(constants, membership.negated));
     };

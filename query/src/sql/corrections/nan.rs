@@ -22,6 +22,7 @@ pub(super) fn correct(mut term: Expr, schema: &DFSchema) -> Expr {
     if !may_compute_nan || !term.get_type(schema).is_ok_and(|it| it.is_floating()) {
         return term;
     }
+
     // Arithmetic treats all NaNs alike, so only its final result needs the conversion.
     if let Expr::BinaryExpr(arithmetic) = &mut term {
         for operand in [&mut *arithmetic.left, &mut *arithmetic.right] {
@@ -32,6 +33,7 @@ pub(super) fn correct(mut term: Expr, schema: &DFSchema) -> Expr {
             }
         }
     }
+
     Conversion::OneNan.of(term)
 }
 

@@ -38,6 +38,7 @@ fn resolve_body(body: &mut SetExpr, order_by: Option<&mut OrderBy>) -> Result<()
             if survey.sides.is_empty() {
                 return Ok(());
             }
+
             let mut resolved = select.clone();
             if resolve_select(&mut resolved, order_by).is_some() {
                 *select = resolved;
@@ -138,6 +139,7 @@ struct MergedColumn {
 fn resolve_select(select: &mut Select, order_by: Option<&mut OrderBy>) -> Option<()> {
     let mut merged = Merged::default();
     select.from.iter_mut().try_for_each(|from| merged.add(from))?;
+
     let mut items = Vec::new();
     for item in std::mem::take(&mut select.projection) {
         match item {
@@ -150,10 +152,12 @@ fn resolve_select(select: &mut Select, order_by: Option<&mut OrderBy>) -> Option
         }
     }
     select.projection = items;
+
     // The conditions of the joins were resolved with the columns that had been merged before each.
     let from = std::mem::take(&mut select.from);
     let _ = select.visit(&mut merged);
     select.from = from;
+
     if let Some(OrderBy { kind: OrderByKind::Expressions(keys), .. }) = order_by {
         // A result column hides the merged column of the same name.
         let is_result = |name: &Ident| {
@@ -170,6 +174,7 @@ fn resolve_select(select: &mut Select, order_by: Option<&mut OrderBy>) -> Option
             let _ = key.visit(&mut merged);
         }
     }
+
     Some(())
 }
 
@@ -200,6 +205,7 @@ impl Merged {
                             let value = Expr::CompoundIdentifier(vec![first.clone(), name.clone()]);
                             self.columns.push(MergedColumn { name: name.clone(), table: first.clone(), value });
                         }
+
                         let column = self.columns[earlier..].iter_mut().find(|it| it.name.value == name.value)?;
                         let (left, right) = (column.value.to_string(), format!("{right}.{name}"));
                         equalities.push(format!("{left} = {right}"));
@@ -212,10 +218,12 @@ impl Merged {
                         }
                         self.tables.last_mut()?.1.push(name.to_string());
                     }
+
                     *constraint = JoinConstraint::On(parsed(&equalities.join(" AND "), |it| it.parse_expr())?);
                 }
             }
         }
+
         Some(())
     }
 

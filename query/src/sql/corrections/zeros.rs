@@ -27,6 +27,7 @@ pub(super) fn correct(mut term: Expr, schema: &DFSchema) -> Expr {
         Expr::ScalarFunction(call) if call.name() == "nullif" => return correct_nullif(term, schema),
         _ => {}
     }
+
     term
 }
 

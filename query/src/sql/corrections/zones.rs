@@ -20,6 +20,7 @@ pub(super) fn correct(mut term: Expr, schema: &DFSchema) -> Result<Expr> {
         Ok(DataType::Timestamp(_, Some(zone))) if ![UTC, "+00", "+00:00"].contains(&&*zone) => Some(zone),
         _ => None,
     };
+
     // DataFusion would compare with midnight in UTC.
     let as_local_midnight = |date: &mut Expr, time: &Expr| {
         if zone_of(time).is_some() && date.get_type(schema).is_ok_and(|it| it == DataType::Date32) {
@@ -27,10 +28,12 @@ pub(super) fn correct(mut term: Expr, schema: &DFSchema) -> Result<Expr> {
         }
     };
     let is_interval = |expr: &Expr| matches!(expr.get_type(schema), Ok(DataType::Interval(_)));
+
     match &mut term {
         Expr::BinaryExpr(BinaryExpr { left, op, right }) => {
             as_local_midnight(left, right);
             as_local_midnight(right, left);
+
             // DataFusion would add hours to the instant, which gives another local time across a change of the clocks.
             if matches!(op, Operator::Plus | Operator::Minus) && (is_interval(left) || is_interval(right)) {
                 let (time, interval) = if is_interval(left) { (right, left) } else { (left, right) };
@@ -69,6 +72,7 @@ pub(super) fn correct(mut term: Expr, schema: &DFSchema) -> Result<Expr> {
         },
         _ => {}
     }
+
     Ok(term)
 }
 

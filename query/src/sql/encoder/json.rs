@@ -28,6 +28,7 @@ impl JsonWriter {
             let is_bare = array.data_type().is_numeric() || *array.data_type() == DataType::Boolean;
             columns.push((ArrayFormatter::try_new(&**array, &options)?, array.logical_nulls(), is_bare));
         }
+
         for row in 0..batch.num_rows() {
             self.out.extend(std::mem::replace(&mut self.has_rows, true).then_some(b','));
             self.out.push(b'[');
@@ -45,6 +46,7 @@ impl JsonWriter {
             }
             self.out.push(b']');
         }
+
         Ok(std::mem::take(&mut self.out))
     }
 

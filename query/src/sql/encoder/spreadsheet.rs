@@ -29,6 +29,7 @@ fn cell(text: &str) -> String {
     if !is_boolean && text.chars().all(|c| c.is_ascii_alphabetic() || c == '_') {
         return text.to_owned();
     }
+
     let (mut formula, mut length) = (String::from("=\""), 0);
     for c in text.chars() {
         if length == CONSTANT_CHARS_MAX {
@@ -43,6 +44,7 @@ fn cell(text: &str) -> String {
             other => formula.push(other),
         }
     }
+
     formula + "\""
 }
 

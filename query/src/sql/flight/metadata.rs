@@ -111,6 +111,7 @@ async fn list<const N: usize>(
             all.push(std::array::from_fn(|at| batch.column(at).as_string::<i32>().value(row).to_owned()));
         }
     }
+
     if all.len() > LISTED_MAX {
         return Err(Status::resource_exhausted(format!(
             "more than {LISTED_MAX} {listing} match: filter by table name"

@@ -59,6 +59,7 @@ impl Calls {
             allowed: Arc::clone(&allowed),
             memory: server.reserve(),
         };
+
         let work = async move {
             let _memory = memory;
             let error = match AssertUnwindSafe(server.respond(&call, &replies).boxed()).catch_unwind().await {
@@ -68,6 +69,7 @@ impl Calls {
             };
             let _ = failures.try_send(error);
         };
+
         task.spawn_on(work, &self.server.context.threads);
         self.open.insert(number, (allowed, task));
         Ok(())

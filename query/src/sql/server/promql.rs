@@ -62,5 +62,6 @@ pub(super) async fn write(outcome: Arc<QueryOutcome>, mut out: ChunkWriter) -> R
         }
         Value::String { .. } => unreachable!("a string is refused on evaluation"),
     }
+
     out.flush().await
 }

@@ -19,6 +19,7 @@ pub(super) fn holds(plan: &Plan) -> Vec<Matcher> {
         matchers.retain(|matcher| keeps(&matcher.name));
         matchers
     };
+
     match &plan.op {
         Op::Scan(scan) => {
             let selects =
@@ -53,6 +54,7 @@ pub(super) fn holds(plan: &Plan) -> Vec<Matcher> {
             if matching.fill_left.is_some() || matching.fill_right.is_some() {
                 return Vec::new();
             }
+
             let (many, one) = if matching.card == Cardinality::OneToMany { (1, 0) } else { (0, 1) };
             let on = |name: &str| matching.on.keeps(name);
             let of_one = keeping(&on, input(one));

@@ -183,6 +183,7 @@ impl Shard {
         if self.slots.is_empty() {
             return None;
         }
+
         let (tag, low) = split(key);
         let mut at = first_slot(low, self.slots.len());
         loop {

@@ -142,6 +142,7 @@ impl ApiClient {
                 Err(ErrorResponse { status, message, .. }) => return Err(ApiError::Rejected { status, message }),
             }
         }
+
         unreachable!("the last try returns")
     }
 
@@ -156,6 +157,7 @@ impl ApiClient {
         let mut secrets = SentSecrets::from_response(&response);
         secrets.add_all(&self.secrets);
         secrets.add_fields(&body);
+
         let (status, headers) = (response.status(), std::mem::take(response.headers_mut()));
         let at = url.host_str().unwrap_or_default().to_owned() + url.path();
         if status.is_success() {
@@ -164,6 +166,7 @@ impl ApiClient {
                 .map(|body| Ok(ApiResponse { headers, body, at: at.clone(), secrets }))
                 .map_err(|problem| ApiError::Broken { at, problem });
         }
+
         let body = read(&mut response, ERROR_BYTES_MAX).await.unwrap_or_default();
         let message = secrets.quote(body.trim_ascii(), ERROR_CHARS_MAX);
         let wait = headers.get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());

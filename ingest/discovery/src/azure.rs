@@ -242,6 +242,7 @@ impl AzureDiscovery {
                 (path, SCALE_SET_NETWORK)
             }
         };
+
         let mut url = self.url(&path, version)?;
         url.query_pairs_mut().append_pair("$expand", "ipConfigurations/publicIPAddress");
         match self.get(&url).await {
@@ -262,11 +263,13 @@ impl AzureDiscovery {
                 debug!(machine = machine.name, "skipping deallocated virtual machine");
                 return Ok(None);
             };
+
             let Some(ip) = interface.properties.ip_configurations.first().filter(|_| is_primary) else { continue };
             let (private, public) = (&ip.properties.private_ip, &ip.properties.public.properties.ip_address);
             if private.is_empty() {
                 return Err(RefreshError::Http(format!("unable to find a private IP for VM {}", machine.name)));
             }
+
             let mut labels = MetaLabels::new("__meta_azure_");
             let tags = machine.tags.iter().filter_map(|(name, value)| Some((name, value.as_ref()?)));
             labels.pairs("machine_tag_", tags);
@@ -284,6 +287,7 @@ impl AzureDiscovery {
             labels.set("machine_public_ip", public);
             return Ok(Some((address(private, self.config.port), labels.build())));
         }
+
         Ok(None)
     }
 }

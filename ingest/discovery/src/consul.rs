@@ -72,6 +72,7 @@ impl Discoverer for ConsulDiscovery {
         } else {
             tasks.spawn(source.clone().watch_catalogue(sender.clone()));
         }
+
         while let Some(finding) = findings.recv().await {
             let mut next = Some(finding);
             while let Some(finding) = next {
@@ -88,6 +89,7 @@ impl Discoverer for ConsulDiscovery {
                 next = findings.try_recv().ok();
             }
             while tasks.try_join_next().is_some() {}
+
             let groups = || services.values().filter_map(|service| service.group.clone()).collect();
             let is_complete = services.values().all(|service| service.group.is_some());
             if services.values().all(|service| service.was_queried)
@@ -150,6 +152,7 @@ impl Source {
             }
             is_there
         });
+
         self.agent.watches.store(names.len(), Ordering::Relaxed);
         for name in names {
             let findings = findings.clone();

@@ -61,11 +61,13 @@ impl<P: Poll> Discoverer for P {
         let (clock, metrics) = (reporter.options.context.clock.clone(), reporter.options.metrics.clone());
         // Create the counter up front, so that the first failure shows as an increase.
         let failures = metrics.refresh_failures.with_label_values(&[name, &reporter.job]);
+
         let mut ticks = RefreshTimer::new(self.interval());
         loop {
             let started = clock.monotonic();
             let found = self.refresh().await;
             metrics.refreshed(name, &reporter.job, clock.monotonic().saturating_sub(started));
+
             match found {
                 Ok(groups) => {
                     let is_complete = self.is_complete();
@@ -78,6 +80,7 @@ impl<P: Poll> Discoverer for P {
                     error!(job = reporter.job, discovery = name, %error, "unable to refresh target groups");
                 }
             }
+
             self.wait(&mut ticks).await;
         }
     }

@@ -103,6 +103,7 @@ impl DnsDiscovery {
             labels.set(label, &value);
         };
         named(NAME_LABEL, name.to_owned());
+
         let (host, port) = match (self.config.record_type, record) {
             (DnsRecordType::Srv, RData::SRV(srv)) => {
                 named(SRV_TARGET_LABEL, srv.target.to_utf8());
@@ -121,6 +122,7 @@ impl DnsDiscovery {
             }
             _ => return None,
         };
+
         Some((format!("{}:{port}", host.trim_end_matches('.')), labels.build()))
     }
 }

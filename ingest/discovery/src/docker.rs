@@ -65,10 +65,12 @@ impl Daemon {
             _ => return Err(invalid("the scheme must be unix, tcp, http or https")),
         };
         let server = Url::parse(&text).ok().filter(Url::has_host).ok_or_else(|| invalid("no host"))?;
+
         let mut by_name: BTreeMap<&str, Vec<&String>> = BTreeMap::new();
         filters.iter().for_each(|filter| by_name.entry(&filter.name).or_default().extend(&filter.values));
         by_name.retain(|_, values| !values.is_empty());
         let filters = if by_name.is_empty() { String::new() } else { serde_json::json!(by_name).to_string() };
+
         Ok(Self { client, server, filters, is_local })
     }
 

@@ -50,6 +50,7 @@ impl Poll for FileDiscovery {
         if watcher.is_none() {
             options.metrics.file_watcher_errors.inc();
         }
+
         Ok(Self {
             config,
             fs: options.context.fs.clone(),
@@ -80,6 +81,7 @@ impl Poll for FileDiscovery {
     async fn refresh(&mut self) -> Result<Vec<TargetGroup>, RefreshError> {
         // Watch before reading, so that a change during the read is not missed.
         self.watch_folders();
+
         let mut old = std::mem::take(&mut self.groups);
         self.is_complete = true;
         for path in self.files() {
@@ -93,10 +95,12 @@ impl Poll for FileDiscovery {
                 self.groups.insert(path, groups);
             }
         }
+
         for path in old.keys().filter(|path| !self.groups.contains_key(*path)) {
             // The series does not exist if the file was never read.
             let _ = self.metrics.file_mtime.remove_label_values(&[&path.to_string_lossy()]);
         }
+
         Ok(self.groups.values().flatten().cloned().collect())
     }
 }

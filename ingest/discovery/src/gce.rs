@@ -74,16 +74,19 @@ impl Poll for GceDiscovery {
         let GceSdConfig { project, zone, filter, .. } = &self.config;
         let mut url = self.clouds.url("https://compute.googleapis.com/compute/v1/projects")?;
         url.path_segments_mut().expect("it has a path").extend([project, "zones", zone, "instances"]);
+
         let (mut targets, mut token) = (Vec::new(), String::new());
         for _ in 0..PAGES_MAX {
             let given = [("filter", filter), ("pageToken", &token)].into_iter().filter(|(_, value)| !value.is_empty());
             url.query_pairs_mut().clear().extend_pairs(given);
+
             let mut headers = HeaderMap::new();
             self.tokens.authorize(&mut headers).await?;
             let page = self.client.get_json::<Page>(&url, &headers).await;
             if let Err(ApiError::Rejected { status: StatusCode::UNAUTHORIZED, .. }) = &page {
                 self.tokens.forget().await;
             }
+
             let page = page?;
             targets.extend(page.items.iter().filter_map(|instance| target(instance, &self.config)));
             token = page.next_page_token;
@@ -91,6 +94,7 @@ impl Poll for GceDiscovery {
                 return Ok(vec![group(&format!("GCE_{project}_{zone}"), targets)]);
             }
         }
+
         Err(too_many_pages(url.path()))
     }
 
@@ -102,6 +106,7 @@ impl Poll for GceDiscovery {
 /// Returns the target for an instance, or `None` if it has no network interface.
 fn target(instance: &Instance, config: &GceSdConfig) -> Option<(String, LabelSet)> {
     let first = instance.network_interfaces.first()?;
+
     let mut labels = MetaLabels::new("__meta_gce_");
     labels.pairs("label_", &instance.labels);
     labels.pairs("metadata_", instance.metadata.items.iter().map(|item| (&item.key, &item.value)));
@@ -118,6 +123,7 @@ fn target(instance: &Instance, config: &GceSdConfig) -> Option<(String, LabelSet
     labels.list("tags", &config.tag_separator, &instance.tags.items);
     let public = first.access_configs.first().filter(|access| access.access == "ONE_TO_ONE_NAT");
     labels.set_if("public_ip", public.map(|access| &access.ip));
+
     Some((format!("{}:{}", first.ip, config.port), labels.build()))
 }
 

@@ -73,6 +73,7 @@ impl HttpDiscovery {
         if !content_type.is_some_and(is_json) {
             return Err(format!("unsupported content type {}", quote(content_type.unwrap_or_default())));
         }
+
         let mut body = Vec::new();
         while let Some(chunk) = response.chunk().await.map_err(|e| body_problem(&e))? {
             if body.len() + chunk.len() > TARGET_LIST_BYTES_MAX {
@@ -80,6 +81,7 @@ impl HttpDiscovery {
             }
             body.extend_from_slice(&chunk);
         }
+
         let text = text::decode(body).map_err(|e| e.to_string())?;
         let mut groups =
             groups_from_json(&text).map_err(|e| SentSecrets::from_response(&response).mask(&e.to_string()))?;

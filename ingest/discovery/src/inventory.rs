@@ -122,12 +122,14 @@ impl Api {
                 None | Some(Value::Null) => Vec::new(),
                 Some(_) => return Err(response.broken(format!("{} is not a list", list.items)).into()),
             };
+
             let next = list.next.and_then(|(name, next)| Some((name, next(&page, items.len(), number)?)));
             all.extend(items);
             let Some((name, value)) = next else { return Ok(all) };
             url = first.clone();
             url.query_pairs_mut().append_pair(name, &value);
         }
+
         Err(too_many_pages(list.url))
     }
 

@@ -76,10 +76,12 @@ impl Discoverer for KubernetesDiscovery {
         let (sender, mut events) = mpsc::channel(EVENTS_QUEUED_MAX);
         let mut store = Store::new(self.kind, self.attach, &self.watches);
         let mut followers = JoinSet::new();
+
         for (number, watch) in self.watches.into_iter().enumerate() {
             let (api, events) = (self.api.clone(), sender.clone());
             followers.spawn(Follower { api, watch, number, pace: self.pace, events }.run());
         }
+
         let (mut has_reported, mut pause, mut due) = (false, Duration::ZERO, Instant::now());
         loop {
             let wants_report = store.is_stale() || (store.is_complete() && !has_reported);
@@ -92,12 +94,14 @@ impl Discoverer for KubernetesDiscovery {
                 if is_changed && !reporter.report(store.groups()).await {
                     return;
                 }
+
                 has_reported = true;
                 // Back off if this report had to wait for the previous pause, or came soon after it.
                 pause = self.pace.join(pause, Instant::now() < due + pause);
                 due = Instant::now() + pause;
                 continue;
             }
+
             let event = match wants_report {
                 true => tokio::time::timeout_at(due, events.recv()).await,
                 false => Ok(events.recv().await),
@@ -134,6 +138,7 @@ impl KubernetesMetrics {
             )?,
             requests: metrics::register(registry, IntCounterVec::new(requests, &["status_code"])?)?,
         };
+
         for kind in [Kind::Node, Kind::Pod, Kind::Service, Kind::Endpoints, Kind::EndpointSlice, Kind::Ingress] {
             Change::ALL.iter().for_each(|change| metrics.count_by(kind, *change, 0));
         }

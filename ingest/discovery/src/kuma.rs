@@ -56,6 +56,7 @@ impl Poll for KumaDiscovery {
             Err(ApiError::Rejected { status: StatusCode::NOT_MODIFIED, .. }) => return Ok(self.groups.clone()),
             response => response?,
         };
+
         let found: Value = response.json()?;
         // Field names may be in snake case or camel case.
         let field = |names: [&str; 2]| names.map(|name| text(&found, name)).concat();
@@ -63,6 +64,7 @@ impl Poll for KumaDiscovery {
         if kind != ASSIGNMENT {
             return Err(response.broken(format!("it has resources of type {kind:?}")).into());
         }
+
         let targets = items(&found, "/resources").iter().flat_map(targets).collect();
         self.groups = vec![group(Self::NAME, targets)];
         self.known = (field(["/version_info", "/versionInfo"]), text(&found, "/nonce"));

@@ -44,6 +44,7 @@ fn targets(application: &Value) -> Vec<Target> {
     labels.set("app", text(application, "/id"));
     labels.set("image", text(application, "/container/docker/image"));
     labels.pairs("app_label_", pairs(application, "/labels"));
+
     let has_own_network = text(application, "/networks/0/mode") == "container";
     let declared = declared(application, has_own_network);
     let mut targets = Vec::new();
@@ -52,6 +53,7 @@ fn targets(application: &Value) -> Vec<Target> {
         let ip = text(task, "/ipAddresses/0/ipAddress");
         let host = if has_own_network && !ip.is_empty() { ip } else { text(task, "/host") };
         let count = if declared.is_empty() { ports.len() } else { declared.len() };
+
         for index in 0..count {
             let mut labels = labels.clone();
             labels.set("task", text(task, "/id"));
@@ -60,11 +62,13 @@ fn targets(application: &Value) -> Vec<Target> {
             if let Some(Declared { labels: (name, own), .. }) = declared {
                 labels.pairs(name, pairs(own, "/labels"));
             }
+
             let fixed = declared.map(|declared| declared.port).filter(|port| *port != 0);
             let port = fixed.or_else(|| ports.get(index).copied().filter(|_| ports.len() == count));
             targets.push((address(&host, port.unwrap_or_default()), labels.build()));
         }
     }
+
     targets
 }
 

@@ -87,10 +87,12 @@ impl State {
             let job = self.update_job(&name, job, &config);
             self.jobs.insert(name, job);
         }
+
         for name in old.keys() {
             self.options.metrics.forget_job(name);
             forget_job(&self.options.metrics, name);
         }
+
         let used: BTreeSet<ProviderId> = self.jobs.values().flat_map(|job| job.providers.iter().copied()).collect();
         self.providers.retain(|id, provider| {
             let is_used = used.contains(id);
@@ -99,6 +101,7 @@ impl State {
             }
             is_used
         });
+
         self.publish();
     }
 
@@ -116,9 +119,11 @@ impl State {
                 providers.push(id);
             }
         }
+
         for left in job.providers.iter().filter(|id| !providers.contains(id)) {
             job.retired.extend(self.providers[left].groups.iter().flatten().cloned());
         }
+
         let static_groups = config.static_configs.iter().enumerate();
         let static_groups = static_groups.map(|(i, group)| TargetGroup { source: i.to_string(), ..group.clone() });
         Job { static_groups: static_groups.map(Arc::new).collect(), providers, retired: job.retired, lacks_provider }

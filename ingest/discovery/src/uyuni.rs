@@ -30,12 +30,14 @@ impl Inventory for UyuniSdConfig {
     async fn targets(&self, api: &Api) -> Result<Vec<Target>, RefreshError> {
         let url = api.clouds.url(&format!("{}/rpc/api", self.server.trim_end_matches('/')))?;
         let mut service = Service { client: api.client.clone().hiding(self.password.expose()), url };
+
         // The session only needs to last until the next refresh.
         let seconds = format!("<int>{}</int>", self.interval().as_secs().max(60));
         let user = [string(&self.username), string(self.password.expose()), seconds];
         let session = text(&service.call("auth.login", &user).await?, "");
         service.client = service.client.hiding(&session);
         let session = string(&session);
+
         let entitled = [session.clone(), string(&self.entitlement)];
         let systems = service.call("system.listSystemGroupsForSystemsWithEntitlement", &entitled).await?;
         let systems = fields::items(&systems, "");
@@ -43,20 +45,24 @@ impl Inventory for UyuniSdConfig {
         let of_systems = [session, format!("<array><data>{}</data></array>", ids.collect::<String>())];
         let endpoints = service.call("system.monitoring.listEndpoints", &of_systems).await?;
         let networks = service.call("system.getNetworkForSystems", &of_systems).await?;
+
         let target = |endpoint: &Value| {
             let id = text(endpoint, "/system_id");
             let mut labels = MetaLabels::new("__meta_uyuni_");
             fill(&mut labels, endpoint, ENDPOINT);
             labels.set("scheme", if text(endpoint, "/tls_enabled") == "1" { "https" } else { "http" });
+
             let system = systems.iter().find(|system| text(system, "/id") == id);
             let groups = system.map_or(&[][..], |system| fields::items(system, "/system_groups"));
             let groups: Vec<_> = groups.iter().map(|group| text(group, "/name")).collect();
             labels.set("groups", groups.join(&self.separator));
+
             let network = fields::items(&networks, "").iter().find(|network| text(network, "/system_id") == id);
             let network = network.unwrap_or(&Value::Null);
             fill(&mut labels, network, NETWORK);
             (format!("{}:{}", text(network, "/hostname"), text(endpoint, "/port")), labels.build())
         };
+
         Ok(fields::items(&endpoints, "").iter().map(target).collect())
     }
 }

@@ -51,6 +51,7 @@ impl<'a> Parser<'a> {
         if depth == 0 {
             return Err(format!("XML elements are nested more than {DEPTH_MAX} levels deep"));
         }
+
         let (mut fields, mut text) = (Map::new(), String::new());
         loop {
             match self.next()? {

@@ -100,6 +100,7 @@ async fn read<C: Format>(
         let paths: Vec<String> = std::mem::take(&mut next).into_iter().collect();
         let data = session.request(RequestKind::Data, &paths).await?;
         let children = session.request(RequestKind::Children, &paths).await?;
+
         for ((path, data), children) in paths.into_iter().zip(data).zip(children) {
             let (Some(mut data), Some(mut children)) = (data, children) else {
                 forget(nodes, &path);
@@ -112,6 +113,7 @@ async fn read<C: Format>(
                 }
                 continue;
             };
+
             let target = C::target(&path, &take_bytes(&mut data)?);
             let found = target.map(|target| group(&path, vec![target]));
             let node = nodes.entry(path.clone()).or_default();
@@ -119,6 +121,7 @@ async fn read<C: Format>(
             if node.as_deref() != found.as_ref() {
                 *node = found.map(Arc::new);
             }
+
             let above: &str = if path == "/" { "" } else { &path };
             let children = take_names(&mut children)?.into_iter().map(|name| format!("{above}/{name}"));
             let children: BTreeSet<String> = children.collect();
@@ -128,6 +131,7 @@ async fn read<C: Format>(
             next.extend(children.into_iter().filter(|child| !nodes.contains_key(child)));
         }
     }
+
     Ok(())
 }
 

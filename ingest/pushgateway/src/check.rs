@@ -71,6 +71,7 @@ impl<'a, F: Fn(&str) -> Vec<&'a StoredFamily>> Check<'a, F> {
             self.problems.push(problem);
             return;
         }
+
         let mut seen = BTreeSet::new();
         for metric in &family.metric {
             let series = series(name, metric);
@@ -104,6 +105,7 @@ impl<'a, F: Fn(&str) -> Vec<&'a StoredFamily>> Check<'a, F> {
                 "collected metric named {name} collides with previously collected {kind} named {base}"
             ));
         }
+
         let (what, suffixes): (_, &[&str]) = match r#type {
             SUMMARY => ("histogram or summary", &["_count", "_sum"]),
             HISTOGRAM => ("histogram or summary", &["_count", "_sum", "_bucket"]),
@@ -152,6 +154,7 @@ fn wrong_labels(metric: &Metric) -> Option<String> {
 fn shown(metric: &Metric) -> String {
     let label = |pair: &LabelPair| format!("label:{{name:{} value:{}}}", quote(pair.name()), quote(pair.value()));
     let simple = |kind: &str, value: f64| format!("{kind}:{{value:{}}}", number(value));
+
     let value = if let Some(own) = &metric.gauge {
         simple("gauge", own.value())
     } else if let Some(own) = &metric.counter {
@@ -172,6 +175,7 @@ fn shown(metric: &Metric) -> String {
         let totals = totals(own.sample_count, own.sample_sum);
         format!("histogram:{{{}}}", totals.chain(own.bucket.iter().map(bucket)).collect::<Vec<_>>().join(" "))
     };
+
     metric.label.iter().map(label).chain([value]).collect::<Vec<_>>().join(" ")
 }
 

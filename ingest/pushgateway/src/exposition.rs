@@ -28,6 +28,7 @@ fn families(groups: &Groups) -> BTreeMap<String, MetricFamily> {
             }
         }
     });
+
     for family in all.values_mut() {
         let values = |metric: &Metric| metric.label.iter().map(|pair| pair.value().to_owned()).collect::<Vec<_>>();
         family.metric.sort_by_cached_key(|metric| (metric.label.len(), values(metric)));
@@ -65,6 +66,7 @@ fn write_metric(out: &mut String, name: &str, r#type: i32, metric: &Metric) {
         write_series(out, &format!("{name}{suffix}"), &metric.label, bound);
         let _ = writeln!(out, " {}", unsigned_zero(value));
     };
+
     match r#type {
         SUMMARY => {
             let summary = metric.summary.as_deref().cloned().unwrap_or_default();
@@ -144,10 +146,12 @@ pub fn as_json(groups: &Groups) -> Value {
             (Some(failed), Some(pushed)) => failed <= pushed,
             _ => true,
         };
+
         let mut shown = Map::from_iter([
             ("labels".to_owned(), json!(labels)),
             ("last_push_successful".to_owned(), has_succeeded.into()),
         ]);
+
         for (name, own) in group {
             let family = own.family();
             let mut reported = json!({
@@ -160,6 +164,7 @@ pub fn as_json(groups: &Groups) -> Value {
             }
             shown.insert(name.clone(), reported);
         }
+
         list.push(Value::Object(shown));
     });
     list.into()

@@ -200,12 +200,14 @@ impl Histogram {
             negative_deltas: self.negative_delta.clone(),
             ..IntegerHistogram::default()
         };
+
         let mut native = whole.to_float();
         if self.sample_count_float() > 0.0 || self.zero_count_float() > 0.0 {
             native.zero_count = self.zero_count_float();
             native.positive_buckets.clone_from(&self.positive_count);
             native.negative_buckets.clone_from(&self.negative_count);
         }
+
         let has_buckets = !self.positive_span.is_empty() || !self.negative_span.is_empty();
         (has_buckets && native.validate().is_ok()).then_some(native)
     }

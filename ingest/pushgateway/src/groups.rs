@@ -139,6 +139,7 @@ impl State {
         if families.values().flat_map(|family| &family.metric).any(|metric| metric.timestamp_ms.is_some()) {
             return Err("pushed metrics must not have timestamps".into());
         }
+
         let known = self.groups.get(group);
         families.insert(PUSHED.into(), MetricFamily::gauge(PUSHED, PUSHED_HELP, seconds(at_ns)));
         // An existing failure time is preserved.
@@ -146,6 +147,7 @@ impl State {
             families.insert(FAILED.into(), MetricFamily::gauge(FAILED, FAILED_HELP, 0.0));
         }
         families.values_mut().for_each(|family| sanitize(family, group));
+
         let stays = |of: &Labels, name: &str| {
             of != group || !families.contains_key(name) && (!replace || matches!(name, PUSHED | FAILED))
         };
@@ -154,11 +156,13 @@ impl State {
             holders.filter_map(|of| self.groups.get(of)?.get(name)).collect::<Vec<_>>()
         };
         Check::new(&families, elsewhere).run()?;
+
         let stored: Group =
             families.iter().map(|(name, family)| (name.clone(), StoredFamily::new(at_ns, family))).collect();
         let kept = known.into_iter().flatten().filter(|(name, _)| stays(group, name)).map(|(_, own)| own.message.len());
         let own_bytes = stored.values().map(|own| own.message.len()).chain(kept).sum::<usize>();
         let before = known.map_or(0, bytes_of);
+
         let too_much = |what: &str, max: usize| {
             Err(format!(
                 "{what} would take more than {max} bytes: push fewer metrics, or delete groups that are no longer needed"
@@ -170,6 +174,7 @@ impl State {
         if self.bytes - before + own_bytes > GROUPS_BYTES_MAX {
             return too_much("all groups together", GROUPS_BYTES_MAX);
         }
+
         let gone: Vec<String> =
             known.into_iter().flatten().map(|(name, _)| name).filter(|name| !stays(group, name)).cloned().collect();
         gone.iter().for_each(|name| self.remove(group, name));
@@ -185,16 +190,19 @@ impl State {
         if !self.groups.get(group).is_some_and(|known| known.contains_key(PUSHED)) {
             times.push((PUSHED, PUSHED_HELP, 0.0));
         }
+
         let stored = times.into_iter().map(|(name, help, seconds)| {
             let mut family = MetricFamily::gauge(name, help, seconds);
             sanitize(&mut family, group);
             (name, StoredFamily::new(at_ns, &family))
         });
         let stored: Vec<_> = stored.collect();
+
         let bytes: usize = stored.iter().map(|(_, own)| own.message.len()).sum();
         if is_bounded && !self.groups.contains_key(group) && self.bytes + bytes > GROUPS_BYTES_MAX {
             return;
         }
+
         let is_of_another = |(name, own): &(&str, StoredFamily)| {
             let others = self.names.get(*name).into_iter().flatten().filter(|of| *of != group);
             others.filter_map(|of| self.groups.get(of)?.get(*name)).any(|other| !own.series.is_disjoint(&other.series))
@@ -202,6 +210,7 @@ impl State {
         if stored.iter().any(is_of_another) {
             return;
         }
+
         self.groups.entry(group.clone()).or_default();
         for (name, own) in stored {
             self.remove(group, name);

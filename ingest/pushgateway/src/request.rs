@@ -37,6 +37,7 @@ pub fn group_labels(path: &str) -> Result<Labels, RequestError> {
         Some(at) => rest.split_at(at),
         None => (rest, ""),
     };
+
     let job = match kind {
         "" => job.to_owned(),
         BASE64 => match decode(job) {
@@ -47,6 +48,7 @@ pub fn group_labels(path: &str) -> Result<Labels, RequestError> {
         },
         _ => return Err(RequestError::NotFound),
     };
+
     let mut group = split(labels).map_err(RequestError::Invalid)?;
     if job.is_empty() {
         return invalid("job name is required".into());
@@ -60,16 +62,19 @@ fn split(labels: &str) -> Result<Labels, String> {
     if labels.len() <= 1 {
         return Ok(found);
     }
+
     let parts: Vec<&str> = labels[1..].split('/').collect();
     if !parts.len().is_multiple_of(2) {
         return Err(format!("odd number of components in label string {}", quote(labels)));
     }
+
     for pair in parts.chunks_exact(2) {
         let (name, value) = (pair[0], pair[1]);
         let bare = name.strip_suffix(BASE64).unwrap_or(name);
         if !is_legacy_label_name(bare) || bare.starts_with("__") {
             return Err(format!("improper label name {}", quote(bare)));
         }
+
         let value = if bare == name {
             value.to_owned()
         } else {
@@ -78,6 +83,7 @@ fn split(labels: &str) -> Result<Labels, String> {
         };
         found.insert(bare.to_owned(), value);
     }
+
     Ok(found)
 }
 

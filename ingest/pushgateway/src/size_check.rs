@@ -19,6 +19,7 @@ pub fn check_size(group: &Labels, families: &BTreeMap<String, MetricFamily>) -> 
     if pushed_bytes.max(group_bytes * metrics().count()) > GROUP_BYTES_MAX {
         return Err(InvalidPush::GroupTooLarge);
     }
+
     let mut text_bytes = 0;
     for (name, metric) in metrics() {
         let own = || metric.label.iter().filter(|pair| !group.contains_key(pair.name()));
@@ -28,6 +29,7 @@ pub fn check_size(group: &Labels, families: &BTreeMap<String, MetricFamily>) -> 
         let own_bytes: usize = own().map(|pair| pair.name().len() + pair.value().len() + LABEL_FRAMING_BYTES).sum();
         text_bytes += lines(metric) * (name.len() + group_bytes + own_bytes);
     }
+
     if text_bytes > TEXT_BYTES_MAX {
         return Err(InvalidPush::TextTooLarge);
     }

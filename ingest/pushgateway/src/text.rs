@@ -30,6 +30,7 @@ pub fn parse(body: &[u8]) -> Result<BTreeMap<String, MetricFamily>, InvalidPush>
         stored_bytes: 0,
         line: 0,
     };
+
     let ended = loop {
         parser.line += 1;
         match parser.tokens.skip_blanks() {
@@ -44,6 +45,7 @@ pub fn parse(body: &[u8]) -> Result<BTreeMap<String, MetricFamily>, InvalidPush>
             return Err(InvalidPush::GroupTooLarge);
         }
     };
+
     let line = parser.line;
     ended.map_err(|stop| {
         let problem = match stop {
@@ -52,6 +54,7 @@ pub fn parse(body: &[u8]) -> Result<BTreeMap<String, MetricFamily>, InvalidPush>
         };
         InvalidPush::Text { line, problem }
     })?;
+
     let mut families = parser.families;
     families.retain(|_, family| !family.metric.is_empty());
     families.values_mut().flat_map(|family| &mut family.metric).for_each(normalize);
@@ -130,6 +133,7 @@ impl Parser<'_> {
         if self.tokens.byte == b'\n' || !matches!(keyword.as_str(), "HELP" | "TYPE") {
             return self.tokens.skip_line();
         }
+
         self.tokens.skip_blanks()?;
         let name = self.tokens.metric_name()?;
         match self.tokens.byte {
@@ -137,11 +141,13 @@ impl Parser<'_> {
             b' ' | b'\t' => {}
             _ => return error("invalid metric name in comment".into()),
         }
+
         let (family, _) = self.family(&name)?;
         self.tokens.skip_blanks()?;
         if self.tokens.byte == b'\n' {
             return Ok(());
         }
+
         let (shown, known) = (quote(&family), self.families.get_mut(&family).expect("it was made"));
         if keyword == "HELP" {
             if known.help.is_some() {
@@ -150,6 +156,7 @@ impl Parser<'_> {
             known.help = Some(self.tokens.help()?);
             return Ok(());
         }
+
         if known.r#type.is_some() {
             return error(format!("second TYPE line for metric name {shown}, or TYPE reported after samples"));
         }
@@ -172,6 +179,7 @@ impl Parser<'_> {
         if self.families.contains_key(name) {
             return Ok((name.to_owned(), Part::Value));
         }
+
         let without = |suffix: &str| name.strip_suffix(suffix).filter(|base| !base.is_empty());
         let is = |base: &str, types: &[i32]| {
             self.families.get(base).is_some_and(|family| types.contains(&family.r#type.unwrap_or(COUNTER)))
@@ -183,6 +191,7 @@ impl Parser<'_> {
                 return Ok((base.to_owned(), part));
             }
         }
+
         self.stored_bytes += ENTRY_BYTES_MIN + name.len();
         self.families.insert(name.to_owned(), MetricFamily { name: Some(name.to_owned()), ..MetricFamily::default() });
         Ok((name.to_owned(), Part::Value))
@@ -200,16 +209,19 @@ impl Parser<'_> {
         let may_name = sample.is_none();
         let mut early = Vec::new();
         self.label_names.clear();
+
         loop {
             self.tokens.skip_blanks()?;
             if self.tokens.byte == b'}' {
                 break;
             }
+
             let name = self.tokens.label_name()?;
             let shown = || quote(sample.as_ref().map_or("", |sample| sample.family.as_str()));
             if name.is_empty() {
                 return error(format!("invalid label name for metric {}", shown()));
             }
+
             self.tokens.skip_blanks_from_here()?;
             if self.tokens.byte != b'=' {
                 if !may_name {
@@ -227,11 +239,13 @@ impl Parser<'_> {
                 }
                 continue;
             }
+
             self.label(name, sample, &mut early)?;
             if self.tokens.byte == b'}' {
                 break;
             }
         }
+
         let Some(sample) = sample else { return error("invalid metric name".into()) };
         early.append(&mut sample.labels);
         sample.labels = early;
@@ -252,6 +266,7 @@ impl Parser<'_> {
         if !is_legacy_label_name(&name) {
             return error(format!("invalid label name {}", quote(&name)));
         }
+
         let is_bound = match sample.as_ref().map(|sample| sample.r#type) {
             Some(SUMMARY) => name == "quantile",
             Some(HISTOGRAM | GAUGE_HISTOGRAM) => name == "le",
@@ -263,6 +278,7 @@ impl Parser<'_> {
         if self.label_names.len() > LABELS_MAX {
             return error(too_many_labels());
         }
+
         self.tokens.skip_blanks()?;
         if self.tokens.byte != b'"' {
             let found = quote_byte(self.tokens.byte);
@@ -272,6 +288,7 @@ impl Parser<'_> {
             Ok(value) => value,
             Err(bytes) => return error(format!("invalid label value {}", quote_bytes(bytes.as_bytes()))),
         };
+
         if is_bound {
             let bound = float(&value);
             if bound.is_none() {
@@ -280,6 +297,7 @@ impl Parser<'_> {
             }
             sample.as_mut().expect("only then").bound = bound;
         }
+
         self.tokens.skip_blanks()?;
         if !matches!(self.tokens.byte, b',' | b'}') {
             return error(format!("unexpected end of label value {}", quote(&value)));
@@ -296,6 +314,7 @@ impl Parser<'_> {
         let Some(value) = float(&text) else {
             return error(format!("expected float as value, got {}", quote(&text)));
         };
+
         let (family, at) = (sample.family.clone(), self.metric_position(&sample));
         let known = self.families.get_mut(&family).expect("it was made");
         let metric = &mut known.metric[at];
@@ -303,6 +322,7 @@ impl Parser<'_> {
         if self.tokens.byte == b'\n' {
             return Ok(());
         }
+
         self.tokens.skip_blanks()?;
         let text = self.tokens.until_white_space()?;
         let Ok(timestamp) = text.parse() else {
@@ -338,6 +358,7 @@ impl Parser<'_> {
 fn set_value(metric: &mut Metric, r#type: i32, sample: &Sample, value: f64) -> Result<(), Stop> {
     let whole = (value == value as u64 as f64).then_some(value as u64);
     let negative = |what: &str| error(format!("negative {what} for histogram {}", quote(&sample.family)));
+
     match r#type {
         COUNTER => metric.counter = Some(Box::new(Counter { value: Some(value), ..Counter::default() })),
         GAUGE => metric.gauge = Some(Gauge { value: Some(value) }),
@@ -379,6 +400,7 @@ fn set_value(metric: &mut Metric, r#type: i32, sample: &Sample, value: f64) -> R
             }
         }
     }
+
     Ok(())
 }
 

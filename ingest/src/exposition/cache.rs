@@ -250,6 +250,7 @@ impl LineCache {
             entry.tracked_before = entry.tracked_now;
             (entry.tracked_now, entry.seen_now) = (false, false);
         }
+
         self.expected = 0;
         self.entries.shrink_to(self.entries.len() + self.entries.len() / SPARE_PART);
         if is_blank {

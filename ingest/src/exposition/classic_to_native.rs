@@ -127,6 +127,7 @@ impl NhcbConverter {
     fn take(&mut self, sample: &Sample<'_>) -> Result<bool, ParseError> {
         let Some(family) = self.family.as_deref().filter(|_| !sample.has_native_twin) else { return Ok(false) };
         let Some(part) = part_of(sample, family)? else { return Ok(false) };
+
         let set = part.labels.build();
         if self.open.as_ref().is_none_or(|open| open.emitted.key[1..] != *set.as_bytes()) {
             self.close();
@@ -135,6 +136,7 @@ impl NhcbConverter {
                 EmittedSeries { key, labels: part.labels, ts: sample.ts, start: sample.start, exemplars: Vec::new() };
             self.open = Some(Open { emitted, histogram: ClassicHistogram::default() });
         }
+
         let open = self.open.as_mut().expect("it was opened");
         // The histogram remembers its first error and reports it when it is completed.
         let _ = match part.kind {
@@ -142,6 +144,7 @@ impl NhcbConverter {
             ClassicPart::Sum => open.histogram.set_sum(sample.value),
             ClassicPart::Count => open.histogram.set_count(sample.value),
         };
+
         for exemplar in &sample.exemplars {
             match exemplar.labels() {
                 Ok(labels) => {
@@ -152,6 +155,7 @@ impl NhcbConverter {
                 Err(error) => return Err(error),
             }
         }
+
         Ok(true)
     }
 
@@ -171,6 +175,7 @@ fn part_of(sample: &Sample<'_>, family: &str) -> Result<Option<SeriesRole>, Pars
         Err(ParseError { kind: ParseErrorKind::Limit(_), .. }) => return Ok(None),
         exposed => exposed?,
     };
+
     let labels = &mut exposed.labels;
     let found = labels.get(METRIC_NAME).and_then(ClassicPart::of_name);
     let Some((kind, _)) = found.filter(|(_, base)| *base == family) else { return Ok(None) };
@@ -179,6 +184,7 @@ fn part_of(sample: &Sample<'_>, family: &str) -> Result<Option<SeriesRole>, Pars
         ClassicPart::Sum | ClassicPart::Count => Some(0.0),
     };
     let Some(le) = le.filter(|le| !le.is_nan()) else { return Ok(None) };
+
     labels.set(METRIC_NAME, family);
     if kind == ClassicPart::Bucket {
         labels.remove(BUCKET_LABEL);

@@ -70,12 +70,14 @@ impl CreatedTimestamps {
             self.last = None;
             return None;
         }
+
         self.scratch.read_series(&mut Lexer::new(body, Dialect::OpenMetrics, at)).ok()?;
         let name = &body[self.scratch.name.clone()?];
         let key = key(body, &self.scratch, &name[..self.family_bytes.min(name.len())], metric_type);
         if let Some((_, start)) = self.last.as_ref().filter(|(last, start)| *last == key && *start > 0) {
             return Some(*start);
         }
+
         if !self.looked_through.contains(&next) {
             self.scan_ahead(body, next, metric_type);
         }

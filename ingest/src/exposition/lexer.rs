@@ -112,6 +112,7 @@ impl<'a> Lexer<'a> {
         if self.dialect == Dialect::Text && self.state != State::MetaText {
             self.take_while(is_blank);
         }
+
         let Some(byte) = self.peek() else { return Token::Eof };
         self.start = self.pos;
         match (self.state, self.dialect) {
@@ -202,6 +203,7 @@ impl<'a> Lexer<'a> {
         if !self.take_literal(b" ") {
             return Token::Invalid;
         }
+
         let (word, token) = match self.peek() {
             Some(b'H') => (&b"HELP "[..], Token::Help),
             Some(b'T') => (&b"TYPE "[..], Token::Type),
@@ -211,6 +213,7 @@ impl<'a> Lexer<'a> {
         if !self.take_literal(word) {
             return Token::Invalid;
         }
+
         match token {
             Token::EofWord => drop(self.take_literal(b"\n")),
             _ => self.state = State::MetaName,
@@ -273,6 +276,7 @@ impl<'a> Lexer<'a> {
         if byte != b'"' {
             return Token::Invalid;
         }
+
         let takes_newline = self.dialect == Dialect::Text || matches!(self.state, State::MetaName | State::Labels);
         let takes_nul = self.state == State::LabelValue;
         self.pos += 1;
@@ -291,6 +295,7 @@ impl<'a> Lexer<'a> {
             }
             self.pos = (self.pos + 1).min(self.len());
         }
+
         Token::Invalid
     }
 

@@ -140,10 +140,12 @@ impl Line {
             };
             return Err(lexer.unexpected(expected, token, self.start));
         }
+
         self.family = unquoted(lexer);
         if lexer.next() != Token::Text {
             return Err(ParseErrorKind::NoText(keyword.as_str()));
         }
+
         // The text excludes the blank after the name and, in OpenMetrics, the newline.
         let end = lexer.pos - usize::from(lexer.dialect == Dialect::OpenMetrics);
         self.text = (lexer.start + 1).min(end)..end;
@@ -195,6 +197,7 @@ impl Line {
         self.labels.clear();
         self.exemplar = None;
         let start = lexer.start;
+
         let next = if first == Token::BraceOpen {
             self.name = None;
             self.labels(lexer)?;
@@ -212,6 +215,7 @@ impl Line {
                 token => token,
             }
         };
+
         match self.name {
             Some(_) => Ok(next),
             None => Err(ParseErrorKind::NameNotSet(lexer.excerpt(self.start, lexer.pos))),
@@ -228,6 +232,7 @@ impl Line {
                 Token::LabelName | Token::QuotedString => {}
                 _ => return Err(lexer.unexpected("expected label name", token, self.start)),
             }
+
             let name = unquoted(lexer);
             token = lexer.next();
             if is_quoted && matches!(token, Token::Comma | Token::BraceClose) {
@@ -241,6 +246,7 @@ impl Line {
                 token = lexer.next();
                 continue;
             }
+
             let value = label_value(lexer, token, self.start)?;
             self.labels.push(LabelSpan { name, value });
             token = after_label(lexer, self.start)?;
@@ -335,6 +341,7 @@ impl Line {
             return Err(lexer.unexpected("expected value after exemplar labels", token, self.start));
         }
         let value = self.float(lexer)?;
+
         let ts = match lexer.next() {
             Token::Eof => return Err(ParseErrorKind::NoEof),
             Token::Linebreak => None,
@@ -345,6 +352,7 @@ impl Line {
             }
             token => return Err(lexer.unexpected("expected timestamp or comment", token, self.start)),
         };
+
         self.exemplar = Some(ExemplarValue { value, ts });
         Ok(())
     }

@@ -142,16 +142,19 @@ fn parse_content_type(content_type: &str) -> Option<(String, Vec<(String, &str)>
     let media_type = parts.next()?.trim().to_ascii_lowercase();
     let mut halves = media_type.split('/');
     let is_valid = halves.next().is_some_and(is_token) && halves.next().is_none_or(is_token) && halves.next().is_none();
+
     let mut parameters: Vec<(String, &str)> = Vec::new();
     let mut parts = parts.map(str::trim).peekable();
     while let Some(parameter) = parts.next() {
         if parameter.is_empty() && parts.peek().is_none() {
             break;
         }
+
         let (name, value) = parameter.split_once('=')?;
         let (name, value) = (name.trim().to_ascii_lowercase(), value.trim());
         let quoted = value.strip_prefix('"').and_then(|value| value.strip_suffix('"'));
         let value = quoted.or_else(|| is_token(value).then_some(value))?;
+
         match parameters.iter().find(|(known, _)| *known == name) {
             // Tolerate exact duplicates, which proxies may add.
             Some((_, known)) if *known == value => {}
@@ -159,6 +162,7 @@ fn parse_content_type(content_type: &str) -> Option<(String, Vec<(String, &str)>
             _ => return None,
         }
     }
+
     is_valid.then_some((media_type, parameters))
 }
 

@@ -111,6 +111,7 @@ impl<'a> Parser<'a> {
                 }
             }
         }
+
         if let Some(histogram) = self.pending.native.take() {
             return Ok(Some(self.histogram_event(histogram)));
         }
@@ -150,6 +151,7 @@ impl<'a> Parser<'a> {
         if text.ends_with(b"\r") {
             return Err(ParseErrorKind::CarriageReturn(quote_bytes(text)));
         }
+
         self.enter(family);
         self.line.read_text(lexer, keyword)?;
         match keyword {
@@ -162,6 +164,7 @@ impl<'a> Parser<'a> {
             Token::Help => {}
             _ => self.unit = text,
         }
+
         if matches!(self.metric_type, MetricType::Info | MetricType::StateSet) && !self.unit.is_empty() {
             let (metric, unit) = (quote_bytes(family), quote_bytes(self.unit));
             return Err(ParseErrorKind::UnitOfType { metric_type: self.metric_type, metric, unit });
@@ -184,10 +187,12 @@ impl<'a> Parser<'a> {
         if text.starts_with(b"{") && name.start != self.line.series.start + 2 {
             return Err(ParseErrorKind::Names(lossy(text)));
         }
+
         self.enter(&self.body[name]);
         if token != Token::Value {
             return Err(lexer.unexpected("expected value after metric", token, entry));
         }
+
         let value = &lexer.token()[1..];
         if value.starts_with(b"{") {
             self.pending = self.composite(value)?;
@@ -199,6 +204,7 @@ impl<'a> Parser<'a> {
             self.pending.points.clear();
             self.pending.points.push(Point { value, ..WHOLE });
         }
+
         self.next_point = 0;
         self.read_rest(lexer, entry)?;
         self.find_buckets();
@@ -239,6 +245,7 @@ impl<'a> Parser<'a> {
     fn read_rest(&mut self, lexer: &mut Lexer<'a>, entry: usize) -> Result<()> {
         (self.ts, self.start) = (None, None);
         self.exemplars.clear();
+
         loop {
             match lexer.next() {
                 Token::Eof => return Err(ParseErrorKind::NoEof),
@@ -264,20 +271,24 @@ impl<'a> Parser<'a> {
         if self.exemplars.len() == POINTS_MAX {
             return Err(ParseErrorKind::Points { limit: POINTS_MAX });
         }
+
         self.line.exemplar_labels(lexer)?;
         if self.line.exemplar_labels.spans.iter().any(|span| span.name.is_empty()) {
             return Err(ParseErrorKind::LabelName(String::new()));
         }
+
         let token = lexer.next();
         if token != Token::Value {
             return Err(lexer.unexpected("expected exemplar value", token, entry));
         }
         let value = self.line.float(lexer)?;
+
         let token = lexer.next();
         if token != Token::Timestamp {
             return Err(lexer.unexpected("expected exemplar timestamp", token, entry));
         }
         let ts = self.time(&lexer.token()[1..], lexer)?;
+
         lexer.expect_exemplar();
         Ok(ExemplarSpans { labels: std::mem::take(&mut self.line.exemplar_labels), value, ts })
     }

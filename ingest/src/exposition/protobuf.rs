@@ -112,6 +112,7 @@ impl<'a> Parser<'a> {
                 self.family = Family::read(message)?;
                 continue;
             };
+
             if let Some(stage) = family.next_metadata() {
                 return Ok(Some(stage));
             }
@@ -121,6 +122,7 @@ impl<'a> Parser<'a> {
                 self.native = if is_native { Some(self.metric.take_native()?) } else { None };
                 return Ok(Some(Stage::Samples));
             }
+
             self.next_point = 0;
             if self.metric.read_next(&mut family.rest, family.kind)? {
                 self.native_only += usize::from(self.metric.is_native_only());
@@ -215,9 +217,11 @@ impl<'a> Family<'a> {
                 _ => fields.skip(tag)?,
             }
         }
+
         if !has_metrics {
             return Ok(None);
         }
+
         let name = match std::str::from_utf8(name) {
             Ok(text) if !text.is_empty() => text,
             _ => return Err(ParseErrorKind::MetricName(lossy(name))),
@@ -228,6 +232,7 @@ impl<'a> Family<'a> {
             .ok_or_else(|| ParseErrorKind::MetricTypeNumber { metric: quote_bytes(name.as_bytes()), number })?;
         // As in Prometheus, any unit is accepted here. Only OpenMetrics text requires the name to end with the unit.
         let unit = String::from_utf8_lossy(unit);
+
         Ok(Some(Self { name, help, unit, kind, rest: message, stage: Stage::Help }))
     }
 
@@ -278,6 +283,7 @@ impl MetricLabels<'_> {
         }
         pairs.push((Cow::Borrowed(METRIC_NAME), Cow::Owned(name.clone())));
         let mut labels = series::build(pairs, limits, name.as_bytes())?;
+
         if self.parser.labels_metadata {
             set_metadata_labels(&mut labels.labels, family.kind.metric_type(), &family.unit);
         }

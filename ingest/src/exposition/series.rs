@@ -48,6 +48,7 @@ fn unescape_some(text: &str, quotes: bool) -> Cow<'_, str> {
     if !text.contains('\\') {
         return Cow::Borrowed(text);
     }
+
     let mut out = String::with_capacity(text.len());
     let mut rest = text;
     while let Some(at) = rest.find('\\') {
@@ -61,6 +62,7 @@ fn unescape_some(text: &str, quotes: bool) -> Cow<'_, str> {
         out.push_str(plain);
         rest = &rest[at + length..];
     }
+
     out.push_str(rest);
     Cow::Owned(out)
 }

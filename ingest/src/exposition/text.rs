@@ -90,6 +90,7 @@ impl<'a> Parser<'a> {
         if let Some(event) = self.ordinary_metadata() {
             return Ok(Some(event));
         }
+
         let mut lexer = Lexer::new(self.body, self.dialect, self.pos);
         let entry = self.line.read(&mut lexer);
         self.pos = lexer.pos;
@@ -138,6 +139,7 @@ impl<'a> Parser<'a> {
         if let (Entry::Unit, Some(unit)) = (entry, &mut self.unit) {
             *unit = String::from_utf8_lossy(&self.body[self.line.text.clone()]).into_owned();
         }
+
         let line = &self.line;
         let text = || String::from_utf8_lossy(&self.body[line.text.clone()]);
         let family = || plain(&self.body[line.family.clone()], unescape);

@@ -25,6 +25,7 @@ pub(super) fn short_decimal(bytes: &[u8]) -> Option<(f64, usize)> {
         mantissa = mantissa.wrapping_mul(10).wrapping_add(digit);
         (digits, at) = (digits + 1, at + 1);
     }
+
     if bytes.get(at) == Some(&b'.') {
         at += 1;
         while let Some(digit) = digit_at(bytes, at) {
@@ -35,10 +36,12 @@ pub(super) fn short_decimal(bytes: &[u8]) -> Option<(f64, usize)> {
     if digits == 0 || digits > EXACT_DIGITS {
         return None;
     }
+
     if matches!(bytes.get(at), Some(b'e' | b'E')) {
         let (power, length) = short_exponent(&bytes[at + 1..])?;
         (exponent, at) = (exponent + power, at + 1 + length);
     }
+
     let power = *EXACT_POWERS.get(exponent.unsigned_abs() as usize)?;
     let magnitude = if exponent < 0 { mantissa as f64 / power } else { mantissa as f64 * power };
     Some((if is_negative { -magnitude } else { magnitude }, at))

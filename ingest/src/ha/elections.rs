@@ -106,6 +106,7 @@ impl State {
         let max = claim.clusters_max;
         let is_full = |tenant: &Tenant| max > 0 && tenant.pairs.len() as u64 >= max;
         let expire = |tenant: &mut Tenant| tenant.pairs.retain(|_, pair| !pair.has_expired(claim.now_ms));
+
         if let Some(tenant) = self.tenants.get_mut(name).filter(|tenant| is_full(tenant)) {
             expire(tenant);
             if is_full(tenant) {
@@ -115,6 +116,7 @@ impl State {
                 ));
             }
         }
+
         if self.is_full() {
             self.tenants.values_mut().for_each(expire);
             self.tenants.retain(|_, tenant| !tenant.pairs.is_empty());
@@ -122,6 +124,7 @@ impl State {
                 return Err(format!("the partition of tenant {name} has reached its limit of {PAIRS_MAX} HA clusters"));
             }
         }
+
         Ok(())
     }
 

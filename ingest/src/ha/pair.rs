@@ -122,6 +122,7 @@ impl Pair {
         let timeout_ms = claim.failover_timeout_ms;
         let known_ms = self.current.until_ms.saturating_sub_unsigned(claim.lead_max_ms()).min(self.renewed_ms);
         let progress = self.progress.get_or_insert_with(|| Progress::new(known_ms, timeout_ms));
+
         if claim.replica == self.current.replica {
             self.current.until_ms = self.current.until_ms.max(claim.until_ms());
             if progress.follow(report, claim.now_ms, timeout_ms) {
@@ -135,10 +136,12 @@ impl Pair {
             }
             return false;
         }
+
         progress.observe(report);
         if progress.may_be_waiting() && report.waiting_delta_ms == 0 {
             return false;
         }
+
         // Other signs of a failure than a standby that is ahead are less certain, and have to last longer.
         let is_certain = !progress.is_quiet() && is_ahead(claim, report, progress);
         let wait_ms = if is_certain { claim.renewal_interval_ms() } else { claim.lead_max_ms() };
@@ -147,10 +150,12 @@ impl Pair {
         if self.is_duplicate(claim) || !self.contest(claim, wait_ms) || !is_silent {
             return false;
         }
+
         // Without a filter, either no series is ahead or the slice is of format 1.
         let before_ms = self.others_from_ms.unwrap_or(self.current.from_ms);
         self.others_from_ms = (!self.ahead.is_empty()).then(|| before_ms.max(others_until_ms.saturating_add(1)));
         ahead::merge(&mut self.ahead, &report.ahead);
+
         self.election += 1;
         // The slice may stay empty, but its end has to remain after all samples of the replicas before.
         let until_ms = self.current.until_ms.max(claim.until_ms());
@@ -159,6 +164,7 @@ impl Pair {
         if let Some(progress) = &mut self.progress {
             progress.restart(report, claim.now_ms, timeout_ms);
         }
+
         true
     }
 

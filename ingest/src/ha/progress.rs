@@ -105,6 +105,7 @@ impl Progress {
         if !self.may_be_waiting() {
             return;
         }
+
         self.is_overdue = report.reached_ms.saturating_sub(self.reached_ms) > PAUSE_MAX_MS;
         for new in report.sightings.iter().filter(|new| new.ts > self.reached_ms) {
             match self.sightings.iter().find(|known| known.series == new.series) {
@@ -113,10 +114,12 @@ impl Progress {
             }
         }
         self.is_overdue |= self.sightings.len() > SIGHTINGS_MAX;
+
         let missed = report.sightings.iter().filter_map(|new| targets::observe(&mut self.targets, new)).min();
         if let Some(interval_ms) = missed.filter(|_| !self.is_overdue) {
             (self.is_overdue, self.missed_interval_ms) = (true, interval_ms);
         }
+
         if self.is_overdue {
             self.sightings = Vec::new();
         }

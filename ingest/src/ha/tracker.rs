@@ -169,6 +169,7 @@ impl Tracker {
             let labels = format!("{} and {}", settings.cluster_label, settings.replica_label);
             return Ok(Verdict::Refused(format!("the values of {labels} may have at most {NAME_BYTES_MAX} bytes")));
         }
+
         let claim = Claim {
             cluster: cluster.to_owned(),
             replica: replica.to_owned(),
@@ -178,6 +179,7 @@ impl Tracker {
             clusters_max: settings.clusters_max,
             report: self.log.accepts_reports().then(|| report(sent, settings)),
         };
+
         match self.cached(tenant, cluster).filter(|pair| can_decide(pair, &claim)) {
             Some(pair) if pair.needs_renewal(&claim) => {
                 Ok(self.claim(tenant, &claim, RENEWAL_TIMEOUT).await.unwrap_or_else(|_| Verdict::of(&pair, &claim)))

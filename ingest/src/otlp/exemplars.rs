@@ -49,9 +49,11 @@ fn read_one(message: Reader<'_>) -> Result<Option<Exemplar>, WireError> {
             _ => fields.skip(tag)?,
         }
     }
+
     let attributes = attributes::read(message, 7)?;
     let Some(value) = value else { return Ok(None) };
     let ts = to_ms(time_ns);
+
     let mut out = labels(trace, span, &attributes)?;
     put_double(&mut out, 2, value);
     put_varint(&mut out, 3, ts as u64);
@@ -69,9 +71,11 @@ fn labels(trace: &[u8], span: &[u8], attributes: &[Attribute<'_>]) -> Result<Vec
         chars += name.len() + text.len();
         put_label(&mut out, name.as_bytes(), text.as_bytes());
     }
+
     if attributes.len() > LabelLimits::EXEMPLAR.labels_max {
         return Ok(out);
     }
+
     let is_free = |key: &[u8]| ids.iter().all(|(name, _)| name.as_bytes() != key);
     let ids_end = out.len();
     for (key, value) in attributes.iter().filter(|(key, _)| is_free(key)) {
@@ -82,6 +86,7 @@ fn labels(trace: &[u8], span: &[u8], attributes: &[Attribute<'_>]) -> Result<Vec
     if chars > LABEL_CHARS_MAX {
         out.truncate(ids_end);
     }
+
     Ok(out)
 }
 

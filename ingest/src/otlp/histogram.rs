@@ -93,6 +93,7 @@ impl Layout {
             if count == 0 {
                 continue;
             }
+
             let gap = index - next;
             match layout.spans.last_mut() {
                 Some((_, length)) if gap <= EMPTY_BUCKETS_MAX => {
@@ -103,10 +104,12 @@ impl Layout {
                 }
                 _ => layout.spans.push((gap, 1)),
             }
+
             let count = count as i64;
             layout.deltas.push(count.wrapping_sub(std::mem::replace(&mut last, count)));
             next = index + 1;
         }
+
         layout
     }
 

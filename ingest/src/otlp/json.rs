@@ -238,6 +238,7 @@ impl Content<'_> {
         if !is_within {
             return Err(E::custom(format_args!("the number {number} is out of range")));
         }
+
         let bits = number as u64;
         match holds {
             Double => put_double(out, field, number as f64),
@@ -322,6 +323,7 @@ impl<'de> Visitor<'de> for Content<'_> {
                 return self.whole(number);
             }
         }
+
         Ok(())
     }
 

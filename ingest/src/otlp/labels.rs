@@ -79,6 +79,7 @@ impl Shared {
         namer: &Namer,
     ) -> Result<Result<(), NameError>, WireError> {
         let Some(mut fields) = scope else { return Ok(Ok(())) };
+
         let (mut name, mut version) = (&b""[..], &b""[..]);
         let attributes = super::attributes::read(fields, 3)?;
         while let Some(tag) = fields.tag()? {
@@ -92,12 +93,14 @@ impl Shared {
         if name.is_empty() {
             return Ok(Ok(()));
         }
+
         for (key, value) in attributes {
             match namer.label(&format!("otel_scope_{}", String::from_utf8_lossy(key))) {
                 Ok(name) => self.fix_any(&name, value.text()?.into_owned()),
                 Err(error) => return Ok(Err(error)),
             }
         }
+
         let own = [("name", name), ("version", version), ("schema_url", schema_url)];
         self.fixed.extend(own.map(|(name, value)| (format!("otel_scope_{name}"), value.to_vec())));
         self.write_fixed();
@@ -162,6 +165,7 @@ impl<'a> PointLabels<'a> {
         if !attributes.is_sorted_by_key(|(key, _)| *key) {
             attributes.sort_by_key(|(key, _)| *key);
         }
+
         // The points of a metric usually have the same keys, so the label names of the previous point can be reused.
         if ignored.is_empty() && !self.keys.is_empty() && attributes.iter().map(|(key, _)| key).eq(&self.keys) {
             for ((_, own), (_, value)) in self.own.iter_mut().zip(attributes.iter()) {
@@ -170,6 +174,7 @@ impl<'a> PointLabels<'a> {
         } else {
             self.take(attributes, namer, ignored)?;
         }
+
         self.write(shared, replaced);
         Ok(())
     }
@@ -227,10 +232,12 @@ impl<'a> PointLabels<'a> {
         let Self { fields, common_end, own, .. } = self;
         let own = &own[..];
         fields.clear();
+
         let is_fixed = |name: &str| name == METRIC_NAME || shared.fixed.contains_key(name);
         let is_own = |name: &str| value_of(own, name).is_some();
         let own = own.iter().map(|(name, value)| (&**name, &**value)).filter(|(_, value)| !value.is_empty());
         let defaults = shared.defaults.iter().map(|(name, value)| (name.as_str(), &value[..]));
+
         let mut last = None;
         for (name, value) in own.chain(defaults.filter(|(name, _)| !is_own(name))).filter(|(name, _)| !is_fixed(name)) {
             if name == replaced {
@@ -239,6 +246,7 @@ impl<'a> PointLabels<'a> {
                 put_label(fields, name.as_bytes(), value);
             }
         }
+
         fields.extend_from_slice(&shared.fixed_fields);
         *common_end = fields.len();
         if let Some(value) = last {

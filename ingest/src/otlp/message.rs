@@ -77,6 +77,7 @@ impl<'a> Metric<'a> {
             tag.expect(BYTES)?;
             metric.data = Some(Data::read(kind, fields.message(tag.field)?)?);
         }
+
         Ok(metric)
     }
 }
@@ -103,6 +104,7 @@ impl<'a> Data<'a> {
                 _ => fields.skip(tag)?,
             }
         }
+
         Ok(data)
     }
 
@@ -235,6 +237,7 @@ impl<'a> Point<'a> {
                 Part::Other => fields.skip(tag)?,
             }
         }
+
         Ok(())
     }
 

@@ -83,10 +83,12 @@ impl Namer {
             let is_any = !is_underscores(name);
             return if is_any { Ok(name.into()) } else { Err(NameError::Underscores(name.to_owned())) };
         }
+
         let is_kept = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_' && self.keeps_underscores;
         if name.as_bytes()[0].is_ascii_alphabetic() && name.bytes().all(is_kept) {
             return Ok(name.into());
         }
+
         let made = self.escaped_label(name);
         let made = if made.starts_with(|char: char| char.is_ascii_digit()) {
             format!("key_{made}")
@@ -141,6 +143,7 @@ fn underscored<'p>(parts: impl Iterator<Item = &'p str>) -> String {
 fn words(name: &str, unit: &str, suffix: Suffix) -> Vec<String> {
     let mut words: Vec<String> =
         name.split(|char: char| !is_metric_char(char)).filter(is_any).map(str::to_owned).collect();
+
     let UnitWords { mut main, per } = UnitWords::of(unit).escaped();
     if words.contains(&main) {
         main.clear();
@@ -152,6 +155,7 @@ fn words(name: &str, unit: &str, suffix: Suffix) -> Vec<String> {
     }
     words.extend(Some(main).filter(|main| !main.is_empty()));
     words.extend(Some(per).filter(|_| has_per));
+
     let last = match suffix {
         Suffix::Total => "total",
         Suffix::Gauge if unit == "1" => "ratio",

@@ -85,6 +85,7 @@ impl ExportHeaders<'_> {
                 return Err(ExportError::Header(format!("unsupported content type: {content_type}, {supported}")));
             }
         };
+
         let encoding = self.content_encoding.unwrap_or_default();
         match encoding.to_ascii_lowercase().as_str() {
             "" | "identity" => Ok((format, Encoding::Identity)),

@@ -165,17 +165,20 @@ impl<'a> Part<'a, '_> {
         while let Some(resource) = fields.next_message(1)? {
             attributes::read_into(resource, 1, &mut attributes, &mut bytes)?;
         }
+
         let identity = self.state.is_delta.then(|| Identity::default().with_attributes(&attributes)).transpose()?;
         let target = Shared::of_target(&attributes)?;
         let mut shared = target.clone();
         let promoted = shared.promote(&attributes, self.settings, &self.namer)?;
         let shared = promoted.map(|()| shared);
+
         let mut fields = message;
         while let Some(scope) = fields.next_message(2)? {
             if scope.end() > self.state.from {
                 self.scope(scope, &shared, identity)?;
             }
         }
+
         if self.state.is_delta {
             return Ok(());
         }
@@ -199,6 +202,7 @@ impl<'a> Part<'a, '_> {
             _ => None,
         };
         let shared = with_scope.as_ref().unwrap_or(shared);
+
         let mut fields = message;
         while let Some(metric) = fields.next_message(2)? {
             if metric.end() > self.state.from {
@@ -243,6 +247,7 @@ impl<'a> Part<'a, '_> {
             let why = "as it has unsupported metric type Empty";
             return self.refuse(0, format!("could not get aggregation temporality for {} {why}", metric.name));
         };
+
         match (self.state.is_delta, data.temporality == Temporality::Delta && !self.settings.takes_deltas) {
             // The store accumulates the deltas, so the stored series are cumulative.
             (true, true) => data.temporality = Temporality::Cumulative,
@@ -255,6 +260,7 @@ impl<'a> Part<'a, '_> {
             }
             (false, false) => {}
         }
+
         let prepared = self.name_of(&metric, &data).and_then(|name| {
             let shared = shared.as_ref().map_err(|error| error.to_string())?;
             Ok((name, shared))
@@ -263,10 +269,12 @@ impl<'a> Part<'a, '_> {
             Ok(prepared) => prepared,
             Err(reason) => return self.each_point(&data, |part, _| part.refuse(1, &reason)),
         };
+
         let unit = UnitWords::of(&metric.unit).escaped().joined();
         let metric_type = data.metric_type();
         self.spend(SERIES_BYTES + name.len() + metric.description.len())?;
         self.put_metadata(&name, metric_type, metric.description, &unit);
+
         if self.settings.metadata_labels {
             self.spend(shared.bytes())?;
         }
@@ -278,6 +286,7 @@ impl<'a> Part<'a, '_> {
             shared.add_metadata(known_type, &unit);
             shared
         });
+
         let names = ["", "_sum", "_count", "_bucket"].map(|end| {
             let mut field = Vec::new();
             put_label(&mut field, METRIC_NAME.as_bytes(), format!("{name}{end}").as_bytes());
@@ -341,16 +350,19 @@ impl<'a> Part<'a, '_> {
                 fields.skip(tag)?;
                 continue;
             }
+
             tag.expect(BYTES)?;
             let message = fields.message(1)?;
             if message.end() <= self.state.from {
                 continue;
             }
+
             // Every part gets at least one point, even if the metric's metadata alone fills it.
             if self.has_points && self.out.len() >= self.full_at {
                 return Err(Stop::Full(tag.at));
             }
             self.has_points = true;
+
             point.read(data.kind, message)?;
             if !self.state.is_delta {
                 self.state.span.add(point.time_ns);
@@ -358,6 +370,7 @@ impl<'a> Part<'a, '_> {
             }
             take(self, &mut point)?;
         }
+
         Ok(())
     }
 
@@ -395,6 +408,7 @@ impl<'a> Part<'a, '_> {
         if times.is_empty() || attributes.len() == IDENTIFYING.iter().filter(|key| has_key(key)).count() {
             return Ok(());
         }
+
         let keeps_all = self.settings.config.keep_identifying_resource_attributes;
         let ignored: &[&str] = if keeps_all { &[] } else { &IDENTIFYING };
         let labels = &mut self.buffers.labels;
@@ -406,8 +420,10 @@ impl<'a> Part<'a, '_> {
         if !target.has_target() && !labels.has("job") && !labels.has("instance") {
             return Ok(());
         }
+
         let bytes = times.len().saturating_mul(labels.all().len() + SERIES_BYTES);
         self.spend(bytes)?;
+
         let Buffers { labels, sample, .. } = &mut self.buffers;
         let mut name = Vec::new();
         put_label(&mut name, METRIC_NAME.as_bytes(), target_info::NAME.as_bytes());
@@ -417,6 +433,7 @@ impl<'a> Part<'a, '_> {
                 put_series(self.out, &[&name, labels.all()], sample.with_value(1.0));
             }
         }
+
         self.put_metadata(target_info::NAME, MetricType::Gauge, target_info::HELP.as_bytes(), "");
         Ok(())
     }

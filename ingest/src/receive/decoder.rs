@@ -237,6 +237,7 @@ impl Decoder {
         let RequestLimits { series_max, samples_max, exemplars_max, .. } = self.limits;
         let too_many = |what, max| Err(WriteError::TooMany { what, max });
         let (mut metadata, mut exemplars) = (Vec::new(), 0);
+
         scratch.series.clear();
         scratch.samples.clear();
         scratch.histograms.clear();
@@ -244,10 +245,12 @@ impl Decoder {
         scratch.delta_ids.clear();
         scratch.keys.clear();
         scratch.dropped = Skipped::default();
+
         let drops = scratch.drops.take();
         let is_dropped = |fields: &[u8]| drops.as_deref().is_some_and(|drops| is_dropped_by(drops, fields));
         let mut walker = RequestReader::new(body).with_samples_max(samples_max);
         let mut meter = scratch.memory.meter();
+
         loop {
             // A series that exceeds a limit is left to the general path, which reports it.
             while scratch.series.len() < series_max
@@ -258,6 +261,7 @@ impl Decoder {
                     scratch.dropped.floats += 1;
                     continue;
                 }
+
                 meter.add(2 * ENTRY_BYTES)?;
                 if series.start_ts != 0 {
                     scratch.start_timestamps.push((scratch.samples.len() as u32, series.start_ts));
@@ -265,6 +269,7 @@ impl Decoder {
                 scratch.samples.push(series.sample);
                 scratch.push_series(self.hasher.hash(series.labels) ^ tenant_key, series.at, false);
             }
+
             let Some(item) = walker.next()? else { return Ok(metadata) };
             match item {
                 RequestField::Series(series) if is_dropped(series.labels) => {
@@ -281,6 +286,7 @@ impl Decoder {
                 RequestField::Series(series) => {
                     meter.add(decoded_bytes(&series))?;
                     exemplars += series.exemplars;
+
                     let position = |at: usize| (scratch.samples.len() + at) as u32;
                     let start_timestamps = series.start_timestamps.iter().enumerate().filter(|(_, start)| **start != 0);
                     scratch.start_timestamps.extend(start_timestamps.map(|(at, start)| (position(at), *start)));
@@ -292,6 +298,7 @@ impl Decoder {
                         scratch.delta_ids.resize(scratch.series.len(), 0);
                         scratch.delta_ids.push(id);
                     }
+
                     scratch.push_series(self.hasher.hash(series.labels) ^ tenant_key, series.at, series.exemplars > 0);
                 }
                 RequestField::Metadata(_) if metadata.len() == series_max => return too_many("metadata", series_max),
@@ -320,6 +327,7 @@ impl Decoder {
                     continue;
                 }
             };
+
             if let Some(histogram) = histogram {
                 scratch.histograms.push(scratch.samples.len(), histogram);
             }
@@ -328,6 +336,7 @@ impl Decoder {
             }
             scratch.samples.push(sample);
         }
+
         let max = self.limits.histogram_counts_max;
         if scratch.histograms.numbers() > max {
             return Err(WriteError::TooMany { what: "counts in histograms", max });
@@ -375,6 +384,7 @@ impl Decoder {
     ) -> Result<(SampleBatch, SampleOrigins), WriteError> {
         let mut batch = SampleBatch { tenant: sent.tenant.clone(), ..SampleBatch::default() };
         let mut again = SampleOrigins { tenant: sent.tenant.clone(), ..SampleOrigins::default() };
+
         let mut last: Option<(u32, Result<LabelSet, SeriesError>)> = None;
         for origin in outcome.unknown_handles.iter().map(|at| sent.known[*at]) {
             let labels = match last.take().filter(|(series, _)| *series == origin.series) {
@@ -385,6 +395,7 @@ impl Decoder {
                     Err(LabelsError::Wire(error)) => return Err(error.into()),
                 },
             };
+
             match &labels {
                 Ok(labels) => {
                     let (labels, sample) = (labels.clone(), scratch.samples[origin.sample as usize]);
@@ -405,6 +416,7 @@ impl Decoder {
             }
             last = Some((origin.series, labels));
         }
+
         Ok((batch, again))
     }
 }

@@ -55,6 +55,7 @@ impl HaPart {
         let length = request.decode(options, &mut body, &mut rejections)?.len();
         body.truncate(length);
         let survey = Survey::of(&body, options, settings, is_delta, now_ms, ts_max)?;
+
         Ok(Self {
             body,
             rejections,
@@ -106,6 +107,7 @@ impl HaPart {
                 put_fixed64(out, DELTA_ID, if source == 0 { hash } else { origin.id(hash) });
                 continue;
             }
+
             let ts = read_times(&mut fields, tag)?.map(|times| times.ts);
             let is_kept = match (ts, &self.verdicts[series.sender]) {
                 (None, _) => tag.at != series.replica_label_at,
@@ -131,11 +133,13 @@ impl HaPart {
                     pass == Some(Pass::Rest)
                 }
             };
+
             has_data |= is_kept && ts.is_some();
             if is_kept {
                 out.extend_from_slice(fields.slice(tag.at, fields.position()));
             }
         }
+
         Ok(has_data)
     }
 }
@@ -154,6 +158,7 @@ impl Decode for HaPart {
         options.memory.meter().add(self.body.len())?;
         buffer.clear();
         buffer.reserve(self.body.len());
+
         let (mut copied, mut filtered) = (0, Vec::new());
         let all_series = std::mem::take(&mut self.survey.series);
         for series in &all_series {
@@ -166,6 +171,7 @@ impl Decode for HaPart {
                 put_bytes(buffer, TIMESERIES, &filtered);
             }
         }
+
         if self.pass == Pass::Rest {
             buffer.extend_from_slice(&self.body[copied..]);
             *rejections = std::mem::take(&mut self.rejections);

@@ -107,19 +107,23 @@ fn build(fields: &[u8], limits: &LabelLimits) -> Result<LabelSet, LabelsError> {
             labels.push((name, value));
         }
     })?;
+
     if !are_valid {
         return Err(LabelsError::Series(SeriesError::Invalid(series_name(fields))));
     }
+
     let metric = || labels.iter().find(|(name, _)| *name == METRIC_NAME).map_or("", |(_, value)| *value);
     limits.check_count(count, metric).map_err(|error| LabelsError::Series(error.into()))?;
     if !labels.is_sorted_by_key(|(name, _)| *name) {
         labels.sort_by_key(|(name, _)| *name);
     }
     limits.check(labels.iter().copied()).map_err(|error| LabelsError::Series(error.into()))?;
+
     if let Some(twice) = labels.windows(2).find(|pair| pair[0].0 == pair[1].0) {
         let (labels, name) = (series_name(fields), twice[0].0.to_owned());
         return Err(LabelsError::Series(SeriesError::Duplicate { labels, name }));
     }
+
     let mut canonical = Vec::with_capacity(fields.len());
     for (name, value) in labels.iter().filter(|(_, value)| !value.is_empty()) {
         push_label(&mut canonical, name, value);

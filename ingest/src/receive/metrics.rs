@@ -29,6 +29,7 @@ impl Metrics {
         let counter = |name: &str, help: &str| metrics::counter(registry, name, help);
         let by = |name: &str, help: &str, label: &str| metrics::counters(registry, name, help, &[label]);
         let gauge = |name: &str, help: &str| metrics::gauge(registry, name, help);
+
         Ok(Self {
             samples: counter(
                 "pharos_remote_write_samples_total",

@@ -112,6 +112,7 @@ impl Receiver {
         let cache = Arc::new(SeriesCache::new(config.cache_bytes_max));
         let generation_ends = clock.monotonic() + CACHE_GENERATION;
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
+
         Arc::new(Self {
             decoder: Decoder::new(cache.clone(), SeriesHasher::new(config.seed), config.limits)
                 .with_metadata_labels(config.metadata_labels),
@@ -211,6 +212,7 @@ impl Receiver {
                 // Boxed, so that the futures of other tenants do not grow.
                 Some(ha) => Box::pin(self.decode_ha(permit, ha, request, memory, ts_max, &mut total)).await?,
             };
+
             match decoded {
                 Ok(mut decoded) => {
                     let shared = shared.get_or_insert_with(|| Arc::new(WriteRequest::new(request.has_more())));
@@ -223,6 +225,7 @@ impl Receiver {
                     return Err(error);
                 }
             }
+
             if !request.has_more() {
                 return total.retry.take().map_or(Ok((request, total)), Err);
             }
@@ -282,12 +285,15 @@ impl Receiver {
         let (is_delta, in_order_only, request) = (batch.is_delta, batch.in_order_only, batch.request.clone());
         self.metrics.count_dropped_metadata(tenant, self.metadata.put(tenant, metadata));
         self.metrics.fresh.inc_by(fresh_series as u64);
+
         let mut summary =
             WriteSummary { samples, histograms, exemplars: batch.exemplars.len(), dropped, ..WriteSummary::default() };
+
         let ahead = RejectReason::TooFarAhead.reason();
         let brought = SampleTimes { current: self.is_current(&batch), ahead: rejections.count(ahead) > 0 };
         let must_wait = self.senders.must_wait(brought, &*self.clock);
         let mut waiting = PendingAppend { sent, rejections, scratch };
+
         // The loop repeats only for samples with stale handles. They are resent by labels, which cannot be stale.
         while !(batch.known.is_empty() && batch.fresh.is_empty() && batch.exemplars.is_empty()) {
             batch.is_retried = true;
@@ -299,6 +305,7 @@ impl Receiver {
                     |(_, reason): &mut (_, _)| matches!(reason, OutOfOrder | DuplicateTimestamp | OutOfBounds);
                 outcome.duplicates += outcome.rejected.extract_if(.., is_behind).count();
             }
+
             summary.duplicates += outcome.duplicates;
             self.metrics.stale.inc_by(outcome.unknown_handles.len() as u64);
             (batch, waiting) = self.finish_append(outcome, waiting).await?;
@@ -307,6 +314,7 @@ impl Receiver {
                 waiting.scratch.identify_deltas(&mut batch, &waiting.sent);
             }
         }
+
         self.reuse_scratch(waiting.scratch);
         if must_wait {
             return Err(WriteError::Ahead { ahead: waiting.rejections.count(ahead), samples });
@@ -347,6 +355,7 @@ impl Receiver {
         let samples = summary.samples;
         summary.samples -= rejections.samples;
         summary.histograms -= rejections.histograms;
+
         self.metrics.samples.inc_by(summary.samples as u64);
         self.metrics.duplicates.inc_by(summary.duplicates as u64);
         self.metrics.dropped.inc_by((summary.dropped.floats + summary.dropped.histograms) as u64);
@@ -354,6 +363,7 @@ impl Receiver {
         for (reason, refused) in rejections.by_reason {
             permit.report_refused(reason, refused);
         }
+
         match rejections.first {
             None => Ok(summary),
             Some(first) => {

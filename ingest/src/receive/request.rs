@@ -132,10 +132,12 @@ impl<'a> RequestReader<'a> {
         self.samples.clear();
         self.start_timestamps.clear();
         self.joined_labels.clear();
+
         let mut fields = message;
         // Nearly every series consists of its labels followed by one sample.
         fields.skip_run(LABELS)?;
         let mut labels = message.position()..fields.position();
+
         let (mut exemplars, mut histograms, mut delta_id) = (0, 0, None);
         while let Some(tag) = fields.tag()? {
             match tag.field {
@@ -166,17 +168,20 @@ impl<'a> RequestReader<'a> {
                 _ => fields.skip(tag)?,
             }
         }
+
         if !self.start_timestamps.is_empty() {
             self.start_timestamps.resize(self.samples.len(), 0);
         }
         if !self.samples.is_sorted_by_key(|sample| sample.ts) {
             self.sort_samples();
         }
+
         let mut labels = fields.slice(labels.start, labels.end);
         if !self.joined_labels.is_empty() {
             self.joined_labels.extend_from_slice(labels);
             labels = &self.joined_labels;
         }
+
         Ok(Series {
             at,
             labels,
@@ -292,6 +297,7 @@ fn metadata(mut fields: Reader<'_>) -> Result<RequestMetadata<'_>> {
             _ => fields.skip(tag)?,
         }
     }
+
     Ok(metadata)
 }
 

@@ -75,6 +75,7 @@ impl Total {
             }
             Err(error) => return Err(error),
         };
+
         self.summary.samples += stored.samples;
         self.summary.histograms += stored.histograms;
         self.summary.duplicates += stored.duplicates;

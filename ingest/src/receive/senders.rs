@@ -45,6 +45,7 @@ impl Senders {
     pub(super) fn must_wait(&self, brought: SampleTimes, clock: &dyn Clock) -> bool {
         let now = clock.monotonic();
         let clock_start_ms = clock.now_ms().saturating_sub(now.as_millis() as TimestampMs);
+
         let mut seen = self.0.lock();
         if seen.clock_start_ms.abs_diff(clock_start_ms) > ADJUSTMENT_MAX_MS {
             *seen = SenderClocks { clock_start_ms, ..SenderClocks::default() };
@@ -52,10 +53,12 @@ impl Senders {
         if brought.current {
             (seen.current_at, seen.ahead_since) = (Some(now), None);
         }
+
         let speaks_for_the_clock = |at: Duration| now.saturating_sub(at) <= EVIDENCE_TTL;
         if !brought.ahead || seen.current_at.is_some_and(speaks_for_the_clock) {
             return false;
         }
+
         let waited = now.saturating_sub(*seen.ahead_since.get_or_insert(now));
         match clock.certainty() {
             Certainty::Agreed => false,

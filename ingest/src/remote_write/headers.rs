@@ -47,6 +47,7 @@ fn message_name(content_type: &str) -> Result<&str, WriteError> {
             "expected {MEDIA_TYPE} as the first (media) part, got {content_type} content-type"
         )));
     }
+
     for parameter in parts {
         let Some((name, value)) = parameter.split_once('=') else {
             return Err(WriteError::MediaType(format!(
@@ -65,6 +66,7 @@ fn message_name(content_type: &str) -> Result<&str, WriteError> {
             };
         }
     }
+
     Ok(V1)
 }
 

@@ -81,11 +81,13 @@ impl V2Options<'_> {
         let (mut parts, mut labels, mut series) = (Parts::default(), Vec::new(), Vec::new());
         let mut last_family = (Vec::new(), RawMetadata::default());
         let mut skipped_bytes = 0;
+
         while let Some(tag) = fields.tag()? {
             if tag.field != TIMESERIES {
                 fields.skip(tag)?;
                 continue;
             }
+
             tag.expect(BYTES)?;
             parts.read(fields.message(TIMESERIES)?, self.limits)?;
             if let Err((what, reason)) = parts.resolve(&symbols, &mut labels) {
@@ -93,6 +95,7 @@ impl V2Options<'_> {
                 rejections.add(INVALID_LABELS, parts.sample_count(), text, String::new);
                 continue;
             }
+
             series.clear();
             self.put_labels(&parts, &labels, &symbols, &mut series)?;
             // Prometheus sends each exemplar in a series of its own.
@@ -105,11 +108,13 @@ impl V2Options<'_> {
                 self.check_bytes(skipped_bytes)?;
                 continue;
             }
+
             self.put_samples(&parts, &symbols, &mut series, rejections)?;
             put_bytes(out, 1, &series);
             put_metadata(&parts, &labels, &symbols, &mut last_family, out);
             self.check_size(out)?;
         }
+
         Ok(())
     }
 
@@ -134,10 +139,12 @@ impl V2Options<'_> {
         let replaced = |name: &[u8]| name == TYPE_LABEL.as_bytes() || name == UNIT_LABEL.as_bytes();
         let is_known = metric_type != MetricType::Unknown || !unit.is_empty();
         let with_metadata = self.metadata_labels && is_known;
+
         for (name, value) in labels.iter().filter(|(name, _)| !(with_metadata && replaced(name))) {
             put_label(out, name, value);
             self.check_size(out)?;
         }
+
         if with_metadata {
             if metric_type != MetricType::Unknown {
                 put_label(out, TYPE_LABEL.as_bytes(), metric_type.as_str().as_bytes());
@@ -159,6 +166,7 @@ impl V2Options<'_> {
         let labels_end = out.len();
         parts.samples.iter().for_each(|sample| put_bytes(out, 2, sample));
         parts.histograms.iter().for_each(|histogram| put_bytes(out, 4, histogram));
+
         for exemplar in &parts.exemplars {
             match self.rewrite_exemplar(*exemplar, symbols)? {
                 Ok(exemplar) => put_bytes(out, 3, &exemplar),
@@ -174,6 +182,7 @@ impl V2Options<'_> {
             }
             self.check_size(out)?;
         }
+
         Ok(())
     }
 
@@ -191,10 +200,12 @@ impl V2Options<'_> {
                 scalars.extend_from_slice(fields.slice(tag.at, fields.position()));
             }
         }
+
         let mut labels = Vec::new();
         if let Err(error) = symbols.labels(&refs, &mut labels) {
             return Ok(Err(error));
         }
+
         for (name, value) in labels {
             put_label(&mut out, name, value);
             self.check_size(&out)?;
@@ -208,11 +219,13 @@ impl<'a> Parts<'a> {
     fn read(&mut self, mut fields: Reader<'a>, limits: &RequestLimits) -> Result<(), WireError> {
         let samples = EntryLimit { what: "samples", max: limits.samples_max };
         let exemplars = EntryLimit { what: "exemplars", max: limits.exemplars_max };
+
         self.labels.clear();
         self.samples.clear();
         self.histograms.clear();
         self.exemplars.clear();
         self.metadata = RawMetadata::default();
+
         while let Some(tag) = fields.tag()? {
             match tag.field {
                 1 => read_refs(&mut fields, tag, &mut self.labels)?,
@@ -232,6 +245,7 @@ impl<'a> Parts<'a> {
                 _ => fields.skip(tag)?,
             }
         }
+
         Ok(())
     }
 
@@ -365,6 +379,7 @@ fn put_metadata(
     if metadata == RawMetadata::default() {
         return;
     }
+
     let name = labels.iter().find(|(name, _)| *name == METRIC_NAME.as_bytes());
     let Some(Ok(name)) = name.map(|(_, value)| std::str::from_utf8(value)) else { return };
     let family = family_of(name, metric_type(metadata.number));
@@ -372,6 +387,7 @@ fn put_metadata(
         return;
     }
     *last_family = (family.as_bytes().to_vec(), metadata);
+
     let mut entry = Vec::new();
     put_varint(&mut entry, 1, metadata.number);
     put_bytes(&mut entry, 2, family.as_bytes());

@@ -74,14 +74,17 @@ impl Appender {
         }
         self.store(scrape, log).await.inspect_err(|_| self.abandon())?;
         self.has_changed |= self.cache.commit();
+
         let Some(log) = log else { return self.mark_disappeared_stale(at, deadline).await };
         let former = self.list.follow(ListKey::new(pool, target));
         // The list is read after the append, by which a new leader has applied all records of the previous one.
         self.ending.extend(self.list.inherit(log, target));
+
         let marked = self.mark_disappeared_stale(at, deadline).await;
         if std::mem::take(&mut self.has_changed) {
             self.list.set_series(self.unmarked_series());
         }
+
         self.list.save(log, target).await;
         if let Some(former) = former {
             former.remove(log, target).await;
@@ -111,6 +114,7 @@ impl Appender {
         let Scrape { target, pool, reading, body, report, with_extra, at, deadline } = scrape;
         let lines = reading.known.len();
         let mut refusals = DroppedSamples::of(&reading);
+
         let mut batch = SampleBatch {
             tenant: self.tenant.clone(),
             known: reading.known,
@@ -121,12 +125,14 @@ impl Appender {
             ..SampleBatch::default()
         };
         let placed = self.report.push(&mut batch, at, &report, with_extra);
+
         let outcome = self.send(batch, deadline).await?;
         self.take_handles(&reading.fresh_slots, &outcome.handles);
         refusals.add(&outcome, |position| match position {
             SamplePosition::Known(at) => at < lines,
             SamplePosition::Fresh(at) => at < reading.fresh_slots.len(),
         });
+
         let stale_lines = outcome.unknown_handles.iter().filter(|position| **position < lines);
         stale_lines.clone().for_each(|position| self.cache.forget(reading.slots[*position]));
         let report_is_stale = self.report.take_handles(placed, &outcome.handles, &outcome.unknown_handles);
@@ -135,6 +141,7 @@ impl Appender {
             report: report_is_stale.then_some((report, with_extra)),
         };
         let sent = self.send_again(again, at, deadline, &mut refusals).await;
+
         let is_new_rivals = self.rival.is_new(refusals.has_rival, target.interval);
         refusals.log(&self.metrics, pool, target, is_new_rivals);
         sent
@@ -161,6 +168,7 @@ impl Appender {
         if body.is_none() && report.is_none() {
             return Ok(());
         }
+
         let reading = body.map(|(rules, body)| rules.read_forgotten(body, &mut self.cache)).unwrap_or_default();
         let mut batch = SampleBatch {
             tenant: self.tenant.clone(),
@@ -170,6 +178,7 @@ impl Appender {
             ..SampleBatch::default()
         };
         let placed = report.map(|(values, with_extra)| self.report.push(&mut batch, at, &values, with_extra));
+
         let outcome = self.send(batch, deadline).await?;
         self.take_handles(&reading.fresh_slots, &outcome.handles);
         if let Some(placed) = placed {
@@ -245,12 +254,14 @@ impl Appender {
         if !batch.in_order_only && !batch.creates_series_only {
             batch.linger = linger_for(deadline.saturating_duration_since(Instant::now()));
         }
+
         let batch = Arc::new(batch);
         loop {
             let error = match self.sink.append(Arc::clone(&batch)).await {
                 Ok(outcome) => return Ok(outcome),
                 Err(error) => error,
             };
+
             let wait = match &error {
                 AppendError::Overloaded { retry_after, .. }
                 | AppendError::DiskFull { retry_after, .. }

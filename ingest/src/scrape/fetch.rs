@@ -68,6 +68,7 @@ impl Request {
         if response.status() != StatusCode::OK {
             return Err(ScrapeError::Status(response.status()));
         }
+
         let header =
             |name| response.headers().get(name).map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned());
         let content_type = header(CONTENT_TYPE);
@@ -108,6 +109,7 @@ async fn read_gzip(mut response: Response, body: &mut BudgetedBody) -> Result<()
         io::ErrorKind::UnexpectedEof => ScrapeError::Body("unexpected EOF".into()),
         _ => ScrapeError::Body(format!("gzip: {error}")),
     };
+
     let mut is_empty = true;
     while let Some(chunk) = response.chunk().await.map_err(|e| ScrapeError::Body(body_problem(&e)))? {
         is_empty &= chunk.is_empty();
@@ -119,6 +121,7 @@ async fn read_gzip(mut response: Response, body: &mut BudgetedBody) -> Result<()
             }
         }
     }
+
     if is_empty {
         return Err(ScrapeError::Body("EOF".into()));
     }

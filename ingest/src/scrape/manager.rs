@@ -112,6 +112,7 @@ impl State {
         let mut discovering = true;
         let mut owners = self.options.ownership.changes();
         let mut dealing = true;
+
         loop {
             let found = async {
                 sleep_until(next_sync).await;
@@ -170,9 +171,11 @@ impl State {
             if let Some(pool) = pool {
                 self.pools.insert(name, pool);
             }
+
             let took = clock.monotonic().saturating_sub(started).as_secs_f64();
             self.options.metrics.reload_length.observe([&config.scrape_interval.to_string()], took);
         }
+
         self.ending.extend(old.into_values().map(ScrapePool::end));
         self.sync();
         self.publish();
@@ -196,6 +199,7 @@ impl State {
                 }
             };
         };
+
         metrics.pool_reloads.inc();
         let error = pool.reconfigure(config.clone()).err();
         if error.is_some() {
@@ -207,16 +211,19 @@ impl State {
     fn sync(&mut self) {
         let sets = self.targets.take_latest();
         let mut changed = false;
+
         let mut used = BTreeMap::<String, usize>::new();
         for (budget, bytes) in self.pools.values().filter_map(ScrapePool::target_budget) {
             *used.entry(budget).or_default() += bytes;
         }
+
         let mut sync_pool = |name: &str, pool: &mut ScrapePool, taken: &ScrapedUrls| {
             let of_others = pool.target_budget().map(|(budget, own)| used[&budget] - own);
             let room = of_others.map_or(usize::MAX, |bytes| TARGET_BUDGET_BYTES.saturating_sub(bytes));
             changed |= pool.sync(sets.get(name).map_or(&[], Vec::as_slice), room, taken, &mut self.running);
             used.extend(pool.target_budget().zip(of_others).map(|((budget, own), others)| (budget, own + others)));
         };
+
         let (fallbacks, others): (Vec<_>, Vec<_>) = self.pools.iter_mut().partition(|(_, pool)| pool.is_fallback());
         let mut taken = ScrapedUrls::default();
         for (name, pool) in others {
@@ -229,6 +236,7 @@ impl State {
             sync_pool(name, pool, &taken);
             taken.extend(pool.covered_targets());
         }
+
         if changed {
             self.publish();
         }

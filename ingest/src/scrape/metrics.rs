@@ -67,12 +67,14 @@ impl ScrapeMetrics {
         let histogram = |name: &str, help: &str, label, buckets| {
             metrics::register(registry, HistogramVec::new(HistogramOpts::new(name, help).buckets(buckets), &[label])?)
         };
+
         let body_bytes = metrics::gauge(
             registry,
             "pharos_target_scrape_body_bytes",
             "Memory used by the scraped bodies that are being read or stored.",
         )?;
         let interval_buckets = vec![0.01, 0.1, 1.0, 10.0, 60.0, 120.0];
+
         Ok(Self {
             interval_length: summary(
                 "prometheus_target_interval_length_seconds",

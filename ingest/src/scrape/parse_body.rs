@@ -224,6 +224,7 @@ impl SampleRules<'_> {
                 Event::Comment(_) => {}
             }
         }
+
         Ok(())
     }
 
@@ -265,6 +266,7 @@ impl SampleRules<'_> {
         if self.is_beyond_limit(reading) {
             return self.count_sample(sample, cache, reading);
         }
+
         let exposed_at = sample.ts.filter(|_| self.config.honor_timestamps);
         let tracked = exposed_at.is_none() || self.config.track_timestamps_staleness;
         let point = Point { ts: exposed_at.unwrap_or(body.scraped_at), value: sample.value };
@@ -287,6 +289,7 @@ impl SampleRules<'_> {
                 }
             },
         };
+
         reading.kept += 1;
         if again && exposed_at.is_none() {
             reading.repeated += 1;
@@ -323,11 +326,13 @@ impl SampleRules<'_> {
         if line.sample.exemplars.is_empty() {
             return Ok(());
         }
+
         let series = match series {
             Series::Fresh { labels, .. } => Relabelled::Kept(labels.clone()),
             Series::Known { .. } => self.labels(line.sample)?,
         };
         let Relabelled::Kept(series) = series else { return Ok(()) };
+
         for exemplar in &line.sample.exemplars {
             match exemplar.labels() {
                 Ok(labels) => {
@@ -338,6 +343,7 @@ impl SampleRules<'_> {
                 Err(error) => return Err(error.into()),
             }
         }
+
         Ok(())
     }
 
@@ -347,6 +353,7 @@ impl SampleRules<'_> {
         let mut seen = HashSet::new();
         let mut parser = self.parser(body);
         let mut declared = Declared::begin(body.format, cache);
+
         // The first pass found no parse error and no invalid label or histogram, so errors can be ignored.
         while let Ok(Some(event)) = parser.next() {
             self.declare(&event, &mut declared, cache);
@@ -355,6 +362,7 @@ impl SampleRules<'_> {
                 Event::Histogram(histogram) => (histogram.sample, self.pack(histogram.histogram).ok()),
                 _ => continue,
             };
+
             let exposed_at = sample.ts.filter(|_| self.config.honor_timestamps);
             let tracked = exposed_at.is_none() || self.config.track_timestamps_staleness;
             if let Lookup::Fresh(slot) = cache.look_up(sample.series, tracked).lookup
@@ -366,6 +374,7 @@ impl SampleRules<'_> {
                 reading.push(Series::Fresh { labels, slot, is_new: false }, value);
             }
         }
+
         reading
     }
 }

@@ -66,6 +66,7 @@ impl ScrapePool {
         let name = Arc::from(config.job_name.as_str());
         // Create the counter up front, so that the first failure shows as an increase.
         options.metrics.sync_failed.with_label_values(&[&name]);
+
         let (loops, elsewhere, dropped) = (Vec::new(), Vec::new(), Vec::new());
         let (forced, dropped_count, groups, size) = (None, 0, None, Size::default());
         Ok(Self {
@@ -132,6 +133,7 @@ impl ScrapePool {
         let same = |known: &Vec<Arc<TargetGroup>>| {
             known.len() == groups.len() && known.iter().zip(groups).all(|(a, b)| Arc::ptr_eq(a, b) || a == b)
         };
+
         self.forget_ended_loops();
         if self.targets().any(|it| taken.contains(it)) || !self.yielded.iter().all(|it| taken.contains(it)) {
             self.groups = None;
@@ -139,6 +141,7 @@ impl ScrapePool {
         if self.groups.as_ref().is_some_and(same) && self.size.exceeded.is_none_or(|before| room <= before) {
             return false;
         }
+
         let started = self.options.context.clock.monotonic();
         let targets = self.make_targets(groups, room, taken);
         self.forced = self.target_limit(targets.len());
@@ -188,9 +191,11 @@ impl ScrapePool {
     fn make_targets(&mut self, groups: &[Arc<TargetGroup>], room: usize, taken: &ScrapedUrls) -> Vec<Arc<Target>> {
         (self.dropped, self.dropped_count, self.size) = (Vec::new(), 0, Size::default());
         self.yielded.clear();
+
         let mut targets: Vec<(u64, Target)> = Vec::new();
         let kept = usize::try_from(self.config.keep_dropped_targets).unwrap_or(usize::MAX);
         let config = Arc::clone(&self.config);
+
         for made in groups.iter().flat_map(|group| each_target(group, &config)) {
             let is_shown = kept == 0 || self.dropped.len() < kept;
             let bytes = match &made {
@@ -200,6 +205,7 @@ impl ScrapePool {
                 Ok(RelabelOutcome::Dropped(discovered)) if is_shown => discovered.as_bytes().len(),
                 _ => 0,
             };
+
             if self.size.bytes + bytes > room {
                 error!(job = &*self.name, room, "omitting targets that exceed the memory budget of their namespace");
                 self.options.metrics.sync_failed.with_label_values(&[&self.name]).inc();
@@ -207,6 +213,7 @@ impl ScrapePool {
                 break;
             }
             self.size.bytes += bytes;
+
             match made {
                 Ok(RelabelOutcome::Target(target)) if taken.contains(&target) => {
                     self.record_dropped(is_shown.then(|| target.discovered.clone()));
@@ -220,6 +227,7 @@ impl ScrapePool {
                 }
             }
         }
+
         targets.sort_by(|(a_id, a), (b_id, b)| (&a.url_text, a_id).cmp(&(&b.url_text, b_id)));
         targets.dedup_by_key(|(identity, _)| *identity);
         targets.into_iter().map(|(_, target)| Arc::new(target)).collect()
@@ -250,6 +258,7 @@ impl ScrapePool {
         let mut by_identity: HashMap<u64, LoopHandle> =
             loops.into_iter().map(|running| (running.identity, running)).collect();
         let (owned, elsewhere): (Vec<_>, Vec<_>) = targets.into_iter().partition(|target| self.scrapes(target));
+
         let mut homeless = Vec::new();
         for target in owned {
             match by_identity.remove(&target.identity()) {
@@ -262,6 +271,7 @@ impl ScrapePool {
                 self.hand_over(lost);
             }
         }
+
         let mut by_series: HashMap<_, Vec<LoopHandle>> = HashMap::new();
         for left_over in by_identity.into_values() {
             by_series.entry(left_over.spec.target.series_key()).or_default().push(left_over);
@@ -275,6 +285,7 @@ impl ScrapePool {
                 self.loops.push(LoopHandle::start(self.spec(target), &self.options, running));
             }
         }
+
         for target in &elsewhere {
             if let Some(lost) = by_series.get_mut(&target.series_key()).and_then(Vec::pop) {
                 self.hand_over(lost);
@@ -284,6 +295,7 @@ impl ScrapePool {
             left.end();
             self.loops.push(left);
         }
+
         self.elsewhere = elsewhere;
     }
 
@@ -342,12 +354,14 @@ impl ScrapePool {
         active.sort_by(|TargetStatus { target: a, .. }, TargetStatus { target: b, .. }| {
             (&a.url_text, &a.labels).cmp(&(&b.url_text, &b.labels))
         });
+
         let mut tenants: BTreeMap<_, usize> = BTreeMap::new();
         let all = active.iter().map(|status| &status.target).chain(&self.elsewhere);
         let shared = all.clone().filter(|target| !target.is_local).cloned().collect();
         for target in all {
             *tenants.entry(target.tenant.clone()).or_default() += 1;
         }
+
         let (config, dropped) = (self.config.clone(), self.dropped.as_slice().into());
         PoolStatus {
             config,

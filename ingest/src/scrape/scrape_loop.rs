@@ -134,6 +134,7 @@ impl ScrapeLoop {
         let next_tick = Instant::now();
         let (last_started, last_slot) = (None, None);
         let drops = options.drop_rules.of(&spec.target.tenant);
+
         Self {
             options,
             spec,
@@ -171,6 +172,7 @@ impl ScrapeLoop {
         let now = self.options.context.clock.now_ms();
         let offset = self.offset(now);
         let first = Instant::now() + offset;
+
         if let Some(delay) = self.make_up_delay(offset) {
             if let Some(next) = self.wait(Instant::now() + delay).await {
                 return next;
@@ -179,9 +181,11 @@ impl ScrapeLoop {
             let at = self.options.context.clock.now_ms();
             self.scrape(at).await;
         }
+
         if let Some(next) = self.wait(first).await {
             return next;
         }
+
         let mut ticker = interval_at(first, every);
         ticker.set_missed_tick_behavior(MissedTickBehavior::Skip);
         let mut aligned = now + offset.as_millis() as i64;
@@ -264,6 +268,7 @@ impl ScrapeLoop {
         if self.last_started.is_none() {
             return self.leave();
         }
+
         let every = self.spec.target.interval;
         // If the target had come back, it would have been scraped at the next tick and again at the one after it.
         let waits = [self.next_tick, self.next_tick + every, self.next_tick + every + every / 10];
@@ -274,6 +279,7 @@ impl ScrapeLoop {
             }
             stale_at.get_or_insert_with(|| self.options.context.clock.now_ms());
         }
+
         let stale_at = stale_at.unwrap_or_else(|| self.options.context.clock.now_ms());
         if let Err(error) = self.appender.mark_all_stale(stale_at, Instant::now() + every).await {
             warn!(target = self.spec.target.url_text, %error, "stale append failed");
@@ -332,6 +338,7 @@ impl ScrapeLoop {
         let deadline = self.next_tick;
         self.observe_interval(started);
         self.follow_drop_rules();
+
         let (spec, drops) = (self.spec.clone(), self.drops.clone());
         let refusal = self.options.sink.check_tenant(&spec.target.tenant).err();
         let fetched = match refusal.map(|error| ScrapeError::Tenant(error.to_string())).or_else(|| spec.forced.clone())
@@ -344,12 +351,14 @@ impl ScrapeLoop {
             Err(ScrapeError::BodySizeLimit) => -1.0,
             Err(_) => 0.0,
         };
+
         let (mut reading, read) = match fetched {
             Ok(fetched) => self.read(fetched, at).await,
             Err(error) => (ParsedBody::default(), Err(error)),
         };
         let took = clock.monotonic().saturating_sub(started);
         let counts = (reading.scraped, reading.kept, reading.added);
+
         let (error, body) = match read {
             Ok(body) => (None, Some(body)),
             Err(error) => (Some(error), None),
@@ -357,6 +366,7 @@ impl ScrapeLoop {
         if body.is_none() {
             reading = ParsedBody::default();
         }
+
         self.note(at, took, counts.0 as u64, error.as_ref());
         let values = [
             f64::from(u8::from(error.is_none())),
@@ -368,6 +378,7 @@ impl ScrapeLoop {
             spec.config.sample_limit as f64,
             bytes,
         ];
+
         let now = clock.now_ms();
         let body =
             body.as_ref().map(|(bytes, format)| (spec.rules(drops.as_deref()), body_at(bytes, *format, at, now)));
@@ -381,6 +392,7 @@ impl ScrapeLoop {
             at,
             deadline,
         };
+
         // Other nodes would take a target that only this node can discover for a removed one.
         let log = self.options.ownership.list_log().filter(|_| !spec.target.is_local);
         let mut hindrance = error.and_then(|error| Hindrance::from_scrape(&error, &spec.config));
@@ -426,6 +438,7 @@ impl ScrapeLoop {
         } else {
             self.parse_blocking(fetched.body, format, at, now).await
         };
+
         if self.live.metadata.lock().take_first_overflow() {
             warn!(target = self.spec.target.url_text, "too much metadata: some metrics get no type, help text or unit");
         }
@@ -444,12 +457,14 @@ impl ScrapeLoop {
         let empty = LineCache::new(self.options.hasher.clone());
         let mut cache = std::mem::replace(&mut self.appender.cache, empty);
         let (spec, live, drops) = (self.spec.clone(), self.live.clone(), self.drops.clone());
+
         let work = tokio::task::spawn_blocking(move || {
             let body = body_at(&bytes, format, scraped_at, now);
             let (reading, read) = spec.rules(drops.as_deref()).read(body, &mut cache, &live.metadata);
             end_metadata(&live.metadata, read.is_ok());
             (cache, reading, read.map(|()| bytes))
         });
+
         match work.await {
             Ok((cache, reading, read)) => {
                 self.appender.cache = cache;

@@ -89,6 +89,7 @@ pub fn discovered_labels(found: &LabelSet, config: &ScrapeConfig) -> LabelSet {
             labels.set(name, value);
         }
     };
+
     default(JOB_LABEL, &config.job_name);
     default(SCRAPE_INTERVAL_LABEL, &config.scrape_interval.to_string());
     default(SCRAPE_TIMEOUT_LABEL, &config.scrape_timeout.to_string());
@@ -102,6 +103,7 @@ pub fn discovered_labels(found: &LabelSet, config: &ScrapeConfig) -> LabelSet {
             default(&format!("{PARAM_LABEL_PREFIX}{name}"), first);
         }
     }
+
     labels.build()
 }
 
@@ -112,6 +114,7 @@ fn make_target(found: &LabelSet, is_local: bool, config: &ScrapeConfig) -> Resul
     if labels.is_empty() {
         return Ok(RelabelOutcome::Dropped(discovered));
     }
+
     let (url, url_text) = target_url(&kept.all, config)?;
     Ok(RelabelOutcome::Target(Box::new(Target {
         tenant: kept.tenant,
@@ -148,8 +151,10 @@ pub(super) fn keep(discovered: &LabelSet, config: &ScrapeConfig) -> Result<Optio
     if !relabel::process(&mut labels, &config.relabel_configs, config.validation()) {
         return Ok(None);
     }
+
     let address = labels.get(ADDRESS_LABEL).ok_or_else(|| Invalid::new("no address"))?.to_owned();
     check_address(&address)?;
+
     let (interval_text, interval) = time_label("interval", labels.get(SCRAPE_INTERVAL_LABEL))?;
     let (timeout_text, timeout) = time_label("timeout", labels.get(SCRAPE_TIMEOUT_LABEL))?;
     if timeout > interval {
@@ -159,10 +164,12 @@ pub(super) fn keep(discovered: &LabelSet, config: &ScrapeConfig) -> Result<Optio
             quote(&interval_text)
         )));
     }
+
     let histograms = histogram_forms(&labels, config)?;
     let socket = labels.get(UNIX_SOCKET_LABEL).map(PathBuf::from);
     let tenant = labels.get(TENANT_LABEL).map_or_else(|| Ok(TenantId::anonymous()), TenantId::new);
     let tenant = tenant.map_err(|error| Invalid::new(format!("invalid {TENANT_LABEL}: {error}")))?;
+
     labels.retain(|label| !label.name.starts_with(META_LABEL_PREFIX));
     if labels.get(INSTANCE_LABEL).is_none() {
         labels.set(INSTANCE_LABEL, &address_without_password(&address));
@@ -210,11 +217,13 @@ fn target_url(labels: &LabelSet, config: &ScrapeConfig) -> Result<(Url, String),
     if !["http", "https"].iter().any(|known| scheme.eq_ignore_ascii_case(known)) {
         return Err(Invalid::new(format!("invalid scheme: {}", quote(scheme))));
     }
+
     let address = labels.get_or_empty(ADDRESS_LABEL);
     let base = format!("{scheme}://{address}");
     let mut url = Url::parse(&base).map_err(|e| Invalid::new(format!("invalid address {}: {e}", quote(address))))?;
     // The path is not URL-encoded, so a percent sign in it is literal.
     url.set_path(&labels.get_or_empty(METRICS_PATH_LABEL).replace('%', "%25"));
+
     let mut params = config.params.clone();
     for label in labels {
         if let Some(name) = label.name.strip_prefix(PARAM_LABEL_PREFIX) {
@@ -227,6 +236,7 @@ fn target_url(labels: &LabelSet, config: &ScrapeConfig) -> Result<(Url, String),
         let pairs = params.iter().flat_map(|(name, values)| values.iter().map(move |value| (name, value)));
         url.query_pairs_mut().extend_pairs(pairs);
     }
+
     let query = url.query().map_or(String::new(), |query| format!("?{query}"));
     let path = if labels.get(METRICS_PATH_LABEL).is_none() { "" } else { url.path() };
     let text = format!("{scheme}://{}{path}{query}", address_without_password(address));

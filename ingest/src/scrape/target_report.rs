@@ -147,6 +147,7 @@ pub fn metadata_of(
         if left == 0 {
             break;
         }
+
         let mut families = families_of(status, family);
         families.truncate(left);
         left -= families.len();
@@ -160,6 +161,7 @@ pub fn metadata_of(
             });
         }
     }
+
     found
 }
 

@@ -52,12 +52,14 @@ impl Instances {
                 Err(error) => debug!(%error, "unable to describe availability zones"),
             }
         }
+
         let region = self.service.region().await?;
         let filters = wanted.filters.iter().map(|filter| json!({ "Name": filter.name, "Value": filter.values }));
         // 1000 is the maximum page size.
         let parameters = json!({ "MaxResults": 1000, "Filter": filters.collect::<Vec<_>>() });
         let pages = Pages { items: "/reservationSet/item", next: NEXT };
         let reservations = self.service.list("DescribeInstances", parameters, &pages).await?;
+
         let mut targets = Vec::new();
         for reservation in &reservations {
             for instance in items(reservation, "/instancesSet/item") {
@@ -77,17 +79,20 @@ impl Instances {
         let default_ipv6 = primary_ipv6.iter().chain(&ipv6).find(|ip| !ip.is_empty());
         let private = text(instance, "/privateIpAddress");
         let host = Some(&private).filter(|ip| !ip.is_empty()).or(default_ipv6)?.clone();
+
         let mut labels = MetaLabels::new("__meta_ec2_");
         fill_tags(&mut labels, "tag_", items(instance, "/tagSet/item"));
         fill(&mut labels, instance, FIELDS);
         if !text(instance, "/ipAddress").is_empty() {
             fill(&mut labels, instance, PUBLIC);
         }
+
         let zone = text(instance, "/placement/availabilityZone");
         labels.set_if("availability_zone_id", self.zones.as_ref().and_then(|zones| zones.get(&zone)));
         labels.set_if("default_ipv6_address", default_ipv6);
         labels.list("ipv6_addresses", ",", &ipv6);
         labels.list("primary_ipv6_addresses", ",", &primary_ipv6);
+
         if is_in_network {
             fill(&mut labels, instance, NETWORK);
             let mut subnets: Vec<String> = Vec::new();
@@ -99,6 +104,7 @@ impl Instances {
             }
             labels.set("subnet_id", surrounded(",", &subnets));
         }
+
         Some((host, labels))
     }
 }
@@ -108,6 +114,7 @@ impl Instances {
 fn ipv6_addresses(instance: &Value) -> (Vec<String>, Vec<String>) {
     /// Upper bound on the device index. AWS currently allows at most 15 devices per instance.
     const DEVICES_MAX: usize = 256;
+
     let (mut all, mut primary) = (Vec::new(), Vec::<String>::new());
     let interfaces = items(instance, "/networkInterfaceSet/item").iter();
     for interface in interfaces.filter(|interface| !text(interface, "/subnetId").is_empty()) {
@@ -116,6 +123,7 @@ fn ipv6_addresses(instance: &Value) -> (Vec<String>, Vec<String>) {
             if ip.is_empty() {
                 continue;
             }
+
             let device =
                 text(interface, "/attachment/deviceIndex").parse::<usize>().ok().filter(|device| *device < DEVICES_MAX);
             if let Some(device) = device.filter(|_| text(found, "/isPrimaryIpv6") == "true") {
@@ -125,5 +133,6 @@ fn ipv6_addresses(instance: &Value) -> (Vec<String>, Vec<String>) {
             all.push(ip);
         }
     }
+
     (all, primary)
 }

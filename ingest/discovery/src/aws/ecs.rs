@@ -81,6 +81,7 @@ impl Tasks {
         let names = self.list("ListTasks", "/taskArns", json!({ "cluster": arn })).await?;
         let parameters = |some: &[String]| json!({ "cluster": arn, "tasks": some, "include": ["TAGS"] });
         let tasks = self.ecs.describe("DescribeTasks", &names, 100, parameters, "/tasks").await?;
+
         let services = distinct(tasks.iter().filter_map(service_of));
         let machines = distinct(tasks.iter().map(|task| text(task, "/containerInstanceArn")));
         let interfaces = distinct(tasks.iter().filter_map(interface).map(|of| detail(of, "networkInterfaceId")));
@@ -107,12 +108,14 @@ impl Tasks {
                 "/networkInterfaceSet/item",
             ),
         )?;
+
         let machine_ids = by(&machines, "/containerInstanceArn", |machine| text(machine, "/ec2InstanceId"));
         let ids = distinct(machine_ids.values().cloned());
         let parameters = |some: &[String]| json!({ "InstanceId": some });
         let reserved = self.ec2.describe("DescribeInstances", &ids, 100, parameters, "/reservationSet/item").await?;
         let machines = reserved.iter().flat_map(|reservation| xml::items(reservation, "/instancesSet/item"));
         let machines = machines.filter(|machine| !text(machine, "/privateIpAddress").is_empty()).cloned();
+
         let around = ClusterContext {
             cluster,
             services: by(&services, "/serviceName", Value::clone),
@@ -154,6 +157,7 @@ fn target(task: &Value, around: &ClusterContext<'_>) -> Option<Target> {
     let mut labels = MetaLabels::new("__meta_ecs_");
     let id = around.machine_ids.get(&text(task, "/containerInstanceArn"));
     let machine = id.and_then(|id| around.machines.get(id)).unwrap_or(&Value::Null);
+
     let (mode, ip, subnet, public) = if let Some(own) = interface(task) {
         let known = around.interfaces.get(&detail(own, "networkInterfaceId")).unwrap_or(&Value::Null);
         let [ip, subnet] = ["privateIPv4Address", "subnetId"].map(|name| detail(own, name));
@@ -165,6 +169,7 @@ fn target(task: &Value, around: &ClusterContext<'_>) -> Option<Target> {
     if ip.is_empty() {
         return None;
     }
+
     fill_tags(&mut labels, "tag_cluster_", items(around.cluster, "/tags"));
     fill_tags(&mut labels, "tag_task_", items(task, "/tags"));
     fill_tags(&mut labels, "tag_ec2_", xml::items(machine, "/tagSet/item"));
@@ -175,11 +180,13 @@ fn target(task: &Value, around: &ClusterContext<'_>) -> Option<Target> {
         fill_tags(&mut labels, "tag_service_", items(service, "/tags"));
         fill(&mut labels, service, SERVICE);
     }
+
     labels.set_if("ec2_instance_id", id);
     labels.set("network_mode", mode);
     labels.set("region", around.region);
     labels.set("subnet_id", subnet);
     labels.set("ip_address", &ip);
     labels.set("public_ip", public);
+
     Some((address(&ip, around.port), labels.build()))
 }

@@ -96,6 +96,7 @@ pub(super) async fn targets(service: &Service, wanted: &AwsTargets) -> Result<Ve
             named(wanted, "replicationgroup"),
         ),
     )?;
+
     let found = serverless.iter().map(|cache| (cache, true)).chain(clusters.iter().map(|cluster| (cluster, false)));
     let found = found.map(async |(cache, is_serverless)| {
         let arn = text(cache, "/ARN");
@@ -168,6 +169,7 @@ fn nodes(cluster: &Value, tags: &[Value]) -> Vec<Target> {
         let removed = removed.collect::<Vec<_>>().join(",");
         labels.set("cache_cluster_pending_modified_values_cache_node_ids_to_remove", removed);
     }
+
     let lists = [
         ("log_delivery_configuration", "/LogDeliveryConfigurations/LogDeliveryConfiguration", LOG),
         ("security_group_membership", "/SecurityGroups/member", &[("id", "/SecurityGroupId"), ("status", "/Status")]),
@@ -179,6 +181,7 @@ fn nodes(cluster: &Value, tags: &[Value]) -> Vec<Target> {
             }
         }
     }
+
     let nodes = items(cluster, "/CacheNodes/CacheNode").iter().filter_map(|node| {
         let mut labels = labels.clone();
         NODE.fill(&mut labels, node);

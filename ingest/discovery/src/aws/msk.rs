@@ -45,6 +45,7 @@ pub(super) async fn targets(service: &Service, wanted: &AwsTargets) -> Result<Ve
         clusters.retain(|cluster| text(cluster, "/clusterType") == "PROVISIONED");
         clusters
     };
+
     let found = clusters.iter().map(async |cluster| {
         let pages = Pages { items: "/nodeInfoList", next: NEXT };
         let path = format!("/v1/clusters/{}/nodes", escaped(&text(cluster, "/clusterArn")));
@@ -65,6 +66,7 @@ fn targets_of(cluster: &Value, node: &Value, port: i64) -> Vec<Target> {
     labels.pairs("cluster_tag_", pairs(cluster, "/tags"));
     fill(&mut labels, cluster, CLUSTER);
     fill(&mut labels, node, NODE);
+
     let is_broker = node.get("brokerNodeInfo").is_some_and(Value::is_object);
     let (kind, index, endpoints) = if is_broker {
         labels.set_if("broker_id", node.pointer("/brokerNodeInfo/brokerId").and_then(Value::as_f64));
@@ -75,6 +77,7 @@ fn targets_of(cluster: &Value, node: &Value, port: i64) -> Vec<Target> {
         ("CONTROLLER", "controller_endpoint_index", "/controllerNodeInfo/endpoints")
     };
     labels.set("node_type", kind);
+
     let endpoints = texts(node, endpoints).into_iter().enumerate().map(|(number, endpoint)| {
         labels.set(index, number);
         (address(&endpoint, port), labels.build())

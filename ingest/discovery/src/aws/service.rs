@@ -84,6 +84,7 @@ impl Service {
         } else {
             Url::parse(&self.endpoint).map_err(|_| CloudError::Url(self.endpoint.clone()))?
         };
+
         let mut headers = HeaderMap::new();
         let (method, kind, body) = match self.protocol {
             Protocol::Query(version) => {
@@ -103,12 +104,14 @@ impl Service {
         };
         headers.insert(CONTENT_TYPE, HeaderValue::from_static(kind));
         let body = Bytes::from(body);
+
         let _permit = self.permits.acquire().await;
         self.signer.sign(&method, &url, &mut headers, &body).await?;
         let response = self.client.send(method, &url, &headers, body).await;
         if let Err(ApiError::Rejected { status: StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN, .. }) = &response {
             self.signer.chain().forget_keys().await;
         }
+
         let response = response?;
         if !matches!(self.protocol, Protocol::Query(_)) {
             return Ok(response.json()?);

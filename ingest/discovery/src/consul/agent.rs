@@ -61,17 +61,20 @@ impl Agent {
         };
         let watch_clients =
             socket.is_none().then(|| Arc::new(WatchClients::new(config.http.clone(), options.context.clone())));
+
         let mut headers = HeaderMap::new();
         if !config.token.is_empty() {
             let mut token = HeaderValue::try_from(config.token.expose()).map_err(|_| ClientError::Credentials)?;
             token.set_sensitive(true);
             headers.insert(TOKEN, token);
         }
+
         let named = [("dc", &config.datacenter), ("ns", &config.namespace), ("partition", &config.partition)];
         let named = named.into_iter().filter(|(_, value)| !value.is_empty());
         let mut parameters: Vec<_> = named.map(|(name, value)| (name, value.clone())).collect();
         parameters.extend(config.allow_stale.then(|| ("stale", String::new())));
         parameters.extend(config.node_meta.iter().map(|(key, value)| ("node-meta", format!("{key}:{value}"))));
+
         let (refresh_interval, metrics) = (config.refresh_interval.as_std(), options.metrics.consul.clone());
         Ok(Self {
             client,
@@ -178,17 +181,20 @@ impl<'a> Watch<'a> {
             let (index, wait) = (self.index.to_string(), format!("{}ms", WAIT.as_millis()));
             url.query_pairs_mut().append_pair("index", &index).append_pair("wait", &wait);
         }
+
         let started = tokio::time::Instant::now();
         let response = match is_blocking {
             true => self.agent.get_blocking(&url).await,
             false => self.agent.client.get(&url, &self.agent.headers).await,
         };
         self.agent.metrics.duration.observe(["catalog", self.call], started.elapsed().as_secs_f64());
+
         let response = response?;
         let index = response.headers.get(INDEX).and_then(|value| value.to_str().ok()?.parse().ok()).unwrap_or(0);
         if index == self.index && index > 0 {
             return Ok(None);
         }
+
         let found = response.json()?;
         // The index goes backwards when the server is restored from a snapshot. Earlier indexes are then meaningless.
         self.index = if index < self.index { 0 } else { index };

@@ -50,6 +50,7 @@ pub(super) fn group(
     let mut targets = Vec::new();
     for container in containers {
         let Some(name) = container.names.first() else { continue };
+
         let mut common = MetaLabels::new("__meta_docker_");
         common.pairs("container_label_", &container.labels);
         common.set("container_id", &container.id);
@@ -57,6 +58,7 @@ pub(super) fn group(
         common.set("container_network_mode", &container.host_config.network_mode);
         common.set("container_image", &container.image);
         common.set("container_image_id", &container.image_id);
+
         let endpoints = endpoints(container, &by_id).into_iter();
         // Networks are sorted by name, which defines the first one.
         for endpoint in endpoints.take(if config.match_first_network { 1 } else { usize::MAX }) {
@@ -66,6 +68,7 @@ pub(super) fn group(
             }
             let ip = if endpoint.ip.is_empty() { &endpoint.ipv6 } else { &endpoint.ip };
             of_network.set("network_ip", ip);
+
             let mut has_port = false;
             for port in container.ports.iter().filter(|port| port.protocol == "tcp") {
                 let mut labels = of_network.clone();
@@ -77,6 +80,7 @@ pub(super) fn group(
                 targets.push((address(ip, port.private_port), labels.build()));
                 has_port = true;
             }
+
             if !has_port {
                 // Docker does not know the ports of containers that use host networking.
                 let is_host = container.host_config.network_mode == "host";
@@ -85,6 +89,7 @@ pub(super) fn group(
             }
         }
     }
+
     group_of("Docker", targets)
 }
 

@@ -147,11 +147,13 @@ pub(super) fn services(services: &[Service], networks: &BTreeMap<String, Network
         common.set("service_task_container_hostname", &container.hostname);
         common.set("service_task_container_image", &container.image);
         common.set("service_updating_status", &service.update_status.state);
+
         for ip in &service.endpoint.virtual_ips {
             let mut labels = common.clone();
             if let Some(network) = networks.get(&ip.network_id) {
                 network.add_to(&mut labels);
             }
+
             let published = tcp(&service.endpoint.ports).map(|port| {
                 let mut labels = labels.clone();
                 labels.set("service_endpoint_port_name", &port.name);
@@ -165,6 +167,7 @@ pub(super) fn services(services: &[Service], networks: &BTreeMap<String, Network
             targets.extend(published);
         }
     }
+
     group(SOURCE, targets)
 }
 
@@ -179,9 +182,11 @@ pub(super) fn tasks(
 ) -> TargetGroup {
     let services: BTreeMap<&str, &Service> = services.iter().map(|service| (&*service.id, service)).collect();
     let nodes: BTreeMap<&str, &Node> = nodes.iter().map(|node| (&*node.id, node)).collect();
+
     let mut targets = Vec::new();
     for task in tasks {
         let (service, node) = (services.get(&*task.service_id), nodes.get(&*task.node_id));
+
         let mut common = MetaLabels::new(PREFIX);
         common.pairs("container_label_", &task.spec.container_spec.labels);
         common.set("task_id", &task.id);
@@ -191,6 +196,7 @@ pub(super) fn tasks(
         common.set("task_container_id", &task.status.container_status.container_id);
         service.inspect(|service| service.add_to(&mut common));
         node.inspect(|node| node.add_to(&mut common));
+
         let with_port = |labels: &MetaLabels, host: &str, port: &Port| {
             let mut labels = labels.clone();
             labels.set("task_port_publish_mode", &port.publish_mode);
@@ -198,6 +204,7 @@ pub(super) fn tasks(
         };
         let host = node.map_or("", |node| &node.status.addr);
         targets.extend(tcp(&task.status.port_status.ports).map(|port| with_port(&common, host, port)));
+
         let ports = service.map_or(&[][..], |service| &service.endpoint.ports);
         for attachment in &task.networks_attachments {
             let mut labels = common.clone();
@@ -212,6 +219,7 @@ pub(super) fn tasks(
             }
         }
     }
+
     group(SOURCE, targets)
 }
 

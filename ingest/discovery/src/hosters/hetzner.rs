@@ -59,6 +59,7 @@ fn of_cloud(server: &Value, networks: &BTreeMap<String, String>, port: i64) -> T
     let mut labels = MetaLabels::new("__meta_hetzner_");
     fill(&mut labels, server, CLOUD);
     labels.set("role", "hcloud");
+
     // Older responses nest the location in the datacenter. The datacenter labels keep their names either way.
     for path in ["/datacenter/location", "/location"].into_iter().filter(|path| server.pointer(path).is_some()) {
         for name in ["hcloud_location", "hcloud_datacenter_location"] {
@@ -66,16 +67,19 @@ fn of_cloud(server: &Value, networks: &BTreeMap<String, String>, port: i64) -> T
             labels.set(&format!("{name}_network_zone"), text(server, &format!("{path}/network_zone")));
         }
     }
+
     let memory = server.pointer("/server_type/memory").and_then(Value::as_f64);
     labels.set_if("hcloud_memory_size_gb", memory.map(|memory| memory as i64));
     let private: Vec<_> =
         items(server, "/private_net").iter().map(|of| (text(of, "/network"), text(of, "/ip"))).collect();
     let named = private.iter().filter_map(|(network, ip)| Some((networks.get(network)?, ip)));
     labels.pairs("hcloud_private_ipv4_", named);
+
     for (key, value) in server.pointer("/labels").and_then(Value::as_object).into_iter().flatten() {
         labels.set(&format!("hcloud_labelpresent_{}", sanitized(key)), true);
         labels.set(&format!("hcloud_label_{}", sanitized(key)), text(value, ""));
     }
+
     // Prometheus uses `<nil>` as the address of a server without a public IP. The first private IP is used here
     // instead.
     let public = text(server, "/public_net/ipv4/ip");

@@ -69,12 +69,14 @@ fn target(config: &LinodeSdConfig, instance: &Value, ips: &[Value], ranges: &[Va
             _ => extra.push(text(ip, "/address")),
         }
     }
+
     let ipv6 = text(instance, "/ipv6");
     let ipv6 = ipv6.split('/').next().unwrap_or_default();
     let is_own = |of: &&Value, field: &str| !ipv6.is_empty() && text(of, field) == ipv6;
     let public_ipv6 = ips.iter().rfind(|ip| is_own(ip, "/address")).map(Named::of).unwrap_or_default();
     let ranges = ranges.iter().filter(|range| is_own(range, "/route_target"));
     let ranges: Vec<_> = ranges.map(|of| format!("{}/{}", text(of, "/range"), text(of, "/prefix"))).collect();
+
     let mut labels = MetaLabels::new("__meta_linode_");
     fill(&mut labels, instance, FIELDS);
     let addresses = [("private_ipv4", &private), ("public_ipv4", &public), ("public_ipv6", &public_ipv6)];
@@ -82,15 +84,18 @@ fn target(config: &LinodeSdConfig, instance: &Value, ips: &[Value], ranges: &[Va
         labels.set(name, &address.ip);
         labels.set(&format!("{name}_rdns"), &address.name);
     }
+
     for name in ["disk", "memory", "transfer"] {
         // The API reports these sizes in MB.
         let size = instance.pointer(&format!("/specs/{name}")).and_then(Value::as_u64).unwrap_or(0);
         labels.set(&format!("specs_{name}_bytes"), size << 20);
     }
+
     let has_backups = text(instance, "/backups/enabled") == "true";
     labels.set("backups", if has_backups { "enabled" } else { "disabled" });
     labels.list("tags", &config.tag_separator, &texts(instance, "/tags"));
     labels.list("extra_ips", &config.tag_separator, &extra);
     labels.list("ipv6_ranges", &config.tag_separator, &ranges);
+
     Some((address(&public.ip, config.port), labels.build()))
 }

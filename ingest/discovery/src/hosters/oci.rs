@@ -147,12 +147,14 @@ fn target(config: &OciSdConfig, instance: &Value, interface: &Value) -> Option<T
             labels.set(&name, text(&value, ""));
         }
     }
+
     fill(&mut labels, instance, INSTANCE);
     fill(&mut labels, interface, INTERFACE);
     labels.set("tenancy_id", &config.tenancy);
     let mut ipv6 = texts(interface, "/ipv6Addresses");
     ipv6.sort_unstable();
     labels.list("ipv6_addresses", ",", &ipv6);
+
     let hosts = ["/privateIp", "/publicIp"].map(|pointer| text(interface, pointer));
     let host = hosts.iter().chain(&ipv6).find(|host| !host.is_empty())?;
     Some((address(host, config.port), labels.build()))

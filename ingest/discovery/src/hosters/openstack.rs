@@ -60,6 +60,7 @@ fn identity(config: &OpenStackSdConfig, api: &Api) -> OpenStackSdConfig {
     if !config.identity_endpoint.is_empty() {
         return config.clone();
     }
+
     let variable = |names: &[&str]| {
         let values = names.iter().map(|name| api.clouds.variable(name));
         values.into_iter().find(|value| !value.is_empty()).unwrap_or_default().to_owned()
@@ -91,6 +92,7 @@ fn credentials(account: &OpenStackSdConfig) -> Value {
         "" => json!({ "name": account.username, "domain": domain }),
         id => json!({ "id": id }),
     };
+
     if account.password.is_empty() {
         let secret = account.application_credential_secret.expose();
         let credential = match &*account.application_credential_id {
@@ -102,6 +104,7 @@ fn credentials(account: &OpenStackSdConfig) -> Value {
             "methods": ["application_credential"], "application_credential": credential,
         } } });
     }
+
     user["password"] = account.password.expose().into();
     let mut auth = json!({ "identity": { "methods": ["password"], "password": { "user": user } } });
     let has_domain = !account.domain_id.is_empty() || !account.domain_name.is_empty();
@@ -112,6 +115,7 @@ fn credentials(account: &OpenStackSdConfig) -> Value {
     } else if has_domain {
         auth["scope"] = json!({ "domain": domain });
     }
+
     json!({ "auth": auth })
 }
 
@@ -174,9 +178,11 @@ impl<'a> Session<'a> {
                 floating.insert((device.clone(), fixed), text(&ip, "/floating_ip_address"));
             }
         }
+
         let all = if self.config.all_tenants { "?all_tenants=true" } else { "" };
         let servers = self.list(&format!("{}/servers/detail{all}", self.endpoint("compute")?), "/servers").await?;
         let public: BTreeSet<_> = floating.values().cloned().collect();
+
         let mut targets = Vec::new();
         for server in &servers {
             let mut labels = MetaLabels::new(PREFIX);
@@ -185,6 +191,7 @@ impl<'a> Session<'a> {
             // Older responses contain only the flavor's ID.
             let flavor = ["/flavor/original_name", "/flavor/id"].map(|pointer| text(server, pointer));
             labels.set_if("instance_flavor", flavor.iter().find(|flavor| !flavor.is_empty()));
+
             for (pool, ips) in server.get("addresses").and_then(Value::as_object).into_iter().flatten() {
                 let own = items(ips, "").iter().map(|ip| text(ip, "/addr"));
                 for ip in own.filter(|ip| !ip.is_empty() && !public.contains(ip)) {
@@ -196,6 +203,7 @@ impl<'a> Session<'a> {
                 }
             }
         }
+
         Ok(targets)
     }
 
@@ -213,6 +221,7 @@ impl<'a> Session<'a> {
         let balancers = self.list_v2("load-balancer", "lbaas/loadbalancers", "/loadbalancers").await?;
         let listeners = self.list_v2("load-balancer", "lbaas/listeners", "/listeners").await?;
         let floating = self.list_v2("network", "floatingips", "/floatingips").await?;
+
         let target = |balancer: &Value| {
             let is_own = |listener: &&Value| {
                 let balancers = items(listener, "/loadbalancers").iter();
@@ -220,6 +229,7 @@ impl<'a> Session<'a> {
                     && balancers.into_iter().any(|of| text(of, "/id") == text(balancer, "/id"))
             };
             let listener = listeners.iter().find(is_own)?;
+
             let mut labels = MetaLabels::new(PREFIX);
             fill(&mut labels, balancer, LOAD_BALANCER);
             labels.set("loadbalancer_tags", texts(balancer, "/tags").join(","));
@@ -228,6 +238,7 @@ impl<'a> Session<'a> {
             labels.set_if("loadbalancer_floating_ip", public.map(|ip| text(ip, "/floating_ip_address")));
             Some((address(&text(balancer, "/vip_address"), text(listener, "/protocol_port")), labels.build()))
         };
+
         Ok(balancers.iter().filter_map(target).collect())
     }
 }

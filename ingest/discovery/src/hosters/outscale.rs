@@ -26,12 +26,14 @@ impl Inventory for OutscaleSdConfig {
         let secret = api.secret(&self.secret_key, &self.secret_key_file)?;
         let keys = Keys { id: self.access_key.clone(), secret, ..Keys::default() };
         let url = api.clouds.url(&format!("{}/ReadVms", self.endpoint.trim_end_matches('/')))?;
+
         let (mut wanted, mut targets) = (json!({}), Vec::new());
         for _ in 0..PAGES_MAX {
             let body = Bytes::from(wanted.to_string());
             let mut headers = HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static("application/json"))]);
             let scope = Scope { region: &self.region, service: "oapi", at: api.context.clock.now_ms() };
             sign(&Method::POST, &url, &body, &mut headers, &keys, scope).map_err(CloudError::from)?;
+
             let page: Value = api.client.send(Method::POST, &url, &headers, body).await?.json()?;
             targets.extend(items(&page, "/Vms").iter().filter_map(|machine| target(self, machine)));
             let next = text(&page, "/NextPageToken");
@@ -40,6 +42,7 @@ impl Inventory for OutscaleSdConfig {
             }
             wanted = json!({ "NextPageToken": next });
         }
+
         Err(too_many_pages(url.as_str()))
     }
 }

@@ -118,6 +118,7 @@ fn target(machine: &Value, ips: &Value, is_virtual: bool) -> Option<Target> {
     let ips = texts(ips, "").into_iter().filter_map(|ip| ip.trim_end_matches("/32").parse::<IpAddr>().ok());
     let ips: Vec<IpAddr> = ips.filter(|ip| !ip.is_unspecified()).collect();
     let [ipv4, ipv6] = [IpAddr::is_ipv4, IpAddr::is_ipv6].map(|is| ips.iter().rfind(|ip| is(ip)));
+
     let mut labels = if is_virtual {
         let mut labels = MetaLabels::new("__meta_ovhcloud_vps_");
         fill(&mut labels, machine, VPS);
@@ -131,5 +132,6 @@ fn target(machine: &Value, ips: &Value, is_virtual: bool) -> Option<Target> {
     labels.set_plain("instance", text(machine, "/name"));
     labels.set_if("ipv4", ipv4);
     labels.set_if("ipv6", ipv6);
+
     Some((ipv4.or(ipv6)?.to_string(), labels.build()))
 }

@@ -122,6 +122,7 @@ fn instance(server: &Value, private: &BTreeMap<String, String>, port: i64) -> Op
     fill(&mut labels, server, INSTANCE);
     labels.set("instance_region", region(&text(server, "/zone")));
     labels.list("instance_tags", ",", &texts(server, "/tags"));
+
     for (family, name) in [("inet", "instance_public_ipv4_addresses"), ("inet6", "instance_public_ipv6_addresses")] {
         let ips = items(server, "/public_ips").iter().filter(|ip| text(ip, "/family") == family);
         labels.list(name, ",", &ips.map(|ip| text(ip, "/address")).collect::<Vec<_>>());
@@ -130,12 +131,14 @@ fn instance(server: &Value, private: &BTreeMap<String, String>, port: i64) -> Op
         labels.set("instance_public_ipv4", text(server, "/public_ip/address"));
     }
     labels.set("instance_private_ipv4", text(server, "/private_ip"));
+
     let mut host = host(server);
     if host.is_empty() {
         let interfaces = items(server, "/private_nics").iter();
         host = interfaces.filter_map(|interface| private.get(&text(interface, "/id"))).next()?.clone();
         labels.set("instance_private_ipv4", &host);
     }
+
     Some((address(&host, port), labels.build()))
 }
 

@@ -44,6 +44,7 @@ async fn log_in(config: &StackitSdConfig, api: &Api) -> Result<HeaderMap, Refres
     if account.is_empty() {
         return Ok(HeaderMap::new());
     }
+
     let failed = |problem: &str| CloudError::Credentials(format!("STACKIT service account key: {problem}"));
     // Discard the parser's error message, because it could contain the key.
     let account: Value = serde_json::from_str(account.expose()).map_err(|_| failed("not a JSON file"))?;
@@ -54,13 +55,16 @@ async fn log_in(config: &StackitSdConfig, api: &Api) -> Result<HeaderMap, Refres
     if key.is_empty() {
         return Err(failed("it has no private key, and private_key is not set").into());
     }
+
     let field = |name: &str| text(&account, &format!("/credentials/{name}"));
     let claims = json!({ "iss": field("iss"), "sub": field("sub"), "aud": field("aud") });
     let signed = signed_statement(claims, "RS512", &field("kid"), &key, &api.context).map_err(CloudError::from)?;
+
     let body = Bytes::from(form(&[("grant_type", JWT_BEARER), ("assertion", &signed)])[1..].to_owned());
     let form = HeaderValue::from_static("application/x-www-form-urlencoded");
     let headers = HeaderMap::from_iter([(CONTENT_TYPE, form)]);
     let response: Value = api.client.send(Method::POST, &api.clouds.url(TOKENS)?, &headers, body).await?.json()?;
+
     let header = secret_header(&format!("Bearer {}", text(&response, "/access_token")))?;
     Ok(HeaderMap::from_iter([(AUTHORIZATION, header)]))
 }
@@ -76,6 +80,7 @@ fn target(config: &StackitSdConfig, server: &Value) -> Option<Target> {
     }
     fill(&mut labels, server, FIELDS);
     labels.set("project", &config.project);
+
     let of_interfaces = |pointer: &str| {
         let found = items(server, "/nics").iter().map(|of| (text(of, "/networkName"), text(of, pointer)));
         found.filter(|(_, ip)| !ip.is_empty()).collect::<Vec<_>>()
@@ -83,6 +88,7 @@ fn target(config: &StackitSdConfig, server: &Value) -> Option<Target> {
     let (public, private) = (of_interfaces("/publicIp"), of_interfaces("/ipv4"));
     labels.pairs("private_ipv4_", private.iter().map(|(network, ip)| (network, ip)));
     labels.set_if("public_ipv4", public.first().map(|(_, ip)| ip));
+
     let (_, host) = public.first().or(private.first())?;
     Some((address(host, config.port), labels.build()))
 }

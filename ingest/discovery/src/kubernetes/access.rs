@@ -94,6 +94,7 @@ impl Access {
         if host.is_empty() || port.is_empty() {
             return Err(AccessError::NotInPod);
         }
+
         let server =
             if host.contains(':') { format!("https://[{host}]:{port}") } else { format!("https://{host}:{port}") };
         let http = HttpClientConfig {
@@ -107,6 +108,7 @@ impl Access {
             proxy: ProxyConfig { proxy_from_environment: true, ..ProxyConfig::default() },
             ..HttpClientConfig::default()
         };
+
         let own_namespace = wants_namespace.then(|| {
             let path = account.file("namespace");
             let read = read_text(fs, Path::new(&path)).and_then(|text| match text.trim() {
@@ -115,6 +117,7 @@ impl Access {
             });
             read.map_err(|source| AccessError::Namespace { path, source })
         });
+
         let server = server_url(&server, &http)?;
         Ok(Self { server, http, exec: None, own_namespace: own_namespace.transpose()? })
     }

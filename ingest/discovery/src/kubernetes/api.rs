@@ -126,6 +126,7 @@ impl Api {
                 }
                 page => page?,
             };
+
             objects.extend(page.objects);
             next = page.metadata.next;
             if next.is_empty() {
@@ -209,9 +210,11 @@ impl Api {
         if let Some(exec) = &self.exec {
             headers.insert(AUTHORIZATION, exec.header().await.map_err(ApiError::Credentials)?);
         }
+
         let reply = client.send(method, url, &headers, content).await;
         let status = reply.as_ref().map_or("<error>".to_owned(), |response| response.status().as_u16().to_string());
         self.metrics.requests.with_label_values(&[&status]).inc();
+
         let mut response = reply?;
         let status = response.status();
         if matches!(status, StatusCode::OK | StatusCode::CREATED) {
@@ -220,6 +223,7 @@ impl Api {
         if let (Some(exec), StatusCode::UNAUTHORIZED) = (&self.exec, status) {
             exec.forget().await;
         }
+
         let retry_after = response.headers().get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());
         let retry_after = retry_after.map(|seconds| Duration::from_secs(seconds).min(RETRY_AFTER_MAX));
         let body = body(&mut response, ERROR_BYTES_MAX).await.unwrap_or_default();
@@ -295,6 +299,7 @@ impl Stream {
                 }
                 return self.event(&line).map(Some);
             }
+
             self.searched = self.read.len();
             let chunk = tokio::time::timeout_at(self.ends, self.response.chunk()).await;
             let chunk =
@@ -314,6 +319,7 @@ impl Stream {
         let broken = |error: serde_json::Error| ApiError::Broken(error.to_string());
         // Parse the event type first, because a `Status` would also parse as an object of any kind.
         let Head { event } = serde_json::from_slice(line).map_err(broken)?;
+
         match event.as_str() {
             "ERROR" => {
                 let Body::<Status> { object: mut status } = serde_json::from_slice(line).map_err(broken)?;

@@ -59,6 +59,7 @@ impl<T: Parsed> Follower<T> {
         // A mirror's reader may already know of changes that the server's cache lacks.
         let is_mirror = matches!(self.watch.kind, Kind::Mirrored { .. });
         let mut freshness = if is_mirror { Freshness::Latest } else { Freshness::Any };
+
         loop {
             let began = Instant::now();
             rounds += 1;
@@ -68,6 +69,7 @@ impl<T: Parsed> Follower<T> {
             if began.elapsed() >= self.pace.recovered {
                 failures = 0;
             }
+
             let error = match ending {
                 // Avoid a busy loop if the server closes watches as soon as they start.
                 Ok(()) => {
@@ -77,17 +79,20 @@ impl<T: Parsed> Follower<T> {
                 Err(WatchError::Closed) => return,
                 Err(WatchError::Failed(error)) => error,
             };
+
             failures += 1;
             if !is_mirror {
                 self.api.metrics.failures.inc();
                 self.log_error(&error);
             }
+
             let status = if let ApiError::Rejected { status, .. } = error { Some(status) } else { None };
             let is_expired = matches!(error, ApiError::Expired(_));
             if is_expired || is_mirror && status == Some(StatusCode::NOT_FOUND) {
                 // A cache may be older than what has been seen, and would bring deleted objects back.
                 (version, freshness) = (None, Freshness::Latest);
             }
+
             let is_forbidden = status == Some(StatusCode::FORBIDDEN);
             let event = match self.watch.is_optional {
                 true => Some(Event::Unreadable),
@@ -99,6 +104,7 @@ impl<T: Parsed> Follower<T> {
             {
                 return;
             }
+
             let requested = match error {
                 ApiError::Rejected { retry_after, .. } => retry_after.unwrap_or_default(),
                 _ => Duration::ZERO,
@@ -122,6 +128,7 @@ impl<T: Parsed> Follower<T> {
                 version.insert(listed)
             }
         };
+
         let mut stream = self.api.watch(&self.watch, from, lasts).await?;
         self.send(Event::Watching).await?;
         while let Some(watch_event) = stream.next().await? {

@@ -61,6 +61,7 @@ impl KubernetesClient {
             is_optional: false,
         };
         let path = format!("{}/{}", watch.kind.path(namespace), name.unwrap_or_default());
+
         let ((events, mut received), (publish, state)) =
             (mpsc::channel(EVENTS_QUEUED_MAX), watch::channel(Arc::<Mirrored>::default()));
         let mut tasks = JoinSet::new();
@@ -72,6 +73,7 @@ impl KubernetesClient {
                 publish.send_modify(|state| apply(state, event, &path));
             }
         });
+
         Mirror { state, _tasks: tasks }
     }
 
@@ -100,6 +102,7 @@ fn apply(state: &mut Arc<Mirrored>, event: Event<Value>, path: &str) {
         let text = |field: &str| object["metadata"][field].as_str().unwrap_or_default().to_owned();
         (text("namespace"), text("name"))
     };
+
     match event {
         Event::Listed(objects) => {
             let objects = objects.into_iter().map(|object| (key(&object), Arc::new(object))).collect();

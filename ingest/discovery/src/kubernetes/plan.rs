@@ -30,6 +30,7 @@ pub(super) fn watches(config: &KubernetesSdConfig, role: KubernetesRole, own: Op
             is_optional: false,
         }
     };
+
     let attach = &config.attach_metadata;
     let has_pods = matches!(role, KubernetesRole::Pod | KubernetesRole::Endpoints | KubernetesRole::EndpointSlice);
     let mut kinds = vec![Kind::of(role)];
@@ -42,6 +43,7 @@ pub(super) fn watches(config: &KubernetesSdConfig, role: KubernetesRole, own: Op
     if has_pods && (attach.job || attach.cronjob) {
         kinds.push(Kind::Job);
     }
+
     let mut watches = Vec::new();
     if role == KubernetesRole::Node {
         return vec![watch(Kind::Node, None)];
@@ -53,12 +55,14 @@ pub(super) fn watches(config: &KubernetesSdConfig, role: KubernetesRole, own: Op
             ..watch(*kind, namespace.as_ref())
         }));
     }
+
     if has_pods && attach.node {
         watches.push(watch(Kind::Node, None));
     }
     if attach.namespace {
         watches.push(watch(Kind::Namespace, None));
     }
+
     watches
 }
 

@@ -191,6 +191,7 @@ impl Store {
                 }
             }
         }
+
         let old = old.map(|old| old.group);
         let Some((group, mut from)) = made else { return old.is_some_and(|old| !old.targets.is_empty()) };
         from.sort_unstable();
@@ -199,6 +200,7 @@ impl Store {
         for read in &from {
             self.readers.entry(read.clone()).or_default().insert(id.clone());
         }
+
         let is_same = match &old {
             Some(old) => **old == group,
             None => group.targets.is_empty(),

@@ -67,6 +67,7 @@ impl Session {
         let connected = timeout(session_timeout, TcpStream::connect(server)).await;
         let stream = connected.map_err(|_| SessionError::Silent(session_timeout))??;
         stream.set_nodelay(true)?;
+
         let mut session = Self {
             stream,
             received: BytesMut::new(),
@@ -75,6 +76,7 @@ impl Session {
             next_xid: 1,
             changed: VecDeque::new(),
         };
+
         let mut request = BytesMut::new();
         request.put_i32(0);
         request.put_i64(0);
@@ -83,6 +85,7 @@ impl Session {
         request.put_i64(0);
         put_bytes(&mut request, &[0; 16]);
         session.send(&request).await?;
+
         let mut response = session.receive(session_timeout).await?;
         let _version = take_i32(&mut response)?;
         let granted_ms = take_i32(&mut response)?;
@@ -105,6 +108,7 @@ impl Session {
             let first = self.next_xid;
             // Negative xids are reserved, so wrap around before they overflow.
             self.next_xid = first.checked_add(paths.len() as i32).filter(|xid| *xid < i32::MAX >> 1).unwrap_or(1);
+
             let mut requests = BytesMut::new();
             for (xid, path) in (first..).zip(paths) {
                 let mut request = BytesMut::new();
@@ -118,12 +122,14 @@ impl Session {
                 request.put_u8(1);
                 put_bytes(&mut requests, &request);
             }
+
             self.last_sent = Instant::now();
             self.stream.write_all(&requests).await?;
             for xid in (first..).take(paths.len()) {
                 responses.push(self.read_response(xid).await?);
             }
         }
+
         Ok(responses)
     }
 
@@ -146,6 +152,7 @@ impl Session {
                 Err(error) => return Err(error),
             }
         }
+
         // One change triggers several events, so also process those that have already arrived.
         while let Some(message) = self.take_message()? {
             self.take(message)?;
@@ -170,6 +177,7 @@ impl Session {
         let xid = take_i32(&mut message)?;
         let _transaction = message.try_get_i64().map_err(|_| SessionError::Malformed)?;
         let error = take_i32(&mut message)?;
+
         match xid {
             PING_XID => Ok(None),
             EVENT_XID => {

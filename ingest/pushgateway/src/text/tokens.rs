@@ -91,6 +91,7 @@ impl<'a> Tokens<'a> {
         if !starts(self.byte) {
             return Ok(String::new());
         }
+
         loop {
             match self.byte {
                 b'"' => {
@@ -110,6 +111,7 @@ impl<'a> Tokens<'a> {
                 }
                 byte => token.push(byte),
             }
+
             let byte = self.next()?;
             if !is_quoted && !starts(byte) && !byte.is_ascii_digit() {
                 return Ok(text(token));

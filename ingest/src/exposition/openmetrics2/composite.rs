@@ -47,6 +47,7 @@ impl<'t> Fields<'t> {
             if fields.iter().any(|(other, _)| *other == name) {
                 return Err(CompositeError::RepeatedField(name));
             }
+
             let end = if text.starts_with('[') {
                 text.find(']').ok_or(CompositeError::Malformed)? + 1
             } else {
@@ -54,11 +55,13 @@ impl<'t> Fields<'t> {
             };
             let (value, tail) = text.split_at(end);
             fields.push((name, value));
+
             rest = match tail.strip_prefix(',') {
                 None if tail.is_empty() => None,
                 next => Some(next.ok_or(CompositeError::Malformed)?),
             };
         }
+
         Ok(Self(fields))
     }
 
@@ -156,11 +159,13 @@ pub(super) fn histogram(
         "bucket",
     ];
     let fields = Fields::read(text, &known)?;
+
     let (has_native, has_classic) = (fields.find("schema").is_some(), fields.find("bucket").is_some());
     let required = if has_native { &["zero_threshold", "zero_count"][..] } else { &["bucket"][..] };
     if let Some(field) = required.iter().copied().find(|field| fields.find(field).is_none()) {
         return Err(CompositeError::MissingField(field).into());
     }
+
     let classic = || classic(&fields, names, has_native);
     if has_native && forms.native {
         let points = if has_classic && forms.always_classic { classic()? } else { Vec::new() };
@@ -216,11 +221,13 @@ fn native(fields: &Fields<'_>, names: Names, hint: CounterResetHint) -> Result<F
     if !zero_threshold.is_finite() {
         return Err(invalid("zero_threshold", &zero_threshold.to_string()).into());
     }
+
     let buckets = ["positive_buckets", "negative_buckets"];
     let has_fraction = |field| fields.find(field).is_some_and(|text: &str| text.contains(['.', 'e', 'E']));
     // Counts that do not fit an integer also make it a float histogram.
     let is_whole = |count: f64| count.fract() == 0.0 && count < u64::MAX as f64;
     let is_float = !is_whole(count) || !is_whole(zero_count) || buckets.into_iter().any(has_fraction);
+
     let side = |spans_field, buckets_field| -> Result<Side> {
         let spans = fields.list(spans_field)?.map(|part| span(part).ok_or_else(|| invalid(spans_field, part)));
         let (spans, counts) = (spans.collect::<Result<_>>()?, fields.list(buckets_field)?);
@@ -231,6 +238,7 @@ fn native(fields: &Fields<'_>, names: Names, hint: CounterResetHint) -> Result<F
         let counts = counts.map(|part| part.parse().map_err(|_| invalid(buckets_field, part)));
         Ok(Side::with_whole_counts(spans, counts.collect::<Result<_>>()?))
     };
+
     let mut parts = NativeParts {
         hint,
         schema: schema.ok_or_else(|| invalid("schema", fields.find("schema").unwrap_or_default()))?,
@@ -243,6 +251,7 @@ fn native(fields: &Fields<'_>, names: Names, hint: CounterResetHint) -> Result<F
     for (number, count) in [(&mut parts.count, count), (&mut parts.zero_count, zero_count)] {
         (number.integer, number.float) = if is_float { (0, count) } else { (count as u64, 0.0) };
     }
+
     match parts.finish(is_float) {
         Ok(Native::Histogram(histogram)) => Ok(histogram),
         Ok(Native::StalenessMarker) => unreachable!("no text is read as a staleness marker"),

@@ -184,6 +184,7 @@ impl<'a> Metric<'a> {
                 _ => fields.skip(tag)?,
             }
         }
+
         self.finish(kind);
         Ok(())
     }
@@ -231,6 +232,7 @@ impl<'a> Metric<'a> {
             4 => self.start = start(fields, tag)?,
             _ => fields.skip(tag)?,
         }
+
         Ok(())
     }
 

@@ -40,6 +40,7 @@ impl<'a> Value<'a> {
                 }
             };
             tag.expect(expected)?;
+
             value = match tag.field {
                 1 => Self::Text(fields.bytes(1)?),
                 2 => Self::Bool(fields.varint()? != 0),
@@ -50,6 +51,7 @@ impl<'a> Value<'a> {
                 _ => Self::Bytes(fields.bytes(7)?),
             };
         }
+
         Ok(value)
     }
 

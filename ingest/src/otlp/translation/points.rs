@@ -43,19 +43,23 @@ impl<'a> Part<'a, '_> {
             _ => "",
         };
         let delta_id = family.identity.map(|metric| self.state.occurrences.identify(metric, point)).transpose()?;
+
         let labels = &mut self.buffers.labels;
         match labels.build(&mut point.attributes, family.shared, &self.namer, &[], replaced) {
             Ok(()) => {}
             Err(LabelsError::Name(error)) => return self.refuse(1, error),
             Err(LabelsError::Wire(error)) => return Err(error.into()),
         }
+
         let series = 3 + point.bounds.len() + point.quantiles.len();
         let bytes = series.saturating_mul(family.names[BUCKET].len() + labels.all().len() + SERIES_BYTES);
         self.spend(bytes)?;
+
         let Buffers { labels, sample, content, .. } = &mut self.buffers;
         sample.set_times(to_ms(point.time_ns), to_ms(point.start_ns));
         sample.set_delta_id(delta_id);
         content.clear();
+
         match family.kind {
             Kind::Gauge | Kind::Sum => content.extend_from_slice(sample.with_value(value(point, point.value))),
             Kind::Histogram if self.settings.config.convert_histograms_to_nhcb => {
@@ -74,6 +78,7 @@ impl<'a> Part<'a, '_> {
                 return Ok(());
             }
         }
+
         if family.kind != Kind::Gauge && !point.exemplars.is_empty() {
             content.extend(exemplars::fields(&exemplars::read(&point.exemplars)?));
         }
@@ -98,11 +103,13 @@ impl<'a> Part<'a, '_> {
         let Buffers { labels, sample, bounds, content } = &mut self.buffers;
         let exemplars = if point.exemplars.is_empty() { Vec::new() } else { exemplars::read(&point.exemplars)? };
         let mut exemplars = &exemplars[..];
+
         if let Some(sum) = point.sum {
             put_series(self.out, &[&family.names[SUM], labels.all()], sample.with_value(value(point, sum)));
         }
         let count = value(point, point.count as f64);
         put_series(self.out, &[&family.names[COUNT], labels.all()], sample.with_value(count));
+
         bounds.set(&point.bounds);
         let mut put_bucket = |le: &[u8], count: f64, exemplars: &[Exemplar]| {
             content.clear();
@@ -112,6 +119,7 @@ impl<'a> Part<'a, '_> {
             }
             put_series(self.out, &[&family.names[BUCKET], labels.common(), le], content);
         };
+
         let mut total = 0u64;
         for ((bound, le), in_bucket) in point.bounds.iter().zip(&bounds.fields).zip(&point.counts) {
             total = total.wrapping_add(*in_bucket);
@@ -123,6 +131,7 @@ impl<'a> Part<'a, '_> {
             put_bucket(le, value(point, total as f64), &exemplars[..own]);
             exemplars = &exemplars[own..];
         }
+
         let mut infinite = Vec::new();
         put_label(&mut infinite, b"le", b"+Inf");
         put_bucket(&infinite, count, exemplars);

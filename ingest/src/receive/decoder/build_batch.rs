@@ -64,6 +64,7 @@ impl BatchBuilder<'_> {
                 self.refuse_ahead(Origin { series, sample })?;
                 continue;
             }
+
             let batch = &mut self.decoded.batch;
             if HAS_EXTRAS {
                 let at = batch.known.len();
@@ -76,6 +77,7 @@ impl BatchBuilder<'_> {
             batch.known.push(KnownSample { series: handle, ts, value });
             self.decoded.sent.known.push(Origin { series, sample });
         }
+
         Ok(())
     }
 
@@ -107,6 +109,7 @@ impl BatchBuilder<'_> {
             self.decoded.rejections.add(LABEL_LIMIT, samples.len(), || format!("{reason}: series {}", name()), name);
             return Ok(());
         }
+
         self.exemplars(&series, &labels)?;
         match handle {
             Some(handle) => Ok(self.known::<true>(at, handle, samples)?),

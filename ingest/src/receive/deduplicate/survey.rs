@@ -66,16 +66,19 @@ impl Survey {
     ) -> Result<Self, WriteError> {
         let (mut survey, mut numbers, mut meter) = (Self::default(), BTreeMap::new(), options.memory.meter());
         let series_limit = EntryLimit { what: "series", max: options.limits.series_max };
+
         let mut request = Reader::new(body);
         while let Some(tag) = request.tag()? {
             if tag.field != TIMESERIES {
                 request.skip(tag)?;
                 continue;
             }
+
             tag.expect(BYTES)?;
             let message = request.message(TIMESERIES)?;
             let Some(found) = read_labels(message, settings)? else { continue };
             let Found { cluster, replica, replica_label_at, hash } = found;
+
             let sender = *numbers.entry((cluster, replica)).or_insert(survey.senders.len());
             if sender == survey.senders.len() {
                 meter.add(cluster.len() + replica.len())?;
@@ -84,6 +87,7 @@ impl Survey {
                     Sender { cluster: cluster.into(), replica: replica.into(), sent: Sent::new(now_ms) },
                 )?;
             }
+
             let (mut fields, mut newest_ms, mut interval_ms) = (message, TimestampMs::MIN, 0);
             fields.skip_run(LABELS)?;
             while let Some(tag) = fields.tag()? {
@@ -98,11 +102,13 @@ impl Survey {
                     sent.add(ts, hash);
                 }
             }
+
             meter.add(size_of::<HaSeries>())?;
             let fields = message.position()..message.end();
             let series = HaSeries { at: tag.at, fields, replica_label_at, sender, hash, newest_ms, interval_ms };
             series_limit.push(&mut survey.series, series)?;
         }
+
         Ok(survey)
     }
 }
@@ -129,6 +135,7 @@ fn read_labels<'b>(mut fields: Reader<'b>, settings: &Settings) -> Result<Option
             fields.skip(tag)?;
         }
     }
+
     if ha_labels != 2 || found.cluster.is_empty() || found.replica.is_empty() {
         return Ok(None);
     }
@@ -152,6 +159,7 @@ pub(super) fn read_times(series: &mut Reader<'_>, tag: Tag) -> Result<Option<Tim
         HISTOGRAMS => (15, Some(17)),
         _ => return series.skip(tag).map(|()| None),
     };
+
     tag.expect(BYTES)?;
     let (mut fields, mut times) = (series.message(tag.field)?, Times::default());
     while let Some(tag) = fields.tag()? {

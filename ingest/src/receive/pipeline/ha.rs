@@ -30,6 +30,7 @@ impl Receiver {
     ) -> Result<(D, Result<Decoded, WriteError>, Scratch), WriteError> {
         let (request, mut part) =
             self.next_ha_part(&permit.tenant, rules, request, memory.clone(), ts_max, total).await?;
+
         if part.has_standby_deltas() {
             part.pass = Pass::StandbyDeltas;
             let (decoded, scratch);
@@ -40,6 +41,7 @@ impl Receiver {
                 report_waiting_deltas(&permit.tenant, rules, &mut part).await;
             }
         }
+
         if part.has_continuations() {
             part.pass = Pass::Continuations;
             let (decoded, scratch);
@@ -49,6 +51,7 @@ impl Receiver {
             permit.submitted.add(decoded.samples - decoded.rejections.samples);
             total.add(self.store(permit, decoded, scratch).await)?;
         }
+
         part.pass = Pass::Rest;
         let (part, decoded, scratch) = self.decode(permit, part, memory, ts_max).await?;
         self.metrics.deduplicated.inc_by((part.dropped.floats + part.dropped.histograms) as u64);
@@ -71,6 +74,7 @@ impl Receiver {
         if may_wait && awaited > 0 {
             return Ok(true);
         }
+
         self.metrics.expired_deltas.inc_by(awaited as u64);
         self.metrics.deduplicated.inc_by(summary.duplicates as u64);
         let (samples, histograms) = (rejections.samples, rejections.histograms);
@@ -96,6 +100,7 @@ impl Receiver {
             part.map(|part| (request, part))
         };
         let (request, mut part) = if is_long { self.decode_off_thread(read).await?? } else { read()? };
+
         let mut verdicts = Vec::new();
         for sender in &part.survey.senders {
             verdicts.push(rules.tracker.decide(
@@ -107,6 +112,7 @@ impl Receiver {
             ));
         }
         let verdicts = join_all(verdicts).await;
+
         for (sender, verdict) in part.survey.senders.iter().zip(verdicts) {
             let verdict = verdict.unwrap_or_else(|error| {
                 total.retry.get_or_insert(error.into());
@@ -117,6 +123,7 @@ impl Receiver {
             }
             part.verdicts.push(verdict);
         }
+
         Ok((request, part))
     }
 }

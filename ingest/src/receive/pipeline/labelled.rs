@@ -25,6 +25,7 @@ impl Receiver {
             batch.fresh.iter().map(|fresh| self.label_hasher.hash(fresh.labels.as_bytes()) ^ tenant_key).collect();
         let mut handles = Vec::new();
         self.cache.resolve(&keys, &mut handles);
+
         let mut attempt = Attempt::new(batch, handles.into_iter().enumerate());
         let mut total = AppendOutcome::default();
         // The loop repeats only for samples with stale handles. They are resent by labels, which cannot be stale.
@@ -33,6 +34,7 @@ impl Receiver {
             let outcome = self.sink.append(Arc::new(sent)).await?;
             let new_handles = fresh.iter().zip(outcome.handles).filter_map(|(at, handle)| Some((keys[*at], handle?)));
             self.cache.insert(&new_handles.collect::<Vec<_>>());
+
             total.rejected.extend(outcome.rejected.into_iter().map(|(position, reason)| match position {
                 SamplePosition::Known(at) => (SamplePosition::Fresh(known[at]), reason),
                 SamplePosition::Fresh(at) => (SamplePosition::Fresh(fresh[at]), reason),
@@ -40,10 +42,12 @@ impl Receiver {
             total.duplicates += outcome.duplicates;
             total.memory_refusal = total.memory_refusal.or(outcome.memory_refusal);
             total.limit_refusal = total.limit_refusal.or(outcome.limit_refusal);
+
             let mut stale: Vec<usize> = outcome.unknown_handles.into_iter().map(|at| known[at]).collect();
             stale.sort_unstable();
             attempt = Attempt::new(batch, stale.into_iter().map(|at| (at, None)));
         }
+
         total.rejected.sort_by_key(|(position, _)| *position);
         Ok(total)
     }
@@ -56,6 +60,7 @@ impl Attempt {
             SampleBatch { tenant: all.tenant.clone(), in_order_only: all.in_order_only, ..SampleBatch::default() };
         let mut known = Vec::new();
         let mut fresh = Vec::new();
+
         for (at, handle) in samples {
             let histogram = all.histograms.fresh.binary_search_by_key(&at, |(at, _)| *at).ok();
             let histogram = histogram.map(|found| all.histograms.fresh[found].1.clone());
@@ -70,6 +75,7 @@ impl Attempt {
                 fresh.push(at);
             }
         }
+
         Self { batch, known, fresh }
     }
 }

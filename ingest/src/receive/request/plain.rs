@@ -35,6 +35,7 @@ impl<'a> RequestReader<'a> {
             _ => return None,
         };
         let message = rest.get(header..header + length)?;
+
         let mut labels_end = 0;
         loop {
             labels_end += match *message.get(labels_end..)? {
@@ -43,6 +44,7 @@ impl<'a> RequestReader<'a> {
                 _ => break,
             };
         }
+
         let (labels, sample) = message.split_at_checked(labels_end)?;
         let (sample, start_ts) = only_sample(sample)?;
         self.fields.advance(header + length);

@@ -88,21 +88,25 @@ impl DroppedSamples {
             metrics.other_owner.inc_by(lost as u64);
             debug!(scrape_pool = pool, target = target.url_text, num_dropped = lost, "another node scraped the target");
         }
+
         if let Some(reason) = &self.first_too_large {
             metrics.exceeded_series_size.inc_by(self.too_large as u64);
             let num_dropped = self.too_large;
             warn!(scrape_pool = pool, target = target.url_text, num_dropped, %reason, "Error on ingesting samples of series with too many or too long labels");
         }
+
         if let Some(reason) = &self.limit_refusal {
             let num_dropped = self.by_store.remove(&RejectReason::SeriesLimit).unwrap_or_default();
             metrics.exceeded_series_limit.inc_by(num_dropped as u64);
             warn!(scrape_pool = pool, target = target.url_text, num_dropped, %reason, "Error on ingesting samples beyond the limit of active series");
         }
+
         let refused = |refusal| self.by_store.get(&refusal).copied().unwrap_or_default();
         if let Some(reason) = &self.memory_refusal {
             let num_dropped = refused(RejectReason::MemoryLimit);
             warn!(scrape_pool = pool, target = target.url_text, num_dropped, %reason, "Error on ingesting new series beyond the memory budget");
         }
+
         let bounds = self.ahead
             + refused(RejectReason::TooOld)
             + refused(RejectReason::OutOfBounds)

@@ -32,6 +32,7 @@ impl SampleRules<'_> {
             }
             exposed => with_target_labels(exposed?, &self.target.labels, self.config.honor_labels),
         };
+
         let validation = self.config.validation();
         let Some(is_kept) = relabel::try_process(&mut labels, &self.config.metric_relabel_configs, validation) else {
             let metric = labels.get(METRIC_NAME).unwrap_or_default().chars().take(SHOWN_NAME_CHARS_MAX).collect();
@@ -42,16 +43,19 @@ impl SampleRules<'_> {
         if !is_kept || labels.is_empty() {
             return Ok(Relabelled::Dropped);
         }
+
         let name = labels.get(METRIC_NAME).ok_or(ScrapeError::NoName)?;
         if self.drops.is_some_and(|drops| drops.drops(|label| labels.get(label).unwrap_or_default())) {
             return Ok(Relabelled::Dropped);
         }
+
         // Check before building the label set, because a far too large one cannot be built.
         let (all, configured) = (labels.iter().map(|label| (label.name, label.value)), self.label_limits());
         if let Err(error) = configured.within_ceiling().check(all.clone()) {
             configured.check(all)?;
             return Ok(Relabelled::TooLarge(error));
         }
+
         let valid = validation.is_metric_name(name)
             && labels.iter().all(|label| label.name == METRIC_NAME || validation.is_label_name(label.name));
         if !valid {
@@ -86,6 +90,7 @@ fn with_target_labels(exposed: ExposedLabels, target: &LabelSet, honor: bool) ->
         }
         labels.set(label.name, label.value);
     }
+
     // Rename shorter names first, so that the result for a line with both `a` and `exported_a` does not depend on label
     // order.
     conflicts.sort_by_key(|(name, _)| name.len());

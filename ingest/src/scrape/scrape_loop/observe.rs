@@ -33,6 +33,7 @@ impl ScrapeLoop {
             Some(_) => {}
             None => self.live.samples.store(samples, Ordering::Relaxed),
         }
+
         if error.is_some() {
             let (config, target) = (&self.spec.config, &self.spec.target);
             debug!(target = target.url_text, error = text, "scrape failed");
@@ -41,6 +42,7 @@ impl ScrapeLoop {
                 failure_log::write(&*self.options.context.fs, &config.scrape_failure_log_file, &failure);
             }
         }
+
         let mut last = self.live.last.lock();
         last.health = if error.is_none() { Health::Up } else { Health::Down };
         (last.error, last.at, last.took) = (text, Some(at), took);

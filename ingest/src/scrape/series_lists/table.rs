@@ -156,6 +156,7 @@ impl State {
                 self.lists.remove(&key);
             }
         }
+
         Ok(())
     }
 }

@@ -90,6 +90,7 @@ impl Kubeconfig {
             let found = entries.iter().position(|entry| entry.name == name);
             found.ok_or_else(|| format!("{list} has no entry {name:?}"))
         };
+
         if self.current_context.is_empty() {
             return Err("current-context is not set".to_owned());
         }
@@ -103,6 +104,7 @@ impl Kubeconfig {
         if cluster.server.is_empty() {
             return Err(format!("cluster {:?} has no server", context.cluster));
         }
+
         let http = HttpClientConfig {
             basic_auth: user.basic_auth(),
             authorization: user.authorization(folder),
@@ -111,6 +113,7 @@ impl Kubeconfig {
             ..HttpClientConfig::default()
         };
         user.check()?;
+
         // As in kubectl, the exec plugin is used only if the user has no other credentials.
         let has_certificate = !http.tls_config.cert.is_empty() || !http.tls_config.cert_file.is_empty();
         let has_credentials = has_certificate || http.authorization.is_some() || http.basic_auth.is_some();

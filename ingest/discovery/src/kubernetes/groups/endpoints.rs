@@ -16,6 +16,7 @@ const OVER_CAPACITY: &str = "endpoints.kubernetes.io/over-capacity";
 pub(super) fn group(endpoints: &Endpoints, reader: &Reader<'_>) -> TargetGroup {
     let meta = &endpoints.metadata;
     let mut group = empty("endpoints", &meta.key());
+
     let mut labels = MetaLabels::default();
     labels.set("namespace", &meta.namespace);
     if let Some(service) = reader.service(&meta.namespace, &meta.name) {
@@ -24,6 +25,7 @@ pub(super) fn group(endpoints: &Endpoints, reader: &Reader<'_>) -> TargetGroup {
     labels.object("endpoints", meta);
     reader.attach_namespace(&mut labels, &meta.namespace);
     group.common = labels.build();
+
     let mut pods = Pods::default();
     for subset in &endpoints.subsets {
         for port in &subset.ports {
@@ -38,6 +40,7 @@ pub(super) fn group(endpoints: &Endpoints, reader: &Reader<'_>) -> TargetGroup {
             }
         }
     }
+
     pods.add_other_ports(&mut group);
     group
 }

@@ -13,6 +13,7 @@ const SERVICE_NAME: &str = "kubernetes.io/service-name";
 pub(super) fn group(slice: &EndpointSlice, reader: &Reader<'_>) -> TargetGroup {
     let meta = &slice.metadata;
     let mut group = empty("endpointslice", &meta.key());
+
     let mut labels = MetaLabels::default();
     labels.set("namespace", &meta.namespace);
     labels.set("endpointslice_address_type", &slice.address_type);
@@ -23,9 +24,11 @@ pub(super) fn group(slice: &EndpointSlice, reader: &Reader<'_>) -> TargetGroup {
     }
     reader.attach_namespace(&mut labels, &meta.namespace);
     group.common = labels.build();
+
     if service.is_some_and(|service| is_second_family(service, &slice.address_type)) {
         return group;
     }
+
     let mut pods = Pods::default();
     for endpoint in &slice.endpoints {
         for port in &slice.ports {
@@ -41,6 +44,7 @@ pub(super) fn group(slice: &EndpointSlice, reader: &Reader<'_>) -> TargetGroup {
             }
         }
     }
+
     pods.add_other_ports(&mut group);
     group
 }
@@ -58,6 +62,7 @@ fn endpoint_labels(endpoint: &Endpoint, port: &SlicePort, reader: &Reader<'_>) -
     labels.set_if("endpointslice_port_protocol", port.protocol.as_deref());
     labels.set_if("endpointslice_port", port.port.map(|port| port.to_string()).as_deref());
     labels.set_if("endpointslice_port_app_protocol", port.app_protocol.as_deref());
+
     let conditions = &endpoint.conditions;
     for (name, holds) in
         [("ready", conditions.ready), ("serving", conditions.serving), ("terminating", conditions.terminating)]
@@ -65,6 +70,7 @@ fn endpoint_labels(endpoint: &Endpoint, port: &SlicePort, reader: &Reader<'_>) -
         let holds = holds.map(|holds| if holds { "true" } else { "false" });
         labels.set_if(&format!("endpointslice_endpoint_conditions_{name}"), holds);
     }
+
     labels.set_if("endpointslice_endpoint_hostname", endpoint.hostname.as_deref());
     if let Some(target) = &endpoint.target_ref {
         labels.set("endpointslice_address_target_kind", &target.kind);
@@ -74,6 +80,7 @@ fn endpoint_labels(endpoint: &Endpoint, port: &SlicePort, reader: &Reader<'_>) -
     labels.set_if("endpointslice_endpoint_zone", endpoint.zone.as_deref());
     let topology = "endpointslice_endpoint_topology_";
     labels.pairs(topology, &format!("{topology}present_"), &endpoint.deprecated_topology);
+
     let itself = endpoint.target_ref.as_ref().filter(|target| &*target.kind == "Node").map(|target| &*target.name);
     reader.attach_node(&mut labels, itself.or(endpoint.node_name.as_deref()));
     labels

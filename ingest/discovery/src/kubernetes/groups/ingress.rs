@@ -9,12 +9,14 @@ use super::{Reader, add, empty};
 pub(super) fn group(ingress: &Ingress, reader: &Reader<'_>) -> TargetGroup {
     let meta = &ingress.metadata;
     let mut group = empty("ingress", &meta.key());
+
     let mut labels = MetaLabels::default();
     labels.set("namespace", &meta.namespace);
     labels.set_if("ingress_class_name", ingress.spec.ingress_class_name.as_deref());
     labels.object("ingress", meta);
     reader.attach_namespace(&mut labels, &meta.namespace);
     group.common = labels.build();
+
     for rule in &ingress.spec.rules {
         let is_secure = ingress.spec.tls.iter().flat_map(|tls| &tls.hosts).any(|pattern| covers(pattern, &rule.host));
         for path in paths(rule) {
@@ -25,6 +27,7 @@ pub(super) fn group(ingress: &Ingress, reader: &Reader<'_>) -> TargetGroup {
             add(&mut group, rule.host.to_string(), &target);
         }
     }
+
     group
 }
 

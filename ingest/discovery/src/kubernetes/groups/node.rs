@@ -19,6 +19,7 @@ const REPLACED_LABEL: &str = "__meta_kubernetes_node_replaced";
 pub(super) fn group(node: &Node) -> TargetGroup {
     let name = &node.metadata.name;
     let mut group = empty("node", name);
+
     let mut addresses: BTreeMap<&str, &str> = BTreeMap::new();
     for found in &node.status.addresses {
         addresses.entry(&found.address_type).or_insert(&found.address);
@@ -27,6 +28,7 @@ pub(super) fn group(node: &Node) -> TargetGroup {
         warn!(node = &**name, "no node address found");
         return group;
     };
+
     let mut labels = MetaLabels::default();
     labels.set("node_provider_id", &node.spec.provider_id);
     for condition in &node.status.conditions {
@@ -35,6 +37,7 @@ pub(super) fn group(node: &Node) -> TargetGroup {
     }
     labels.object("node", &node.metadata);
     group.common = labels.build();
+
     let mut target = MetaLabels::default();
     target.set_plain("instance", name);
     for (address_type, address) in &addresses {

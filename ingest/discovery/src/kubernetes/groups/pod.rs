@@ -21,15 +21,18 @@ pub(super) fn group(pod: &Pod, reader: &Reader<'_>) -> TargetGroup {
     if reader.attach.node && reader.node(&pod.spec.node_name).is_none() {
         return group;
     }
+
     let mut labels = common_labels(pod, reader);
     labels.set("namespace", &meta.namespace);
     reader.attach_node(&mut labels, Some(&pod.spec.node_name));
     reader.attach_namespace(&mut labels, &meta.namespace);
     group.common = labels.build();
+
     for (container, is_init) in containers(pod) {
         let mut target = MetaLabels::default();
         container_labels(&mut target, container, is_init);
         target.set("pod_container_id", container_id(pod, &container.name, is_init));
+
         if container.ports.is_empty() {
             add(&mut group, ip.to_string(), &target);
         }
@@ -39,6 +42,7 @@ pub(super) fn group(pod: &Pod, reader: &Reader<'_>) -> TargetGroup {
             add(&mut group, address(ip, port.container_port), &target);
         }
     }
+
     group
 }
 
@@ -52,6 +56,7 @@ pub(super) fn containers(pod: &Pod) -> impl Iterator<Item = (&Container, bool)> 
 pub(super) fn common_labels(pod: &Pod, reader: &Reader<'_>) -> MetaLabels {
     let (meta, status) = (&pod.metadata, &pod.status);
     let ready = status.conditions.iter().find(|condition| &*condition.condition_type == "Ready");
+
     let mut labels = MetaLabels::default();
     labels.set("pod_ip", &status.pod_ip);
     labels.set("pod_ready", &ready.map_or("unknown".to_owned(), |condition| condition.status.to_lowercase()));
@@ -60,9 +65,11 @@ pub(super) fn common_labels(pod: &Pod, reader: &Reader<'_>) -> MetaLabels {
     labels.set("pod_host_ip", &status.host_ip);
     labels.set("pod_uid", &meta.uid);
     labels.object("pod", meta);
+
     let Some(owner) = meta.controller() else { return labels };
     labels.set("pod_controller_kind", &owner.kind);
     labels.set("pod_controller_name", &owner.name);
+
     // Finds the name of the owner's own controller, if that is of the wanted kind.
     let above = |kind: Kind, wanted: &str| {
         let above = reader.bare(kind, &meta.namespace, &owner.name)?.metadata.controller()?;
@@ -82,6 +89,7 @@ pub(super) fn common_labels(pod: &Pod, reader: &Reader<'_>) -> MetaLabels {
         }
         _ => {}
     }
+
     labels
 }
 

@@ -12,6 +12,7 @@ pub(super) fn group(service: &Service, reader: &Reader<'_>) -> TargetGroup {
     let mut labels = common_labels(service);
     reader.attach_namespace(&mut labels, &meta.namespace);
     group.common = labels.build();
+
     for port in &spec.ports {
         let mut target = MetaLabels::default();
         target.set("service_port_name", &port.name);
@@ -27,6 +28,7 @@ pub(super) fn group(service: &Service, reader: &Reader<'_>) -> TargetGroup {
         }
         add(&mut group, address(&format!("{}.{}.svc", meta.name, meta.namespace), port.port), &target);
     }
+
     group
 }
 

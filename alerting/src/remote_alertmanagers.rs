@@ -103,6 +103,7 @@ impl NotifierManager {
         for alertmanager in current.alertmanagers.iter().flatten().rev() {
             known.entry(alertmanager.url()).or_default().push(alertmanager);
         }
+
         let mut alertmanagers = Vec::new();
         for set in &recipients.sets {
             let mut of_set: Vec<Arc<SendLoop>> = Vec::new();
@@ -121,6 +122,7 @@ impl NotifierManager {
             }
             alertmanagers.push(of_set);
         }
+
         known.into_values().flatten().for_each(|gone| gone.close());
         self.metrics.discovered.set(alertmanagers.iter().map(Vec::len).sum::<usize>() as i64);
         *current = Arc::new(ActiveRecipients { recipients, alertmanagers });

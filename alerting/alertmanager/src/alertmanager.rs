@@ -142,6 +142,7 @@ impl Alertmanager {
         let (journal, records) = Journal::open(dir)?;
         let ctx = context(&*peers, &*clock, false);
         let dispatcher = Dispatcher::new(me, settings.options, active_config, records, &ctx);
+
         Ok(Self(Arc::new(Shared {
             dispatcher: Mutex::new(dispatcher),
             receivers: RwLock::new(receivers(senders)),
@@ -232,6 +233,7 @@ impl Alertmanager {
         while !self.inspect(|view| view.dispatcher.accepts_alerts(view.ctx)) {
             sleep(SETTLED_POLL).await;
         }
+
         let ctx = self.context();
         let (mut alerts, mut posted) = (alerts.into_iter(), PostResult::default());
         while alerts.len() > 0 {
@@ -242,10 +244,12 @@ impl Alertmanager {
                 tokio::task::yield_now().await;
             }
         }
+
         self.0.wake.notify_one();
         if posted.accepted.is_empty() {
             return posted;
         }
+
         let message = PeerMessage::Posted(posted.accepted.clone());
         let copies: Vec<_> = ctx.alive_peers.iter().map(|to| self.0.enqueue(*to, message.clone(), true)).collect();
         let copied = async {
@@ -255,6 +259,7 @@ impl Alertmanager {
                 debug!("no other node has the posted alerts yet");
             }
         };
+
         if let ((), Err(error)) = tokio::join!(copied, self.0.save())
             && !self.0.save_on_a_peer(&message, &ctx.alive_peers).await
         {

@@ -113,6 +113,7 @@ impl ToYamlValue for Config {
                 ("time_intervals".to_owned(), entries.to_yaml_value()),
             ])
         });
+
         let mut keys = vec![("global", self.global.to_yaml_value()), ("route", self.route.to_yaml_value())];
         let mut list = |key, value: YamlValue| {
             if !matches!(&value, YamlValue::List(items) if items.is_empty()) {
@@ -122,6 +123,7 @@ impl ToYamlValue for Config {
         list("inhibit_rules", self.inhibit_rules.to_yaml_value());
         list("receivers", self.receivers.to_yaml_value());
         list("time_intervals", YamlValue::List(intervals.collect()));
+
         keys.push(("templates", self.templates.to_yaml_value()));
         keys.extend(self.tracing.as_ref().map(|tracing| ("tracing", tracing.to_yaml_value())));
         YamlValue::Map(keys.into_iter().map(|(key, value)| (key.to_owned(), value)).collect())

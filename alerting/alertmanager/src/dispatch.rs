@@ -169,6 +169,7 @@ impl Dispatcher {
             settling: Settling::new(ctx),
             unsaved: record::Unsaved::default(),
         };
+
         dispatcher.restore(disk, ctx);
         dispatcher
     }
@@ -262,11 +263,13 @@ impl Dispatcher {
     pub fn tick(&mut self, ctx: &Context) -> Vec<Command> {
         let mut commands = Vec::new();
         self.gossip(ctx, &mut commands);
+
         if ctx.now < self.last_now {
             // The clock was set back, so the index of flush times is rebuilt.
             self.schedule_all();
         }
         self.last_now = ctx.now;
+
         if self.acquires_leases(ctx) {
             while let Some((at, id)) = self.flushes.first().cloned()
                 && at <= ctx.now
@@ -275,6 +278,7 @@ impl Dispatcher {
                 self.flush(&id, ctx, &mut commands);
             }
         }
+
         for key in self.due_leases(ctx) {
             self.handle(&key, Event::Tick, ctx, &mut commands);
         }

@@ -76,6 +76,7 @@ fn parse<T: PartialEq>(
         Grammar::Classic => return classic(text).map(without_warning),
         Grammar::Either => {}
     }
+
     match (utf8(text), classic(text)) {
         (Err(reason), Ok(value)) => {
             let suggestion = show(&value);

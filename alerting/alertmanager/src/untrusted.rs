@@ -78,11 +78,13 @@ pub fn load(
     let (Upload { template_files, alertmanager_config: text }, _) = decode(upload, Dialect::V3, UnknownKeys::Rejected)?;
     check_expansion(&text, EXPANDED_BYTES_MAX)?;
     check_settings(&text)?;
+
     let parsed = regex::with_budget(PATTERN_BYTES_MAX, || Config::parse(&text, Path::new(""), grammar));
     let (config, pattern_bytes) = parsed.map_err(|error| error.to_string())?;
     let config = config.map_err(|error| error.to_string())?;
     let bytes = upload.len() + pattern_bytes + memory::of_config(&config) + memory::of_templates(&template_files);
     check_sns(&config)?;
+
     let templates = Arc::new(templates(template_files, &config.templates)?.untrusted(tenant.clone()));
     let options = sender_options(node, firewall);
     Ok(Loaded { senders: senders(&config, &templates, &options)?, config, templates, bytes })

@@ -35,12 +35,14 @@ fn uncharged_bytes(context: &Context) -> HashMap<String, usize> {
     if ledger.alert_count() == 0 || view.reachable_peers.iter().any(|peer| *peer < view.own) {
         return bytes;
     }
+
     let mut running = HashMap::new();
     if exchange.has_evaluation() || exchange.led_for_ms().is_some() {
         for (tenant, manager) in context.host.rule_managers() {
             running.extend(manager.configured().into_iter().map(|group| ((tenant.to_string(), group.key()), group)));
         }
     }
+
     for (tenant, group, entry) in ledger.entries() {
         let adopter = running.get(&(tenant.to_owned(), group.into())).map(|group| &**group);
         *bytes.entry(tenant.to_owned()).or_default() += entry.state.unadopted_bytes(adopter);

@@ -33,6 +33,7 @@ pub fn run(context: Arc<Context>) -> BoxFuture<'static, ()> {
             session: None,
             sent: None,
         };
+
         join5(
             charges::run(&context),
             watch_leaders(&context),
@@ -127,9 +128,11 @@ impl Controller {
             }
             return metrics.unevaluated_rules.set(0);
         };
+
         if self.session.as_ref().is_some_and(|session| !session.is_finished()) {
             return;
         }
+
         match host.runtime() {
             Ok(runtime) => {
                 warn!(
@@ -151,6 +154,7 @@ impl Controller {
         // The leaders need time to recover even if nobody evaluates, or if this node does not reach the one that does.
         let is_lasting = self.outage.is_some_and(|outage| outage.is_lasting(clock.now_ms()));
         let needs_recovery = is_lasting && served_for.is_zero() && !exchange.has_peer_with_leaders();
+
         let mut ledger = exchange.ledger.lock();
         if needs_recovery {
             ledger.note_outage(clock.now_ms());
@@ -171,14 +175,17 @@ impl Controller {
         if role != Role::Evaluating && exchange.has_unasked_peers() {
             return;
         }
+
         let ledger = exchange.ledger.lock().clone();
         metrics.alerts.set(ledger.alert_count() as i64);
+
         let now = clock.monotonic();
         let is_sent = self.sent.is_some_and(|(version, at)| version == ledger.version && now < at + RESEND_INTERVAL);
         let is_left_to_peer = role != Role::Evaluating && exchange.roles().values().any(|it| *it == Role::Evaluating);
         if is_sent || is_left_to_peer || ledger.alert_count() == 0 {
             return;
         }
+
         self.sent = Some((ledger.version, now));
         for (tenant, manager) in host.rule_managers() {
             let Some(settings) = manager.settings() else { continue };

@@ -65,6 +65,7 @@ fn collect(expr: &Expr, mut place: Input, inputs: &mut Vec<Input>) -> Result<(),
     if expr.value_type() == ValueType::Scalar {
         place.preserved = LabelNames::NONE;
     }
+
     match &expr.kind {
         ExprKind::Matrix(matrix) => place.range_ms = place.range_ms.saturating_add(literal_ms(&matrix.range)?),
         ExprKind::Subquery(subquery) => {
@@ -90,6 +91,7 @@ fn collect(expr: &Expr, mut place: Input, inputs: &mut Vec<Input>) -> Result<(),
         }
         ExprKind::Number(_) | ExprKind::String(_) | ExprKind::Vector(_) | ExprKind::Unary(_) | ExprKind::Paren(_) => {}
     }
+
     if let Some(selector) = expr.selector() {
         place.shift(&selector.offset, selector.at)?;
         inputs.push(Input { matchers: selector.matchers.clone(), ..place });
@@ -131,6 +133,7 @@ impl Input {
         let name = call.function.name;
         self.needs_all_samples |=
             call.function.args.contains(&ValueType::Matrix) && !BRIDGING_FUNCTIONS.contains(&name);
+
         match name {
             "info" => return Err("it uses the function info".to_owned()),
             "max_over_time" | "min_over_time" => self.needs_most_samples = true,
@@ -151,6 +154,7 @@ impl Input {
             }
             _ => {}
         }
+
         if name.starts_with("histogram_") {
             self.preserved.remove(&[BUCKET_LABEL.to_owned()]);
         }

@@ -159,12 +159,14 @@ impl Entry {
             is_newest: true,
             alerts: alerts.into_iter().filter_map(|alert| firing(alert, ends_at, external_url)).collect(),
         };
+
         let (superseded, current) = self.state.alerts.iter().partition(|alert| alert.is_superseded);
         // No leader resolves a superseded alert that it has never had, so that ends together with its entry.
         let is_ongoing = now <= self.outage_at + ONGOING_MS;
         let ends_at = if is_ongoing { now + ALERT_VALIDITY_MS } else { self.outage_at + self.handover_ms() };
         let superseded = batch(SUPERSEDED_GROUPS, superseded, ends_at);
         let current = batch(EMERGENCY_GROUPS, current, now + ALERT_VALIDITY_MS);
+
         match (superseded.alerts.is_empty(), current.alerts.is_empty()) {
             (true, true) => Vec::new(),
             (true, false) => vec![current],

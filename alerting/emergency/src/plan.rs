@@ -82,6 +82,7 @@ impl Plan {
         if !self.groups[id.group].group.source_tenants.is_empty() {
             return Err("it reads other tenants".to_owned());
         }
+
         let inputs = inputs::of_expression(self.rule(id).source())?;
         if let Rule::Alerting(rule) = self.rule(id) {
             // Such a rule is a heartbeat, which must not vouch for the cluster.
@@ -92,6 +93,7 @@ impl Plan {
                 return Err("its labels depend on a query".to_owned());
             }
         }
+
         let planned = |input: Input| {
             let is_read = |id: &RuleId| self.recording_rule(*id).is_some_and(|rule| can_read(&input, rule));
             PlannedInput { producers: recording.iter().copied().filter(is_read).collect(), input }

@@ -71,6 +71,7 @@ pub(crate) async fn run(context: Arc<Context>, outage: OutageStart, witness: Arc
         Arc::new(AffectedTargets::new(context.host.clone(), regular.iter().map(|(tenant, _)| tenant.clone())));
     targets.set_partitions(&context.exchange.view().affected);
     let scraper = start_scraper(&context, &head, &targets);
+
     let mut prepared = Vec::new();
     for (tenant, regular) in regular {
         let head = TenantHead { head: head.clone(), tenant };
@@ -83,17 +84,20 @@ pub(crate) async fn run(context: Arc<Context>, outage: OutageStart, witness: Arc
         };
         prepared.push((prepare(&context, &regular, head, surveyor), regular));
     }
+
     // The head must know what to keep before the first scrape, and the targets must be known before the first evaluation.
     follow_jobs(&context, &scraper).await;
     let mut rulers = Vec::new();
     for (auditor, regular) in prepared {
         rulers.extend(Ruler::start(&context, auditor, regular, outage).await);
     }
+
     while started.elapsed() < RESTART_AFTER_MIN || all_groups(&context) == groups {
         sleep(INTERVAL).await;
         targets.set_partitions(&context.exchange.view().affected);
         follow_jobs(&context, &scraper).await;
         rulers.iter_mut().for_each(|ruler| ruler.collect_alerts(&context, outage));
+
         let confirmed_at = witness.lock().releasable_until(context.clock.monotonic());
         if let Some(confirmed_at) = confirmed_at {
             context.exchange.ledger.lock().note_outage(context.clock.now_ms());
@@ -147,6 +151,7 @@ impl Ruler {
         let mut settings = Settings::clone(&*regular.settings()?);
         // An alert from before the outage must not be taken for a new one, even if this evaluation starts late.
         settings.outage.tolerance_ms = settings.outage.tolerance_ms.max(context.clock.now_ms() - outage.earliest());
+
         let tenant = auditor.head.tenant.clone();
         let groups = auditor.plan.groups.iter().map(|group| catch_up::with_whole_intervals(group)).collect();
         let planned = auditor.plan.groups.iter().map(|group| (group.key(), group.clone())).collect();
@@ -159,6 +164,7 @@ impl Ruler {
             permits: None,
             ..regular.ports().clone()
         }));
+
         manager.apply(groups, &settings).await;
         context.exchange.managers.lock().insert(tenant.to_string(), Arc::downgrade(&manager));
         Some(Self { tenant, regular, manager, planned, collected: HashMap::new(), held: VecDeque::new() })
@@ -205,6 +211,7 @@ fn new_alerts(configured: &ConfiguredGroup, state: &GroupState, outage: OutageSt
          before the quorum is back.",
         rfc3339(outage.noticed_at)
     );
+
     let confirmed_after = state.evaluated_at.map(|at| at - TIMER_VALIDITY_MS);
     let mut alerts = Vec::new();
     for (rule, state) in configured.group.rules.iter().zip(&state.rules) {
@@ -232,6 +239,7 @@ fn new_alerts(configured: &ConfiguredGroup, state: &GroupState, outage: OutageSt
             });
         }
     }
+
     alerts
 }
 

@@ -48,6 +48,7 @@ impl EmergencyStore {
             let warnings = vec![InputWarning { kind: InputWarningKind::Withheld, text }];
             return Ok(RuleInput { elements: Vec::new(), warnings });
         };
+
         let doubts = Arc::new(self.auditor.doubts(inputs, at).await?);
         // An extra evaluation shows a recorded value early, but only a slot replaces it. One sample could outlast a `for`.
         let timed = rules.iter().find(|id| matches!(plan.rule(**id), Rule::Alerting(rule) if rule.hold_ms > 0));
@@ -58,6 +59,7 @@ impl EmergencyStore {
         if let Some(doubt) = doubts.about_all_results() {
             return Err(doubt.reason());
         }
+
         let mut result = self.replicas.query(expression, at).await?;
         // Withholding a pending alert resets its timer, whereas a rule that fails keeps its state.
         let withheld = |element: &Element| doubts.about(&element.labels);
@@ -69,6 +71,7 @@ impl EmergencyStore {
             let text = format!("partly {NOT_EVALUATED}: {}", doubt.reason());
             result.warnings.push(InputWarning { kind: InputWarningKind::Withheld, text });
         }
+
         for &id in rules {
             let Some(rule) = plan.recording_rule(id) else { continue };
             let series = recorded(rule, result.elements.clone(), plan.groups[id.group].group.limit);

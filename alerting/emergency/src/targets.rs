@@ -154,9 +154,11 @@ impl Surveyor {
         let earliest = self.outage.earliest();
         let from = previous.map_or(earliest, |previous| previous.complete_until - self.lookback_ms);
         let stored = replicas.newest(up_selector(), TimeRange::new(from, now)).await?;
+
         let discovered = self.targets.discovered.lock().get(tenant).cloned().unwrap_or_default();
         let mut targets: HashMap<_, _> = discovered.into_iter().map(|key| (key, TargetState::default())).collect();
         let awaited = self.add_own_scrapes(head, &mut targets, now)?;
+
         let layout = self.targets.host.layout(tenant);
         let affected = self.targets.partitions.lock().clone();
         let pools = self.scrapes.pools();
@@ -175,6 +177,7 @@ impl Surveyor {
                 target.scraper = Scraper::Leader;
             }
         }
+
         let stopped_at = last_scrapes.into_values().min().unwrap_or(if is_exact { noticed_at } else { earliest });
         let complete_until = previous.map_or(stopped_at.min(noticed_at - DETECTION_MS), |it| it.complete_until);
         Ok(Survey { complete_until, targets, layout, affected })
@@ -191,6 +194,7 @@ impl Surveyor {
         let first_scrapes = head.first_times(&up_selector())?;
         let pools = self.scrapes.pools();
         let active = pools.values().flat_map(|pool| &pool.active).map(|status| &status.target);
+
         for target in active.filter(|target| target.tenant == head.tenant) {
             let scraper = &mut targets.entry(key(&target.labels)).or_default().scraper;
             let own_interval_ms = target.interval.as_millis() as i64;
@@ -200,6 +204,7 @@ impl Surveyor {
                 let due_from = self.started_at.max(now - target.timeout.as_millis() as i64);
                 awaited.insert(up, due_from - own_interval_ms);
             }
+
             *scraper = match (*scraper, first_scrape) {
                 (Scraper::Awaited, _) | (_, None) => Scraper::Awaited,
                 (Scraper::ThisNode { since, interval_ms }, Some(first)) => {
@@ -208,6 +213,7 @@ impl Surveyor {
                 (_, Some(first)) => Scraper::ThisNode { since: *first, interval_ms: own_interval_ms },
             };
         }
+
         Ok(awaited)
     }
 }

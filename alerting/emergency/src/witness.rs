@@ -51,6 +51,7 @@ impl Witness {
     ) {
         let has_bucket = view.missing.iter().all(|node| responses.contains_key(node));
         let has_majority = 2 * (agreeing_peers + 1) > view.members;
+
         let new: Vec<_> = responses
             .iter()
             .filter(|(node, response)| self.responses.get(node).is_some_and(|known| known != *response))
@@ -59,14 +60,17 @@ impl Witness {
         // Of several nodes that are cut off from each other and lead nothing, the one with the lowest ID evaluates.
         let is_contradicted =
             new.iter().any(|&(node, standing)| standing != Standing::Follows || node < view.own && !has_majority);
+
         self.served = self.served.filter(|period| now <= period.until + EVIDENCE_VALIDITY);
         if new.iter().any(|&(_, standing)| standing == Standing::Serves) {
             self.served.get_or_insert(Period { since: now, until: now }).until = now;
         }
+
         // This node may just have been cut off from the other survivors, which need time to respond.
         let has_lost_more = !has_majority && responses.keys().any(|node| !self.responses.contains_key(node));
         self.responses.retain(|node, _| view.missing.contains(node));
         self.responses.extend(responses);
+
         if is_contradicted || has_lost_more || self.confirmed_for(now).is_none() {
             self.confirmed = None;
         }

@@ -101,8 +101,10 @@ pub fn step(
         }
         None => alert.miss(rule, slot),
     });
+
     alerts.extend(active_alerts.into_iter().map(|(labels, active_alerts)| (labels, Alert::begin(active_alerts, slot))));
     alerts.values_mut().for_each(|alert| alert.update_state(rule, slot));
+
     let active = alerts.values().filter(|alert| alert.is_active()).count() - held.len();
     if limit > 0 && active > limit {
         return Err(RuleError::AlertLimit { limit, alerts: active });
@@ -124,6 +126,7 @@ fn held_summaries(
         if !alert.is_active() || summary.get(SUMMARY_MARKER).is_none() || active_alerts.contains_key(summary) {
             continue;
         }
+
         let is_awaited = |labels: &LabelSet| {
             let active_at = alerts.get(labels).filter(|it| it.is_active()).map_or(slot, |it| it.active_at);
             active_at <= alert.keep_firing_since.unwrap_or(slot)
@@ -136,6 +139,7 @@ fn held_summaries(
             held.push(summary.clone());
         }
     }
+
     held
 }
 

@@ -45,6 +45,7 @@ pub(crate) fn changes(
     let (no_series, no_orphans) = (BTreeSet::new(), BTreeMap::new());
     let stale_series = replicated.map_or(&no_series, |replicated| &replicated.stale_series);
     let orphans = replicated.map_or(&no_orphans, |replicated| &replicated.orphans);
+
     let listed_stale_series = listed(&state.stale_series);
     let mut changes: Vec<Change> = added(stale_series, &listed_stale_series)
         .map(|(series, is_stale_series)| Change::StaleSeries { series: series.clone(), is_stale_series })
@@ -54,6 +55,7 @@ pub(crate) fn changes(
         labels: labels.clone(),
         alert,
     }));
+
     let old: Vec<RuleIdentity> = replicated
         .map_or_else(Vec::new, |replicated| replicated.rules.iter().map(|rule| rule.identity.clone()).collect());
     let from = RuleIdentity::pair_up(&old, rules);
@@ -62,6 +64,7 @@ pub(crate) fn changes(
         changes
             .extend(rules.iter().zip(&from).map(|(rule, from)| Change::Rule { identity: rule.clone(), from: *from }));
     }
+
     let replicated_rule = |at: usize| from[at].and_then(|from| replicated?.rules.get(from));
     let in_log: usize = (0..rules.len()).filter_map(replicated_rule).map(listed_series).sum();
     let mut capacity = LISTED_SERIES_MAX.saturating_sub(in_log);
@@ -72,6 +75,7 @@ pub(crate) fn changes(
         let of_alerts = alert_changes(alerts, &rule.alerts);
         changes.extend(of_alerts.map(|(labels, alert)| Change::Alert { rule: at, labels: labels.clone(), alert }));
         changes.extend(restored_changes(at, replicated, &rule.restored_alerts));
+
         // A rule that is not in the Raft log yet may already have series, from before the state was replicated.
         let from_before = CurrentSeries { written: &rule.written, ended: Vec::new() };
         if let Some(series) = evaluated.get(&at).or(replicated.is_none().then_some(&from_before)) {
@@ -82,6 +86,7 @@ pub(crate) fn changes(
             }
         }
     }
+
     changes
 }
 
@@ -110,13 +115,16 @@ fn series_changes(
     let nothing = BTreeSet::new();
     let written = replicated.map_or(&nothing, |replicated| &*replicated.written);
     let ended: BTreeSet<&LabelSet> = now.ended.iter().chain(written.difference(now.written)).collect();
+
     *capacity += replicated.map_or(0, listed_series);
     let can_be_listed = now.written.iter().chain(ended.iter().copied()).all(has_short_labels);
     let left = capacity.checked_sub(now.written.len() + ended.len()).filter(|_| can_be_listed);
+
     let (was_unlisted, is_unlisted) = (replicated.is_some_and(|replicated| replicated.is_unlisted), left.is_none());
     let switch = (was_unlisted != is_unlisted).then_some(Change::Unlisted { rule, is_unlisted });
     let Some(left) = left else { return switch.into_iter().collect() };
     *capacity = left;
+
     let ended = ended.into_iter().map(|series| Change::Ended { rule, series: series.clone() });
     let begun = now.written.difference(written).map(|series| Change::Written { rule, series: series.clone() });
     switch.into_iter().chain(ended).chain(begun).collect()
@@ -177,14 +185,17 @@ pub(crate) fn records(
         if bytes > max {
             return Err(TooLarge { bytes, max });
         }
+
         if filled + bytes > max {
             let before = records.last().map(Record::record_id);
             records.push(Record { before, slot, part: Part::Middle, changes: Vec::new() });
             filled = 0;
         }
+
         filled += bytes;
         records.last_mut().expect("there is one from the start").changes.push(change);
     }
+
     if let [first, .., last] = &mut records[..] {
         (first.part, last.part) = (Part::First, Part::Last);
     }

@@ -67,6 +67,7 @@ impl Checker<'_> {
             for name in group.labels.keys().filter(|name| !is_label_name(name)) {
                 self.errors.push(format!("invalid label name: {name}"));
             }
+
             let rules =
                 group.rules.iter().enumerate().filter_map(|(at, rule)| self.rule(&group, at + 1, rule)).collect();
             checked.push(Group {
@@ -79,6 +80,7 @@ impl Checker<'_> {
                 name: group.name,
             });
         }
+
         checked
     }
 
@@ -87,6 +89,7 @@ impl Checker<'_> {
         let name = if rule.alert.value.is_empty() { &rule.record.value } else { &rule.alert.value };
         let prefix = format!("group {}, rule {number}, {}", quote(&group.name), quote(name));
         let mut rule_errors = RuleErrors { prefix, errors: Vec::new() };
+
         rule_errors.check_kind(rule);
         let query = rule_errors.query(&rule.expr, self.parser);
         if !rule.record.value.is_empty() {
@@ -98,6 +101,7 @@ impl Checker<'_> {
         for name in rule.annotations.keys().filter(|name| name.is_empty()) {
             rule_errors.report(format_args!("invalid annotation name: {name}"));
         }
+
         let rule = match rule.alert.value.is_empty() {
             true => query.map(|query| Rule::Recording(recording(group, rule, query))),
             false => {
@@ -106,6 +110,7 @@ impl Checker<'_> {
                 query.map(|query| Rule::Alerting(alerting(rule, query, labels, annotations)))
             }
         };
+
         let holds = rule_errors.errors.is_empty();
         self.errors.append(&mut rule_errors.errors);
         rule.filter(|_| holds)

@@ -84,6 +84,7 @@ impl EvaluationContext<'_> {
         let (begun_at, begun) = (self.clock.now_ms(), self.clock.monotonic());
         let mut iteration = Iteration::default();
         state.orphans.retain(|_, alert| !alert.is_forgotten(slot));
+
         let unreadable = match self.expect(state).await {
             Ok(()) => None,
             Err(LogError::Overtaken) => return None,
@@ -92,6 +93,7 @@ impl EvaluationContext<'_> {
         if self.log.is_some() && unreadable.is_none() {
             self.end_unlisted_series(EvaluationSlot { group, slot }, state).await;
         }
+
         let singly: Vec<Vec<usize>> = (0..group.rules.len()).map(|at| vec![at]).collect();
         // A group without rules still needs one batch, because it may have alerts of removed rules.
         let no_rules = [Vec::new()];
@@ -99,6 +101,7 @@ impl EvaluationContext<'_> {
             [] => &no_rules[..],
             batches => batches,
         };
+
         for (nth, batch) in batches.iter().enumerate() {
             let mut results = self.results(EvaluationSlot { group, slot }, state, batch, unreadable.as_ref()).await;
             if unreadable.is_none() {
@@ -110,6 +113,7 @@ impl EvaluationContext<'_> {
             }
             self.write_all(EvaluationSlot { group, slot }, state, series, &mut iteration).await;
         }
+
         self.end_stale_series(EvaluationSlot { group, slot }, state).await;
         (state.slot, state.evaluated_at, state.lacks_alerts) = (Some(slot), Some(begun_at), false);
         state.took = self.clock.monotonic().saturating_sub(begun);
@@ -147,6 +151,7 @@ impl EvaluationContext<'_> {
         slot: TimestampMs,
     ) -> Option<()> {
         let Some(log) = &self.log else { return Some(()) };
+
         let mut next = state.clone();
         let mut series = BTreeMap::new();
         for RuleResult { at, outcome, .. } in &*results {
@@ -155,6 +160,7 @@ impl EvaluationContext<'_> {
             next.rules[*at] = outcome.state.clone();
             series.insert(*at, CurrentSeries { written: &outcome.series.names, ended });
         }
+
         match log.keep(&RuleIdentity::of(group), &next, &series, slot).await {
             Ok(record_id) => state.record_id = record_id,
             Err(LogError::Overtaken) => return None,

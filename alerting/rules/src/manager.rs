@@ -158,6 +158,7 @@ impl RuleManager {
     /// its current evaluation, and its rules keep their state if their names and labels are unchanged.
     pub async fn apply(&self, groups: Vec<ConfiguredGroup>, settings: &Settings) {
         self.all_rules.set(&groups);
+
         let mut old = self.running.lock().clone();
         let (mut new, mut changed) = (BTreeMap::new(), Vec::new());
         for configured in groups {
@@ -169,8 +170,10 @@ impl RuleManager {
                 replaced => changed.push((key, configured, replaced)),
             }
         }
+
         let replaced = changed.iter().filter_map(|(.., replaced)| replaced.as_ref());
         join_all(replaced.chain(old.values()).map(|group| group.finish())).await;
+
         let settings = Arc::new(settings.clone());
         let now = self.ports.clock.now_ms();
         for (key, configured, replaced) in changed {
@@ -180,6 +183,7 @@ impl RuleManager {
             });
             new.insert(key, Arc::new(self.start(configured, Arc::clone(&settings), state)));
         }
+
         {
             let mut running = self.running.lock();
             // The node is shutting down, so the new groups are dropped.
@@ -188,6 +192,7 @@ impl RuleManager {
             }
             *running = new;
         }
+
         old.into_values().for_each(|gone| self.end(&gone.runner, now));
     }
 
@@ -206,6 +211,7 @@ impl RuleManager {
         let ConfiguredGroup { group, interval_ms, .. } = &*gone.configured;
         let configured =
             ConfiguredGroup { group: Group { rules: Vec::new(), ..group.clone() }, ..(*gone.configured).clone() };
+
         let mut state = state.carried_over(&RuleIdentity::of(group), &configured.group, now);
         self.all_rules.release_series(&configured.key(), &mut state);
         self.ports.notify(
@@ -215,6 +221,7 @@ impl RuleManager {
             &gone.settings,
             &self.all_rules,
         );
+
         let wait = Duration::from_millis((GONE_INTERVALS * interval_ms).unsigned_abs());
         let (ports, stop, running) = (self.ports.clone(), self.stop.clone(), Arc::clone(&self.running));
         tokio::spawn(async move {
@@ -222,6 +229,7 @@ impl RuleManager {
                 () = stop.cancelled() => return,
                 () = tokio::time::sleep(wait) => {}
             }
+
             let series: Vec<LabelSet> = state.open_series().into_iter().collect();
             if let Err(error) = ports.store.end(series, configured.group.samples_at(now)).await {
                 warn!(
@@ -230,6 +238,7 @@ impl RuleManager {
                     "Series of a removed group could not be marked stale"
                 );
             }
+
             let key = (configured.file_key.clone(), configured.group.name.clone());
             if running.lock().contains_key(&key) {
                 // The group was added again, and continues from its state in the Raft log.

@@ -65,6 +65,7 @@ impl RuleMetrics {
                 SummaryVec::new(&format!("prometheus_rule_{name}_duration_seconds"), help, [], quantiles)?,
             )
         };
+
         Ok(Self {
             rule_duration: summary("evaluation", "The duration for a rule to execute.", &RULE_QUANTILES)?,
             group_duration: summary("group", "The duration of rule group evaluations.", &GROUP_QUANTILES)?,

@@ -37,6 +37,7 @@ pub(crate) fn batch(
         let url = url(rule.query());
         alerts.extend(state.alerts.iter().filter_map(|(labels, alert)| notified(labels, alert, &url)));
     }
+
     // A current rule may produce the same alert as a removed one, and then takes precedence.
     let is_taken = |labels: &LabelSet| state.rules.iter().any(|rule| rule.alerts.contains_key(labels));
     let orphans = state.orphans.iter().filter(|((_, labels), _)| !is_taken(labels));
@@ -49,6 +50,7 @@ pub(crate) fn batch(
             None => Some(orphan),
         }
     }));
+
     notifier::AlertBatch {
         group,
         record: state.record_id.map_or(0, |record_id| record_id.number),

@@ -62,6 +62,7 @@ fn reads(rule: &Rule, other: &Rule) -> bool {
 pub(crate) fn concurrent(group: &Group) -> Batches {
     let rules = &group.rules;
     let singly = || (0..rules.len()).map(|at| vec![at]).collect();
+
     let (mut reads, mut is_read) = (vec![false; rules.len()], vec![false; rules.len()]);
     for (at, rule) in rules.iter().enumerate() {
         let Ok(expression) = parse_expr(rule.query(), &EVERYTHING) else { return singly() };
@@ -75,6 +76,7 @@ pub(crate) fn concurrent(group: &Group) -> Batches {
             }
         }
     }
+
     let positions = |wanted: fn(bool, bool) -> bool| -> Vec<usize> {
         (0..rules.len()).filter(|at| wanted(reads[*at], is_read[*at])).collect()
     };

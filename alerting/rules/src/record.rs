@@ -137,6 +137,7 @@ pub fn apply(state: Option<&ReplicatedGroup>, record: &Record) -> Result<Option<
     if state.map(|state| state.record_id) != record.before {
         return Err(RejectReason::Overtaken);
     }
+
     let record_id = record.record_id();
     let mut group = state.cloned().unwrap_or(ReplicatedGroup {
         record_id,
@@ -147,6 +148,7 @@ pub fn apply(state: Option<&ReplicatedGroup>, record: &Record) -> Result<Option<
         orphans: BTreeMap::new(),
     });
     group.record_id = record_id;
+
     let mut earlier = std::mem::take(&mut group.unfinished);
     if matches!(record.part, Part::Whole | Part::First) {
         // A new evaluation has begun, so the incomplete one was abandoned.
@@ -157,9 +159,11 @@ pub fn apply(state: Option<&ReplicatedGroup>, record: &Record) -> Result<Option<
         group.unfinished = earlier;
         return Ok(Some(group));
     }
+
     if group.slot.replace(record.slot) != Some(record.slot) {
         group.rules.iter_mut().for_each(|rule| rule.ended.clear());
     }
+
     let mut old_rules = Vec::new();
     for change in earlier.iter().flat_map(|changes| changes.iter()).chain(&record.changes) {
         if matches!(change, Change::Forgotten) {
@@ -220,6 +224,7 @@ impl ReplicatedGroup {
             }
             Change::Forgotten => {}
         }
+
         Ok(())
     }
 

@@ -115,11 +115,13 @@ impl<'a> Replay<'a> {
         let interval_ms = self.plan.rules.iter().map(|rule| rule.group.interval_ms).min().unwrap_or(1);
         let retained_bytes = self.outputs.iter().flatten().map(|output| output.bytes).sum();
         let slice_bytes_max = SLICE_BYTES_MAX.min(self.context.history.memory_bytes_max() / SLICE_MEMORY_DIVISOR);
+
         loop {
             self.context.history.reserve(retained_bytes)?;
             let before = (self.states.clone(), self.outputs.clone());
             let end_ms = self.next_ms.saturating_add(interval_ms.saturating_mul(self.slice_slots) - 1).min(until_ms);
             let memory = SliceMemory::new(retained_bytes, (self.slice_slots > 1).then_some(slice_bytes_max));
+
             match self.evaluate(TimeRange::new(self.next_ms, end_ms), &memory).await {
                 Ok(slice) => {
                     // A fifth of the limit is left for new series.
@@ -167,6 +169,7 @@ impl<'a> Replay<'a> {
         let evaluations =
             states.into_iter().map(|(at, state)| Evaluator { plan, context, outputs, memory, at }.run(state, range));
         let results: Vec<Evaluated> = stream::iter(evaluations).buffered(CONCURRENT_RULES_MAX).try_collect().await?;
+
         for (at, Evaluated { state, outputs, changes }) in rules.iter().zip(results) {
             self.states[*at] = state;
             self.outputs[*at].extend(outputs.iter().cloned());

@@ -74,8 +74,10 @@ pub(crate) async fn restore_added_rules(
     let added: Vec<usize> = (0..configured.group.rules.len()).filter(is_added).collect();
     let rules = added.iter().map(|at| configured.group.rules[*at].clone()).collect();
     let configured = &ConfiguredGroup { group: Group { rules, ..configured.group.clone() }, ..configured.clone() };
+
     let restorer = Restorer { configured, slots: configured.slots(), now, outage };
     let samples = restorer.newest(store, true, outage.tolerance_ms.max(restorer.pause_max())).await?;
+
     for (at, restored) in added.into_iter().zip(restorer.state(Vec::new(), samples).rules) {
         let until = now + RESUME_INTERVALS * configured.interval_ms;
         let active = restored
@@ -198,10 +200,12 @@ impl Restorer<'_> {
             }
             state.slot = state.slot.max(Some(self.slot_of(sample)));
         }
+
         let alerts = self.alerts(&mut state, &of_alerts);
         for ((rule, written), alerts) in state.rules.iter_mut().zip(written).zip(alerts) {
             (rule.written, rule.alerts) = (Arc::new(written), Arc::new(alerts));
         }
+
         state.lacks_alerts = state.slot.is_none();
         state
     }
@@ -227,6 +231,7 @@ impl Restorer<'_> {
             .filter(|sample| self.goes_on(sample))
             .filter_map(|sample| of_series(sample).and_then(|(labels, fires)| fires.then_some(labels)))
             .collect();
+
         let mut alerts = vec![Alerts::new(); group.rules.len()];
         for sample in samples.iter().filter(|sample| sample.labels.metric_name() == Some(ALERTS_FOR_STATE)) {
             let (Some((identity, _)), Point::Float(since)) = (of_series(sample), &sample.point) else { continue };
@@ -236,6 +241,7 @@ impl Restorer<'_> {
             // A Prometheus, or another group from which the rule has moved, has other slots.
             let is_foreign = self.slots.newest(down_at) != down_at;
             let active_at = if is_foreign { *since as i64 * 1000 } else { self.active_at(*since) };
+
             let writers: Vec<usize> = writers(group, &sample.labels).collect();
             for &at in &writers {
                 let Rule::Alerting(rule) = &group.rules[at] else { continue };
@@ -243,6 +249,7 @@ impl Restorer<'_> {
                     alerts[at].insert(labels.clone(), self.alert(rule, active_at, firing.contains(&identity)));
                     continue;
                 }
+
                 let active_at = if self.now - down_at <= self.pause_max() {
                     Some(active_at)
                 } else {
@@ -258,6 +265,7 @@ impl Restorer<'_> {
                 }
             }
         }
+
         alerts
     }
 

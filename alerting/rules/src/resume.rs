@@ -32,6 +32,7 @@ pub(crate) fn resume(
     let old: Vec<RuleIdentity> = replicated.rules.iter().map(|rule| rule.identity.clone()).collect();
     let slot = replicated.slot?;
     let until = now + RESUME_INTERVALS * configured.interval_ms;
+
     let state = GroupState {
         rules: replicated.rules.iter().map(|rule| rule_state(rule, now, until)).collect(),
         slot: (slot - now <= AHEAD_MAX_MS.max(configured.interval_ms)).then_some(slot),
@@ -42,6 +43,7 @@ pub(crate) fn resume(
         ..GroupState::default()
     };
     let mut state = state.carried_over(&old, &configured.group, now);
+
     if now - slot > pause_max(configured.interval_ms) {
         let is_tolerable = now - slot <= outage.tolerance_ms;
         for (rule, state) in configured.group.rules.iter().zip(&mut state.rules) {
@@ -57,16 +59,19 @@ pub(crate) fn resume(
                 };
                 (labels, active_at)
             });
+
             let remember = |(labels, active_at): (&LabelSet, Option<TimestampMs>)| {
                 Some((labels.clone(), RestoredAlert { active_at: active_at?, until }))
             };
             state.restored_alerts = before.chain(of_alerts).filter_map(remember).collect();
+
             Arc::make_mut(&mut state.alerts).retain(|_, alert| match alert.state {
                 AlertState::Inactive => true,
                 AlertState::Pending => false,
                 AlertState::Firing => is_tolerable,
             });
         }
+
         // The missed slots are too old to be evaluated.
         (state.slot, state.lacks_alerts) = (None, !is_tolerable);
     } else if now - slot > SLOT_WRITTEN_EACH_MS + 2 * configured.interval_ms {
@@ -78,6 +83,7 @@ pub(crate) fn resume(
             rule.restored_alerts.extend(held);
         }
     }
+
     Some(state)
 }
 

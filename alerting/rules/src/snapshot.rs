@@ -93,15 +93,18 @@ impl ReplicatedGroups {
                 1 => Some(reader.signed("newest evaluation")?),
                 _ => return Err(Malformed("newest evaluation")),
             };
+
             let changes = read_changes(&mut reader)?;
             let unfinished = reader.size("unfinished evaluation")?;
             let unfinished =
                 (0..unfinished).map(|_| read_changes(&mut reader).map(Arc::new)).collect::<Result<_, _>>()?;
+
             let group = apply(None, &Record { before: None, slot, part: Part::Whole, changes });
             let Ok(Some(group)) = group else { return Err(Malformed("state of a group")) };
             let record_id = RecordId { slot, number };
             groups.insert(key, Arc::new(ReplicatedGroup { record_id, slot: evaluated, unfinished, ..group }));
         }
+
         Ok(Self(RwLock::new(groups)))
     }
 

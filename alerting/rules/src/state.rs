@@ -85,6 +85,7 @@ impl GroupState {
         let carried = from.into_iter().map(|from| of_old.get_mut(from?)?.take());
         let added = || RuleState { is_added: true, ..RuleState::default() };
         self.rules = carried.map(|state| state.unwrap_or_else(added)).collect();
+
         // The pairing of edited rules is a guess, so each may resume the alerts of those that it could have been.
         let edited: Vec<_> = old.iter().zip(&before).filter(|(rule, _)| !new.contains(rule)).collect();
         for (rule, state) in new.iter().zip(&mut self.rules).filter(|(rule, _)| !old.contains(rule)) {
@@ -92,12 +93,14 @@ impl GroupState {
                 state.offer(&other.alerts, at);
             }
         }
+
         for (rule, state) in old.iter().zip(of_old) {
             let Some(state) = state else { continue };
             self.stale_series.extend(state.written.iter().cloned());
             let alerts = state.alerts.iter().filter_map(|(labels, alert)| Some((labels.clone(), alert.ended(at)?)));
             self.orphans.extend(alerts.map(|(labels, alert)| ((rule.expression.clone(), labels), alert)));
         }
+
         self
     }
 

@@ -97,11 +97,13 @@ impl GroupLog<'_> {
             if replicated.as_ref().map(|replicated| replicated.record_id) != state.record_id {
                 return Err(LogError::Overtaken);
             }
+
             let newest = replicated.as_ref().and_then(|replicated| replicated.slot);
             // A recorded slot from a clock that was ahead is corrected immediately.
             let is_due = newest.is_none_or(|newest| slot < newest || slot - newest >= SLOT_WRITTEN_EACH_MS);
             (changes(replicated.as_deref(), rules, state, evaluated), is_due)
         };
+
         if changes.is_empty() && !is_due {
             return Ok(state.record_id);
         }
@@ -132,6 +134,7 @@ impl GroupLog<'_> {
                 Err(WriteError::UnknownOutcome(reason)) => return Err(reason.into()),
             }
         }
+
         Ok(newest)
     }
 }

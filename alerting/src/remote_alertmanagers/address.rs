@@ -31,10 +31,12 @@ pub(super) fn find(
     for label in target {
         labels.set(label.name, label.value);
     }
+
     let as_found = url(&labels);
     if !relabel(&mut labels) {
         return TargetUrl::Dropped(as_found);
     }
+
     match labels.get(ADDRESS).unwrap_or_default() {
         "" => TargetUrl::Invalid("no address".to_owned()),
         address if address.contains('/') => TargetUrl::Invalid(format!("{} is not a valid hostname", quote(address))),

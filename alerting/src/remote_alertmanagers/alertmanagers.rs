@@ -59,12 +59,14 @@ impl Alertmanagers {
         let context = discovery.context.clone();
         let manager = NotifierManager::new(options, context.clock.clone(), supervisor, metrics);
         let discovery = Discovery::start(discovery);
+
         let shared = Arc::new(Shared {
             manager: Arc::new(manager),
             targets: discovery.targets(),
             configured: Mutex::default(),
             urls: RwLock::default(),
         });
+
         let mut following = JoinSet::new();
         following.spawn(shared.clone().follow());
         Ok(Self { context, discovery, shared, _following: following })

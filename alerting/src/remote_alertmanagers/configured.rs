@@ -41,6 +41,7 @@ impl AlertingSection {
             let rules = rules.to_vec();
             Relabel(Arc::new(move |labels| relabel::process(labels, &rules, validation)))
         };
+
         let entry = |config: &AlertmanagerConfig| {
             let client = HttpClient::new(config.http.clone(), context.clone())?;
             let alert_rules = &config.alert_relabel_configs;
@@ -51,6 +52,7 @@ impl AlertingSection {
                 config: config.clone(),
             })
         };
+
         Ok(Self {
             external_labels: LabelSet::from_pairs(config.global.external_labels.iter()),
             relabel: relabel(&config.alerting.alert_relabel_configs),

@@ -51,9 +51,11 @@ impl Metrics {
     pub(super) fn register(registry: &Registry, queue_capacity: usize) -> Result<Self, prometheus::Error> {
         let counter = |name: &str, help: &str| metrics::counters(registry, name, help, &[LABEL]);
         let gauge = |name: &str, help: &str| metrics::gauge(registry, name, help);
+
         let queue_length =
             Opts::new("prometheus_notifications_queue_length", "Alerts in the queue, waiting to be sent.");
         let queue_length = metrics::register(registry, IntGaugeVec::new(queue_length, &[LABEL])?)?;
+
         let latency = "prometheus_notifications_latency_seconds";
         let latency = metrics::register(
             registry,
@@ -67,8 +69,10 @@ impl Metrics {
             registry,
             HistogramVec::new(latency_histogram.buckets(vec![0.01, 0.1, 1.0, 10.0]), &[LABEL])?,
         )?;
+
         gauge("prometheus_notifications_queue_capacity", "The capacity of each Alertmanager's queue, in alerts.")?
             .set(i64::try_from(queue_capacity).unwrap_or(i64::MAX));
+
         let families = Families {
             sent: counter("prometheus_notifications_sent_total", "Alerts that an Alertmanager has accepted.")?,
             errors: counter("prometheus_notifications_errors_total", "Alerts that could not be sent.")?,
@@ -85,6 +89,7 @@ impl Metrics {
             latency_histogram,
             users: Mutex::default(),
         };
+
         let discovered =
             gauge("prometheus_notifications_alertmanagers_discovered", "Alertmanagers that alerts are sent to.")?;
         Ok(Self { discovered, of_alertmanagers: Arc::new(families) })

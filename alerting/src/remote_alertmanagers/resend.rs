@@ -54,12 +54,15 @@ impl ResendSchedule {
         let (slot, delay) = (batch.slot, self.resend_delay_ms);
         // Also drop groups whose slot is far in the future, which date from before the clock was set back.
         self.groups.retain(|_, group| (-delay.max(INTERVAL_MIN_MS)..=delay).contains(&(slot - group.slot)));
+
         let group = self.groups.entry(batch.group.clone()).or_insert_with(|| Group { slot, sent: HashMap::new() });
         if slot < group.slot {
             return Vec::new();
         }
+
         group.slot = slot;
         group.sent.retain(|labels, _| alerts.contains_key(labels));
+
         let ends_at = slot + MESSAGES_MISSED_MAX * batch.interval_ms.max(delay).max(INTERVAL_MIN_MS);
         let mut due = Vec::new();
         for (labels, alert) in alerts {

@@ -99,6 +99,7 @@ impl SendLoop {
     ) -> Self {
         let (resend_schedule, queue) =
             (ResendSchedule::new(options.resend_delay_ms), Queue::new(options.queue_capacity));
+
         Self {
             url,
             post: Mutex::new(post),
@@ -148,6 +149,7 @@ impl SendLoop {
             () = &mut work => return,
             () = self.closing.cancelled() => {}
         }
+
         let time_left = if self.options.drains { DRAIN_MAX } else { Duration::ZERO };
         if tokio::time::timeout(time_left, work).await.is_err() {
             let mut state = self.state.lock();
@@ -215,6 +217,7 @@ impl SendLoop {
         {
             debug!(alertmanager = self.url, %error, "sending alerts once more");
             tokio::time::sleep(RETRY_PAUSE).await;
+
             batch = self.without_outdated(batch);
             {
                 let mut state = self.state.lock();
@@ -224,9 +227,11 @@ impl SendLoop {
             if batch.is_empty() {
                 return;
             }
+
             self.metrics.retried.inc_by(batch.len() as u64);
             outcome = self.attempt(&batch).await;
         }
+
         let count = batch.len() as u64;
         match outcome {
             Ok(()) => self.metrics.sent.inc_by(count),

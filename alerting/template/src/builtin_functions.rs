@@ -69,6 +69,7 @@ pub(crate) fn slice(_: &Environment<'_>, arguments: &[Value]) -> Outcome {
         Value::List(list) => list.items.len(),
         other => return Err(Stop::failed(format!("can't slice item of type {}", other.type_name()))),
     };
+
     let bound = |at: usize, default| arguments.get(at).map_or(Ok(default), |at| position(at, length, true));
     let (start, end) = (bound(1, 0)?, bound(2, length)?);
     if arguments.len() > 3 {
@@ -77,6 +78,7 @@ pub(crate) fn slice(_: &Environment<'_>, arguments: &[Value]) -> Outcome {
     if start > end {
         return Err(Stop::failed(format!("invalid slice index: {start} > {end}")));
     }
+
     Ok(match &arguments[0] {
         Value::Samples(samples) => Value::Samples(samples[start..end].into()),
         Value::List(list) => Value::List(List::new(list.kind, list.items[start..end].iter().cloned())),

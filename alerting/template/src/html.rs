@@ -33,6 +33,7 @@ impl Page {
         while !rest.is_empty() {
             let (next, read) = self.context.after(rest);
             let (piece, behind) = rest.split_at(read);
+
             if self.context.is_removed() {
                 out.push_str(self.context.state.instead_of_comment(piece));
             } else {
@@ -48,6 +49,7 @@ impl Page {
                     out.push_str(recorded);
                 }
             }
+
             (self.context, rest) = (next, behind);
         }
         out

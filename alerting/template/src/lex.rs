@@ -123,6 +123,7 @@ impl<'a> Lexer<'a> {
             self.at += "/*".len() + end + "*/".len();
             return if self.close(false) { Ok(()) } else { Err("comment ends before closing delimiter".to_owned()) };
         }
+
         self.tokens.push(Token { kind: Kind::Open, span: open..open + OPEN.len() });
         self.parens = 0;
         loop {
@@ -188,6 +189,7 @@ impl<'a> Lexer<'a> {
             c if c.is_ascii_graphic() => self.push(Kind::Other, 1),
             c => return Err(format!("unrecognized character in action: {}", code_point(c))),
         }
+
         Ok(())
     }
 
@@ -230,6 +232,7 @@ fn number_length(text: &str) -> usize {
     let run = |from: usize, is_digit: fn(&u8) -> bool| {
         from + bytes[from..].iter().take_while(|byte| is_digit(byte) || **byte == b'_').count()
     };
+
     let mut at = usize::from(text.starts_with(['+', '-']));
     let prefix = text[at..].get(..2).unwrap_or_default().to_ascii_lowercase();
     let (is_digit, exponent): (fn(&u8) -> bool, _) = match &*prefix {
@@ -238,6 +241,7 @@ fn number_length(text: &str) -> usize {
         "0b" => (|byte| matches!(byte, b'0' | b'1'), None),
         _ => (u8::is_ascii_digit, Some(b'e')),
     };
+
     at = run(at + if exponent == Some(b'e') { 0 } else { prefix.len() }, is_digit);
     if bytes.get(at) == Some(&b'.') {
         at = run(at + 1, is_digit);

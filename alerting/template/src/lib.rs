@@ -170,6 +170,7 @@ impl Template {
                 return Err(Stop::Failed(format!("error parsing template {name}: {message}")));
             }
         };
+
         let route_label = |_: &str, _| Err(Stop::failed("rules have no routes"));
         let job = Job {
             template,
@@ -182,6 +183,7 @@ impl Template {
             is_html: false,
             tenant: "",
         };
+
         run::run(job).map_err(|stop| match stop {
             Stop::Failed(message) => Stop::Failed(format!("error executing template {}: {message}", template.name)),
             needs_query => needs_query,

@@ -72,12 +72,14 @@ fn periods(file: &[u8]) -> Option<Vec<Period>> {
         let numbers = header.strip_prefix(b"TZif")?.get(16..40)?.as_chunks::<4>().0;
         Some(std::array::from_fn(|at| u32::from_be_bytes(numbers[at]) as usize))
     };
+
     let [universal, standard, leaps, times, types, chars] = counts(file)?;
     let second = file.get(44 + universal + standard + 8 * leaps + 5 * times + 6 * types + chars..)?;
     let [_, _, _, times, types, _] = counts(second)?;
     let (starts, rest) = second.get(44..)?.split_at_checked(8 * times)?;
     let (indexes, rest) = rest.split_at_checked(times)?;
     let (types, names) = rest.split_at_checked(6 * types)?;
+
     let period = |start: i64, index: u8| {
         let [a, b, c, d, _, name] = *types.as_chunks::<6>().0.get(usize::from(index))?;
         let name = names.get(usize::from(name)..)?.split(|byte| *byte == 0).next()?;
@@ -87,6 +89,7 @@ fn periods(file: &[u8]) -> Option<Vec<Period>> {
             name: String::from_utf8_lossy(name).into_owned(),
         })
     };
+
     if times == 0 {
         return Some(vec![period(0, 0)?]);
     }

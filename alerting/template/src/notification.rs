@@ -56,6 +56,7 @@ impl TemplateSet {
         let mut library = self.library.clone();
         let source = Source { name: String::new(), text: template.to_owned() };
         let template = library.read(source, functions::of_notifications).map_err(Stop::Failed)?;
+
         run::run(Job {
             template: &template,
             library: &library,

@@ -68,9 +68,11 @@ pub(crate) fn url_unescape(_: &Environment<'_>, arguments: &[Value]) -> Outcome 
             }
             other => (*other, 0),
         };
+
         bytes.push(byte);
         rest = &behind[length..];
     }
+
     Ok(Value::text(String::from_utf8_lossy(&bytes)))
 }
 

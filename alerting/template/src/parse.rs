@@ -203,6 +203,7 @@ impl<'a> Parser<'a> {
         let Kind::Keyword(keyword) = self.peek_behind_space() else {
             return self.pipeline("command", Kind::Close).map(|pipeline| Item::Node(Node::Action(pipeline)));
         };
+
         let token = self.next()?;
         Ok(Item::Node(match keyword {
             Keyword::If => Node::If(self.branch("if")?),

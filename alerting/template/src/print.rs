@@ -137,6 +137,7 @@ struct Verb {
 pub(crate) fn printf(format: &str, values: &[Value]) -> Result<String, Stop> {
     // Any verb may print any of the values, so their total size is used as the bound for each verb.
     let longest = Extent::of(values).check()?.bytes();
+
     let (mut out, mut next, mut is_reordered) = (String::new(), 0, false);
     let mut rest = format.chars().peekable();
     while let Some(c) = rest.next() {
@@ -144,6 +145,7 @@ pub(crate) fn printf(format: &str, values: &[Value]) -> Result<String, Stop> {
             out.push(c);
             continue;
         }
+
         let Some(verb) = Verb::read(&mut rest, values, &mut next) else {
             out.push_str("%!(NOVERB)");
             break;
@@ -153,6 +155,7 @@ pub(crate) fn printf(format: &str, values: &[Value]) -> Result<String, Stop> {
             out.push('%');
             continue;
         }
+
         match values.get(next) {
             Some(value) => {
                 check_bytes(out.len().saturating_add(longest))?;
@@ -162,6 +165,7 @@ pub(crate) fn printf(format: &str, values: &[Value]) -> Result<String, Stop> {
         }
         next += 1;
     }
+
     if next < values.len() && !is_reordered {
         let extra: Vec<String> = values[next..].iter().map(typed).collect();
         out.push_str(&format!("%!(EXTRA {})", extra.join(", ")));
@@ -189,6 +193,7 @@ impl Verb {
                 _ => verb.space = true,
             }
         }
+
         verb.is_reordered |= index(rest, next);
         if rest.next_if_eq(&'*').is_some() {
             let width = from_value(values, next);
@@ -197,6 +202,7 @@ impl Verb {
         } else {
             verb.width = number(rest).unwrap_or(0);
         }
+
         if rest.next_if_eq(&'.').is_some() {
             verb.is_reordered |= index(rest, next);
             verb.precision = match rest.next_if_eq(&'*') {
@@ -204,6 +210,7 @@ impl Verb {
                 None => Some(number(rest).unwrap_or(0)),
             };
         }
+
         verb.is_reordered |= index(rest, next);
         verb.letter = rest.next()?;
         Some(verb)
@@ -248,6 +255,7 @@ impl Verb {
             }
             _ => {}
         }
+
         let text = match (self.letter, value) {
             ('T', _) => value.type_name().to_owned(),
             ('v' | 'g' | 'G' | 'e' | 'E' | 'f' | 'F', Value::Float(number)) => self.signed(self.float(*number)),
@@ -270,10 +278,12 @@ impl Verb {
             ('s', Value::Histogram(_) | Value::Labels(_)) => value.to_string(),
             (letter, value) => format!("%!{letter}({})", typed(value)),
         };
+
         // Go pads strings with zeros too, and gives a leading sign no special place in them.
         if self.zero && !self.minus && matches!(value, Value::Text(_)) && "svqxX".contains(self.letter) {
             return format!("{text:0>width$}", width = self.width);
         }
+
         let has_digits = match value {
             Value::Float(number) => number.is_finite(),
             value => matches!(value, Value::Int(_)) && self.precision.is_none(),

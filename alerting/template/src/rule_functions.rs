@@ -142,6 +142,7 @@ pub(crate) fn humanize_duration(_: &Environment<'_>, arguments: &[Value]) -> Out
         let text = if seconds == 0.0 { general(seconds, DIGITS) } else { scaled_down(seconds) };
         return Ok(Value::text(text + "s"));
     }
+
     let sign = if seconds < 0.0 { "-" } else { "" };
     let whole = magnitude as i64;
     let (days, hours, minutes, rest) = (whole / 86_400, whole / 3600 % 24, whole / 60 % 60, whole % 60);

@@ -170,6 +170,7 @@ impl<'a> Runner<'a> {
             Node::Break => return Ok(Flow::Break),
             Node::Continue => return Ok(Flow::Continue),
         }
+
         Ok(Flow::On)
     }
 
@@ -179,6 +180,7 @@ impl<'a> Runner<'a> {
             let value = self.pipeline(pipeline, dot)?;
             return self.print(&value.to_string());
         }
+
         let (last, before) = pipeline.commands.split_last().expect("the parser wants a command");
         let (value, predefined) = match last.escaper() {
             None => (self.pipeline(pipeline, dot)?, None),
@@ -195,6 +197,7 @@ impl<'a> Runner<'a> {
                 (value, Some(escaper))
             }
         };
+
         let text = self.page.as_mut().map(|page| page.value(&value, predefined)).unwrap_or_default();
         self.print(&text)
     }
@@ -223,10 +226,12 @@ impl<'a> Runner<'a> {
         if !branch.pipeline.assigns {
             self.variables.truncate(known);
         }
+
         let mut elements = elements(&over, &branch.pipeline)?.peekable();
         if elements.peek().is_none() {
             return self.list(&branch.otherwise, dot);
         }
+
         for (key, element) in elements {
             self.step()?;
             let flow = self.scoped(|runner| {
@@ -244,6 +249,7 @@ impl<'a> Runner<'a> {
                 break;
             }
         }
+
         Ok(Flow::On)
     }
 
@@ -261,12 +267,15 @@ impl<'a> Runner<'a> {
         if self.depth == DEPTH_MAX {
             return Err(Stop::failed(format!("exceeded maximum template depth ({DEPTH_MAX})")));
         }
+
         let data = data.map_or(Ok(Value::Missing), |data| self.pipeline(data, dot))?;
         let outer = std::mem::replace(&mut self.variables, vec![("$".to_owned(), data.clone())]);
         let caller = std::mem::replace(&mut self.template, template);
         self.depth += 1;
+
         // The state is not restored on an error, because the run ends and the error must name this template.
         self.list(&template.body, &data)?;
+
         self.depth -= 1;
         (self.variables, self.template) = (outer, caller);
         Ok(())

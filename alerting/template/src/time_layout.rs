@@ -124,6 +124,7 @@ fn push_part(out: &mut String, part: &str, wall_time: &WallTime) {
     let clock = wall_time.clock;
     let hour12 = clock.hour12().1;
     let (month, weekday) = (MONTHS[clock.month0() as usize], WEEKDAYS[clock.weekday().num_days_from_sunday() as usize]);
+
     let written = match part {
         "January" => write!(out, "{month}"),
         "Jan" => write!(out, "{}", &month[..SHORT]),
@@ -199,6 +200,7 @@ pub fn duration(nanoseconds: i64) -> String {
     let magnitude = nanoseconds.unsigned_abs();
     let decimal = |unit: u64| pharos_model::number::format_f(magnitude as f64 / unit as f64);
     let second = SECOND_NS as u64;
+
     match magnitude {
         0 => "0s".to_owned(),
         1..1_000 => format!("{sign}{magnitude}ns"),

@@ -47,6 +47,7 @@ pub(crate) fn parse(layout: &str, text: &str) -> Result<Time, String> {
         afternoon: None,
         zone: None,
     };
+
     let (mut left, mut is_behind_space) = (layout, false);
     while let Some((piece, behind)) = first_piece(left) {
         let before = reader.rest;
@@ -56,6 +57,7 @@ pub(crate) fn parse(layout: &str, text: &str) -> Result<Time, String> {
             Piece::Part(part) => (part, reader.part(part, behind)),
             Piece::Fraction(fraction) => (fraction, reader.fraction(fraction)),
         };
+
         read.map_err(|rejection| match rejection {
             Mismatch => {
                 let [text, layout, rest, part] = [text, layout, before, written].map(quote);
@@ -65,6 +67,7 @@ pub(crate) fn parse(layout: &str, text: &str) -> Result<Time, String> {
         })?;
         (left, is_behind_space) = (behind, piece == Piece::Literal(" "));
     }
+
     if !reader.rest.is_empty() {
         return Err(format!("parsing time {}: extra text: {}", quote(text), quote(reader.rest)));
     }
@@ -153,6 +156,7 @@ impl Reader<'_> {
             "MST" => self.zone_name()?,
             part => self.offset(part)?,
         }
+
         Ok(())
     }
 
@@ -194,6 +198,7 @@ impl Reader<'_> {
             self.zone = Some(Zone::Named(Tz::UTC));
             return Ok(());
         }
+
         let sign = if self.rest.starts_with('-') { -1 } else { 1 };
         self.rest = self.rest.strip_prefix(['+', '-']).ok_or(Mismatch)?;
         let mut seconds = self.digits(2, 2)? * 3600;
@@ -204,6 +209,7 @@ impl Reader<'_> {
             }
             seconds += self.digits(2, 2)? * unit;
         }
+
         let name: Option<Arc<str>> = match self.zone.take() {
             Some(Zone::Offset { name, .. }) => name,
             _ => None,

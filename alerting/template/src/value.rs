@@ -177,6 +177,7 @@ impl Value {
         if let Some(result) = self.method(name, arguments) {
             return result;
         }
+
         let value = match (self, name) {
             (Self::Missing, _) => Self::Missing,
             (Self::Labels(_) | Self::Map(_) | Self::Set(_), _) => self.entry(name),
@@ -196,6 +197,7 @@ impl Value {
             (Self::Alert(data), "Value") => data.value.clone(),
             _ => return Err(format!("can't evaluate field {name} in type {}", self.type_name())),
         };
+
         match arguments {
             [] => Ok(value),
             _ => Err(format!("{name} is not a method but has arguments")),

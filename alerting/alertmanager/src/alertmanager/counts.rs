@@ -27,11 +27,13 @@ impl Alertmanager {
         let is_log_unwritable = self.0.write_failure.lock().is_some();
         self.inspect(|view| {
             let (dispatcher, as_of) = (view.dispatcher, view.ctx.as_of());
+
             let mut alerts = BTreeMap::from([("active", 0), ("suppressed", 0), ("unprocessed", 0)]);
             for alert in dispatcher.alerts().iter(as_of).filter(|alert| alert.fires(as_of)) {
                 let is_muted = dispatcher.mutes(&alert.labels, as_of);
                 *alerts.entry(if is_muted { "suppressed" } else { "active" }).or_default() += 1;
             }
+
             let mut silences = BTreeMap::from([("active", 0), ("pending", 0), ("expired", 0)]);
             for silence in dispatcher.silences().iter() {
                 let state = match silence.state(as_of.now) {
@@ -41,6 +43,7 @@ impl Alertmanager {
                 };
                 *silences.entry(state).or_default() += 1;
             }
+
             let config = &dispatcher.active_config().config;
             Counts {
                 alerts,

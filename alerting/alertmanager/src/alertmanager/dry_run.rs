@@ -53,6 +53,7 @@ impl DryRun {
     pub fn flush(&mut self, until_ms: TimestampMs) -> Option<Vec<Attempt>> {
         let due_at = self.dispatcher.next_due_at(&self.ctx).filter(|at| *at <= until_ms)?;
         self.advance(due_at);
+
         let Self { dispatcher, ctx, .. } = self;
         let (mut commands, mut attempts) = (VecDeque::from(dispatcher.tick(ctx)), Vec::new());
         while let Some(command) = commands.pop_front() {
@@ -70,6 +71,7 @@ impl DryRun {
                 }
             }
         }
+
         Some(attempts)
     }
 

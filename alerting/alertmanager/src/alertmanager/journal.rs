@@ -87,10 +87,12 @@ impl Journal {
         if fresh.is_empty() && all.is_none() {
             return Ok(());
         }
+
         if let Some(before) = &mut self.in_flight {
             // An abandoned write could otherwise finish later and overwrite this one.
             let _ = before.await;
         }
+
         let count = alerts(all.as_ref().unwrap_or(&fresh));
         let dir = self.dir.clone();
         let file = self.file.take();
@@ -107,9 +109,11 @@ impl Journal {
                 Ok(Written { file, bytes, is_rewrite: true })
             }
         };
+
         let written = self.in_flight.insert(spawn_blocking(work)).await;
         self.in_flight = None;
         let Written { file, bytes, is_rewrite } = written.map_err(io::Error::other)??;
+
         self.file = Some(file);
         self.bytes = if is_rewrite { bytes } else { self.bytes + bytes };
         self.alerts = if is_rewrite { count } else { self.alerts + count };
@@ -161,6 +165,7 @@ fn read(bytes: &[u8]) -> Result<(Vec<Record>, Option<Damage>), String> {
     if !header.starts_with(MARK) {
         return Err("not a notification log".to_owned());
     }
+
     match number(&header[8..]) {
         VERSION => {}
         other => {
@@ -169,6 +174,7 @@ fn read(bytes: &[u8]) -> Result<(Vec<Record>, Option<Damage>), String> {
             ));
         }
     }
+
     let (mut records, mut damage): (_, Option<Damage>) = (Vec::new(), None);
     while let Some((head, after)) = rest.split_at_checked(8)
         && let Some((text, next)) = after.split_at_checked(number(&head[..4]) as usize)
@@ -180,6 +186,7 @@ fn read(bytes: &[u8]) -> Result<(Vec<Record>, Option<Damage>), String> {
         }
         rest = next;
     }
+
     Ok((records, damage))
 }
 

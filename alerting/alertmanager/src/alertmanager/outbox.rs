@@ -64,6 +64,7 @@ impl Outbox {
         let id = QueueId { to, is_large: bytes >= LARGE_BYTES };
         let is_new = !queues.contains_key(&id);
         let queue = queues.entry(id).or_default();
+
         if queue.len() == WAITING_MAX {
             queue.pop_front();
         }
@@ -73,6 +74,7 @@ impl Outbox {
             place = queue.iter().position(|queued| message.supersedes(&queued.message)).unwrap_or(place);
             queue.retain(|queued| !message.supersedes(&queued.message));
         }
+
         queue.insert(place, QueuedMessage { message, bytes, receipt });
         is_new.then_some(id)
     }
@@ -84,6 +86,7 @@ impl Outbox {
             let is_large = batch.iter().any(|queued| queued.bytes >= LARGE_BYTES);
             let (messages, receipts): (Vec<_>, Vec<_>) = batch.into_iter().map(|it| (it.message, it.receipt)).unzip();
             let encode = move || serde_json::to_vec(&messages).expect("messages consist of strings and numbers");
+
             let (_permit, encoded) = if is_large {
                 let permit = self.large_requests.acquire().await.ok();
                 // This fails only while the runtime shuts down.
@@ -92,6 +95,7 @@ impl Outbox {
             } else {
                 (None, encode())
             };
+
             match self.peers.send(to, encoded.into()).await {
                 Ok(()) => receipts.into_iter().flatten().for_each(|receipt| _ = receipt.send(())),
                 Err(reason) => debug!(node = %format!("{to:016x}"), %reason, "failed to send messages to a peer"),

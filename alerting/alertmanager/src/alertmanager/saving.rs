@@ -49,6 +49,7 @@ impl Shared {
         if let Some(failure) = suspended.filter(|_| !self.ends.load(Ordering::Relaxed)) {
             return Err(failure.error);
         }
+
         loop {
             let (records, all) = {
                 let mut dispatcher = self.dispatcher.lock();
@@ -56,12 +57,14 @@ impl Shared {
                 let all = journal.is_outgrown().then(|| dispatcher.records());
                 (records, all)
             };
+
             let Err(error) = journal.write(records, all).await else {
                 if self.write_failure.lock().take().is_some() {
                     info!("the notification log can be written again");
                 }
                 return Ok(());
             };
+
             let now = self.clock.monotonic();
             let is_full = matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded);
             if is_full || now >= begun + RETRY_MAX {
@@ -71,6 +74,7 @@ impl Shared {
                 }
                 return Err(error.to_string());
             }
+
             sleep(RETRY_INTERVAL).await;
         }
     }

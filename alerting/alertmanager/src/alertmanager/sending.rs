@@ -55,11 +55,14 @@ impl Shared {
             Some(receiver) => receiver.permits.clone().acquire_owned().await.ok(),
             None => None,
         };
+
         let (commands, attempt) = self.dispatcher.lock().begin(&key, &self.context());
         self.carry_out(commands);
         let Some(attempt) = attempt else { return };
+
         // A full disk does not hold back notifications.
         let _ = self.save().await;
+
         self.count_begun(&key, &attempt);
         let send_result = match receiver {
             Some(receiver) => send(&*receiver.sender, &attempt).await,
@@ -69,6 +72,7 @@ impl Shared {
         if let Some(observer) = &self.observer {
             observer.attempted(&attempt, send_result.failure().is_none());
         }
+
         let commands = self.dispatcher.lock().attempted(&key, send_result, fastrand::f64(), &self.context());
         self.carry_out(commands);
         self.wake.notify_one();

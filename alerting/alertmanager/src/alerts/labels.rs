@@ -56,6 +56,7 @@ impl AlertLabels {
             }
         });
         let labelled = labelled::merged(each);
+
         let alert = |(labels, alert): (LabelSet, &notifier::Alert)| {
             let rule_labels = of_rules.get(&labels).and_then(|all| rule_labels(&labels, alert, all));
             Arc::new(Alert {
@@ -72,6 +73,7 @@ impl AlertLabels {
                 rule_labels,
             })
         };
+
         labelled.into_iter().map(alert).collect()
     }
 }

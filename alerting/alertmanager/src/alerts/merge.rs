@@ -70,15 +70,18 @@ impl PostedAlert {
             Some(at) if at > accept_options.now => End::ExpiresAt(at),
             Some(at) => End::Resolved(at),
         };
+
         // The Alertmanager defaults a missing start to the end, even if that is in the future. Each report would then
         // restart the alert, so the default is capped at the current time.
         let began_by = known(self.ends_at).map_or(accept_options.now, |at| at.min(accept_options.now));
         let starts_at = known(self.starts_at).unwrap_or(began_by);
+
         if end.at().is_some_and(|end| end < starts_at) {
             return Err(InvalidAlert::EndsBeforeStart);
         }
         self.check_size()?;
         self.check_names(accept_options.legacy_names)?;
+
         Ok(Alert {
             labels: canonical(&self.labels),
             annotations: (&self.annotations).into(),

@@ -113,6 +113,7 @@ impl Store {
             self.check_limit(&alert, as_of)?;
             return Ok(self.put(VersionedAlert { version: clock.max(1), alert: Arc::new(alert) }, true));
         };
+
         let known = &versioned.alert;
         // A new report is always newer than the stored one, even if the node that accepted the stored one had a clock
         // that was ahead.
@@ -120,18 +121,21 @@ impl Store {
         let alert = if known.fires(as_of) { reported_while_firing(alert, known) } else { Some(alert) };
         // The report resolves a firing period that ended before the current one began.
         let Some(alert) = alert else { return Ok(versioned.clone()) };
+
         let mut merged = merge(known, &alert).sharing(known);
         // A known alert must still be renewed and resolved at the limit, so only its longer texts are dropped.
         if self.usage.check_room(bytes_of(&merged).saturating_sub(bytes_of(known)), self.limits).is_err() {
             (merged.annotations, merged.generator_url) = (known.annotations.clone(), known.generator_url.clone());
         }
         self.usage.replace(Some(known), Some(&merged));
+
         // A later start is also a transition: a resolved alert may have fired and been resolved again without this node
         // seeing it fire.
         let is_transition = known.fires(as_of) != merged.fires(as_of) || merged.starts_at > known.starts_at;
         if !is_renewal(known, &merged, as_of) {
             *change = self.changes.record_change(&merged.labels, Some(*change));
         }
+
         let version = if is_transition { (versioned.version + 1).max(clock) } else { versioned.version };
         *versioned = VersionedAlert { version, alert: Arc::new(merged) };
         Ok(versioned.clone())

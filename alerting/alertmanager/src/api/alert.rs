@@ -47,12 +47,14 @@ impl Snapshot {
             {
                 continue;
             }
+
             let status = self.status(firing, &[]);
             if filter.has_status(&status) {
                 let receivers = routes.iter().map(|route| ReceiverName { name: route.receiver.to_string() }).collect();
                 gettable.push(self.gettable(&firing.alert, status, receivers));
             }
         }
+
         gettable.sort_unstable_by(|one, other| one.fingerprint.cmp(&other.fingerprint));
         gettable
     }

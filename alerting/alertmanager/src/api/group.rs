@@ -53,14 +53,17 @@ impl Snapshot {
         let mut groups: Vec<Group<'a>> = Vec::new();
         // Routes are identified by address, because two routes may have the same key and settings.
         let mut positions: HashMap<(*const Node, LabelSet), usize> = HashMap::new();
+
         for firing in &self.firing {
             if !filter.has_status(&self.status(firing, &[])) {
                 continue;
             }
+
             for route in self.active_config.routes.find(&firing.alert.labels) {
                 if !filter.has_receiver(&route.receiver) || !filter.has_labels(config, &route.receiver) {
                     continue;
                 }
+
                 let labels = group_labels(&route.group_by, &firing.alert.labels);
                 let position = *positions.entry((std::ptr::from_ref(route), labels.clone())).or_insert_with(|| {
                     groups.push(Group { route, labels, alerts: Vec::new() });
@@ -69,6 +72,7 @@ impl Snapshot {
                 groups[position].alerts.push(firing);
             }
         }
+
         groups
     }
 
@@ -92,6 +96,7 @@ impl Snapshot {
         if group.route.labels.is_empty() {
             return BTreeMap::new();
         }
+
         let message = Message {
             receiver: group.route.receiver.clone(),
             reason: Reason::First,
@@ -105,6 +110,7 @@ impl Snapshot {
             idempotency_key: String::new(),
             receiver_data: BTreeMap::new(),
         };
+
         let printed = self.templates.route_labels(&message).into_iter();
         printed.filter_map(|(label, printed)| Some((label, printed.ok()?))).collect()
     }

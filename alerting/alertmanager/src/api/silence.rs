@@ -89,6 +89,7 @@ pub fn silence(silence: &Silence, now: TimestampMs) -> GettableSilence {
         SilenceState::Pending => "pending",
         SilenceState::Expired => "expired",
     };
+
     GettableSilence {
         id: silence.id.clone(),
         status: GettableState { state },

@@ -40,6 +40,7 @@ impl RawConfig {
     /// Fills in missing receiver settings from `global`, checks names, and compiles matchers.
     pub(super) fn complete(self, dir: &Path, grammar: Grammar) -> Result<Config, (Position, String)> {
         let mut global = self.global.unwrap_or_default();
+
         let mut names = Names { receivers: BTreeSet::new(), intervals: BTreeSet::new() };
         let mut receivers = Vec::with_capacity(self.receivers.len());
         for receiver in self.receivers {
@@ -49,9 +50,11 @@ impl RawConfig {
             }
             receivers.push(receiver.complete(&global, dir)?);
         }
+
         if let Some(http) = &mut global.http_config {
             http.set_directory(dir);
         }
+
         let mut time_intervals = BTreeMap::new();
         for (kind, list) in [("mute time interval", self.mute_time_intervals), ("time interval", self.time_intervals)] {
             for Located { value: RawTimeIntervals { name, entries }, position } in list {
@@ -64,15 +67,18 @@ impl RawConfig {
             }
         }
         names.intervals = time_intervals.keys().cloned().collect();
+
         let mut matcher_parser = MatcherParser { grammar, warnings: Vec::new() };
         let mut inhibit_rules = Vec::with_capacity(self.inhibit_rules.len());
         for Located { value, position } in self.inhibit_rules {
             inhibit_rules.push(value.compile(position, &mut matcher_parser)?);
         }
+
         let Some(Located { value: root, position }) = self.route else {
             return Err(((0, 0), "no route provided in config".to_owned()));
         };
         let route = root.root(position, &mut matcher_parser, &names)?;
+
         let mut templates = self.templates;
         templates.iter_mut().for_each(|pattern| join_dir(dir, pattern));
         let (tracing, warnings) = (self.tracing, matcher_parser.warnings);

@@ -77,6 +77,7 @@ impl Check for Global {
         ] {
             reject_both(value, file, key)?;
         }
+
         // Before `slack_app_token` existed, users put a token in each receiver and set this URL to Slack's API. That
         // combination stays valid.
         let is_app_url = match (&self.slack_api_url, &self.slack_app_url) {

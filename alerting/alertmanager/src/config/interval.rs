@@ -267,6 +267,7 @@ impl ToYamlValue for TimeInterval {
             });
             keys.push(("times".to_owned(), YamlValue::List(shown.collect())));
         }
+
         let mut list = |key: &str, ranges: Option<Vec<(String, String)>>| {
             let Some(ranges) = ranges else { return };
             let shown = ranges.into_iter().map(|(a, b)| text(if a == b { a } else { format!("{a}:{b}") }));
@@ -276,6 +277,7 @@ impl ToYamlValue for TimeInterval {
         list("days_of_month", written(&self.days_of_month, i8::to_string));
         list("months", written(&self.months, u8::to_string));
         list("years", written(&self.years, i32::to_string));
+
         if let Some(location) = self.location {
             keys.push(("location".to_owned(), text(location.name().to_owned())));
         }

@@ -39,10 +39,12 @@ impl MatcherFields {
             true => Ok(()),
             false => Err((position, format!("invalid label name {}", quote(name)))),
         };
+
         for (name, value) in self.equal {
             older(&name)?;
             compiled.push(Matcher::equal(name, value));
         }
+
         for (name, value) in self.regex {
             older(&name)?;
             let value = value.ok_or_else(|| (position, format!("invalid regexp value for {}", quote(&name))))?;
@@ -51,12 +53,14 @@ impl MatcherFields {
             regex.value = format!("^(?:{value})$");
             compiled.push(regex);
         }
+
         for Located { value: text, position } in self.matchers {
             let parsed =
                 parse_matchers(&text, matcher_parser.grammar).map_err(|error| (position, error.to_string()))?;
             matcher_parser.warnings.extend(parsed.warning.map(|warning| warning_for(&text, position, &warning)));
             compiled.extend(parsed.value);
         }
+
         sort(&mut compiled);
         Ok(compiled)
     }

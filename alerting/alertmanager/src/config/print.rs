@@ -86,6 +86,7 @@ impl YamlValue {
                 return;
             }
         }
+
         out.push('\n');
     }
 

@@ -98,6 +98,7 @@ impl RawRoute {
         if self.continues {
             return reject("cannot have continue in root route");
         }
+
         self.node(position, matcher_parser, names)
     }
 
@@ -109,6 +110,7 @@ impl RawRoute {
         if self.repeat_interval.is_some_and(|interval| interval.is_zero()) {
             return Err(here("repeat_interval cannot be zero".to_owned()));
         }
+
         for (name, text) in &self.labels {
             if !is_label_name(name, matcher_parser.grammar) {
                 return Err(here(format!("invalid label name {} in route labels", quote(name))));
@@ -119,12 +121,14 @@ impl RawRoute {
                 check_template(text).err().map(|error| format!("line {}: route label {name}: {error}", position.0));
             matcher_parser.warnings.extend(warning);
         }
+
         let group_by = self.group_by.map(|names| group_by(names, matcher_parser)).transpose().map_err(here)?;
         let mut routes = Vec::with_capacity(self.routes.len());
         for Item { value, position } in self.routes {
             let route = value.ok_or_else(|| (position, "missing route".to_owned()))?;
             routes.push(route.node(position, matcher_parser, names)?);
         }
+
         let Located { value: receiver, position: named } = self.receiver;
         if !receiver.is_empty() && !names.receivers.contains(&receiver) {
             return Err((named, format!("undefined receiver {} used in route", quote(&receiver))));
@@ -136,6 +140,7 @@ impl RawRoute {
             };
             list.into_iter().map(known).collect::<Result<Vec<_>, _>>()
         };
+
         let matching = MatcherFields { equal: self.equal, regex: self.regex, matchers: self.matchers };
         Ok(Route {
             receiver: Some(receiver).filter(|receiver| !receiver.is_empty()),
@@ -180,6 +185,7 @@ impl ToYamlValue for Route {
                 keys.push((key.to_owned(), value.to_yaml_value()));
             }
         };
+
         put("receiver", &self.receiver);
         put("group_by", &self.group_by);
         put("matchers", &self.matchers);
@@ -191,6 +197,7 @@ impl ToYamlValue for Route {
         put("repeat_interval", &self.repeat_interval);
         put("labels", &self.labels);
         keys.push(("continue".to_owned(), self.continues.to_yaml_value()));
+
         YamlValue::Map(keys)
     }
 

@@ -29,6 +29,7 @@ impl Url {
         if text.contains(|c: char| c.is_ascii_control()) {
             return Err("net/url: invalid control character in URL".to_owned());
         }
+
         let is_scheme = |scheme: &str| {
             scheme.starts_with(|c: char| c.is_ascii_alphabetic())
                 && scheme.chars().all(|c| c.is_ascii_alphanumeric() || "+-.".contains(c))
@@ -37,6 +38,7 @@ impl Url {
         if !scheme.eq_ignore_ascii_case("http") && !scheme.eq_ignore_ascii_case("https") {
             return Err(format!("unsupported scheme {} for URL", quote(&scheme.to_ascii_lowercase())));
         }
+
         let authority = rest.strip_prefix("//").and_then(|rest| rest.split(['/', '?', '#']).next()).unwrap_or_default();
         let host = authority.rsplit('@').next().unwrap_or_default();
         if host.is_empty() {
@@ -45,12 +47,14 @@ impl Url {
         if let Some(wrong) = host.chars().find(|c| " \"<>\\^`{|}".contains(*c)) {
             return Err(format!("invalid character {} in host name", quote(&wrong.to_string())));
         }
+
         let port = host.rsplit(']').next().and_then(|end| end.split_once(':')).map_or("", |(_, port)| port);
         if port.contains(|c: char| !c.is_ascii_digit()) {
             // An unescaped delimiter in a password ends the authority, so that its start looks like a port.
             let port = if text.contains('@') { MASK } else { port };
             return Err(format!("invalid port {} after host", quote(&format!(":{port}"))));
         }
+
         Ok(Self(text.to_owned()))
     }
 

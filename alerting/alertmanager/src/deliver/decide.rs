@@ -208,6 +208,7 @@ impl<'a> Now<'a> {
                 }
             }
         }
+
         became
     }
 }

@@ -220,6 +220,7 @@ impl Lease {
                     }
                     _ => {}
                 }
+
                 if ctx.now >= *renewed_at + RENEW_INTERVAL {
                     self.repeats += 1;
                     *renewed_at = ctx.now;
@@ -268,6 +269,7 @@ impl Lease {
         let end = |is_rejected| {
             move |to: &NodeId| Command::Send { to: *to, message: LeaseMessage::Release { claim, is_rejected } }
         };
+
         match outcome {
             Outcome::Notified => {
                 *step = Step::Saving { is_on_disk: false, is_elsewhere: false };

@@ -115,12 +115,14 @@ impl Entry {
             (false, true) => return other.clone(),
             _ => {}
         }
+
         let mut merged = self.clone();
         merged.version = self.version.max(other.version);
         for (node, number) in &other.writes {
             let known = merged.writes.entry(*node).or_default();
             *known = (*known).max(*number);
         }
+
         for (labels, notified) in &other.notified {
             let known = merged.notified.entry(labels.clone()).or_insert_with(|| notified.clone());
             if (notified.alert.starts_at, notified.alert.updated_at) > (known.alert.starts_at, known.alert.updated_at) {
@@ -128,6 +130,7 @@ impl Entry {
             }
             known.renotify &= notified.renotify;
         }
+
         merged.sent_flush = self.sent_flush.max(other.sent_flush);
         merged.receiver_data = self.receiver_data.clone().max(other.receiver_data.clone());
         merged.imported = ImportedAlerts::merge(self.imported.as_ref(), other.imported.as_ref());

@@ -80,6 +80,7 @@ impl Dispatcher {
         if !alert.fires(ctx.as_of()) {
             return;
         }
+
         let known = self.routed.get(&alert.labels).filter(|ids| {
             let is_routed = |id: &GroupId| self.groups.get(id).is_some_and(|group| group.routed_by.is_some());
             ids.iter().all(is_routed)
@@ -92,6 +93,7 @@ impl Dispatcher {
                 ids
             }
         };
+
         for id in ids.iter() {
             let group = self.groups.get_mut(id).expect("it is made with its first alert");
             group.alerts.insert(alert.labels.clone());
@@ -123,11 +125,13 @@ impl Dispatcher {
             if let Some((id, _)) = known.filter(|(_, group)| group.routed_by == Some(route.position)) {
                 return id.clone();
             }
+
             let group = self.group(&id, route);
             (group.route_options, group.routed_by) = (RouteOptions::of(route), Some(route.position));
             self.add_pipelines(&id);
             id
         };
+
         let ids: Vec<_> = active_config.routes.find(labels).into_iter().map(of).collect();
         let first = self.groups.get_mut(&ids[0]).expect("every alert has a route, and that its group");
         if *first.group_ids != *ids {
@@ -224,21 +228,25 @@ impl Dispatcher {
     pub(super) fn flush(&mut self, id: &GroupId, ctx: &Context, commands: &mut Vec<Command>) {
         self.track_muted(id, ctx.as_of());
         self.forget_unnotified(id, ctx.as_of());
+
         let Some(group) = self.groups.get(id) else { return };
         let (keys, timing, Some(mut schedule)) = (group.pipelines.clone(), group.route_options.timing, group.schedule)
         else {
             return;
         };
+
         let is_notified = |key: &LogKey| self.log.get(key).is_some_and(|entry| !entry.notified.is_empty());
         let is_empty = group.alerts.is_empty() && !keys.iter().any(is_notified);
         let due = schedule.due(timing, ctx.now);
         // An empty group loses its schedule. Its next alert opens it again.
         self.set_schedule(id, Some(schedule).filter(|_| !is_empty));
         let Some(number) = due else { return };
+
         for key in &keys {
             let is_due = self.decide(key, number, ctx.as_of()) != Decision::Nothing;
             self.handle(key, Event::Flush { number, is_due }, ctx, commands);
         }
+
         let is_idle = |key: &LogKey| self.pipelines.get(key).is_none_or(|pipeline| pipeline.lease.is_idle());
         if is_empty && keys.iter().all(is_idle) {
             self.groups.remove(id);
@@ -284,6 +292,7 @@ impl Dispatcher {
         let Some(pipeline) = self.pipelines.get(key) else { return Decision::Nothing };
         let (id, integration) = (&pipeline.group, pipeline.integration_ref.integration);
         let Some(group) = self.groups.get(id) else { return Decision::Nothing };
+
         let known = group.alerts.iter().filter_map(|labels| self.alerts.get(labels, as_of));
         let alerts: Vec<_> = known
             .map(|alert| {
@@ -296,6 +305,7 @@ impl Dispatcher {
                 }
             })
             .collect();
+
         let is_time_muted = !self.muted_by_intervals(group, as_of).is_empty();
         let (repeat_flushes, rules_known_until) = (group.route_options.repeat_flushes, self.rules_known_until());
         let flush = Flush { number, repeat_flushes, rules_known_until, up_since: self.settling.up_since, as_of };

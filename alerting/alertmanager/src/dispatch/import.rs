@@ -38,6 +38,7 @@ impl Dispatcher {
         if known.written_at >= one.at {
             return false;
         }
+
         let version = known.version.next(known.version.flush + 1);
         let imported = ImportedAlerts {
             alerts: one.firing.clone(),
@@ -53,6 +54,7 @@ impl Dispatcher {
             imported: Some(imported),
             written_at: one.at,
         };
+
         entry.written_by(self.me, ctx.now);
         self.log.put(key, &entry)
     }
@@ -64,11 +66,13 @@ impl Dispatcher {
         if self.active_config.integration(receiver, kind, *index).is_none() {
             return Err(format!("receiver {receiver:?} has no integration {kind}[{index}] in this configuration"));
         }
+
         let mut groups = Vec::new();
         find(self.active_config.routes.root(), group_key, &mut groups);
         if groups.is_empty() {
             return Err("no route of this configuration has this key".to_owned());
         }
+
         let of_receiver: Vec<_> = groups.iter().filter(|(node, _)| *node.receiver == **receiver).collect();
         // If the route has a different receiver in this configuration, the former receiver is only notified of the
         // resolution.
@@ -86,17 +90,20 @@ impl Dispatcher {
         if !self.log.has_imported() {
             return;
         }
+
         let hash = alert_hash(&alert.labels);
         for key in self.log.take_imported(hash) {
             let Some(mut entry) = self.log.get(&key).map(|entry| Entry::clone(entry)) else { continue };
             let Some(imported) = entry.imported.as_mut().filter(|imported| imported.alerts.contains(&hash)) else {
                 continue;
             };
+
             imported.alerts.remove(&hash);
             if alert.starts_at <= imported.notified_at || ctx.now <= imported.any_until {
                 let notified = || NotifiedAlert { alert: alert.clone(), renotify: false };
                 entry.notified.entry(alert.labels.clone()).or_insert_with(notified);
             }
+
             entry.written_by(self.me, ctx.now);
             self.log.put(&key, &entry);
             self.track_notified(&key, &entry, ctx);

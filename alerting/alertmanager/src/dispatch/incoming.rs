@@ -94,6 +94,7 @@ impl Dispatcher {
             }
             PeerMessage::of_rules(group.clone(), group_alerts, ctx)
         };
+
         ctx.alive_peers.iter().map(|to| Command::Send { to: *to, message: message.clone() }).collect()
     }
 
@@ -139,6 +140,7 @@ impl Dispatcher {
         if confirmed == DigestMatch::Unknown {
             return false;
         }
+
         self.settling.missing_rule_groups.remove(group);
         if confirmed == DigestMatch::Yes {
             self.rule_group_evaluated(group, as_of, ctx);
@@ -152,6 +154,7 @@ impl Dispatcher {
                 }
             }
         }
+
         true
     }
 

@@ -78,6 +78,7 @@ impl Dispatcher {
 
     fn group_notifications(&self, id: &GroupId, ctx: &Context) -> Option<GroupNotifications> {
         let (group, as_of) = (self.groups.get(id)?, ctx.as_of());
+
         let firing = group.alerts.iter().filter_map(|labels| self.alerts.get(labels, as_of));
         let muted = firing.filter(|alert| alert.fires(as_of)).map(|alert| {
             let silences = self.silences.silenced_by(&alert.labels, as_of.now);
@@ -89,6 +90,7 @@ impl Dispatcher {
             }
         });
         let muted = muted.filter(|alert| !alert.silenced_by.is_empty() || alert.inhibited_by.is_some());
+
         Some(GroupNotifications {
             key: id.group_key(),
             labels: labels(&id.labels),
@@ -104,11 +106,13 @@ impl Dispatcher {
         let entry = self.log.get(key);
         let notified =
             entry.into_iter().flat_map(|entry| entry.notified.values()).map(|notified| shown_alert(&notified.alert));
+
         let withheld = self.schedule_of(key).filter(|_| ctx.acquires_no_leases);
         let would_notify = match withheld.map(|schedule| self.decide(key, schedule.next, ctx.as_of())) {
             Some(Decision::Send(notification)) => notification.firing.iter().map(|alert| shown_alert(alert)).collect(),
             _ => Vec::new(),
         };
+
         Some(ReceiverNotifications {
             receiver: pipeline.group.receiver.to_string(),
             integration: format!("{}[{}]", pipeline.integration_ref.kind, pipeline.integration_ref.index),

@@ -139,6 +139,7 @@ impl Dispatcher {
     pub fn receive(&mut self, from: NodeId, message: PeerMessage, ctx: &Context) -> Vec<Command> {
         let mut commands = Vec::new();
         let mut respond = |message| commands.push(Command::Send { to: from, message });
+
         match message {
             PeerMessage::Lease { key, message, entry, schedule } => {
                 self.ensure_pipeline(&key);
@@ -173,10 +174,12 @@ impl Dispatcher {
                 }
                 changes.alerts.into_iter().for_each(|versioned| self.merge_posted(versioned, ctx));
                 self.settling.read.insert(from, changes.up_to);
+
                 if !changes.is_last {
                     respond(PeerMessage::Fetch(changes.up_to));
                     return commands;
                 }
+
                 if changes.is_settled {
                     self.settling.up_since = self.settling.up_since.min(changes.up_to.run);
                 }
@@ -202,6 +205,7 @@ impl Dispatcher {
                 }
             }
         }
+
         commands
     }
 
@@ -217,6 +221,7 @@ impl Dispatcher {
             up_to.log = number;
             entries.push(LogRow { key: key.clone(), entry: entry.clone(), schedule: self.schedule_of(key) });
         }
+
         let mut changed = self.alerts.changed_after(after.alerts).peekable();
         while let Some((number, versioned)) = changed.next_if(|_| size < ALERTS_MAX) {
             up_to.alerts = number;
@@ -225,6 +230,7 @@ impl Dispatcher {
                 alerts.push(versioned);
             }
         }
+
         let is_last = log.peek().is_none() && changed.peek().is_none();
         let is_settled = self.settling.is_done(ctx, self.options.settle_timeout);
         Changes { up_to: if is_last { self.newest() } else { up_to }, is_last, is_settled, entries, alerts }
@@ -246,12 +252,14 @@ impl Dispatcher {
             let merged = self.log.get(key).expect("it was just put there").clone();
             self.track_notified(key, &merged, ctx);
         }
+
         let Some(id) = self.pipelines.get(key).map(|pipeline| pipeline.group.clone()) else { return };
         if is_news && !self.settling.has_log && schedule.is_some() {
             self.set_schedule(&id, schedule);
         } else if !is_outdated {
             self.merge_schedule(&id, schedule);
         }
+
         // The group may have opened on this node before its log entry arrived, and then has too low a flush number.
         let flush = entry.version.flush;
         if let Some(own) = self.schedule_of(key).filter(|own| own.is_opening && own.next < flush) {

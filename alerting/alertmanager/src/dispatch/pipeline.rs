@@ -75,6 +75,7 @@ impl Dispatcher {
                 lease::Command::Save => Command::Save(key.clone()),
             });
         }
+
         let wake_at = pipeline.lease.wake_at(lease_context);
         if pipeline.wake_at != wake_at {
             pipeline.wake_at.into_iter().for_each(|at| _ = self.timers.remove(&(at, key.clone())));
@@ -91,6 +92,7 @@ impl Dispatcher {
         let Some(claim) = sending.filter(|sending| sending.begun.is_none()).map(|sending| sending.claim) else {
             return (commands, None);
         };
+
         // Use the highest known flush number, because repeats are counted in flushes and a node that has known the
         // group for longer has counted further.
         let newest = self.schedule_of(key).map_or(0, |schedule| schedule.next.saturating_sub(1));
@@ -105,9 +107,11 @@ impl Dispatcher {
                 notification.begun.written_by(self.me, ctx.now);
                 let last = self.log.get(key).cloned();
                 self.log.put(key, &notification.begun);
+
                 let entry = Arc::new(notification.begun.clone());
                 let message = PeerMessage::Begun { key: key.clone(), entry };
                 commands.extend(ctx.alive_peers.iter().map(|to| Command::Send { to: *to, message: message.clone() }));
+
                 let message = self.message(key, claim.flush, &notification, last.as_deref(), ctx);
                 let pipeline = self.pipelines.get_mut(key).expect("it is there");
                 let (receiver, integration_ref) = (pipeline.group.receiver.clone(), pipeline.integration_ref);
@@ -115,6 +119,7 @@ impl Dispatcher {
                 return (commands, Some(Attempt { receiver, integration_ref, number: claim.attempt, message }));
             }
         }
+
         (commands, None)
     }
 
@@ -123,6 +128,7 @@ impl Dispatcher {
         let mut commands = Vec::new();
         let sending = self.pipelines.get_mut(key).and_then(|pipeline| pipeline.sending.take());
         let Some(Sending { claim, begun: Some((notification, last)) }) = sending else { return commands };
+
         let retry =
             |retry_after| Outcome::Later(backoff::wait(claim.attempt, retry_after, self.rest(key, ctx), jitter));
         let (outcome, entry) = match send_result {
@@ -141,6 +147,7 @@ impl Dispatcher {
             // The entry written before the attempt already records that the outcome is unknown.
             SendResult::Unknown(_) => (retry(None), None),
         };
+
         if let Some(mut entry) = entry {
             // This entry does not include changes that arrived from peers during the attempt, so its version vector
             // must not claim them.
@@ -148,6 +155,7 @@ impl Dispatcher {
             entry.written_by(self.me, ctx.now);
             self.log.put(key, &entry);
         }
+
         self.ended(key, outcome, ctx, &mut commands);
         commands
     }
@@ -196,6 +204,7 @@ impl Dispatcher {
         let is_absent = |alert: &&Arc<Alert>| !notification.begun.notified.contains_key(&alert.labels);
         let sends_resolved = pipeline.integration_ref.integration.send_resolved;
         let never_sent = group.resolved_unmuted.iter().filter(|alert| sends_resolved && is_absent(alert));
+
         Message {
             receiver: pipeline.group.receiver.clone(),
             reason: notification.reason,

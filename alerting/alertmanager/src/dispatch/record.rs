@@ -80,6 +80,7 @@ impl Dispatcher {
                 }
             }
         }
+
         for (labels, (VersionedAlert { version, alert }, is_resolved)) in alerts {
             // Resolved alerts are restored too, because other nodes may still believe them to be firing.
             let end = if is_resolved { ended(&alert, ctx.now) } else { renewed(&alert, ctx.now) };
@@ -90,6 +91,7 @@ impl Dispatcher {
                 self.settling.unconfirmed.insert(labels, validity);
             }
         }
+
         for LogRow { key, entry, schedule } in entries {
             self.merge_entry(&key, &entry, schedule, ctx);
         }

@@ -35,6 +35,7 @@ impl Dispatcher {
             let Some(LogKeyParts { group, kind, index }) = LogKeyParts::of(key) else { continue };
             *notified.entry((group.receiver.to_string(), kind, index)).or_default() += entry.notified.len();
         }
+
         let warning = |((receiver, kind, index), alerts): ((String, String, usize), usize)| {
             let now = configured(&self.active_config, &receiver, &kind, index)?;
             let name = format!("{kind}[{index}] of receiver {receiver:?}");
@@ -54,6 +55,7 @@ impl Dispatcher {
                 (None, Some(_)) => None,
             }
         };
+
         notified.into_iter().filter_map(warning).collect()
     }
 }

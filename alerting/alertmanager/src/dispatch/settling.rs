@@ -124,6 +124,7 @@ impl Dispatcher {
             self.alerts.extend_ends(rest.as_millis() as i64);
         }
         self.settling.last_tick_at = ctx.monotonic;
+
         // A node that has stalled sees no peers at first, and must not take the alerts that they renewed for expired.
         if stood_still || has_quorum && !self.settling.had_quorum {
             // The local state dates from before the network partition or the stall.
@@ -135,6 +136,7 @@ impl Dispatcher {
             self.settling.has_given_up = false;
             self.settling.missing_rule_groups = self.rule_groups.keys().cloned().collect();
         }
+
         self.settling.had_quorum = has_quorum;
     }
 

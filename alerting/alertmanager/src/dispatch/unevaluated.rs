@@ -120,10 +120,12 @@ impl Dispatcher {
                 overdue.push((name.clone(), *group));
             }
         }
+
         let was = std::mem::take(&mut self.unevaluated);
         if overdue.is_empty() && was.is_empty() {
             return;
         }
+
         overdue.extend(self.outage(&overdue, &was, ctx).map(|health| (ALL_GROUPS.into(), health)));
         for (name, group) in overdue {
             let labels =
@@ -137,6 +139,7 @@ impl Dispatcher {
                 self.unevaluated.insert(name, Arc::new(alert));
             }
         }
+
         for (name, alert) in was {
             if self.rule_groups.contains_key(&name) || *name == *ALL_GROUPS {
                 self.unevaluated.entry(name).or_insert_with(|| match alert.end {
@@ -145,11 +148,13 @@ impl Dispatcher {
                 });
             }
         }
+
         // Relabeling may give the alerts of several groups the same labels. A firing one then stands for them all.
         let mut alerts: Vec<_> = self.unevaluated.values().cloned().collect();
         alerts.sort_by_key(|alert| (alert.labels.clone(), alert.end != End::Open));
         alerts.dedup_by_key(|alert| alert.labels.clone());
         let alerts: Arc<[_]> = alerts.into();
+
         let as_of = AsOfEvaluation { record: 0, slot: ctx.now };
         let group_alerts = RuleGroupAlerts { as_of, digest: None, alerts: alerts.clone() };
         let _ = self.alerts.replace_rule_group(GROUP, &group_alerts);
@@ -178,9 +183,11 @@ impl Dispatcher {
             format!("Rule group {name} has not been evaluated for {minutes} minutes. Its alerts keep their last state.")
         };
         let runbook_url = format!("{}/runbooks#{}", self.options.external_url, ALERT_NAME.to_lowercase());
+
         // All nodes must use the same start time, so that they treat this as the same alert.
         let from_slot = || Some(group.slot? + group.timeout().as_millis() as i64);
         let starts_at = self.notified_start(&labels).or_else(from_slot).unwrap_or(ctx.now);
+
         Alert {
             labels,
             annotations: (&BTreeMap::from([("summary", summary), ("runbook_url", runbook_url)])).into(),

@@ -73,11 +73,13 @@ pub fn read(bytes: &[u8]) -> Imported<NflogEntry> {
         if firing_alerts.is_empty() {
             continue;
         }
+
         let (Some(Receiver { name, kind, index }), Some(at), Some(expires_at)) = (receiver, timestamp, expires_at)
         else {
             left_out.push(format!("the entry of group {group_key:?} lacks receiver or time"));
             continue;
         };
+
         notified.push(NflogEntry {
             group_key,
             receiver: name,
@@ -89,6 +91,7 @@ pub fn read(bytes: &[u8]) -> Imported<NflogEntry> {
             receiver_data: receiver_data.into_iter().map(|(name, value)| (name, value.text)).collect(),
         });
     }
+
     Imported { items: notified, left_out }
 }
 

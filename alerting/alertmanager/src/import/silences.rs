@@ -85,6 +85,7 @@ impl MeshSilence {
         if !self.receiver_matcher_sets.is_empty() {
             return Err("silences that apply only to some receivers are not supported".to_owned());
         }
+
         let matchers = match (self.matcher_sets.pop(), self.matcher_sets.is_empty()) {
             (None, _) => self.matchers,
             (Some(only), true) => only.matchers,
@@ -98,6 +99,7 @@ impl MeshSilence {
         if let Some(first) = self.comments.into_iter().next() {
             (self.created_by, self.comment) = (first.author, first.comment);
         }
+
         let time =
             |time: Option<Timestamp>, name| time.map(|time| time.ms()).ok_or_else(|| format!("it has no {name}"));
         Ok(Silence {

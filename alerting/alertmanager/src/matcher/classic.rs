@@ -28,6 +28,7 @@ fn split(text: &str) -> Vec<&str> {
             _ => is_escaped = false,
         }
     }
+
     let last = text[start..].trim();
     parts.extend((!last.is_empty()).then_some(last));
     parts
@@ -66,6 +67,7 @@ fn unescape(written: &str) -> Option<String> {
         Some(inner) => (inner, true),
         None => (written, false),
     };
+
     let mut value = String::with_capacity(inner.len());
     let mut chars = inner.chars();
     while let Some(c) = chars.next() {
@@ -80,5 +82,6 @@ fn unescape(written: &str) -> Option<String> {
             _ => value.push(c),
         }
     }
+
     (!is_open).then_some(value)
 }

@@ -64,6 +64,7 @@ impl<'t> Lexer<'t> {
         let rest = self.input[self.at..].trim_start();
         let start = self.input.len() - rest.len();
         let Some(first) = rest.chars().next() else { return Ok(None) };
+
         let (kind, len) = match first {
             '{' => (Kind::OpenBrace, 1),
             '}' => (Kind::CloseBrace, 1),
@@ -82,6 +83,7 @@ impl<'t> Lexer<'t> {
             first if is_reserved(first) => return self.reject(start..start + first.len_utf8(), "invalid input"),
             _ => (Kind::Unquoted, rest.find(is_reserved).unwrap_or(rest.len())),
         };
+
         self.at = start + len;
         Ok(Some(Token { kind, text: &rest[..len], start: self.column_at(start) }))
     }

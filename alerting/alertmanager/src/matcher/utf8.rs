@@ -23,6 +23,7 @@ pub(super) fn matchers(text: &str) -> Result<Vec<Matcher>, MatcherError> {
     if is_braced {
         lexer.next()?;
     }
+
     let mut has_more = lexer.peek()?.is_some_and(|token| token.kind != Kind::CloseBrace);
     while has_more {
         matchers.push(one(&mut lexer)?);
@@ -35,6 +36,7 @@ pub(super) fn matchers(text: &str) -> Result<Vec<Matcher>, MatcherError> {
             has_more = matches!(next, Some(Kind::Unquoted | Kind::Quoted));
         }
     }
+
     end(&mut lexer, is_braced)?;
     Ok(matchers)
 }
@@ -70,6 +72,7 @@ fn end(lexer: &mut Lexer<'_>, is_braced: bool) -> Result<(), MatcherError> {
         (false, false) => return Ok(()),
         (true, true) => {}
     }
+
     match lexer.next() {
         Ok(None) => Ok(()),
         Ok(Some(token)) => Err(MatcherError(format!("{}: {}: expected end of input", token.span(), token.text))),

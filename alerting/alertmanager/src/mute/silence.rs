@@ -238,6 +238,7 @@ impl PostedSilence {
         if mutes_everything(&self.matchers) {
             return Err(SilenceError::MatchesEmpty);
         }
+
         Ok(Silence {
             id: String::new(),
             matchers: self.matchers,

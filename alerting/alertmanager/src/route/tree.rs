@@ -89,6 +89,7 @@ impl Node {
     ) -> Self {
         let mut separate = Vec::new();
         let known = if route.is_separate { &mut separate } else { known };
+
         let mut labels = self.labels.clone();
         labels.extend(route.labels.clone());
         let mut node = Self {
@@ -107,9 +108,11 @@ impl Node {
             position: *count,
             children: Vec::new(),
         };
+
         let own = (node.key.clone(), node.group_by.clone());
         node.duplicates_before = known.iter().filter(|other| **other == own).count();
         known.push(own);
+
         *count += 1;
         node.children = route.routes.iter().map(|route| node.below(route, Some(&*node.key), known, count)).collect();
         node

@@ -56,6 +56,7 @@ impl Mail {
             // The deferred recipients have been removed from the configuration.
             return Ok(SendResult::accepted());
         }
+
         let server = self.server(renderer)?;
         let outcome = match deliver(&server, &envelope, until).await {
             Err((Some(error), _)) if error.is_about_size() => {
@@ -65,6 +66,7 @@ impl Mail {
             }
             outcome => outcome,
         };
+
         let rejected = match outcome {
             Ok(Delivered { rejected }) => rejected,
             // The server took none of the remaining recipients, but an earlier attempt has reached others.
@@ -73,6 +75,7 @@ impl Mail {
             }
             Err((error, in_doubt)) => return Err(failure(error, in_doubt)),
         };
+
         Ok(self.conclude(renderer.message, progress, envelope.to, rejected))
     }
 
@@ -110,10 +113,12 @@ impl Mail {
             credentials.secret = secret("auth_secret", config.auth_secret.expose(), &config.auth_secret_file)?;
             credentials.encoded_passwords().iter().for_each(|encoded| renderer.hide(encoded));
         }
+
         let tls = config.tls_config.clone().unwrap_or_default();
         let tls_name = tls.server_name.clone();
         let tls = pharos_http_client::tls_client(&tls, &self.context.files);
         let tls = tls.map_err(|error| SendResult::later(FailureReason::Other, error.to_string()))?;
+
         Ok(Server {
             host: config.smarthost.host.clone(),
             port: self.port,

@@ -79,12 +79,14 @@ impl HttpSender {
     async fn converse(&self, renderer: &Renderer<'_>, until: Instant) -> Result<(), SendResult> {
         let late = |_| SendResult::later(FailureReason::ContextDeadlineExceeded, "timed out fetching credentials");
         timeout_at(until, self.service.authenticate()).await.map_err(late)??;
+
         let mut responses = Vec::new();
         loop {
             let requests = renderer.write(|| self.service.next(renderer, &responses))?;
             if requests.is_empty() {
                 return Ok(());
             }
+
             for request in requests {
                 let response = self.exchange(request, renderer, until).await?;
                 let is_accepted = self.service.send_result(&response).failure().is_none();
@@ -111,11 +113,13 @@ impl HttpSender {
         let url =
             url.ok_or_else(|| SendResult::rejected(FailureReason::Other, "the address is not a valid HTTP URL"))?;
         renderer.hide_address(&url);
+
         if method != Method::GET {
             let key = &renderer.message.idempotency_key;
             let key = if step.is_empty() { key.clone() } else { format!("{key}-{step}") };
             headers.extend(HeaderValue::try_from(key).ok().map(|key| (IDEMPOTENCY_KEY, key)));
         }
+
         let response = timeout_at(until, self.client.submit(method, &url, &headers, body.into())).await;
         let mut response = match response {
             Err(_) => {
@@ -132,6 +136,7 @@ impl HttpSender {
             Ok(Err(error)) => return Err(SendResult::later(FailureReason::Other, error.problem)),
             Ok(Ok(response)) => response,
         };
+
         let mut body = Vec::new();
         let read = async {
             while let Ok(Some(chunk)) = response.chunk().await {
@@ -144,10 +149,12 @@ impl HttpSender {
         // The status has arrived, so a body that stalls or is cut off does not make the outcome unknown.
         let _ = timeout_at(until, read).await;
         body.truncate(RESPONSE_BYTES_MAX);
+
         renderer.hide_all(&SentSecrets::from_response(&response));
         let body = String::from_utf8_lossy(&body);
         // An error quotes only the beginning of the body, which could end within a secret.
         let body = if response.status().is_success() { body.into_owned() } else { renderer.without_secrets(&body) };
+
         let content_type = response.headers().get(http::header::CONTENT_TYPE);
         // 303 points to the result of a request that was carried out.
         let is_see_other = response.status() == StatusCode::SEE_OTHER && HttpClient::points_to_result(&response);

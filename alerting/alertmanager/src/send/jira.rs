@@ -30,6 +30,7 @@ impl Service for Jira {
         if send_result.failure().is_some() {
             return Err(send_result);
         }
+
         let issue = Issue::first(&responses[0].json()?);
         let request = match (responses.len(), issue) {
             // There is nothing to resolve: the issue was never created, or it has already been closed.
@@ -57,6 +58,7 @@ impl Service for Jira {
             }
             _ => return Err(send_result),
         };
+
         Ok(vec![request])
     }
 }
@@ -135,10 +137,12 @@ impl Jira {
         let mut fields = Map::new();
         fields.insert("project".to_owned(), json!({ "key": self.project(renderer)? }));
         fields.insert("issuetype".to_owned(), json!({ "name": renderer.name(&self.issue_type, "") }));
+
         let mut labels: Vec<_> = self.labels.iter().map(|label| renderer.name(label, "")).collect();
         labels.push(label(renderer));
         labels.sort();
         fields.insert("labels".to_owned(), labels.into());
+
         let is_written = |enable_update: Option<bool>| is_new || enable_update.unwrap_or(true);
         if is_written(self.summary.0.enable_update) {
             // Jira requires the summary to be a single line.
@@ -146,6 +150,7 @@ impl Jira {
                 renderer.text(&self.summary.0.template, &default.summary.0.template).replace(['\r', '\n'], " ");
             fields.insert("summary".to_owned(), truncate_chars(&summary, SUMMARY_CHARS_MAX).into());
         }
+
         let description = renderer.text(&self.description.0.template, &default.description.0.template);
         if is_written(self.description.0.enable_update) && !description.trim().is_empty() {
             let description = truncate_chars(&description, DESCRIPTION_CHARS_MAX);
@@ -154,10 +159,12 @@ impl Jira {
             let description = if is_document { document(&description) } else { description.into() };
             fields.insert("description".to_owned(), description);
         }
+
         let priority = renderer.name(&self.priority, &default.priority);
         if !priority.is_empty() {
             fields.insert("priority".to_owned(), json!({ "name": priority }));
         }
+
         fields.extend(self.fields.iter().map(|(name, value)| (name.clone(), renderer.value(value))));
         Ok(json!({ "fields": fields }))
     }

@@ -18,6 +18,7 @@ impl Service for Mattermost {
         let default = Self::default();
         let url = self.webhook_url.as_ref().map_or("", |url| url.expose());
         let url = renderer.secret("webhook_url", url, &self.webhook_url_file)?;
+
         let (text, attachments) = if self.attachments.is_empty() {
             (String::new(), vec![attachment(&self.attachment(), &default.attachment(), renderer)])
         } else {
@@ -25,6 +26,7 @@ impl Service for Mattermost {
             let attachments = self.attachments.iter().map(|one| attachment(one, &none, renderer)).collect();
             (truncate_chars(&renderer.text(&self.text, &default.text), TEXT_CHARS_MAX), attachments)
         };
+
         let card = self.props.as_ref().map_or("", |props| &props.card);
         let body = without_empty(json!({
             "text": text,
@@ -69,6 +71,7 @@ fn attachment(attachment: &MattermostAttachment, default: &MattermostAttachment,
         let (title, value) = (renderer.text(&field.title, ""), renderer.text(&field.value, ""));
         without_empty(json!({ "title": title, "value": value, "short": field.short }))
     };
+
     without_empty(json!({
         "fallback": renderer.text(&attachment.fallback, &default.fallback),
         "color": name(&attachment.color, &default.color),

@@ -37,6 +37,7 @@ impl Metrics {
             "pharos_notification_recipients_refused_total",
             "Email recipients that the mail server rejected while accepting others.",
         )?;
+
         let metrics = Self {
             recipients_rejected,
             notifications: counter("alertmanager_notifications_total", "Notifications that were started.", &[LABEL])?,
@@ -67,6 +68,7 @@ impl Metrics {
                 &[LABEL],
             )?,
         };
+
         for kind in KINDS {
             let Self { notifications, requests, requests_failed, unknown, templates_failed, .. } = &metrics;
             for counter in [notifications, requests, requests_failed, unknown, templates_failed] {
@@ -77,6 +79,7 @@ impl Metrics {
                 metrics.notifications_failed.with_label_values(&[kind, reason.as_str()]);
             }
         }
+
         Ok(metrics)
     }
 

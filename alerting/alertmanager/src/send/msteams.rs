@@ -59,9 +59,11 @@ impl Service for MsteamsV2 {
         let default = Self::default();
         let url = self.webhook_url.as_ref().map_or("", |url| url.expose());
         let url = renderer.secret("webhook_url", url, &self.webhook_url_file)?;
+
         // A workflow accepts a message that is too long and fails later, so it is cut before the first request.
         let title = truncate_json_bytes(&renderer.text(&self.title, &default.title), TITLE_BYTES_MAX);
         let text = truncate_json_bytes(&renderer.text(&self.text, &default.text), TEXT_BYTES_MAX);
+
         let title = json!({
             "type": "TextBlock", "text": title,
             "weight": "Bolder", "size": "Medium", "wrap": true, "style": "heading",
@@ -74,6 +76,7 @@ impl Service for MsteamsV2 {
             "body": [title, { "type": "TextBlock", "text": text, "wrap": true }],
             "msteams": { "width": "full" },
         });
+
         let attachment =
             json!({ "contentType": "application/vnd.microsoft.card.adaptive", "contentUrl": null, "content": card });
         Ok(vec![Request::post(url, &json!({ "type": "message", "attachments": [attachment] }))])

@@ -23,6 +23,7 @@ impl Service for Opsgenie {
         let key = renderer.secret_text("api_key", self.api_key.expose(), &self.api_key_file)?;
         let alias = renderer.incident_key();
         let source = renderer.name(&self.source, &default.source);
+
         let requests = if renderer.is_resolved() {
             vec![Request::post(self.part(&alias, "close")?, &json!({ "source": source }))]
         } else {
@@ -41,6 +42,7 @@ impl Service for Opsgenie {
             body["message"] = message.as_str().into();
             body["source"] = source.into();
             body["details"] = json!(self.details(renderer));
+
             let mut requests = vec![Request::post(below(self.api_url.as_ref(), "v2/alerts")?, &body)];
             if self.update_alerts {
                 // Without these requests, an alert that is already open keeps its old message and description.
@@ -51,6 +53,7 @@ impl Service for Opsgenie {
             }
             requests
         };
+
         requests.into_iter().map(|request| request.authorization(&format!("GenieKey {key}"))).collect()
     }
 }

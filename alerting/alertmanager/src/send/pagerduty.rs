@@ -82,6 +82,7 @@ impl Pagerduty {
         let print = |template: &str| renderer.name(template, "");
         let severity = print(&self.severity).to_lowercase();
         let severity = SEVERITIES.into_iter().find(|known| *known == severity).unwrap_or("error");
+
         let mut payload = without_empty(json!({
             "class": print(&self.class), "component": print(&self.component), "group": print(&self.group),
         }));
@@ -89,6 +90,7 @@ impl Pagerduty {
         payload["source"] = renderer.name(&self.source, &Self::default().client).into();
         payload["severity"] = severity.into();
         payload["custom_details"] = json!({});
+
         let images = self
             .images
             .iter()
@@ -99,6 +101,7 @@ impl Pagerduty {
             "images": images.filter(|image| image["src"] != "").collect::<Vec<_>>(),
             "links": links.filter(|link| link["href"] != "").collect::<Vec<_>>(),
         }));
+
         event["routing_key"] =
             renderer.secret_text("routing_key", self.routing_key.expose(), &self.routing_key_file)?.into();
         event["dedup_key"] = renderer.incident_key().into();

@@ -27,6 +27,7 @@ impl Service for Pushover {
         let message = truncate_chars(&message, MESSAGE_CHARS_MAX);
         // Pushover rejects an empty message.
         let message = if message.trim().is_empty() { "(no details)" } else { message.trim() };
+
         let seconds = |duration: crate::config::GoDuration| duration.0.as_secs().to_string();
         let is = |set: bool| if set { "1".to_owned() } else { String::new() };
         let parameters = [
@@ -45,6 +46,7 @@ impl Service for Pushover {
             ("sound", renderer.name(&self.sound, "")),
             ("ttl", if self.ttl.0.as_secs() > 0 { seconds(self.ttl) } else { String::new() }),
         ];
+
         let mut query = form_urlencoded::Serializer::new(String::new());
         query.extend_pairs(parameters.iter().filter(|(_, value)| !value.is_empty()));
         Ok(vec![Request::new(Method::POST, format!("{API}?{}", query.finish()))])

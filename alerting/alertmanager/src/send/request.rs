@@ -115,6 +115,7 @@ impl Response {
             500..=599 => FailureReason::ServerError,
             _ => FailureReason::Other,
         };
+
         let mut message = format!("unexpected status code {}", self.status);
         if matches!(self.status, 301..=303) {
             // The redirect does not point to a result. Following it with a GET would send no notification.
@@ -122,6 +123,7 @@ impl Response {
         } else if !details.is_empty() {
             message = format!("{message}: {}", truncate_bytes(details, DETAILS_BYTES_MAX));
         }
+
         let failure = Failure { reason, message };
         match self.status {
             408 | 425 | 429 | 500.. => SendResult::Later { retry_after: self.retry_after, failure },

@@ -21,6 +21,7 @@ impl Service for Rocketchat {
         let inline = |secret: &Option<pharos_config::Secret>| secret.clone().unwrap_or_default();
         let token = renderer.secret("token", inline(&self.token).expose(), &self.token_file)?;
         let user = renderer.secret("token_id", inline(&self.token_id).expose(), &self.token_id_file)?;
+
         let name = |template: &str, default: &str| renderer.name(template, default);
         let attachment = without_empty(json!({
             "title": truncate_chars(&renderer.text(&self.title, &default.title), TITLE_CHARS_MAX),
@@ -32,12 +33,14 @@ impl Service for Rocketchat {
             "fields": self.fields.iter().map(|field| self.field(field, renderer)).collect::<Vec<_>>(),
             "actions": self.actions.iter().map(|action| self::action(action, renderer)).collect::<Vec<_>>(),
         }));
+
         let body = without_empty(json!({
             "channel": name(&self.channel, ""),
             "emoji": name(&self.emoji, &default.emoji),
             "avatar": name(&self.icon_url, &default.icon_url),
             "attachments": [attachment],
         }));
+
         let request = Request::post(below(self.api_url.as_ref(), "api/v1/chat.postMessage")?, &body);
         Ok(vec![request.header(TOKEN, &token)?.header(USER, &user)?])
     }

@@ -47,6 +47,7 @@ impl Service for Slack {
             let text = &response.body;
             return if text == "ok" { send_result } else { rejected(text) };
         }
+
         let body = match response.json() {
             Ok(body) => body,
             Err(unknown) => return unknown,
@@ -55,6 +56,7 @@ impl Service for Slack {
             let error = body["error"].as_str().unwrap_or_default();
             return if TRANSIENT_ERRORS.contains(&error) { later(response, error) } else { rejected(error) };
         }
+
         let stored = [(MESSAGE, "ts"), (CHANNEL, "channel")].map(|(key, name)| Some((key, body[name].as_str()?)));
         let receiver_data = match stored {
             [Some(message), Some(channel)] if self.update_message => {
@@ -123,6 +125,7 @@ impl Slack {
         } else {
             self.mrkdwn_in.clone()
         };
+
         let mut attachment = without_empty(json!({
             "title": truncate_chars(&text(&self.title, &default.title), TITLE_CHARS_MAX),
             "title_link": name(&self.title_link, &default.title_link),
@@ -138,6 +141,7 @@ impl Slack {
         attachment["fallback"] = text(&self.fallback, &default.fallback).into();
         attachment["callback_id"] = name(&self.callback_id, &default.callback_id).into();
         attachment["footer"] = text(&self.footer, &default.footer).into();
+
         let mut body = without_empty(json!({
             "channel": name(&self.channel, ""),
             "username": name(&self.username, &default.username),

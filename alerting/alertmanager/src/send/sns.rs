@@ -43,6 +43,7 @@ impl Publisher {
     fn form(&self, renderer: &Renderer<'_>) -> Result<String, SendResult> {
         let Sns { topic_arn, phone_number, target_arn, subject, message, attributes, .. } = &self.config;
         let default = Sns::default();
+
         let mut form = Serializer::new(String::new());
         form.append_pair("Action", "Publish").append_pair("Version", "2010-03-31");
         for (key, template) in [("TopicArn", topic_arn), ("PhoneNumber", phone_number), ("TargetArn", target_arn)] {
@@ -56,6 +57,7 @@ impl Publisher {
                 form.append_pair(key, &to);
             }
         }
+
         let subject = renderer.text(subject, &default.subject).replace(char::is_control, " ");
         let subject = truncate_chars(&subject, SUBJECT_CHARS_MAX);
         let value_bytes_max = ATTRIBUTE_VALUES_BYTES_MAX / attributes.len().max(1);
@@ -63,6 +65,7 @@ impl Publisher {
             (renderer.name(name, name), truncate_bytes(&renderer.text(value, ""), value_bytes_max))
         };
         let mut attributes: BTreeMap<_, _> = attributes.iter().map(attribute).collect();
+
         let mut text = renderer.text(message, &default.message);
         let fit = |text: &str, attributes: &BTreeMap<String, String>| {
             if !phone_number.is_empty() {
@@ -75,6 +78,7 @@ impl Publisher {
             attributes.insert("truncated".to_owned(), "true".to_owned());
             text = fit(&text, &attributes);
         }
+
         form.append_pair("Message", &text);
         if !subject.is_empty() {
             form.append_pair("Subject", &subject);
@@ -84,6 +88,7 @@ impl Publisher {
             form.append_pair(&key("Name"), name);
             form.append_pair(&key("Value.DataType"), DATA_TYPE).append_pair(&key("Value.StringValue"), value);
         }
+
         Ok(form.finish())
     }
 }

@@ -101,6 +101,7 @@ fn without_markup(html: &str) -> String {
             after
         };
     }
+
     text + rest
 }
 

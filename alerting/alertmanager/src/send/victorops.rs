@@ -20,12 +20,14 @@ impl Service for Victorops {
         let default = Self::default();
         let key = renderer.secret("api_key", self.api_key.expose(), &self.api_key_file)?;
         let routing_key = renderer.secret_text("routing_key", &self.routing_key, "")?;
+
         let kind = renderer.name(&self.message_type, &default.message_type);
         let kind = match &*kind {
             _ if renderer.is_resolved() => "RECOVERY",
             known if TYPES.contains(&known) => known,
             _ => "CRITICAL",
         };
+
         let state = renderer.text(&self.state_message, &default.state_message);
         let mut body = json!({
             "message_type": kind,
@@ -37,6 +39,7 @@ impl Service for Victorops {
         for (name, template) in &self.custom_fields {
             body[name] = Value::from(renderer.text(template, ""));
         }
+
         Ok(vec![Request::post(below(self.api_url.as_ref(), &format!("{key}/{routing_key}"))?, &body)])
     }
 }

@@ -81,6 +81,7 @@ impl Service for WechatClient {
                 send_result => send_result,
             };
         }
+
         let body = match response.json() {
             Ok(body) => body,
             Err(unknown) => return unknown,
@@ -89,6 +90,7 @@ impl Service for WechatClient {
         if code == 0 {
             return SendResult::accepted();
         }
+
         let message = format!("error {code} from WeChat: {}", body["errmsg"].as_str().unwrap_or_default());
         if TRANSIENT_ERRORS.contains(&code) || TOKEN_INVALID.contains(&code) {
             let failure = Failure { reason: FailureReason::ServerError, message };
@@ -100,6 +102,7 @@ impl Service for WechatClient {
     fn next(&self, renderer: &Renderer<'_>, responses: &[Response]) -> Result<Vec<Request>, SendResult> {
         let Some(last) = responses.last() else { return self.requests(renderer) };
         let body: Value = serde_json::from_str(&last.body).unwrap_or_default();
+
         if let Some(token) = body["access_token"]
             .as_str()
             .filter(|token| last.status == 200 && !token.is_empty() && responses.len() < REQUESTS_MAX)
@@ -109,12 +112,14 @@ impl Service for WechatClient {
             *self.token.lock() = Some((token.clone(), renderer.message.now + seconds * 1000));
             return self.message(renderer, &token);
         }
+
         if TOKEN_INVALID.contains(&code(&body)) {
             let was_kept = self.token.lock().take().is_some() && responses.len() == 1;
             if was_kept {
                 return self.token_request(renderer);
             }
         }
+
         Err(self.send_result(last))
     }
 }

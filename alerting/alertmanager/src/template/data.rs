@@ -93,6 +93,7 @@ fn with_reason(message: &Message, alerts: &[TemplateAlert<'_>], route_labels: Se
     let common = |pairs: Vec<(&str, &str)>| {
         Value::Set(Arc::new(pairs.into_iter().map(|(name, text)| (name.to_owned(), text.to_owned())).collect()))
     };
+
     Value::Struct(Arc::new(Struct {
         shape: &DATA,
         values: vec![

@@ -58,15 +58,18 @@ impl MetricBuffer {
         if samples.back().is_some_and(|(newest, _)| *newest >= ts) {
             return;
         }
+
         while let Some((_, expired)) = samples.pop_front_if(|(oldest, _)| *oldest < ts.saturating_sub(*keep_ms)) {
             self.bytes -= heap_bytes(&expired);
         }
+
         // The hint of a rule's result is about the previous sample of its input.
         if let Point::Histogram(histogram) = &mut point
             && histogram.counter_reset_hint == CounterResetHint::NotCounterReset
         {
             Arc::make_mut(histogram).counter_reset_hint = CounterResetHint::Unknown;
         }
+
         let capacity = samples.capacity();
         self.bytes += heap_bytes(&point);
         first_ts.get_or_insert(ts);

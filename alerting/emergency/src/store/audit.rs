@@ -113,10 +113,12 @@ impl Auditor {
             if window.end_ms <= survey.complete_until {
                 continue;
             }
+
             let recordings = self.check_producers(planned, window.end_ms, &mut doubts)?;
             if window.start_ms < self.catches_up_until && self.is_distorted_by_extra_evaluations(planned) {
                 return Err("it reads the samples that rules have written between their slots".to_owned());
             }
+
             // A series that nothing refreshes soon leaves the window, but must remain in doubt.
             let from =
                 survey.complete_until.saturating_sub(planned.input.range_ms).saturating_sub(self.surveyor.lookback_ms);
@@ -130,9 +132,11 @@ impl Auditor {
                     return Err("the series that are absent may be waiting at a sender".to_owned());
                 }
             }
+
             let evidence = Evidence::new(&survey, recordings, first_times, &stored);
             stored.into_iter().try_for_each(|newest| self.account_for(newest, planned, &evidence, at, &mut doubts))?;
         }
+
         Ok(doubts)
     }
 
@@ -223,6 +227,7 @@ impl Auditor {
                 }
             }
         }
+
         Ok(())
     }
 
@@ -245,6 +250,7 @@ impl Auditor {
         // scrape, or if the target still exposes its metric.
         let was_scraped = last_stored.contains(&newest.ts);
         let family = family(&newest.labels);
+
         match (*scraper, evidence.first_times.get(&newest.labels).copied()) {
             (Scraper::ThisNode { interval_ms, .. }, Some(since)) => Finding::Refreshed { since, interval_ms },
             (_, Some(since)) => Finding::Refreshed { since, interval_ms: 0 },

@@ -72,6 +72,7 @@ impl<'a> TemplateExpander<'a> {
             let labels = self.expand_all(&rule.labels, &template_data).await?;
             let pairs = labels.iter().map(|(name, value)| (name.as_str(), value.as_str()));
             let identity = alert::identity(rule, &element.labels, pairs);
+
             let mut annotations = admission.known(&identity);
             if annotations.is_some() || admission.refusal.is_none() {
                 let expanded = self.annotations(rule, &identity, &template_data).await?;
@@ -83,6 +84,7 @@ impl<'a> TemplateExpander<'a> {
                 admission.omitted.add(labels, &identity);
                 continue;
             };
+
             if admission.has_budget() {
                 self.expanded_bytes = expanded_before;
             }
@@ -90,6 +92,7 @@ impl<'a> TemplateExpander<'a> {
                 return Err(RuleError::SameAlert);
             }
         }
+
         Ok(active_alerts)
     }
 

@@ -59,6 +59,7 @@ impl Omitted {
             if let Some(since) = since.filter(|_| !alerts.get(&labels).is_some_and(Alert::is_active)) {
                 alerts.insert(labels.clone(), Alert::pending_since(since));
             }
+
             let texts = [
                 ("summary", format!("{name} has more alerts than fit into memory")),
                 ("description", format!("This alert stands for the omitted alerts of {name}: {reason}.")),

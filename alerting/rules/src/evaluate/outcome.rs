@@ -54,6 +54,7 @@ impl EvaluationContext<'_> {
         let together = if rules.len() > 1 { self.store.together() } else { None };
         let store = together.as_deref().unwrap_or(self.store);
         let own_permit = &Semaphore::new(1);
+
         let results = rules.iter().map(|&at| async move {
             let _permit = self.permit(own_permit).await;
             let (begun_at, begun) = (self.clock.now_ms(), self.clock.monotonic());
@@ -67,6 +68,7 @@ impl EvaluationContext<'_> {
             };
             RuleResult { at, begun_at, took: self.clock.monotonic().saturating_sub(begun), outcome }
         });
+
         join_all(results).await
     }
 
@@ -87,6 +89,7 @@ impl EvaluationContext<'_> {
                 let mut texts = TemplateExpander::new(self, slot);
                 let (returned, mut admission) = (result.len(), Admission::new(self.store, &rule.query, state));
                 let mut active_alerts = texts.admitted_alerts(rule, result, &mut admission).await?;
+
                 let mut alerts = (*state.alerts).clone();
                 if let Some(reason) = admission.refusal {
                     if (1..returned).contains(&group.limit) {
@@ -94,8 +97,10 @@ impl EvaluationContext<'_> {
                     }
                     admission.omitted.summarize(reason, &mut alerts, &mut active_alerts);
                 }
+
                 next.restored_alerts.retain(|labels, alert| alert.until > slot && !active_alerts.contains_key(labels));
                 apply_restored(rule, &state.restored_alerts, &mut alerts, &mut active_alerts, slot);
+
                 let is_recovering = self.store.is_recovering();
                 if is_recovering {
                     active_alerts.retain(|labels, _| alerts.get(labels).is_some_and(Alert::is_active));
@@ -103,6 +108,7 @@ impl EvaluationContext<'_> {
                 if is_recovering || self.store.lacks_recent_samples() {
                     alerts.iter().for_each(|(labels, alert)| keep_firing(labels, alert, &mut active_alerts));
                 }
+
                 next.alerts = Arc::new(alert::step(rule, group.limit, alerts, active_alerts, slot)?);
                 (next.template_error, next.limit_error) = (texts.template_error, admission.keep());
                 next.input_warnings.extend(texts.input_warnings);
@@ -150,6 +156,7 @@ pub(super) fn accept(
         }
         (state.evaluated_at, state.took) = (Some(begun_at), took);
     }
+
     series
 }
 

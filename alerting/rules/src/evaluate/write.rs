@@ -54,12 +54,14 @@ impl EvaluationContext<'_> {
     ) {
         let ts = now.samples();
         let writings = series.into_iter().map(|(at, series)| RuleWrite::new(at, series, &state.rules[at], ts));
+
         let own_permit = &Semaphore::new(1);
         let writes = runs(writings).into_iter().map(|mut run| async move {
             let _permit = self.permit(own_permit).await;
             self.write_run(&mut run, ts).await;
             run
         });
+
         for writing in join_all(writes).await.into_iter().flatten() {
             let (rule, state) = (&now.group.rules[writing.at], &mut state.rules[writing.at]);
             state.took += writing.took;
@@ -83,6 +85,7 @@ impl EvaluationContext<'_> {
             // A series is not stale if another of these rules writes it.
             let goes_on = |series: &&LabelSet| run.iter().any(|writing| writing.names.contains(*series));
             let ended = run.iter().flat_map(|writing| &writing.ended).filter(|series| !goes_on(series)).cloned();
+
             let rejected = self.write(samples, ended.collect(), ts).await;
             let took = self.clock.monotonic().saturating_sub(begun) / run.len() as u32;
             run.iter_mut().for_each(|writing| writing.took = took);
@@ -90,6 +93,7 @@ impl EvaluationContext<'_> {
                 return assign_rejected(rejected, run);
             }
         }
+
         for writing in run {
             let begun = self.clock.monotonic();
             writing.rejected = self.write(writing.samples.clone(), writing.ended.clone(), ts).await;
@@ -201,10 +205,12 @@ impl RuleState {
                 return Err(error);
             }
         };
+
         for rejected in &rejected {
             names.remove(&samples[rejected.position].labels);
         }
         self.written = Arc::new(names);
+
         self.error = rejected.last().map(|last| last.reason.clone());
         if let Some(reason) = &self.error {
             let series = &samples[rejected[0].position].labels;

@@ -95,6 +95,7 @@ impl GroupRunner {
         let batches =
             if ports.permits.is_some() { concurrent(&configured.group) } else { sequential(&configured.group) };
         let batches = Arc::new(batches);
+
         let runner = Self {
             configured: Arc::new(configured),
             settings,
@@ -177,6 +178,7 @@ impl GroupRunner {
     async fn run_as_leader(&self, changes: &mut watch::Receiver<u64>) {
         let ConfiguredGroup { group, interval_ms, .. } = &*self.configured;
         let metrics = self.ports.metrics.of(self.configured.shown_key(), *interval_ms, group.rules.len());
+
         let mut state = match self.complete_state() {
             Some(known) => known,
             None => {
@@ -194,16 +196,19 @@ impl GroupRunner {
                 state
             }
         };
+
         self.take_over_moved_rules(&mut state).await;
         let mut last = self.last_slot(&state);
         let mut evaluated_at = self.now();
         let mut warned_of_clock = false;
         let ahead_max = AHEAD_MAX_MS.max(*interval_ms);
+
         while !self.stop.is_cancelled() {
             if !self.is_leader() {
                 info!(file = self.configured.file, group = group.name, "another node evaluates the group from now on");
                 return;
             }
+
             let now = self.now();
             let catches_up_until = self.ports.store.catches_up_until();
             let extra_at = catches_up_until.and_then(|until| extra::next(group, &state, evaluated_at, until));
@@ -219,6 +224,7 @@ impl GroupRunner {
                     self.set_known(None);
                     return self.wait(RESTORE_PAUSE, changes).await;
                 }
+
                 last = self.slots.newest(slot);
                 evaluated_at = slot;
                 self.remember(&state, true);
@@ -261,16 +267,19 @@ impl GroupRunner {
                 Err(error) => self.pause(&error, changes).await?,
             }
         };
+
         let Some(replicated) = replicated else { return self.series(changes).await };
         let Some((mut state, needs_series)) = self.resumed(&replicated).await else {
             let state = self.series(changes).await?;
             return Some(GroupState { record_id: Some(replicated.record_id), ..state });
         };
+
         self.adopt_emergency_alerts(&mut state).await;
         // Send the previous leader's alerts immediately, because the next evaluation may be far off.
         self.remember(&state, false);
         let before = NotifiedState::of(&state);
         self.notify(&before, true);
+
         if needs_series {
             let before = Mutex::new(before);
             state.add_series(self.while_notifying(&before, self.series(changes)).await?);
@@ -282,6 +291,7 @@ impl GroupRunner {
                 Err(err) => warn!(group = self.configured.group.name, err, "Series of removed rules cannot be found"),
             }
         }
+
         Some(state)
     }
 
@@ -351,6 +361,7 @@ impl GroupRunner {
         let end = if newest == last { newest + self.configured.interval_ms } else { newest };
         let mut missed = self.slots.between((last - 1).max(self.last_slot_before_recovery()), end, CATCH_UP_MAX);
         missed.retain(|slot| !self.may_read_lost_samples(*slot));
+
         for &slot in &missed {
             let before = state.rules.clone();
             self.ports
@@ -367,6 +378,7 @@ impl GroupRunner {
             }
             state.slot = Some(slot);
         }
+
         if self.configured.group.has_recording_rules() { missed } else { Vec::new() }
     }
 

@@ -48,6 +48,7 @@ impl Command {
                 put_signed(&mut out, slot);
             }
         }
+
         put_signed(&mut out, self.record.slot);
         out.push(match self.record.part {
             Part::Whole => 0,
@@ -55,6 +56,7 @@ impl Command {
             Part::Middle => 2,
             Part::Last => 3,
         });
+
         self.record.changes.iter().for_each(|change| change.put(&mut out));
         out
     }
@@ -64,6 +66,7 @@ impl Command {
         if reader.u8("kind")? != RecordKind::RuleState as u8 {
             return Err(Malformed("kind"));
         }
+
         let group = GroupKey::read(&mut reader)?;
         let before = match reader.varint("record before")? {
             0 => None,
@@ -73,6 +76,7 @@ impl Command {
         if before.is_some_and(|before| before.number == u64::MAX) {
             return Err(Malformed("record before"));
         }
+
         let slot = reader.signed("slot")?;
         let part = match reader.u8("part")? {
             0 => Part::Whole,
@@ -112,6 +116,7 @@ impl Change {
             out.push(tag);
             put_varint(out, *rule as u64);
         };
+
         match self {
             Self::Rules => out.push(RULES),
             Self::Rule { identity, from } => {
@@ -168,6 +173,7 @@ impl Change {
         const SERIES: &str = "series";
         const LABELS: &str = "labels of an alert";
         const EXPRESSION: &str = "expression of a former rule";
+
         let change = match reader.u8("change")? {
             RULES => Self::Rules,
             RULE => Self::Rule { from: reader.size(RULE_POSITION)?.checked_sub(1), identity: read_identity(reader)? },

@@ -63,6 +63,7 @@ impl<'a> AlertStepper<'a> {
         let store = TemplateStore { history: context.history, overlay };
         let without_annotations = AlertingRule { annotations: BTreeMap::new(), ..rule.clone() };
         let identities = vec![None; series.len()];
+
         Self {
             context,
             store,
@@ -90,6 +91,7 @@ impl<'a> AlertStepper<'a> {
         // Only a limit can make the step fail.
         let before = if self.limit > 0 { alerts.clone() } else { std::mem::take(alerts) };
         *alerts = alert::step(self.rule, self.limit, before, active, slot)?;
+
         let mut changed: Alerts = alerts
             .iter()
             .filter(|(_, alert)| alert.fired_at == Some(slot) || alert.resolved_at == Some(slot))
@@ -98,6 +100,7 @@ impl<'a> AlertStepper<'a> {
         if !changed.is_empty() {
             self.annotate(slot, elements, &mut changed).await;
         }
+
         for (labels, alert) in changed {
             let texts = alert.annotations.bytes();
             self.new_bytes += size_of::<AlertChange>() + labels.as_bytes().len() + texts;
@@ -114,6 +117,7 @@ impl<'a> AlertStepper<'a> {
         let context = evaluation_context(self.context, &self.store);
         let (mut expander, mut active) = (TemplateExpander::new(&context, slot), BTreeMap::new());
         let has_plain_labels = self.rule.labels.values().all(Template::is_plain);
+
         for (at, point) in elements {
             let labels = match &self.identities[*at] {
                 Some(labels) if has_plain_labels => labels.clone(),
@@ -129,6 +133,7 @@ impl<'a> AlertStepper<'a> {
                 return Err(RuleError::SameAlert);
             }
         }
+
         self.template_error = self.template_error.take().or(expander.template_error);
         Ok(active)
     }

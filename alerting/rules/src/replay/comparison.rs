@@ -37,6 +37,7 @@ impl Comparison {
         let count = ((output.range.end_ms - output.range.start_ms) / interval_ms) as usize + 2;
         let steps = Steps { start_ms: output.range.start_ms - interval_ms, interval_ms, count };
         let selector = selector_text(&[Matcher::equal(METRIC_NAME, planned.rule().name())]);
+
         let (mut comparison, mut cursors) = (Self::default(), vec![Cursor::default(); output.series.len()]);
         let mut parts = Parts::new(steps, usize::MAX);
         while let Some((part, result)) = parts.next(|part| history.query(&selector, part, Overlay::default())).await {
@@ -48,6 +49,7 @@ impl Comparison {
                     continue;
                 }
             };
+
             let own: Vec<Option<usize>> =
                 result.series.iter().map(|labels| output.indexes.get(labels).copied()).collect();
             for (step, elements) in part.zip(&result.steps) {
@@ -64,6 +66,7 @@ impl Comparison {
                 }
             }
         }
+
         Ok(comparison)
     }
 
@@ -84,6 +87,7 @@ impl Comparison {
             let selector = selector_text(&[Matcher::equal(METRIC_NAME, planned.rule().name())]);
             // Samples at other times come from other groups or from senders.
             let at_slots = format!("{selector} and timestamp({selector}) == time()");
+
             let mut parts = Parts::new(steps, usize::MAX);
             while let Some((part, result)) = parts.next(|part| history.query(&at_slots, part, Overlay::default())).await
             {
@@ -97,6 +101,7 @@ impl Comparison {
                 }
             }
         }
+
         Ok(comparison)
     }
 
@@ -136,17 +141,20 @@ fn surplus(
             times[*at].insert(steps.at(step));
         }
     }
+
     let mut left: BTreeMap<&LabelSet, BTreeSet<TimestampMs>> = stored.series.iter().zip(times).collect();
     left.retain(|labels, _| may_write(rule, |name, value| labels.get_or_empty(name) == value));
     if left.is_empty() {
         return None;
     }
+
     for series in outputs.iter().flat_map(|output| &output.series) {
         let Some(times) = left.get_mut(&series.labels) else { continue };
         for (ts, _) in &series.samples {
             times.remove(ts);
         }
     }
+
     left.into_iter().find_map(|(labels, times)| Some((labels.clone(), *times.first()?)))
 }
 

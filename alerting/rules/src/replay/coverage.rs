@@ -70,6 +70,7 @@ impl<'a> Coverage<'a> {
         let width_ms = ((end_ms - start_ms) / WINDOWS_MAX + 1).max(WINDOW_MS_MIN);
         let count = ((end_ms - start_ms) / width_ms).max(1);
         let windows = Steps { start_ms: end_ms - (count - 1) * width_ms, interval_ms: width_ms, count: count as usize };
+
         let mut is_empty = vec![!self.selectors.is_empty(); windows.count];
         let mut missing = MissingData::default();
         for (text, Selector { reach_ms, rule, .. }) in self.selectors {
@@ -79,6 +80,7 @@ impl<'a> Coverage<'a> {
                 has_matched |= found.contains(&true);
                 run.zip(found).for_each(|(window, found)| is_empty[window] = !found);
             }
+
             // The last window is much cheaper to read than the whole range, and is usually enough.
             for width_ms in [width_ms, (end_ms - start_ms).saturating_add(reach_ms).clamp(1, end_ms.max(1))] {
                 let end = Steps { start_ms: end_ms, interval_ms: 1, count: 1 };
@@ -86,6 +88,7 @@ impl<'a> Coverage<'a> {
             }
             missing.selectors.extend((!has_matched).then_some((text, rule)));
         }
+
         missing.selectors.sort_by_key(|(_, rule)| *rule);
         let period = |run: Range<usize>| {
             TimeRange::new((windows.at(run.start) - width_ms).max(start_ms), windows.at(run.end - 1))

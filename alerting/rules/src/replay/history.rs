@@ -119,6 +119,7 @@ impl Parts {
             consume_budget().await;
             let count = self.count.min(self.count_max).min(self.steps.count - self.done);
             let part = self.done..self.done + count;
+
             match query(self.steps.part(part.clone())).await {
                 Err(error @ (ReplayError::Failed(_) | ReplayError::TooLarge(_))) if count > 1 => {
                     self.count = count.div_ceil(RESIZE_FACTOR);
@@ -132,6 +133,7 @@ impl Parts {
                 }
             }
         }
+
         None
     }
 }

@@ -154,6 +154,7 @@ impl OutputBuilder {
         if limit > 0 && elements.len() > limit {
             return Err(RuleError::SeriesLimit { limit, series: elements.len() });
         }
+
         let before = std::mem::replace(&mut self.open, elements.iter().map(|(at, _)| *at).collect());
         let ended = before.into_iter().filter(|at| self.returned_at[*at] != Some(ts));
         for (at, point) in ended.map(|at| (at, Point::Float(stale_nan()))).chain(elements) {
@@ -163,6 +164,7 @@ impl OutputBuilder {
             }
             self.series[at].samples.push((ts, point));
         }
+
         Ok(())
     }
 

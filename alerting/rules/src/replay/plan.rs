@@ -147,6 +147,7 @@ impl Plan {
                     }
                 }
             }
+
             pending.sort_unstable();
             pending.dedup();
         }
@@ -173,23 +174,27 @@ fn needed_rules(
     let recorded: BTreeSet<&str> = all.iter().filter_map(|(.., rule)| recorded_name(rule)).collect();
     let others = rules_of(&request.other_groups);
     all.extend(others.filter(|(.., rule)| recorded_name(rule).is_some_and(|name| recorded.contains(name))));
+
     let (mut needed, mut dependencies) = (BTreeMap::<usize, PlannedRule>::new(), 0);
     while let Some(at) = pending.pop() {
         if needed.contains_key(&at) {
             continue;
         }
+
         let (group, position, rule) = all[at];
         let Inputs { selectors, needs_instant_queries, windows } =
             history.inputs(rule.source()).map_err(|error| format!("rule {}: {error}", rule.name()))?;
         let offset_ms = group.group.query_offset_ms.unwrap_or(0);
         let read = |other: usize| Some((other, reach_ms(&selectors, all[other].2)?.saturating_add(offset_ms)));
         let reads: BTreeMap<usize, i64> = (0..all.len()).filter_map(read).collect();
+
         dependencies += reads.len();
         if needed.len() == RULES_MAX || dependencies > DEPENDENCIES_MAX {
             return Err(format!(
                 "there are more than {RULES_MAX} rules or {DEPENDENCIES_MAX} dependencies between them: split the file"
             ));
         }
+
         pending.extend(reads.keys());
         let (group, start_ms) = (Arc::clone(group), request.range.start_ms - request.overlap_ms);
         needed.insert(
@@ -206,6 +211,7 @@ fn needed_rules(
             },
         );
     }
+
     let indexes: BTreeMap<usize, usize> = needed.keys().copied().zip(0..).collect();
     for rule in needed.values_mut() {
         rule.reads = rule.reads.iter().map(|(read, reach_ms)| (indexes[read], *reach_ms)).collect();

@@ -82,11 +82,13 @@ impl<'a> Evaluator<'a> {
         if start_ms > range.end_ms {
             return Ok(done);
         }
+
         let slots = Steps { start_ms, interval_ms, count: ((range.end_ms - start_ms) / interval_ms) as usize + 1 };
         let query = |slots: Steps| {
             let steps = Steps { start_ms: slots.start_ms - planned.offset_ms(), ..slots };
             self.context.history.query(planned.rule().source(), steps, self.overlay(slots))
         };
+
         let mut parts = Parts::new(slots, if planned.needs_instant_queries { 1 } else { usize::MAX });
         while let Some((part, result)) = parts.next(query).await {
             match result {
@@ -101,6 +103,7 @@ impl<'a> Evaluator<'a> {
                 Err(error) => return Err(error),
             }
         }
+
         Ok(done)
     }
 
@@ -152,6 +155,7 @@ impl<'a> Evaluator<'a> {
         for labels in &result.series {
             indexes.push(self.build(builder, |builder| builder.index_of(renamed(rule, labels)))?);
         }
+
         for (step, mut elements) in result.steps.into_iter().enumerate() {
             elements.iter_mut().for_each(|(at, _)| *at = indexes[*at]);
             let ts = group.samples_at(slots.at(step));
@@ -172,12 +176,14 @@ impl<'a> Evaluator<'a> {
         let (group, Evaluated { state, changes, .. }) = (&self.planned().group.group, done);
         let mut stepper =
             AlertStepper::new(self.context, self.at, rule, group.limit, &result.series, self.overlay(slots));
+
         for (step, elements) in result.steps.iter().enumerate() {
             let (slot, mut outcome) = (slots.at(step), Ok(()));
             if !elements.is_empty() || !state.alerts.is_empty() {
                 outcome = stepper.step(slot, elements, &mut state.alerts, changes).await;
                 self.charge(take(&mut stepper.new_bytes))?;
             }
+
             if outcome.is_ok() && self.planned().read_for_ms.is_some() {
                 outcome = self.build(builder, |builder| {
                     let series = alert::series(&state.alerts).into_iter();
@@ -187,6 +193,7 @@ impl<'a> Evaluator<'a> {
             }
             self.count(slot, outcome, state);
         }
+
         state.counts.template_error = state.counts.template_error.take().or(stepper.template_error);
         self.charge(state.alerts.keys().map(|labels| size_of::<alert::Alert>() + labels.as_bytes().len()).sum())
     }

@@ -80,6 +80,7 @@ impl<'a> Unrecorded<'a> {
         let steps = Steps { start_ms: output.range.start_ms, interval_ms, count };
         let selector = selector_text(&[Matcher::equal(METRIC_NAME, name)]);
         let query = format!("present_over_time({selector}[{}ms] offset -{}ms)", window.length_ms, window.ahead_ms);
+
         let mut parts = Parts::new(steps, usize::MAX);
         while let Some((part, result)) = parts.next(|part| history.query(&query, part, Overlay::default())).await {
             let result = match result {
@@ -91,6 +92,7 @@ impl<'a> Unrecorded<'a> {
                 }
                 Err(error) => return Err(unreadable(name, steps.at(part.start), &error)),
             };
+
             let own: Vec<_> =
                 result.series.iter().map(|labels| output.indexes.get(&labels.with(METRIC_NAME, name))).collect();
             for (step, elements) in part.zip(&result.steps) {
@@ -101,6 +103,7 @@ impl<'a> Unrecorded<'a> {
                 }
             }
         }
+
         Ok(())
     }
 }

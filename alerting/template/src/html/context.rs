@@ -57,6 +57,7 @@ impl HtmlContext {
             End::Quote(quote) => text.find(quote),
             End::Space => text.find(|c| SPACES.contains(&c) || c == '>'),
         };
+
         let Some(end) = end else {
             let decoded = entities::decode(text);
             let mut rest = &*decoded;
@@ -66,6 +67,7 @@ impl HtmlContext {
             }
             return (self, text.len());
         };
+
         let is_data = self.attribute == Attribute::ScriptType && !tag::is_script(&text[..end]);
         let element = if is_data { Element::Other } else { self.element };
         let next = Self { state: State::Tag, element, ..Self::default() };
@@ -109,6 +111,7 @@ impl HtmlContext {
                 return (self, read);
             }
         }
+
         (self, text.len())
     }
 
@@ -121,6 +124,7 @@ impl HtmlContext {
             self.state = if end.is_some() { State::AfterName } else { self.state };
             return (self, end.unwrap_or(text.len()));
         };
+
         let read = match (self.state, first) {
             (State::Tag, '>') => {
                 self = Self { state: self.element.contents(), element: self.element, ..Self::default() };
@@ -154,6 +158,7 @@ impl HtmlContext {
                 0
             }
         };
+
         (self, spaces + read)
     }
 }

@@ -83,6 +83,7 @@ impl Escaper {
             State::Tag | State::Name | State::AfterName => vec![Self::Name],
             _ => vec![Self::Nothing],
         };
+
         let needs_no_more = matches!(escapers.last(), Some(Self::CssText | Self::ScriptText | Self::Nothing));
         match context.end {
             End::Quote(_) if !needs_no_more => escapers.push(Self::Value),
@@ -99,6 +100,7 @@ impl Escaper {
             value => (value.to_string(), None),
         };
         let is_html = safe == Some(Safe::Html);
+
         match self {
             Self::Text if is_html => text,
             Self::Value | Self::BareValue if is_html => self.entities(&without_tags(&text), true),

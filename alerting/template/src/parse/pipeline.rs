@@ -16,6 +16,7 @@ impl Parser<'_> {
         self.peek_behind_space();
         let start = self.tokens.get(self.at).map_or(self.text.len(), |token| token.span.start);
         let (variables, assigns) = self.declarations(context)?;
+
         let mut commands: Vec<Command> = Vec::new();
         let close = loop {
             let token = self.next_behind_space()?;
@@ -38,6 +39,7 @@ impl Parser<'_> {
                 _ => return self.unexpected(&token, context),
             }
         };
+
         if commands.is_empty() {
             return Err(format!("missing value for {context}"));
         }
@@ -49,6 +51,7 @@ impl Parser<'_> {
         if let Some(at) = commands.iter().skip(1).position(is_literal) {
             return Err(format!("non executable command in pipeline stage {}", at + 2));
         }
+
         let written = self.text[start..close.span.start].trim_end().len();
         Ok(Pipeline {
             position: Position { at: start, span: start..start + written, shown: None },
@@ -65,6 +68,7 @@ impl Parser<'_> {
             let before = self.at;
             let token = self.next()?;
             let name = self.written(&token).to_owned();
+
             let next = self.peek_behind_space();
             let is_comma =
                 next == Kind::Other && self.tokens.get(self.at).is_some_and(|token| self.written(token) == ",");
@@ -72,12 +76,14 @@ impl Parser<'_> {
                 self.at = before;
                 break;
             }
+
             self.at += 1;
             self.variables.push(name.clone());
             variables.push(name);
             if !is_comma {
                 return Ok((variables, next == Kind::Assign));
             }
+
             if context != "range" || variables.len() == 2 {
                 return Err(format!("too many declarations in {context}"));
             }
@@ -85,6 +91,7 @@ impl Parser<'_> {
                 return Err("range can only initialize variables".to_owned());
             }
         }
+
         Ok((variables, false))
     }
 
@@ -106,6 +113,7 @@ impl Parser<'_> {
                 _ => return self.unexpected(&token, "operand"),
             }
         };
+
         if operands.is_empty() {
             return Err("empty command".to_owned());
         }
@@ -122,6 +130,7 @@ impl Parser<'_> {
         if matches!(term, Term::Dot) && self.written(&self.tokens[self.at - 1]) != "." {
             fields.push(self.written(&self.tokens[self.at - 1])[1..].to_owned());
         }
+
         let is_value = fields.is_empty()
             && matches!(term, Term::Dot | Term::Nil | Term::Bool(_) | Term::Number(_) | Term::Text(_));
         if self.peek() == Kind::Field {
@@ -131,10 +140,12 @@ impl Parser<'_> {
             // Go reports a chain of fields at this position.
             at = term_end;
         }
+
         while self.peek() == Kind::Field {
             let token = self.next()?;
             fields.push(self.written(&token)[1..].to_owned());
         }
+
         let end = self.tokens[self.at - 1].span.end;
         Ok(Some(Operand { position: Position { at, span: start..end, shown: None }, term, fields }))
     }
@@ -165,6 +176,7 @@ impl Parser<'_> {
                 return Ok(None);
             }
         };
+
         Ok(Some((token.span.start, term)))
     }
 }

@@ -41,11 +41,13 @@ impl<'a> Runner<'a> {
         if let (Term::Function(function), []) = (&first.term, &first.fields[..]) {
             return self.function(Call { function, arguments, position: &command.position }, dot, piped);
         }
+
         if !first.fields.is_empty() {
             let receiver = self.term(first, dot)?;
             let (last, before) = first.fields.split_last().expect("looked at above");
             let receiver =
                 before.iter().try_fold(receiver, |value, field| value.field(field, &[])).map_err(Stop::Failed)?;
+
             let at = self.at;
             let mut given = Vec::new();
             for argument in arguments {
@@ -53,8 +55,10 @@ impl<'a> Runner<'a> {
             }
             given.extend(piped);
             self.at = at;
+
             return receiver.field(last, &given).map_err(Stop::Failed);
         }
+
         if !arguments.is_empty() || piped.is_some() {
             let part = self.written(&first.position);
             return Err(Stop::failed(format!("can't give argument to non-function {part}")));
@@ -62,6 +66,7 @@ impl<'a> Runner<'a> {
         if matches!(first.term, Term::Nil) {
             return Err(Stop::failed("nil is not a command"));
         }
+
         self.term(first, dot)
     }
 
@@ -75,6 +80,7 @@ impl<'a> Runner<'a> {
         if function.more.is_none() && given != wanted {
             return Err(Stop::failed(format!("wrong number of args for {name}: want {wanted} got {given}")));
         }
+
         let type_of = |at: usize| function.takes.get(at).copied().or(function.more).unwrap_or(Type::Any);
         let mut values = Vec::with_capacity(given);
         for (at, argument) in arguments.iter().enumerate() {
@@ -87,6 +93,7 @@ impl<'a> Runner<'a> {
         if let Some(value) = piped {
             values.push(checked(value, type_of(arguments.len()))?);
         }
+
         self.steps(values.iter().map(Value::copying_steps).sum())?;
         let result = match function.run {
             Run::First(_) => return Ok(values.pop().expect("one is required")),
@@ -94,6 +101,7 @@ impl<'a> Runner<'a> {
             Run::Tenant => Ok(Value::text(self.job.tenant)),
             Run::RouteLabel => (self.job.route_label)(&values[0].to_string(), self.nesting).map(Value::text),
         };
+
         let result = result.and_then(|value| {
             self.steps(value.copying_steps())?;
             if let Value::Text(text) = &value {
@@ -101,6 +109,7 @@ impl<'a> Runner<'a> {
             }
             Ok(value)
         });
+
         result.map_err(|stop| match stop {
             Stop::Failed(message) => {
                 self.at = Some(position);

@@ -153,6 +153,7 @@ impl List {
             let has = |alert: &&Value| matches!(alert, Value::Struct(alert) if alert.is(status));
             Value::List(Self::new(ListKind::SomeAlerts, self.items.iter().filter(has).cloned()))
         };
+
         Some(Ok(match (self.kind, name, arguments) {
             (ListKind::Strings, "Join", [Value::Text(separator)]) => Value::text(self.join(separator)),
             (ListKind::Strings, "Join", [other]) => {
@@ -211,6 +212,7 @@ fn set_method(set: &Set, name: &str, arguments: &[Value]) -> Option<Result<Value
     let pair = |(name, value)| {
         Value::Struct(Arc::new(Struct { shape: &PAIR, values: vec![Value::text(name), Value::text(value)] }))
     };
+
     let pairs = sorted_pairs(set);
     Some(Ok(match (name, arguments) {
         ("SortedPairs", []) => Value::List(List::new(ListKind::Pairs, pairs.into_iter().map(pair))),

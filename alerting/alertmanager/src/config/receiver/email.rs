@@ -46,6 +46,7 @@ impl Check for Threading {}
 impl Check for Email {
     fn check(&mut self) -> Result<(), String> {
         reject(self.to.is_empty(), "missing to address in email config")?;
+
         let mut headers = BTreeMap::new();
         for (name, value) in std::mem::take(&mut self.headers) {
             let name = canonical(&name);
@@ -54,6 +55,7 @@ impl Check for Email {
             }
         }
         self.headers = headers;
+
         if !self.threading.enabled {
             return Ok(());
         }

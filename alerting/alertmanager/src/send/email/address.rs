@@ -46,9 +46,11 @@ fn items(text: &str) -> Result<Vec<String>, String> {
             }
         }
     }
+
     if is_quoted || comments > 0 {
         return Err(format!("unclosed quote or comment in {text:?}"));
     }
+
     items.push(item);
     Ok(items)
 }

@@ -51,6 +51,7 @@ fn compose(
             SendResult::rejected(FailureReason::Other, format!("parse '{key}' addresses: {problem}"))
         })
     };
+
     let from = match &addresses("from", &config.from)?[..] {
         [from] => from.address.clone(),
         many => {
@@ -59,6 +60,7 @@ fn compose(
         }
     };
     let to = addresses("to", &config.to)?.into_iter().map(|to| to.address).collect();
+
     let domain = from.rsplit('@').next().unwrap_or_default();
     let headers = headers(config, renderer, domain);
     let text = text(headers, renderer.message, parts);
@@ -111,6 +113,7 @@ fn text(headers: BTreeMap<String, String>, message: &Message, parts: Vec<(&'stat
     if !headers.contains_key("Date") {
         mail = mail.header("Date", Date::new(message.now.div_euclid(1000)));
     }
+
     for (name, value) in headers {
         let is_name = name.bytes().all(|byte| byte.is_ascii_graphic() && byte != b':');
         let value = value.replace(char::is_control, " ").trim().to_owned();
@@ -120,6 +123,7 @@ fn text(headers: BTreeMap<String, String>, message: &Message, parts: Vec<(&'stat
             mail = mail.header(if name == "Message-Id" { "Message-ID".to_owned() } else { name }, header);
         }
     }
+
     let all: String = parts.iter().map(|(_, text)| &**text).collect();
     let boundary = format!("{:032x}", XxHash3_128::oneshot(all.as_bytes()));
     let one_line_end = |text: String| text.replace("\r\n", "\n").replace('\r', "\n");

@@ -67,6 +67,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         if !mechanism.is_allowed(is_private) {
             return Err(SmtpError::NotEncrypted);
         }
+
         let mut client_line = mechanism.command(credentials);
         let mut reply = self.request(&client_line).await?;
         for number in 0.. {
@@ -78,6 +79,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
                 mechanism.response(number, &reply.lines.join(""), credentials).unwrap_or_else(|| "*".to_owned());
             reply = self.request(&client_line).await?;
         }
+
         if reply.is_positive() { Ok(()) } else { Err(SmtpError::Login(reply.without(&client_line))) }
     }
 
@@ -91,6 +93,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         let is_ascii = envelope.from.is_ascii() && envelope.to.iter().all(|to| to.is_ascii());
         let parameters = if is_ascii || extensions.get("SMTPUTF8").is_none() { "" } else { " SMTPUTF8" };
         accepted("MAIL", self.request(&format!("MAIL FROM:<{}>{parameters}", envelope.from)).await?)?;
+
         let mut rejected = Vec::new();
         for to in &envelope.to {
             let reply = self.request(&format!("RCPT TO:<{to}>")).await?;
@@ -101,15 +104,18 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
                 rejected.push((to.clone(), reply));
             }
         }
+
         if rejected.len() == envelope.to.len() {
             // Report a transient failure if there is one, because it is the reason for a retry.
             let transient = rejected.iter().position(|(_, reply)| reply.is_transient());
             let (_, reply) = rejected.swap_remove(transient.unwrap_or(0));
             return Err(SmtpError::Rejected("RCPT", reply));
         }
+
         accepted("DATA", self.request("DATA").await?)?;
         self.stream.write_all(data(&envelope.text).as_bytes()).await?;
         self.stream.flush().await?;
+
         *in_doubt = true;
         let reply = self.request(".").await?;
         *in_doubt = false;

@@ -54,10 +54,12 @@ pub(crate) fn run(args: Vec<OsString>, caller: Caller) -> ExitCode {
         eprint_line(redact::urls_in(&format!("{}: error: {error:#}", caller.name)));
         ExitCode::FAILURE
     };
+
     let mut settings = match arguments::settings(&arguments::files()) {
         Ok(settings) => settings,
         Err(error) => return fail(&error),
     };
+
     let mut command = command().name(caller.name);
     if caller.is_pharos {
         settings.extend(url_from_environment().map(|url| (session::URL.to_owned(), url)));
@@ -65,12 +67,14 @@ pub(crate) fn run(args: Vec<OsString>, caller: Caller) -> ExitCode {
         let with_list = |parent: Command| parent.mut_subcommand("query", |query| query.visible_aliases(["list", "ls"]));
         command = command.mut_subcommand("alert", with_list).mut_subcommand("silence", with_list);
     }
+
     let command = arguments::with_settings(command, &settings);
     let args = arguments::with_default_subcommand(&command, args);
     let matches = match command.try_get_matches_from(args) {
         Ok(matches) => matches,
         Err(error) => return report_usage(&error, caller.name, caller.usage),
     };
+
     dispatch(&matches).unwrap_or_else(|error| fail(&error))
 }
 
@@ -82,6 +86,7 @@ fn dispatch(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
         ("config", Some(("routes", matches))) => return routes::run(matches),
         _ => {}
     }
+
     let session = Session::new(matches)?;
     wait_for(matches, async {
         session.compare_versions().await;

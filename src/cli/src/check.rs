@@ -88,6 +88,7 @@ pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
 
 fn check_configs(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     super::server::install_crypto();
+
     let lints: Vec<&str> = matches.get_many::<String>("lint").into_iter().flatten().map(String::as_str).collect();
     let has_lint = |wanted| !lints.contains(&"none") && lints.iter().any(|lint| *lint == "all" || *lint == wanted);
     let lints_intervals = has_lint("too-long-scrape-interval");
@@ -96,6 +97,7 @@ fn check_configs(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
         unknown: rules::unknown_keys(matches),
         parser: features::parser_options(matches)?,
     };
+
     let mut worst = Outcome::Holds;
     for file in files(matches) {
         print_line(format_args!("Checking {}", file.display()))?;
@@ -104,6 +106,7 @@ fn check_configs(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
                 for warning in &loaded.warnings {
                     print_line(format_args!("  WARNING: {warning}"))?;
                 }
+
                 if !matches.get_flag("syntax-only") {
                     warn_of_empty_patterns(&loaded);
                 }
@@ -111,6 +114,7 @@ fn check_configs(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
                     print_line(format_args!("  SUCCESS: {} rule files found", loaded.rule_files.len()))?;
                 }
                 print_line(format_args!(" SUCCESS: {} is valid prometheus config file syntax\n", file.display()))?;
+
                 for job in loaded.scrape_configs.iter().filter(|job| lints_intervals && job.scrape_interval >= LOOKBACK)
                 {
                     let (name, interval) = (&job.job_name, job.scrape_interval);
@@ -118,6 +122,7 @@ fn check_configs(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
                     print_line(format_args!("  FAILED: {text} - job: {name}, interval: {interval}"))?;
                     worst = worst.max(Outcome::Lint);
                 }
+
                 worst = worst.max(checks.files(&loaded.rule_files)?);
             }
             Err(error) => {
@@ -126,6 +131,7 @@ fn check_configs(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
             }
         }
     }
+
     Ok(worst.exit_code(matches.get_flag("lint-fatal")))
 }
 

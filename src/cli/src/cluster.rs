@@ -45,6 +45,7 @@ pub(crate) fn command() -> Command {
             .value_parser(duration)
             .help("Maximum time to wait, such as 30m; the cluster continues by itself. Default: no limit.")
     };
+
     Command::new("cluster")
         .about("Show the cluster status, remove nodes, add partitions, and manage the shared configuration")
         .subcommand_required(true)
@@ -142,6 +143,7 @@ pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let (command, matches) = matches.subcommand().expect("clap requires the subcommand");
     let client = Client::new(matches)?.with_timeout(REQUEST_TIMEOUT);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+
     runtime.block_on(async {
         match command {
             "status" => status(&client, matches).await,
@@ -205,8 +207,10 @@ async fn remove(client: &Client, matches: &ArgMatches) -> anyhow::Result<ExitCod
             return Ok(ExitCode::SUCCESS);
         }
     }
+
     let changed = change(client, "remove", matches).await?;
     let node = changed.node.clone();
+
     let after = format!(
         "node {} is removed, and its replicas are still being rebuilt: pharos cluster status shows the progress",
         node.as_str()

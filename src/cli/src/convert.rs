@@ -31,6 +31,7 @@ pub(crate) fn command() -> Command {
     let text = |name: &'static str, value: &'static str, help: &'static str| {
         Arg::new(name).long(name).value_name(value).help(help).conflicts_with("file")
     };
+
     Command::new("convert")
         .about("Turn ServiceMonitor, PodMonitor, Probe, ScrapeConfig and PrometheusRule objects into files for prometheus.yml")
         .arg(files_arg().required(false).help("Files with objects in YAML or JSON. Default: read the objects from a Kubernetes cluster"))
@@ -83,9 +84,11 @@ fn input_options(matches: &ArgMatches) -> InputOptions {
 pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     super::server::install_crypto();
     log::init("warn", log::Format::Logfmt);
+
     let folder = Folder::new(matches.get_one::<PathBuf>("output").expect("clap requires it"));
     let parser = features::parser_options(matches)?;
     let mut objects = Objects::new(input_options(matches));
+
     for file in files(matches) {
         let text = read_text(&Disk, file).map_err(|error| anyhow::anyhow!("{}: {error}", file.display()))?;
         // What a failed `kubectl` leaves must not delete the jobs and rules of the last run.
@@ -94,6 +97,7 @@ pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
             "{}: the input is empty, so the output was left as it is: {LEAVE_OUT}",
             file.display()
         );
+
         let added_before = objects.added();
         objects.read(&text).map_err(|error| anyhow::anyhow!("{}: {error}", file.display()))?;
         anyhow::ensure!(
@@ -102,6 +106,7 @@ pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
             file.display()
         );
     }
+
     if files(matches).next().is_some() {
         anyhow::ensure!(
             !(objects.is_empty() && folder.has_content()),
@@ -109,6 +114,7 @@ pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
         );
         return Ok(write(&folder, convert(&objects, parser), &mut Vec::new())?);
     }
+
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
         // PID 1 of a container ignores signals for which it has no handler.
@@ -127,6 +133,7 @@ async fn follow(matches: &ArgMatches, folder: &Folder, parser: &ParserOptions) -
     let options = discovery_options(client_context(Arc::new(SystemClock::default())), metrics);
     let reader = KubernetesClient::new(given("kubeconfig"), &options)?;
     let cluster = Cluster { reader, namespaces, label_selector: given("selector"), options: input_options(matches) };
+
     let every: Option<&Duration> = matches.get_one("every");
     let mut known = Vec::new();
     loop {
@@ -148,6 +155,7 @@ fn write(folder: &Folder, converted: Converted, known: &mut Vec<String>) -> std:
     if changes > 0 {
         print_line(format_args!("{changes} files changed; {} rule files are there", converted.rule_files.len()))?;
     }
+
     let warnings = converted.warnings.iter().map(|warning| format!("warning: {warning}"));
     let mut lines: Vec<_> =
         warnings.chain(converted.problems.iter().map(|problem| format!("skipped: {problem}"))).collect();
@@ -157,9 +165,11 @@ fn write(folder: &Folder, converted: Converted, known: &mut Vec<String>) -> std:
                 .to_owned(),
         );
     }
+
     if *known != lines {
         lines.iter().for_each(eprint_line);
     }
     *known = lines;
+
     Ok(if converted.problems.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }

@@ -69,6 +69,7 @@ pub fn run(args: impl IntoIterator<Item = OsString>, manual: &'static Manual) ->
         eprint_line(format_args!("error: SQL process: {error}"));
         return ExitCode::FAILURE;
     }
+
     set_time_zone();
     if called(&args) == Some("amtool") {
         return amtool::run(args, amtool::AMTOOL);
@@ -76,16 +77,19 @@ pub fn run(args: impl IntoIterator<Item = OsString>, manual: &'static Manual) ->
     if is_amtools(&args) {
         return amtool::run(args, amtool::PHAROS);
     }
+
     let program = called(&args).unwrap_or_default().to_owned();
     let args = with_personality(args);
     if let Some(flag) = leading_server_flag(&args) {
         eprint_line(format_args!("error: --{flag} is a flag of the server: run `pharos server` with these flags"));
         return ExitCode::from(EXIT_USAGE);
     }
+
     let matches = match command().try_get_matches_from(args) {
         Ok(matches) => matches,
         Err(error) => return report_usage(&error, &program, EXIT_USAGE),
     };
+
     match dispatch(&matches, manual) {
         Ok(code) => code,
         Err(error) => {

@@ -27,6 +27,7 @@ pub(crate) fn command() -> Command {
             .args(operand_args("EXPR", "PromQL expression."))
             .arg(Arg::new("tenant").long("tenant").value_name("ID").help("Tenant to query."))
     };
+
     let time = || time_flag::arg("time", "Evaluation time. Default: now.");
     let range = || {
         [
@@ -44,6 +45,7 @@ pub(crate) fn command() -> Command {
                 .help("Query resolution step. Default: 1/250 of the range."),
         ]
     };
+
     Command::new("query")
         .about("Run a PromQL query against a server")
         .subcommand_required(true)
@@ -74,6 +76,7 @@ pub(crate) fn command() -> Command {
 pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let (kind, matches) = matches.subcommand().expect("clap requires the subcommand");
     let (url, expr) = url_and_operand(matches)?;
+
     let mut form = vec![("query", expr.to_owned())];
     let path = match kind {
         "instant" => {
@@ -94,12 +97,14 @@ pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
             "explain"
         }
     };
+
     let response = send(url, matches, path, &form)?;
     for word in ["warnings", "infos"] {
         for note in response[word].as_array().into_iter().flatten() {
             eprint_line(format_args!("{}: {}", word.trim_end_matches('s'), note.as_str().unwrap_or_default()));
         }
     }
+
     if Output::of(matches).is_json() {
         print_line(serde_json::to_string_pretty(&response["data"])?)?;
     } else if kind == "explain" {
@@ -136,6 +141,7 @@ fn send(url: &str, matches: &ArgMatches, path: &str, form: &[(&str, String)]) ->
 fn table(data: &Value) -> Table {
     let mut table = Table::new();
     table.load_preset(if std::io::stdout().is_terminal() { presets::UTF8_FULL_CONDENSED } else { presets::NOTHING });
+
     let result = &data["result"];
     match data["resultType"].as_str() {
         Some("matrix") => {
@@ -162,6 +168,7 @@ fn table(data: &Value) -> Table {
             table.add_row([kind.unwrap_or_default().to_owned(), plain(&result[1])]);
         }
     }
+
     table
 }
 

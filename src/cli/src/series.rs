@@ -45,10 +45,12 @@ async fn delete(matches: &ArgMatches) -> anyhow::Result<()> {
     let selectors = matches.get_many::<String>("selector").into_iter().flatten();
     let mut form: Vec<_> = selectors.map(|selector| ("match[]", selector.clone())).collect();
     form.extend(["start", "end"].into_iter().filter_map(|name| Some((name, text(name)?))));
+
     if !matches.get_flag("yes") {
         let mut response = client.post("series", &[&form[..], &[("limit", COUNTED_MAX.to_string())]].concat()).await?;
         let series: Vec<Map<String, Value>> =
             serde_json::from_value(response["data"].take()).context("cannot parse the response")?;
+
         let [start, end] =
             [("start", "the oldest"), ("end", "the newest")].map(|(name, or)| text(name).unwrap_or(or.into()));
         let bound = if series.len() < COUNTED_MAX { "" } else { "at least " };
@@ -62,6 +64,7 @@ async fn delete(matches: &ArgMatches) -> anyhow::Result<()> {
             output.note("  …")?;
         }
     }
+
     if confirm::proceed(matches)? {
         client.post_for_no_content("admin/tsdb/delete_series", &form).await?;
         output.success("The samples are deleted.")?;

@@ -41,6 +41,7 @@ fn serve(flags: Result<ServerFlags, FlagError>, manual: &'static Manual) -> anyh
             return Ok(ExitCode::from(EXIT_WRONG_MODE));
         }
     };
+
     log::init(&flags.log_level, flags.log_format);
     for warning in &flags.warnings {
         warn!("{warning}");
@@ -51,18 +52,22 @@ fn serve(flags: Result<ServerFlags, FlagError>, manual: &'static Manual) -> anyh
     if let Some(value) = std::env::var("TZ").ok().filter(|value| local_zone::find(Some(value)).is_none()) {
         warn!(value, "TZ names no known time zone, so local times are in UTC");
     }
+
     install_crypto();
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .thread_name("pharos")
         .thread_stack_size(pharos_query::THREAD_STACK_BYTES)
         .build()?;
+
     if let Err(error) = takeover::ask(&flags.node, &runtime) {
         runtime.shutdown_timeout(BLOCKING_WAIT_MAX);
         return Err(error);
     }
+
     let outcome = runtime.block_on(process::run(flags, manual));
     runtime.shutdown_timeout(BLOCKING_WAIT_MAX);
+
     Ok(match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(ServerError::App(error @ StartError::Config { .. })) => {

@@ -22,6 +22,7 @@ const PARAMETERS: [&str; 4] = ["start", "end", "limit", "timeout"];
 pub(crate) fn command() -> Command {
     let output = output::arg()
         .help("Output format. A spreadsheet may run the texts in csv as formulas, but not those in spreadsheet.");
+
     Command::new("sql")
         .about("Run a SQL query against a server")
         .args(operand_args("STATEMENT", "SQL, or - to read standard input."))

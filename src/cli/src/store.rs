@@ -34,6 +34,7 @@ pub(crate) fn command() -> Command {
             .arg(time_flag::arg("end", &format!("Only {what} at or before this time.")))
     };
     let of_store = |name: &'static str| chosen(name, "files with samples").arg(output::json_switch());
+
     Command::new("store")
         .about("Show, check, measure and export the data files of a cluster")
         .subcommand_required(true)
@@ -115,9 +116,11 @@ pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
         "retention" => return runtime.block_on(retention::run(matches)),
         _ => {}
     }
+
     let given = |name: &str| time_flag::absolute_ms(matches.get_one::<String>(name)?);
     let range = TimeRange::new(given("start").unwrap_or(TimestampMs::MIN), given("end").unwrap_or(TimestampMs::MAX));
     let tenant = matches.get_one::<String>("tenant").map(String::as_str);
+
     runtime.block_on(async {
         let location = matches.get_one::<String>("store").expect("clap requires the store");
         let opened = OpenedStore::open(location, tenant, range).await.with_context(|| format!("open {location}"))?;

@@ -86,6 +86,7 @@ async fn holdings(client: &Client, tenant: &TenantId) -> String {
 async fn delete(client: Client, matches: &ArgMatches) -> anyhow::Result<()> {
     let tenant = TenantId::new(matches.get_one::<String>("tenant").expect("clap requires the tenant"))?;
     let client = client.with_tenant(Some(tenant.to_string()))?;
+
     let output = Output::of(matches);
     output.note(format_args!("This deletes all samples, rules, silences and the Alertmanager of tenant {tenant}."))?;
     if confirm::is_attended(matches) {
@@ -94,8 +95,10 @@ async fn delete(client: Client, matches: &ArgMatches) -> anyhow::Result<()> {
     if !confirm::proceed(matches)? {
         return Ok(());
     }
+
     client.call_plain(Method::POST, "compactor/delete_tenant").await?;
     output.note("Deleting, which takes about a minute. The cluster continues if this command is interrupted.")?;
+
     loop {
         match client.call_plain(Method::GET, "compactor/delete_tenant_status").await {
             Ok(status) if status["blocks_deleted"] == true => break,
@@ -105,5 +108,6 @@ async fn delete(client: Client, matches: &ArgMatches) -> anyhow::Result<()> {
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
+
     Ok(output.success(format_args!("Tenant {tenant} is deleted, and its name can be used again."))?)
 }

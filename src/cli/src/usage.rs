@@ -23,6 +23,7 @@ const SELECTORS_MAX: usize = 5;
 
 pub(crate) fn command() -> Command {
     let by = Arg::new("by").long("by").value_name("LABEL");
+
     Command::new("usage")
         .about("Show which metrics are read, and find those that could be dropped")
         .args(connection_args())
@@ -69,18 +70,21 @@ async fn dispatch(all: &ArgMatches) -> anyhow::Result<()> {
     if command == "preview" {
         return preview::run(&client, matches).await;
     }
+
     let since = matches.get_one::<Duration>("since").expect("it has a default");
     let mut form = vec![("since", format!("{}ms", since.as_millis()))];
     form.extend(matches.get_many::<String>("ignore").into_iter().flatten().map(|it| ("ignore[]", it.clone())));
     let by = all.get_one::<String>("by");
     form.extend(by.map(|label| ("by", label.clone())));
     let response = client.post("status/usage", &form).await?;
+
     let (report, limit) = (&response["data"], *matches.get_one::<usize>("limit").expect("it has a default"));
     let (summary, problems) = (summary(report), problems(report));
     problems.iter().for_each(|problem| eprint_line(format_args!("warning: {problem}")));
     if command == "suggest" {
         return suggest::run(&client, matches, report, limit, &[summary, problems].concat()).await;
     }
+
     let table = by.map_or_else(|| metrics_table(report, limit), |label| values_table(report, label, limit));
     Ok(Output::of(matches).result(report, format_args!("{table}\n{}", summary.join("\n")))?)
 }

@@ -35,6 +35,7 @@ pub(crate) fn routes(state: &HttpState, mount: Mount) -> RouteTable {
         // Even the response to an unknown path shows whether the tenant has a configuration.
         Mount::Mimir => (Tenant(Read), Tenant(Write), Tenant(Admin), Tenant(Read)),
     };
+
     let routes = [
         ("/status", "GET", read.into(), get(status::status)),
         ("/receivers", "GET", read.into(), get(status::receivers)),
@@ -44,12 +45,14 @@ pub(crate) fn routes(state: &HttpState, mount: Mount) -> RouteTable {
         ("/silences/import", "POST", admin.into(), post(import::silences)),
         ("/silence/{id}", "DELETE,GET", by_method(read, admin), get(silences::silence).delete(silences::expire)),
     ];
+
     let mut table = RouteTable::default();
     for (path, allowed, permission, methods) in routes {
         let methods = methods.fallback(move |method: Method| async move { response::wrong_method(&method, allowed) });
         // Clients also send paths with a trailing slash.
         table = table.route(path, permission, methods.clone()).route(&format!("{path}/"), permission, methods);
     }
+
     table
         .layered(|router| {
             router.route_layer(middleware::from_fn_with_state(state.clone(), metrics::alertmanager::count))

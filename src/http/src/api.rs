@@ -59,6 +59,7 @@ pub(crate) fn routes(state: &HttpState, mount: Mount) -> RouteTable {
         Mount::Mimir => (Tenants, Tenant(Read)),
     };
     let count = middleware::from_fn_with_state(state.clone(), metrics::count);
+
     RouteTable::default()
         .route("/query", Scoped, get(query::instant).post(query::instant))
         .route("/query_range", Scoped, get(query::range).post(query::range))

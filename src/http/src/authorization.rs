@@ -36,6 +36,7 @@ pub(crate) async fn authorize(
     let (mut parts, body) = request.into_parts();
     let permission = permissions.of(matched_route(&parts));
     let requirement = permission.requirement(&parts.method);
+
     let authorized = match admit(&state, requirement, &parts).await {
         Ok(authorized) => authorized,
         Err(refusal) => {
@@ -46,6 +47,7 @@ pub(crate) async fn authorize(
             return response;
         }
     };
+
     if !permission.serves_deleted_tenants
         && let Some(tenant) = deleted_tenants::suspect(&state.app, requirement, &authorized)
         && let Err(error) = Box::pin(deleted_tenants::confirm(&state.app, tenant)).await
@@ -57,6 +59,7 @@ pub(crate) async fn authorize(
     {
         return ApiError::bad_data(format!("tenant {view} is a view, which is read-only")).into_response();
     }
+
     parts.extensions.insert(authorized);
     next.run(Request::from_parts(parts, body)).await
 }
@@ -73,6 +76,7 @@ async fn admit(
     if matches!(auth, AuthState::Open) || auth.is_public(requirement) {
         return Ok(if is_enforced { Authorized::public() } else { Authorized::by_header(header) });
     }
+
     let now_ms = app.clock.now_ms();
     let refuse = |identity: &str, refusal: Refusal| {
         let client = request.extensions.get::<ClientAddress>().map(|it| it.0.ip().to_string()).unwrap_or_default();
@@ -81,6 +85,7 @@ async fn admit(
         refusals.record(&Refused { identity, route, client, refusal: &refusal, is_enforced }, now_ms);
         if is_enforced { Err(refusal) } else { Ok(Authorized::by_header(header.clone())) }
     };
+
     let credentials = || credentials::credentials(&request.headers, &request.extensions);
     let identified = match verified {
         Some(token) => Ok(Arc::clone(&token.identity)),
@@ -90,6 +95,7 @@ async fn admit(
         Ok(identity) => identity,
         Err(refusal) => return refuse("", refusal),
     };
+
     let requested = header.requested().map_err(|error| Refusal::InvalidTenant(error.message));
     match requested.and_then(|requested| identity.access(requirement, requested)) {
         Ok(access) if is_enforced => Ok(Authorized::by_grant(identity, access)),

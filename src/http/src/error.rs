@@ -169,6 +169,7 @@ impl From<QueryError> for ApiError {
             | QueryError::FetchLimit(_)
             | QueryError::Memory(MemoryError::TooMuch { .. }) => ErrorType::Execution,
         };
+
         let may_be_overload = matches!(error, QueryError::Timeout { .. } | QueryError::QueueFull { .. });
         Self { retry_after: may_be_overload.then_some(RETRY_AFTER), ..Self::new(kind, error.to_string()) }
     }

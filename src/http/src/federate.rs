@@ -43,6 +43,7 @@ async fn exposed(
     let read = |app: &App, params: &Params| params.matcher_sets(&app.parser_options).map_err(ApiError::bad_data);
     let (matcher_sets, _patterns) = parse_params(app, params, read).await?;
     let Scope(scope) = scope?;
+
     let index = app.node.scoped(&scope);
     let now_ms = app.clock.now_ms();
     // The lookback window is open on the left, as everywhere in PromQL.
@@ -57,6 +58,7 @@ async fn exposed(
             }
         })
         .await?;
+
     let names = Names::requested_in(headers);
     let (mut response, content_type) = if protobuf::is_preferred(headers) {
         (protobuf::exposition(found, &app.external_labels(), names).into_response(), protobuf::content_type(names))
@@ -64,6 +66,7 @@ async fn exposed(
         (exposition(found, &app.external_labels(), names).into_response(), names.content_type())
     };
     response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
+
     let mut warnings = lookback_warnings(&scope, &matcher_sets, range.start_ms);
     warnings.extend(app.observe_read(&scope, Reader::Federation, &matcher_sets));
     response.headers_mut().extend(warning_headers(&warnings));
@@ -113,6 +116,7 @@ impl Names {
 fn exposition(found: BTreeMap<LabelSet, Newest>, external: &LabelSet, names: Names) -> String {
     let mut found: Vec<_> = found.into_iter().collect();
     found.sort_by(|(a, _), (b, _)| (a.metric_name(), a).cmp(&(b.metric_name(), b)));
+
     let mut out = String::new();
     let mut last_type = String::new();
     for (labels, newest) in &found {
@@ -122,17 +126,20 @@ fn exposition(found: BTreeMap<LabelSet, Newest>, external: &LabelSet, names: Nam
             NewestValue::Histogram(histogram) if histogram.uses_custom_buckets() => classic(histogram),
             NewestValue::Histogram(_) => continue,
         };
+
         let metric_type = if samples.len() == 1 { "untyped" } else { "histogram" };
         let type_line = format!("# TYPE {} {metric_type}\n", name_text(&name));
         if last_type != type_line {
             out.push_str(&type_line);
             last_type = type_line;
         }
+
         for (suffix, bound, value) in samples {
             write_series(&mut out, &format!("{name}{suffix}"), bound, merged_labels(labels, external), names);
             let _ = writeln!(out, " {} {}", number::format_g(value), newest.ts);
         }
     }
+
     out
 }
 

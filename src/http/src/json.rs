@@ -151,6 +151,7 @@ fn write_beginning(out: &mut Vec<u8>, value: &Value) -> JsonCursor {
         Value::Matrix(_) => ("matrix", JsonCursor::Sample(0, 0)),
     };
     write!(out, r#"{{"status":"success","data":{{"resultType":"{kind}","result":"#).expect("a Vec takes every write");
+
     match value {
         Value::Scalar(sample) => write_sample(out, sample),
         Value::String { ts, text } => {
@@ -162,6 +163,7 @@ fn write_beginning(out: &mut Vec<u8>, value: &Value) -> JsonCursor {
         }
         Value::Vector(_) | Value::Matrix(_) => out.push(b'['),
     }
+
     next
 }
 
@@ -198,6 +200,7 @@ fn write_samples(
         out.extend_from_slice(br#"{"metric":"#);
         write_labels(out, &series.labels);
     }
+
     for i in from..floats + histograms {
         match i.checked_sub(floats) {
             None => {
@@ -213,6 +216,7 @@ fn write_samples(
                 write_histogram(out, sample.ts, &sample.histogram);
             }
         }
+
         if i + 1 == floats || i + 1 == floats + histograms {
             out.push(b']');
         }
@@ -221,6 +225,7 @@ fn write_samples(
             return JsonCursor::Sample(at, i + 1);
         }
     }
+
     out.push(b'}');
     JsonCursor::Sample(at + 1, 0)
 }

@@ -91,6 +91,7 @@ async fn cors(State(HttpState { app, metrics, .. }): State<HttpState>, request: 
         external_url: &app.flags.web_external_url,
         route_prefix: &app.flags.web_route_prefix,
     };
+
     let origin = request.headers().get(header::ORIGIN).cloned();
     let mut response = if request.method() == Method::OPTIONS {
         StatusCode::NO_CONTENT.into_response()
@@ -102,6 +103,7 @@ async fn cors(State(HttpState { app, metrics, .. }): State<HttpState>, request: 
                     --web.external-url if it is this node's address behind a proxy\n";
         (StatusCode::FORBIDDEN, text).into_response()
     };
+
     if let Some(origin) = origin {
         allow_origin(&app.flags.web_cors_origin, &origin, response.headers_mut());
     }

@@ -35,6 +35,7 @@ impl HttpMetrics {
             "Counter of HTTP requests.",
             &["handler", "code"],
         )?;
+
         let duration = metrics::register(
             registry,
             HistogramVec::new(
@@ -46,6 +47,7 @@ impl HttpMetrics {
                 &["handler"],
             )?,
         )?;
+
         let size = metrics::register(
             registry,
             HistogramVec::new(
@@ -57,11 +59,13 @@ impl HttpMetrics {
                 &["handler"],
             )?,
         )?;
+
         let cross_origin_refused = metrics::counter(
             registry,
             "pharos_http_cross_origin_refused_total",
             "State-changing requests rejected because they came from a page of another origin.",
         )?;
+
         Ok(Self {
             requests,
             duration,

@@ -15,18 +15,21 @@ pub(crate) fn corrected(request: &Parts, route_prefix: &str, external_prefix: &s
     if path == uri.path() {
         return None;
     }
+
     let is_read = matches!(*method, Method::GET | Method::HEAD);
     // A trailing slash is never valid, so browsers may cache that redirect.
     let status = match is_read && clean == uri.path() {
         true => StatusCode::MOVED_PERMANENTLY,
         false => StatusCode::TEMPORARY_REDIRECT,
     };
+
     // A proxy may have removed or added a prefix, so redirect to the external path.
     let below = path.strip_prefix(route_prefix).filter(|rest| rest.is_empty() || rest.starts_with('/'));
     let outside = match below {
         Some(rest) => format!("{external_prefix}{rest}"),
         None => path.to_owned(),
     };
+
     let query = long_query::suffix(request);
     // Browsers treat a backslash as a slash, and two leading slashes as the start of another host.
     let location = format!("{}{query}", outside.replace('\\', "%5C"));

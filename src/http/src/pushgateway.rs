@@ -125,6 +125,7 @@ async fn change(
     body: Body,
 ) -> Result<Response, Rejection> {
     check_enabled(&app)?;
+
     // Decode the raw path before splitting it, so that an encoded slash also separates segments.
     let path = uri.path().split_once("/metrics").map_or("", |(_, path)| path);
     let mut path = decoded(path)?;
@@ -133,10 +134,12 @@ async fn change(
         path = path.replace("//", "/");
     }
     let group = group_labels(&path).map_err(Rejection::Request)?;
+
     if method == Method::DELETE {
         apply(&app, Change::Delete { group }).await?;
         return Ok(StatusCode::ACCEPTED.into_response());
     }
+
     let body = bodies.read(body, BODY_BYTES_MAX).await.map_err(Rejection::Body)?;
     let (checked, group, _body) = bodies.decode(move || (checked_families(&headers, &body, &group), group, body)).await;
     let families = match checked? {
@@ -147,6 +150,7 @@ async fn change(
             return Err(invalid(reason));
         }
     };
+
     apply(&app, Change::Push { group, families, replace: method == Method::PUT }).await?;
     Ok(StatusCode::OK.into_response())
 }

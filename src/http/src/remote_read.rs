@@ -92,15 +92,18 @@ async fn respond(
     let (bytes, labels) = (body.bytes.clone(), external.clone());
     let (request, _patterns) =
         patterns::parse(app, move || Request::read(&bytes, &labels).map_err(Rejection::Request)).await?;
+
     let read_path = headers.get(PATH_HEADER).and_then(|path| path.to_str().ok()).unwrap_or_default();
     let selectors = request.queries.iter().map(|query| (&query.matchers[..], query.range.start_ms));
     let mut warnings = about_lookback(&scope, selectors);
     warnings.extend(app.observe_read(&scope, Reader::RemoteRead, request.queries.iter().map(|query| &query.matchers)));
     let warnings = warning_headers(&warnings);
+
     let mut outcomes = Vec::with_capacity(request.queries.len());
     for selection in request.queries {
         outcomes.push(select(app, &scope, read_path, selection).await?);
     }
+
     let response = match request.response_type {
         ResponseType::Samples => in_one_message(app, outcomes, &external)?,
         ResponseType::Chunks => in_frames(app, outcomes, external),
@@ -119,6 +122,7 @@ async fn select(app: &App, scope: &ReadScope, read_path: &str, selection: Select
     if range.is_empty() {
         return Ok(Selected { series: Vec::new(), memory: Box::new(()) });
     }
+
     if only_labels {
         let requested = |memory| IndexRequest {
             tenant: scope.first().clone(),
@@ -133,6 +137,7 @@ async fn select(app: &App, scope: &ReadScope, read_path: &str, selection: Select
         let series = found.into_iter().map(|labels| Series { labels, ..Series::default() }).collect();
         return Ok(Selected { series, memory: Box::new(memory) });
     }
+
     let options = QueryOptions {
         read_path: read_path.to_owned(),
         scope: Some(scope.clone()),

@@ -115,6 +115,7 @@ impl ParseState {
                 Self::Unknown => break,
             };
         }
+
         unescaped
     }
 
@@ -205,6 +206,7 @@ impl Headers {
                 Some(left) => ParseState::Body { left },
             };
         }
+
         let name_end = line.iter().position(|&byte| byte == b':').unwrap_or(line.len());
         let is = |name: &str| line[..name_end].eq_ignore_ascii_case(name.as_bytes());
         if is("content-length") {
@@ -217,6 +219,7 @@ impl Headers {
             // With `Expect`, the body may never be sent at all.
             return ParseState::Unknown;
         }
+
         self.line.clear();
         ParseState::Headers(self)
     }

@@ -141,10 +141,12 @@ async fn connection(
     let _ = stream.set_nodelay(true);
     let watch = limits.send_timeout.clone().with(peer.address);
     let builder = builder(limits.read_timeout, watch.clone());
+
     let Some(access) = guarded.access.clone().filter(|access| access.uses_tls()) else {
         let stream = TimedWrites::new(stream, watch, peer.connection.clone());
         return serve_one(stream, peer, guarded, builder, limits.read_timeout, stop).await;
     };
+
     let (stream, names) = tokio::select! {
         accepted = access.accept(stream, limits.read_timeout) => accepted?,
         () = stop.cancelled() => return Ok(()),
@@ -234,6 +236,7 @@ impl Service<http::Request<Incoming>> for IdleTracker {
         if let Some(names) = self.peer.names.clone() {
             request.extensions_mut().insert(names);
         }
+
         let parsed_as = request.version();
         long_query::rejoin(&mut request);
         let is_misread = request.version() != parsed_as;

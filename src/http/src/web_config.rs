@@ -114,11 +114,13 @@ impl WebConfig {
             parse(text).map_err(|source| WebConfigError::Parse { path: path.to_owned(), source })?;
         let File { tls_server_config, http_server_config, rate_limit, basic_auth_users } = file.unwrap_or_default();
         let http = http_server_config.unwrap_or_default();
+
         let users = basic_auth_users.unwrap_or_default();
         let unusable = users.iter().find(|(_, hash)| hash.expose().parse::<bcrypt::HashParts>().is_err());
         if let Some((user, _)) = unusable {
             return Err(WebConfigError::PasswordHash { user: user.clone() });
         }
+
         let tls = tls_server_config.filter(TlsServerConfig::is_enabled);
         let warnings = tls.as_ref().map_or(Ok(Vec::new()), TlsServerConfig::check)?;
         Ok(Self {

@@ -45,6 +45,7 @@ pub(crate) async fn remote_write(State(state): State<HttpState>, authorized: Aut
     }
 
     let stored = stored(&written).unwrap_or_default();
+
     let mut response = match written {
         Ok(summary) if summary.is_wholly_deduplicated() => StatusCode::ACCEPTED.into_response(),
         Ok(_) => StatusCode::NO_CONTENT.into_response(),

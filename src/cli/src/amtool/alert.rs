@@ -15,6 +15,7 @@ const STATES: [(&str, char); 4] = [("inhibited", 'i'), ("silenced", 's'), ("acti
 pub(super) fn command() -> Command {
     let repeated = |name| Arg::new(name).long(name).value_name("NAME=VALUE").action(ArgAction::Append);
     let time = |name, help| Arg::new(name).long(name).value_name("TIME").help(help);
+
     Command::new("alert")
         .about("Show alerts, or add one")
         .subcommand_required(true)

@@ -109,6 +109,7 @@ impl Api {
     ) -> Result<(String, String), ApiError> {
         let url = format!("{}/{path}", self.base);
         let shown = without_user(&url);
+
         let mut headers = HeaderMap::new();
         headers.insert(header::ACCEPT, HeaderValue::from_static("application/json"));
         let body = match body {
@@ -118,6 +119,7 @@ impl Api {
             }
             None => Bytes::new(),
         };
+
         let response = self.http.exchange(method.clone(), &url, headers, body).await;
         match response {
             Err(source) => Err(ApiError::Unreachable { url: shown, source }),

@@ -22,6 +22,7 @@ pub(super) fn with_default_subcommand(root: &Command, mut args: Vec<OsString>) -
         let default = DEFAULTS.iter().find(|(name, _)| *name == current.get_name()).map(|(_, default)| *default);
         let known = commands.iter().copied().chain(default.and_then(|name| current.find_subcommand(name)));
         let known: Vec<&Arg> = known.flat_map(Command::get_arguments).collect();
+
         let word = first_word(&known, &args, begin);
         let named = word.and_then(|at| Some((at, current.find_subcommand(args[at].to_str()?)?)));
         match (named, default) {
@@ -57,6 +58,7 @@ fn first_word(known: &[&Arg], args: &[OsString], begin: usize) -> Option<usize> 
         };
         at += if has_value_behind { 2 } else { 1 };
     }
+
     None
 }
 

@@ -53,10 +53,12 @@ fn check(file: &Path, grammar: Grammar) -> anyhow::Result<bool> {
             return Ok(false);
         }
     };
+
     print_line("  SUCCESS\nFound:\n - global config\n - route")?;
     print_line(format_args!(" - {} inhibit rules", config.inhibit_rules.len()))?;
     print_line(format_args!(" - {} receivers", config.receivers.len()))?;
     print_line(format_args!(" - {} templates", config.templates.len()))?;
+
     let templates = Templates::read(&Disk, &config.templates);
     if !config.templates.is_empty() {
         match &templates {
@@ -64,6 +66,7 @@ fn check(file: &Path, grammar: Grammar) -> anyhow::Result<bool> {
             Err(error) => print_line(format_args!("  FAILED: {error}"))?,
         }
     }
+
     print_line("")?;
     for warning in config.warnings.iter().chain(&config.retired_services()) {
         eprint_line(format_args!("{}: WARNING: {warning}", file.display()));

@@ -34,6 +34,7 @@ pub(super) fn flags() -> Vec<Arg> {
     let switch = |name| Arg::new(name).long(name).action(ArgAction::SetTrue).global(true);
     let unused = |name| switch(name).hide(true);
     let [token_file, config_file] = credential_args();
+
     vec![
         // The default may contain a password.
         text(URL, "URL")

@@ -31,12 +31,14 @@ impl Show {
         if self.output == Output::Json {
             return json(alerts);
         }
+
         alerts.sort_by_key(|alert| alert.starts_at);
         let mut text = match self.output {
             Output::Extended => "Labels\tAnnotations\tStarts At\tEnds At\tGenerator URL\tState\t\n",
             _ => "Alertname\tStarts At\tSummary\tState\t\n",
         }
         .to_owned();
+
         for alert in alerts {
             let (start, state) = (self.date(alert.starts_at), &alert.status.state);
             let cells = if self.output == Output::Extended {
@@ -49,6 +51,7 @@ impl Show {
             };
             text += &format!("{cells}\t{state}\t\n");
         }
+
         align(&text)
     }
 
@@ -56,12 +59,14 @@ impl Show {
         if self.output == Output::Json {
             return json(silences);
         }
+
         silences.sort_by_key(|known| known.silence.ends_at);
         let mut text = match self.output {
             Output::Extended => "ID\tMatchers\tStarts At\tEnds At\tUpdated At\tCreated By\tComment\t\n",
             _ => "ID\tMatchers\tEnds At\tCreated By\tComment\t\n",
         }
         .to_owned();
+
         for KnownSilence { id, updated_at, silence, .. } in silences {
             let matchers: Vec<String> = silence.matchers.iter().map(shown).collect();
             let end = self.date(silence.ends_at);
@@ -73,6 +78,7 @@ impl Show {
             };
             text += &format!("{id}\t{cells}\t{}\t{}\t\n", silence.created_by, silence.comment);
         }
+
         align(&text)
     }
 
@@ -96,6 +102,7 @@ impl Show {
             Output::Json => return json(status),
             Output::Simple | Output::Extended => format!("{}\n", status.config.original),
         };
+
         if self.output == Output::Extended {
             let version = &status.version_info;
             for (name, value) in [
@@ -110,6 +117,7 @@ impl Show {
             }
             text += &format!("uptime {}\n", status.uptime);
         }
+
         text
     }
 

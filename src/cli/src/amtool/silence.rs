@@ -28,6 +28,7 @@ pub(super) fn command() -> Command {
         ]
     };
     let ids = || Arg::new("ids").value_name("ID").action(ArgAction::Append);
+
     Command::new("silence")
         .about("Show, add, update or expire silences")
         .subcommand_required(true)

@@ -31,6 +31,7 @@ pub(super) async fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     } else {
         Box::pin(plan_give_back(&bucket)).await?
     };
+
     let (previous, by) = (plan.takeover.previous.cluster.clone(), &plan.takeover.by);
     output.note(format_args!(
         "Cluster {by} took the store from cluster {previous} at {}.\n\
@@ -39,6 +40,7 @@ pub(super) async fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
         time(plan.takeover.at_ms),
         plan.rolled_back()
     ))?;
+
     let holes = plan.holes();
     let next = if holes.is_empty() {
         "Its running nodes continue by themselves. Start the others with their usual flags.".to_owned()
@@ -50,12 +52,14 @@ pub(super) async fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
         ))?;
         format!("Start all of its nodes once with --object-store.restore-from={previous}.")
     };
+
     if is_dry_run {
         output.note(format_args!(
             "A dry run cannot tell whether cluster {by} is still running, because that check writes to the store. \
              Without --dry-run, the command refuses if it is."
         ))?;
     }
+
     if confirm::proceed(matches)? {
         Box::pin(plan.run(&bucket)).await?;
         output.success(format_args!("The store belongs to cluster {previous} again. {next}"))?;

@@ -89,11 +89,13 @@ fn as_text(Report { cluster, partitions, copied_at_ms, findings }: &Report, is_c
         table.add_row([tenant.clone(), time(range.min_time_ms), time(range.max_time_ms), range.data_files.to_string()]);
     }
     right(&mut table, &[3]);
+
     let mut lines = vec![shown(&table), String::new()];
     lines.extend(findings.doubts.iter().map(|doubt| format!("doubt: {doubt}")));
     lines.extend(findings.notes.iter().map(|note| format!("note: {note}")));
     lines.extend(copied_at_ms.map(|at_ms| format!("The last complete copy began at {}.", time(at_ms))));
     lines.extend(findings.shipped_until_ms.map(|at_ms| format!("The WAL was last shipped at {}.", time(at_ms))));
+
     if findings.holes.is_empty() {
         let from = cluster.iter().map(|cluster| format!(" --object-store.restore-from={cluster}"));
         let flags: String = from.chain(partitions.map(|count| format!(" --cluster.partitions={count}"))).collect();
@@ -110,5 +112,6 @@ fn as_text(Report { cluster, partitions, copied_at_ms, findings }: &Report, is_c
             "Data is missing. A restore would stop, unless it has --object-store.restore-accept-loss.".to_owned(),
         );
     }
+
     lines.join("\n")
 }

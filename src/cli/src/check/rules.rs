@@ -114,9 +114,11 @@ impl Checks {
                 return Ok(Outcome::Fails);
             }
         };
+
         if checked.has_more_documents {
             eprint_line("  WARNING: the file has more than one YAML document: only the first is read");
         }
+
         let outcome = match found_twice(&checked).filter(|_| self.lints_duplicates) {
             Some(found) => {
                 eprint_line(format_args!("  FAILED:\nlint error {found}"));
@@ -128,6 +130,7 @@ impl Checks {
                 Outcome::Holds
             }
         };
+
         print_line("")?;
         Ok(outcome)
     }

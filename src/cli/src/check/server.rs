@@ -25,17 +25,20 @@ pub(super) fn commands() -> [Command; 2] {
 pub(super) fn run(name: &str, matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let url = format!("{}/-/{name}", base(url(matches)));
     let http = Transport::new(matches)?;
+
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let response = runtime.block_on(async {
         let response = http.exchange(Method::GET, &url, HeaderMap::new(), Bytes::new());
         tokio::time::timeout(TIMEOUT, response).await.unwrap_or(Err(NoResponse::Late(TIMEOUT)))
     });
+
     let outcome = match response {
         Ok((StatusCode::OK, text)) => Ok(text.trim_end().to_owned()),
         Ok((status, text)) => Err(format!("{url} returned {status}: {}", text.trim_end())),
         Err(error) => Err(format!("{url}: {:#}", anyhow::Error::new(error))),
     };
     let outcome = outcome.map_err(|problem| redact::urls_in(&problem).into_owned());
+
     match (&outcome, Output::of(matches)) {
         (Ok(text), Output::Json) => Output::Json.success(text)?,
         (Err(text), Output::Json) => Output::Json.failure(text)?,

@@ -45,6 +45,7 @@ pub(crate) fn command() -> Command {
 pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     super::super::server::install_crypto();
     log::init("info", log::Format::Logfmt);
+
     let file: &PathBuf = matches.get_one("file").expect("clap requires it");
     let name: &String = matches.get_one("job").expect("clap requires it");
     let loaded = match load(file, &Disk, &|name| std::env::var(name).ok()) {
@@ -54,15 +55,18 @@ pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
             return Ok(ExitCode::FAILURE);
         }
     };
+
     let Some(job) = loaded.scrape_configs.iter().find(|job| job.job_name == *name) else {
         eprint_line(format_args!("Job {name} not found. Select one of:"));
         loaded.scrape_configs.iter().for_each(|job| eprint_line(format_args!("\t{}", job.job_name)));
         return Ok(ExitCode::FAILURE);
     };
+
     let timeout: Duration = *matches.get_one("timeout").expect("it has a default");
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let mut found = runtime.block_on(find(job, timeout))?;
     runtime.shutdown_background();
+
     found.sort_by(|a, b| a.discovered.cmp(&b.discovered));
     print_text(printed(&found))?;
     Ok(ExitCode::SUCCESS)

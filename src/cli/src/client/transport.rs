@@ -104,6 +104,7 @@ impl Transport {
             }
             Self::Configured(http) => http.send(method, &url, &headers, body).await.map_err(NoResponse::from),
         };
+
         sent.map_err(NoResponse::explained)
     }
 }

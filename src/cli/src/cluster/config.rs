@@ -36,6 +36,7 @@ pub(super) fn command() -> Command {
         let help = "Write only if the document is at this version; 0 means that it must not exist. Default: its version when the command starts.";
         number("expected", help)
     };
+
     Command::new("config")
         .about("Show, write and roll back configuration that all nodes share")
         .subcommand_required(true)
@@ -167,17 +168,20 @@ async fn roll_back(client: &Client, matches: &ArgMatches) -> anyhow::Result<Exit
         None => current(client, matches).await?.map_or(0, |(version, _)| version),
     };
     let to = matches.get_one::<u64>("to").copied().unwrap_or_default();
+
     // The first push must be reversible too, although no version precedes it.
     if name(matches) == DROP_DOCUMENT && to == 0 {
         let response =
             client.put(&format!("{}?expected={expected}", path(matches, "", &[])), "drop: []\n".to_owned()).await?;
         return written(client, &response, matches).await;
     }
+
     if [RETENTION_DOCUMENT, DROP_DOCUMENT].contains(&name(matches))
         && let Ok(old) = client.get(&format!("{}?version={to}", path(matches, "", &[]))).await
     {
         report_effect(client, name(matches), old["data"]["content"].as_str().unwrap_or_default()).await;
     }
+
     let form = [("to", to.to_string()), ("expected", expected.to_string())];
     let response = client.post(&path(matches, "/rollback", &[]), &form).await?;
     written(client, &response, matches).await
@@ -197,6 +201,7 @@ async fn written(client: &Client, response: &Value, matches: &ArgMatches) -> any
     for warning in response["warnings"].as_array().into_iter().flatten() {
         eprintln!("warning: {}", warning.as_str().unwrap_or_default());
     }
+
     let output = Output::of(matches);
     let message = format!("document {} is at version {} now", name(matches), text(&response["data"]["version"]));
     // Nodes do not report whether they have applied other documents.
@@ -204,11 +209,13 @@ async fn written(client: &Client, response: &Value, matches: &ArgMatches) -> any
         output.success(message)?;
         return Ok(ExitCode::SUCCESS);
     }
+
     output.note(message)?;
     let wanted = match current(client, matches).await?.filter(|(_, content)| !content.trim().is_empty()) {
         Some((version, _)) => ExpectedConfig::Document(version),
         None => ExpectedConfig::Files,
     };
+
     let after =
         "the nodes still apply the change: pharos cluster status shows which nodes use a different configuration"
             .to_owned();

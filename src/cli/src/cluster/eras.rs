@@ -25,6 +25,7 @@ pub(super) fn commands() -> [Command; 3] {
         .required(true)
         .value_parser(value_parser!(u16))
         .help("The new number of partitions. A whole multiple of the current number is cheapest to query.");
+
     let target = [
         Arg::new("job").long("job").value_name("JOB").required(true).help("The job label of the target."),
         Arg::new("instance")
@@ -33,6 +34,7 @@ pub(super) fn commands() -> [Command; 3] {
             .help("Its instance label. Default: all instances."),
         Arg::new("tenant").long("tenant").value_name("TENANT").help("Its tenant. Default: anonymous."),
     ];
+
     let common = [
         crate::time_flag::arg(
             "start",
@@ -44,6 +46,7 @@ pub(super) fn commands() -> [Command; 3] {
             .action(ArgAction::SetTrue)
             .help("Go ahead even if the heads may lack memory. NEW AND MOVED SERIES MAY THEN BE REFUSED."),
     ];
+
     [
         Command::new("grow").about("Add partitions to a running cluster").arg(partitions).after_help(
             "No data is rewritten. Partitions cannot be removed, and --cluster.partitions keeps its value.",
@@ -87,6 +90,7 @@ fn preview(status: &ClusterStatus, command: &str, matches: &ArgMatches) -> anyho
     let text = |name| matches.get_one::<String>(name).map(String::as_str).filter(|value| !value.is_empty());
     let newest = status.next_era.as_ref().map_or_else(|| schedule.era(schedule.newest_era()), |it| it.era.clone());
     let now = newest.partitions;
+
     let change = if command == "grow" {
         let wanted = *matches.get_one::<u16>("partitions").expect("clap requires it");
         if wanted < now {
@@ -107,6 +111,7 @@ fn preview(status: &ClusterStatus, command: &str, matches: &ArgMatches) -> anyho
             if command == "spread" { format!("all {now} partitions") } else { "one partition per instance".to_owned() };
         format!("The series of {target} move to {place}.")
     };
+
     let start = text("start").map_or("at least 20 minutes ahead".to_owned(), |start| format!("from {start} on"));
     Ok(format!(
         "{change}\nThis applies from the first block boundary {start}. Series that move are in memory twice for over an \
@@ -123,14 +128,17 @@ pub(super) async fn cancel(client: &Client, matches: &ArgMatches) -> anyhow::Res
             (_, 0) => bail!("there is no change of the partitions to cancel"),
             (_, era) => schedule.era(era),
         };
+
         Output::of(matches).note(format_args!("This cancels the change by which {}", describe(&planned)))?;
         if !confirm::proceed(matches)? {
             return Ok(ExitCode::SUCCESS);
         }
     }
+
     let mut response = client.post("admin/cluster/cancel_change", &[]).await?;
     let Cancellation { era, layout, revision } =
         serde_json::from_value(response["data"].take()).context("cannot parse the response")?;
+
     let after = "the cancellation continues: pharos cluster status shows its progress".to_owned();
     let progress = move |status: &ClusterStatus| match status.eras.get(era.saturating_sub(1)) {
         None => WaitState::Waits { left: remaining_work(status), details: String::new() },

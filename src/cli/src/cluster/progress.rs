@@ -62,12 +62,14 @@ impl Wait<'_> {
                 None => std::future::pending().await,
             }
         };
+
         let ended = tokio::select! {
             ended = repeat(&mut line, poll) => ended?,
             _ = interrupted => Err(format!("interrupted; {}", self.after)),
             () = given_up => Err(format!("timed out; {}", self.after)),
         };
         line.end()?;
+
         match ended {
             Ok(text) => {
                 self.output.success(text)?;

@@ -48,19 +48,23 @@ pub(super) async fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     install_crypto();
     // Damage that is found on the disk is reported in the log.
     log::init("warn", log::Format::Logfmt);
+
     let storage_path = matches.get_one::<PathBuf>("storage.path").expect("clap requires it");
     let object_store = matches.get_one::<String>("object-store").map(String::as_str);
     let recovery = Recovery::open(Arc::new(RealHost), storage_path, object_store).await?;
+
     let output = Output::of(matches);
     output.note(describe(recovery.survivor(), recovery.newer_manifests().await?))?;
     if !confirm::proceed(matches)? {
         return Ok(ExitCode::SUCCESS);
     }
+
     let partitions = recovery.survivor().cluster().partitions;
     let cluster_id = recovery
         .run(SystemClock::default().now_ms())
         .await
         .context("the recovery did not finish: fix the cause and run it again")?;
+
     output.success(format_args!(
         "\nThe node is now the only member of cluster {cluster_id}.\n\
          Start it with its usual flags and --cluster.partitions={partitions}.\n\

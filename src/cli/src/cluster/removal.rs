@@ -11,6 +11,7 @@ pub(super) fn preview(status: &ClusterStatus, name: &str) -> String {
         Ok(node) => node,
         Err(reason) => return format!("No current member is affected: {reason}"),
     };
+
     let held = || status.partitions.iter().filter(|partition| has_replica(partition, &node.id));
     let lost: Vec<_> = held().filter(|it| !has_quorum(status, it, |other| other.id != node.id)).collect();
     let mut lines = vec![format!(
@@ -20,6 +21,7 @@ pub(super) fn preview(status: &ClusterStatus, name: &str) -> String {
         if node.alive { "ALIVE" } else { "down" },
         count(held().count(), "replica")
     )];
+
     if lost.is_empty() {
         lines.push("No partition loses its quorum for good.".to_owned());
     } else {

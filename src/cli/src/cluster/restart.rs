@@ -51,10 +51,12 @@ pub(super) async fn run(client: &Client, matches: &ArgMatches) -> anyhow::Result
         output.success("no partition is lost")?;
         return Ok(ExitCode::SUCCESS);
     }
+
     planned.iter().map(describe).try_for_each(|line| output.note(line))?;
     if !confirm::proceed(matches)? {
         return Ok(ExitCode::SUCCESS);
     }
+
     let partitions: Vec<u16> = planned.iter().map(|restart| restart.partition).collect();
     let committed = request(client, &partitions, None).await?;
     // The cluster may have changed while the user read the plan.
@@ -64,6 +66,7 @@ pub(super) async fn run(client: &Client, matches: &ArgMatches) -> anyhow::Result
         .filter(|restart| !planned.contains(restart))
         .map(describe)
         .try_for_each(|line| output.note(line))?;
+
     let after = "the restart continues: pharos cluster status shows its progress".to_owned();
     wait(client, matches, committed.revision, after, move |status| progress(status, &partitions)).await
 }

@@ -36,15 +36,18 @@ pub(super) async fn run(client: &Client, matches: &ArgMatches) -> anyhow::Result
     if report.is_null() {
         bail!("this node runs a release in which each node has its own retention: use the --url of an upgraded node");
     }
+
     if command == "status" {
         output.result(&report, describe(&report))?;
         return Ok(ExitCode::SUCCESS);
     }
+
     let id = report["change"]["id"].as_i64().context("no change of the retention is announced")?;
     output.note(report["change"]["description"].as_str().unwrap_or_default())?;
     if command == "confirm" && confirm::is_attended(matches) && !confirm::proceed(matches)? {
         return Ok(ExitCode::SUCCESS);
     }
+
     client.post(&format!("admin/retention/{command}"), &[("id", id.to_string())]).await?;
     output.success(match command {
         "confirm" => "the change is confirmed, and the data will be deleted",

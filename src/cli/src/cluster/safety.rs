@@ -36,6 +36,7 @@ pub(super) async fn can_stop(client: &Client, matches: &ArgMatches) -> anyhow::R
         }
         Err(error) => return Err(error.into()),
     };
+
     let node: NodeName = serde_json::from_value(data["node"].clone())
         .context("the server is of an older release: use `pharos cluster status`")?;
     let protocol = read(data)?.nodes.iter().find(|member| member.id == node).and_then(|member| member.protocol);

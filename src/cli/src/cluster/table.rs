@@ -29,10 +29,13 @@ pub(super) fn show(status: &ClusterStatus, differences: &[Difference], all_parti
     parts.extend(lost_quorum_advice(status).map(str::to_owned));
     parts.extend(dry_run_line(status));
     parts.extend(eras::status_lines(status));
+
     parts.push(nodes(status));
     parts.extend(gossip(status));
+
     let differences: Vec<String> = differences.iter().map(|one| difference_line(status, one)).collect();
     parts.extend((!differences.is_empty()).then(|| format!("configuration differs:\n{}", differences.join("\n"))));
+
     let mut shown: Vec<&PartitionStatus> =
         status.partitions.iter().filter(|partition| all_partitions || is_remarkable(partition)).collect();
     let mut more = String::new();
@@ -44,10 +47,12 @@ pub(super) fn show(status: &ClusterStatus, differences: &[Difference], all_parti
     if !shown.is_empty() {
         parts.push(format!("{}{more}", partitions(status, &shown)));
     }
+
     let wrong_clocks: Vec<String> = status.nodes.iter().filter_map(|node| wrong_clock(status, node)).collect();
     parts.extend((!wrong_clocks.is_empty()).then(|| wrong_clocks.join("\n")));
     let drains: Vec<String> = status.drains.iter().map(|drain| drain_line(status, drain)).collect();
     parts.extend((!drains.is_empty()).then(|| drains.join("\n")));
+
     parts.join("\n\n")
 }
 
@@ -93,9 +98,11 @@ fn summary(status: &ClusterStatus) -> String {
     let silent = status.nodes.iter().filter(|node| !node.alive).count();
     let moving = status.partitions.iter().filter(|partition| partition.moving.is_some()).count();
     let (partitions, nodes, left) = (status.partitions.len(), status.nodes.len(), status.left);
+
     if status.problems().is_empty() {
         return format!("all well: {} on {}, at rest", count(partitions, "partition"), count(nodes, "node"));
     }
+
     let states: Vec<String> = [
         (PartitionState::Ok, "ok"),
         (PartitionState::Degraded, "degraded"),
@@ -108,6 +115,7 @@ fn summary(status: &ClusterStatus) -> String {
     .map(|(many, word)| format!("{many} {word}"))
     .collect();
     let silent = if silent == 0 { String::new() } else { format!(", {silent} silent") };
+
     format!(
         "{}: {}\n{}{silent}\n{moving} moving; {} and {} not yet where they should be",
         count(partitions, "partition"),
@@ -168,9 +176,11 @@ fn nodes(status: &ClusterStatus) -> String {
             if node.alive { "yes" } else { "NO" }.to_owned(),
         ]);
     }
+
     for column in 5..8 {
         right(&mut table, column);
     }
+
     let removed = match status.nodes_removed {
         0 => String::new(),
         removed => format!("\n({} removed)", count(removed, "node")),
@@ -198,6 +208,7 @@ fn gossip(status: &ClusterStatus) -> Option<String> {
             refused.push_str(&format!("\n  {}: {reason}", short(status, &node.id)));
         }
     }
+
     for column in 3..6 {
         right(&mut table, column);
     }

@@ -35,10 +35,12 @@ pub(super) fn uptake(status: &ClusterStatus, status_json: &Value, wanted: Expect
             _ => waited_for.push(name),
         }
     }
+
     let later = match silent.len() {
         0 => String::new(),
         _ => format!("; silent, and told when they are back: {}", silent.join(" ")),
     };
+
     if !waited_for.is_empty() {
         return WaitState::Waits {
             left: format!("not in force yet on {}{later}", waited_for.join(" ")),
@@ -51,6 +53,7 @@ pub(super) fn uptake(status: &ClusterStatus, status_json: &Value, wanted: Expect
             "rejected by {nodes}: their process logs give the reason, and they keep the previous configuration{later}"
         ));
     }
+
     WaitState::Done(format!("in force on all nodes{later}"))
 }
 

@@ -27,12 +27,14 @@ pub(super) fn drain(status: &ClusterStatus, node: &NodeName) -> WaitState {
     if member.state != MemberState::Draining {
         return WaitState::Failed(format!("the drain of node {name} was reverted"));
     }
+
     let Some(drain) = status.drains.iter().find(|drain| drain.node == *node) else {
         return waits("the drain begins".to_owned(), String::new(), status);
     };
     if drain.done {
         return WaitState::Done(format!("nothing is left on node {name}: it can be stopped and removed"));
     }
+
     let vote = if drain.votes_in_metadata { ", a vote on metadata" } else { "" };
     let left = format!(
         "{} and {}{vote} left, {} moving",
@@ -40,6 +42,7 @@ pub(super) fn drain(status: &ClusterStatus, node: &NodeName) -> WaitState {
         count(drain.replicas_left, "replica"),
         drain.moving
     );
+
     let own = |partition: &&PartitionStatus| {
         partition.moving.as_ref().is_some_and(|moving| moving.remove.as_ref() == Some(node))
     };
@@ -51,6 +54,7 @@ pub(super) fn removal(status: &ClusterStatus, node: &NodeName) -> WaitState {
     if status.nodes.iter().any(|member| member.id == *node) {
         return WaitState::Failed(format!("node {name} is still a member"));
     }
+
     let on_it: Vec<&PartitionStatus> = status.partitions.iter().filter(|partition| names(partition, node)).collect();
     let lost = on_it.iter().filter(|partition| partition.state == PartitionState::Lost).count();
     let votes = status.metadata.voters.contains(node);
@@ -64,6 +68,7 @@ pub(super) fn removal(status: &ClusterStatus, node: &NodeName) -> WaitState {
             )),
         };
     }
+
     let vote = if votes { ", and its vote on metadata" } else { "" };
     let in_flight = on_it.iter().filter(|partition| partition.moving.is_some()).count();
     let left = format!("{}{vote} to be replaced, {in_flight} moving", count(on_it.len() - lost, "replica"));
@@ -82,6 +87,7 @@ pub(super) fn rebalance(status: &ClusterStatus) -> WaitState {
     let draining = status.drains.iter().filter(|drain| !drain.done).count();
     let leaderless = leaderless(status);
     let down = status.nodes.iter().filter(|node| !node.alive && node.replicas > 0).count();
+
     if in_flight + left.replicas + left.leaders + draining + leaderless + down == 0 {
         let held: Vec<usize> = status.nodes.iter().map(|node| node.replicas).collect();
         let (fewest, most) =
@@ -92,6 +98,7 @@ pub(super) fn rebalance(status: &ClusterStatus) -> WaitState {
             count(held.len(), "node")
         ));
     }
+
     let text =
         format!("{} and {} left, {in_flight} moving", count(left.replicas, "replica"), count(left.leaders, "leader"));
     waits(text, moves(moving), status)

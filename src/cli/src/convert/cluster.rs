@@ -25,6 +25,7 @@ impl Cluster {
             [] => vec![String::new()],
             namespaces => namespaces.iter().map(|namespace| format!("/namespaces/{namespace}")).collect(),
         };
+
         let mut objects = Objects::new(self.options.clone());
         let mut is_installed = false;
         for (kind, scope) in Kind::SELECTABLE.into_iter().flat_map(|kind| scopes.iter().map(move |scope| (kind, scope)))
@@ -42,15 +43,18 @@ impl Cluster {
                 Err(error) => return Err(anyhow!("list {}.monitoring.coreos.com: {error}", kind.resource())),
             }
         }
+
         ensure!(
             is_installed,
             "the cluster has no monitoring.coreos.com resources: the Prometheus operator's CRDs are not installed"
         );
+
         if let Some((namespace, name)) = &self.options.prometheus {
             let path = format!("/apis/{}/namespaces/{namespace}/prometheuses/{name}", Kind::Prometheus.api_version());
             let object = self.reader.get(&path).await;
             objects.add(&object.map_err(|error| anyhow!("read Prometheus {namespace}/{name}: {error}"))?);
         }
+
         for reference in convert(&objects, ParserOptions::default()).references {
             let Reference { kind, namespace, name } = &reference;
             match self.reader.get(&format!("/api/v1/namespaces/{namespace}/{}/{name}", kind.resource())).await {
@@ -60,6 +64,7 @@ impl Cluster {
                 Err(error) => return Err(anyhow!("read {reference}: {error}")),
             }
         }
+
         Ok(objects)
     }
 }

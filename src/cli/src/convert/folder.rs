@@ -31,10 +31,12 @@ impl Folder {
     pub(super) fn write(&self, converted: &Converted) -> io::Result<usize> {
         let rules = self.path.join("rules");
         std::fs::create_dir_all(&rules)?;
+
         let mut changes = 0;
         for (name, text) in &converted.rule_files {
             changes += usize::from(replace(&rules.join(name), text)?);
         }
+
         for entry in std::fs::read_dir(&rules)? {
             let path = entry?.path();
             let is_wanted =
@@ -44,6 +46,7 @@ impl Folder {
                 changes += 1;
             }
         }
+
         // Write this file last, so that a process that waits for it also finds the rules.
         changes += usize::from(replace(&self.path.join("scrape_configs.yml"), &converted.scrape_configs)?);
         Ok(changes)

@@ -63,12 +63,14 @@ pub(super) fn command() -> Command {
 
 pub(super) async fn run(client: Client, matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let client = client.with_timeout(OUTAGE_MAX);
+
     if let Some(file) = matches.get_one::<PathBuf>("file") {
         let form = [request::file_form(matches, file, file)?, request::options(matches, &["since", "start", "end"])];
         let response =
             client.post("rules/backfills", &form.concat()).await.with_context(|| file.display().to_string())?;
         request::print_warnings(&response);
         let id = Job::deserialize(&response["data"])?.id;
+
         if matches.get_flag("detach") {
             print_line(if Output::of(matches).is_json() { format!("{:#}", response["data"]) } else { id })?;
         } else {
@@ -82,6 +84,7 @@ pub(super) async fn run(client: Client, matches: &ArgMatches) -> anyhow::Result<
     } else {
         print_jobs(&client.get("rules/backfills").await?["data"], matches)?;
     }
+
     Ok(ExitCode::SUCCESS)
 }
 
@@ -95,12 +98,14 @@ async fn follow(client: &Client, id: &str, matches: &ArgMatches) -> anyhow::Resu
             print_jobs(&data, matches)?;
             break job;
         }
+
         let retry = if job.error.is_empty() { String::new() } else { format!(", retrying after: {}", job.error) };
         let line = format!("{}: {}, {} samples{retry}", job.state, job.percent(), job.samples);
         if line != shown {
             eprint_line(&line);
             shown = line;
         }
+
         tokio::time::sleep(POLL_INTERVAL).await;
     };
 

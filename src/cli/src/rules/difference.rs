@@ -35,16 +35,19 @@ pub(super) fn difference(old: &Report, new: &Report, rows: usize) -> Option<Stri
             );
         }
     }
+
     for totals in [&mut rules, &mut receivers] {
         totals.retain(|_, [old, new]| old.digest != new.digest);
     }
     if rules.is_empty() && receivers.is_empty() {
         return None;
     }
+
     let counts = |[old, new]: &[Total; 2]| format!("{} -> {}", old.count, new.count);
     let times = |[old, new]: &[Total; 2]| format!("{} -> {}", duration(old.seconds), duration(new.seconds));
     let until = listed_until(old).min(listed_until(new));
     let alerts = changed_alerts(old, new, until);
+
     let sections = [
         section(
             ["RULE", "FIRINGS", "FIRING TIME"],

@@ -28,6 +28,7 @@ pub(super) fn ask(config: &NodeConfig, runtime: &Runtime) -> anyhow::Result<()> 
     if config.is_restore_confirmed || config.is_query_node() || !confirm::has_terminal() {
         return Ok(());
     }
+
     let own = NodeDir::cluster_id_in(&Disk, &config.storage_path.join(CLUSTER_DIR));
     // A cluster that names itself only catches up with its store.
     if own.as_deref() == Some(from) {
@@ -37,6 +38,7 @@ pub(super) fn ask(config: &NodeConfig, runtime: &Runtime) -> anyhow::Result<()> 
     if !runtime.block_on(Box::pin(is_owner(config, from))).unwrap_or(own.is_none()) {
         return Ok(());
     }
+
     eprint_line(preview(config, from));
     let has_reply = confirm::ask_within(REPLY_WAIT_MAX)?;
     // Scripts have always restored without a reply, and an unforced restore still refuses a running cluster.

@@ -31,9 +31,11 @@ pub(super) async fn run(opened: &OpenedStore, matches: &ArgMatches) -> anyhow::R
     });
     let found: Vec<_> = stream::iter(checks).buffered(FILES_AT_ONCE).try_collect().await?;
     let found: Vec<_> = found.into_iter().flatten().collect();
+
     let (retired, unnamed) = (OtherObjects::of(opened.contents.retired()), OtherObjects::of(opened.contents.unnamed()));
     let unreadable = &opened.contents.unreadable;
     let holes = other_holes(opened).await?;
+
     if Output::of(matches).is_json() {
         let problems = found.iter().map(|problem| json!(problem));
         let lists = unreadable.iter().map(|lost| {
@@ -44,12 +46,14 @@ pub(super) async fn run(opened: &OpenedStore, matches: &ArgMatches) -> anyhow::R
         print_line(serde_json::to_string_pretty(&found)?)?;
         return Ok(ExitCode::from(u8::from(!problems.is_empty())));
     }
+
     if !found.is_empty() {
         print_line(table(&found))?;
     }
     if !holes.is_empty() {
         print_line(table_of_holes(&holes))?;
     }
+
     let size = bytes(files.iter().map(|(_, file)| file.bytes + file.index_bytes).sum());
     let depth = if depth == CheckDepth::Data { "all data read" } else { "indexes read, --deep reads the data too" };
     print_line(format_args!("{} data files, {size}; {depth}: {}", files.len(), verdict(&found, &holes)))?;
@@ -63,6 +67,7 @@ pub(super) async fn run(opened: &OpenedStore, matches: &ArgMatches) -> anyhow::R
             "{unnamed} are in no list: a running cluster is just writing them, or deletes them by itself"
         ))?;
     }
+
     Ok(ExitCode::from(u8::from(!found.is_empty() || !unreadable.is_empty() || !holes.is_empty())))
 }
 
@@ -139,6 +144,7 @@ pub(super) fn table(found: &[Problem]) -> String {
             finding.reason.clone(),
         ]);
     }
+
     right(&mut table, &[4]);
     shown(&table)
 }

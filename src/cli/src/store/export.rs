@@ -77,10 +77,12 @@ pub(super) async fn run(mut opened: OpenedStore, matches: &ArgMatches) -> anyhow
     };
     let matcher_sets = selectors.iter().map(parse).collect::<anyhow::Result<_>>()?;
     let export = Export { folder, selectors, matcher_sets };
+
     warn_of_downsampled(&opened);
     let spans = spans(&opened)?;
     std::fs::create_dir_all(folder).with_context(|| format!("create {}", folder.display()))?;
     let claim = opened.bucket.get("v1/cluster.json").await?;
+
     let output = Output::of(matches);
     let (mut samples, mut blocks) = (0, 0);
     for (at, range) in spans.iter().enumerate() {
@@ -91,6 +93,7 @@ pub(super) async fn run(mut opened: OpenedStore, matches: &ArgMatches) -> anyhow
             output.note(format_args!("{progress}: is there already"))?;
             continue;
         }
+
         let written = write_newest(&mut opened, &export, &name, *range).await?;
         let (from, to) = (time(written.min_ts), time(written.max_ts));
         match written.stats.num_samples {
@@ -100,6 +103,7 @@ pub(super) async fn run(mut opened: OpenedStore, matches: &ArgMatches) -> anyhow
         samples += written.stats.num_samples;
         blocks += u64::from(written.stats.num_samples > 0);
     }
+
     let summary = format!("exported {samples} samples in {blocks} blocks");
     output.result(&json!({"samples": samples, "blocks": blocks}), summary)?;
     Ok(ExitCode::from(u8::from(warn_of_missing(&opened))))
@@ -127,9 +131,11 @@ fn spans(opened: &OpenedStore) -> anyhow::Result<Vec<TimeRange>> {
     if found.iter().any(|(manifest, _)| manifest.tenant != first.tenant) {
         bail!("the files belong to several tenants: choose one with --tenant");
     }
+
     let files = || found.iter().flat_map(|(_, files)| files);
     let start_ms = files().map(|file| file.min_ts).min().unwrap_or_default().max(opened.range.start_ms);
     let end_ms = files().map(|file| file.max_ts).max().unwrap_or_default().min(opened.range.end_ms);
+
     let mut spans = Vec::new();
     let mut from_ms = start_ms;
     while from_ms <= end_ms {
@@ -140,6 +146,7 @@ fn spans(opened: &OpenedStore) -> anyhow::Result<Vec<TimeRange>> {
         }
         from_ms = week.end_ms;
     }
+
     Ok(spans)
 }
 
@@ -184,10 +191,12 @@ async fn write_newest(
             files.iter().flat_map(|(_, files)| files.iter().map(|file| file.key.clone())).collect()
         };
         let before = keys(&files);
+
         let error = match write(opened, export, name, range, files).await {
             Ok(written) => return Ok(written),
             Err(error) => error,
         };
+
         opened.read_again().await?;
         if keys(&self::files(opened, range)) == before {
             return Err(error.context(format!("cannot write block {name}")));
@@ -204,6 +213,7 @@ async fn write(
 ) -> anyhow::Result<WrittenBlock> {
     let request = SeriesRequest { matcher_sets: export.matcher_sets.clone(), range };
     let mut series = StoredSeries::open(&opened.bucket, files, request).await?;
+
     let (folder, name) = (export.folder.to_owned(), name.to_owned());
     let written = tokio::task::spawn_blocking(move || {
         let mut block = BlockWriter::create(&folder, name, series.label_texts())?;

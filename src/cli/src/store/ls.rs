@@ -20,6 +20,7 @@ pub(super) fn run(opened: &OpenedStore, matches: &ArgMatches) -> anyhow::Result<
         // clap misses this conflict if `-o` precedes the subcommand.
         return Err(clap::Error::raw(ErrorKind::ArgumentConflict, "--sql and --paths have no JSON format\n").into());
     }
+
     let files = opened.files();
     if matches.get_flag("sql") {
         print_text(sql::statement(opened, &files)?)?;
@@ -35,6 +36,7 @@ pub(super) fn run(opened: &OpenedStore, matches: &ArgMatches) -> anyhow::Result<
         print_line(by_time(&files))?;
         print_line(summary(&files))?;
     }
+
     Ok(ExitCode::SUCCESS)
 }
 
@@ -118,6 +120,7 @@ fn by_time(files: &[(&Manifest, &FileEntry)]) -> String {
             }),
         }
     }
+
     let mut table = plain(&["tenant", "level", "from", "to", "files", "series", "samples", "size"]);
     for group in &groups {
         table.add_row([
@@ -131,6 +134,7 @@ fn by_time(files: &[(&Manifest, &FileEntry)]) -> String {
             bytes(group.sum(size)),
         ]);
     }
+
     right(&mut table, &[1, 4, 5, 6, 7]);
     shown(&table)
 }

@@ -44,6 +44,7 @@ struct Checked {
 pub(super) async fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let client = Client::new(matches)?.with_timeout(REQUEST_TIMEOUT);
     let output = Output::of(matches);
+
     let deep = matches.get_flag("deep");
     let response = client.get(&format!("admin/store/check?deep={deep}")).await?["data"].take();
     let Checked { files, problems } = serde_json::from_value(response).context("parse the response")?;
@@ -52,6 +53,7 @@ pub(super) async fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
             .result(&json!({"files": files, "problems": []}), format_args!("{files} data files, nothing to repair"))?;
         return Ok(ExitCode::SUCCESS);
     }
+
     output.note(table(&problems))?;
     let lost: Vec<&Finding> =
         problems.iter().map(|problem| &problem.finding).filter(|one| one.kind.is_loss()).collect();
@@ -61,18 +63,21 @@ pub(super) async fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
         problems.len() - lost.len(),
         lost.len()
     ))?;
+
     if !matches.get_flag("yes") && !confirm::is_attended(matches) {
         bail!("cannot ask for confirmation because standard input is not a terminal: pass --yes to proceed");
     }
     if !confirm::proceed(matches)? {
         return Ok(ExitCode::FAILURE);
     }
+
     let (mut left, mut results) = (0, Vec::new());
     for problem in problems {
         let mut result = json!(problem);
         let Problem { tenant, partition, finding } = problem;
         let form = [("tenant", tenant), ("partition", partition.to_string()), ("key", finding.key.clone())];
         let repaired = client.post("admin/store/repair", &form).await;
+
         result["repaired"] = repaired.is_ok().into();
         let done = match repaired {
             Ok(response) => text(&response["data"]["done"]),
@@ -85,6 +90,7 @@ pub(super) async fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
         result["message"] = done.into();
         results.push(result);
     }
+
     if output.is_json() {
         print_line(format_args!("{:#}", json!({"files": files, "problems": results})))?;
     }

@@ -88,6 +88,7 @@ fn table(rules: &[Value]) -> String {
             at("expired_until_ms"),
         ]);
     }
+
     right(&mut table, &[3, 4]);
     let summary = format!("{} of {} would be deleted now", bytes(expired), bytes(all));
     if rules.is_empty() { "there are no data files yet".to_owned() } else { format!("{}\n{summary}", shown(&table)) }

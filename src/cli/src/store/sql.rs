@@ -43,9 +43,11 @@ pub(super) fn statement(opened: &OpenedStore, files: &[Listed<'_>]) -> anyhow::R
         time(from.unwrap_or_default()),
         time(to.unwrap_or_default()),
     );
+
     let names = files.iter().map(|(_, file)| format!("        '{}/{}'", opened.base.replace('\'', "''"), file.key));
     text.push_str(&names.collect::<Vec<_>>().join(",\n"));
     text.push_str("\n    ], union_by_name = true)\n)");
+
     let range = opened.range;
     let bounds = [("ts >= ", range.start_ms, i64::MIN), ("ts <= ", range.end_ms, i64::MAX)];
     let bounds: Vec<String> = bounds
@@ -56,6 +58,7 @@ pub(super) fn statement(opened: &OpenedStore, files: &[Listed<'_>]) -> anyhow::R
     if !bounds.is_empty() {
         write!(text, "\nWHERE {}", bounds.join(" AND "))?;
     }
+
     text.push_str(";\n");
     Ok(text)
 }

@@ -23,17 +23,20 @@ pub(super) async fn run(opened: &OpenedStore, matches: &ArgMatches) -> anyhow::R
     let label = matches.get_one::<String>("by").expect("it has a default");
     let limit = matches.get_one::<usize>("limit").copied().filter(|limit| *limit > 0).unwrap_or(usize::MAX);
     let files = opened.files();
+
     let mut tenants: BTreeMap<String, Usage> = BTreeMap::new();
     for (manifest, file) in &files {
         let usage = Usage { series: file.rows, samples: file.samples, bytes: file.bytes + file.index_bytes };
         *tenants.entry(manifest.tenant.clone()).or_default() += usage;
     }
+
     let reads = files.iter().map(|(_, file)| usage_by_label(&opened.bucket, file, label));
     let mut reads = stream::iter(reads).buffer_unordered(FILES_AT_ONCE);
     let mut values: BTreeMap<String, Usage> = BTreeMap::new();
     while let Some(of_file) = reads.try_next().await? {
         of_file.into_iter().for_each(|(value, usage)| *values.entry(value).or_default() += usage);
     }
+
     let (tenants, values) = (largest_first(tenants), largest_first(values));
     if Output::of(matches).is_json() {
         let values = as_json("value", &values[..limit.min(values.len())]);
@@ -41,6 +44,7 @@ pub(super) async fn run(opened: &OpenedStore, matches: &ArgMatches) -> anyhow::R
         print_line(serde_json::to_string_pretty(&usage)?)?;
         return Ok(ExitCode::SUCCESS);
     }
+
     print_line(table("tenant", &tenants, usize::MAX))?;
     let column = if label == "__name__" { "metric" } else { label };
     print_line(format_args!("\n{}", table(column, &values, limit)))?;

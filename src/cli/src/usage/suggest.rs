@@ -47,6 +47,7 @@ pub(super) async fn run(
         read_all(path, 0, &mut dashboards).with_context(|| format!("read {}", path.display()))?;
         ensure!(dashboards.len() > before, "{} has no files", path.display());
     }
+
     let tenant = text(&report["tenant"]);
     let mut dashboards = Dashboards::from_text(&dashboards);
     let mut notes = notes.to_vec();
@@ -61,6 +62,7 @@ pub(super) async fn run(
             dashboards.selected.extend(names);
         }
     }
+
     let suggested = suggested(report, &dashboards, limit);
     let document = document(report, tenant, &suggested, &notes);
     Ok(Output::of(matches).result(&json!({"metrics": suggested, "document": document}), &document)?)

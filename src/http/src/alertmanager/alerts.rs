@@ -72,6 +72,7 @@ async fn list<T: Serialize + 'static>(
         parse_params(app, params, |app, params| choice::of_alerts(params, app.flags.alertmanager.grammar)).await?;
     let quick = choice.matchers.iter().filter(|matcher| matcher.op == MatchOp::Equal).take(LOCKED_MATCHERS_MAX);
     let quick: Vec<_> = quick.cloned().collect();
+
     let work = |memory: Arc<Account>| {
         let (choice, snapshot) = (choice.clone(), instance.snapshot(&quick));
         async move {
@@ -84,6 +85,7 @@ async fn list<T: Serialize + 'static>(
             Ok(json)
         }
     };
+
     let (json, memory) =
         app.lookups.run(&tenant.unwrap_or_else(TenantId::anonymous), work).await.map_err(ApiError::from)?;
     Ok(until_sent(json_response(json), memory))
@@ -128,6 +130,7 @@ pub(super) async fn post(
         alerts.map(|(at, alert)| alert.unwrap_or_default().posted(at)).collect::<Result<Vec<_>, _>>()
     };
     let (alerts, _body) = body::read(&bodies, headers, (body, ALERTS_BYTES_MAX), "alerts", convert).await?;
+
     let metrics = &metrics.alertmanager;
     metrics.received(&alerts, app.clock.now_ms());
     let posted = alertmanager.post(alerts, app.flags.alertmanager.grammar == Grammar::Classic).await;
@@ -135,6 +138,7 @@ pub(super) async fn post(
     if let Some(first) = posted.limited.first() {
         warn!(error = %first, alerts = posted.limited.len(), "dropped an alert");
     }
+
     // The Alertmanager acknowledges alerts that it drops for their name. Any other dropped alert must be sent again.
     for reached in &posted.limited {
         let text = match reached {
@@ -148,10 +152,12 @@ pub(super) async fn post(
         };
         return Err(ApiError::temporary(text).into());
     }
+
     if let Some(error) = posted.unsaved {
         let text = format!("the alerts will be notified, but no node could write them to its disk: {error}");
         return Err(ApiError::temporary(text).into());
     }
+
     if posted.invalid.is_empty() {
         return Ok(StatusCode::OK);
     }
@@ -168,6 +174,7 @@ impl PostableAlert {
             let message = format!("{at}.generatorURL in body must be of type uri: {}", quote(&generator_url));
             return Err(Rejection::Schema { code: WRONG_TYPE, message });
         }
+
         // As in the Alertmanager, a missing start is shown in the zone of the end, and a missing end in the local zone.
         let end_minutes = self.ends_at.and_then(Time::offset);
         Ok(PostedAlert {

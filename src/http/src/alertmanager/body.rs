@@ -56,12 +56,14 @@ fn decoded_bytes(json: &[u8], name: &str) -> Result<usize, Rejection> {
             b',' => (values, items) = (values + 1, items + usize::from(depth == 1)),
             _ => {}
         }
+
         if items > ITEMS_MAX || values > VALUES_MAX {
             let (max, what) = if items > ITEMS_MAX { (ITEMS_MAX, name) } else { (VALUES_MAX, "JSON values") };
             let text = format!("request has more than {max} {what}, the limit of one request");
             return Err(Rejection::Text { status: StatusCode::PAYLOAD_TOO_LARGE, text, retry_after: None });
         }
     }
+
     Ok(json.len() + values * VALUE_BYTES + containers * CONTAINER_BYTES)
 }
 

@@ -162,11 +162,13 @@ impl PostableSilence {
             let message = "matchers in body should have at least 1 items".to_owned();
             return Err(Rejection::Schema { code: TOO_FEW_ITEMS, message });
         }
+
         let complete = |(at, one): (usize, Option<PostableMatcher>)| one.unwrap_or_default().complete(at);
         let matchers = matchers.into_iter().enumerate().map(complete).collect::<Result<Vec<_>, _>>()?;
         let starts_at = self.starts_at.ok_or_else(|| Rejection::missing("startsAt"))?.at;
         let compile = |(at, (op, name, value)): (usize, _)| compile(at, op, name, value, grammar);
         let matchers = matchers.into_iter().enumerate().map(compile).collect::<Result<_, _>>();
+
         Ok(PostedSilence {
             id: self.id.filter(|id| !id.is_empty()),
             matchers: matchers.map_err(Rejection::bad_request)?,

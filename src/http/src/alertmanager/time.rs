@@ -36,6 +36,7 @@ fn read(text: &str) -> Option<Time> {
     if text.is_empty() {
         return Some(utc(UNKNOWN));
     }
+
     // Go accepts a comma before the fraction of a second, which `date -Ins` prints.
     let text = text.replacen(',', ".", 1);
     let text = text.as_str();
@@ -45,6 +46,7 @@ fn read(text: &str) -> Option<Time> {
         let (at, offset_minutes) = (time.timestamp_millis(), (time.offset().local_minus_utc() / 60) as i16);
         return Some(if at == UNKNOWN { utc(at) } else { Time { at, offset_minutes } });
     }
+
     let mut plain = ["%Y-%m-%dT%H:%M:%S%.f", "%Y-%m-%dT%H:%M", "%Y-%m-%d %H:%M:%S%.f"].into_iter();
     plain
         .find_map(|form| NaiveDateTime::parse_from_str(text, form).ok())

@@ -34,6 +34,7 @@ pub(crate) async fn delete_series(
     params: Params,
 ) -> Result<Response, ApiError> {
     enabled(&app)?;
+
     let (matcher_sets, _patterns) = parse_params(&app, &params, |app, params| {
         params.matcher_sets(&app.parser_options).map_err(|error| ApiError::invalid_parameter("match[]", error))
     })
@@ -41,6 +42,7 @@ pub(crate) async fn delete_series(
     if matcher_sets.is_empty() {
         return Err(ApiError::bad_data("no match[] parameter provided"));
     }
+
     let range = params.range()?;
     let tenant = authorized.tenant()?;
     for matchers in &matcher_sets {

@@ -42,6 +42,7 @@ pub(super) async fn alert_history(
     let (range, limit) = (range(&params, now_ms)?, params.limit()?.unwrap_or(LIMIT_DEFAULT));
     app.node.limits().check_scoped_query(&scope, CheckedQuery::from_length("", range.end_ms - range.start_ms))?;
     let (matchers, _patterns) = parse_params(&app, &params, matchers).await?;
+
     let options = QueryOptions { origin: Some(origin), scope: Some(scope.clone()), ..QueryOptions::default() };
     let mut reader = Reader { app: &app, scope, options, history: History::new(app.memory.account(MemoryKind::Query)) };
     let read = samples_for(range, now_ms);
@@ -51,6 +52,7 @@ pub(super) async fn alert_history(
     }
     // A silence may have been created long before the range, and changed after it.
     reader.read(SILENCES, &[], TimeRange::new(range.start_ms - RANGE_DAYS_MAX * DAY_MS, now_ms)).await?;
+
     let Reader { mut history, scope, .. } = reader;
     let warnings = lookback_warnings(&scope, &[matchers], range.start_ms);
     let render = move || {
@@ -117,11 +119,13 @@ fn render(history: &History, range: TimeRange, read: TimeRange, limit: usize) ->
             "firingSeconds": seconds(noise.firing_ms),
         })
     });
+
     let mut flapping: Vec<_> = timelines.iter().filter(|(_, timeline)| timeline.flaps() > 0).collect();
     flapping.sort_by_cached_key(|(_, timeline)| Reverse(timeline.flaps()));
     let flapping = flapping.into_iter().take(RANKED_MAX).map(|(alert, timeline)| {
         json!({"labels": labels(alert), "flaps": timeline.flaps(), "firings": timeline.firings().count()})
     });
+
     json!({
         "start": seconds(range.start_ms),
         "end": seconds(range.end_ms),
@@ -139,6 +143,7 @@ fn timeline(alert: &LabelSet, timeline: &Timeline<'_>, range: TimeRange) -> Json
         let is_ongoing = period.end_ms != Some(end_ms);
         json!({"state": period.state(), "start": seconds(start_ms), "end": seconds(end_ms), "ongoing": is_ongoing})
     });
+
     let notifications = timeline.notifications.iter().map(|notification| {
         json!({
             "at": seconds(notification.ts),
@@ -148,6 +153,7 @@ fn timeline(alert: &LabelSet, timeline: &Timeline<'_>, range: TimeRange) -> Json
             "delivered": notification.is_delivered,
         })
     });
+
     json!({
         "labels": labels(alert),
         "periods": Json::from_iter(periods),

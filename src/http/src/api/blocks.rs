@@ -41,6 +41,7 @@ fn blocks_of<'a>(files: impl Iterator<Item = &'a FileEntry>) -> Vec<Value> {
         block.bytes += file.bytes + file.index_bytes;
         block.level = block.level.max(file.level);
     }
+
     let shown = |((start_ms, end_ms), block): ((TimestampMs, TimestampMs), Block)| {
         let ulid = ulid(start_ms, end_ms);
         json!({

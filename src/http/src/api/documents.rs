@@ -78,6 +78,7 @@ pub(crate) async fn put(
     body: Body,
 ) -> Result<Response, ApiError> {
     allowed(&app)?;
+
     // The body is the document regardless of its content type, so parameters come only from the URL.
     let (expected, force) = (expected(&params)?, params.flag("force")?);
     let body = bodies.read(body, DOCUMENT_BYTES_MAX).await.map_err(|error| {
@@ -87,6 +88,7 @@ pub(crate) async fn put(
     })?;
     let content = text::decode(body.bytes.to_vec())
         .map_err(|error| ApiError::bad_data(format!("the document is not valid text: {error}")))?;
+
     let warnings = checked(&app, &name, &content, expected, force).await?;
     let written = app.node.meta().put_document(&name, expected, content, app.clock.now_ms()).await?;
     Ok(json_response(data_body(&with_name(&name, &written, None), &warnings, &[])))
@@ -119,6 +121,7 @@ pub(crate) async fn difference(
     allowed(&app)?;
     let documents = app.node.meta().read_documents().await?;
     let document = document(&documents, &name)?;
+
     let to = number(&params, "to")?.unwrap_or(document.current().version);
     let from = number(&params, "from")?.unwrap_or(to.saturating_sub(1));
     let content = |version: u64| match version {
@@ -126,6 +129,7 @@ pub(crate) async fn difference(
         0 => Ok(String::new()),
         version => kept(&name, document, version).map(|kept| kept.content.clone()),
     };
+
     let (old, new) = (content(from)?, content(to)?);
     let lines =
         tokio::task::spawn_blocking(move || diff(&old, &new).iter().map(ToString::to_string).collect::<Vec<_>>());
@@ -148,6 +152,7 @@ async fn checked(
         let checked = Box::pin(app.views.check_names(content, &app.memory)).await;
         checked.map_err(|error| ApiError::bad_data(format!("document {name} was not written: {error}")))?;
     }
+
     let (shared, owned_name, content) = (app.clone(), name.to_owned(), content.to_owned());
     let documents = app.node.meta().read_documents().await?;
     let check = move || {
@@ -165,9 +170,11 @@ async fn checked(
         let drops = (owned_name == DROP_DOCUMENT).then(|| DropDocument::read(&content)).transpose()?;
         Ok((warnings, drops))
     };
+
     let checked = parse_patterns(app, PATTERN_BYTES_MAX, check).await.map_err(|error| error.to_string());
     let refusal = |error: String| ApiError::bad_data(format!("document {name} was not written: {error}"));
     let (mut warnings, drops) = checked.and_then(|(checked, _)| checked).map_err(refusal)?;
+
     if let Some(drops) = drops {
         let conflicts = app.drop_conflicts(&drops).await;
         if !force && !conflicts.is_empty() {
@@ -178,6 +185,7 @@ async fn checked(
         }
         warnings.extend(conflicts);
     }
+
     Ok(warnings)
 }
 

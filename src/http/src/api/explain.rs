@@ -36,12 +36,14 @@ pub(crate) async fn explain(
     let analyze = params.flag("analyze")?;
     let (options, _) = options(&params, &headers)?;
     let options = QueryOptions { scope: Some(scope.clone()), resolution: resolution(&app, &params)?, ..options };
+
     let range = match &times {
         ExplainTimes::Range(range) => Some(*range),
         ExplainTimes::Instant(_) => None,
     };
     let request = ExplainRequest { text: params.get("query").unwrap_or_default(), times, analyze };
     check_limits(&app, &scope, &params, range).await?;
+
     let explanation = app.engine.explain(scope.first(), request, options).await.map_err(|it| app.node.counted(it))?;
     let plan = tree(&explanation.plan, &app.node.id().0.to_string());
     Ok(json_response(read_body(&plan, &explanation.warnings, &explanation.infos)))
@@ -57,10 +59,12 @@ fn tree(explained: &Explained, node: &str) -> Value {
         "estimated": figures(estimated),
         "children": children,
     });
+
     if !workers.is_empty() {
         let of_worker = |on: &OnWorker| of_node(figures(&on.estimated), on.worker.as_str());
         out["estimated"]["nodes"] = workers.iter().map(of_worker).collect();
     }
+
     if let Some(measured) = measured {
         let of_worker = |on: &OnWorker| Some(of_node(figures_of(on.measured.as_ref()?), on.worker.as_str()));
         let of_workers: Vec<Value> = workers.iter().filter_map(of_worker).collect();
@@ -70,6 +74,7 @@ fn tree(explained: &Explained, node: &str) -> Value {
             false => json!(of_workers),
         };
     }
+
     out
 }
 

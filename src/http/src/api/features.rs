@@ -31,6 +31,7 @@ fn areas(flags: &ServerFlags, parser: ParserOptions) -> BTreeMap<&'static str, A
     let functions = Function::all().iter().map(|function| (function.name, !function.experimental || experimental));
     let (fill, type_and_unit_labels) = (parser.binop_fill_modifiers, flags.feature("type-and-unit-labels"));
     let providers = DiscoveryConfigs::KEYS.iter().map(|key| key.trim_end_matches("_configs").trim_end_matches("_sd"));
+
     BTreeMap::from([
         (
             "api",

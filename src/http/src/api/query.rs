@@ -49,6 +49,7 @@ pub(crate) async fn instant(
         resolution: resolution(&app, &params)?,
         ..options
     };
+
     check_limits(&app, &scope, &params, None).await?;
     let run = |options| app.engine.instant(scope.first(), query, ts, options).boxed();
     let (outcome, gaps) = evaluate(&app, &scope, &params, options, run).await?;
@@ -72,6 +73,7 @@ pub(crate) async fn range(
         resolution: resolution(&app, &params)?,
         ..options
     };
+
     check_limits(&app, &scope, &params, Some(range)).await?;
     let run = |options| app.engine.range(scope.first(), query, range, options).boxed();
     let (outcome, gaps) = evaluate(&app, &scope, &params, options, run).await?;
@@ -90,6 +92,7 @@ pub(super) async fn check_limits(
         Some(range) => CheckedQuery::from_steps(text, range.start_ms, range.end_ms, range.step.as_millis() as i64),
         None => CheckedQuery::from_length(text, 0),
     };
+
     let limits = app.node.limits();
     // A query that its text already rules out is not parsed.
     limits.check_scoped_query(scope, query)?;
@@ -98,6 +101,7 @@ pub(super) async fn check_limits(
         let (spellings, _patterns) = parse_params(app, params, read).await?;
         limits.check_scoped_query(scope, CheckedQuery { spellings: &spellings, ..query })?;
     }
+
     Ok(())
 }
 
@@ -121,6 +125,7 @@ pub(super) fn steps(params: &Params) -> Result<QueryRange, ApiError> {
     if end_ms < start_ms {
         return Err(ApiError::invalid_parameter("end", "end timestamp must not be before start time"));
     }
+
     let step_ms = params
         .duration_ms("step")?
         .ok_or_else(|| ApiError::invalid_parameter("step", "cannot parse \"\" to a valid duration"))?;
@@ -130,11 +135,13 @@ pub(super) fn steps(params: &Params) -> Result<QueryRange, ApiError> {
             "zero or negative query resolution step widths are not accepted. Try a positive integer",
         ));
     }
+
     if end_ms.saturating_sub(start_ms) / step_ms > POINTS_MAX {
         return Err(ApiError::bad_data(
             "exceeded maximum resolution of 11,000 points per timeseries. Try decreasing the query resolution (?step=XX)",
         ));
     }
+
     Ok(QueryRange { start_ms, end_ms, step: Duration::from_millis(step_ms as u64) })
 }
 
@@ -148,11 +155,13 @@ pub(super) fn options(params: &Params, headers: &HeaderMap) -> Result<(QueryOpti
             None => Ok(None),
         }
     };
+
     let stats = match params.get("stats") {
         None => StatsDetail::None,
         Some("all") => StatsDetail::All,
         Some(_) => StatsDetail::Basic,
     };
+
     let options = QueryOptions {
         timeout: duration("timeout")?,
         lookback: duration("lookback_delta")?.filter(|delta| !delta.is_zero()),
@@ -216,9 +225,11 @@ pub(crate) async fn exemplars(
     if range.is_empty() {
         return Err(ApiError::bad_data("end timestamp must not be before start timestamp"));
     }
+
     let mut selectors = Vec::new();
     let (tree, _patterns) = parse_params(&app, &params, parsed).await?;
     collect_selectors(&tree, &mut selectors);
+
     let requested = |memory, outage| {
         let (tenant, matcher_sets) = (scope.first().clone(), selectors.clone());
         IndexRequest { tenant, matcher_sets, range, limit: usize::MAX, memory, outage }
@@ -229,6 +240,7 @@ pub(crate) async fn exemplars(
     };
     let ((found, memory), gaps) =
         app.node.read_with(&scope, completeness(&params, app.flags.query_timeout), read).await?;
+
     let annotation = if found.is_empty() { empty_tenant_annotation(&app, &scope) } else { None };
     let infos: Vec<String> = annotation.into_iter().collect();
     let mut warnings = lookback_warnings(&scope, &selectors, range.start_ms);

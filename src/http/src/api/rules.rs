@@ -110,6 +110,7 @@ async fn gather(
         all.merged.append(&mut groups.merged);
         all.warnings.append(&mut groups.warnings);
     }
+
     Ok(all)
 }
 
@@ -156,11 +157,13 @@ impl Choice {
         if let Some(other) = kind.as_deref().filter(|kind| !["alert", "record"].contains(kind)) {
             return Err(ApiError::invalid_parameter("type", format!("not supported value {}", quote(other))));
         }
+
         let exclude_alerts = params.flag("exclude_alerts").map_err(|_| {
             let text = quote(&params.get("exclude_alerts").unwrap_or_default().to_lowercase());
             let reason = format!("error converting exclude_alerts: strconv.ParseBool: parsing {text}: invalid syntax");
             ApiError::invalid_parameter("exclude_alerts", reason)
         })?;
+
         let token = params.get("group_next_token").map(str::to_owned);
         let limit = params.get("group_limit");
         if token.is_some() && limit.is_none() {
@@ -168,6 +171,7 @@ impl Choice {
             return Err(ApiError::invalid_parameter("group_next_token", reason));
         }
         let groups_max = limit.map(groups_max).transpose()?;
+
         Ok(Self {
             names: all("rule_name[]"),
             groups: all("rule_group[]"),
@@ -218,6 +222,7 @@ impl Choice {
         if !is_requested(&self.groups, &group.name) || !is_requested(&self.files, &group.file) {
             return None;
         }
+
         let has_kind = |rule: &RuleStatus| match rule {
             RuleStatus::Alerting(_) => self.kind.as_deref() != Some("record"),
             RuleStatus::Recording(_) => self.kind.as_deref() != Some("alert"),
@@ -228,6 +233,7 @@ impl Choice {
                 self.matcher_sets.iter().any(|matchers| all_match(matchers, &labels))
             }
         };
+
         let mut group = group.clone();
         group
             .rules
@@ -239,6 +245,7 @@ impl Choice {
                 }
             }
         }
+
         (!group.rules.is_empty()).then_some(group)
     }
 }

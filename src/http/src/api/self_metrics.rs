@@ -65,6 +65,7 @@ fn metric_of(metric: &Metric, kind: MetricType) -> Value {
             ("histogram", json!({"sampleCount": count, "sampleSum": sum, "bucket": buckets}))
         }
     };
+
     let label = |label: &LabelPair| json!({"name": label.name(), "value": label.value()});
     let mut shown = json!({});
     // Omit an empty list, as the protobuf JSON mapping does.

@@ -59,10 +59,12 @@ pub(crate) async fn label_values(
     if name.is_empty() {
         return Err(ApiError::bad_data(format!("invalid label name: {}", quote(&name))));
     }
+
     let request = SeriesRequest::of(&app, scope, &params).await?;
     if let Some(response) = request.in_view(&app, LookupKind::Values(&name), &params, &headers).await? {
         return Ok(response);
     }
+
     let (mut values, read) =
         request.look_up(&app, |lookup| app.node.scoped(&request.scope).label_values(&name, lookup).boxed()).await?;
     let mut warnings = truncate(values.len(), request.limit, |limit| values.truncate(limit));
@@ -139,6 +141,7 @@ impl SeriesRequest {
         if !self.scope.tenants().iter().any(|part| app.views.contains(part.tenant.as_str())) {
             return Ok(None);
         }
+
         let lookup = ViewLookup {
             kind,
             scope: &self.scope,
@@ -150,18 +153,21 @@ impl SeriesRequest {
             outage: None,
             read_path: read_path(headers),
         };
+
         let run = |outage: Option<Arc<Outage>>| {
             async move { ViewLookup { outage: outage.as_ref(), ..lookup }.run(app).await }.boxed()
         };
         let (Some((found, memory)), gaps) = app.node.read_with(&self.scope, self.completeness, run).await? else {
             return Ok(None);
         };
+
         let read = FinishedRead { memory, gaps };
         let Found { mut strings, mut series, mut warnings } = found;
         if matches!(kind, LookupKind::Series) {
             warnings.extend(truncate(series.len(), self.limit, |limit| series.truncate(limit)));
             return Ok(Some(self.respond(app, series, warnings, read)));
         }
+
         warnings.extend(truncate(strings.len(), self.limit, |limit| strings.truncate(limit)));
         let strings: StringList = strings.iter().map(String::as_str).collect();
         Ok(Some(self.respond(app, strings, warnings, read)))

@@ -43,9 +43,11 @@ pub(crate) async fn run(
     if range.is_empty() {
         return Err(ApiError::invalid_parameter("end", "end timestamp must not be before start time"));
     }
+
     let options =
         QueryOptions { origin: Some(origin), resolution: resolution(&app, &params)?, ..options(&params, &headers)?.0 };
     let rows_max = params.limit()?.unwrap_or(usize::MAX);
+
     let started = SqlCaller { app, scope, range, options }.export(text.to_owned(), rows_max, format);
     let (start, output) = started.await.map_err(|error| match error {
         QueryError::Parse(reason) => ApiError::bad_data(reason),
@@ -95,6 +97,7 @@ pub(crate) async fn flight(
     let (parts, body) = request.into_parts();
     let is_login = parts.uri.path().ends_with("/Handshake") && parts.headers.contains_key(header::AUTHORIZATION);
     let bearer = if is_login { flight_login::issue(state.app.node.meta(), &parts.headers).await? } else { None };
+
     // Only these calls read their request. In the others, the client may wait for a response before it ends its own.
     let is_read = is_login
         || ["/GetFlightInfo", "/GetSchema", "/DoGet", "/DoAction"].iter().any(|it| parts.uri.path().ends_with(it));
@@ -102,12 +105,14 @@ pub(crate) async fn flight(
         .bodies
         .read(if is_read { body } else { Body::from(EMPTY_GRPC_MESSAGE) }, FLIGHT_REQUEST_BYTES_MAX)
         .await?;
+
     let resolution = resolution(&state.app, &Params::default())?;
     let options = QueryOptions { origin: Some(origin), resolution, ..QueryOptions::default() };
     // The headers are sent before the scans are known, so they do not depend on the statement.
     let warnings = warning_headers(&lookback_warnings(&scope, &[], TimeRange::ALL.start_ms));
     let caller = SqlCaller { app: Arc::clone(&state.app), scope, range: TimeRange::ALL, options };
     let start: StartSql = Box::new(move |text, rows_max| caller.clone().start(text, rows_max));
+
     let mut response = serve_flight(start, Request::from_parts(parts, Body::from(message.bytes.clone()))).await;
     response.headers_mut().extend(bearer.map(|bearer| (header::AUTHORIZATION, bearer)));
     response.headers_mut().extend(warnings);

@@ -79,6 +79,7 @@ pub(crate) async fn runtime_info(State(app): State<Arc<App>>) -> Response {
     let config = app.config();
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
     let hostname = rustix::system::uname().nodename().to_string_lossy().into_owned();
+
     success(&json!({
         "startTime": rfc3339_millis(app.started_ms),
         "CWD": std::env::current_dir().map(|path| path.display().to_string()).unwrap_or_default(),
@@ -108,12 +109,14 @@ pub(crate) async fn tsdb(
             return Err(ApiError::bad_data(format!("limit must be a positive number of at most {TSDB_LIMIT_MAX}")));
         }
     };
+
     let tenant = authorized.tenant()?;
     let requested = |memory| {
         let (tenant, matcher_sets) = (tenant.clone(), Vec::new());
         IndexRequest { tenant, matcher_sets, range: TimeRange::ALL, limit, memory, outage: None }
     };
     let (stats, _memory) = app.lookups.run(&tenant, |memory| app.node.head_stats(requested(memory))).await?;
+
     let entries = |list: &[NamedCount]| -> Vec<Value> {
         list.iter().map(|(name, value)| json!({"name": name, "value": value})).collect()
     };
@@ -137,9 +140,11 @@ pub(crate) async fn tsdb(
 pub(crate) async fn notifications(State(app): State<Arc<App>>, authorized: Authorized) -> Response {
     let config = app.config();
     let failed = json!({"text": "Configuration reload has failed.", "date": rfc3339_millis(config.last_attempt_ms), "active": true});
+
     let refusal = authorized.tenant().ok().and_then(|tenant| app.node.memory_guard().notice(&tenant));
     let refusal =
         refusal.map(|(text, since_ms)| json!({"text": text, "date": rfc3339_millis(since_ms), "active": true}));
+
     let mut texts = Vec::from_iter(app.flags.alertmanager.is_dry_run.then_some(notices::DRY_RUN));
     if authorized.caller().is_none_or(|caller| caller.is_operator()) {
         texts.extend(notices::remote_write_in_dry_run(&app.flags, &config.loaded.config));
@@ -147,6 +152,7 @@ pub(crate) async fn notifications(State(app): State<Arc<App>>, authorized: Autho
     }
     let lasting =
         texts.into_iter().map(|text| json!({"text": text, "date": rfc3339_millis(app.started_ms), "active": true}));
+
     success(
         &(!config.last_reload_successful)
             .then_some(failed)

@@ -128,6 +128,7 @@ pub(crate) async fn metadata(
     let limit = params.count("limit")?.unwrap_or(usize::MAX);
     let per_metric = params.count("limit_per_metric")?.filter(|limit| *limit > 0);
     let metric = params.get("metric");
+
     let mut families: BTreeMap<String, BTreeSet<Metadata>> = BTreeMap::new();
     let mut warnings = BTreeSet::new();
     for part in scope.tenants() {
@@ -138,6 +139,7 @@ pub(crate) async fn metadata(
         }
         warnings.extend(gathered.warnings);
     }
+
     let data: Map<String, Value> = families
         .into_iter()
         .take(limit)

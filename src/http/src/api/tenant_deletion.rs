@@ -23,12 +23,14 @@ pub(crate) async fn begin(
     params: Params,
 ) -> Result<StatusCode, ApiError> {
     allowed(&app)?;
+
     // The caller expects a narrower deletion than it would get.
     if ["match[]", "start", "end"].into_iter().any(|name| params.get(name).is_some()) {
         return Err(ApiError::bad_data(
             "this route deletes the whole tenant: use /api/v1/admin/tsdb/delete_series for match[], start and end",
         ));
     }
+
     match app.node.admin().delete_tenant(&authorized.tenant()?).await {
         Ok(()) => Ok(StatusCode::OK),
         Err(error @ (TenantDeletionError::Anonymous | TenantDeletionError::Meta(MetaError::Refused { .. }))) => {

@@ -43,6 +43,7 @@ pub(super) async fn list(State(app): State<Arc<App>>) -> Response {
         names.extend(deletions.iter().filter(|(_, it)| !it.is_finished).map(|(tenant, _)| tenant.to_owned()));
         let file_groups = app.rules.manager().configured().len();
         names.extend((file_groups > 0).then(|| ANONYMOUS.to_owned()));
+
         let row = |tenant: TenantId| {
             let (usage, keys) =
                 (all.tenants.remove(tenant.as_str()).unwrap_or_default(), app.node.limits().of(&tenant));
@@ -55,6 +56,7 @@ pub(super) async fn list(State(app): State<Arc<App>>) -> Response {
                     keys.ruler_max_rule_groups_per_tenant,
                 ),
             };
+
             json!({
                 "tenant": tenant.as_str(),
                 "state": if deletions.is_deleting(tenant.as_str()) { "deleting" } else { "active" },
@@ -69,6 +71,7 @@ pub(super) async fn list(State(app): State<Arc<App>>) -> Response {
                 "ruleGroupsLimit": groups_limit.unwrap_or(0),
             })
         };
+
         let rows: Vec<_> = names.iter().filter_map(|name| TenantId::new(name).ok()).map(row).collect();
         warned(&rows, &all.warnings)
     })

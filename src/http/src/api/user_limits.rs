@@ -19,6 +19,7 @@ pub(super) async fn user_limits(State(app): State<Arc<App>>, authorized: Authori
     let rates = keys.rates();
     let layout = app.node.meta().layouts_of(&tenant).map(|layouts| layouts.newest());
     let partitions: Vec<u16> = layout.iter().flat_map(|layout| layout.partitions()).map(|id| id.0).collect();
+
     let limits = json!({
         "series_limit": keys.series_limit.unwrap_or(0),
         "max_global_series_per_user": keys.max_global_series_per_user.unwrap_or(0),

@@ -84,6 +84,7 @@ fn histogram_message(histogram: &FloatHistogram) -> Histogram {
         sample_count_float: Some(histogram.count),
         ..Histogram::default()
     };
+
     // The message has no field for the bounds of custom buckets, so they are sent as classic buckets.
     if histogram.uses_custom_buckets() {
         let bucket = |(bound, count)| Bucket {
@@ -93,6 +94,7 @@ fn histogram_message(histogram: &FloatHistogram) -> Histogram {
         };
         return Histogram { bucket: classic_buckets(histogram).into_iter().map(bucket).collect(), ..totals };
     }
+
     let is_empty =
         histogram.zero_threshold == 0.0 && histogram.positive_spans.is_empty() && histogram.negative_spans.is_empty();
     Histogram {

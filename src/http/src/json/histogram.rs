@@ -27,6 +27,7 @@ pub(crate) fn write_histogram(out: &mut Vec<u8>, ts: TimestampMs, histogram: &Fl
     write_float(out, histogram.count);
     out.extend_from_slice(br#","sum":"#);
     write_float(out, histogram.sum);
+
     let counted = histogram.disjoint_buckets().filter(|bucket| bucket.count != 0.0);
     let mut begin: &[u8] = br#","buckets":["#;
     for bucket in counted {
@@ -39,6 +40,7 @@ pub(crate) fn write_histogram(out: &mut Vec<u8>, ts: TimestampMs, histogram: &Fl
         }
         out.push(b']');
     }
+
     out.extend_from_slice(if begin == b"," { b"]}]" } else { b"}]" });
 }
 

@@ -27,12 +27,14 @@ impl Metrics {
     pub fn register(registry: &Registry) -> Result<Self, prometheus::Error> {
         let opts = |name: &str, help: &str| Opts::new(name, help);
         let of_version = |name: &str, help: &str| opts(name, help).const_label("version", VERSION);
+
         let build = opts("alertmanager_build_info", "The version of the Alertmanager whose API this node implements.")
             .const_label("version", build_info::ALERTMANAGER_VERSION)
             .const_label("revision", build_info::REVISION)
             .const_label("branch", build_info::BRANCH);
         let build = IntGauge::with_opts(build)?;
         build.set(1);
+
         let duration = HistogramOpts::new(
             "alertmanager_http_request_duration_seconds",
             "Histogram of latencies for HTTP requests.",
@@ -68,6 +70,7 @@ impl Metrics {
                 ))?,
             )?,
         };
+
         for status in ["firing", "resolved"] {
             metrics.received.with_label_values(&[status]);
         }

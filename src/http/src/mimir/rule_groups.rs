@@ -47,16 +47,19 @@ pub(super) async fn set(
     if has_mimir_settings {
         tenants.require_mimir_settings(MIMIR_GROUP_KEYS).map_err(ApiError::bad_data)?;
     }
+
     let (name, interval_ms) = (parsed.name.clone(), parsed.interval_ms.unwrap_or(INTERVAL_MS_DEFAULT));
     check_names(&namespace, &name).map_err(ApiError::bad_data)?;
     source_tenants::check(&store, authorized.caller(), &parsed.source_tenants)?;
     let (limits, tenant) = (store.state.app.node.limits(), &store.tenant);
     limits.check_rule_group(tenant, parsed.rules.len(), interval_ms)?;
     store.state.app.tenants.check_group(tenant, &namespace, &parsed).map_err(ApiError::bad_data)?;
+
     let config = store.read().await?;
     if config.group(&namespace, &name).is_none() {
         limits.check_rule_group_count(tenant, config.groups().count() + 1)?;
     }
+
     // The metadata checks the count again, because requests may be concurrent.
     let groups_max = limits.of(tenant).ruler_max_rule_groups_per_tenant.filter(|max| *max > 0);
     let default_delay_ms = tenants.default_delay_ms(&config, &namespace, &name);

@@ -20,6 +20,7 @@ fn histogram(sample: &HistogramSample) -> Histogram {
     let spans =
         |spans: &[Span]| spans.iter().map(|span| BucketSpan { offset: span.offset, length: span.length }).collect();
     let timestamp: TimestampMs = *ts;
+
     Histogram {
         count_float: Some(histogram.count),
         sum: histogram.sum,

@@ -106,6 +106,7 @@ impl Access {
     ) -> Result<Self, WebConfigError> {
         let text = read(&*fs, &options.file)?;
         let config = Arc::new(parse(&options.file, &text)?);
+
         let refused = IntCounterVec::new(
             Opts::new(
                 "pharos_http_access_refused_total",
@@ -126,6 +127,7 @@ impl Access {
             fs,
             clock,
         };
+
         if access.uses_tls {
             access.tls_server()?;
         }
@@ -213,6 +215,7 @@ impl Access {
             error!(err = %error, "Unable to parse configuration");
             plain(StatusCode::INTERNAL_SERVER_ERROR)
         })?;
+
         if config.users.is_empty()
             || self.is_open(path)
             || is_preflight(method, headers)
@@ -220,6 +223,7 @@ impl Access {
         {
             return Ok(Admitted { headers: config.headers.clone(), login: None });
         }
+
         let login = match (token(headers), basic_credentials(headers)) {
             (Some(token), _) => {
                 Ok(self.verify_token(&token).await.map_err(|it| crate::refusals::response(&it))?.map(Login::Token))
@@ -230,6 +234,7 @@ impl Access {
             }
             (None, None) => Ok(None),
         };
+
         let mut response = match login {
             Ok(login @ Some(_)) => return Ok(Admitted { headers: config.headers.clone(), login }),
             Ok(None) => {
@@ -246,6 +251,7 @@ impl Access {
                 with_retry_after((StatusCode::SERVICE_UNAVAILABLE, text).into_response(), Some(RETRY_AFTER))
             }
         };
+
         add(&mut response, config.headers.clone());
         Err(response)
     }
@@ -335,15 +341,18 @@ where
         if self.access.is_none() && flight_login::token(request.uri().path(), request.headers()).is_none() {
             return self.gate.call(request);
         }
+
         let Self { mut gate, access, meta } = self.clone();
         Box::pin(async move {
             if let Some(response) = access.as_ref().and_then(|access| access.limit_rate()) {
                 return Ok(response);
             }
+
             let (mut parts, body) = request.into_parts();
             if let Err(error) = flight_login::redeem(meta.get(), &mut parts).await {
                 return Ok(error.into_response());
             }
+
             let Some(access) = access else { return gate.call(Request::from_parts(parts, body)).await };
             match access.admit(&parts.method, parts.uri.path(), &parts.headers).await {
                 Ok(Admitted { headers, login }) => {

@@ -125,11 +125,13 @@ impl ClientCertVerifier for ClientCertificates {
                 }
             }
         }
+
         if let Some(allowed) = &self.allowed_sans
             && !alternative_names(end_entity).iter().flatten().any(|name| allowed.contains(name))
         {
             return Err(CertificateError::ApplicationVerificationFailure.into());
         }
+
         Ok(ClientCertVerified::assertion())
     }
 

@@ -57,10 +57,12 @@ impl Passwords {
         let hash = users.get(user);
         // For an unknown user, compare against another user's hash to keep the timing the same.
         let Some(compared) = hash.or_else(|| users.values().next()).cloned() else { return Ok(false) };
+
         let digest = hmac::sign(&self.key, &message(user, &compared, password));
         if let Some(verdict) = self.remembered(user, &digest) {
             return Ok(verdict);
         }
+
         let _waiting = self.waiting.try_acquire().map_err(|_| Busy)?;
         let check = Arc::clone(&self.checks).acquire_owned().await.map_err(|_| Busy)?;
         // A concurrent request may have checked the same password in the meantime, because one page load sends many
@@ -68,6 +70,7 @@ impl Passwords {
         if let Some(verdict) = self.remembered(user, &digest) {
             return Ok(verdict);
         }
+
         let given = password.to_vec();
         let checked = tokio::task::spawn_blocking(move || {
             // The blocking task holds the permit, because it keeps running if the client disconnects.
@@ -75,6 +78,7 @@ impl Passwords {
             bcrypt::verify(&given, compared.expose())
         });
         let is_right = matches!(checked.await, Ok(Ok(true))) && hash.is_some();
+
         self.remember(users, user, digest, is_right);
         Ok(is_right)
     }

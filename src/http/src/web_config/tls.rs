@@ -124,6 +124,7 @@ impl TlsServerConfig {
         if !self.has_key() && !is_set(&self.key_file) {
             return Err(TlsError::NoKey);
         }
+
         let client_auth = self.client_auth()?;
         if client_auth == ClientAuth::NoClientCert {
             if is_set(&self.client_ca) || is_set(&self.client_ca_file) {
@@ -133,6 +134,7 @@ impl TlsServerConfig {
                 return Err(TlsError::SansAlone);
             }
         }
+
         self.versions()?;
         self.provider()?;
         Ok(self.left_out())
@@ -186,10 +188,12 @@ impl TlsServerConfig {
         let key = PrivateKeyDer::from_pem_slice(&material.key).map_err(|_| TlsError::NoPemKey)?;
         let key = provider.key_provider.load_private_key(key).map_err(TlsError::KeyPair)?;
         let certified = CertifiedKey::new(chain, key);
+
         // Other errors only mean that rustls cannot parse the certificate, and clients may still be able to.
         if let Err(error @ rustls::Error::InconsistentKeys(InconsistentKeys::KeyMismatch)) = certified.keys_match() {
             return Err(TlsError::KeyPair(error));
         }
+
         let builder = ServerConfig::builder_with_provider(provider.clone())
             .with_protocol_versions(&self.versions()?)
             .map_err(TlsError::Build)?;
@@ -203,6 +207,7 @@ impl TlsServerConfig {
                 builder.with_client_cert_verifier(Arc::new(verifier))
             }
         };
+
         let mut server = builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(certified)));
         server.alpn_protocols = if http2 { vec![b"h2".to_vec()] } else { Vec::new() };
         server.alpn_protocols.push(b"http/1.1".to_vec());
@@ -235,6 +240,7 @@ impl TlsServerConfig {
             }
             provider.cipher_suites.retain(|suite| suite.tls13().is_some() || names.contains(&suite_name(*suite)));
         }
+
         if let Some(names) = self.curve_preferences.as_deref().filter(|names| !names.is_empty()) {
             let all = std::mem::take(&mut provider.kx_groups);
             for name in names.iter().filter(|name| *name != CURVE_OLD) {
@@ -247,6 +253,7 @@ impl TlsServerConfig {
                 return Err(unsupported("curve", CURVE_OLD, CURVES.map(|(known, _)| known).join(", ")));
             }
         }
+
         Ok(provider)
     }
 }

@@ -21,17 +21,20 @@ pub(super) async fn add(session: &Session, matches: &ArgMatches) -> anyhow::Resu
     if matchers.is_empty() {
         bail!("no matchers specified");
     }
+
     let starts_at = values::time(matches, "start")?.unwrap_or_else(|| Time(Utc::now().fixed_offset()));
     let ends_at = match values::time(matches, "end")? {
         Some(end) => end,
         None => values::after(starts_at, values::one(matches, "duration").unwrap_or(DURATION))?,
     };
+
     let comment = values::one(matches, "comment").unwrap_or_default();
     let is_required = !matches.get_flag("no-require-comment")
         && values::one(matches, REQUIRE_COMMENT).is_none_or(|text| text == "true");
     if comment.is_empty() && is_required {
         bail!("comment required by config");
     }
+
     let silence = Silence {
         annotations: values::labels("annotations", &values::all(matches, "annotation"), session.grammar)?,
         comment: comment.to_owned(),
@@ -48,6 +51,7 @@ pub(super) async fn update(session: &Session, matches: &ArgMatches) -> anyhow::R
     let mut updated = Vec::new();
     for id in ids(matches)? {
         let mut known = session.api.silence(&id).await?;
+
         let silence = &mut known.silence;
         if let Some(start) = values::time(matches, "start")? {
             silence.starts_at = start;
@@ -60,9 +64,11 @@ pub(super) async fn update(session: &Session, matches: &ArgMatches) -> anyhow::R
         if let Some(comment) = values::one(matches, "comment") {
             comment.clone_into(&mut silence.comment);
         }
+
         known.id = post(session, known.id, known.silence.clone()).await?;
         updated.push(known);
     }
+
     show(session, matches, &mut updated)
 }
 

@@ -30,6 +30,7 @@ pub(super) async fn run(session: &Session, matches: &ArgMatches) -> anyhow::Resu
     if let Some(kept) = kept(file, &bytes) {
         return take_over(session, kept).await;
     }
+
     let text = text::decode(bytes)?;
     let silences: Vec<Map<String, Value>> =
         serde_json::from_str(&text).context("couldn't unmarshal input data, is it JSON?")?;
@@ -37,12 +38,14 @@ pub(super) async fn run(session: &Session, matches: &ArgMatches) -> anyhow::Resu
         Some(text) => text.parse().with_context(|| format!("--worker={text}"))?,
         None => WORKERS,
     };
+
     let (count, is_new) = (silences.len(), matches.get_flag("force"));
     let posts = silences.into_iter().map(|mut silence| {
         silence.retain(|key, _| KEYS.contains(&key.as_str()) && !(is_new && key == "id"));
         post(session, silence)
     });
     let mut posts = stream::iter(posts).buffered(workers.max(1));
+
     let mut failed = 0;
     while let Some((id, posted)) = posts.next().await {
         match posted {
@@ -53,6 +56,7 @@ pub(super) async fn run(session: &Session, matches: &ArgMatches) -> anyhow::Resu
             }
         }
     }
+
     if failed > 0 {
         bail!("couldn't import {failed} out of {count} silences");
     }

@@ -41,6 +41,7 @@ fn matchers(mut rest: &str) -> Option<Vec<String>> {
             // A pipe follows the selector of a log query.
             return (is_selector && !after.trim_start().starts_with('|')).then_some(known);
         }
+
         let (name, after) = quoted(rest).unwrap_or_else(|| rest.split_at(rest.find(|it| !is_word(it)).unwrap_or(0)));
         let after = after.trim_start();
         if let Some((op, value, after)) = comparison(after) {
@@ -59,6 +60,7 @@ fn matchers(mut rest: &str) -> Option<Vec<String>> {
             known.pop();
             return is_selector.then_some(known);
         }
+
         is_selector = true;
     }
 }

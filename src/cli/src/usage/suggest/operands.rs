@@ -76,10 +76,12 @@ fn is_metric(before: &str, after: &str) -> bool {
     if before.ends_with(is_word) || after.starts_with(is_word) || is_function {
         return false;
     }
+
     let before = without_constants(before);
     if before.is_empty() || next.starts_with(['{', '[']) {
         return true;
     }
+
     if let Some(labels) = before.strip_suffix(')') {
         return enclosing_call(labels)
             .is_some_and(|(callee, _)| MATCHING_KEYWORDS.contains(&last_word(callee).as_str()));
@@ -88,6 +90,7 @@ fn is_metric(before: &str, after: &str) -> bool {
         let word = last_word(before);
         return SET_OPERATORS.contains(&word.as_str()) || MATCHING_KEYWORDS.contains(&word.as_str());
     }
+
     let Some((callee, position)) = enclosing_call(before) else { return false };
     let name = last_word(callee);
     match Function::by_name(&name) {

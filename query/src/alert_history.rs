@@ -97,8 +97,8 @@ impl History {
             (Some(ALERTS), Some(state @ ("pending" | "firing"))) => {
                 let alert = series.filter(|name| name != METRIC_NAME && name != STATE_LABEL);
                 if self.includes(&alert) {
-                    let begun = self.periods.entry(alert).or_default().add(state == "firing", samples);
-                    self.memory.try_grow(begun * entry_bytes)?;
+                    let new_periods = self.periods.entry(alert).or_default().add(state == "firing", samples);
+                    self.memory.try_grow(new_periods * entry_bytes)?;
                 }
             }
             (Some(NOTIFICATIONS), _) if self.includes(&Notification::labels_of(series).0) => {

@@ -191,7 +191,7 @@ impl Revision {
     /// Returns the heap memory used, in bytes.
     pub fn memory_bytes(&self) -> usize {
         match self {
-            Self::Partitions(relied) => size_of_val(relied.as_slice()),
+            Self::Partitions(versions) => size_of_val(versions.as_slice()),
             Self::Whole(_) => 0,
         }
     }

@@ -12,16 +12,16 @@ use datafusion::common::Result;
 use super::rows::RowBatch;
 use super::schema::{batch_schema, item_field};
 
-/// Returns the final batch of a stream, which carries the message `word` instead of series. `steps` is the number of
+/// Returns the final batch of a stream, which carries the message `trailer` instead of series. `steps` is the number of
 /// evaluation steps in the stream's schema.
-pub fn trailer_row(steps: usize, word: &[u8]) -> Result<RecordBatch> {
+pub fn trailer_row(steps: usize, trailer: &[u8]) -> Result<RecordBatch> {
     let list = i32::try_from(steps).expect("checked by batch_schema");
     let words = i32::try_from(steps.div_ceil(64) * 8).expect("checked by batch_schema");
     let values = Float64Array::from(vec![0.0; steps]);
     let columns = RecordBatch::try_new(
         batch_schema(steps),
         vec![
-            Arc::new(BinaryArray::from_vec(vec![word])),
+            Arc::new(BinaryArray::from_vec(vec![trailer])),
             Arc::new(BooleanArray::from(vec![false])),
             Arc::new(FixedSizeBinaryArray::new(words, Buffer::from_vec(vec![0u64; steps.div_ceil(64)]), None)),
             Arc::new(FixedSizeListArray::new(item_field(), list, Arc::new(values), None)),

@@ -101,7 +101,7 @@ mod tests {
             ..QueryReport::default()
         };
         let failed = StreamTrailer::Failed(Failure::from_error(QueryError::Timeout { phase: "query queue" }, 2));
-        found.extend([StreamTrailer::Done(report), failed].iter().map(|word| tagged(1, word.to_bytes())));
+        found.extend([StreamTrailer::Done(report), failed].iter().map(|trailer| tagged(1, trailer.to_bytes())));
 
         let tenant = TenantId::anonymous();
         let revision = Revision::Partitions(Arc::new(vec![(unit(0), PartitionVersion { head: 1, files: 2 })]));
@@ -120,9 +120,9 @@ mod tests {
         let changes_since = WorkerRequest::TrackChanges(Tracking { tracked, since: Some(worker_revision.clone()) });
         let estimate = WorkerRequest::Estimate { request, units: vec![unit(3)] };
         found.extend([changes_since, estimate].iter().map(|request| tagged(2, worker_request::encode(request))));
-        let relied = WorkerResponse::Changes(Changes { worker_revision, changed: vec![TimeRange::ALL] });
+        let changes = WorkerResponse::Changes(Changes { worker_revision, changed: vec![TimeRange::ALL] });
         let estimated = WorkerResponse::Estimated(Estimate { series: 1, samples: 2, bytes: 3 });
-        found.extend([relied, estimated].iter().map(|response| tagged(3, worker_request::encode(response))));
+        found.extend([changes, estimated].iter().map(|response| tagged(3, worker_request::encode(response))));
 
         let histogram = FloatHistogram { counter_reset_hint: CounterResetHint::Gauge, ..FloatHistogram::default() };
         let series = Series {

@@ -205,9 +205,9 @@ impl FragmentExec {
             Ok(())
         });
 
-        let taker = ConsumerGuard { running, records: made.build(), has_ended };
-        let records = futures::stream::try_unfold(taker, |mut taker| async move {
-            Ok(taker.records.try_next().await?.map(|record| (record, taker)))
+        let consumer = ConsumerGuard { running, records: made.build(), has_ended };
+        let records = futures::stream::try_unfold(consumer, |mut consumer| async move {
+            Ok(consumer.records.try_next().await?.map(|record| (record, consumer)))
         });
         Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), records)))
     }
@@ -246,7 +246,7 @@ impl Partition {
     /// `None`.
     async fn next(&mut self) -> Result<Option<RecordBatch>> {
         let Some(rows) = &mut self.rows else { return Ok(None) };
-        let word = match rows.try_next().await {
+        let trailer = match rows.try_next().await {
             Ok(Some(batch)) => return Ok(Some(batch.into_record())),
             Ok(None) if self.running.query.fetch_counter.is_limited() => {
                 let query = &self.running.query;
@@ -265,7 +265,7 @@ impl Partition {
 
         self.rows = None;
         self.has_ended.store(true, Ordering::Release);
-        trailer_row(self.steps, &word.to_bytes()).map(Some)
+        trailer_row(self.steps, &trailer.to_bytes()).map(Some)
     }
 }
 

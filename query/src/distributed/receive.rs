@@ -75,21 +75,21 @@ impl Received {
         };
 
         let batch = RowBatch::new(record)?;
-        let Some(word) = batch.as_trailer() else {
+        let Some(trailer) = batch.as_trailer() else {
             self.query.reserve_samples(batch.points())?;
             return Ok(Some(batch.into_record()));
         };
 
         self.records = None;
-        let word = StreamTrailer::from_bytes(word).map_err(|error| self.lost(error.to_string()))?;
-        if let StreamTrailer::Counted(_, _, fetched) = word {
+        let trailer = StreamTrailer::from_bytes(trailer).map_err(|error| self.lost(error.to_string()))?;
+        if let StreamTrailer::Counted(_, _, fetched) = trailer {
             self.query.fetch_counter.add(fetched).map_err(fail)?;
         }
-        if let StreamTrailer::Downsampled(_, resolution_ms) | StreamTrailer::Counted(_, resolution_ms, _) = word {
+        if let StreamTrailer::Downsampled(_, resolution_ms) | StreamTrailer::Counted(_, resolution_ms, _) = trailer {
             self.query.record_resolution(resolution_ms);
         }
 
-        match word {
+        match trailer {
             StreamTrailer::Done(mut report)
             | StreamTrailer::Downsampled(mut report, _)
             | StreamTrailer::Counted(mut report, ..) => {

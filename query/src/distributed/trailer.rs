@@ -188,8 +188,8 @@ mod tests {
             samples_per_step: vec![0, 7, 300],
             operators: vec![OperatorStats { given, read: OperatorTotals::default() }],
         };
-        let word = StreamTrailer::Done(report);
-        assert_eq!(StreamTrailer::from_bytes(&word.to_bytes()), Ok(word));
+        let trailer = StreamTrailer::Done(report);
+        assert_eq!(StreamTrailer::from_bytes(&trailer.to_bytes()), Ok(trailer));
     }
 
     #[test]

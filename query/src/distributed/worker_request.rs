@@ -73,7 +73,7 @@ wire_struct!(Changes { worker_revision, changed });
 wire_struct!(Probe { request, units });
 wire_struct!(WorkerRevision { incarnation, revision });
 wire_struct!(TrackedRange { tenant, units, until_ms });
-wire_enum!(Revision { 0 = Partitions(relied), 1 = Whole(revision) });
+wire_enum!(Revision { 0 = Partitions(versions), 1 = Whole(revision) });
 wire_struct!(PartitionVersion { head, files });
 wire_struct!(TimeRange { start_ms, end_ms });
 wire_struct!(Estimate { series, samples, bytes });
@@ -170,11 +170,11 @@ mod tests {
     fn requests() -> Vec<WorkerRequest> {
         let tenant = TenantId::anonymous();
         let tracked = TrackedRange { tenant: tenant.clone(), units: vec![unit(0), unit(7)], until_ms: -3 };
-        let relied = vec![
+        let versions = vec![
             (unit(0), PartitionVersion { head: 1, files: 2 }),
             (unit(7), PartitionVersion { head: 1 << 41, files: 0 }),
         ];
-        let revision = Revision::Partitions(std::sync::Arc::new(relied));
+        let revision = Revision::Partitions(std::sync::Arc::new(versions));
         let (matchers, range) = (vec![Matcher::equal("a", "b")], TimeRange::new(1, 2));
         let request = SelectRequest {
             tenant,

@@ -37,7 +37,7 @@ impl Engine {
         let owner = shared.map_or_else(|| tenant.to_string(), ToString::to_string);
         let listed = self.active.add(owner, text, times, &self.clock, options.origin.clone());
 
-        let begun = RegisteredQuery {
+        let registered = RegisteredQuery {
             started,
             ends,
             deadline: started + timeout,
@@ -48,37 +48,45 @@ impl Engine {
             is_demoted: AtomicBool::new(false),
             _counted: self.metrics.begin(),
         };
-        (begun, QueryOptions { resolution: options.resolution.at_step(times.step_ms), ..options })
+        (registered, QueryOptions { resolution: options.resolution.at_step(times.step_ms), ..options })
     }
 
     /// Waits for a concurrency slot.
     pub(super) async fn turn<'a>(
         &'a self,
-        begun: &'a RegisteredQuery,
+        registered: &'a RegisteredQuery,
         tenant: &'a TenantId,
     ) -> Result<QueryPermit<'a>, QueryError> {
         let arrived = self.clock.monotonic();
-        let (loads, is_demoted) = (self.loads_for(begun), begun.is_demoted.load(Ordering::Relaxed));
+        let (loads, is_demoted) = (self.loads_for(registered), registered.is_demoted.load(Ordering::Relaxed));
         let is_busy = |now| is_demoted || loads.is_some_and(|loads| loads.is_busy(tenant, now));
         let class = match (is_demoted, is_busy(arrived)) {
             (true, _) => Class::Demoted,
             (false, true) => Class::Background,
-            (false, false) => begun.class,
+            (false, false) => registered.class,
         };
 
         let entered = self.gate.enter(tenant, class);
-        let permit = tokio::time::timeout_at(begun.ends, entered).await.map_err(over_time(PHASE_QUEUE))??;
+        let permit = tokio::time::timeout_at(registered.ends, entered).await.map_err(over_time(PHASE_QUEUE))??;
         let queued = self.clock.monotonic().saturating_sub(arrived);
         self.metrics.took(QueryPhase::QueueTime, queued);
 
-        begun.listed.set_runs(true);
+        registered.listed.set_runs(true);
         let is_background = is_busy(arrived + queued);
-        begun.is_background.store(is_background, Ordering::Relaxed);
+        registered.is_background.store(is_background, Ordering::Relaxed);
         self.metrics.background.inc_by(is_background.into());
 
         let load = loads.map(|loads| loads.count(tenant, &*self.clock));
         let started = arrived + queued;
-        Ok(QueryPermit { queued, started, engine: self, tenant, listed: &begun.listed, _load: load, _permit: permit })
+        Ok(QueryPermit {
+            queued,
+            started,
+            engine: self,
+            tenant,
+            listed: &registered.listed,
+            _load: load,
+            _permit: permit,
+        })
     }
 }
 

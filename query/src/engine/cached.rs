@@ -103,8 +103,8 @@ impl QueryRun<'_> {
         if let Some(cache) = &self.engine.results_cache
             && self.times.step_ms.is_some()
         {
-            if let Some(keepable) = self.keepable(tree, &query) {
-                return self.evaluate_cached(cache, keepable, context).await;
+            if let Some(cacheable) = self.cacheable(tree, &query) {
+                return self.evaluate_cached(cache, cacheable, context).await;
             }
             self.engine.metrics.results_cache.count_request(Outcome::Bypass);
         }
@@ -121,7 +121,7 @@ impl QueryRun<'_> {
         self.value(&self.prepare(query, context).await?, context).await
     }
 
-    fn keepable(&self, tree: &Expr, query: &Query) -> Option<CacheableQuery> {
+    fn cacheable(&self, tree: &Expr, query: &Query) -> Option<CacheableQuery> {
         let Query::Rows(plan) = query else { return None };
         // A query with a single step is not cached, because `step()` returns a different value for it.
         let has_steps = self.times.start_ms < self.times.end_ms;
@@ -169,15 +169,15 @@ impl QueryRun<'_> {
     async fn evaluate_cached(
         &self,
         cache: &ResultsCache,
-        keepable: CacheableQuery,
+        cacheable: CacheableQuery,
         context: &Arc<QueryContext>,
     ) -> Result<(Value, Duration), QueryError> {
-        let CacheableQuery { key, plan, reach, steps, until_ms, settled } = keepable;
+        let CacheableQuery { key, plan, reach, steps, until_ms, settled } = cacheable;
         let before = cache.store.lock().get(&key);
         let since = before.as_ref().map(|entry| &entry.basis);
-        let relied = self.changes_since(context, &plan, until_ms, since).await?;
+        let tracked = self.changes_since(context, &plan, until_ms, since).await?;
         let known = before.map_or_else(Vec::new, |entry| entry.extents.clone());
-        let gone = relied.changed.iter().filter_map(|samples| reach.steps_of(*samples));
+        let gone = tracked.changed.iter().filter_map(|samples| reach.steps_of(*samples));
         let known = gone.fold(known, extents::without);
 
         let gaps = missing_ranges(&known, steps);
@@ -197,17 +197,17 @@ impl QueryRun<'_> {
             let fresh: Vec<_> = computed.iter().filter_map(|extent| until(extent, settled.last_ms)).collect();
             if !fresh.is_empty() {
                 let extents = extents::joined(extents::within_range(known, retained_range(steps)), fresh);
-                cache.insert(key, Entry { basis: relied.basis, extents });
+                cache.insert(key, Entry { basis: tracked.basis, extents });
             }
         }
-        let begun = self.now();
+        let started = self.now();
         // The computed series are already charged to the query. Those from the cache are copied, so charge them here.
         let copied = used.iter().map(extent_bytes).sum();
         context
             .hold_for_result(copied)
             .map_err(|error| QueryError::from_datafusion(&error, context.limits.memory_bytes_max))?;
         let series = extents::into_series(used.into_iter().chain(computed).collect());
-        Ok((Value::Matrix(series), sorting + (self.now() - begun)))
+        Ok((Value::Matrix(series), sorting + (self.now() - started)))
     }
 
     fn count(&self, used: &[Extent], gaps: &[Steps]) {

@@ -84,23 +84,32 @@ impl Engine {
                 ExplainTimes::Instant(at) => Times::instant(at),
                 ExplainTimes::Range(range) => Times::range(range),
             };
-            let (begun, options) = self.begin(tenant, request.text, times, options);
+            let (registered, options) = self.begin(tenant, request.text, times, options);
             let memory = Arc::new(self.options.memory.account(MemoryKind::Query));
             let expression = Expression::text(request.text);
-            let run = QueryRun { engine: self, tenant, expression, times, options: &options, begun: &begun, memory };
+            let run = QueryRun {
+                engine: self,
+                tenant,
+                expression,
+                times,
+                options: &options,
+                registered: &registered,
+                memory,
+            };
 
             let explained = async {
                 if let Some(view) = run.global_view()? {
-                    let explained = tokio::time::timeout_at(begun.ends, run.explain_view(view, request.analyze)).await;
+                    let explained =
+                        tokio::time::timeout_at(registered.ends, run.explain_view(view, request.analyze)).await;
                     return explained.map_err(over_time(PHASE_EVALUATION))?;
                 }
-                let _turn = self.turn(&begun, tenant).await?;
-                let explained = tokio::time::timeout_at(begun.ends, run.explain(request.analyze)).await;
+                let _turn = self.turn(&registered, tenant).await?;
+                let explained = tokio::time::timeout_at(registered.ends, run.explain(request.analyze)).await;
                 explained.map_err(over_time(PHASE_EVALUATION))?
             };
 
-            let explained = begun.listed.unless_canceled(explained).await;
-            begun.listed.set_outcome(explained.as_ref().map(|_| 0));
+            let explained = registered.listed.unless_canceled(explained).await;
+            registered.listed.set_outcome(explained.as_ref().map(|_| 0));
             explained
         })
     }
@@ -133,7 +142,7 @@ impl QueryRun<'_> {
         query.measures = analyze;
         let query = Arc::new(query);
 
-        self.begun.listed.set_context(&query);
+        self.registered.listed.set_context(&query);
         let _waiting = query.cancel_on_drop();
         lowered.annotations.iter().for_each(|annotation| query.annotations.add(annotation.clone()));
 
@@ -141,9 +150,9 @@ impl QueryRun<'_> {
         let prepared = self.prepare(lowered.query.clone(), &query).await?;
         let estimates = try_join_all(self.reads(&prepared, &query).into_iter().map(|read| self.estimate(read))).await?;
 
-        let begun = self.now();
+        let started = self.now();
         let value = if analyze { Some(self.value(&prepared, &query).await?.0) } else { None };
-        let took = self.now() - begun;
+        let took = self.now() - started;
         self.engine.metrics.read(query.samples_read());
 
         let plan = match &prepared {

@@ -27,7 +27,7 @@ impl QueryRun<'_> {
                     regex::with_budget(REQUEST_BYTES_MAX, || parse_and_lower(&text, &parser, &settings))
                         .map_err(|error| QueryError::Parse(error.to_string()))
                 };
-                on_task(self.engine.threads_of(self.begun), parse).await?
+                on_task(self.engine.threads_of(self.registered), parse).await?
             }
         };
         let parsed = parsed?;

@@ -82,7 +82,7 @@ impl QueryRun<'_> {
         }
         source.fill(gathered);
 
-        self.begun.listed.set_context(&context);
+        self.registered.listed.set_context(&context);
         let _waiting = context.cancel_on_drop();
         let evaluated = self.value(&prepared, &context).await;
         Ok(RemoteOutcome { warnings, evaluated: Some((context, evaluated)) })
@@ -118,7 +118,7 @@ impl QueryRun<'_> {
             expression: self.expression,
             times: Times::instant(end_ms),
             options: &options,
-            begun: self.begun,
+            registered: self.registered,
             memory: Arc::clone(&self.memory),
         };
 

@@ -40,25 +40,36 @@ impl Engine {
         options: QueryOptions,
     ) -> BoxFuture<'a, Result<QueryOutcome, QueryError>> {
         let query = async move {
-            let (begun, options) = self.begin(tenant, expression.text, times, options);
+            let (registered, options) = self.begin(tenant, expression.text, times, options);
 
-            let run =
-                |memory| QueryRun { engine: self, tenant, expression, times, options: &options, begun: &begun, memory };
+            let run = |memory| QueryRun {
+                engine: self,
+                tenant,
+                expression,
+                times,
+                options: &options,
+                registered: &registered,
+                memory,
+            };
             let run_within_budget = || {
-                let waits =
-                    MemoryWaits::new(&self.options.memory, MemoryKind::Query, self.options.memory_wait, begun.ends);
+                let waits = MemoryWaits::new(
+                    &self.options.memory,
+                    MemoryKind::Query,
+                    self.options.memory_wait,
+                    registered.ends,
+                );
                 waits.attempts(|memory| run(memory).queue_and_evaluate())
             };
             let run_or_demote = async {
                 tokio::select! {
                     biased;
                     outcome = run_within_budget() => outcome,
-                    () = self.demote_if_busy(&begun, tenant) => run_within_budget().await,
+                    () = self.demote_if_busy(&registered, tenant) => run_within_budget().await,
                 }
             };
-            let outcome = begun.listed.unless_canceled(run_or_demote).await;
+            let outcome = registered.listed.unless_canceled(run_or_demote).await;
 
-            self.record_end(&begun, expression.text, times, &options, &outcome);
+            self.record_end(&registered, expression.text, times, &options, &outcome);
             outcome
         };
         Box::pin(query.instrument(debug_span!("query", %tenant, query = expression.text)))
@@ -67,20 +78,20 @@ impl Engine {
     /// Shows the outcome of a query in the list of slow queries and in the query log.
     fn record_end(
         &self,
-        begun: &RegisteredQuery,
+        registered: &RegisteredQuery,
         text: &str,
         times: Times,
         options: &QueryOptions,
         outcome: &Result<QueryOutcome, QueryError>,
     ) {
         let outcome = outcome.as_ref().map(|outcome| &outcome.stats);
-        begun.listed.set_outcome(outcome.map(|stats| stats.total_queryable_samples));
+        registered.listed.set_outcome(outcome.map(|stats| stats.total_queryable_samples));
 
         let log = self.log.read().clone();
         if let Some(log) = log {
             let Times { start_ms, end_ms, step_ms } = times;
             let origin = options.origin.as_deref();
-            let tenant = begun.listed.tenant();
+            let tenant = registered.listed.tenant();
             log.log(&EndedQuery { tenant, query: text, start_ms, end_ms, step_ms, origin, outcome });
         }
     }
@@ -94,8 +105,8 @@ impl QueryRun<'_> {
             return self.evaluate_view(view).await;
         }
 
-        let permit = self.engine.turn(self.begun, self.tenant).await?;
-        let evaluated = tokio::time::timeout_at(self.begun.ends, self.evaluate()).await;
+        let permit = self.engine.turn(self.registered, self.tenant).await?;
+        let evaluated = tokio::time::timeout_at(self.registered.ends, self.evaluate()).await;
         let evaluated = evaluated.map_err(over_time(PHASE_EVALUATION))?;
         if let (Err(QueryError::Memory(_)), Some(shared)) = (&evaluated, &self.options.shared_scans) {
             // Release the shared scans, so that the query holds no memory while it waits for more.
@@ -104,7 +115,7 @@ impl QueryRun<'_> {
 
         let mut outcome = evaluated?;
         outcome.stats.exec_queue_secs = permit.queued.as_secs_f64();
-        outcome.stats.exec_total_secs = (self.engine.clock.monotonic() - self.begun.started).as_secs_f64();
+        outcome.stats.exec_total_secs = (self.engine.clock.monotonic() - self.registered.started).as_secs_f64();
         Ok(outcome)
     }
 
@@ -149,7 +160,7 @@ impl QueryRun<'_> {
         }
         let context = Arc::new(context);
 
-        self.begun.listed.set_context(&context);
+        self.registered.listed.set_context(&context);
         let _waiting = context.cancel_on_drop();
         lowered.annotations.iter().for_each(|annotation| context.annotations.add(annotation.clone()));
 

@@ -31,7 +31,7 @@ pub(super) struct QueryRun<'a> {
     pub(super) expression: Expression<'a>,
     pub(super) times: Times,
     pub(super) options: &'a QueryOptions,
-    pub(super) begun: &'a RegisteredQuery,
+    pub(super) registered: &'a RegisteredQuery,
     pub(super) memory: Arc<Account>,
 }
 
@@ -62,14 +62,14 @@ impl QueryRun<'_> {
     #[tracing::instrument(level = "debug", skip_all)]
     pub(super) async fn evaluate(&self) -> Result<QueryOutcome, QueryError> {
         let metrics = &self.engine.metrics;
-        let begun = self.now();
+        let started = self.now();
         let lowered = self.lowered().await;
         let prepared = self.now();
-        metrics.took(QueryPhase::PrepareTime, prepared - begun);
+        metrics.took(QueryPhase::PrepareTime, prepared - started);
         let (tree, lowered) = lowered?;
 
         let observed = self.observe(&lowered.query);
-        self.begun.usage.call_once(|| self.record_usage(&tree));
+        self.registered.usage.call_once(|| self.record_usage(&tree));
 
         let remote = self.evaluate_with_remote(&tree, &lowered).await?;
         let (query, evaluated) = match remote.evaluated {
@@ -94,8 +94,8 @@ impl QueryRun<'_> {
             peak_samples: query.samples_peak(),
             samples_per_step: query.samples_per_step(),
             resolution_ms: query.coarsest_ms(),
-            eval_total_secs: (done - begun).as_secs_f64(),
-            query_preparation_secs: (prepared - begun).as_secs_f64(),
+            eval_total_secs: (done - started).as_secs_f64(),
+            query_preparation_secs: (prepared - started).as_secs_f64(),
             inner_eval_secs: (done - prepared - sorting).as_secs_f64(),
             result_sort_secs: sorting.as_secs_f64(),
             ..QueryStats::default()
@@ -130,7 +130,7 @@ impl QueryRun<'_> {
     }
 
     pub(super) fn now(&self) -> Duration {
-        self.engine.clock.monotonic().max(self.begun.started)
+        self.engine.clock.monotonic().max(self.registered.started)
     }
 
     pub(super) fn settings(&self) -> Settings {
@@ -142,7 +142,7 @@ impl QueryRun<'_> {
         let limits = Limits {
             samples_max: self.options.max_samples.unwrap_or(engine.options.max_samples),
             memory_bytes_max: engine.options.memory_limit,
-            deadline: self.begun.deadline,
+            deadline: self.registered.deadline,
         };
 
         let source = match (&self.options.source, &self.options.shared_scans) {
@@ -253,12 +253,12 @@ impl QueryRun<'_> {
         let (rows, query) = (self.gathered(physical, context), Arc::clone(context));
         let work = async move {
             let rows = rows.await?;
-            let begun = query.clock().monotonic();
+            let started = query.clock().monotonic();
             let made = make(rows, &query);
             let value = made.map_err(|error| QueryError::from_datafusion(&error, query.limits.memory_bytes_max))?;
-            Ok((value, query.clock().monotonic().saturating_sub(begun)))
+            Ok((value, query.clock().monotonic().saturating_sub(started)))
         };
-        self.engine.execute(self.begun, &**physical, work).await
+        self.engine.execute(self.registered, &**physical, work).await
     }
 
     /// Runs a plan to completion and returns its rows.
@@ -267,7 +267,7 @@ impl QueryRun<'_> {
         physical: &Arc<dyn ExecutionPlan>,
         context: &Arc<QueryContext>,
     ) -> Result<RowBuffer, QueryError> {
-        self.engine.execute(self.begun, &**physical, self.gathered(physical, context)).await
+        self.engine.execute(self.registered, &**physical, self.gathered(physical, context)).await
     }
 
     fn gathered(

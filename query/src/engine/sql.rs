@@ -52,7 +52,7 @@ struct Statement {
     engine: Arc<Engine>,
     request: SqlRequest,
     times: Times,
-    begun: RegisteredQuery,
+    registered: RegisteredQuery,
     out: OutputSender,
 }
 
@@ -63,23 +63,24 @@ impl Engine {
     /// to [`crate::sql::run_child`]. Dropping the output cancels the statement.
     pub fn sql(self: &Arc<Self>, request: SqlRequest) -> Output {
         let (engine, times) = (Arc::clone(self), Times::instant(self.clock.now_ms()));
-        let (begun, _) = self.begin(&request.tenant, &request.text, times, request.options.clone());
-        Output::start(|out| Arc::new(Statement { engine, request, times, begun, out }).run())
+        let (registered, _) = self.begin(&request.tenant, &request.text, times, request.options.clone());
+        Output::start(|out| Arc::new(Statement { engine, request, times, registered, out }).run())
     }
 }
 
 impl Statement {
     async fn run(self: Arc<Self>) -> Result<(), QueryError> {
-        let Self { engine, request, begun, times, .. } = &*self;
-        let waits = MemoryWaits::new(&engine.options.memory, MemoryKind::Query, engine.options.memory_wait, begun.ends);
+        let Self { engine, request, registered, times, .. } = &*self;
+        let waits =
+            MemoryWaits::new(&engine.options.memory, MemoryKind::Query, engine.options.memory_wait, registered.ends);
         let attempts = waits.attempts(|memory| Arc::clone(&self).repeatable_attempt(memory));
-        let ended = begun.listed.unless_canceled(attempts).await.flatten();
+        let ended = registered.listed.unless_canceled(attempts).await.flatten();
         let outcome = ended.as_ref();
-        begun.listed.set_outcome(outcome.map(|stats| stats.total_queryable_samples));
+        registered.listed.set_outcome(outcome.map(|stats| stats.total_queryable_samples));
         let log = engine.log.read().clone();
         if let Some(log) = log {
             let (Times { start_ms, end_ms, step_ms }, origin) = (*times, request.options.origin.as_deref());
-            let tenant = begun.listed.tenant();
+            let tenant = registered.listed.tenant();
             log.log(&EndedQuery { tenant, query: &request.text, start_ms, end_ms, step_ms, origin, outcome });
         }
         ended.map(drop)
@@ -92,18 +93,18 @@ impl Statement {
     }
 
     async fn attempt(self: &Arc<Self>, memory: Arc<Account>) -> Ended {
-        let Self { engine, request, begun, .. } = &**self;
+        let Self { engine, request, registered, .. } = &**self;
         // This wait comes first, so that it holds no slot that PromQL could use.
-        let entered = timeout_at(begun.ends, engine.sql_processes.enter(&request.tenant));
+        let entered = timeout_at(registered.ends, engine.sql_processes.enter(&request.tenant));
         let _slot = entered.await.map_err(over_time(PHASE_QUEUE))??;
-        let turn = engine.turn(begun, &request.tenant).await?;
+        let turn = engine.turn(registered, &request.tenant).await?;
 
         let context = Arc::new(self.context(memory));
         let query = Arc::clone(&context.query);
-        begun.listed.set_context(&query);
+        registered.listed.set_context(&query);
         let _waiting = query.cancel_on_drop();
 
-        let ended = timeout_at(begun.ends, self.run_in_process(context).boxed()).await;
+        let ended = timeout_at(registered.ends, self.run_in_process(context).boxed()).await;
         engine.metrics.read(query.samples_read());
         ended.map_err(over_time(PHASE_EVALUATION))??;
 
@@ -111,21 +112,21 @@ impl Statement {
             total_queryable_samples: query.samples_read(),
             peak_samples: query.samples_peak(),
             exec_queue_secs: turn.queued.as_secs_f64(),
-            exec_total_secs: engine.clock.monotonic().saturating_sub(begun.started).as_secs_f64(),
+            exec_total_secs: engine.clock.monotonic().saturating_sub(registered.started).as_secs_f64(),
             ..QueryStats::default()
         })
     }
 
     async fn run_in_process(&self, context: Arc<SqlContext>) -> Result<(), QueryError> {
-        let Self { engine, request, times, begun, out } = self;
+        let Self { engine, request, times, registered, out } = self;
         engine.source.refresh_layouts().await?;
         let SqlRequest { tenant, text, rows_max, format, .. } = request;
         let threads = engine.options.parallelism.max(1);
         let job = Job { text: text.clone(), now_ms: times.start_ms, rows_max: *rows_max, format: *format, threads };
-        let is_background = begun.is_background.load(Ordering::Relaxed);
+        let is_background = registered.is_background.load(Ordering::Relaxed);
         let demoted = async {
             if !is_background {
-                engine.demote_if_busy(begun, tenant).await;
+                engine.demote_if_busy(registered, tenant).await;
             }
         };
         let mut process = engine.sql_processes.take(is_background)?;
@@ -141,15 +142,23 @@ impl Statement {
         options: &'a QueryOptions,
         memory: Arc<Account>,
     ) -> QueryRun<'a> {
-        let Self { engine, request, begun, .. } = self;
-        QueryRun { engine, tenant: &request.tenant, expression: Expression::text(text), times, options, begun, memory }
+        let Self { engine, request, registered, .. } = self;
+        QueryRun {
+            engine,
+            tenant: &request.tenant,
+            expression: Expression::text(text),
+            times,
+            options,
+            registered,
+            memory,
+        }
     }
 
     fn context(self: &Arc<Self>, memory: Arc<Account>) -> SqlContext {
-        let Self { engine, request, times, begun, .. } = &**self;
+        let Self { engine, request, times, registered, .. } = &**self;
         let query =
             Arc::new(self.query_run(&request.text, *times, &request.options, Arc::clone(&memory)).context(None));
-        let threads = engine.threads_of(begun).cloned().unwrap_or_else(Handle::current);
+        let threads = engine.threads_of(registered).cloned().unwrap_or_else(Handle::current);
         let host =
             EngineHost { statement: Arc::clone(self), query: Arc::clone(&query), memory, threads: threads.clone() };
         SqlContext {
@@ -188,7 +197,7 @@ impl EngineHost {
         let options = QueryOptions { resolution: options.resolution.at_step(step_ms), ..options };
         let run = self.statement.query_run(&text, Times { start_ms, end_ms, step_ms }, &options, self.memory);
         let outcome = Box::pin(run.evaluate()).await;
-        self.statement.begun.listed.set_context(&self.query);
+        self.statement.registered.listed.set_context(&self.query);
         outcome
     }
 
@@ -198,7 +207,7 @@ impl EngineHost {
         let mut run = self.statement.query_run(metric, Times::instant(range.end_ms), &options, self.memory);
         run.expression.tree = Some(&tree);
         let outcome = Box::pin(run.evaluate()).await;
-        self.statement.begun.listed.set_context(&self.query);
+        self.statement.registered.listed.set_context(&self.query);
         outcome
     }
 }

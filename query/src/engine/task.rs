@@ -105,7 +105,7 @@ pub(super) async fn on_task<T: Send + 'static>(
         Some(threads) => tasks.spawn_on(work, threads),
         None => tasks.spawn(work),
     };
-    match tasks.join_next().await.expect("one task was begun") {
+    match tasks.join_next().await.expect("one task was spawned") {
         Ok(done) => done,
         Err(ended) => match ended.try_into_panic() {
             Ok(panic) => std::panic::resume_unwind(panic),

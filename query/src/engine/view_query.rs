@@ -66,7 +66,7 @@ impl QueryRun<'_> {
     /// The future is boxed because the query of a local source contains it.
     pub(super) fn evaluate_view(&self, view: Arc<View>) -> BoxFuture<'_, Result<QueryOutcome, QueryError>> {
         Box::pin(async move {
-            let outcome = tokio::time::timeout_at(self.begun.ends, Box::pin(self.view_outcome(&view))).await;
+            let outcome = tokio::time::timeout_at(self.registered.ends, Box::pin(self.view_outcome(&view))).await;
             outcome.map_err(over_time(PHASE_EVALUATION))?
         })
     }
@@ -82,7 +82,7 @@ impl QueryRun<'_> {
 
     async fn outcome_of(&self, view: &Arc<View>, gathered: Gathered) -> Result<QueryOutcome, QueryError> {
         let Gathered { plan, parts, mut warnings, mut infos, memory: _memory } = gathered;
-        let turn = self.engine.turn(self.begun, self.tenant).await?;
+        let turn = self.engine.turn(self.registered, self.tenant).await?;
         let (context, prepared) = self.prepare_view(view, &plan, parts).await?;
         let _waiting = context.cancel_on_drop();
         let value = self.view_value(&prepared, &context).await?;
@@ -91,7 +91,7 @@ impl QueryRun<'_> {
         warnings.extend(own_warnings);
         infos.extend(own_infos);
 
-        let total = self.now() - self.begun.started;
+        let total = self.now() - self.registered.started;
         let stats = QueryStats {
             total_queryable_samples: context.samples_read(),
             peak_samples: context.samples_peak(),
@@ -140,7 +140,7 @@ impl QueryRun<'_> {
             return Err(QueryError::Execution(format!("view {} has no stored samples to read", view.name)));
         }
 
-        let _turn = self.engine.turn(self.begun, self.tenant).await?;
+        let _turn = self.engine.turn(self.registered, self.tenant).await?;
         let (tree, lowered) = self.lowered().await?;
         // The sources cannot be told to leave out old samples.
         if !self.lookback_warnings(&lowered.query).is_empty() {
@@ -151,7 +151,7 @@ impl QueryRun<'_> {
         let enforced = self.options.scope.as_ref().map(|scope| scope.tenants()[0].matchers.clone()).unwrap_or_default();
         let (view, tree, settings, grid) = (Arc::clone(view), tree.into_owned(), self.settings(), self.times.grid());
         let planned = async move { ViewPlan::new(&view, &tree, &enforced, &settings, grid, sums) };
-        let plan = on_task(self.engine.threads_of(self.begun), planned).await?;
+        let plan = on_task(self.engine.threads_of(self.registered), planned).await?;
 
         let memory = RemoteMemory::new(self.context(None).reserve_result(), self.engine.options.memory_limit);
         memory.try_grow(plan.requests.iter().flatten().map(|request| request.text.len()).sum())?;
@@ -160,7 +160,7 @@ impl QueryRun<'_> {
 
     async fn ask_sources(&self, view: &View, gathered: &mut Gathered) -> Result<(), QueryError> {
         let now = Instant::now();
-        let ends = now + self.begun.ends.saturating_duration_since(now).mul_f64(SOURCES_TIME_SHARE);
+        let ends = now + self.registered.ends.saturating_duration_since(now).mul_f64(SOURCES_TIME_SHARE);
         let read_path = view.path_after(&self.options.read_path)?;
         let asking = Asking { view, read_path, ends, memory: &gathered.memory };
 
@@ -280,13 +280,13 @@ impl QueryRun<'_> {
     ) -> Result<(Arc<QueryContext>, PlannedQuery), QueryError> {
         let (view, shared) = (Arc::clone(view), Arc::clone(plan));
         let combined = async move { combine(&view, &shared, parts) };
-        let responses = on_task(self.engine.threads_of(self.begun), combined).await?;
+        let responses = on_task(self.engine.threads_of(self.registered), combined).await?;
         let series: usize = responses.iter().map(|(_, list)| list.len()).sum();
         let mut context = self.context(None);
         context.fetch_counter.add(Fetched { series: series as u64, chunk_bytes: 0 })?;
         context.responses = responses;
         let context = Arc::new(context);
-        self.begun.listed.set_context(&context);
+        self.registered.listed.set_context(&context);
         plan.lowered.annotations.iter().for_each(|annotation| context.annotations.add(annotation.clone()));
         let prepared = self.prepare(plan.lowered.query.clone(), &context).await?;
         Ok((context, prepared))

@@ -49,13 +49,13 @@ impl QueryRun<'_> {
             Some(DataVersion::Here(revision)) => Some(revision),
             _ => None,
         };
-        let relied = query.source.track_changes(&TrackedRange { tenant, units, until_ms }, earlier).await?;
+        let tracked = query.source.track_changes(&TrackedRange { tenant, units, until_ms }, earlier).await?;
 
-        let mut changed = relied.changed;
+        let mut changed = tracked.changed;
         if since.is_some() && earlier.is_none() {
             changed.push(TimeRange::ALL);
         }
-        Ok(TrackedVersion { basis: DataVersion::Here(relied.revision), changed })
+        Ok(TrackedVersion { basis: DataVersion::Here(tracked.revision), changed })
     }
 
     /// Finds the workers that have nothing to read. Evaluates the scalars that must be known before the plan can be sent

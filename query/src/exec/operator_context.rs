@@ -85,9 +85,9 @@ impl OperatorContext {
 
     /// Runs work outside of polling the node's stream, and adds its duration to the node's busy time.
     pub(super) fn timed<T>(&self, work: impl FnOnce() -> T) -> T {
-        let begun = self.query.clock().monotonic();
+        let started = self.query.clock().monotonic();
         let done = work();
-        self.given.add_time(self.query.clock().monotonic().saturating_sub(begun));
+        self.given.add_time(self.query.clock().monotonic().saturating_sub(started));
         done
     }
 

@@ -86,9 +86,9 @@ impl Counters {
 
     /// Awaits a future and records its wall-clock duration.
     pub(super) async fn waiting<T>(&self, clock: &dyn Clock, something: impl Future<Output = T>) -> T {
-        let begun = clock.monotonic();
+        let started = clock.monotonic();
         let done = something.await;
-        self.time.add_duration(clock.monotonic().saturating_sub(begun));
+        self.time.add_duration(clock.monotonic().saturating_sub(started));
         done
     }
 }
@@ -140,9 +140,9 @@ impl Stream for Timed {
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let beside = BELOW.replace(Duration::ZERO);
-        let begun = self.clock.monotonic();
+        let started = self.clock.monotonic();
         let polled = self.rows.as_mut().poll_next(context);
-        let took = self.clock.monotonic().saturating_sub(begun);
+        let took = self.clock.monotonic().saturating_sub(started);
         self.counters.time.add_duration(took.saturating_sub(BELOW.get()));
         BELOW.set(beside + took);
         polled

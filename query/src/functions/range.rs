@@ -3,7 +3,6 @@
 //! `windows` slides a window over the samples, and each of the other submodules implements one family of functions.
 //! [`RangeKernel`] selects the family once per series, so there is no dispatch per step.
 
-mod begun;
 mod counts;
 mod extended;
 mod extremes;
@@ -17,6 +16,7 @@ mod smoothing;
 mod start_timestamps;
 mod table;
 mod windows;
+mod zeroed;
 
 use std::collections::VecDeque;
 

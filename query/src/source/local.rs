@@ -221,21 +221,22 @@ impl SeriesSource for Local {
     }
 
     async fn track_changes(&self, tracked: &TrackedRange, since: Option<&Revision>) -> Result<ChangesSince, ReadError> {
-        let of_same = |relied: &Vec<(ReadUnit, PartitionVersion)>| relied.iter().map(|(at, _)| at).eq(&tracked.units);
+        let of_same =
+            |versions: &Vec<(ReadUnit, PartitionVersion)>| versions.iter().map(|(at, _)| at).eq(&tracked.units);
         let earlier = match since {
-            Some(Revision::Partitions(relied)) if of_same(relied) => Some(relied),
+            Some(Revision::Partitions(versions)) if of_same(versions) => Some(versions),
             _ => None,
         };
 
         let readers = self.readers_of_units(&tracked.tenant, &tracked.units).await?;
-        let relies = tracked.units.iter().zip(&readers).enumerate().map(|(at, (unit, reader))| {
-            let earlier = earlier.map(|relied| relied[at].1);
+        let requests = tracked.units.iter().zip(&readers).enumerate().map(|(at, (unit, reader))| {
+            let earlier = earlier.map(|versions| versions[at].1);
             async move {
-                let (relied, changed) = reader.changes_since(&tracked.tenant, tracked.until_ms, earlier).await?;
-                Ok::<_, ReadError>(((*unit, relied), changed))
+                let (version, changed) = reader.changes_since(&tracked.tenant, tracked.until_ms, earlier).await?;
+                Ok::<_, ReadError>(((*unit, version), changed))
             }
         });
-        let (relied, changed): (Vec<_>, Vec<_>) = try_join_all(relies).await?.into_iter().unzip();
+        let (versions, changed): (Vec<_>, Vec<_>) = try_join_all(requests).await?.into_iter().unzip();
         let mut changed = changed.concat();
 
         // A caller that does not know the newest era has left out its partitions.
@@ -245,7 +246,7 @@ impl SeriesSource for Local {
             changed.push(TimeRange::ALL);
         }
 
-        Ok(ChangesSince { revision: Revision::Partitions(Arc::new(relied)), changed })
+        Ok(ChangesSince { revision: Revision::Partitions(Arc::new(versions)), changed })
     }
 }
 

@@ -24,7 +24,7 @@ pub(crate) struct GatedSource {
 /// The test's handle on a [`GatedSource`].
 #[derive(Debug)]
 pub(crate) struct Gate {
-    begun: mpsc::Receiver<()>,
+    started: mpsc::Receiver<()>,
     open: mpsc::Sender<()>,
     ended: mpsc::Receiver<usize>,
 }
@@ -32,7 +32,7 @@ pub(crate) struct Gate {
 impl Gate {
     /// Waits until the first series is being read.
     pub(crate) fn wait(&self) {
-        self.begun.recv().expect("the source is read");
+        self.started.recv().expect("the source is read");
     }
 
     /// Opens the gate and waits until the batch is dropped. Returns the number of its series that were read.
@@ -43,9 +43,9 @@ impl Gate {
 }
 
 pub(crate) fn gated() -> (GatedSource, Gate) {
-    let ((begins, begun), (open, opened), (ends, ended)) = (mpsc::channel(), mpsc::channel(), mpsc::channel());
+    let ((begins, started), (open, opened), (ends, ended)) = (mpsc::channel(), mpsc::channel(), mpsc::channel());
     let batch = GatedBatch { read: AtomicUsize::new(0), begins: Mutex::new(begins), opened: Mutex::new(opened), ends };
-    (GatedSource { batch: Mutex::new(Some(batch)) }, Gate { begun, open, ended })
+    (GatedSource { batch: Mutex::new(Some(batch)) }, Gate { started, open, ended })
 }
 
 #[async_trait]

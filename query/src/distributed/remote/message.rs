@@ -43,7 +43,7 @@ pub(super) struct PlanRequest {
     task_count: usize,
     plan: Vec<u8>,
     worker_url: String,
-    begun_ns: usize,
+    started_ns: usize,
 }
 
 /// A request to run one partition of a plan that the worker has received or is about to receive.
@@ -64,7 +64,7 @@ struct Header {
 
 wire_enum!(Request { 0 = Plan(plan), 1 = Task(task), 2 = Scan(scan), 3 = Run(run) });
 wire_struct!(ScanRequest { settings, scope, scan, units });
-wire_struct!(PlanRequest { headers, key, task_count, plan, worker_url, begun_ns });
+wire_struct!(PlanRequest { headers, key, task_count, plan, worker_url, started_ns });
 wire_struct!(TaskRequest { key, partition });
 wire_struct!(Header { name, value });
 
@@ -94,7 +94,7 @@ impl PlanRequest {
             task_count: request.task_count,
             plan: request.plan.encode(task)?,
             worker_url: request.target_worker_url.into(),
-            begun_ns: request.query_start_time_ns,
+            started_ns: request.query_start_time_ns,
         })
     }
 
@@ -113,7 +113,7 @@ impl PlanRequest {
             plan: MaybeEncoded::Encoded(self.plan),
             work_unit_feed_declarations: Vec::new(),
             target_worker_url: Url::parse(url).map_err(|error| exec_datafusion_err!("worker `{url}`: {error}"))?,
-            query_start_time_ns: self.begun_ns,
+            query_start_time_ns: self.started_ns,
         };
         Ok((headers, request))
     }

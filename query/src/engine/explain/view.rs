@@ -29,7 +29,7 @@ impl QueryRun<'_> {
             let run = self.at_times(times);
             let Gathered { plan, parts, mut warnings, mut infos, memory: _memory } = gathered;
 
-            let _turn = self.engine.turn(self.begun, self.tenant).await?;
+            let _turn = self.engine.turn(self.registered, self.tenant).await?;
             let (context, prepared) = run.prepare_view(&view, &plan, parts).await?;
             let _waiting = context.cancel_on_drop();
             if analyze {

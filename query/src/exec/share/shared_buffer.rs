@@ -28,7 +28,7 @@ pub(super) struct BufferLimit {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ReaderState {
-    NotBegun,
+    NotStarted,
     /// The consumer has read this many batches.
     Reads(usize),
     /// The consumer has finished, or it no longer uses the buffer and evaluates the subexpression on its own.
@@ -41,7 +41,7 @@ impl SharedBuffer {
         Self {
             rows: RowBuffer::new(QueryContext::reserve(&call.task, "shared rows")),
             gone: 0,
-            consumers: vec![ReaderState::NotBegun; consumers],
+            consumers: vec![ReaderState::NotStarted; consumers],
             end: None,
             most,
             query: Arc::clone(&call.query),
@@ -51,7 +51,7 @@ impl SharedBuffer {
     /// Starts a consumer. Returns false if it has already started, or if it must evaluate the subexpression on its own
     /// because the buffer grew too large.
     pub(super) fn begin(&mut self, consumer: usize) -> bool {
-        let begins = self.consumers[consumer] == ReaderState::NotBegun;
+        let begins = self.consumers[consumer] == ReaderState::NotStarted;
         if begins {
             self.consumers[consumer] = ReaderState::Reads(0);
         }
@@ -123,7 +123,7 @@ impl SharedBuffer {
     /// any.
     fn detach_unstarted(&mut self) -> bool {
         let mut found = false;
-        for consumer in self.consumers.iter_mut().filter(|consumer| **consumer == ReaderState::NotBegun) {
+        for consumer in self.consumers.iter_mut().filter(|consumer| **consumer == ReaderState::NotStarted) {
             *consumer = ReaderState::Left;
             found = true;
         }
@@ -140,7 +140,7 @@ impl SharedBuffer {
     /// Drops the batches that no consumer still needs.
     fn trim(&mut self) {
         let had = |consumer: &ReaderState| match consumer {
-            ReaderState::NotBegun => Some(0),
+            ReaderState::NotStarted => Some(0),
             ReaderState::Reads(had) => Some(*had),
             ReaderState::Left => None,
         };

@@ -10,7 +10,7 @@ use std::fmt;
 use super::extended::Ends;
 use super::start_timestamps::{self, SamplesWithStart};
 use super::windows::{IsOver, Window, Windows};
-use super::{RangeFunction, RangeKernel, Selection, begun, counts, factors, left_out};
+use super::{RangeFunction, RangeKernel, Selection, counts, factors, left_out, zeroed};
 use crate::functions::annotations;
 use crate::functions::error::FunctionError;
 use crate::functions::function_annotation::FunctionAnnotations;
@@ -84,7 +84,7 @@ impl RangeKernel {
                 let ends = Ends { smoothed: selection == Selection::Smoothed, counter: true, per_secs };
                 // Drain the iterator to count the samples read.
                 windows.for_each(drop);
-                begun::between_ends(&self.grid, &self.window, is_over, started, ends, &mut floats);
+                zeroed::between_ends(&self.grid, &self.window, is_over, started, ends, &mut floats);
             }
             (RangeFunction::Irate, _) => start_timestamps::irate(windows, started, &mut floats),
             (RangeFunction::Resets, selection) => {

@@ -17,16 +17,16 @@ pub(super) fn between_ends(
     ends: Ends,
     out: &mut StepWriter<'_>,
 ) {
-    let begun = ZeroedSamples::new(series);
+    let zeroed = ZeroedSamples::new(series);
     // Discard this count, because the synthetic zeros do not count as samples read.
     let mut ignored = 0;
-    let windows = Windows::new(&begun.ts, grid, window, &mut ignored).until(is_over).map(|mut window| {
+    let windows = Windows::new(&zeroed.ts, grid, window, &mut ignored).until(is_over).map(|mut window| {
         // A synthetic zero is known only from the sample that follows it, so drop it if that sample is outside the
         // window.
-        window.end -= usize::from(!window.is_empty() && begun.is_beginning[window.end - 1]);
+        window.end -= usize::from(!window.is_empty() && zeroed.is_beginning[window.end - 1]);
         window
     });
-    extended::between_ends(windows, Samples { ts: &begun.ts, values: &begun.values }, ends, out);
+    extended::between_ends(windows, Samples { ts: &zeroed.ts, values: &zeroed.values }, ends, out);
 }
 
 /// Samples with a synthetic 0 inserted at each counter start.
@@ -39,14 +39,14 @@ struct ZeroedSamples {
 
 impl ZeroedSamples {
     fn new(series: SamplesWithStart<'_>) -> Self {
-        let mut begun = Self::default();
+        let mut zeroed = Self::default();
         for at in 0..series.start_ts.len() {
             if let Some(start) = series.beginning(at) {
-                begun.push(start, 0.0, true);
+                zeroed.push(start, 0.0, true);
             }
-            begun.push(series.samples.ts[at], series.samples.values[at], false);
+            zeroed.push(series.samples.ts[at], series.samples.values[at], false);
         }
-        begun
+        zeroed
     }
 
     fn push(&mut self, ts: TimestampMs, value: f64, is_beginning: bool) {
@@ -60,15 +60,15 @@ impl ZeroedSamples {
 mod tests {
     use super::*;
 
-    fn begun(samples: &[(TimestampMs, TimestampMs)]) -> Vec<TimestampMs> {
+    fn starts(samples: &[(TimestampMs, TimestampMs)]) -> Vec<TimestampMs> {
         let (start_ts, ts): (Vec<_>, Vec<_>) = samples.iter().copied().unzip();
         let values = vec![1.0; ts.len()];
-        let begun =
+        let zeroed =
             ZeroedSamples::new(SamplesWithStart { samples: Samples { ts: &ts, values: &values }, start_ts: &start_ts });
-        begun
+        zeroed
             .ts
             .into_iter()
-            .zip(begun.is_beginning)
+            .zip(zeroed.is_beginning)
             .filter(|(_, is_beginning)| *is_beginning)
             .map(|(ts, _)| ts)
             .collect()
@@ -76,10 +76,10 @@ mod tests {
 
     #[test]
     fn a_counter_begins_once() {
-        assert_eq!(begun(&[(30, 60), (30, 120), (130, 180)]), [30, 130]);
+        assert_eq!(starts(&[(30, 60), (30, 120), (130, 180)]), [30, 130]);
         // Each delta sample starts at the timestamp of the previous sample.
-        assert_eq!(begun(&[(1, 60), (60, 120), (120, 180)]), [1, 60, 120]);
+        assert_eq!(starts(&[(1, 60), (60, 120), (120, 180)]), [1, 60, 120]);
         // Unknown start timestamps add no zeros.
-        assert!(begun(&[(0, 60), (60, 120), (190, 180)]).is_empty());
+        assert!(starts(&[(0, 60), (60, 120), (190, 180)]).is_empty());
     }
 }

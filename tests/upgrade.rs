@@ -98,7 +98,9 @@ impl Clients {
     fn write(&self) {
         let names: Vec<String> = (0..SERIES).map(|i| format!("i{i}")).collect();
         let labels: Vec<_> = names.iter().map(|name| [("__name__", "m"), ("instance", name), ("job", "j")]).collect();
-        let (mut round, mut last_ms, mut at) = (0, 0, 0);
+        let mut round = 0;
+        let mut last_ms = 0;
+        let mut at = 0;
         while !self.ended.load(Ordering::Relaxed) {
             round += 1;
             last_ms = now_ms().max(last_ms + 1);

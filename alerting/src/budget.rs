@@ -158,8 +158,10 @@ impl AlertBudget {
 
     /// Checks that a part of a tenant's configuration may change from `old_bytes` to `new_bytes`.
     pub fn check_config(&self, tenant: &str, old_bytes: usize, new_bytes: usize) -> Result<(), OverBudget> {
-        let (mut state, more) = (self.0.state.lock(), new_bytes.saturating_sub(old_bytes));
-        let (of_tenant, of_all) = (state.part(TENANT_CONFIG_PERCENT), state.part(CONFIGS_PERCENT));
+        let mut state = self.0.state.lock();
+        let more = new_bytes.saturating_sub(old_bytes);
+        let of_tenant = state.part(TENANT_CONFIG_PERCENT);
+        let of_all = state.part(CONFIGS_PERCENT);
         let refusal = match more {
             0 => return Ok(()),
             _ if state.of_tenant(tenant, Use::Configs) + more > of_tenant => {
@@ -233,7 +235,8 @@ impl Account {
     }
 
     fn resize(&self, state: &mut State, bytes: usize) {
-        let (before, at) = (self.bytes.swap(bytes, Ordering::Relaxed), self.used_for as usize);
+        let before = self.bytes.swap(bytes, Ordering::Relaxed);
+        let at = self.used_for as usize;
         state.totals[at] = state.totals[at] + bytes - before;
         let of_tenant = state.tenants.entry(self.tenant.clone()).or_default();
         of_tenant[at] = of_tenant[at] + bytes - before;
@@ -275,8 +278,8 @@ impl State {
 
     /// Returns the memory that a tenant may add for a rule that already uses `rule_bytes`.
     fn room(&self, tenant: &str, rule_bytes: usize) -> usize {
-        let (total, tenant_bytes) =
-            (self.total(), self.of_tenant(tenant, Use::Rules) + self.of_tenant(tenant, Use::Posted));
+        let total = self.total();
+        let tenant_bytes = self.of_tenant(tenant, Use::Rules) + self.of_tenant(tenant, Use::Posted);
         let below = |percent| self.part(percent).saturating_sub(total);
         let of_small_rule = below(SMALL_RULES_PERCENT).min(SMALL_RULE_BYTES_MAX.saturating_sub(rule_bytes));
         let of_small_tenant = below(100).min(SMALL_TENANT_BYTES_MAX.saturating_sub(tenant_bytes));

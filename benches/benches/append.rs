@@ -98,8 +98,9 @@ impl Writer {
 
     fn next_record(&mut self) -> Bytes {
         let ts = START_MS + self.round as i64 * INTERVAL_MS;
-        let (first, round) = (self.next_series, self.round);
-        if first == 0 && round % DROP_EVERY == 0 {
+        let first = self.next_series;
+        let round = self.round;
+        if first == 0 && round.is_multiple_of(DROP_EVERY) {
             self.partition.apply(&drop_covered(&TenantId::anonymous(), ts - INTERVAL_MS));
         }
         let values: Vec<f64> = (first..first + SERIES_PER_RECORD).map(|i| self.fleet.value(i, round)).collect();

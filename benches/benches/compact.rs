@@ -42,7 +42,8 @@ async fn join_all(resolutions_ms: Vec<i64>) {
     let bucket = Bucket::open(&url, [], Arc::new(Disk), metrics).expect("a folder");
     let catalog = Arc::new(Catalog::new(PARTITION, bucket, Arc::new(MemoryPointers::default()), i64::MAX));
     let tenant = TenantId::anonymous();
-    let (began, mut samples) = (cpu_seconds(), 0);
+    let began = cpu_seconds();
+    let mut samples = 0;
     for block in 0..BLOCKS {
         samples += Box::pin(seal(&catalog, &tenant, block * BLOCK_MS)).await;
     }
@@ -52,9 +53,12 @@ async fn join_all(resolutions_ms: Vec<i64>) {
     let rule = |blocks: i64| MergeRule { span_ms_max: blocks * BLOCK_MS, ..MergeRule::for_blocks(BLOCK_MS) };
     let all = cpu_seconds();
     for (name, blocks) in [("days", 12), ("weeks", 84)] {
-        let (catalog, cache, metrics, clock) =
-            (catalog.clone(), cache.clone(), metrics.clone(), Arc::new(SystemClock::default()));
-        let (rule, resolutions_ms) = (rule(blocks), resolutions_ms.clone());
+        let catalog = catalog.clone();
+        let cache = cache.clone();
+        let metrics = metrics.clone();
+        let clock = Arc::new(SystemClock::default());
+        let rule = rule(blocks);
+        let resolutions_ms = resolutions_ms.clone();
         let compactor = Compactor {
             catalog,
             cache,
@@ -85,7 +89,8 @@ async fn report(name: &str, began: f64, samples: u64, catalog: &Catalog, tenant:
     let cost = (cpu_seconds() - began) * 1e6 / samples as f64;
     let manifest = catalog.current(tenant).await.expect("a manifest");
     let bytes: u64 = manifest.files.iter().map(|file| file.bytes + file.index_bytes).sum();
-    let (files, bytes) = (manifest.files.len(), bytes as f64 / samples as f64);
+    let files = manifest.files.len();
+    let bytes = bytes as f64 / samples as f64;
     println!("{name}: {files} files, {cost:.3} CPU-us and {bytes:.3} bytes a sample");
 }
 

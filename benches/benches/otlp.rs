@@ -32,7 +32,8 @@ fn main() {
     {
         group.throughput(Throughput::Elements(samples));
         let runtime = Builder::new_current_thread().build().expect("a runtime without drivers");
-        let (receiver, tenant) = (receiver(), TenantId::anonymous());
+        let receiver = receiver();
+        let tenant = TenantId::anonymous();
         let settings = Arc::new(Settings::new(OtlpConfig::default(), Duration::from_secs(300)));
         let write = || {
             let headers = ExportHeaders { content_type: Some("application/x-protobuf"), content_encoding: None };
@@ -49,7 +50,8 @@ fn main() {
 
 fn receiver() -> Arc<Receiver> {
     let metrics = Metrics::register(&prometheus::Registry::new()).expect("a registry of its own");
-    let (clock, metadata) = (Arc::new(ManualClock::at(NOW_MS)), Arc::new(MetadataStore::new(100)));
+    let clock = Arc::new(ManualClock::at(NOW_MS));
+    let metadata = Arc::new(MetadataStore::new(100));
     Receiver::new(ReceiverConfig::new(1), Arc::new(NullSink), metadata, clock, metrics)
 }
 
@@ -122,7 +124,8 @@ fn attributes(out: &mut Vec<u8>, number: u32, point: u64) {
 }
 
 fn attribute(out: &mut Vec<u8>, number: u32, key: &str, value: &str) {
-    let (mut text, mut pair) = (Vec::new(), Vec::new());
+    let mut text = Vec::new();
+    let mut pair = Vec::new();
     field(&mut text, 1, value.as_bytes());
     field(&mut pair, 1, key.as_bytes());
     field(&mut pair, 2, &text);

@@ -45,7 +45,9 @@ fn measure(
     series: &[Vec<f64>],
 ) {
     let mut kernel = RangeKernel::new(function, GRID, WINDOW, Vec::new());
-    let (mut present, mut row, mut notes) = (vec![0; GRID.words()], vec![0.0; GRID.n], FunctionAnnotations::default());
+    let mut present = vec![0; GRID.words()];
+    let mut row = vec![0.0; GRID.n];
+    let mut notes = FunctionAnnotations::default();
     let mut eval = |values: &[f64]| {
         present.fill(0);
         let out = StepWriter { present: &mut present, values: &mut row };

@@ -34,7 +34,8 @@ fn main() {
 }
 
 fn steady_state(group: &mut BenchmarkGroup<'_, WallTime>, series: usize) {
-    let (tenant, hasher) = (TenantId::anonymous(), SeriesHasher::new(1));
+    let tenant = TenantId::anonymous();
+    let hasher = SeriesHasher::new(1);
     let cache = Arc::new(SeriesCache::new(CACHE_BYTES_MAX));
     fill_cache(&cache, &hasher, &tenant, series);
     let decoder = Decoder::new(cache, hasher, RequestLimits::default());

@@ -108,14 +108,17 @@ async fn open(dir: &Path, metrics: &Metrics) -> Result<RaftNode, Box<dyn Error>>
 /// Runs `writers` concurrent writers and prints the figures. Each writer proposes one command at a time, to the
 /// partitions in turn.
 async fn measure(node: &Arc<RaftNode>, metrics: &Metrics, bytes: usize, writers: usize) -> Result<(), Box<dyn Error>> {
-    let (cpu, batches, written) = (cpu_time()?, metrics.log.batches.get(), metrics.raft.proposals.get());
+    let cpu = cpu_time()?;
+    let batches = metrics.log.batches.get();
+    let written = metrics.raft.proposals.get();
     let started = Instant::now();
     let tasks: Vec<_> = (0..writers).map(|writer| tokio::spawn(write(Arc::clone(node), bytes, writer))).collect();
     let mut latencies = Vec::new();
     for task in tasks {
         latencies.extend(task.await??);
     }
-    let (took, count) = (started.elapsed(), metrics.raft.proposals.get() - written);
+    let took = started.elapsed();
+    let count = metrics.raft.proposals.get() - written;
     latencies.sort_unstable();
     let percentile = |percent: usize| latencies[latencies.len() * percent / 100];
     println!(

@@ -160,7 +160,8 @@ impl AgreedClock {
     /// Returns the values that this node reports to other nodes: the current time of its local clock, and the time that
     /// this clock has shown consistently for a day.
     pub fn shown(&self) -> (TimestampMs, Option<TimestampMs>) {
-        let (own_ms, now) = (self.own.now_ms(), self.own.monotonic());
+        let own_ms = self.own.now_ms();
+        let now = self.own.monotonic();
         let settled_ms = self.state.lock().settled.as_ref().map(|settled| settled.start_ms().saturating_add(ms(now)));
         (own_ms, settled_ms)
     }

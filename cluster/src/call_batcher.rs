@@ -105,7 +105,8 @@ mod tests {
     impl Calls {
         /// Submits `request` in a call that completes when `gate` allows it and responds with ten times the input.
         async fn request(&self, request: u32, gate: &Arc<Semaphore>) {
-            let (begun, gate) = (self.begun.clone(), gate.clone());
+            let begun = self.begun.clone();
+            let gate = gate.clone();
             let call = move |requests: Vec<u32>| async move {
                 begun.lock().push(requests.clone());
                 gate.acquire().await.expect("the gate stays open").forget();
@@ -117,11 +118,14 @@ mod tests {
 
     #[tokio::test]
     async fn all_who_come_during_a_call_share_the_next() {
-        let (calls, gate) = (Calls::default(), Arc::new(Semaphore::new(0)));
-        let (mut first, mut along) = (pin!(calls.request(1, &gate)), pin!(calls.request(2, &gate)));
+        let calls = Calls::default();
+        let gate = Arc::new(Semaphore::new(0));
+        let mut first = pin!(calls.request(1, &gate));
+        let mut along = pin!(calls.request(2, &gate));
         assert!(poll!(&mut first).is_pending() && poll!(&mut along).is_pending());
         assert!(poll!(&mut first).is_pending());
-        let (mut second, mut third) = (pin!(calls.request(1, &gate)), pin!(calls.request(3, &gate)));
+        let mut second = pin!(calls.request(1, &gate));
+        let mut third = pin!(calls.request(3, &gate));
         let mut same = pin!(calls.request(3, &gate));
         assert!(poll!(&mut second).is_pending() && poll!(&mut third).is_pending() && poll!(&mut same).is_pending());
         assert_eq!(*calls.begun.lock(), [vec![1, 2]]);
@@ -139,7 +143,8 @@ mod tests {
 
     #[tokio::test]
     async fn who_leaves_takes_no_call_along() {
-        let (calls, gate) = (Calls::default(), Arc::new(Semaphore::new(0)));
+        let calls = Calls::default();
+        let gate = Arc::new(Semaphore::new(0));
         let mut stays = Box::pin(calls.request(1, &gate));
         let mut leads = Box::pin(calls.request(2, &gate));
         assert!(poll!(&mut leads).is_pending() && poll!(&mut stays).is_pending());

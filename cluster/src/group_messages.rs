@@ -184,7 +184,8 @@ impl Propose {
             _ => return Err(Malformed("version")),
         };
         let group = read_group(&mut reader)?;
-        let (linger, timeout) = (read_duration(&mut reader)?, read_duration(&mut reader)?);
+        let linger = read_duration(&mut reader)?;
+        let timeout = read_duration(&mut reader)?;
         Ok(Self { group, generation, linger, timeout, command: bytes.slice_ref(reader.rest()) })
     }
 }

@@ -389,7 +389,8 @@ impl LeaderRouter {
                 break;
             }
 
-            let (linger, timeout) = (sending.linger, search.remaining());
+            let linger = sending.linger;
+            let timeout = search.remaining();
             let proposal = Propose { group, generation, linger, timeout, command: command.clone() };
             match self.propose_at(node, proposal, outbox).await {
                 Ok(response) => {

@@ -38,7 +38,8 @@ mod tests {
     #[test]
     fn a_recovered_cluster_supersedes_only_its_ancestors() {
         for original in ["6a4baa5fa4244f006ed12d0255c3cef8", "ffffaa5fa4244f006ed12d0255c3cef8"] {
-            let (first, sibling) = (successor(original, 1), successor(original, u64::MAX));
+            let first = successor(original, 1);
+            let sibling = successor(original, u64::MAX);
             let second = successor(&first, 2);
             assert_eq!((first.len(), sibling.len()), (32, 32));
             assert!(supersedes(&first, original) && supersedes(&second, original) && supersedes(&second, &first));

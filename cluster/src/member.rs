@@ -196,7 +196,8 @@ impl Member {
     }
 
     fn begin(&self, options: &MemberOptions, random: fastrand::Rng) {
-        let (node, network) = (&self.node, &self.network);
+        let node = &self.node;
+        let network = &self.network;
         let times = options.times;
         let supervisor = &options.node.supervisor;
         let keeping = Arc::clone(node);
@@ -204,7 +205,9 @@ impl Member {
             supervisor
                 .run("replicas", Need::Vital, move || replicas::reconcile_replicas(Arc::clone(&keeping), times.retry)),
         );
-        let (announcing, addresses, clock) = (Arc::clone(node), options.addresses(), Arc::clone(&options.node.clock));
+        let announcing = Arc::clone(node);
+        let addresses = options.addresses();
+        let clock = Arc::clone(&options.node.clock);
         self.spawn(supervisor.run("announcement", Need::Optional, move || {
             announce::announce(Arc::clone(&announcing), addresses.clone(), Arc::clone(&clock), times.retry)
         }));
@@ -244,7 +247,8 @@ impl Member {
             supervisor
                 .run("disk-comparison", Need::Optional, move || handover.clone().while_disk_is_slow(times.round / 2)),
         );
-        let (counting, sending) = (Arc::clone(node), Arc::clone(network));
+        let counting = Arc::clone(node);
+        let sending = Arc::clone(network);
         self.spawn(supervisor.run("zone-traffic", Need::Optional, move || {
             zone_traffic::count(Arc::clone(&counting), Arc::clone(&sending), times.round)
         }));
@@ -260,7 +264,9 @@ impl Member {
         }
 
         if let Some(gossip) = &self.gossip {
-            let (watching, speaking, gossip) = (Arc::clone(gossip), Arc::clone(node), Arc::clone(gossip));
+            let watching = Arc::clone(gossip);
+            let speaking = Arc::clone(node);
+            let gossip = Arc::clone(gossip);
             self.spawn(supervisor.run("gossip-secrets", Need::Optional, move || Arc::clone(&watching).watch_secrets()));
             self.spawn(supervisor.run("gossip", Need::Optional, move || {
                 let speaking = Arc::clone(&speaking);

@@ -198,7 +198,8 @@ impl Peers for MemoryPeers {
         let lost = move || CallError::NoResponse { node: to, reason: "the link is cut".to_owned() };
         let delivered = tokio::time::timeout(STUCK, self.network.deliver(self, to, method)).await;
         let (member, service) = delivered.map_err(|_| lost())??;
-        let (web, own) = (self.network.clone(), self.own);
+        let web = self.network.clone();
+        let own = self.own;
         let pieces = pieces.map(move |piece| if web.is_cut(own, to) { Err(lost()) } else { piece }).boxed();
         let response = service.upload(self.own, method, header, pieces).await;
         let response =

@@ -273,7 +273,8 @@ async fn receive(group: &Group, header: SnapshotHeader, mut pieces: ByteStream) 
     };
 
     let mut arrival = group.begin_snapshot_import(header.state).await.map_err(failed)?;
-    let (mut left, mut crc) = (header.bytes, crc32fast::Hasher::new());
+    let mut left = header.bytes;
+    let mut crc = crc32fast::Hasher::new();
     loop {
         let piece = tokio::time::timeout(PIECE_WAIT_MAX, pieces.next()).await;
         let Some(piece) = piece.map_err(|_| rejected("the Raft snapshot transfer stalled"))? else { break };

@@ -306,7 +306,8 @@ mod tests {
     #[test]
     fn only_inserted_series_are_found() {
         let cache = SeriesCache::new(16 << 20);
-        let (known, unknown) = (keys(0, 50_000), keys(50_000, 60_000));
+        let known = keys(0, 50_000);
+        let unknown = keys(50_000, 60_000);
         assert_eq!(found(&cache, &known), 0);
         remember(&cache, &known);
         assert_eq!(found(&cache, &known), known.len());
@@ -337,7 +338,8 @@ mod tests {
     #[test]
     fn memory_stays_under_its_limit_and_old_series_stay_known() {
         let cache = SeriesCache::new(1 << 20);
-        let (first, later) = (keys(0, 20_000), keys(20_000, 100_000));
+        let first = keys(0, 20_000);
+        let later = keys(20_000, 100_000);
         remember(&cache, &first);
         remember(&cache, &later);
         assert!(cache.memory_bytes() <= 1 << 20);
@@ -349,7 +351,8 @@ mod tests {
     #[test]
     fn unused_series_go_after_a_whole_generation() {
         let cache = SeriesCache::new(16 << 20);
-        let (used, unused) = (keys(0, 1_000), keys(1_000, 50_000));
+        let used = keys(0, 1_000);
+        let unused = keys(1_000, 50_000);
         remember(&cache, &used);
         remember(&cache, &unused);
         cache.advance_generation();

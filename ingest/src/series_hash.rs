@@ -29,7 +29,8 @@ struct Lane {
 impl SeriesHasher {
     /// Creates a hasher. `seed` must be random and secret. Equal seeds give equal hashes.
     pub fn new(seed: u128) -> Self {
-        let (mut low, mut high) = (seed as u64, (seed >> 64) as u64);
+        let mut low = seed as u64;
+        let mut high = (seed >> 64) as u64;
         // Rotate, so that a seed with swapped halves gives different secrets.
         let mut secret = || split_mix(&mut low) ^ split_mix(&mut high).rotate_left(32);
         let mut lane = || Lane { start: [secret(), secret()], words: [secret(), secret()], end: [secret(), secret()] };
@@ -52,7 +53,8 @@ impl SeriesHasher {
     /// Hashes all whole strides, and then covers any remainder with one more stride aligned to the end.
     #[inline]
     fn long(&self, bytes: &[u8]) -> ([u64; 2], [u64; 2]) {
-        let (mut high, mut low) = (self.high.start, self.low.start);
+        let mut high = self.high.start;
+        let mut low = self.low.start;
         let mut rest = bytes;
         while let Some((stride, after)) = rest.split_first_chunk::<STRIDE>() {
             let words = stride_words(stride);
@@ -109,7 +111,8 @@ fn stride_words(stride: &[u8; STRIDE]) -> [u64; 4] {
 #[inline]
 fn short_words(bytes: &[u8]) -> [u64; 4] {
     if let (Some(first), Some(last)) = (bytes.first_chunk::<16>(), bytes.last_chunk::<16>()) {
-        let (first, last) = (u128::from_le_bytes(*first), u128::from_le_bytes(*last));
+        let first = u128::from_le_bytes(*first);
+        let last = u128::from_le_bytes(*last);
         return [first as u64, (first >> 64) as u64, last as u64, (last >> 64) as u64];
     }
     if let (Some(first), Some(last)) = (bytes.first_chunk::<8>(), bytes.last_chunk::<8>()) {
@@ -144,7 +147,8 @@ mod tests {
 
     #[test]
     fn the_seed_decides_the_hash() {
-        let (a, b) = (SeriesHasher::new(1), SeriesHasher::new(1 << 64));
+        let a = SeriesHasher::new(1);
+        let b = SeriesHasher::new(1 << 64);
         for length in [0, 1, 7, 8, 15, 16, 31, 32, 33, 64, 100, 1000] {
             let bytes = vec![7; length];
             assert_eq!(a.hash(&bytes), SeriesHasher::new(1).hash(&bytes));
@@ -174,7 +178,8 @@ mod tests {
     #[test]
     fn strings_that_look_alike_do_not_meet_even_in_half_of_the_hash() {
         let hasher = SeriesHasher::new(5);
-        let (mut high, mut low) = (HashSet::new(), HashSet::new());
+        let mut high = HashSet::new();
+        let mut low = HashSet::new();
         let mut strings = Vec::new();
         strings
             .extend((0..100_000).map(|i| format!("node_cpu_seconds_total{{cpu=\"{i}\",mode=\"idle\"}}").into_bytes()));

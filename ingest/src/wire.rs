@@ -122,7 +122,8 @@ impl<'a> Reader<'a> {
             }
             _ => self.varint()?,
         };
-        let (field, wire_type) = (tag >> 3, (tag & 7) as u8);
+        let field = tag >> 3;
+        let wire_type = (tag & 7) as u8;
         match u32::try_from(field) {
             Ok(field) if field > 0 && tag <= u64::from(u32::MAX) => Ok(Some(Tag { field, wire_type, at })),
             _ => Err(WireError::Tag { tag, at }),
@@ -141,7 +142,8 @@ impl<'a> Reader<'a> {
     }
 
     fn long_varint(&mut self) -> Result<u64, WireError> {
-        let (at, mut value) = (self.pos, 0);
+        let at = self.pos;
+        let mut value = 0;
         for (i, byte) in self.body[at..self.end].iter().enumerate().take(10) {
             value |= u64::from(byte & 0x7f) << (7 * i);
             if byte & 0x80 == 0 {
@@ -242,7 +244,8 @@ impl Tag {
 /// Reads the name and value of a label without validating them. The message is the same in remote write and in scrapes.
 #[inline]
 pub(crate) fn label_pair(mut fields: Reader<'_>) -> Result<(&[u8], &[u8]), WireError> {
-    let (mut name, mut value) = (&b""[..], &b""[..]);
+    let mut name = &b""[..];
+    let mut value = &b""[..];
     while let Some(tag) = fields.tag()? {
         match tag.field {
             1 | 2 => {

@@ -108,7 +108,8 @@ async fn phases(options: &TroubleOptions, trouble: &Trouble, environment: &mut E
     let service = Service::start(environment.host()).await?;
     let mut scene = Scene::new(environment, service);
     scene.start_nodes(trouble.config).await?;
-    let (client, nodes) = (scene.environment.client.clone(), scene.environment.endpoints().borrow().clone());
+    let client = scene.environment.client.clone();
+    let nodes = scene.environment.endpoints().borrow().clone();
     let _work = trouble.work.start(&client, &nodes);
     scene.prepare(&trouble.cause, trouble.work).await?;
     let observer = Observer::start(options, &nodes, trouble.minute_seconds).await?;

@@ -74,7 +74,8 @@ pub async fn hunt(bugs: &[Bug], tree: &Path, work: &Path) -> Result<()> {
         if let Some(running) = running.take() {
             reported.push(running.await?);
         }
-        let (bug, work) = (bug.clone(), work.to_owned());
+        let bug = bug.clone();
+        let work = work.to_owned();
         running = Some(tokio::spawn(async move {
             let runs = match built {
                 Ok(program) => hunt_one(&bug, &program, &work).await,
@@ -140,7 +141,8 @@ async fn copy_tree(tree: &Path, copy: &Path) -> Result<()> {
     fs::create_dir_all(copy)?;
     let files = command::run("git", &["-C", text(tree)?, "ls-files"]).await?;
     for name in files.lines().filter(|name| tree.join(name).is_file()) {
-        let (from, to) = (tree.join(name), copy.join(name));
+        let from = tree.join(name);
+        let to = copy.join(name);
         let bytes = fs::read(&from)?;
         if fs::read(&to).ok().as_ref() != Some(&bytes) {
             fs::create_dir_all(to.parent().context("a file without a folder")?)?;

@@ -62,7 +62,8 @@ impl Destination {
 
     /// Gives the nodes time to send their backlog, and then records the samples of the W-set writers.
     pub async fn read_everything(&self, writers: &[(Family, u32)], shared: &Shared) -> Result<()> {
-        let (from_ms, deadline) = (shared.clock.since_ms() - 1, Instant::now() + WAIT_MAX);
+        let from_ms = shared.clock.since_ms() - 1;
+        let deadline = Instant::now() + WAIT_MAX;
         let node = shared.endpoints.borrow()[0].api.clone();
         let all = count_query(wall_ms() - from_ms + 2 * WAIT_MAX.as_millis() as i64);
         while Instant::now() < deadline {
@@ -72,7 +73,8 @@ impl Destination {
             }
             sleep(POLL).await;
         }
-        let (to_ms, process) = (wall_ms() + AHEAD_MS, shared.processes.next());
+        let to_ms = wall_ms() + AHEAD_MS;
+        let process = shared.processes.next();
         for &(family, writer) in writers.iter().filter(|(family, _)| *family == Family::Set) {
             let response = self.client.query(&self.api, &read_query(family, writer, to_ms - from_ms), to_ms).await;
             let (samples, flagged) = response.and_then(Reading::into_samples).map_err(|error| anyhow!(error))?;

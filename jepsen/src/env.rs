@@ -95,7 +95,8 @@ impl Environment {
         let net = Net::create(options.net).await.context("the network of the nodes")?;
         // The path must be absolute, because nodes get paths below it as flags and have their own working directories.
         let home = fs::canonicalize(home)?;
-        let (endpoints, coverage) = (watch::Sender::default(), Coverage::default());
+        let endpoints = watch::Sender::default();
+        let coverage = Coverage::default();
         let mut environment = Self {
             home,
             options,

@@ -299,7 +299,8 @@ pub fn operations(events: &[Event], keep: impl Fn(&Action) -> bool) -> Vec<Opera
 
 /// Returns the periods, in nanoseconds, in which so many nodes were down or recovering that there was no quorum.
 pub fn outages(events: &[Event]) -> Vec<Range<u64>> {
-    let (mut outages, mut open) = (Vec::new(), None);
+    let mut outages = Vec::new();
+    let mut open = None;
     for event in events {
         match &event.action {
             Action::Fault(trouble) if trouble.whole => open = Some(event.t_ns),

@@ -144,7 +144,8 @@ fn check_again(folder: &std::path::Path) -> Result<bool> {
 
 fn list_faults() {
     let nodes = 5;
-    let (net, disk) = (NetKind::Namespaces, DiskKind::Image);
+    let net = NetKind::Namespaces;
+    let disk = DiskKind::Image;
     let best =
         Setting { nodes, net, disk, help: "--cluster.join", released: true, has_memory_limit: true, ..Setting::PLAIN };
     let found = Abilities::find(best);

@@ -127,7 +127,8 @@ impl Receiver {
             (*mood, if let ReceiverMode::Well(longest) = *mood { rng.u64(0..=longest) } else { 0 })
         };
         let note = |kind| {
-            let (firing, resolved) = (numbers(&body, "firing"), numbers(&body, "resolved"));
+            let firing = numbers(&body, "firing");
+            let resolved = numbers(&body, "resolved");
             let notice = Notice { key: key.clone(), receiver: receiver.clone(), firing, resolved };
             self.recorder.record(0, kind, Action::Notice(notice), EventDetails::node(&node));
         };

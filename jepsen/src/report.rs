@@ -46,7 +46,8 @@ impl Report {
     pub fn new(facts: Facts, events: &[Event], judge: fn(&[Event], &Facts) -> Vec<Verdict>) -> Self {
         let verdicts = judge(events, &facts);
         let seconds = events.last().map_or(0.0, |event| event.t_ns as f64 / 1e9);
-        let (resumptions, query_failures_ms) = (resumption::resumptions(events), resumption::query_failures(events));
+        let resumptions = resumption::resumptions(events);
+        let query_failures_ms = resumption::query_failures(events);
         Self { facts, verdicts, operations: ends(events), seconds, resumptions, query_failures_ms }
     }
 

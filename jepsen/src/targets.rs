@@ -59,7 +59,8 @@ pub async fn serve(
     control: &Control,
     recorder: &Recorder,
 ) -> Result<(Vec<SocketAddr>, JoinSet<()>)> {
-    let (mut addresses, mut tasks) = (Vec::new(), JoinSet::new());
+    let mut addresses = Vec::new();
+    let mut tasks = JoinSet::new();
     for number in 0..count {
         let listener = TcpListener::bind((host, 0)).await?;
         addresses.push(listener.local_addr()?);

@@ -54,7 +54,8 @@ impl Node {
         let partitions = replicas.iter().filter_map(led).collect();
 
         let damaged = self.cluster.damaged_replicas();
-        let (silence, revision) = (Duration::ZERO, topology.revision);
+        let silence = Duration::ZERO;
+        let revision = topology.revision;
         let protocol = Some(self.cluster.protocol());
         let own = NodeReport {
             silence,

@@ -262,8 +262,9 @@ impl App {
                 Err(error) => {
                     error!(filename = %name.display(), err = %error, "Error reloading config");
                     let old = self.config();
-                    let (loaded, last_attempt, last_attempt_ms) =
-                        (old.loaded.clone(), source.origin, self.clock.now_ms());
+                    let loaded = old.loaded.clone();
+                    let last_attempt = source.origin;
+                    let last_attempt_ms = self.clock.now_ms();
                     self.show(Config { loaded, last_attempt, last_attempt_ms, last_reload_successful: false, ..*old });
                 }
             }

@@ -52,7 +52,8 @@ struct Caches {
 
 impl Caches {
     async fn follow(self) {
-        let (mut changes, mut seen) = (self.node.meta().deletion_changes(), Arc::new(TenantDeletions::default()));
+        let mut changes = self.node.meta().deletion_changes();
+        let mut seen = Arc::new(TenantDeletions::default());
         changes.mark_changed();
         while changes.changed().await.is_ok() {
             let current = self.node.meta().deletions();

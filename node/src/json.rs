@@ -65,7 +65,8 @@ pub fn write_timestamp(out: &mut Vec<u8>, ts: TimestampMs) {
     if ts < 0 {
         out.push(b'-');
     }
-    let (seconds, ms) = (ts.unsigned_abs() / 1000, ts.unsigned_abs() % 1000);
+    let seconds = ts.unsigned_abs() / 1000;
+    let ms = ts.unsigned_abs() % 1000;
     number::push_u64(out, seconds);
     if ms > 0 {
         out.push(b'.');

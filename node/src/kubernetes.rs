@@ -70,7 +70,8 @@ impl Kubernetes {
         scraping: &Scraping,
         registry: &Registry,
     ) -> Result<Self, StartError> {
-        let (mut enabled, mut applied) = (None, Arc::default());
+        let mut enabled = None;
+        let mut applied = Arc::default();
         if let Some(mut own) = flags.kubernetes.clone() {
             let client = KubernetesClient::new(own.kubeconfig.clone(), scraping.discovery_options());
             let client = client.map_err(|error| StartError::Kubernetes(error.to_string()))?;
@@ -92,7 +93,8 @@ impl Kubernetes {
             enabled = Some((client, controller));
         }
 
-        let (discovered, metrics) = (scraping.discovered(), Metrics::register(registry)?);
+        let discovered = scraping.discovered();
+        let metrics = Metrics::register(registry)?;
         Ok(Self {
             enabled,
             applied: Mutex::new(applied),
@@ -139,7 +141,8 @@ pub(crate) fn inputs(loaded: &Loaded, alertmanager: Option<Global>, node: &Node)
 }
 
 async fn step(controller: &Arc<Mutex<Controller>>, node: &Node, inputs: Inputs, is_leader: bool) -> Step {
-    let (controller, stored) = (controller.clone(), node.meta().kubernetes_objects());
+    let controller = controller.clone();
+    let stored = node.meta().kubernetes_objects();
     off_thread(move || controller.lock().step(inputs, stored, is_leader)).await
 }
 
@@ -155,7 +158,8 @@ pub(crate) fn start(app: &Arc<App>) {
 }
 
 async fn follow(app: &App, controller: &Arc<Mutex<Controller>>, mut events: Events) {
-    let (node, mut is_failing) = (&*app.node, false);
+    let node = &*app.node;
+    let mut is_failing = false;
     loop {
         let is_leader =
             node.cluster.meta_group().status().is_leader && node.cluster.supports(Feature::KubernetesObjects);
@@ -207,7 +211,8 @@ impl App {
             new.note_failed_jobs(&scraping.apply_jobs(&config.loaded, &new.jobs).await);
         }
 
-        let (own, own_before) = (new.of_anonymous(), old.of_anonymous());
+        let own = new.of_anonymous();
+        let own_before = old.of_anonymous();
         if own.groups != own_before.groups {
             let groups = self.rules.with_files(&own.groups);
             self.alertmanager.set_rules(&config.loaded.config, groups.iter());

@@ -90,7 +90,8 @@ impl Node {
     /// write that was ever acknowledged can be queried.
     pub async fn open(config: &NodeConfig, retention: Retention, context: NodeContext) -> Result<Arc<Self>, OpenError> {
         let clock: Arc<dyn Clock> = context.clock.clone();
-        let (host, handlers) = (context.host.clone(), Arc::new(Handlers::default()));
+        let host = context.host.clone();
+        let handlers = Arc::new(Handlers::default());
         pharos_maintenance::import::serve_probes(&handlers);
         let object_metrics = ObjectMetrics::register(&context.registry)?;
         if config.restore_from.is_some() && is_empty(&*host.files(), &config.storage_path.join(CLUSTER_DIR)) {

@@ -26,7 +26,8 @@ pub(crate) fn register(registry: &Registry) -> Result<(), prometheus::Error> {
         let help =
             "A metric with a constant '1' value labeled by the version, revision, branch and platform of the build.";
         let info = IntGaugeVec::new(Opts::new(name, help), &BUILD_LABELS)?;
-        let (arch, os) = (std::env::consts::ARCH, std::env::consts::OS);
+        let arch = std::env::consts::ARCH;
+        let os = std::env::consts::OS;
         info.with_label_values(&[build_info::BRANCH, arch, os, "", build_info::REVISION, "", version]).set(1);
         registry.register(Box::new(info))?;
     }

@@ -22,7 +22,8 @@ pub fn enforce_shutdown_deadline(stop: CancellationToken, limit: Duration) -> io
 
     let runtime = Builder::new_current_thread().enable_io().build()?;
     let entered = runtime.enter();
-    let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut interrupt = signal(SignalKind::interrupt())?;
     drop(entered);
 
     let enforce = move || {

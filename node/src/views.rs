@@ -168,7 +168,8 @@ impl ClusterViews {
                 continue;
             }
 
-            let (tenant, memory) = (name.clone(), Arc::new(memory.account(MemoryKind::Metadata)));
+            let tenant = name.clone();
+            let memory = Arc::new(memory.account(MemoryKind::Metadata));
             let request = IndexRequest {
                 tenant,
                 matcher_sets: Vec::new(),
@@ -187,7 +188,8 @@ impl ClusterViews {
     }
 
     pub(crate) fn failing_sources(&self) -> Vec<FailingSource> {
-        let (views, mut failing) = (self.current().unwrap_or_default(), Vec::new());
+        let views = self.current().unwrap_or_default();
+        let mut failing = Vec::new();
         for (view, open) in &*views {
             for (source, remote) in &open.remotes {
                 let of = |problem| FailingSource { view: view.clone(), source: source.clone(), problem };
@@ -242,7 +244,8 @@ impl ClusterViews {
     }
 
     fn view(&self, name: TenantId, config: ViewConfig) -> OpenView {
-        let (mut sources, mut remotes) = (Vec::new(), BTreeMap::new());
+        let mut sources = Vec::new();
+        let mut remotes = BTreeMap::new();
         for (source, config) in config.sources {
             let backend = match config.local_tenant().cloned() {
                 Some(tenant) => Backend::Tenant(tenant),

@@ -134,7 +134,8 @@ impl Annotations {
 
     /// Returns the warnings and infos formatted for the API, including their positions in `text`.
     pub fn render(&self, text: &str) -> (Vec<Warning>, Vec<String>) {
-        let (mut warnings, mut infos) = (Vec::new(), Vec::new());
+        let mut warnings = Vec::new();
+        let mut infos = Vec::new();
         for Annotation { note, span } in self.list() {
             let shown = format!("{} ({})", note.to_text(), span.position(text));
             match note.severity {

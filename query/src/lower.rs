@@ -171,7 +171,8 @@ impl Lowering<'_> {
     /// arguments.
     fn map(&self, function: MapFunction, inputs: Vec<Plan>, names: NameRule, span: pharos_promql::Span) -> Plan {
         let params = (1..inputs.len()).map(crate::plan::Param::Input).collect();
-        let (shape, unique) = (inputs[0].shape, self.is_unique_without_names(&inputs[0]));
+        let shape = inputs[0].shape;
+        let unique = self.is_unique_without_names(&inputs[0]);
         let plan = Plan { op: Op::Map { function, params, names }, inputs, shape, span };
         if names.drops() && !unique { merged(plan, false) } else { plan }
     }

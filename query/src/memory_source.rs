@@ -115,7 +115,8 @@ fn insert(columns: &mut SampleColumns, sample: MemorySample) {
 fn remove(columns: &mut SampleColumns, range: TimeRange) {
     let SampleColumns { ts, values, start_ts, histogram_ts, histograms, histogram_start_ts, .. } = columns;
     let gone = |ts: &[i64]| ts.partition_point(|ts| *ts < range.start_ms)..ts.partition_point(|ts| *ts <= range.end_ms);
-    let (floats, histogram) = (gone(ts), gone(histogram_ts));
+    let floats = gone(ts);
+    let histogram = gone(histogram_ts);
     ts.drain(floats.clone());
     values.drain(floats.clone());
     histogram_ts.drain(histogram.clone());

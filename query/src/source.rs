@@ -254,7 +254,8 @@ pub async fn estimate(
     units: &[ReadUnit],
     request: &SelectRequest,
 ) -> Result<Estimate, ReadError> {
-    let (mut sum, mut left) = (Estimate::default(), units);
+    let mut sum = Estimate::default();
+    let mut left = units;
     while !left.is_empty() {
         let selections = source.select(left, request, Projection::ALL).await?;
         for more in selections.iter().map(|selection| selection.estimate()) {

@@ -123,7 +123,8 @@ impl Reader<'_> {
         self.query.count_selection(&*selection)?;
         warn_of_gaps(&*selection, self.query);
 
-        let (mut decoded, mut labels) = (SampleColumns::default(), Vec::new());
+        let mut decoded = SampleColumns::default();
+        let mut labels = Vec::new();
         loop {
             self.query.checkpoint().await?;
             let fetched_before = selection.fetched_bytes();
@@ -161,7 +162,8 @@ impl Reader<'_> {
 
 /// Returns the rows of a series. A staleness marker is not a row, and a native histogram has no value.
 fn rows_of<'a>(samples: &'a SeriesSamples<'a>) -> impl Iterator<Item = Row> + Send + 'a {
-    let (floats, histograms) = (&samples.floats, &samples.histograms);
+    let floats = &samples.floats;
+    let histograms = &samples.histograms;
     let float = move |at: usize| (!is_stale(floats.values[at])).then(|| (floats.ts[at], Some(floats.values[at])));
     let histogram = move |at: usize| (!histograms.is_stale(at)).then(|| (histograms.ts[at], None));
     (0..floats.ts.len()).filter_map(float).chain((0..histograms.ts.len()).filter_map(histogram))

@@ -155,7 +155,8 @@ mod tests {
 
     #[test]
     fn only_changes_to_tracked_ranges_are_recorded() {
-        let (tenant, change_log) = (TenantId::anonymous(), ChangeLog::default());
+        let tenant = TenantId::anonymous();
+        let change_log = ChangeLog::default();
         change_log.note_samples(&tenant, [1, 2].into_iter());
         change_log.note(&tenant, range(1, 5));
         let before = change_log.track(&tenant, 100, None).revision;
@@ -173,7 +174,8 @@ mod tests {
 
     #[test]
     fn tenants_do_not_disturb_each_other_unless_everything_changes() {
-        let (tenant, change_log) = (TenantId::anonymous(), ChangeLog::default());
+        let tenant = TenantId::anonymous();
+        let change_log = ChangeLog::default();
         let other = TenantId::new("other").unwrap();
         let before = change_log.track(&tenant, 100, None).revision;
         change_log.note(&other, range(1, 2));
@@ -204,7 +206,8 @@ mod tests {
 
     #[test]
     fn many_changes_are_kept_in_little_room_and_none_is_forgotten() {
-        let (tenant, change_log) = (TenantId::anonymous(), ChangeLog::default());
+        let tenant = TenantId::anonymous();
+        let change_log = ChangeLog::default();
         let revisions: Vec<Revision> = (0..200)
             .map(|i| {
                 let revision = change_log.track(&tenant, 10_000, None).revision;

@@ -76,7 +76,8 @@ pub(crate) fn split_near(value: f64, scale: u8) -> Option<i64> {
 /// Returns the scale that stores `values` in the fewest bytes, or `None` if plain doubles are no larger.
 pub(crate) fn best_scale(values: &[f64]) -> Option<u8> {
     let mut needing = [0_u32; SCALE_MAX as usize + 1];
-    let (mut low, mut high) = (f64::INFINITY, f64::NEG_INFINITY);
+    let mut low = f64::INFINITY;
+    let mut high = f64::NEG_INFINITY;
     let mut near = 0;
     for same in values.chunk_by(|a, b| a.to_bits() == b.to_bits()) {
         let value = same[0];

@@ -102,7 +102,10 @@ impl Importer {
             return Err(ImportError::Elsewhere { block: block.clone() });
         }
 
-        let (block, from, to, partition) = (block.clone(), *from, *to, self.catalog.partition());
+        let block = block.clone();
+        let from = *from;
+        let to = *to;
+        let partition = self.catalog.partition();
         let key = imported_key(tenant, partition, *window, 0, &block, owner, manifest.version);
         let resolutions_ms = part.resolutions_ms();
         let key_at =

@@ -222,7 +222,8 @@ impl Index {
 
     /// Calls `visit` with a few of the series at a time, once their pair numbers are in the CPU cache.
     pub(crate) fn visit_preloaded(&self, slots: &RoaringBitmap, mut visit: impl FnMut(&[Slot])) {
-        let (mut slots, mut some) = (slots.iter().map(Slot), [Slot(0); PRELOADED_SERIES]);
+        let mut slots = slots.iter().map(Slot);
+        let mut some = [Slot(0); PRELOADED_SERIES];
         loop {
             let mut len = 0;
             for (place, slot) in some.iter_mut().zip(&mut slots) {

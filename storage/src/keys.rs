@@ -64,7 +64,8 @@ pub(crate) fn compacted_key(
     owner: WriterTerm,
     version: u64,
 ) -> String {
-    let (BlockSpan { start_ms, end_ms }, WriterTerm { node, term }) = (span, owner);
+    let BlockSpan { start_ms, end_ms } = span;
+    let WriterTerm { node, term } = owner;
     format!("{}/data/{start_ms}-{end_ms}-l{level}-v{version}-n{node}-t{term}.parquet", folder(tenant, partition))
 }
 
@@ -159,7 +160,8 @@ pub(crate) fn imported_key(
     owner: WriterTerm,
     version: u64,
 ) -> String {
-    let (BlockSpan { start_ms, end_ms }, WriterTerm { node, term }) = (window, owner);
+    let BlockSpan { start_ms, end_ms } = window;
+    let WriterTerm { node, term } = owner;
     format!(
         "{}/data/{start_ms}-{end_ms}-l{level}-v{version}-i{block}-n{node}-t{term}.parquet",
         folder(tenant, partition)

@@ -276,7 +276,8 @@ async fn full_chunks_of_late_samples_survive_sealing_and_snapshots_and_are_freed
     node.sealer().run(&tenant(), owner(1), 0).await.unwrap();
     assert!(node.partition.chunk_file_bytes() > 0);
 
-    let (peer, export) = (node.peer(), node.partition.export());
+    let peer = node.peer();
+    let export = node.partition.export();
     let mut import = peer.partition.import().unwrap();
     (0..).map_while(|number| export.piece(number)).for_each(|piece| import.write(&piece).unwrap());
     import.finish().unwrap();

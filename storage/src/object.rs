@@ -310,7 +310,8 @@ impl Bucket {
 
     /// Writes an object unless its key already exists. The object is durable when this returns [`PutOutcome::New`].
     pub async fn create(&self, key: &str, bytes: Bytes) -> Result<PutOutcome, ObjectError> {
-        let (mut pause, mut may_be_ours) = (CONFLICT_PAUSE, false);
+        let mut pause = CONFLICT_PAUSE;
+        let mut may_be_ours = false;
         for _ in 0..CONFLICTS_MAX {
             let payload = PutPayload::from_bytes(bytes.clone());
             let put = self.writes.put_opts(&self.writable_path(key).await?, payload, PutMode::Create.into()).await;

@@ -393,7 +393,8 @@ impl Partition {
 
     fn record_flush(&self, state: &State, flushed: &io::Result<()>) {
         if let Err(error) = flushed {
-            let (dir, waiting) = (self.dir.display(), state.files.tail_bytes());
+            let dir = self.dir.display();
+            let waiting = state.files.tail_bytes();
             tracing::warn!(%dir, %error, waiting, "cannot write chunks, they stay in memory. Check the disk");
             self.metrics.counters().failed_chunk_writes.inc();
         }
@@ -488,7 +489,8 @@ impl Partition {
     pub(crate) fn export_and_record(&self, budget: &Arc<RecordingBudget>) -> (Export, u64) {
         let charge = self.copies.charge_in_turn(self.capture_bytes());
         let state = self.state.read();
-        let (export, position) = (Export::new(self, &state, charge), self.recorder.start(budget));
+        let export = Export::new(self, &state, charge);
+        let position = self.recorder.start(budget);
         drop(state);
         (export.encoded(), position)
     }

@@ -71,7 +71,8 @@ impl DataSnapshot<'_> {
         }
 
         if self.with_head {
-            let (partition, of) = (Arc::clone(self.partition), tenant.clone());
+            let partition = Arc::clone(self.partition);
+            let of = tenant.clone();
             for generation in run_blocking(move || Ok(partition.late_generations(&of))).await? {
                 let late = Flushed::Late(generation);
                 head_files.extend(self.write_overlapping(tenant, target, late, before.version).await?);
@@ -106,7 +107,9 @@ impl DataSnapshot<'_> {
         if !self.with_head {
             return Ok(Vec::new());
         }
-        let (partition, of, block_ms) = (Arc::clone(self.partition), tenant.clone(), self.block_ms);
+        let partition = Arc::clone(self.partition);
+        let of = tenant.clone();
+        let block_ms = self.block_ms;
         let blocks = run_blocking(move || Ok(partition.occupied_blocks(&of, block_ms, HEAD_BLOCKS_MAX + 1))).await?;
         if blocks.len() > HEAD_BLOCKS_MAX {
             return Err(SealError::TooManyBlocks { tenant: tenant.clone(), max: HEAD_BLOCKS_MAX });
@@ -136,7 +139,8 @@ impl DataSnapshot<'_> {
         span: BlockSpan,
         key: String,
     ) -> Result<Option<FileEntry>, SealError> {
-        let (partition, of) = (Arc::clone(self.partition), tenant.clone());
+        let partition = Arc::clone(self.partition);
+        let of = tenant.clone();
         let series = run_blocking(move || Ok(partition.select_block(&of, span))).await?;
         let range = TimeRange::new(span.start_ms, span.end_ms - 1);
         let written = BlockFile { key: key.clone(), series, range, damage: OnDamage::Fail };

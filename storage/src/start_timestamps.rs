@@ -110,7 +110,8 @@ const FIELD: &str = "start timestamps";
 
 /// Decodes the start timestamps of `count` samples and appends them to `out`. The caller must have validated `count`.
 pub(crate) fn take(reader: &mut Reader<'_>, count: usize, out: &mut Vec<TimestampMs>) -> Result<(), Malformed> {
-    let (mut left, mut last) = (count, 0_i64);
+    let mut left = count;
+    let mut last = 0_i64;
     out.reserve(count);
     while left > 0 {
         let run = reader.varint32(FIELD)? as usize;
@@ -129,7 +130,8 @@ pub(crate) fn take(reader: &mut Reader<'_>, count: usize, out: &mut Vec<Timestam
 
 /// Decodes the start timestamps of `count` samples, which must consume all of `bytes`.
 pub(crate) fn decode(bytes: &[u8], count: usize) -> Result<Vec<TimestampMs>, Malformed> {
-    let (mut reader, mut start_timestamps) = (Reader::new(bytes), Vec::new());
+    let mut reader = Reader::new(bytes);
+    let mut start_timestamps = Vec::new();
     take(&mut reader, count, &mut start_timestamps)?;
     if reader.is_empty() { Ok(start_timestamps) } else { Err(Malformed(FIELD)) }
 }
@@ -222,7 +224,8 @@ mod tests {
 
         #[test]
         fn padding_equals_pushing_unknown_start_timestamps(start_timestamps in start_timestamps(), len in 0..400_usize) {
-            let (mut padded, mut pushed) = (column(&start_timestamps), column(&start_timestamps));
+            let mut padded = column(&start_timestamps);
+            let mut pushed = column(&start_timestamps);
             padded.pad(len);
             (start_timestamps.len()..len).for_each(|_| pushed.push(0));
             prop_assert_eq!(padded, pushed);

@@ -199,7 +199,9 @@ impl TestNode {
     }
 
     pub(crate) fn flusher(&self, block_ms: i64) -> LateFlusher {
-        let (partition, catalog, metrics) = (self.partition.clone(), self.catalog.clone(), self.metrics.clone());
+        let partition = self.partition.clone();
+        let catalog = self.catalog.clone();
+        let metrics = self.metrics.clone();
         LateFlusher { partition, catalog, log: self.log(), metrics, block_ms, damage: self.damage }
     }
 
@@ -226,7 +228,8 @@ impl TestNode {
     /// Runs all pending compactions and returns their number.
     pub(crate) async fn compact(&self, owner: WriterTerm) -> Result<usize, CompactError> {
         let closed_until_ms = self.partition.extent(&tenant()).map_or(TimestampMs::MIN, |head| head.dropped_until_ms);
-        let (compactor, mut made) = (self.compactor(), 0);
+        let compactor = self.compactor();
+        let mut made = 0;
         while compactor.run(&tenant(), owner, closed_until_ms).await?.is_some() {
             made += 1;
         }

@@ -101,7 +101,8 @@ type Arrows<'a> = BTreeMap<&'a str, BTreeSet<&'a str>>;
 
 /// Returns the shortest cycle through a module, if there is one.
 fn circle_through<'a>(arrows: &Arrows<'a>, start: &'a str) -> Option<Vec<&'a str>> {
-    let (mut ways, mut seen) = (VecDeque::from([vec![start]]), BTreeSet::new());
+    let mut ways = VecDeque::from([vec![start]]);
+    let mut seen = BTreeSet::new();
     while let Some(way) = ways.pop_front() {
         for next in &arrows[way[way.len() - 1]] {
             let longer = [&way[..], &[*next]].concat();

@@ -114,7 +114,8 @@ fn nodes_start_without_their_peers_and_merge_their_clusters_when_they_meet() {
         vec![format!("localhost:{}", ports[1])],
     ];
     let start = |at: usize| launch_with_peers(folders[at].path(), ports[at], &peers[at]);
-    let (first, last) = (start(0), start(2));
+    let first = start(0);
+    let last = start(2);
     for (node, job) in [(&first, "first"), (&last, "last")] {
         add_silence(node, job);
         let alerts = json!([{"labels": {"alertname": job}}]).to_string();

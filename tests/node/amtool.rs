@@ -30,10 +30,12 @@ fn amtool(arguments: &[&str]) -> Output {
 #[test]
 fn a_file_is_checked_as_amtool_does() {
     let folder = tempfile::tempdir().unwrap();
-    let (good, bad) = (folder.path().join("good.yml"), folder.path().join("bad.yml"));
+    let good = folder.path().join("good.yml");
+    let bad = folder.path().join("bad.yml");
     std::fs::write(&good, CONFIG).unwrap();
     std::fs::write(&bad, format!("{CONFIG}x: 1\n")).unwrap();
-    let (good, bad) = (good.to_str().unwrap(), bad.to_str().unwrap());
+    let good = good.to_str().unwrap();
+    let bad = bad.to_str().unwrap();
     let found = "Found:\n - global config\n - route\n - 0 inhibit rules\n - 3 receivers\n - 0 templates\n\n";
     let output = amtool(&["check-config", good]);
     assert_eq!(text(&output.stdout), format!("Checking '{good}'  SUCCESS\n{found}"));

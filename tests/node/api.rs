@@ -223,7 +223,8 @@ fn explain_shows_the_plan_with_reckoned_and_measured_figures() {
     }
     assert_eq!(plan["estimated"]["series"], 2, "{plan}");
     assert_eq!(plan["measured"]["series"], plan["measured"]["nodes"][0]["series"], "{plan}");
-    let (estimated, measured) = (plan["estimated"]["samples"].as_u64(), plan["measured"]["samples"].as_u64());
+    let estimated = plan["estimated"]["samples"].as_u64();
+    let measured = plan["measured"]["samples"].as_u64();
     assert!(measured.unwrap() > 100 && estimated.unwrap() >= measured.unwrap(), "{plan}");
     assert!(plan["measured"]["seconds"].as_f64().unwrap() > 0.0, "{plan}");
     let (status, body) = node.get("/api/v1/explain?query=sum(");
@@ -263,7 +264,8 @@ fn a_repeated_range_query_is_served_from_the_results_cache() {
     assert!(no_store.0 == 200 && steps("cache") == kept && kept + steps("engine") == 2 * 241, "{no_store:?}");
 
     // Delete the range from 40 to 30 minutes ago.
-    let (from, until) = (now / 1000 - 2400, now / 1000 - 1800);
+    let from = now / 1000 - 2400;
+    let until = now / 1000 - 1800;
     let deletion = format!("/api/v1/admin/tsdb/delete_series?match[]=kept_total&start={from}&end={until}");
     assert_eq!(node.post(&deletion, &[], b"").0, 204);
     let deleted = node.data(&path);

@@ -130,12 +130,15 @@ fn the_mode_report_changes_no_response() {
 
 #[test]
 fn a_required_document_closes_the_node_until_the_operator_pushes_it() {
-    let (folder, operator, writer) = (tempfile::tempdir().unwrap(), Token::new(), Token::new());
+    let folder = tempfile::tempdir().unwrap();
+    let operator = Token::new();
+    let writer = Token::new();
     let flags = [ADMIN_API, "--auth.required", &operator.operator_flag(folder.path())];
     let node = Node::start_in(folder.path(), NO_SCRAPES, &flags);
     assert_eq!((writer.write(&node, "a"), node.get("/metrics").0), (503, 503));
 
-    let (file, client) = (folder.path().join("auth.yml"), folder.path().join("client.yml"));
+    let file = folder.path().join("auth.yml");
+    let client = folder.path().join("client.yml");
     let policy = json!({"public_metrics": true, "identities": [writer.with_role("write", &["*"])]});
     std::fs::write(&file, policy.to_string()).unwrap();
     std::fs::write(&client, "authorization: {credentials_file: operator.token}\n").unwrap();
@@ -151,7 +154,8 @@ fn a_required_document_closes_the_node_until_the_operator_pushes_it() {
 #[test]
 fn users_of_the_web_configuration_get_grants_and_tokens_need_no_password() {
     let folder = tempfile::tempdir().unwrap();
-    let (web, hash) = (folder.path().join("web.yml"), bcrypt::hash("one", 4).unwrap());
+    let web = folder.path().join("web.yml");
+    let hash = bcrypt::hash("one", 4).unwrap();
     std::fs::write(&web, json!({"basic_auth_users": {"reader": hash, "stranger": hash}}).to_string()).unwrap();
     let flags = [ADMIN_API, "--web.open-health-checks", &format!("--web.config.file={}", web.display())];
     let node = Node::start_in(folder.path(), NO_SCRAPES, &flags);

@@ -91,7 +91,9 @@ impl Yesterday {
 
 #[test]
 fn a_backtest_equals_the_notifications_of_the_live_node() {
-    let (folder, all, db) = (tempfile::tempdir().unwrap(), Webhook::start(), Webhook::start());
+    let folder = tempfile::tempdir().unwrap();
+    let all = Webhook::start();
+    let db = Webhook::start();
     let rules = "groups: [{name: g, interval: 300ms, rules: [
         {record: 'level:max', expr: max(level)},
         {alert: Raised, expr: 'level:max >= 1'},
@@ -130,7 +132,8 @@ fn a_backtest_equals_the_notifications_of_the_live_node() {
 
 #[test]
 fn hold_times_repeats_and_time_intervals_follow_simulated_time() {
-    let (folder, webhook) = (tempfile::tempdir().unwrap(), Webhook::start());
+    let folder = tempfile::tempdir().unwrap();
+    let webhook = Webhook::start();
     let alertmanager = format!(
         "route: {{receiver: all, group_wait: 1m, repeat_interval: 1h, routes: [mute_time_intervals: [night]]}}\n\
          time_intervals: [{{name: night, time_intervals: [times: [{{start_time: '04:00', end_time: '05:00'}}]]}}]\n\
@@ -218,7 +221,8 @@ fn the_command_shows_how_two_versions_differ() {
 
 #[test]
 fn a_tenant_gets_its_own_samples_routing_and_limits() {
-    let (node, webhook) = (Node::start(NO_SCRAPES, &[MIMIR_API, "--web.enable-admin-api"]), Webhook::start());
+    let node = Node::start(NO_SCRAPES, &[MIMIR_API, "--web.enable-admin-api"]);
+    let webhook = Webhook::start();
     set_limits(std::slice::from_ref(&node), "  max_total_query_length: 1d\n");
     assert_eq!(node.write(&[(&[("__name__", "secret")], &[(now_ms() - 5 * MINUTE_MS, 1.0)])]).0, 204);
     assert_eq!(Tenant(&node, "a").set_alertmanager(&webhook_config(&webhook.address)).0, 201);

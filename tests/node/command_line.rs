@@ -123,7 +123,8 @@ fn help_has_examples_and_exits_0() {
 #[test]
 fn check_config_accepts_a_valid_file_and_refuses_an_invalid_one() {
     let folder = tempfile::tempdir().unwrap();
-    let (good, bad) = (folder.path().join("good.yml"), folder.path().join("bad.yml"));
+    let good = folder.path().join("good.yml");
+    let bad = folder.path().join("bad.yml");
     std::fs::write(&good, "scrape_configs:\n  - job_name: a\n    static_configs: [{targets: ['x:1']}]\n").unwrap();
     std::fs::write(&bad, "scrape_configs:\n  - job_name: a\n  - job_name: a\n").unwrap();
     let output = run(&["check", "config", good.to_str().unwrap()]);

@@ -38,7 +38,8 @@ fn a_volume_with_a_folder_that_nobody_may_read_is_a_data_folder() {
 fn a_data_folder_of_somebody_else_ends_the_start_with_its_name() {
     let own = tempfile::tempdir().unwrap();
     let Some(launcher) = launcher(own.path()) else { return };
-    let (config, data) = (own.path().join("config.yml"), own.path().join("data"));
+    let config = own.path().join("config.yml");
+    let data = own.path().join("data");
     fs::write(&config, NO_SCRAPES).unwrap();
     fs::create_dir(&data).unwrap();
     fs::set_permissions(&data, Permissions::from_mode(0o500)).unwrap();

@@ -4,7 +4,8 @@ use crate::harness::{Node, now_ms};
 
 #[test]
 fn samples_written_after_a_deletion_are_visible_and_survive_a_restart() {
-    let (mut node, now) = (Node::start("", &["--web.enable-admin-api"]), now_ms());
+    let mut node = Node::start("", &["--web.enable-admin-api"]);
+    let now = now_ms();
     let samples = |value: f64, from: i64| (from..10).map(|i| (now - 10_000 + i * 1_000, value)).collect::<Vec<_>>();
     let labels = [("__name__", "m")];
     assert_eq!(node.write(&[(&labels, &samples(1.0, 0))]).0, 204);

@@ -33,7 +33,8 @@ fn path(query: &str, start: i64, more: &str) -> String {
 #[test]
 fn the_response_names_the_resolution_that_was_read() {
     let (node, start, _store) = node_with_copies(&[]);
-    let (exact, near) = ("rate(m_total[10m10s])", "rate(m_total[32m])");
+    let exact = "rate(m_total[10m10s])";
+    let near = "rate(m_total[32m])";
     for (query, requested, read) in [
         (exact, "", Some("5m")),
         ("max_over_time(m_total[10m])", "", Some("5m")),

@@ -10,7 +10,8 @@ fn request(now: i64, exemplars: &[(i64, &str)]) -> Vec<u8> {
         field(&mut label, 0x12, value.as_bytes());
         label
     };
-    let (mut series, mut sample) = (Vec::new(), vec![0x10]);
+    let mut series = Vec::new();
+    let mut sample = vec![0x10];
     field(&mut series, 0x0a, &label("__name__", "sold_total"));
     varint(&mut sample, now as u64);
     field(&mut series, 0x12, &sample);
@@ -28,7 +29,8 @@ fn request(now: i64, exemplars: &[(i64, &str)]) -> Vec<u8> {
 
 #[test]
 fn range_selectors_find_late_and_simultaneous_exemplars_once() {
-    let (node, now) = (Node::start("", &[]), now_ms());
+    let node = Node::start("", &[]);
+    let now = now_ms();
     let body = request(now, &[(now, "second"), (now, "third"), (now - 60_000, "first")]);
     let headers = [("content-encoding", "snappy"), ("content-type", "application/x-protobuf")];
     for _ in 0..2 {

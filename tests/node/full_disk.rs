@@ -122,7 +122,8 @@ fn no_alert_is_resolved_while_the_disk_is_full() {
         std::fs::write(folder.path().join("my.rules"), rules).unwrap();
     };
     write_rules("vector(1)");
-    let (config, flags) = ("rule_files: [my.rules]\n", ["--web.enable-lifecycle"]);
+    let config = "rule_files: [my.rules]\n";
+    let flags = ["--web.enable-lifecycle"];
     let Some((_disk, filler, node)) = start(folder.path(), config, &flags) else { return };
     let rule = || node.data("/api/v1/rules")["groups"][0]["rules"][0].take();
     eventually("the alert fires", || rule()["state"] == "firing");

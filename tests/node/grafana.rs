@@ -43,7 +43,8 @@ fn the_exemplar_probe_with_times_of_year_57000_succeeds() {
 #[test]
 fn range_queries_take_float_seconds_by_post_and_get() {
     let (node, now) = with_data();
-    let (start, end) = ((now as f64 / 1000.0 - 120.0).to_string(), (now as f64 / 1000.0).to_string());
+    let start = (now as f64 / 1000.0 - 120.0).to_string();
+    let end = (now as f64 / 1000.0).to_string();
     let form = [("query", "up"), ("start", start.as_str()), ("end", end.as_str()), ("step", "7.5")];
     let (status, posted) = node.post_form("/api/v1/query_range", &form);
     assert_eq!(status, 200, "{posted}");
@@ -89,7 +90,8 @@ fn label_endpoints_take_limits_and_escaped_names() {
     let (_, cut) = node.get("/api/v1/label/job/values?limit=1");
     assert_eq!(json(&cut)["warnings"][0], "results truncated due to limit");
     assert_eq!(node.data("/api/v1/label/job/values?limit=0"), serde_json::json!(["api", "db"]));
-    let (start, end) = (now / 1000 - 3600, now / 1000);
+    let start = now / 1000 - 3600;
+    let end = now / 1000;
     assert_eq!(
         node.data(&format!("/api/v1/label/__name__/values?start={start}&end={end}&limit=40000")),
         serde_json::json!(["requests_total", "up"])

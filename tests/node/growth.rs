@@ -98,7 +98,8 @@ impl Feed {
     }
 
     pub fn delete(&self, node: &Node, minutes: Range<i64>) {
-        let (start, end) = (self.at(minutes.start) / 1000, self.at(minutes.end) / 1000);
+        let start = self.at(minutes.start) / 1000;
+        let end = self.at(minutes.end) / 1000;
         let path = format!("/api/v1/admin/tsdb/delete_series?match%5B%5D=%7Bid=~%22i1.*%22%7D&start={start}&end={end}");
         for node in [node, &self.reference] {
             assert_eq!(node.post(&path, &[], b""), (204, String::new()));
@@ -108,7 +109,8 @@ impl Feed {
     /// Asserts that a node gives the same responses as the reference, for the first `minutes`.
     #[track_caller]
     pub fn assert_same(&self, node: &Node, minutes: i64) {
-        let (start, end) = (self.start_ms / 1000, self.at(minutes) / 1000);
+        let start = self.start_ms / 1000;
+        let end = self.at(minutes) / 1000;
         let encode = |text: &str| form_urlencoded::byte_serialize(text.as_bytes()).collect::<String>();
         let ranges =
             QUERIES.map(|query| format!("query_range?query={}&start={start}&end={end}&step=50", encode(query)));
@@ -141,7 +143,9 @@ pub fn partitions_with_files(objects: &std::path::Path) -> usize {
 /// Draws four changes within the first 20 minutes, each with its minute. The first is a growth.
 fn histories() -> impl Strategy<Value = Vec<(i64, Vec<String>)>> {
     prop::collection::vec((1..=3_i64, 0..3_u8, 1..=2_u16), 4).prop_map(|steps| {
-        let (mut minute, mut partitions, mut is_spread) = (6, 2, false);
+        let mut minute = 6;
+        let mut partitions = 2;
+        let mut is_spread = false;
         let change = |(at, (minutes, kind, added)): (usize, (i64, u8, u16))| {
             minute += minutes;
             let command = if at == 0 || kind == 0 {
@@ -173,7 +177,8 @@ fn queries_across_changes_are_the_same_in_heads_files_and_downsampled_files() {
         "--storage.downsampling",
         "--web.enable-admin-api",
     ];
-    let (mut node, feed) = (Node::start(OUT_OF_ORDER, &flags), Feed::since(aligned_past_ms(3)));
+    let mut node = Node::start(OUT_OF_ORDER, &flags);
+    let feed = Feed::since(aligned_past_ms(3));
     feed.write(&node, 0..5);
     feed.assert_same(&node, 20);
     for (minute, command) in &history {
@@ -195,7 +200,8 @@ fn queries_across_changes_are_the_same_in_heads_files_and_downsampled_files() {
         partitions > 2 && metric(&node, r#"pharos_storage_downsampled_files{resolution="5m"}"#) > partitions as f64
     });
     feed.assert_same(&node, 130);
-    let (start, end) = (feed.at(10) / 1000, feed.at(30) / 1000);
+    let start = feed.at(10) / 1000;
+    let end = feed.at(30) / 1000;
     let path = format!("/api/v1/query_range?query=max_over_time(fed_total[10m])&start={start}&end={end}&step=10m");
     let downsampled = eventually_some("they are read", || Some(node.data(&path)).filter(|it| it["resolution"] == "5m"));
     assert_eq!(downsampled["result"], feed.reference.data(&path)["result"]);
@@ -214,7 +220,8 @@ fn scrapes_rules_and_remote_write_continue_without_a_gap() {
         let count = scrapes.fetch_add(1, Ordering::Relaxed);
         metrics((0..12).map(|id| format!("scraped_total{{id=\"{id}\"}} {count}\n")).collect::<String>())
     }));
-    let (own, mut destination) = (tempfile::tempdir().unwrap(), Node::start(NO_SCRAPES, &[]));
+    let own = tempfile::tempdir().unwrap();
+    let mut destination = Node::start(NO_SCRAPES, &[]);
     let rules =
         "groups: [{name: g, interval: 1s, rules: [{alert: Waiting, expr: 'count(scraped_total) == 12', for: 1h}]}]";
     std::fs::write(own.path().join("my.rules"), rules).unwrap();
@@ -230,7 +237,8 @@ fn scrapes_rules_and_remote_write_continue_without_a_gap() {
     eventually("all series arrive and the alert is pending", || {
         destination.number("count(scraped_total)", None) == Some(12.0) && active_at().is_string()
     });
-    let (before_ms, pending_since) = (now_ms(), active_at());
+    let before_ms = now_ms();
+    let pending_since = active_at();
 
     destination.kill();
     for change in [&["grow", "--partitions=4"], &["spread", "--job=j"]] {

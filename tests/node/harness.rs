@@ -85,7 +85,8 @@ impl Node {
         std::fs::write(folder.join("config.yml"), config).unwrap();
         let arguments: Vec<String> = arguments.iter().map(|&argument| argument.to_owned()).collect();
         let (child, address, log) = spawn(launcher, program, folder, "127.0.0.1:0", &arguments);
-        let (program, folder) = (program.to_owned(), folder.to_owned());
+        let program = program.to_owned();
+        let folder = folder.to_owned();
         Self { program, folder, address, child, log, launcher, arguments, _own: None }
     }
 

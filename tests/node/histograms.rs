@@ -53,7 +53,8 @@ fn histograms_are_the_same_in_the_head_in_files_and_after_a_kill() {
     assert_eq!(node.post("/api/v1/write", &WRITE_HEADERS, &request(start)).0, 204);
     let check = |node: &Node| {
         let found = node.query("h", Some(end));
-        let (count, sum) = (last.to_string(), (last as f64 / 2.0).to_string());
+        let count = last.to_string();
+        let sum = (last as f64 / 2.0).to_string();
         let buckets = json!([[3, "-0.001", "0.001", count]]);
         assert_eq!(found[0]["histogram"][1], json!({"count": count, "sum": sum, "buckets": buckets}), "{found}");
         let total = (HISTOGRAMS * last / 2) as f64;

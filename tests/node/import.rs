@@ -45,7 +45,8 @@ fn text(output: &Output) -> String {
 /// timestamp with the value, or with the count and the sum.
 fn expected() -> BTreeMap<String, Vec<(i64, Vec<f64>)>> {
     let text = std::fs::read_to_string(kept_block().join("samples.txt")).unwrap();
-    let (mut all, mut name) = (BTreeMap::<String, Vec<_>>::new(), String::new());
+    let mut all = BTreeMap::<String, Vec<_>>::new();
+    let mut name = String::new();
     for line in text.lines() {
         if let Some(rest) = line.strip_prefix("{__name__=\"") {
             name = rest.split('"').next().unwrap().to_owned();
@@ -117,7 +118,8 @@ fn queries_return_the_samples_of_an_imported_block() {
 #[test]
 fn blocks_come_from_a_bucket_and_leave_no_download() {
     let own = tempfile::tempdir().unwrap();
-    let (store, downloads) = (own.path().join("weed"), own.path().join("downloads"));
+    let store = own.path().join("weed");
+    let downloads = own.path().join("downloads");
     [&store, &downloads].into_iter().for_each(|folder| std::fs::create_dir(folder).unwrap());
     let Some(service) = Seaweed::start(&store) else { return };
     let environment = environment(service.address).map(|(name, value)| (name.to_owned(), value));

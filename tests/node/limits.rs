@@ -49,7 +49,8 @@ fn a_query_of_too_many_samples_is_refused() {
 fn one_request_does_not_get_the_memory_of_all() {
     let node = with_series(5000, &["--query.max-total-memory=512KB"]);
     let now = now_ms() / 1000;
-    let (start, end) = ((now - 1000).to_string(), now.to_string());
+    let start = (now - 1000).to_string();
+    let end = now.to_string();
     let range = |text| {
         let form = [("query", text), ("start", start.as_str()), ("end", end.as_str()), ("step", "10")];
         node.post_form("/api/v1/query_range", &form)

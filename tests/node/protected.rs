@@ -92,7 +92,8 @@ impl Authority {
 fn over_tls_only_known_clients_are_served_and_a_changed_certificate_is_shown_at_once() {
     let own = tempfile::tempdir().unwrap();
     let folder = own.path();
-    let (authority, stranger) = (Authority::new(), Authority::new());
+    let authority = Authority::new();
+    let stranger = Authority::new();
     authority.publish(folder, "ca.pem");
     stranger.publish(folder, "other-ca.pem");
     authority.issue(folder, "server");
@@ -128,12 +129,15 @@ fn over_tls_only_known_clients_are_served_and_a_changed_certificate_is_shown_at_
 #[test]
 fn only_a_verified_certificate_is_an_identity() {
     let own = tempfile::tempdir().unwrap();
-    let (folder, authority) = (own.path(), Authority::new());
+    let folder = own.path();
+    let authority = Authority::new();
     authority.publish(folder, "ca.pem");
     authority.issue(folder, "server");
     authority.issue(folder, "client");
     Authority::new().issue(folder, "stranger");
-    let (web, client, policy) = (folder.join("web.yml"), folder.join("client.yml"), folder.join("auth.yml"));
+    let web = folder.join("web.yml");
+    let client = folder.join("client.yml");
+    let policy = folder.join("auth.yml");
     let authenticate = |kind: &str| {
         let server = "cert_file: server.pem, key_file: server.key, client_ca_file: ca.pem";
         std::fs::write(&web, format!("tls_server_config: {{{server}, client_auth_type: {kind}}}")).unwrap();

@@ -22,14 +22,16 @@ fn queries_are_logged_with_their_origin() {
     std::fs::write(folder.path().join("my.rules"), RULES).unwrap();
     let config = format!("global: {{query_log_file: queries.log}}\n{WITHOUT}");
     let node = Node::start_in(folder.path(), &config, &["--web.enable-lifecycle"]);
-    let (file, moved) = (folder.path().join("queries.log"), folder.path().join("queries.log.1"));
+    let file = folder.path().join("queries.log");
+    let moved = folder.path().join("queries.log.1");
     let requested = |file: &Path, path: &str| {
         lines(file).into_iter().find(|line| line["httpRequest"]["path"] == path && line["msg"] == "promql query logged")
     };
     assert_eq!(node.get("/api/v1/query_range?query=up&start=0&end=3600&step=5").0, 200);
     eventually("the query is logged", || requested(&file, "/api/v1/query_range").is_some());
     let line = requested(&file, "/api/v1/query_range").unwrap();
-    let (start, end) = ("1970-01-01T00:00:00.000Z", "1970-01-01T01:00:00.000Z");
+    let start = "1970-01-01T00:00:00.000Z";
+    let end = "1970-01-01T01:00:00.000Z";
     assert_eq!(line["params"], json!({"query": "up", "start": start, "end": end, "step": 5}));
     assert_eq!(line["httpRequest"]["clientIP"], "127.0.0.1");
     let group = json!({"file": folder.path().join("my.rules"), "name": "g"});

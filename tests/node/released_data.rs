@@ -76,7 +76,8 @@ fn check(release: &str, prepare: impl Fn(&Path)) {
 
 fn compare(node: &Node, expected: &[Value]) {
     for response in expected {
-        let (tenant, path) = (response["tenant"].as_str().unwrap(), response["path"].as_str().unwrap());
+        let tenant = response["tenant"].as_str().unwrap();
+        let path = response["path"].as_str().unwrap();
         let (status, body) =
             send(&format!("GET {path} HTTP/1.1"), &node.address, &[("X-Scope-OrgID", tenant)], b"").unwrap();
         assert_eq!(status, 200, "{tenant} {path}: {body}");

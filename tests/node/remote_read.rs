@@ -16,7 +16,8 @@ pub fn write(here: &Node, there: &Node, start: i64) {
         let name = i.to_string();
         let labels = [("__name__", "shared"), ("instance", name.as_str()), ("job", "j")];
         let elsewhere = [("__name__", "shared"), ("instance", name.as_str()), ("job", "j"), ("from", "here")];
-        let (own, far) = (count_up(start, 50..100), count_up(start, 0..60));
+        let own = count_up(start, 50..100);
+        let far = count_up(start, 0..60);
         let own: WrittenSeries<'_> = (&labels, &own);
         let far: WrittenSeries<'_> = (&elsewhere, &far);
         if i < 6 {
@@ -61,8 +62,10 @@ pub fn checks(node: &Node, start: i64) {
     ] {
         assert_eq!(node.number(expr, Some(end)), Some(expected), "{expr}");
     }
-    let (from, until) = (start / 1000, start / 1000 + 99);
-    let (from, until) = (from.to_string(), until.to_string());
+    let from = start / 1000;
+    let until = start / 1000 + 99;
+    let from = from.to_string();
+    let until = until.to_string();
     let range = [("query", "count(shared)"), ("start", &from), ("end", &until), ("step", "33")];
     for _ in 0..2 {
         let response = request(node, "/api/v1/query_range", &range);
@@ -96,8 +99,8 @@ fn samples_of_another_store_are_as_if_they_were_here() {
 
 #[test]
 fn stores_that_read_from_each_other_come_to_an_end() {
-    let (one, other) =
-        (Node::start(NO_SCRAPES, &["--web.enable-lifecycle"]), Node::start(NO_SCRAPES, &["--web.enable-lifecycle"]));
+    let one = Node::start(NO_SCRAPES, &["--web.enable-lifecycle"]);
+    let other = Node::start(NO_SCRAPES, &["--web.enable-lifecycle"]);
     let reads = |from: &[&Node]| {
         let entries = from.iter().map(|node| format!("{{url: '{}', read_recent: true}}", node.url("/api/v1/read")));
         format!("remote_read: [{}]\n", entries.collect::<Vec<_>>().join(", "))

@@ -201,7 +201,8 @@ fn commands_print_no_terminal_escapes() {
     assert_eq!(node.write(&[(&[("__name__", "m\u{1b}[2J"), ("job", "a")], &[(now_ms(), 1.0)])]).0, 204);
     assert_eq!(node.post("/api/v2/silences", &[JSON], &silence("a", 1)).0, 200);
     let (url, flag) = (node.url(""), format!("--alertmanager.url={}", node.url("")));
-    let (query, silences) = (["query", "instant", url.as_str(), "{job='a'}"], ["silence", "query", flag.as_str()]);
+    let query = ["query", "instant", url.as_str(), "{job='a'}"];
+    let silences = ["silence", "query", flag.as_str()];
     for (arguments, escaped) in [(&query[..], r#"{__name__="m\x1b[2J", job="a"}"#), (&silences[..], r"\u001b[2J")] {
         let output = binary().args(arguments).output().unwrap();
         let printed = String::from_utf8_lossy(&output.stdout);

@@ -182,7 +182,8 @@ fn with(flags: &[String], flag: &str) -> Vec<String> {
 #[test]
 fn a_restore_checks_its_flags_resumes_after_a_failure_and_stops_the_old_node() {
     let setup = Setup::new();
-    let (store, retention) = (&setup.store, "--storage.tsdb.retention.time=1y");
+    let store = &setup.store;
+    let retention = "--storage.tsdb.retention.time=1y";
     let key = setup.own.path().join("state.key");
     fs::write(&key, "5a".repeat(32)).unwrap();
     let old = setup.start("old", &[retention.to_owned(), format!("--object-store.state-key-file={}", key.display())]);
@@ -190,7 +191,8 @@ fn a_restore_checks_its_flags_resumes_after_a_failure_and_stops_the_old_node() {
     push(&old, "prometheus.yml", "global: {scrape_interval: 7s}\n");
     store.wait_for_state("encrypted");
 
-    let (id, flags) = (store.cluster_id(), setup.restore_flags());
+    let id = store.cluster_id();
+    let flags = setup.restore_flags();
     setup.assert_refused("new", &flags, "set the retention explicitly");
     let flags = with(&flags, retention);
     setup.assert_refused("new", &with(&flags, "--cluster.partitions=3"), "--cluster.partitions=2");
@@ -232,7 +234,8 @@ fn a_restore_checks_its_flags_resumes_after_a_failure_and_stops_the_old_node() {
 fn the_store_of_a_release_is_restored_and_retention_waits_for_its_rules() {
     for release in ["624a2ea", "fe16343"] {
         let setup = Setup::new();
-        let (folder, store) = (setup.own.path(), &setup.store);
+        let folder = setup.own.path();
+        let store = &setup.store;
         let archive = format!("{}/tests/node/released_data/{release}.tar.gz", env!("CARGO_MANIFEST_DIR"));
         run(folder, &format!("tar --extract --no-same-owner --file {archive} data/objects && mv data/objects ."));
         run(
@@ -299,7 +302,8 @@ fn an_old_disk_beside_a_newer_store_is_refused_until_it_may_catch_up() {
 #[test]
 fn an_old_disk_takes_over_samples_that_were_shipped_but_not_sealed() {
     let setup = Setup::new();
-    let (store, shipping) = (&setup.store, ["--object-store.ship-interval=1s".to_owned()]);
+    let store = &setup.store;
+    let shipping = ["--object-store.ship-interval=1s".to_owned()];
     let count = |path: PathBuf| serde_json::from_slice::<Value>(&fs::read(path).ok()?).ok()?["count"].as_u64();
     let in_store = || count(fs::read_dir(store.path.join("state/nodes")).ok()?.next()?.ok()?.path());
     let mut node = setup.start("node", &shipping);
@@ -337,8 +341,10 @@ fn an_old_disk_takes_over_samples_that_were_shipped_but_not_sealed() {
 
 #[test]
 fn a_snapshot_is_restored_with_the_samples_of_the_head() {
-    let (setup, target) = (Setup::new(), Setup::new());
-    let (store, heading) = (&setup.store, "Snapshots through the admin API");
+    let setup = Setup::new();
+    let target = Setup::new();
+    let store = &setup.store;
+    let heading = "Snapshots through the admin API";
     let node = setup.start("node", &[]);
     store.seal(&node, 0..2);
     store.write(&node, "fed", 70..72);

@@ -6,7 +6,8 @@ use crate::harness::binary;
 #[test]
 fn rule_files_are_checked_by_themselves_and_with_their_configuration() {
     let folder = tempfile::tempdir().unwrap();
-    let (config, rules) = (folder.path().join("config.yml"), folder.path().join("rules.yml"));
+    let config = folder.path().join("config.yml");
+    let rules = folder.path().join("rules.yml");
     std::fs::write(&config, "rule_files: [rules.yml]\n").unwrap();
     let rule = |text: &str| format!("groups:\n- name: g\n  rules:\n  - {text}\n  - {text}\n");
     for (content, code, fatal_code, expected) in [
@@ -40,7 +41,8 @@ fn rule_files_are_checked_by_themselves_and_with_their_configuration() {
 #[test]
 fn rules_are_tested_as_by_promtool() {
     let folder = tempfile::tempdir().unwrap();
-    let (tests, results) = (folder.path().join("tests.yml"), folder.path().join("results.xml"));
+    let tests = folder.path().join("tests.yml");
+    let results = folder.path().join("results.xml");
     std::fs::write(folder.path().join("rules.yml"), "groups: [{name: g, rules: [{record: twice, expr: 2 * up}]}]\n")
         .unwrap();
     let test = |name: &str, value: u8| {

@@ -74,7 +74,8 @@ fn output_of(program: &mut Command, scenario: &Scenario, run: &Run) -> String {
         std::fs::create_dir_all(path.parent().unwrap()).unwrap();
         std::fs::write(path, content).unwrap();
     }
-    let (output, results) = (folder.path().join("output"), folder.path().join(RESULTS));
+    let output = folder.path().join("output");
+    let results = folder.path().join(RESULTS);
     // Both streams go to one file, so that their order is compared too.
     let file = File::create(&output).unwrap();
     let program = program.args(["test", "rules"]).args(run.arguments.split_whitespace()).current_dir(folder.path());
@@ -121,7 +122,8 @@ fn promtool_matches_its_recorded_output() {
     }
     let output = Command::new("promtool").arg("--version").output().unwrap();
     let version = version_in(&String::from_utf8_lossy(&[output.stdout, output.stderr].concat())).unwrap();
-    let (mut differences, mut compared) = (Vec::new(), 0);
+    let mut differences = Vec::new();
+    let mut compared = 0;
     for scenario in scenarios() {
         for run in scenario.runs.iter().filter(|run| run.since.is_none_or(|since| since <= version)) {
             // Older versions print a different prefix.

@@ -94,7 +94,9 @@ fn encode_series(mut labels: Labels, value: u32, now_ms: i64) -> Vec<u8> {
         field(&mut label, 0x12, value.as_bytes());
         field(out, 0x0a, &label);
     };
-    let (mut request, mut series, mut exemplar) = (Vec::new(), Vec::new(), vec![0x18]);
+    let mut request = Vec::new();
+    let mut series = Vec::new();
+    let mut exemplar = vec![0x18];
     labels.sort();
     labels.iter().for_each(|(name, value)| label(&mut series, name, value));
     for minutes in (0..30).rev() {
@@ -228,7 +230,9 @@ impl Tenants {
 
     /// Returns the response to a remote read of `m`.
     fn remote_read(&self, node: &Node, token: &Token, tenants: &str) -> Vec<u8> {
-        let (mut request, mut query, mut matcher) = (Vec::new(), vec![0x10], Vec::new());
+        let mut request = Vec::new();
+        let mut query = vec![0x10];
+        let mut matcher = Vec::new();
         varint(&mut query, self.now_ms as u64);
         field(&mut matcher, 0x12, b"__name__");
         field(&mut matcher, 0x1a, b"m");
@@ -253,7 +257,8 @@ fn a_scope_reads_like_a_tenant_that_has_only_its_series() {
             metrics.lines().find(|line| line.starts_with(r#"pharos_query_results_cache_steps_total{from="cache"}"#));
         line.map(str::to_owned)
     };
-    let (before, range) = (cached_steps(), tenants.range("m"));
+    let before = cached_steps();
+    let range = tenants.range("m");
     let cached = read(&node, &tenants.red, "a", &range);
     assert_ne!(cached_steps(), before, "a grant with matchers uses the results cache");
     assert_eq!(cached, read(&node, &tenants.root, "red-a", &range));

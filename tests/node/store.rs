@@ -40,7 +40,8 @@ fn data_files_are_listed_measured_checked_and_repaired() {
     let node = Node::start(NO_SCRAPES, &[ADMIN]);
     let folder = blocks(4);
     assert!(import(folder.path(), &node, &[]).status.success());
-    let (data, url) = (data(&node), format!("--url={}", node.url("")));
+    let data = data(&node);
+    let url = format!("--url={}", node.url(""));
     let json = |output: Output| serde_json::from_slice::<Value>(&output.stdout).unwrap();
 
     let listed = json(store(&["ls", &data, "--json"]));
@@ -54,7 +55,8 @@ fn data_files_are_listed_measured_checked_and_repaired() {
     let whole = store(&["check", &data, "--deep"]);
     assert!(whole.status.success() && text(&whole.stdout).contains("all is whole"), "{whole:?}");
 
-    let (indexes, parquet) = (files(Path::new(&data), "idx"), files(Path::new(&data), "parquet"));
+    let indexes = files(Path::new(&data), "idx");
+    let parquet = files(Path::new(&data), "parquet");
     std::fs::remove_file(&indexes[0]).unwrap();
     std::fs::remove_file(&parquet[1]).unwrap();
     let broken = store(&["check", &data]);
@@ -102,7 +104,8 @@ fn exported_blocks_are_imported_again() {
     let [first, second] = [(); 2].map(|()| Node::start(NO_SCRAPES, &[ADMIN]));
     assert!(import(&kept_block(), &first, &[]).status.success());
     let folder = tempfile::tempdir().unwrap();
-    let (data, blocks) = (data(&first), folder.path().join("blocks"));
+    let data = data(&first);
+    let blocks = folder.path().join("blocks");
     let export = |arguments: &[&str]| {
         let output = store(&[&["export", &data, blocks.to_str().unwrap()], arguments].concat());
         (output.status.code(), format!("{}{}", text(&output.stdout), text(&output.stderr)))
@@ -149,7 +152,8 @@ fn series_are_kept_as_long_as_their_rule_says() {
     eventually("blocks are sealed", || node.data_files() >= SEALED as usize);
     let rules = node.folder.join("retention.yml");
     std::fs::write(&rules, "retention: [{match: debug, keep: 1m}]").unwrap();
-    let (rules, url) = (rules.display().to_string(), format!("--url={}", node.url("")));
+    let rules = rules.display().to_string();
+    let url = format!("--url={}", node.url(""));
     let preview = store(&["retention", &rules, "--dry-run", &url]);
     let table = text(&preview.stdout);
     assert!(preview.status.success() && table.contains("{__name__=\"debug\"}"), "{preview:?}");

@@ -14,7 +14,8 @@ fn samples_of_a_failed_request_count_against_the_rate_but_cause_no_429() {
     eventually("the node applies the limits", || node.get("/api/v1/user_limits").1.contains("0.0001"));
 
     // A node that has seen no current sample doubts its clock. It stores the old samples and asks for a retry.
-    let (past, future) = (now_ms() - 1_200_000, now_ms() + 3_600_000);
+    let past = now_ms() - 1_200_000;
+    let future = now_ms() + 3_600_000;
     let samples = [past - 2, past - 1, past, future].map(|ts| (ts, 1.0));
     let (status, body) = node.write(&[(&[("__name__", "partly")], &samples)]);
     assert!(status == 503 && body.contains("too far in the future"), "{status} {body}");

@@ -47,7 +47,8 @@ impl Webhook {
 }
 
 fn serve_notification(stream: TcpStream) -> Option<Value> {
-    let (mut reader, mut length) = (BufReader::new(stream), 0);
+    let mut reader = BufReader::new(stream);
+    let mut length = 0;
     loop {
         let mut line = String::new();
         reader.read_line(&mut line).ok()?;

@@ -166,7 +166,8 @@ impl Alertmanager {
     /// Applies a new configuration.
     pub fn apply(&self, config: Config, version: u64, senders: Senders) {
         *self.0.receivers.write() = receivers(senders);
-        let (ctx, active_config) = (self.context(), ActiveConfig::new(config, version));
+        let ctx = self.context();
+        let active_config = ActiveConfig::new(config, version);
         let mut dispatcher = self.0.dispatcher.lock();
         dispatcher.warnings_for(&active_config).iter().for_each(|warning| warn!("{warning}"));
         dispatcher.apply(active_config, &ctx);
@@ -235,7 +236,8 @@ impl Alertmanager {
         }
 
         let ctx = self.context();
-        let (mut alerts, mut posted) = (alerts.into_iter(), PostResult::default());
+        let mut alerts = alerts.into_iter();
+        let mut posted = PostResult::default();
         while alerts.len() > 0 {
             // The lock and the thread are released between batches, so that a large request does not stall others.
             let batch = alerts.by_ref().take(POST_BATCH_ALERTS).collect();

@@ -244,7 +244,8 @@ impl Dispatcher {
 
     /// Removes the pipelines of integrations that are no longer configured, except those with an attempt in flight.
     fn forget_receivers(&mut self) {
-        let (active_config, groups) = (&self.active_config, &mut self.groups);
+        let active_config = &self.active_config;
+        let groups = &mut self.groups;
         self.pipelines.retain(|key, pipeline| {
             let IntegrationRef { kind, index, .. } = pipeline.integration_ref;
             let stays =

@@ -68,7 +68,8 @@ fn check(plan: fn(u64) -> Plan, seeds: impl Iterator<Item = u64>) {
     let cluster = run(plan(*seed), None, Trace::recording());
     let Plan { clocks, message_delay_max, loss, .. } = &cluster.plan;
     let network = format!("clocks {clocks:?}, messages take up to {message_delay_max}, {loss} are lost");
-    let (trace, violations) = (cluster.trace.text(), checker::violations(&cluster).join("\n"));
+    let trace = cluster.trace.text();
+    let violations = checker::violations(&cluster).join("\n");
     panic!("seeds {failed:?} fail; again: PHAROS_SIM_SEED={seed}\n{network}\n{trace}{violations}");
 }
 

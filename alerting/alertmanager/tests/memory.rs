@@ -87,7 +87,8 @@ fn post(dispatcher: &mut Dispatcher, second: i64) {
 
 /// Sends the notifications that are due at `second`, and returns their number.
 fn notify(dispatcher: &mut Dispatcher, second: i64) -> usize {
-    let (ctx, mut notified) = (context(second), 0);
+    let ctx = context(second);
+    let mut notified = 0;
     let mut commands = dispatcher.tick(&ctx);
     while let Some(command) = commands.pop() {
         commands.extend(match command {

@@ -297,7 +297,9 @@ mod tests {
     /// the query returns the alert, else `.`. `states` has the expected states: `p` pending, `f` firing, `r` resolved,
     /// `-` none.
     fn check(hold: i64, keep: i64, results: &str, states: &str) {
-        let (rule, mut alerts, mut seen) = (rule(hold, keep), Alerts::new(), String::new());
+        let rule = rule(hold, keep);
+        let mut alerts = Alerts::new();
+        let mut seen = String::new();
         for (minute, result) in results.chars().enumerate() {
             alerts = step(&rule, 0, alerts, active_alerts(result == 'x'), minute as i64 * MINUTE).unwrap();
             seen.push(match alerts.values().next().map(|alert| alert.state) {
@@ -332,7 +334,8 @@ mod tests {
         let states = |team: &'static str| {
             let summary = LabelSet::from_pairs([(SUMMARY_MARKER, "true"), ("team", "t")]);
             let alert = LabelSet::from_pairs([("pod", "1"), ("team", team)]);
-            let (mut alerts, mut seen) = (Alerts::new(), Vec::new());
+            let mut alerts = Alerts::new();
+            let mut seen = Vec::new();
             for minute in 0..6 {
                 let labels = if minute < 3 { summary.clone() } else { alert.clone() };
                 let active = ActiveAlert { annotations: Annotations::default(), value: 1.0 };
@@ -349,7 +352,8 @@ mod tests {
     fn a_pending_summary_fires_on_time_if_its_alerts_last() {
         // Returns the minutes in which something fires, if the alert fits from minute 2 on and lasts until `end`.
         let firing = |end: i64| {
-            let (mut alerts, mut minutes) = (Alerts::new(), Vec::new());
+            let mut alerts = Alerts::new();
+            let mut minutes = Vec::new();
             for minute in 0..7 {
                 let labels = LabelSet::from_pairs([if minute < 2 { (SUMMARY_MARKER, "true") } else { ("pod", "1") }]);
                 let active = ActiveAlert { annotations: Annotations::default(), value: 1.0 };

@@ -42,7 +42,8 @@ pub(crate) fn changes(
     state: &GroupState,
     evaluated: &BTreeMap<usize, CurrentSeries<'_>>,
 ) -> Vec<Change> {
-    let (no_series, no_orphans) = (BTreeSet::new(), BTreeMap::new());
+    let no_series = BTreeSet::new();
+    let no_orphans = BTreeMap::new();
     let stale_series = replicated.map_or(&no_series, |replicated| &replicated.stale_series);
     let orphans = replicated.map_or(&no_orphans, |replicated| &replicated.orphans);
 
@@ -120,7 +121,8 @@ fn series_changes(
     let can_be_listed = now.written.iter().chain(ended.iter().copied()).all(has_short_labels);
     let left = capacity.checked_sub(now.written.len() + ended.len()).filter(|_| can_be_listed);
 
-    let (was_unlisted, is_unlisted) = (replicated.is_some_and(|replicated| replicated.is_unlisted), left.is_none());
+    let was_unlisted = replicated.is_some_and(|replicated| replicated.is_unlisted);
+    let is_unlisted = left.is_none();
     let switch = (was_unlisted != is_unlisted).then_some(Change::Unlisted { rule, is_unlisted });
     let Some(left) = left else { return switch.into_iter().collect() };
     *capacity = left;

@@ -105,8 +105,8 @@ impl Checker<'_> {
         let rule = match rule.alert.value.is_empty() {
             true => query.map(|query| Rule::Recording(recording(group, rule, query))),
             false => {
-                let (labels, annotations) =
-                    (rule_errors.labels(group, rule), rule_errors.templates("annotation", rule, &rule.annotations));
+                let labels = rule_errors.labels(group, rule);
+                let annotations = rule_errors.templates("annotation", rule, &rule.annotations);
                 query.map(|query| Rule::Alerting(alerting(rule, query, labels, annotations)))
             }
         };
@@ -159,7 +159,8 @@ impl RuleErrors {
             (true, true) => "one of 'record' or 'alert' must be set",
             _ => return,
         };
-        let ((line, column), (other_line, other_column)) = (rule.record.position, rule.alert.position);
+        let (line, column) = rule.record.position;
+        let (other_line, other_column) = rule.alert.position;
         self.errors.push(format!("{line}:{column}: {other_line}:{other_column}: {}: {error}", self.prefix));
     }
 
@@ -177,7 +178,8 @@ impl RuleErrors {
     }
 
     fn check_recording(&mut self, rule: &file::Rule) {
-        let (position, name) = (rule.record.position, &rule.record.value);
+        let position = rule.record.position;
+        let name = &rule.record.value;
         for (field, is_given) in [
             ("annotations", !rule.annotations.is_empty()),
             ("for", rule.hold.0 != 0),

@@ -81,7 +81,8 @@ impl EvaluationContext<'_> {
         slot: TimestampMs,
         notify: &(dyn Fn(&GroupState, bool) + Sync),
     ) -> Option<Iteration> {
-        let (begun_at, begun) = (self.clock.now_ms(), self.clock.monotonic());
+        let begun_at = self.clock.now_ms();
+        let begun = self.clock.monotonic();
         let mut iteration = Iteration::default();
         state.orphans.retain(|_, alert| !alert.is_forgotten(slot));
 

@@ -150,7 +150,8 @@ struct Running {
 impl RuleManager {
     /// Creates a manager without groups.
     pub fn new(ports: Ports) -> Self {
-        let (started, stop) = (ports.clock.monotonic(), CancellationToken::new());
+        let started = ports.clock.monotonic();
+        let stop = CancellationToken::new();
         Self { ports, running: Arc::default(), all_rules: AlertingRules::default(), started, stop }
     }
 
@@ -160,7 +161,8 @@ impl RuleManager {
         self.all_rules.set(&groups);
 
         let mut old = self.running.lock().clone();
-        let (mut new, mut changed) = (BTreeMap::new(), Vec::new());
+        let mut new = BTreeMap::new();
+        let mut changed = Vec::new();
         for configured in groups {
             let key = (configured.file_key.clone(), configured.group.name.clone());
             match old.remove(&key) {
@@ -197,7 +199,8 @@ impl RuleManager {
     }
 
     fn start(&self, configured: ConfiguredGroup, settings: Arc<Settings>, state: Option<GroupState>) -> Running {
-        let (ports, all_rules) = (self.ports.clone(), self.all_rules.clone());
+        let ports = self.ports.clone();
+        let all_rules = self.all_rules.clone();
         let runner = GroupRunner::new(ports, configured, settings, all_rules, self.started, state);
         let of_task = runner.clone();
         let run = self.ports.supervisor.run("rule-group", Need::Optional, move || of_task.clone().run());
@@ -223,7 +226,9 @@ impl RuleManager {
         );
 
         let wait = Duration::from_millis((GONE_INTERVALS * interval_ms).unsigned_abs());
-        let (ports, stop, running) = (self.ports.clone(), self.stop.clone(), Arc::clone(&self.running));
+        let ports = self.ports.clone();
+        let stop = self.stop.clone();
+        let running = Arc::clone(&self.running);
         tokio::spawn(async move {
             tokio::select! {
                 () = stop.cancelled() => return,

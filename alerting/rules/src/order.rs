@@ -63,7 +63,8 @@ pub(crate) fn concurrent(group: &Group) -> Batches {
     let rules = &group.rules;
     let singly = || (0..rules.len()).map(|at| vec![at]).collect();
 
-    let (mut reads, mut is_read) = (vec![false; rules.len()], vec![false; rules.len()]);
+    let mut reads = vec![false; rules.len()];
+    let mut is_read = vec![false; rules.len()];
     for (at, rule) in rules.iter().enumerate() {
         let Ok(expression) = parse_expr(rule.query(), &EVERYTHING) else { return singly() };
         for selector in selectors(&expression) {

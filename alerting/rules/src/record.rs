@@ -251,7 +251,9 @@ impl ReplicatedGroup {
 
 impl ReplicatedRule {
     fn new(identity: RuleIdentity) -> Self {
-        let (alerts, restored_alerts, written) = (Arc::default(), Arc::default(), Arc::default());
+        let alerts = Arc::default();
+        let restored_alerts = Arc::default();
+        let written = Arc::default();
         Self { identity, alerts, restored_alerts, written, is_unlisted: false, ended: BTreeSet::new() }
     }
 
@@ -293,7 +295,8 @@ impl RuleIdentity {
     /// Returns, for each new rule, the index of the old rule whose state it inherits. Of several rules with the same
     /// name and labels, those with an unchanged expression are paired first, and the others in order.
     pub fn pair_up(old: &[Self], new: &[Self]) -> Vec<Option<usize>> {
-        let (mut taken, mut from) = (vec![false; old.len()], vec![None; new.len()]);
+        let mut taken = vec![false; old.len()];
+        let mut from = vec![None; new.len()];
         for matches in [Self::eq, Self::is_same] {
             for (rule, from) in new.iter().zip(&mut from).filter(|(_, from)| from.is_none()) {
                 *from = (0..old.len()).find(|at| !taken[*at] && matches(&old[*at], rule));

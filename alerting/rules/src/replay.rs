@@ -141,7 +141,8 @@ impl<'a> Replay<'a> {
     }
 
     async fn evaluate(&mut self, range: TimeRange, memory: &SliceMemory) -> Result<Slice, ReplayError> {
-        let (plan, mut slice) = (self.plan, Slice { end_ms: range.end_ms, ..Slice::default() });
+        let plan = self.plan;
+        let mut slice = Slice { end_ms: range.end_ms, ..Slice::default() };
         for level in &plan.levels {
             self.evaluate_rules(level, range, memory, &mut slice).await?;
         }
@@ -165,7 +166,9 @@ impl<'a> Replay<'a> {
         slice: &mut Slice,
     ) -> Result<(), ReplayError> {
         let states: Vec<(usize, RuleState)> = rules.iter().map(|at| (*at, take(&mut self.states[*at]))).collect();
-        let (plan, context, outputs) = (self.plan, &self.context, &self.outputs[..]);
+        let plan = self.plan;
+        let context = &self.context;
+        let outputs = &self.outputs[..];
         let evaluations =
             states.into_iter().map(|(at, state)| Evaluator { plan, context, outputs, memory, at }.run(state, range));
         let results: Vec<Evaluated> = stream::iter(evaluations).buffered(CONCURRENT_RULES_MAX).try_collect().await?;

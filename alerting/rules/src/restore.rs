@@ -237,7 +237,8 @@ impl Restorer<'_> {
             let (Some((identity, _)), Point::Float(since)) = (of_series(sample), &sample.point) else { continue };
             // Unlike `ALERTS`, this series keeps an alert's own label `alertstate`.
             let labels = sample.labels.without(METRIC_NAME);
-            let (down_at, goes_on) = (self.slot_of(sample), self.goes_on(sample));
+            let down_at = self.slot_of(sample);
+            let goes_on = self.goes_on(sample);
             // A Prometheus, or another group from which the rule has moved, has other slots.
             let is_foreign = self.slots.newest(down_at) != down_at;
             let active_at = if is_foreign { *since as i64 * 1000 } else { self.active_at(*since) };

@@ -34,7 +34,8 @@ pub fn read(text: &str, parser: &ParserOptions) -> Result<SingleGroup, String> {
     if shared_bytes * group.value.rules.len() > EXPANDED_BYTES_MAX {
         return Err(format!("the group's name and labels take more than {EXPANDED_BYTES_MAX} bytes in all its rules"));
     }
-    let (canonical, has_mimir_settings) = (print(&group.value), uploaded_group::has_mimir_settings(&group.value));
+    let canonical = print(&group.value);
+    let has_mimir_settings = uploaded_group::has_mimir_settings(&group.value);
     // YAML limits the length of a key in this form.
     check_expansion(&canonical, EXPANDED_BYTES_MAX).map_err(|error| format!("a name or value is too long: {error}"))?;
     Ok(SingleGroup { group: uploaded_group::check(vec![group], parser)?.remove(0), canonical, has_mimir_settings })

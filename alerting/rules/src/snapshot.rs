@@ -84,10 +84,12 @@ impl ReplicatedGroups {
     }
 
     pub fn decode(bytes: &[u8]) -> Result<Self, Malformed> {
-        let (mut reader, mut groups) = (Reader::new(bytes), BTreeMap::new());
+        let mut reader = Reader::new(bytes);
+        let mut groups = BTreeMap::new();
         while !reader.is_empty() {
             let key = GroupKey::read(&mut reader)?;
-            let (number, slot) = (reader.varint("newest record")?, reader.signed("newest slot")?);
+            let number = reader.varint("newest record")?;
+            let slot = reader.signed("newest slot")?;
             let evaluated = match reader.u8("newest evaluation")? {
                 0 => None,
                 1 => Some(reader.signed("newest evaluation")?),
@@ -164,7 +166,8 @@ mod tests {
     }
 
     fn rule(name: &str, is_alerting: bool) -> Change {
-        let (name, labels) = (name.to_owned(), BTreeMap::from([("team".to_owned(), "a".to_owned())]));
+        let name = name.to_owned();
+        let labels = BTreeMap::from([("team".to_owned(), "a".to_owned())]);
         let identity = RuleIdentity { is_alerting, name, expression: "up == 0".to_owned(), labels };
         Change::Rule { identity, from: None }
     }
@@ -207,7 +210,9 @@ mod tests {
 
     #[test]
     fn stored_records_and_groups_are_read() {
-        let (groups, mut rest, mut stored) = (ReplicatedGroups::default(), RECORDS, Vec::new());
+        let groups = ReplicatedGroups::default();
+        let mut rest = RECORDS;
+        let mut stored = Vec::new();
         while let Some((length, after)) = rest.split_first_chunk() {
             let (command, after) = after.split_at(u32::from_le_bytes(*length) as usize);
             assert_eq!(groups.apply(command), ApplyResult::Applied);
@@ -234,7 +239,8 @@ mod tests {
 
     #[test]
     fn a_group_that_nobody_evaluates_any_more_is_forgotten() {
-        let (groups, day) = (ReplicatedGroups::default(), 24 * 60 * 60 * 1000);
+        let groups = ReplicatedGroups::default();
+        let day = 24 * 60 * 60 * 1000;
         let write = |name: &str, slot| {
             let before = groups.get(&key(name)).map(|group| group.record_id);
             let record = Record { before, slot, part: Part::Whole, changes: Vec::new() };

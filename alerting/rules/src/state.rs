@@ -79,7 +79,8 @@ impl GroupState {
     /// its kind, name and labels are unchanged ([`RuleIdentity::pair_up`]). The alerts of removed rules are
     /// resolved, and their series are left to be marked stale.
     pub fn carried_over(mut self, old: &[RuleIdentity], new: &Group, at: TimestampMs) -> Self {
-        let (before, new) = (std::mem::take(&mut self.rules), RuleIdentity::of(new));
+        let before = std::mem::take(&mut self.rules);
+        let new = RuleIdentity::of(new);
         let mut of_old: Vec<Option<RuleState>> = before.iter().cloned().map(Some).collect();
         let from = RuleIdentity::pair_up(old, &new);
         let carried = from.into_iter().map(|from| of_old.get_mut(from?)?.take());
@@ -191,7 +192,8 @@ mod tests {
 
     #[test]
     fn alerts_of_rules_that_are_gone_are_over() {
-        let (old, new) = (group("{alert: A, expr: x}, {alert: B, expr: x, for: 1m}"), group("{alert: C, expr: x}"));
+        let old = group("{alert: A, expr: x}, {alert: B, expr: x, for: 1m}");
+        let new = group("{alert: C, expr: x}");
         let mut state = GroupState::new(&old);
         for (rule, state) in old.rules.iter().zip(&mut state.rules) {
             let Rule::Alerting(rule) = rule else { panic!("{rule:?}") };

@@ -17,7 +17,8 @@ pub(crate) fn has_mimir_settings(group: &UploadedGroup) -> bool {
 }
 
 pub(crate) fn check(uploaded: Vec<Located<UploadedGroup>>, parser: &ParserOptions) -> Result<Vec<Group>, String> {
-    let (mut plain, mut additions) = (Vec::new(), Vec::new());
+    let mut plain = Vec::new();
+    let mut additions = Vec::new();
     for Located { value, position } in uploaded {
         let UploadedGroup {
             name,

@@ -31,12 +31,13 @@ const REJECTED: [(&str, &str); 14] = [
 #[test]
 fn upstream_rule_files_are_accepted_or_rejected_as_by_prometheus() {
     let Some(folder) = pharos_test_skip::data_folder("PHAROS_PROMETHEUS") else { return };
-    let (mut read, mut wrong) = (Vec::new(), Vec::new());
+    let mut read = Vec::new();
+    let mut wrong = Vec::new();
     for part in ["model/rulefmt/testdata", "rules/fixtures", "cmd/promtool/testdata"] {
         for entry in std::fs::read_dir(folder.join(part)).unwrap() {
             let path = entry.unwrap().path();
-            let (name, text) =
-                (path.file_name().unwrap().to_string_lossy().into_owned(), std::fs::read(&path).unwrap());
+            let name = path.file_name().unwrap().to_string_lossy().into_owned();
+            let text = std::fs::read(&path).unwrap();
             let text = String::from_utf8_lossy(&text);
             // Skip the rule tests and configuration files in the same directories.
             if !text.contains("groups:") || !name.ends_with("ml") {

@@ -32,7 +32,8 @@ async fn fill(account: &Account, tenant_bytes_max: usize) -> usize {
 #[tokio::test]
 async fn a_storm_leaves_room_for_small_rules_and_for_small_tenants() {
     let (budget, _) = node(10 * MB);
-    let (storm, quiet) = (budget.account("storm", Use::Rules), budget.account("quiet", Use::Rules));
+    let storm = budget.account("storm", Use::Rules);
+    let quiet = budget.account("quiet", Use::Rules);
     assert_eq!(fill(&storm, usize::MAX).await, 9 * MB);
     assert_eq!(fill(&storm, usize::MAX).await, 60 * KB);
     while fill(&storm, usize::MAX).await > 0 {}
@@ -43,11 +44,13 @@ async fn a_storm_leaves_room_for_small_rules_and_for_small_tenants() {
 
 #[tokio::test]
 async fn the_rules_of_all_nodes_share_the_smallest_budget() {
-    let ((large, others), (small, _)) = (node(100 * MB), node(10 * MB));
+    let (large, others) = node(100 * MB);
+    let (small, _) = node(10 * MB);
     others.0.lock().push((small.clone(), true));
     large.refresh().await;
     // The other node grows after its report.
-    let (here, there) = (large.account("a", Use::Rules), small.account("a", Use::Rules));
+    let here = large.account("a", Use::Rules);
+    let there = small.account("a", Use::Rules);
     there.set(5 * MB);
     assert_eq!(fill(&here, 6 * MB).await, MB);
     assert_eq!(fill(&here, usize::MAX).await, 3 * MB);
@@ -63,7 +66,8 @@ async fn the_rules_of_all_nodes_share_the_smallest_budget() {
 #[tokio::test]
 async fn configurations_take_half_of_the_budget_and_may_always_shrink() {
     let (budget, _) = node(100 * MB);
-    let (a, b) = (budget.account("a", Use::Configs), budget.account("b", Use::Configs));
+    let a = budget.account("a", Use::Configs);
+    let b = budget.account("b", Use::Configs);
     a.set(20 * MB);
     assert_eq!(budget.check_config("a", 20 * MB, 25 * MB), Ok(()));
     assert_eq!(budget.check_config("a", 0, 6 * MB), Err(OverBudget::TenantConfig { limit: 25 * MB }));

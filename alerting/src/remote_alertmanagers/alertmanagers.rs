@@ -139,7 +139,8 @@ mod tests {
     use super::*;
 
     fn start() -> Alertmanagers {
-        let (registry, clock) = (Registry::new(), Arc::new(ManualClock::at(0)));
+        let registry = Registry::new();
+        let clock = Arc::new(ManualClock::at(0));
         let context = ClientContext {
             fs: Arc::new(Disk),
             clock: clock.clone(),

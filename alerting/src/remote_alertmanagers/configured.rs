@@ -78,7 +78,8 @@ impl AlertingSection {
 
     /// Returns the recipients for the discovered targets, and the URLs of the targets that relabeling dropped.
     pub(super) fn recipients(&self, found: &TargetSets) -> (Recipients, Vec<String>) {
-        let (mut sets, mut dropped) = (Vec::new(), Vec::new());
+        let mut sets = Vec::new();
+        let mut dropped = Vec::new();
         for (i, Entry { config, relabel_targets, relabel_alerts, post }) in self.entries.iter().enumerate() {
             let mut urls = Vec::new();
             for target in found.get(&name(i)).into_iter().flatten().flat_map(|group| group.label_sets()) {
@@ -92,7 +93,8 @@ impl AlertingSection {
             }
             sets.push(RecipientSet { relabel: relabel_alerts.clone(), post: post.clone(), urls });
         }
-        let (external_labels, relabel) = (self.external_labels.clone(), self.relabel.clone());
+        let external_labels = self.external_labels.clone();
+        let relabel = self.relabel.clone();
         (Recipients { external_labels, relabel, sets }, dropped)
     }
 }

@@ -51,7 +51,8 @@ impl ResendSchedule {
     /// resolved since it was last sent, or if the resend delay has passed. `alerts` are the batch's alerts with the
     /// labels for this Alertmanager.
     pub(super) fn due(&mut self, batch: &AlertBatch, alerts: &LabeledAlerts<'_>) -> Vec<PostableAlert> {
-        let (slot, delay) = (batch.slot, self.resend_delay_ms);
+        let slot = batch.slot;
+        let delay = self.resend_delay_ms;
         // Also drop groups whose slot is far in the future, which date from before the clock was set back.
         self.groups.retain(|_, group| (-delay.max(INTERVAL_MIN_MS)..=delay).contains(&(slot - group.slot)));
 

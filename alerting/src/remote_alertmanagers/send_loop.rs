@@ -97,8 +97,8 @@ impl SendLoop {
         clock: Arc<dyn Clock>,
         metrics: AlertmanagerMetrics,
     ) -> Self {
-        let (resend_schedule, queue) =
-            (ResendSchedule::new(options.resend_delay_ms), Queue::new(options.queue_capacity));
+        let resend_schedule = ResendSchedule::new(options.resend_delay_ms);
+        let queue = Queue::new(options.queue_capacity);
 
         Self {
             url,
@@ -200,7 +200,8 @@ impl SendLoop {
     }
 
     fn without_outdated(&self, mut batch: Vec<Arc<PostableAlert>>) -> Vec<Arc<PostableAlert>> {
-        let (before, now) = (batch.len(), self.clock.now_ms());
+        let before = batch.len();
+        let now = self.clock.now_ms();
         batch.retain(|alert| !alert.is_outdated(now));
         let dropped = before - batch.len();
         if dropped > 0 {

@@ -71,7 +71,8 @@ struct Fixture {
 
 impl Fixture {
     fn new(change: impl FnOnce(&mut Options)) -> Self {
-        let (registry, clock) = (Registry::new(), Arc::new(RuntimeClock(Instant::now())));
+        let registry = Registry::new();
+        let clock = Arc::new(RuntimeClock(Instant::now()));
         let mut options =
             Options { queue_capacity: 10, batch_size: 2, drains: true, is_dry_run: false, resend_delay_ms: MINUTE };
         change(&mut options);
@@ -131,7 +132,8 @@ async fn wait(seconds: u64) {
 
 #[tokio::test(start_paused = true)]
 async fn alerts_are_sent_in_batches_to_each_alertmanager() {
-    let (fixture, post) = (Fixture::new(|_| {}), Scripted::responding([]));
+    let fixture = Fixture::new(|_| {});
+    let post = Scripted::responding([]);
     fixture.send_to(&post, &["a", "b", "a"]);
     fixture.notify(0, alerts("A B C"));
     wait(2).await;
@@ -153,7 +155,8 @@ async fn a_request_is_made_once_more_where_that_may_help() {
         ([Ok(400), Ok(200)], 1, false),
         ([Ok(302), Ok(200)], 1, false),
     ] {
-        let (fixture, post) = (Fixture::new(|_| {}), Scripted::responding(responses));
+        let fixture = Fixture::new(|_| {});
+        let post = Scripted::responding(responses);
         fixture.send_to(&post, &["a"]);
         fixture.notify(0, alerts("A"));
         wait(5).await;
@@ -167,7 +170,8 @@ async fn a_request_is_made_once_more_where_that_may_help() {
 
 #[tokio::test(start_paused = true)]
 async fn an_older_state_is_not_sent_again_after_a_newer_one() {
-    let (fixture, post) = (Fixture::new(|_| {}), Scripted::responding([Err("reset")]));
+    let fixture = Fixture::new(|_| {});
+    let post = Scripted::responding([Err("reset")]);
     fixture.send_to(&post, &["a"]);
     fixture.notify(0, alerts("A B"));
     wait(0).await;
@@ -180,7 +184,8 @@ async fn an_older_state_is_not_sent_again_after_a_newer_one() {
 #[tokio::test(start_paused = true)]
 async fn alerts_that_expire_in_the_queue_are_dropped() {
     let failures = (0..100).map(|_| Err("timeout"));
-    let (fixture, post) = (Fixture::new(|options| options.batch_size = 1), Scripted::responding(failures));
+    let fixture = Fixture::new(|options| options.batch_size = 1);
+    let post = Scripted::responding(failures);
     fixture.send_to(&post, &["a"]);
     // The alerts expire after ten seconds, and sending each takes three.
     fixture.notify(10_000 - 4 * MINUTE, alerts("A B C D E F"));
@@ -192,7 +197,8 @@ async fn alerts_that_expire_in_the_queue_are_dropped() {
 
 #[tokio::test(start_paused = true)]
 async fn a_full_queue_drops_the_oldest() {
-    let (fixture, post) = (Fixture::new(|options| options.queue_capacity = 2), Scripted::responding([]));
+    let fixture = Fixture::new(|options| options.queue_capacity = 2);
+    let post = Scripted::responding([]);
     fixture.send_to(&post, &["a"]);
     fixture.notify(0, alerts("A B C D"));
     fixture.check("queue_length", 2.0);
@@ -204,7 +210,9 @@ async fn a_full_queue_drops_the_oldest() {
 
 #[tokio::test(start_paused = true)]
 async fn a_reload_keeps_queued_alerts() {
-    let (fixture, before, after) = (Fixture::new(|_| {}), Scripted::responding([]), Scripted::responding([]));
+    let fixture = Fixture::new(|_| {});
+    let before = Scripted::responding([]);
+    let after = Scripted::responding([]);
     fixture.send_to(&before, &["a", "b"]);
     fixture.notify(0, alerts("A B C"));
     wait(0).await;
@@ -224,7 +232,8 @@ async fn a_reload_keeps_queued_alerts() {
 
 #[tokio::test(start_paused = true)]
 async fn the_end_waits_for_queues_but_not_for_ever() {
-    let (fixture, post) = (Fixture::new(|_| {}), Scripted::responding([]));
+    let fixture = Fixture::new(|_| {});
+    let post = Scripted::responding([]);
     fixture.send_to(&post, &["a"]);
     fixture.notify(0, alerts("A B C"));
     fixture.manager.finish().await;
@@ -243,7 +252,8 @@ async fn the_end_waits_for_queues_but_not_for_ever() {
 
 #[tokio::test(start_paused = true)]
 async fn queues_may_be_dropped_at_the_end() {
-    let (fixture, post) = (Fixture::new(|options| options.drains = false), Scripted::responding([]));
+    let fixture = Fixture::new(|options| options.drains = false);
+    let post = Scripted::responding([]);
     fixture.send_to(&post, &["a"]);
     fixture.notify(0, alerts("A B C"));
     wait(0).await;

@@ -71,7 +71,8 @@ pub(crate) fn slice(_: &Environment<'_>, arguments: &[Value]) -> Outcome {
     };
 
     let bound = |at: usize, default| arguments.get(at).map_or(Ok(default), |at| position(at, length, true));
-    let (start, end) = (bound(1, 0)?, bound(2, length)?);
+    let start = bound(1, 0)?;
+    let end = bound(2, length)?;
     if arguments.len() > 3 {
         return Err(Stop::failed("cannot 3-index slice a string"));
     }
@@ -195,7 +196,8 @@ fn order(one: &Value, other: &Value) -> Result<Option<Ordering>, Stop> {
             Ok(Some(one.cmp(other)))
         }
         (one, other) if is_basic(one) && is_basic(other) && one.type_name() != other.type_name() => {
-            let (one, other) = (one.type_name(), other.type_name());
+            let one = one.type_name();
+            let other = other.type_name();
             Err(Stop::failed(format!("incompatible types for comparison: {one} and {other}")))
         }
         _ => Err(Stop::failed("invalid type for comparison")),

@@ -29,7 +29,8 @@ impl Page {
     /// Returns the output for literal template text. Comments are removed, and a `<` that does not start a tag is
     /// escaped.
     pub(crate) fn literal(&mut self, text: &str) -> String {
-        let (mut out, mut rest) = (String::with_capacity(text.len()), text);
+        let mut out = String::with_capacity(text.len());
+        let mut rest = text;
         while !rest.is_empty() {
             let (next, read) = self.context.after(rest);
             let (piece, behind) = rest.split_at(read);
@@ -86,7 +87,9 @@ fn push_without_tags(out: &mut String, text: &str) {
 
 /// Returns the text of an HTML fragment without its tags.
 fn without_tags(html: &str) -> String {
-    let (mut context, mut out, mut rest) = (HtmlContext::default(), String::new(), html);
+    let mut context = HtmlContext::default();
+    let mut out = String::new();
+    let mut rest = html;
     while !rest.is_empty() {
         let (next, read) = context.after(rest);
         let (piece, behind) = rest.split_at(read);

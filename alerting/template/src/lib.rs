@@ -133,7 +133,8 @@ impl Template {
     /// Parses a template of the alerting rule named `alert`. A syntax error is stored in the result.
     pub fn new(alert: &str, text: &str) -> Self {
         let body = if text.contains("{{") {
-            let (name, mut library) = (format!("__alert_{alert}"), Library::default());
+            let name = format!("__alert_{alert}");
+            let mut library = Library::default();
             let source = Source { name: name.clone(), text: format!("{VARIABLES}{text}") };
             match library.read(source, functions::of_rules) {
                 Ok(template) => Body::Actions(Arc::new(Actions { template, library })),

@@ -37,7 +37,8 @@ pub(crate) fn trim_space(_: &Environment<'_>, arguments: &[Value]) -> Outcome {
 }
 
 pub(crate) fn join(_: &Environment<'_>, arguments: &[Value]) -> Outcome {
-    let (separator, list) = (text(&arguments[0]), list_of(&arguments[1]));
+    let separator = text(&arguments[0]);
+    let list = list_of(&arguments[1]);
     check_bytes(separator.len().saturating_mul(list.items.len()))?;
     Ok(Value::text(list.join(separator)))
 }
@@ -52,7 +53,8 @@ pub(crate) fn safe_url(_: &Environment<'_>, arguments: &[Value]) -> Outcome {
 
 /// Decodes a string like Go's `url.QueryUnescape`.
 pub(crate) fn url_unescape(_: &Environment<'_>, arguments: &[Value]) -> Outcome {
-    let (escaped, mut bytes) = (text(&arguments[0]), Vec::new());
+    let escaped = text(&arguments[0]);
+    let mut bytes = Vec::new();
     let mut rest = escaped.as_bytes();
     while let Some((first, behind)) = rest.split_first() {
         let (byte, length) = match first {

@@ -46,8 +46,8 @@ impl fmt::Display for Value {
             Self::Location(zone) => f.write_str(zone.name()),
             Self::Bytes(text) => write_list(f, "[", &byte_values(text), "]"),
             Self::Alert(data) => {
-                let (labels, external) =
-                    (Self::Labels(data.labels.clone()), Self::Labels(data.external_labels.clone()));
+                let labels = Self::Labels(data.labels.clone());
+                let external = Self::Labels(data.external_labels.clone());
                 write!(f, "{{{labels} {external} {} {}}}", data.external_url, data.value)
             }
         }
@@ -138,7 +138,9 @@ pub(crate) fn printf(format: &str, values: &[Value]) -> Result<String, Stop> {
     // Any verb may print any of the values, so their total size is used as the bound for each verb.
     let longest = Extent::of(values).check()?.bytes();
 
-    let (mut out, mut next, mut is_reordered) = (String::new(), 0, false);
+    let mut out = String::new();
+    let mut next = 0;
+    let mut is_reordered = false;
     let mut rest = format.chars().peekable();
     while let Some(c) = rest.next() {
         if c != '%' {
@@ -218,7 +220,8 @@ impl Verb {
 
     fn print(self, value: &Value) -> String {
         let inner = |values: &[Value]| values.iter().map(|value| self.print(value)).collect::<Vec<_>>().join(" ");
-        let (is_text, is_go_syntax) = ("svqxX".contains(self.letter), self.sharp && self.letter == 'v');
+        let is_text = "svqxX".contains(self.letter);
+        let is_go_syntax = self.sharp && self.letter == 'v';
         match value {
             _ if self.letter == 'T' => {}
             Value::Time(time) if is_go_syntax => return self.pad(time.go_string(), false),
@@ -306,7 +309,8 @@ impl Verb {
 
     fn in_base(self, number: i64, digits: impl Fn(u64) -> String, prefix: &str) -> String {
         let sign = if number < 0 { "-" } else { "" };
-        let (prefix, digits) = (if self.sharp { prefix } else { "" }, digits(number.unsigned_abs()));
+        let prefix = if self.sharp { prefix } else { "" };
+        let digits = digits(number.unsigned_abs());
         format!("{sign}{prefix}{digits:0>width$}", width = self.precision.unwrap_or(0))
     }
 

@@ -4,7 +4,8 @@ use pharos_model::escapes::unescape;
 
 /// Returns the content of a literal with its escapes decoded. Literals in backticks have no escapes.
 pub(crate) fn unquote(written: &str) -> Result<String, String> {
-    let (quote, inner) = (written.as_bytes()[0], &written[1..written.len() - 1]);
+    let quote = written.as_bytes()[0];
+    let inner = &written[1..written.len() - 1];
     if quote == b'`' {
         return Ok(inner.replace('\r', ""));
     }

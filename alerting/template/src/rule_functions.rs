@@ -145,7 +145,10 @@ pub(crate) fn humanize_duration(_: &Environment<'_>, arguments: &[Value]) -> Out
 
     let sign = if seconds < 0.0 { "-" } else { "" };
     let whole = magnitude as i64;
-    let (days, hours, minutes, rest) = (whole / 86_400, whole / 3600 % 24, whole / 60 % 60, whole % 60);
+    let days = whole / 86_400;
+    let hours = whole / 3600 % 24;
+    let minutes = whole / 60 % 60;
+    let rest = whole % 60;
     Ok(Value::text(match (days, hours, minutes) {
         (0, 0, 0) => format!("{sign}{}s", general(magnitude, DIGITS)),
         (0, 0, _) => format!("{sign}{minutes}m {rest}s"),
@@ -200,7 +203,9 @@ pub(crate) fn title(_: &Environment<'_>, arguments: &[Value]) -> Outcome {
 
 /// Converts the first letter of each word to upper case, and passes all other characters to `rest`.
 pub(crate) fn with_titles(text: &str, rest: fn(char, &mut String)) -> String {
-    let (mut out, mut in_word, mut has_title) = (String::new(), false, false);
+    let mut out = String::new();
+    let mut in_word = false;
+    let mut has_title = false;
     for c in text.chars() {
         has_title &= in_word;
         if !has_title && (c.is_lowercase() || c.is_uppercase()) {
@@ -245,7 +250,8 @@ pub(crate) fn replace_all(_: &Environment<'_>, arguments: &[Value]) -> Outcome {
         let shown = if plain { format!("`{pattern}`") } else { quote(pattern) };
         Stop::failed(format!("regexp: Compile({shown}): {error}"))
     })?;
-    let (replacement, text) = (text(&arguments[1]), text(&arguments[2]));
+    let replacement = text(&arguments[1]);
+    let text = text(&arguments[2]);
     compiled.replace_all(text, replacement, TEXT_BYTES_MAX).map(Value::text).ok_or_else(too_long)
 }
 

@@ -95,8 +95,8 @@ impl<'a> Runner<'a> {
         let Source { name, text } = &*self.template.source;
         let Some(position) = self.at else { return format!("template: {name}: {message}") };
         let before = &text[..position.at];
-        let (line, column) =
-            (super::parse::line_of(text, position.at), position.at - before.rfind('\n').map_or(0, |at| at + 1));
+        let line = super::parse::line_of(text, position.at);
+        let column = position.at - before.rfind('\n').map_or(0, |at| at + 1);
         let template = quote(&self.template.name);
         let part = position.shown.as_deref().unwrap_or(&text[position.span.clone()]);
         format!("template: {name}:{line}:{column}: executing {template} at <{part}>: {message}")

@@ -116,7 +116,8 @@ pub fn has_text(at: &DateTime<Utc>) -> bool {
 
 /// Returns the name of a zone that has no abbreviation, which is its offset, such as `+03` or `+0530`.
 fn number_name(ahead_seconds: i32) -> String {
-    let (sign, minutes) = (if ahead_seconds < 0 { '-' } else { '+' }, ahead_seconds.unsigned_abs() / 60);
+    let sign = if ahead_seconds < 0 { '-' } else { '+' };
+    let minutes = ahead_seconds.unsigned_abs() / 60;
     match minutes % 60 {
         0 => format!("{sign}{:02}", minutes / 60),
         rest => format!("{sign}{:02}{rest:02}", minutes / 60),

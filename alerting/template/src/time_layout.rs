@@ -108,7 +108,8 @@ fn is_part(layout: &str, part: &str) -> bool {
 }
 
 pub(crate) fn format(wall_time: &WallTime, layout: &str) -> String {
-    let (mut out, mut rest) = (String::new(), layout);
+    let mut out = String::new();
+    let mut rest = layout;
     while let Some((piece, behind)) = first_piece(rest) {
         match piece {
             Piece::Literal(text) => out.push_str(text),
@@ -123,7 +124,8 @@ pub(crate) fn format(wall_time: &WallTime, layout: &str) -> String {
 fn push_part(out: &mut String, part: &str, wall_time: &WallTime) {
     let clock = wall_time.clock;
     let hour12 = clock.hour12().1;
-    let (month, weekday) = (MONTHS[clock.month0() as usize], WEEKDAYS[clock.weekday().num_days_from_sunday() as usize]);
+    let month = MONTHS[clock.month0() as usize];
+    let weekday = WEEKDAYS[clock.weekday().num_days_from_sunday() as usize];
 
     let written = match part {
         "January" => write!(out, "{month}"),
@@ -163,7 +165,8 @@ fn ahead(seconds: i32, part: &str) -> String {
         return "Z".to_owned();
     }
     let colon = if part.contains(':') { ":" } else { "" };
-    let (sign, all) = (if seconds < 0 { '-' } else { '+' }, seconds.unsigned_abs());
+    let sign = if seconds < 0 { '-' } else { '+' };
+    let all = seconds.unsigned_abs();
     let mut text = format!("{sign}{:02}", all / 3600);
     let digits = part.bytes().filter(u8::is_ascii_digit).count();
     if digits > 2 {

@@ -48,7 +48,8 @@ pub(crate) fn parse(layout: &str, text: &str) -> Result<Time, String> {
         zone: None,
     };
 
-    let (mut left, mut is_behind_space) = (layout, false);
+    let mut left = layout;
+    let mut is_behind_space = false;
     while let Some((piece, behind)) = first_piece(left) {
         let before = reader.rest;
         let (written, read) = match piece {

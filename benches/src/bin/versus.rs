@@ -175,8 +175,10 @@ async fn main() -> Result<()> {
                 report::print("remote write 1.0", &figures);
             }
             "scrape" => {
-                let (warm, window) = (arguments.scrape_secs * 2 / 3, arguments.scrape_secs);
-                let (warm, window) = (Duration::from_secs(warm), Duration::from_secs(window));
+                let warm = arguments.scrape_secs * 2 / 3;
+                let window = arguments.scrape_secs;
+                let warm = Duration::from_secs(warm);
+                let window = Duration::from_secs(window);
                 report::print("scraping", &scrape::run(&kinds, folder, arguments.targets, warm, window).await?);
             }
             "disk" | "history" | "dashboards"

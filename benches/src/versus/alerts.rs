@@ -94,7 +94,8 @@ pub async fn run(root: &Path, plan: Plan) -> Result<Vec<Figure>> {
 /// Posts every alert as firing since `since`.
 async fn post_alerts(server: &Server, plan: Plan, since: DateTime<Utc>) -> Result<()> {
     let shown = |time: DateTime<Utc>| time.to_rfc3339_opts(SecondsFormat::Millis, true);
-    let (starts, ends) = (shown(since), shown(Utc::now() + chrono::Duration::seconds(300)));
+    let starts = shown(since);
+    let ends = shown(Utc::now() + chrono::Duration::seconds(300));
     let alert = |number: usize| {
         json!({
             "labels": {

@@ -131,7 +131,8 @@ async fn write(
         }
     }
     try_join_all(systems.iter().map(System::flush)).await?;
-    let (samples, series) = (writes.samples as f64, writes.series as f64);
+    let samples = writes.samples as f64;
+    let series = writes.series as f64;
     let cpu = systems.iter().zip(&meters).map(|(system, meter)| Ok(system.cpu_since(meter)? * 1e6 / samples));
     summary.add("writing, CPU-us per sample", cpu.collect::<Result<_>>()?);
     summary.add("writing, s", seconds);
@@ -154,7 +155,8 @@ async fn measure(systems: &[System], workload: &Workload, group: Group, summary:
         log_cpu.iter_mut().zip(&cpu_ms).for_each(|(sum, cpu_ms)| *sum += cpu_ms.ln());
         summary.add_detail(query, cpu_ms);
     }
-    let (name, queries) = (group.name(), group.queries().len() as f64);
+    let name = group.name();
+    let queries = group.queries().len() as f64;
     summary.add(&format!("{name}, CPU-ms"), log_cpu.iter().map(|sum| (sum / queries).exp()).collect());
     latencies.iter_mut().for_each(|latencies| latencies.sort_by(f64::total_cmp));
     for (what, part) in [("median", 0.5), ("p99", 0.99)] {
@@ -181,9 +183,12 @@ async fn cpu_per_request(
     let mut latencies = vec![Vec::<f64>::new(); systems.len()];
     for _ in 0..pace.turns {
         for ((system, cpu), latencies) in systems.iter().zip(&mut cpu).zip(&mut latencies) {
-            let (meter, begun, first) = (system.cpu_meter()?, Instant::now(), latencies.len());
+            let meter = system.cpu_meter()?;
+            let begun = Instant::now();
+            let first = latencies.len();
             while begun.elapsed() < pace.turn_time || latencies.len() < first + pace.turn_requests_min {
-                let (request, sent) = (request_of_turn(latencies.len()), Instant::now());
+                let request = request_of_turn(latencies.len());
+                let sent = Instant::now();
                 system.run_query(&request, latencies.len()).await?;
                 latencies.push(sent.elapsed().as_secs_f64() * 1e3);
             }
@@ -196,7 +201,8 @@ async fn cpu_per_request(
 
 /// Returns the queries per second. Each query of the group is sent equally often.
 async fn throughput(system: &System, workload: &Workload, group: Group) -> Result<f64> {
-    let (queries, begun) = (group.queries(), Instant::now());
+    let queries = group.queries();
+    let begun = Instant::now();
     let turns = (0..).take_while(|turn| turn % queries.len() != 0 || begun.elapsed() < THROUGHPUT_TIME);
     let query =
         async |turn: usize| system.run_query(&workload.request(group, queries[turn % queries.len()], turn), turn).await;
@@ -223,7 +229,8 @@ async fn check_results(systems: &[System], group: Group, query: &str, request: &
             compare(query, &[(Kind::Pharos, outcome(result)), (Kind::Prometheus, outcome(&results[at]))])
                 .with_context(|| system.name.clone())?;
         } else {
-            let (own, first) = (by_series(&result["result"]), by_series(&results[0]["result"]));
+            let own = by_series(&result["result"]);
+            let first = by_series(&results[0]["result"]);
             ensure!(own.keys().eq(first.keys()), "{query}: {} returns other series", system.name);
         }
     }

@@ -49,7 +49,8 @@ impl Fleet {
     /// [`ONE_METRIC_GROUPS`] groups.
     pub fn of_one_metric(series: usize) -> Self {
         let block = |i: usize| {
-            let (instance, group) = (format!("host-{i:07}:9100"), format!("group-{}", i % ONE_METRIC_GROUPS));
+            let instance = format!("host-{i:07}:9100");
+            let group = format!("group-{}", i % ONE_METRIC_GROUPS);
             label_fields([("__name__", "m"), ("instance", &*instance), ("job", "node"), ("x", &*group)])
         };
         Self { label_blocks: (0..series).map(block).collect(), shapes: vec![Shape::IntegerCounter; series] }

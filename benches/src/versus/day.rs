@@ -45,7 +45,8 @@ pub async fn run(root: &Path, series: usize, now_ms: i64) -> Result<Vec<Figure>>
         ("end", seconds(now_ms)),
         ("step", "60".to_owned()),
     ];
-    let (before, base) = (server.cpu_seconds()?, server.anonymous_bytes()? as f64);
+    let before = server.cpu_seconds()?;
+    let base = server.anonymous_bytes()? as f64;
     let started = Instant::now();
     let (peak, result) = server.peak_bytes(server.query("/api/v1/query_range", &parameters)).await?;
     let groups = result.as_array().map_or(0, Vec::len);

@@ -83,7 +83,8 @@ async fn merged_bytes(server: &Server) -> Result<u64> {
 
 /// Encodes one scrape as a compressed remote-write request, and returns it with its number of samples.
 fn request(text: &str, ts: i64) -> (Bytes, usize) {
-    let (mut body, mut count) = (Vec::new(), 0);
+    let mut body = Vec::new();
+    let mut count = 0;
     for (mut labels, value) in samples_of(text) {
         labels.extend([("instance", "localhost:9100"), ("job", "node")]);
         labels.sort_unstable();

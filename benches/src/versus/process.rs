@@ -342,7 +342,8 @@ impl Server {
 
     /// Runs `work`, and returns the server's peak anonymous resident bytes during that time together with the result.
     pub async fn peak_bytes<T>(&self, work: impl Future<Output = Result<T>>) -> Result<(u64, T)> {
-        let (process, done) = (self.child.id(), Arc::new(AtomicBool::new(false)));
+        let process = self.child.id();
+        let done = Arc::new(AtomicBool::new(false));
         let watched = done.clone();
         let watcher = std::thread::spawn(move || {
             let mut peak = 0;

@@ -91,7 +91,8 @@ pub async fn run(kinds: &[Kind], root: &Path, series: usize, rounds: usize, now_
         }
     }
     for expression in RULES {
-        let (name, parameters) = ((*expression).to_owned(), [("time", seconds(end))]);
+        let name = (*expression).to_owned();
+        let parameters = [("time", seconds(end))];
         figures.rules.push(measure(&servers, name, "/api/v1/query", expression, &parameters).await?);
     }
     Ok(figures)
@@ -114,7 +115,9 @@ async fn measure(
     let mut results = Vec::new();
     for server in servers {
         results.push((server.kind, by_series(&server.query(path, &parameters).await?)));
-        let (before, mut repeats, mut used) = (server.cpu_seconds()?, 0, 0.0);
+        let before = server.cpu_seconds()?;
+        let mut repeats = 0;
+        let mut used = 0.0;
         while used < CPU_SECONDS_MIN && repeats < REPEATS_MAX {
             server.query(path, &parameters).await?;
             repeats += 1;
@@ -132,7 +135,8 @@ pub type QueryResult = BTreeMap<String, Vec<(String, f64)>>;
 /// Returns the points of each series. A scalar is treated as a series without labels.
 pub fn by_series(result: &Value) -> QueryResult {
     let points = |series: &Value| {
-        let (range, instant) = (series["values"].as_array().into_iter().flatten(), series.get("value"));
+        let range = series["values"].as_array().into_iter().flatten();
+        let instant = series.get("value");
         range
             .chain(instant)
             .map(|point| {

@@ -26,7 +26,8 @@ impl Figure {
 
     /// Returns the value of Pharos divided by the peer's, or `None` if either is missing or the peer's is not positive.
     pub fn ratio(&self, peer: Kind) -> Option<f64> {
-        let (ours, theirs) = (self.values.get(&Kind::Pharos)?, self.values.get(&peer)?);
+        let ours = self.values.get(&Kind::Pharos)?;
+        let theirs = self.values.get(&peer)?;
         (*theirs > 0.0).then(|| ours / theirs)
     }
 }

@@ -49,7 +49,8 @@ pub async fn run(kinds: &[Kind], root: &Path, series: usize, rules: usize, now_m
         let base = now_ms.max(wall_ms());
         server.write_rounds(&fleet, HISTORY, |round| base - (HISTORY - round) as i64 * INTERVAL_MS).await?;
         go_on(&server, &fleet, Instant::now()).await?;
-        let (before, evaluated) = (server.cpu_seconds()?, server.counter("prometheus_rule_evaluations_total").await?);
+        let before = server.cpu_seconds()?;
+        let evaluated = server.counter("prometheus_rule_evaluations_total").await?;
         go_on(&server, &fleet, Instant::now()).await?;
         let evaluated = server.counter("prometheus_rule_evaluations_total").await? - evaluated;
         let missed = server.counter("prometheus_rule_group_iterations_missed_total").await?;
@@ -87,7 +88,8 @@ fn rule_file(rules: usize) -> String {
         let family = ["cpu", "disk", "network", "memory"][metric % 4];
         let with =
             |expression: &str| expression.replace('N', &metric.to_string()).replace("_F_", &format!("_{family}_"));
-        let (kind, at) = (number % 2, number / 2 % 4);
+        let kind = number % 2;
+        let at = number / 2 % 4;
         let line = if kind == 0 {
             format!("  - record: rule:{number}\n    expr: '{}'", with(RECORDED[at]))
         } else {

@@ -27,7 +27,8 @@ const HEAD_SERIES: &str = "prometheus_tsdb_head_series";
 /// Fills one node with `series`, and measures its costs, its restart, and the stalls that checkpoints cause.
 pub async fn large_head(root: &Path, series: usize, now_ms: i64) -> Result<Vec<Figure>> {
     const ROUNDS: usize = 5;
-    let (fleet, time_of) = (Fleet::new(series), |round: usize| now_ms - HOUR_MS + round as i64 * INTERVAL_MS);
+    let fleet = Fleet::new(series);
+    let time_of = |round: usize| now_ms - HOUR_MS + round as i64 * INTERVAL_MS;
     let server = Server::start(Kind::Pharos, root, NO_SCRAPES, &[]).await?;
     let fill = async {
         let mut costs = Vec::new();
@@ -39,7 +40,8 @@ pub async fn large_head(root: &Path, series: usize, now_ms: i64) -> Result<Vec<F
     };
     let (peak, costs) = server.peak_bytes(fill).await?;
     sleep(DECAY).await;
-    let (memory, disk) = (server.anonymous_bytes()?, server.disk_bytes(&|_| true));
+    let memory = server.anonymous_bytes()?;
+    let disk = server.disk_bytes(&|_| true);
     drop(server);
 
     let began = Instant::now();
@@ -48,7 +50,9 @@ pub async fn large_head(root: &Path, series: usize, now_ms: i64) -> Result<Vec<F
     ensure!(server.counter(HEAD_SERIES).await? == series as f64, "series are missing after the restart");
     // The first round after a restart sends labels, so its requests are slower for another reason.
     write_round(&server, &fleet, ROUNDS, time_of(ROUNDS)).await?;
-    let (before, mut round, mut longest) = (server.counter(CHECKPOINTS).await?, ROUNDS, Duration::ZERO);
+    let before = server.counter(CHECKPOINTS).await?;
+    let mut round = ROUNDS;
+    let mut longest = Duration::ZERO;
     while server.counter(CHECKPOINTS).await? < before + 10.0 {
         round += 1;
         longest = longest.max(write_round(&server, &fleet, round, time_of(round)).await?);
@@ -144,7 +148,8 @@ pub async fn query_node(root: &Path, series: usize, now_ms: i64) -> Result<Vec<F
     std::fs::write(root.join("rules.yml"), rules)?;
     let config = format!("rule_files: ['{}']\n", root.join("rules.yml").display());
     let flags = ["--cluster.partitions=6", "--storage.seal-interval=7d", "--storage.tsdb.retention.time=2y"];
-    let (servers, history) = (start_with(root, 3, None, &config, &flags).await?, Fleet::of_one_metric(series));
+    let servers = start_with(root, 3, None, &config, &flags).await?;
+    let history = Fleet::of_one_metric(series);
     for first in (0..ROUNDS).step_by(ROUNDS_AT_ONCE) {
         let rounds = first..first + ROUNDS_AT_ONCE;
         for body in history.rounds(rounds, |round| now_ms - 366 * 24 * HOUR_MS + round as i64 * STEP_MS) {
@@ -232,7 +237,8 @@ impl Load<'_> {
         const ROUNDS: usize = 24;
         let rules_before = self.rule_totals().await?;
         let meters = self.servers.iter().map(Server::cpu_meter).collect::<Result<Vec<_>>>()?;
-        let (mut latencies, mut queries) = (Vec::new(), 0.0);
+        let mut latencies = Vec::new();
+        let mut queries = 0.0;
         let writes = async {
             let mut ticks = tokio::time::interval(POLL / 2);
             for round in self.round..self.round + ROUNDS {

@@ -32,7 +32,8 @@ pub async fn run(kinds: &[Kind], root: &Path, targets: usize, warm: Duration, wi
     for &kind in kinds {
         let server = Server::start(kind, root, &config, &[]).await?;
         tokio::time::sleep(warm).await;
-        let (before, pages_before) = (server.cpu_seconds()?, served.load(Ordering::Relaxed));
+        let before = server.cpu_seconds()?;
+        let pages_before = served.load(Ordering::Relaxed);
         tokio::time::sleep(window).await;
         let samples = (served.load(Ordering::Relaxed) - pages_before) * SERIES_PER_HOST;
         cpu.values.insert(kind, (server.cpu_seconds()? - before) * 1e6 / samples.max(1) as f64);

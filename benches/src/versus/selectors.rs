@@ -42,7 +42,8 @@ pub async fn run(kinds: &[Kind], root: &Path, series: usize, now_ms: i64) -> Res
         for (at, query) in queries.iter().enumerate() {
             let parameters = [("query", query.clone()), ("time", time.clone())];
             let before = server.cpu_seconds()?;
-            let (mut used, mut repeats) = (0.0, 0);
+            let mut used = 0.0;
+            let mut repeats = 0;
             let run_query = async {
                 loop {
                     let result = match query.as_str() {

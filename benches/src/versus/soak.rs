@@ -70,10 +70,16 @@ pub async fn run(root: &Path, seed: u64, length: Duration, now_ms: i64) -> Resul
     tokio::time::sleep(SETTLE).await;
     let base = server.anonymous_bytes()? as f64;
 
-    let (ends, done) = (Instant::now() + length, AtomicBool::new(false));
-    let (requested, refused) = (AtomicUsize::new(0), AtomicUsize::new(0));
+    let ends = Instant::now() + length;
+    let done = AtomicBool::new(false);
+    let requested = AtomicUsize::new(0);
+    let refused = AtomicUsize::new(0);
     let client = |client: usize| {
-        let (server, queries, quiet, requested, refused) = (&server, &queries, &quiet, &requested, &refused);
+        let server = &server;
+        let queries = &queries;
+        let quiet = &quiet;
+        let requested = &requested;
+        let refused = &refused;
         async move {
             let mut at = 0;
             while Instant::now() < ends {
@@ -151,11 +157,13 @@ fn expression(dice: &mut Rng, depth: usize) -> String {
         1 => format!("{}({}[{}])", dice.pick(OVER_TIME), dice.pick(SELECTORS), dice.pick(WINDOWS)),
         2 => format!("topk(5, {})", expression(dice, depth - 1)),
         3 => {
-            let (aggregation, grouping) = (dice.pick(AGGREGATIONS), dice.pick(GROUPINGS));
+            let aggregation = dice.pick(AGGREGATIONS);
+            let grouping = dice.pick(GROUPINGS);
             format!("{aggregation} by ({grouping}) ({})", expression(dice, depth - 1))
         }
         4 => {
-            let (operator, grouping) = (dice.pick(OPERATORS), dice.pick(GROUPINGS));
+            let operator = dice.pick(OPERATORS);
+            let grouping = dice.pick(GROUPINGS);
             let mut side = || {
                 let aggregation = dice.pick(AGGREGATIONS);
                 format!("{aggregation} by ({grouping}) ({})", expression(dice, depth - 1))

@@ -117,7 +117,8 @@ impl Key {
 
     /// Derives the key with which one process of `node` encrypts its datagrams.
     pub(super) fn of_process(&self, node: NodeId, process: u64) -> LessSafeKey {
-        let (node, process) = (node.0.to_le_bytes(), process.to_le_bytes());
+        let node = node.0.to_le_bytes();
+        let process = process.to_le_bytes();
         let info = [PROCESS_LABEL, &node, &process];
         let expanded = self.root.expand(&info, &CHACHA20_POLY1305).expect("so few bytes can be made of any key");
         LessSafeKey::new(UnboundKey::from(expanded))

@@ -120,7 +120,9 @@ mod tests {
 
     #[test]
     fn a_node_is_heard_when_its_heartbeat_rises() {
-        let (old, new, unknown) = (id(NodeId(1), 1), id(NodeId(1), 2), id(NodeId(9), 1));
+        let old = id(NodeId(1), 1);
+        let new = id(NodeId(1), 2);
+        let unknown = id(NodeId(9), 1);
         let process = |id, heartbeat, alive| Process { id, heartbeat, alive, published: GossipState::default() };
         let mut peer_states = PeerStates::default();
         let mut look = |at, processes: Vec<Process<'_>>| {

@@ -55,7 +55,8 @@ mod tests {
     proptest! {
         #[test]
         fn nothing_is_taken_twice(counters in prop::collection::vec(0_u64..400, 1..300)) {
-            let (mut window, mut taken) = (ReplayWindow::default(), BTreeSet::new());
+            let mut window = ReplayWindow::default();
+            let mut taken = BTreeSet::new();
             for counter in counters {
                 if window.is_new(counter) {
                     prop_assert!(taken.insert(counter));

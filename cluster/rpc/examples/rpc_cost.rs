@@ -125,14 +125,17 @@ async fn measure_calls(
     method: Method,
     how: &str,
 ) -> Result<(), Box<dyn Error>> {
-    let (cpu, bytes, started) = (cpu_time()?, wire_bytes(registry), Instant::now());
+    let cpu = cpu_time()?;
+    let bytes = wire_bytes(registry);
+    let started = Instant::now();
     let tasks: Vec<_> =
         (0..callers).map(|_| tokio::spawn(call(Arc::clone(network), method, CALLS / callers))).collect();
     let mut latencies = Vec::new();
     for task in tasks {
         latencies.extend(task.await??);
     }
-    let (took, count) = (started.elapsed(), latencies.len() as f64);
+    let took = started.elapsed();
+    let count = latencies.len() as f64;
     latencies.sort_unstable();
     let percentile = |percent: usize| latencies[latencies.len() * percent / 100];
     println!(
@@ -159,10 +162,12 @@ async fn call(network: Arc<Network>, method: Method, count: usize) -> Result<Vec
 }
 
 async fn measure_transfers(network: &Network) -> Result<(), Box<dyn Error>> {
-    let (cpu, started) = (cpu_time()?, Instant::now());
+    let cpu = cpu_time()?;
+    let started = Instant::now();
     network.upload(NodeId(2), AT_ONCE, Bytes::new(), pieces()).await?;
     print_transfer("upload", cpu, started)?;
-    let (cpu, started) = (cpu_time()?, Instant::now());
+    let cpu = cpu_time()?;
+    let started = Instant::now();
     let mut download = network.download(NodeId(2), AT_ONCE, Bytes::new()).await?;
     while let Some(piece) = download.next().await {
         piece?;
@@ -172,7 +177,8 @@ async fn measure_transfers(network: &Network) -> Result<(), Box<dyn Error>> {
 
 fn print_transfer(what: &str, cpu: Duration, started: Instant) -> Result<(), Box<dyn Error>> {
     let mib = (TRANSFER_BYTES >> 20) as f64;
-    let (took, cpu) = (started.elapsed(), cpu_time()? - cpu);
+    let took = started.elapsed();
+    let cpu = cpu_time()? - cpu;
     println!("{what}: {:.0} MiB/s, {:.0} us of CPU a MiB", mib / took.as_secs_f64(), cpu.as_secs_f64() * 1e6 / mib);
     Ok(())
 }

@@ -129,7 +129,8 @@ pub(super) fn authenticate(
     certificate: Option<&Certificate>,
 ) -> Result<NodeId, AuthError> {
     let caller = caller.ok_or(AuthError::NoCaller)?;
-    let (node, to) = (NodeId(caller.node), NodeId(caller.to));
+    let node = NodeId(caller.node);
+    let to = NodeId(caller.to);
     let theirs = Versions { oldest: caller.protocol_min, newest: caller.protocol_max };
     let ours = (here.spoken)();
     if !ours.have_one_in_common(theirs) {

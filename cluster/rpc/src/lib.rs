@@ -192,7 +192,8 @@ impl Network {
         let listener = listener.map_err(|source| StartError::Listen { address: address.to_owned(), source })?;
         let bound = listener.address();
 
-        let (serving, listener) = (Arc::clone(shared), Arc::new(tokio::sync::Mutex::new(listener)));
+        let serving = Arc::clone(shared);
+        let listener = Arc::new(tokio::sync::Mutex::new(listener));
         shared.tasks.spawn(shared.supervisor.run("peer-listener", Need::Vital, move || {
             server::serve(Arc::clone(&serving), Arc::clone(&listener), Arc::clone(&service), Arc::clone(&join_handler))
         }));

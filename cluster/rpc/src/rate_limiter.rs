@@ -40,7 +40,8 @@ mod tests {
     fn the_rate_is_kept_over_time_whatever_the_pieces() {
         for piece in [1_000, 64_000, 900_000] {
             let bucket = RateLimiter::new(NonZeroU64::new(1_000_000).expect("not 0"));
-            let (mut now, mut sent) = (Duration::from_secs(5), 0);
+            let mut now = Duration::from_secs(5);
+            let mut sent = 0;
             while sent < 20_000_000 {
                 now += bucket.take(piece, now);
                 sent += piece;

@@ -105,7 +105,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn only_a_wake_from_outside_reaches_the_task() {
-        let (wakes, (sender, receiver)) = (Arc::new(Wakes::default()), oneshot::channel());
+        let wakes = Arc::new(Wakes::default());
+        let (sender, receiver) = oneshot::channel();
         let work = pin!(async {
             yield_to_joined().await;
             receiver.await.unwrap();

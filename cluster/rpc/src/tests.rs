@@ -132,7 +132,8 @@ impl Service for Script {
         if method == STUCK {
             self.go_on.notified().await;
         }
-        let (mut bytes, mut digest) = (0u64, crc32fast::Hasher::new());
+        let mut bytes = 0u64;
+        let mut digest = crc32fast::Hasher::new();
         while let Some(piece) = pieces.next().await {
             let piece = piece?;
             bytes += piece.len() as u64;
@@ -145,7 +146,9 @@ impl Service for Script {
         if method != SOURCE {
             return Err(CallError::Rejected { reason: "no such source".to_owned() });
         }
-        let (count, held, produced) = (number(&header) as usize, self.hold(), Arc::clone(&self.produced));
+        let count = number(&header) as usize;
+        let held = self.hold();
+        let produced = Arc::clone(&self.produced);
         let pieces = stream::iter(0..count).map(move |n| {
             let _held = &held;
             produced.fetch_add(1, Ordering::SeqCst);

@@ -108,7 +108,8 @@ mod tests {
     #[test]
     fn a_node_that_starts_with_another_time_goes_on_from_the_last() {
         const DAY: Duration = Duration::from_secs(86_400);
-        let (disk, own) = (Sim::new(), Arc::new(ManualClock::at(1_790_000_000_000)));
+        let disk = Sim::new();
+        let own = Arc::new(ManualClock::at(1_790_000_000_000));
         disk.create_dir_all(Path::new("/node")).unwrap();
         let first = clock_file(&disk, &own);
         assert_eq!(first.load(), None);

@@ -77,7 +77,8 @@ impl SettledTime {
         self.last_ms = clock_ms;
         if self.readings_ms.len() == READINGS {
             let readings = || self.readings_ms.iter().copied().chain([clock_ms]);
-            let (earliest, latest) = (readings().min(), readings().max());
+            let earliest = readings().min();
+            let latest = readings().max();
             self.start_ms = self.start_ms.clamp(earliest.unwrap_or(clock_ms), latest.unwrap_or(clock_ms));
         }
         set_by_ms

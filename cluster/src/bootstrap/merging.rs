@@ -110,7 +110,8 @@ mod tests {
             let survey = Survey { responses: responses.to_vec(), silent: Vec::new() };
             survey.best_cluster().iter().map(|member| member.node.0).collect::<Vec<_>>()
         };
-        let (a, b) = (response(1, "a", &[1]), response(2, "b", &[2]));
+        let a = response(1, "a", &[1]);
+        let b = response(2, "b", &[2]);
         let [z3, z4] = [3, 4].map(|id| response(id, "z", &[3, 4, 5]));
         assert_eq!(best(&[b.clone(), a.clone()]), [1]);
         assert_eq!(best(&[a, z3.clone(), z4]), [3, 4]);

@@ -41,7 +41,8 @@ fn cluster_member(address: &str) -> ProbedMember {
     let members =
         [(1, "a:1"), (2, "b:1"), (3, "c:1")].map(|(node, address)| (NodeId(node), address.to_owned())).to_vec();
     let node = members.iter().find(|(_, other)| other == address).map_or(NodeId(4), |(node, _)| *node);
-    let (cluster, name) = ("1f".to_owned(), "one".to_owned());
+    let cluster = "1f".to_owned();
+    let name = "one".to_owned();
     ProbedMember { process: process(address), node, cluster, name, members, removed: vec![NodeId(9)] }
 }
 
@@ -247,7 +248,8 @@ fn all_responses(address: &str) -> Vec<Option<ProbeResponse>> {
         initial_nodes: list(nodes),
     };
     let other_cluster = |name: &str, cluster: &str| {
-        let (cluster, name) = (cluster.to_owned(), name.to_owned());
+        let cluster = cluster.to_owned();
+        let name = name.to_owned();
         ProbeResponse::InCluster(ProbedMember { cluster, name, ..cluster_member(address) })
     };
     vec![

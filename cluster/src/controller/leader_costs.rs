@@ -97,7 +97,8 @@ mod tests {
 
     #[test]
     fn the_leader_of_a_huge_target_keeps_it_and_gives_the_others_away() {
-        let (mut placed, mut costs) = (nine_nodes(), [USUAL; 72]);
+        let mut placed = nine_nodes();
+        let mut costs = [USUAL; 72];
         let busiest = placed[0][0];
         costs[0] = Some(20 * SMALL_MICROCORES);
         assert_eq!(balance(&placed, &costs, |_| false), Some(firsts(&placed)));
@@ -133,7 +134,8 @@ mod tests {
     #[test]
     fn changes_become_rare_although_the_costs_keep_varying() {
         for seed in 0..30 {
-            let (mut random, mut placed) = (fastrand::Rng::with_seed(seed), nine_nodes());
+            let mut random = fastrand::Rng::with_seed(seed);
+            let mut placed = nine_nodes();
             let usual = Vec::from_iter((0..72).map(|at| random.u64(2_000..if at < 12 { 40_000 } else { 4_000 })));
             let mut late_changes = 0;
             for round in 0..100 {

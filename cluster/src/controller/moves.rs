@@ -65,7 +65,8 @@ pub(super) fn next(view: View<'_>, at_rest: &BTreeSet<PartitionId>) -> Vec<Step>
 
 /// Begins both moves of a swap in one round, because either alone would unbalance the numbers of replicas.
 fn begin_swap(view: View<'_>) -> Vec<Step> {
-    let (mut budget, swap) = (MoveBudget::left(view), swaps::best(view));
+    let mut budget = MoveBudget::left(view);
+    let swap = swaps::best(view);
     let begin = |(partition, replica_move): (PartitionId, ReplicaMove)| {
         let placed = &view.topology.placement[usize::from(partition.0)];
         let report = view.observed.partitions.get(&partition)?;

@@ -45,7 +45,8 @@ fn advance_move(
     replica_move: ReplicaMove,
     report: &GroupReport,
 ) -> Option<Step> {
-    let (guard, epoch) = (Guard::of_partition(partition, placed, report), placed.epoch);
+    let guard = Guard::of_partition(partition, placed, report);
+    let epoch = placed.epoch;
     let after = TargetConfig { voters: placed.after_move(), learners: BTreeSet::new() };
     if after.is_reached(report) {
         return Some(Step::FinishMove { partition, epoch, replica_move });

@@ -54,7 +54,8 @@ fn between(
     let movable = |from: NodeId, to: NodeId| -> Held {
         held[&from].iter().copied().filter(|(partition, _)| may_move(view, *partition, from, to)).collect()
     };
-    let (given, taken) = (movable(full, empty), movable(empty, full));
+    let given = movable(full, empty);
+    let taken = movable(empty, full);
     let pairs = given.iter().flat_map(|large| taken.iter().map(move |small| (large, small)));
     let remaining =
         pairs.filter_map(|(large, small)| Some((gap.abs_diff(2 * large.1.checked_sub(small.1)?), large.0, small.0)));

@@ -88,7 +88,8 @@ impl Scene {
 }
 
 fn group(leader: NodeId, voters: BTreeSet<NodeId>) -> GroupReport {
-    let (learners, match_index) = (BTreeSet::new(), BTreeMap::new());
+    let learners = BTreeSet::new();
+    let match_index = BTreeMap::new();
     GroupReport {
         leader,
         term: 2,

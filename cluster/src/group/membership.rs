@@ -100,7 +100,8 @@ impl Group {
             return Err(MembershipError::NotMember { node });
         }
         let next = |id: Option<pharos_wal::entry::LogId>| id.map_or(0, |id| id.index + 1);
-        let (matched, last) = (next(self.matched(node)), next(self.last()));
+        let matched = next(self.matched(node));
+        let last = next(self.last());
         Ok(node == self.node_id || (matched > 0 && matched + lag >= last))
     }
 

@@ -203,7 +203,8 @@ async fn has_no_other_member(
     store: &LogStore,
     machine: &Arc<StateMachineDriver>,
 ) -> Result<bool, String> {
-    let (mut store, mut machine) = (store.clone(), RaftStateMachineAdapter(Arc::clone(machine)));
+    let mut store = store.clone();
+    let mut machine = RaftStateMachineAdapter(Arc::clone(machine));
     let members = StorageHelper::new(&mut store, &mut machine).get_membership().await;
     let members = members.map_err(|error| error.to_string())?;
     let mut nodes = members.effective().membership().nodes().map(|(&node, _)| node).peekable();

@@ -72,7 +72,8 @@ impl StoppedReplica {
         }
         let from = applied.map_or(0, |applied| applied + 1);
         let Some(last) = self.log.last().map(|id| id.index).filter(|last| *last >= from) else { return Ok(()) };
-        let (log, driver) = (self.log.clone(), Arc::clone(&self.driver));
+        let log = self.log.clone();
+        let driver = Arc::clone(&self.driver);
         let replayed = pharos_blocking::spawn(move || replay::replay_range(&log, &driver, from, last)).await;
         replayed.map_err(|panicked| GroupError::Apply { group, reason: panicked.to_string() })?.map(drop)
     }
@@ -93,7 +94,8 @@ impl StoppedReplica {
         voted.map_err(|error| failed(error.to_string()))?;
 
         let raft_state = AppliedState::alone(node, Some(start)).encode();
-        let (machine, state) = (self.machine(), raft_state.clone());
+        let machine = self.machine();
+        let state = raft_state.clone();
         let saved = pharos_blocking::spawn(move || machine.begin_checkpoint(state).and_then(|finish| finish())).await;
         saved.map_err(|panicked| failed(panicked.to_string()))?.map_err(|error| failed(with_causes(&error)))?;
 

@@ -76,7 +76,8 @@ impl Outbox {
         }
 
         let waiting = Arc::new(Mutex::new(Some(vec![request])));
-        let (router, requests) = (Arc::clone(&self.router), Arc::clone(&waiting));
+        let router = Arc::clone(&self.router);
+        let requests = Arc::clone(&waiting);
         let responses = async move {
             let requests = requests.lock().take().unwrap_or_default();
             if let [request] = &requests[..] {

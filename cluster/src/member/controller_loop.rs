@@ -234,8 +234,8 @@ impl ControllerLoop {
                 return meta.raise_protocol(*to, speakers.clone()).await.map_err(|error| error.to_string());
             }
             Step::RemoveQueryNode { node } => {
-                let (removal, now_ms) =
-                    (MemberChange::Remove { node: *node, force: false }, self.gatherer.clock.now_ms());
+                let removal = MemberChange::Remove { node: *node, force: false };
+                let now_ms = self.gatherer.clock.now_ms();
                 return meta.change_members(removal, now_ms).await.map_err(|error| error.to_string());
             }
             _ => return Err("the step is not a metadata change".to_owned()),

@@ -45,7 +45,8 @@ impl StopLeases {
     /// See [`super::Member::request_stop`].
     pub(super) async fn request(&self, duration: Duration) -> Result<bool, String> {
         let node = self.reports.node();
-        let (meta, own) = (node.meta(), NodeName::from(node.node_id()));
+        let meta = node.meta();
+        let own = NodeName::from(node.node_id());
         let read = within(META_WAIT_MAX, meta.read_topology()).await;
         let topology = meta.topology().latest();
         let mut status = self.status(&topology).await;
@@ -110,7 +111,8 @@ impl StopLeases {
 
     /// Returns the time that is left of each lease that has not expired.
     fn remaining_ms(&self, topology: &Topology) -> BTreeMap<NodeId, u64> {
-        let (now, mut first_seen) = (self.reports.clock.monotonic(), self.first_seen.lock());
+        let now = self.reports.clock.monotonic();
+        let mut first_seen = self.first_seen.lock();
         let remaining = |(node, lease): (&NodeId, &StopLease)| {
             let age = now.saturating_sub(*first_seen.entry(lease.revision).or_insert(now));
             Some((*node, lease.duration_ms.checked_sub(age.as_millis() as u64)?))

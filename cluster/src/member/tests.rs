@@ -159,7 +159,8 @@ impl TestCluster {
                 Ok(())
             });
             let stores = Stores::default();
-            let (opened, opening) = (Arc::clone(&stores), sim.clone());
+            let opened = Arc::clone(&stores);
+            let opening = sim.clone();
             let open: OpenPartition = Arc::new(move |partition| {
                 let (machine, raft_state) = Journal::open(&opening, partition);
                 opened.lock().insert(partition, Arc::clone(&machine));

@@ -110,7 +110,9 @@ fn decode(bytes: Bytes) -> Option<(u32, Checkpoint)> {
     hasher.update(&[0; 4]);
     hasher.update(&bytes[16..]);
     let mut numbers = &head[8..];
-    let (version, checksum, len) = (numbers.get_u32_le(), numbers.get_u32_le(), numbers.get_u32_le() as usize);
+    let version = numbers.get_u32_le();
+    let checksum = numbers.get_u32_le();
+    let len = numbers.get_u32_le() as usize;
     if &head[..8] != MAGIC || checksum != hasher.finalize() {
         return None;
     }

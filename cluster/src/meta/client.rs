@@ -409,7 +409,8 @@ impl MetaClient {
         next: ManifestPointer,
     ) -> Result<ManifestPointer, SwapError> {
         self.require(Feature::ManifestAdoption)?;
-        let (tenant, ManifestPointer { version, object }) = (tenant.as_str().to_owned(), next);
+        let tenant = tenant.as_str().to_owned();
+        let ManifestPointer { version, object } = next;
         self.swap(Command::AdoptManifest { partition: partition.0, tenant, expected, version, object }).await
     }
 

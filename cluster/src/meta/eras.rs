@@ -176,7 +176,8 @@ impl Topology {
     /// Fences cannot be lifted, but they let routers pass that know the next era. That era therefore stays, with the
     /// current layout. Its start moves, which rejects the delayed steps of its former preparation.
     fn abandon_next_era(&mut self, number: usize) -> Result<(), String> {
-        let (current, next) = (self.newest_era(), self.next_era_mut(number)?);
+        let current = self.newest_era();
+        let next = self.next_era_mut(number)?;
         let era = Era { from_ms: next.era.from_ms.saturating_add(1), ..current };
         *next = NextEra { era, is_exact: true, is_fenced: false };
         self.next_revision();

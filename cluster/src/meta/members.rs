@@ -221,7 +221,8 @@ fn unknown(id: NodeId) -> RejectReason {
 }
 
 fn removed(member: &Member) -> RejectReason {
-    let (id, since_ms) = (member.spec.id, member.since_ms);
+    let id = member.spec.id;
+    let since_ms = member.since_ms;
     format!(
         "node {id} was removed from the cluster at {since_ms} and is never admitted again: start it with another, empty storage path to join \
          as a new node"

@@ -96,7 +96,8 @@ impl Silences {
         let others = self.iter().filter(|(id, silence)| stays(id, silence));
         let others = others.map(|(id, silence)| (id, silence.content.len()));
         let written = writes.iter().map(|(id, write)| (id.as_str(), write.content.len()));
-        let (mut silences, mut bytes) = (0, 0);
+        let mut silences = 0;
+        let mut bytes = 0;
         for (id, content_bytes) in others.chain(written) {
             (silences, bytes) = (silences + 1, bytes + id.len() + content_bytes);
         }

@@ -349,7 +349,8 @@ impl State {
         let manifests = document.manifests.into_iter().map(|row| ((row.partition, row.tenant), row.pointer)).collect();
         let partitions = topology.partitions_in_use();
         let store = document.store;
-        let (documents, silences) = (Arc::new(document.documents), Arc::new(document.silences));
+        let documents = Arc::new(document.documents);
+        let silences = Arc::new(document.silences);
         Ok(Self {
             topology: Arc::new(topology),
             documents,

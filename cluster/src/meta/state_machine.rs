@@ -180,7 +180,8 @@ impl MetaStateMachine {
     }
 
     fn count(&self) {
-        let (topology, documents) = (self.topology.latest(), self.documents.latest());
+        let topology = self.topology.latest();
+        let documents = self.documents.latest();
         let present = topology.current_members().count();
         let moves = topology.placement.iter().filter(|placed| placed.replica_move.is_some()).count();
         self.metrics.members.set(present as i64);
@@ -228,7 +229,8 @@ impl StateMachine for MetaStateMachine {
 
     fn begin_checkpoint(&self, raft_state: Bytes) -> Result<FinishCheckpoint, CheckpointError> {
         let content = self.state.read().to_json();
-        let (fs, path) = (Arc::clone(&self.fs), self.path.clone());
+        let fs = Arc::clone(&self.fs);
+        let path = self.path.clone();
         Ok(Box::new(move || checkpoint_file::write(&*fs, &path, &raft_state, &content)))
     }
 

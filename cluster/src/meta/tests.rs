@@ -416,7 +416,8 @@ fn readers_see_applied_state_and_are_notified_only_of_changes() {
     let fs = Arc::new(Sim::new());
     let (machine, _) = open(&fs);
     let apply = |command: &Command| machine.apply(&[Bytes::from(serde_json::to_vec(command).unwrap())]);
-    let (mut topology, mut documents) = (machine.topology(), machine.documents());
+    let mut topology = machine.topology();
+    let mut documents = machine.documents();
     apply(&bootstrap(1, Some(NodeId(1))));
     assert!(topology.has_changed().unwrap() && !documents.has_changed().unwrap());
     assert!(topology.take_latest().is_active(NodeId(1)));
@@ -550,7 +551,8 @@ proptest! {
 #[test]
 fn an_adopted_manifest_skips_versions_but_never_goes_back() {
     let mut state = state(&[NodeId(1)], &[]);
-    let (tenant, object) = (|| "t".to_owned(), || "o".to_owned());
+    let tenant = || "t".to_owned();
+    let object = || "o".to_owned();
     let adopt = |expected, version| Command::AdoptManifest {
         partition: 0,
         tenant: tenant(),

@@ -42,7 +42,8 @@ impl DiskMonitor {
     }
 
     fn sample_latency(&self) {
-        let (latency, now) = (self.log.write_latency(), self.clock.monotonic());
+        let latency = self.log.write_latency();
+        let now = self.clock.monotonic();
         let grace = self.links.lock().grace();
         let (was_slow, speed) = {
             let speed = &mut self.health.lock().speed;

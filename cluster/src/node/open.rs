@@ -137,7 +137,8 @@ impl RaftNode {
 /// Checks that the largest entry fits into a WAL record. That entry holds one command of the maximum size, plus its
 /// headers.
 fn check_limits(options: &NodeOptions) -> Result<(), NodeError> {
-    let (entry_bytes_max, record_bytes_max) = (options.proposer.entry_bytes_max, options.log.record_bytes_max);
+    let entry_bytes_max = options.proposer.entry_bytes_max;
+    let record_bytes_max = options.log.record_bytes_max;
     if commands_record_len(std::iter::once(entry_bytes_max)) as u64 > record_bytes_max {
         return Err(NodeError::Limits { entry_bytes_max, record_bytes_max });
     }
@@ -145,8 +146,11 @@ fn check_limits(options: &NodeOptions) -> Result<(), NodeError> {
 }
 
 async fn open_log(dir: &NodeDir, options: &NodeOptions) -> Result<(Log, RecoveryReport), NodeError> {
-    let (fs, path) = (dir.fs(), dir.log_dir());
-    let (log_options, clock, metrics) = (options.log, Arc::clone(&options.clock), options.metrics.log.clone());
+    let fs = dir.fs();
+    let path = dir.log_dir();
+    let log_options = options.log;
+    let clock = Arc::clone(&options.clock);
+    let metrics = options.metrics.log.clone();
     blocking(move || Log::open(fs, &path, log_options, clock, metrics)).await?.map_err(NodeError::Log)
 }
 
@@ -236,7 +240,9 @@ impl NodeOpener<'_> {
         router: &Arc<LeaderRouter>,
         reads: &Arc<ReadIndexer>,
     ) -> Result<(Cluster, MetaClient), NodeError> {
-        let (fs, path, metrics) = (self.dir.fs(), self.dir.meta_dir(), self.options.metrics.meta.clone());
+        let fs = self.dir.fs();
+        let path = self.dir.meta_dir();
+        let metrics = self.options.metrics.meta.clone();
         let opened = blocking(move || MetaStateMachine::open(fs, &path, metrics)).await?;
         let (machine, raft_state) = opened.map_err(NodeError::Metadata)?;
         let machine = Arc::new(machine);
@@ -244,7 +250,8 @@ impl NodeOpener<'_> {
         let restored = RestoredStateMachine { machine: Arc::clone(&machine) as _, raft_state };
         let group = Arc::new(Group::open(self.context, META_GROUP, self.options.cluster.start, restored).await?);
         self.groups.insert(Arc::clone(&group));
-        let (router, reads) = (Arc::clone(router), Arc::clone(reads));
+        let router = Arc::clone(router);
+        let reads = Arc::clone(reads);
         let timeout = self.options.proposer.timeout;
         let meta = MetaClient::new(Arc::clone(&group), Arc::clone(&machine), router, reads, timeout);
 

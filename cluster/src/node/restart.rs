@@ -133,7 +133,8 @@ impl RaftNode {
         prepare(replica.machine(), replica.applied()).await.map_err(|source| NodeError::Store { partition, source })?;
         let restored = replica.restart(self.node_id, generation).await?;
 
-        let (log, id) = (Arc::clone(&self.context.log), group_of(partition));
+        let log = Arc::clone(&self.context.log);
+        let id = group_of(partition);
         blocking(move || log.clear_damaged(id)).await?.map_err(|source| NodeError::Damage { source })?;
         self.groups.insert(Arc::new(Group::open(&self.context, id, StartMode::Join, restored).await?));
         if generation == Generation(1) && partition.0 >= self.cluster.partitions {

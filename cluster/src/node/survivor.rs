@@ -157,7 +157,8 @@ impl Survivor {
     }
 
     pub fn replica(&self, partition: PartitionId) -> ReplicaCondition {
-        let (group, damage) = (group_of(partition), self.log.damage());
+        let group = group_of(partition);
+        let damage = self.log.damage();
         let has_log = self.log.group(group).last().is_some();
         // Damage that cannot be attributed may have taken all entries of a replica.
         let is_placed = || {

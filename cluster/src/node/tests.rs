@@ -80,7 +80,8 @@ async fn try_start(sim: &Sim, options: NodeOptions) -> Result<Running, NodeError
     let dir = NodeDir::lock(Arc::new(sim.clone()), Path::new("/node"))?;
     let stores = Arc::new(Mutex::new(BTreeMap::new()));
     let metrics = options.metrics.clone();
-    let (opened, sim) = (Arc::clone(&stores), sim.clone());
+    let opened = Arc::clone(&stores);
+    let sim = sim.clone();
     let open: OpenPartition = Arc::new(move |partition| {
         let (machine, raft_state) = Journal::open(&sim, partition);
         opened.lock().insert(partition, Arc::clone(&machine));
@@ -583,7 +584,9 @@ async fn a_group_that_lost_entries_leads_in_a_new_term() {
 async fn manifest_pointers_swap_once_and_survive() {
     let sim = Sim::new();
     let running = start(&sim).await;
-    let (meta, partition, tenant) = (running.node.meta(), PartitionId(2), TenantId::anonymous());
+    let meta = running.node.meta();
+    let partition = PartitionId(2);
+    let tenant = TenantId::anonymous();
     assert_eq!(meta.manifests_of(&tenant, &[partition]).await.unwrap(), [None]);
     let first = ManifestPointer { version: 1, object: "a".to_owned() };
     assert_eq!(meta.swap_manifest(partition, &tenant, 0, "a".to_owned()).await.unwrap(), first);

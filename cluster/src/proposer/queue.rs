@@ -69,7 +69,8 @@ impl Queue {
         command: Bytes,
         linger: Duration,
     ) -> Result<(u64, oneshot::Receiver<Result<Bytes, ProposeError>>), ProposeError> {
-        let (bytes, max) = (command.len(), self.options.entry_bytes_max);
+        let bytes = command.len();
+        let max = self.options.entry_bytes_max;
         if bytes > max {
             return Err(ProposeError::TooLarge { bytes, max });
         }

@@ -51,7 +51,8 @@ impl RaftStateMachine<TypeConfig> for RaftStateMachineAdapter {
     }
 
     async fn install_snapshot(&mut self, meta: &Meta, snapshot: Box<SnapshotData>) -> Result<()> {
-        let (machine, meta) = (Arc::clone(&self.0), meta.clone());
+        let machine = Arc::clone(&self.0);
+        let meta = meta.clone();
         let signature = meta.signature();
         let installed = pharos_blocking::spawn(move || machine.install(&meta, snapshot.into_arrival(&machine)?)).await;
         let failed = |error: openraft::AnyError| {

@@ -171,7 +171,8 @@ impl Appender {
     }
 
     fn begin_delivery(&self, request: Request, last: LogId<NodeId>, snapshots_sent: u64) -> Delivery {
-        let (link, prev) = (self.link.clone(), request.prev_log_id);
+        let link = self.link.clone();
+        let prev = request.prev_log_id;
         let continues = prev.is_some() && prev == self.member_ends_at;
         let is_small = link.window.is_small(payload_bytes(&request.entries));
         let outcome = if is_small {
@@ -218,7 +219,8 @@ impl Appender {
 
     fn begin_heartbeat(&mut self, request: Request) -> u64 {
         self.heartbeats_sent += 1;
-        let (link, number) = (self.link.clone(), self.heartbeats_sent);
+        let link = self.link.clone();
+        let number = self.heartbeats_sent;
         self.heartbeats.push(async move { (number, link.call(request, HEARTBEAT_TIMEOUT).await) }.boxed());
         number
     }
@@ -244,7 +246,8 @@ impl Link {
     /// resend up to half of the log after every election.
     async fn skip_present_entries(&self, request: &mut Request) -> Result<Option<Response>, Unreachable> {
         // The member has the first `present` entries, and does not have all of the first `absent`.
-        let (mut present, mut absent) = (0, request.entries.len());
+        let mut present = 0;
+        let mut absent = request.entries.len();
         match self.probe(request, absent).await? {
             Response::Conflict => {}
             Response::Success => return Ok(Some(Response::PartialSuccess(id_after(request, absent)))),
@@ -271,7 +274,8 @@ impl Link {
 
     /// Asks whether the member has the first `count` entries of `request`, and with them all earlier ones.
     async fn probe(&self, request: &Request, count: usize) -> Outcome {
-        let (vote, leader_commit) = (request.vote, request.leader_commit);
+        let vote = request.vote;
+        let leader_commit = request.leader_commit;
         let probe = Request { vote, prev_log_id: id_after(request, count), entries: Vec::new(), leader_commit };
         self.call(probe, APPEND_TIMEOUT).await
     }

@@ -199,7 +199,8 @@ impl RaftNetwork<TypeConfig> for GroupNetwork {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _: RPCOption,
     ) -> Result<SnapshotResponse<NodeId>, StreamingError<TypeConfig, Fatal<NodeId>>> {
-        let (network, committed) = (self.network.clone(), snapshot.meta.last_log_id);
+        let network = self.network.clone();
+        let committed = snapshot.meta.last_log_id;
         let mut heartbeats = network.appender(self.to);
         // Retain the entries that openraft will replicate after the snapshot.
         self.network.copies.note(self.to, committed.map_or(0, |last| last.index));

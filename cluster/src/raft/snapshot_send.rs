@@ -28,7 +28,8 @@ pub(super) struct Measure {
 
 /// Reads the whole snapshot to measure it. Stops early at the piece that exceeds `bytes_max`.
 pub(super) async fn measure(export: &Arc<dyn Export>, bytes_max: u64) -> Result<Measure, CheckpointError> {
-    let (mut bytes, mut crc) = (0, crc32fast::Hasher::new());
+    let mut bytes = 0;
+    let mut crc = crc32fast::Hasher::new();
     for number in 0.. {
         let export = Arc::clone(export);
         let read = pharos_blocking::spawn(move || {

@@ -177,7 +177,8 @@ impl SnapshotHeader {
         let mut reader = Reader::new(bytes);
         let group = read_head(&mut reader)?;
         let vote = read_vote(&mut reader)?;
-        let (bytes, crc) = (reader.u64("size")?, reader.u32("checksum")?);
+        let bytes = reader.u64("size")?;
+        let crc = reader.u32("checksum")?;
         let state = AppliedState::read(&mut reader)?;
         reader.end()?;
         require(vote.committed, "vote").map(|()| Self { group, vote, state, bytes, crc })
@@ -221,6 +222,7 @@ fn put_vote(out: &mut Vec<u8>, vote: &Vote) {
 }
 
 fn read_vote(reader: &mut Reader<'_>) -> Result<Vote, Malformed> {
-    let (term, node) = (reader.u64("term")?, NodeId(reader.u64("node")?));
+    let term = reader.u64("term")?;
+    let node = NodeId(reader.u64("node")?);
     Ok(if reader.bool("vote")? { Vote::new_committed(term, node) } else { Vote::new(term, node) })
 }

@@ -65,7 +65,8 @@ impl VoteChecker {
 
     /// Checks this node's vote in each group, and chooses the nodes that have to confirm it.
     pub(super) fn plan(&self, groups: &[GroupId]) -> CheckPlan {
-        let (mut plan, mut votes) = (CheckPlan::default(), Vec::with_capacity(groups.len()));
+        let mut plan = CheckPlan::default();
+        let mut votes = Vec::with_capacity(groups.len());
         for &id in groups {
             match self.router.groups.get(id).and_then(|group| self.own_vote(&group)) {
                 Some(vote) => votes.push(vote),
@@ -102,7 +103,8 @@ impl VoteChecker {
 
     /// Returns the read index if this node is a quorum by itself and need not wait.
     pub(super) fn index_of_sole_voter(&self, group: GroupId) -> Option<u64> {
-        let (own, group) = (self.router.own, self.router.groups.get(group)?);
+        let own = self.router.own;
+        let group = self.router.groups.get(group)?;
         let status = group.status();
         let index = leader_index(&group, &status)
             .filter(|_| status.is_sole_voter(own) && group.has_voted_for(own, status.term))?;
@@ -112,7 +114,8 @@ impl VoteChecker {
     }
 
     fn own_vote(&self, group: &Group) -> Option<(OwnVote, GroupStatus)> {
-        let (own, status) = (self.router.own, group.status());
+        let own = self.router.own;
+        let status = group.status();
         let check = VoteCheck { group: group.id(), leader: status.leader?, term: status.term };
         if !group.has_voted_for(check.leader, check.term) || status.is_sole_voter(own) {
             return None;

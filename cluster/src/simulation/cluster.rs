@@ -106,7 +106,8 @@ impl SimCluster {
     /// Adds a host and starts its process immediately.
     fn build(&mut self, flags: BootstrapFlags) {
         let host = self.sim_hosts.len();
-        let (now_ms, all_off_ms) = (Arc::clone(&self.now_ms), Arc::clone(&self.all_off_ms));
+        let now_ms = Arc::clone(&self.now_ms);
+        let all_off_ms = Arc::clone(&self.all_off_ms);
         let clock = Arc::new(HostClock { now_ms, all_off_ms, ..HostClock::default() });
         let sim_host = SimHost::new(name(host), flags, clock, self.shared.clone());
         self.sim_hosts.push(sim_host.clone());
@@ -137,7 +138,8 @@ impl SimCluster {
 
     /// Returns the reason why the cluster has not converged, or `None` if it has.
     pub(super) fn convergence_blocker(&self) -> Option<String> {
-        let (present, wanted) = (self.present(), self.shared.wanted_partitions.load(Ordering::SeqCst));
+        let present = self.present();
+        let wanted = self.shared.wanted_partitions.load(Ordering::SeqCst);
         let is_growing = present.iter().filter_map(SimHost::member).any(|member| member.node().partitions() < wanted);
         is_growing.then(|| format!("it has not grown to {wanted} partitions")).or_else(|| convergence_blocker(&present))
     }

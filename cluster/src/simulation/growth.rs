@@ -20,7 +20,8 @@ pub(super) async fn run(node: &RaftNode, wanted: &AtomicU16) {
         for partition in node.pending_restarts() {
             drop(node.restart_replica(partition, |_, _| std::future::ready(Ok(()))).await);
         }
-        let (topology, wanted) = (node.meta().topology().latest(), wanted.load(Ordering::SeqCst));
+        let topology = node.meta().topology().latest();
+        let wanted = wanted.load(Ordering::SeqCst);
         if node.meta_group().status().is_leader && topology.partitions_in_use() < wanted {
             drop(node.restart_unused_partitions(&topology).await);
             drop(advance(node, &topology, wanted).await);
@@ -29,7 +30,8 @@ pub(super) async fn run(node: &RaftNode, wanted: &AtomicU16) {
 }
 
 async fn advance(node: &RaftNode, topology: &Topology, partitions: u16) -> Result<(), MetaError> {
-    let (meta, number) = (node.meta(), topology.eras.len() + 1);
+    let meta = node.meta();
+    let number = topology.eras.len() + 1;
     let from_ms = number as i64;
     if topology.next_era.is_none() {
         let era = Era { from_ms, partitions, spread: Default::default() };

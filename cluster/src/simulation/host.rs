@@ -179,8 +179,10 @@ impl SimHost {
             clock: Arc::clone(&self.0.clock) as Arc<dyn Clock>,
             random: fastrand::Rng::with_seed(seed),
         };
-        let (first, second) = (client(seeds.u64(..)), client(seeds.u64(..)));
-        let (third, fourth) = (client(seeds.u64(..)), client(seeds.u64(..)));
+        let first = client(seeds.u64(..));
+        let second = client(seeds.u64(..));
+        let third = client(seeds.u64(..));
+        let fourth = client(seeds.u64(..));
         let clients = async {
             let adding = join(first.add_elements(), second.add_elements());
             join(adding, join(third.read_elements(), fourth.write_documents())).await
@@ -311,7 +313,8 @@ impl SimHost {
 }
 
 fn opener(disk: &Sim, stores: &Stores) -> OpenPartition {
-    let (disk, stores) = (disk.clone(), Arc::clone(stores));
+    let disk = disk.clone();
+    let stores = Arc::clone(stores);
     Arc::new(move |partition| {
         let (machine, raft_state) = ElementList::open(&disk, partition)?;
         stores.lock().insert(partition, Arc::clone(&machine));

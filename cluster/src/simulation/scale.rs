@@ -100,9 +100,11 @@ impl Scale {
             Request::WriteAll => (1, WIDE_REQUESTS),
             Request::ReadAll => (self.cluster.sim_hosts.len(), WIDE_REQUESTS),
         };
-        let (done, partitions) = (Arc::new(AtomicUsize::new(0)), self.partitions);
+        let done = Arc::new(AtomicUsize::new(0));
+        let partitions = self.partitions;
         for (at, host) in self.cluster.sim_hosts.iter().enumerate().take(hosts) {
-            let (done, mut random) = (Arc::clone(&done), fastrand::Rng::with_seed(at as u64));
+            let done = Arc::clone(&done);
+            let mut random = fastrand::Rng::with_seed(at as u64);
             let job = move |member: Arc<Member>| async move {
                 for _ in 0..requests {
                     send(&member, request, partitions, &mut random).await;
@@ -125,7 +127,8 @@ fn led(member: &Member) -> BTreeSet<PartitionId> {
 }
 
 async fn send(member: &Member, request: Request, partitions: u16, random: &mut fastrand::Rng) {
-    let (node, led) = (member.node(), led(member));
+    let node = member.node();
+    let led = led(member);
     let sending = SendOptions { linger: Duration::ZERO, timeout: TIMEOUT, repeat: OnUnknownOutcome::Retry };
     let command = Bytes::copy_from_slice(&random.u64(..).to_le_bytes());
     let write = |partition| node.propose(PartitionId(partition), command.clone(), sending);
@@ -150,7 +153,8 @@ async fn send(member: &Member, request: Request, partitions: u16, random: &mut f
 #[test]
 fn calls_grow_with_the_partitions_of_a_request_and_not_with_the_cluster() {
     let nodes = std::env::var("PHAROS_SIM_NODES").map_or(NODES, |nodes| nodes.parse().expect("a number"));
-    let (_running, partitions) = (Running::with_seed(1), (nodes * PARTITIONS_PER_NODE) as u16);
+    let _running = Running::with_seed(1);
+    let partitions = (nodes * PARTITIONS_PER_NODE) as u16;
     let mut scale = Scale { cluster: SimCluster::new(1, nodes, 1), partitions };
     scale.cluster.works.send_replace(false);
     println!("{nodes} nodes have formed a cluster in {:?}", scale.converge());

@@ -35,7 +35,8 @@ type Permissions = Arc<Mutex<Vec<Permission>>>;
 
 /// Returns a job that asks until it has a lease, and then lets the other hosts have their turn.
 fn request(host: Host, sim_host: &SimHost, lease: Duration, granted: &Permissions) -> Job {
-    let (sim_host, granted) = (sim_host.clone(), Arc::clone(granted));
+    let sim_host = sim_host.clone();
+    let granted = Arc::clone(granted);
     Box::new(move |member: Arc<Member>| {
         async move {
             loop {
@@ -80,9 +81,13 @@ fn fault(random: &mut fastrand::Rng) -> Fault {
 /// Returns the number of leases that were granted.
 fn run(seed: u64) -> usize {
     let _running = Running::with_seed(seed);
-    let (mut cluster, mut random) = (formed(seed), fastrand::Rng::with_seed(seed));
-    let (granted, mut held, mut count) = (Permissions::default(), BTreeMap::<Host, Permission>::new(), 0);
-    let (end, mut next_fault) = (cluster.now() + FAULT_INTERVAL * 10, cluster.now() + FAULT_INTERVAL);
+    let mut cluster = formed(seed);
+    let mut random = fastrand::Rng::with_seed(seed);
+    let granted = Permissions::default();
+    let mut held = BTreeMap::<Host, Permission>::new();
+    let mut count = 0;
+    let end = cluster.now() + FAULT_INTERVAL * 10;
+    let mut next_fault = cluster.now() + FAULT_INTERVAL;
     while cluster.now() < end {
         for (host, sim_host) in cluster.sim_hosts.iter().enumerate() {
             sim_host.0.state.lock().job.get_or_insert_with(|| request(host, sim_host, LEASE, &granted));
@@ -121,7 +126,8 @@ fn two_nodes_of_three_never_have_permission_to_stop_together() {
 #[test]
 fn a_restart_ends_a_lease_early() {
     let _running = Running::with_seed(1);
-    let (mut cluster, granted) = (formed(1), Permissions::default());
+    let mut cluster = formed(1);
+    let granted = Permissions::default();
     for host in 0..HOSTS {
         let sim_host = cluster.sim_hosts[host].clone();
         sim_host.0.state.lock().job = Some(request(host, &sim_host, crate::member::STOP_LEASE_MAX, &granted));

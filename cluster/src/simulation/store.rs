@@ -36,7 +36,8 @@ struct Elements {
 impl ElementList {
     /// Opens the store, and returns the Raft state of its last checkpoint, or of the previous one if the last is lost.
     pub(super) fn open(disk: &Sim, partition: PartitionId) -> std::io::Result<(Arc<Self>, Option<Bytes>)> {
-        let (mut kept, mut raft_state) = (Elements::default(), None);
+        let mut kept = Elements::default();
+        let mut raft_state = None;
         for path in Self::paths(partition) {
             match disk.open(&path).and_then(|file| read_all(&*file)) {
                 Ok(bytes) => {
@@ -117,7 +118,8 @@ impl StateMachine for ElementList {
 
     fn begin_checkpoint(&self, raft_state: Bytes) -> Result<FinishCheckpoint, CheckpointError> {
         let file = self.kept.lock().file(&raft_state);
-        let (disk, path) = (self.disk.clone(), self.path.clone());
+        let disk = self.disk.clone();
+        let path = self.path.clone();
         Ok(Box::new(move || match disk.rename(&path, &previous(&path)) {
             Err(error) if error.kind() != ErrorKind::NotFound => Err(error.into()),
             _ => Ok(replace(&disk, &path, &file)?),

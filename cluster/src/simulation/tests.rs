@@ -26,7 +26,8 @@ fn run_alone(seed: u64) -> (bool, String) {
     let mut child = Command::new(program);
     child.args(["--exact", "simulation::tests::clusters_keep_their_promises", "--nocapture"]);
     let output = child.env("PHAROS_SIM_SEED", seed.to_string()).output().expect("this program can be started");
-    let (out, err) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    let out = String::from_utf8_lossy(&output.stdout);
+    let err = String::from_utf8_lossy(&output.stderr);
     (output.status.success(), format!("{out}{err}"))
 }
 

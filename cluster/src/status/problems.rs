@@ -23,7 +23,8 @@ impl ClusterStatus {
         let leaderless = self.leaderless_text();
         let mut problems = Vec::new();
         problems.extend(partitions(PartitionState::Lost, "is lost", "are lost"));
-        let (singular, plural) = (format!("has {leaderless}"), format!("have {leaderless}"));
+        let singular = format!("has {leaderless}");
+        let plural = format!("have {leaderless}");
         problems.extend(partitions(PartitionState::NoLeader, &singular, &plural));
         problems.extend(self.metadata.leader.is_none().then(|| format!("The metadata group has {leaderless}.")));
         problems.extend(self.retention_problems.iter().cloned());

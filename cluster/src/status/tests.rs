@@ -64,7 +64,8 @@ fn status(topology: &Topology, observed: &Observed) -> ClusterStatus {
 
 /// Returns the status of a healthy cluster whose nodes, numbered from 1, are in these zones. The first nodes vote.
 pub(super) fn of_placement(zones: &[&str], placement: &[[u64; 3]]) -> ClusterStatus {
-    let (mut topology, mut observed) = (topology(), observed());
+    let mut topology = topology();
+    let mut observed = observed();
     let led = |voters: BTreeSet<NodeId>| GroupReport {
         match_index: voters.iter().map(|node| (*node, 100)).collect(),
         leader: *voters.first().unwrap(),
@@ -99,7 +100,8 @@ fn nodes_are_listed_with_their_liveness_leaders_and_replicas() {
 
 #[test]
 fn a_partition_is_as_good_as_its_replicas() {
-    let (mut topology, mut observed) = (topology(), observed());
+    let mut topology = topology();
+    let mut observed = observed();
     let states = |topology: &Topology, observed: &Observed| {
         status(topology, observed).partitions.iter().map(|partition| partition.state).collect::<Vec<_>>()
     };
@@ -121,7 +123,8 @@ fn a_partition_is_as_good_as_its_replicas() {
 
 #[test]
 fn a_move_and_its_lag_are_reported() {
-    let (mut topology, mut observed) = (topology(), observed());
+    let mut topology = topology();
+    let mut observed = observed();
     topology.begin_move(0, 2, ReplicaMove { add: Some(NodeId(3)), remove: Some(NodeId(2)) }).unwrap();
     let with_learner = observed.partitions.get_mut(&PartitionId(0)).unwrap();
     with_learner.match_index.insert(NodeId(3), 40);
@@ -134,7 +137,8 @@ fn a_move_and_its_lag_are_reported() {
 
 #[test]
 fn a_drain_reports_its_remaining_work_until_it_is_done() {
-    let (mut topology, mut observed) = (topology(), observed());
+    let mut topology = topology();
+    let mut observed = observed();
     topology.drain(NodeId(2), 8).unwrap();
     topology.begin_move(0, 2, ReplicaMove { add: Some(NodeId(3)), remove: Some(NodeId(2)) }).unwrap();
     let drain = status(&topology, &observed).drains.remove(0);
@@ -161,7 +165,8 @@ fn a_drain_reports_its_remaining_work_until_it_is_done() {
 
 /// Returns the problems of a cluster of two nodes that is healthy and at rest until `change`.
 fn problems(change: impl FnOnce(&mut Observed)) -> Vec<String> {
-    let (mut topology, mut observed) = (topology(), observed());
+    let mut topology = topology();
+    let mut observed = observed();
     topology.remove(NodeId(3), false, 7).unwrap();
     change(&mut observed);
     let problems = ClusterStatus { left: Imbalance::default(), ..status(&topology, &observed) }.problems();

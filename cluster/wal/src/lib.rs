@@ -352,7 +352,8 @@ impl Log {
     /// Returns a blocking function that returns a message if the disk has less free space than one segment. It warns
     /// earlier than [`LogSpace::shortage`], which appears only once the pre-written segments are in use.
     pub fn free_space_check(&self) -> impl FnOnce() -> Option<String> + Send + use<> {
-        let (fs, dir) = (Arc::clone(&self.shared.fs), self.shared.dir.clone());
+        let fs = Arc::clone(&self.shared.fs);
+        let dir = self.shared.dir.clone();
         let needed = self.shared.options.segment_bytes;
         move || {
             let free = fs.free_bytes(&dir).ok().flatten().filter(|free| *free < needed)?;

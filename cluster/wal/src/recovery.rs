@@ -226,7 +226,8 @@ pub(super) fn read(fs: &dyn FileSystem, dir: &Path) -> Result<Reading, OpenError
         } else if goes_on && scan.damage.is_empty() {
             reader.report.torn_bytes = (scan.leftover_end - scan.end) as u64;
             let batch_start = scan.records.last().map_or(HEADER_BYTES, |(_, record)| record.batch_start as usize);
-            let (end, leftover_end) = (scan.end, scan.leftover_end);
+            let end = scan.end;
+            let leftover_end = scan.leftover_end;
             drop(scan);
             reader.tail = Some(Tail { segment: number, file, bytes, batch_start, end, leftover_end });
         }

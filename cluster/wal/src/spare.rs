@@ -275,7 +275,8 @@ pub(super) fn write_zeros(file: &dyn File, from: u64, to: u64) -> io::Result<()>
 
 /// Fills a range of a file by repeating `bytes`. The caller syncs the last part.
 fn write_over(file: &dyn File, from: u64, to: u64, bytes: &[u8]) -> io::Result<()> {
-    let (mut at, mut synced) = (from, from);
+    let mut at = from;
+    let mut synced = from;
     while at < to {
         if at - synced >= SYNC_BYTES_MAX as u64 {
             file.sync_data()?;

@@ -39,7 +39,9 @@ pub(crate) fn spawn<T: Send + 'static>(work: Work<T>) -> JoinHandle<T> {
 }
 
 pub(crate) fn spawn_waiting<T: Send + 'static>(work: Work<T>) -> JoinHandle<T> {
-    let ((resume, resumed), (pause, paused), runtime) = (channel(), channel(), Handle::current());
+    let (resume, resumed) = channel();
+    let (pause, paused) = channel();
+    let runtime = Handle::current();
     let thread = std::thread::spawn(move || {
         let _entered = runtime.enter();
         set_running(true);
@@ -87,7 +89,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn simulated_time_passes_while_blocking_work_waits() {
         set_running(true);
-        let (began, runtime) = (Instant::now(), Handle::current());
+        let began = Instant::now();
+        let runtime = Handle::current();
         let waited = crate::spawn_waiting(move || {
             crate::wait(&runtime, sleep(Duration::from_secs(3600)));
             began.elapsed().as_secs()

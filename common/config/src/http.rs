@@ -268,7 +268,8 @@ impl Validate for HttpClientConfig {
 
 impl HttpClientConfig {
     fn check_bearer_token(&self) -> Result<(), Invalid> {
-        let (token, file) = (!self.bearer_token.is_empty(), !self.bearer_token_file.is_empty());
+        let token = !self.bearer_token.is_empty();
+        let file = !self.bearer_token_file.is_empty();
         refuse(token && file, "at most one of bearer_token & bearer_token_file must be configured")?;
         let text = "at most one of basic_auth, oauth2, bearer_token & bearer_token_file must be configured";
         refuse((self.basic_auth.is_some() || self.oauth2.is_some()) && (token || file), text)?;
@@ -280,7 +281,8 @@ impl HttpClientConfig {
     fn check_authorization(&mut self) -> Result<(), Invalid> {
         if let Some(authorization) = &mut self.authorization {
             let text = "at most one of authorization credentials & credentials_file must be configured";
-            let (file, reference) = (&authorization.credentials_file, &authorization.credentials_ref);
+            let file = &authorization.credentials_file;
+            let reference = &authorization.credentials_ref;
             check_one_source(!authorization.credentials.is_empty(), file, reference, text)?;
 
             authorization.auth_type = authorization.auth_type.trim().to_owned();
@@ -329,7 +331,8 @@ impl OAuth2 {
 
         let text = "at most one of oauth2 client_certificate_key, client_certificate_key_file & \
                     client_certificate_key_ref must be configured using grant-type=urn:ietf:params:oauth:grant-type:jwt-bearer";
-        let (file, reference) = (&self.client_certificate_key_file, &self.client_certificate_key_ref);
+        let file = &self.client_certificate_key_file;
+        let reference = &self.client_certificate_key_ref;
         check_one_source(!self.client_certificate_key.is_empty(), file, reference, text)?;
         let is_known = matches!(self.signature_algorithm.as_str(), "" | "RS256" | "RS384" | "RS512");
         refuse(!is_known, "valid signature algorithms are RS256, RS384 and RS512")
@@ -338,13 +341,15 @@ impl OAuth2 {
 
 impl Validate for TlsConfig {
     fn check(&mut self) -> Result<(), Invalid> {
-        let (cert, key) = (!self.cert.is_empty(), !self.key.is_empty());
+        let cert = !self.cert.is_empty();
+        let key = !self.key.is_empty();
         let text = "at most one of ca, ca_file & ca_ref must be configured";
         check_one_source(!self.ca.is_empty(), &self.ca_file, &self.ca_ref, text)?;
         let text = "at most one of cert, cert_file & cert_ref must be configured";
         check_one_source(cert, &self.cert_file, &self.cert_ref, text)?;
         check_one_source(key, &self.key_file, &self.key_ref, "at most one of key and key_file must be configured")?;
-        let (cert, key) = (cert || !self.cert_file.is_empty(), key || !self.key_file.is_empty());
+        let cert = cert || !self.cert_file.is_empty();
+        let key = key || !self.key_file.is_empty();
         let text = "exactly one of key or key_file must be configured when a client certificate is configured";
         refuse(cert && !key, text)?;
         let text = "exactly one of cert or cert_file must be configured when a client key is configured";
@@ -374,7 +379,8 @@ impl ProxyConfig {
 
     /// Checks that the proxy keys are consistent. Called by the sections that contain them.
     fn check_keys(&self) -> Result<(), Invalid> {
-        let (url, from_environment) = (self.url().is_some(), self.proxy_from_environment);
+        let url = self.url().is_some();
+        let from_environment = self.proxy_from_environment;
         let text = "if proxy_connect_header is configured, proxy_url or proxy_from_environment must also be configured";
         refuse(!self.proxy_connect_header.is_empty() && !url && !from_environment, text)?;
         let text = "if proxy_from_environment is configured, proxy_url must not be configured";

@@ -95,7 +95,8 @@ impl LabelLimits {
         for (name, value) in labels.clone() {
             set_bytes += name.len() + value.len();
             if exceeds(name.len(), self.name_bytes_max) {
-                let (bytes, limit) = (name.len(), self.name_bytes_max);
+                let bytes = name.len();
+                let limit = self.name_bytes_max;
                 return Err(LabelLimitError::Name { metric: metric(), name: shorten(name), bytes, limit });
             }
             if exceeds(value.len(), self.value_bytes_max) {

@@ -208,7 +208,8 @@ impl RelabelConfig {
                 if bytes > GROWTH_BYTES_MAX {
                     return None;
                 }
-                let (target, value) = (captures.expand(&self.target_label), captures.expand(&self.replacement));
+                let target = captures.expand(&self.target_label);
+                let value = captures.expand(&self.replacement);
                 return (!validation.is_label_name(&target) || set_within(labels, &target, &value, room))
                     .then_some(true);
             }
@@ -241,7 +242,8 @@ impl RelabelConfig {
     }
 
     fn map_names(&self, labels: &mut LabelSetBuilder, room: &mut usize) -> bool {
-        let (mut renamed, mut bytes) = (Vec::new(), 0);
+        let mut renamed = Vec::new();
+        let mut bytes = 0;
         for label in labels.iter() {
             let Some(captures) = self.regex.regex.captures(label.name) else { continue };
             bytes += captures.expanded_len(&self.replacement);

@@ -477,8 +477,8 @@ fn a_text_that_is_in_no_file_loads_as_one_in_the_folder() {
         let text = ConfigText { name, dir: Path::new("/etc/p"), text: text.to_owned() };
         load::load_text(text, &fs, &|_| None, Defaults::default())
     };
-    let (from_text, from_file) =
-        (load_text(text).unwrap(), load(Path::new("/etc/p/prometheus.yml"), &fs, &|_| None).unwrap());
+    let from_text = load_text(text).unwrap();
+    let from_file = load(Path::new("/etc/p/prometheus.yml"), &fs, &|_| None).unwrap();
     assert_eq!((&from_text.yaml, from_text.hash), (&from_file.yaml, from_file.hash));
     assert_eq!(from_text.scrape_configs.len(), 2);
     fs.write("/etc/p/1.job.yml", "scrape_configs: [{job_name: c}]");
@@ -513,14 +513,16 @@ fn aliases_that_unfold_without_end_are_refused() {
     let check = |error: ParseError| {
         assert!(error.message.starts_with("document contains excessive aliasing"), "{error}");
     };
-    let (begin, end) = ("{<<: [", "]}");
+    let begin = "{<<: [";
+    let end = "]}";
     let lists = unfolding("[x, x, x, x, x, x, x, x, x, x]", 11, "[", "]");
     check(yaml::parse::<serde_json::Value>(&format!("[{lists}]")).unwrap_err());
     let merges = unfolding("{}", 6, begin, end);
     check(yaml::parse::<serde_json::Value>(&format!("[{merges}]")).unwrap_err());
     // This case has few merges, but they merge many keys that override each other.
     let keys: String = (0..1000).map(|i| format!("k{i}: 1, ")).collect();
-    let (targets, merges) = ("x, ".repeat(2000), unfolding(&format!("{{{keys}}}"), 3, begin, end));
+    let targets = "x, ".repeat(2000);
+    let merges = unfolding(&format!("{{{keys}}}"), 3, begin, end);
     check(yaml::parse::<Vec<TargetGroup>>(&format!("[{{targets: [{targets}]}}, {{<<: [{merges}]}}]")).unwrap_err());
 }
 

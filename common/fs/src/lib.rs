@@ -177,7 +177,8 @@ mod tests {
 
     #[test]
     fn a_file_that_is_synced_in_pieces_survives_a_power_loss() {
-        let (disk, path) = (sim::Sim::default(), Path::new("/dir/file"));
+        let disk = sim::Sim::default();
+        let path = Path::new("/dir/file");
         let bytes: Vec<u8> = (0..2 * SYNC_BYTES_MAX + 1).map(|at| (at % 251) as u8).collect();
         disk.create_dir_all(Path::new("/dir")).and_then(|()| disk.sync_dir(Path::new("/"))).unwrap();
         replace(&disk, path, &bytes).unwrap();

@@ -32,7 +32,8 @@ impl Issue {
 
 /// Returns the signed assertion for an OAuth 2.0 configuration. `key` is a private RSA key in PEM format.
 pub(super) fn sign(config: &OAuth2, token_url: &str, key: &Secret, issue: Issue) -> Result<String, ClientError> {
-    let (algorithm, key_id) = (&config.signature_algorithm, &config.client_certificate_key_id);
+    let algorithm = &config.signature_algorithm;
+    let key_id = &config.client_certificate_key_id;
     sign_claims(algorithm, key_id, &claims(config, token_url, issue), key)
 }
 

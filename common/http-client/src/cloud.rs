@@ -232,7 +232,8 @@ impl TokenClient {
                 }
             }
 
-            let (status, text) = (response.status(), String::from_utf8_lossy(&read).trim().to_owned());
+            let status = response.status();
+            let text = String::from_utf8_lossy(&read).trim().to_owned();
             if status.is_success() {
                 return Ok(text);
             }

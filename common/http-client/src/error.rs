@@ -162,7 +162,8 @@ mod tests {
 
     #[test]
     fn a_missing_secret_file_reads_as_in_prometheus() {
-        let (what, path) = ("basic auth password: unable to read file /pw".to_owned(), "/pw".to_owned());
+        let what = "basic auth password: unable to read file /pw".to_owned();
+        let path = "/pw".to_owned();
         let error = ClientError::SecretFile { what, path, source: io::Error::from_raw_os_error(2) };
         assert_eq!(
             error.to_string(),

@@ -234,7 +234,8 @@ impl Connections {
 impl Transport {
     fn new(config: &HttpClientConfig, context: &ClientContext, firewall: Option<&Firewall>) -> Self {
         let tls = TlsMaterial::new(config.tls_config.clone(), context.fs.clone());
-        let (proxy, proxies) = (config.proxy.clone(), context.proxies.clone());
+        let proxy = config.proxy.clone();
+        let proxies = context.proxies.clone();
         Self {
             tls,
             socket: None,

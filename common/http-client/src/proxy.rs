@@ -100,7 +100,8 @@ impl Rule<'_> {
 
     /// Returns the matcher for the requests that use the proxy.
     pub(super) fn matcher(&self) -> Matcher {
-        let (builder, url) = (Matcher::builder().no(&self.direct), self.url.expose().as_str());
+        let builder = Matcher::builder().no(&self.direct);
+        let url = self.url.expose().as_str();
         match self.schemes {
             Schemes::All => builder.all(url),
             Schemes::Http => builder.http(url),

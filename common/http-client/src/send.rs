@@ -57,7 +57,8 @@ impl HttpClient {
         Box::pin(async move {
             let connections = self.0.transport.connections().map_err(|error| RequestError::client(url, error))?;
 
-            let (mut course, mut headers) = (RedirectChain::new(url), headers.clone());
+            let mut course = RedirectChain::new(url);
+            let mut headers = headers.clone();
             let mut secrets = connections.proxy_secrets.clone();
             secrets.add_url(url);
 

@@ -93,7 +93,8 @@ async fn credentials_of_the_request_go_before_configured_ones() {
 
 #[tokio::test]
 async fn a_secret_file_is_read_again_when_it_changes() {
-    let (world, server) = (world(), ok_server().await);
+    let world = world();
+    let server = ok_server().await;
     world.fs.write("/pw", "one\n");
     world.fs.write("/key", " k1 ");
     let client = world.client("{authorization: {credentials_file: /pw}, http_headers: {X-Key: {files: [/key]}}}");
@@ -125,7 +126,8 @@ async fn configured_headers_are_sent_with_all_their_values() {
 
 #[tokio::test]
 async fn credentials_may_hold_any_letter() {
-    let (world, server) = (world(), ok_server().await);
+    let world = world();
+    let server = ok_server().await;
     world.fs.write("/pw", "p:\u{e4} ss\n");
     let client = world.client("{basic_auth: {username: u, password_file: /pw}}");
     assert_eq!(get(&client, &server.url("/")).await, Ok(200));
@@ -172,13 +174,15 @@ async fn credentials_of_the_url_go_before_configured_ones() {
 #[tokio::test]
 async fn a_unix_socket_replaces_the_host() {
     let dir = tempfile::tempdir().unwrap();
-    let (a, b) = (dir.path().join("a"), dir.path().join("b"));
+    let a = dir.path().join("a");
+    let b = dir.path().join("b");
     let _servers = [
         TestServer::start_unix(&a, |_| respond(200, "text/plain", "ok")),
         TestServer::start_unix(&b, |_| respond(404, "text/plain", "none")),
     ];
     let other = ok_server().await;
-    let (client, url) = (world().client("{}"), other.url("/metrics"));
+    let client = world().client("{}");
+    let url = other.url("/metrics");
     assert_eq!(get(&client.over_socket(&a), &url).await, Ok(200));
     assert_eq!(get(&client.over_socket(&b), &url).await, Ok(404));
     assert!(get(&client.over_socket(&dir.path().join("c")), &url).await.is_err());
@@ -261,7 +265,8 @@ fn oauth2(url: &Url, secret: &str) -> String {
 
 #[tokio::test]
 async fn a_token_is_fetched_once_and_again_before_it_expires() {
-    let (world, server) = (world(), ok_server().await);
+    let world = world();
+    let server = ok_server().await;
     let (tokens, fetched) = token_server(true).await;
     let client = world.client(&oauth2(&tokens.url("/token"), "hunter2"));
     let url = server.url("/");
@@ -286,7 +291,8 @@ async fn token_servers_that_want_credentials_in_the_form_get_them() {
 
 #[tokio::test]
 async fn a_signed_statement_gets_a_token_too() {
-    let (world, server) = (world(), ok_server().await);
+    let world = world();
+    let server = ok_server().await;
     let tokens = TestServer::start_reading(|request, body| {
         let form = form_of(body);
         let claims = form["assertion"].split('.').nth(1).and_then(|part| BASE64_URL_SAFE_NO_PAD.decode(part).ok());
@@ -357,7 +363,8 @@ async fn proxies_of_the_environment_are_used_only_if_configured() {
 /// destination of each connection.
 async fn socks_proxy(server: SocketAddr) -> (SocketAddr, Arc<Mutex<Vec<String>>>, JoinSet<io::Result<()>>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let (address, mut serving) = (listener.local_addr().unwrap(), JoinSet::new());
+    let address = listener.local_addr().unwrap();
+    let mut serving = JoinSet::new();
     let requests = Arc::<Mutex<Vec<String>>>::default();
     let seen = requests.clone();
     serving.spawn(async move {
@@ -418,7 +425,8 @@ async fn a_socks_proxy_receives_unresolved_host_names() {
 
 #[tokio::test]
 async fn tls_goes_through_a_socks_proxy_of_the_environment() {
-    let (mut world, authority) = (world(), Authority::new());
+    let mut world = world();
+    let authority = Authority::new();
     world.fs.write("/ca.pem", authority.pem());
     let server = authority.server("somewhere.invalid", None).await;
     let (proxy, requests, _serving) = socks_proxy(server.address).await;
@@ -442,7 +450,8 @@ async fn a_socks_proxy_that_is_not_there_fails_requests_and_not_the_configuratio
 
 #[tokio::test]
 async fn a_socks_proxy_may_have_exceptions_for_all_hosts() {
-    let (proxy, server) = (ok_server().await, ok_server().await);
+    let proxy = ok_server().await;
+    let server = ok_server().await;
     for exceptions in ["*", "any"] {
         let client = world().client(&format!("{{proxy_url: 'socks5://{}', no_proxy: '{exceptions}'}}", proxy.address));
         assert_eq!(get(&client, &server.url("/")).await, Ok(200), "{exceptions}");
@@ -452,7 +461,8 @@ async fn a_socks_proxy_may_have_exceptions_for_all_hosts() {
 
 #[tokio::test]
 async fn a_proxy_of_an_older_socks_fails_requests_with_its_name_and_not_the_configuration() {
-    let (proxy, server) = (ok_server().await, ok_server().await);
+    let proxy = ok_server().await;
+    let server = ok_server().await;
     for scheme in ["socks4", "socks4a"] {
         let client = world().client(&format!("{{proxy_url: '{scheme}://{}'}}", proxy.address));
         let error = get(&client, &server.url("/")).await.unwrap_err();
@@ -523,7 +533,8 @@ impl Authority {
 
 #[tokio::test]
 async fn a_server_is_trusted_by_its_authority_and_name() {
-    let (world, authority) = (world(), Authority::new());
+    let world = world();
+    let authority = Authority::new();
     world.fs.write("/ca.pem", authority.pem());
     let by_address = authority.server("127.0.0.1", None).await;
     let by_name = authority.server("example.com", None).await;
@@ -548,7 +559,8 @@ async fn a_server_is_trusted_by_its_authority_and_name() {
 
 #[tokio::test]
 async fn a_client_shows_its_certificate() {
-    let (world, authority) = (world(), Authority::new());
+    let world = world();
+    let authority = Authority::new();
     let server = authority.server("127.0.0.1", Some(&authority)).await;
     let (cert, key) = authority.issue("client");
     for (path, text) in [("/ca.pem", authority.pem()), ("/cert.pem", cert), ("/key.pem", key)] {
@@ -561,7 +573,9 @@ async fn a_client_shows_its_certificate() {
 
 #[tokio::test]
 async fn a_changed_authority_is_noticed() {
-    let (world, old, new) = (world(), Authority::new(), Authority::new());
+    let world = world();
+    let old = Authority::new();
+    let new = Authority::new();
     let server = new.server("127.0.0.1", None).await;
     world.fs.write("/ca.pem", old.pem());
     let client = world.client("{tls_config: {ca_file: /ca.pem}}");
@@ -629,7 +643,8 @@ UMFrNzoZ8rXg
 
 #[tokio::test]
 async fn certificates_of_version_1_serve_where_nobody_looks_at_them() {
-    let (world, key) = (world(), KeyPair::generate().unwrap().serialize_pem());
+    let world = world();
+    let key = KeyPair::generate().unwrap().serialize_pem();
     let server = server_with(VERSION_1_CERT, &key).await;
     world.fs.write("/cert.pem", VERSION_1_CERT);
     world.fs.write("/key.pem", key);
@@ -644,7 +659,8 @@ async fn certificates_of_version_1_serve_where_nobody_looks_at_them() {
 
 #[test]
 fn a_key_of_another_certificate_is_refused() {
-    let (world, authority) = (world(), Authority::new());
+    let world = world();
+    let authority = Authority::new();
     world.fs.write("/cert.pem", authority.issue("a").0);
     world.fs.write("/key.pem", authority.issue("a").1);
     let error = world.try_client("{tls_config: {cert_file: /cert.pem, key_file: /key.pem}}").unwrap_err();

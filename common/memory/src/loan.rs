@@ -43,7 +43,8 @@ impl Loan {
     /// Sets the size of the loan, for work that cannot wait. Cached results are evicted. Running queries keep what they
     /// hold, but large ones cannot grow.
     pub fn resize(&mut self, bytes: usize) {
-        let (shared, before) = (&self.budget.0, std::mem::replace(&mut self.bytes, bytes));
+        let shared = &self.budget.0;
+        let before = std::mem::replace(&mut self.bytes, bytes);
         if bytes > before {
             shared.lent.fetch_add(bytes - before, Ordering::SeqCst);
             shared.metrics.lent.add((bytes - before) as i64);

@@ -31,7 +31,8 @@ impl MemoryBudget {
 
     /// Returns whether an account could grow by `more` to `total` if it were not for the real limit.
     pub(super) fn lacks_only_real_memory(&self, total: usize, more: usize) -> bool {
-        let (is_small, sum) = (total <= self.small_account_limit(), self.used().saturating_add(more));
+        let is_small = total <= self.small_account_limit();
+        let sum = self.used().saturating_add(more);
         sum > self.real_ceiling(is_small) && sum <= self.ceiling(is_small)
     }
 

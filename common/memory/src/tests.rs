@@ -124,7 +124,8 @@ fn a_loan_holds_back_large_requests_until_it_ends_and_spares_small_ones() {
 #[test]
 fn memory_that_a_query_holds_cannot_be_borrowed() {
     let budget = MemoryBudget::new(LIMIT);
-    let (query, mut loan) = (budget.account(MemoryKind::Query), budget.loan());
+    let query = budget.account(MemoryKind::Query);
+    let mut loan = budget.loan();
     query.try_grow(ONE).unwrap();
     assert!(loan.try_grow(LIMIT - ONE) && !loan.try_grow(1));
     drop(query);

@@ -77,7 +77,8 @@ pub fn format(bytes: i64) -> String {
     if bytes == 0 {
         return "0B".into();
     }
-    let (mut rest, mut parts) = (bytes, Vec::new());
+    let mut rest = bytes;
+    let mut parts = Vec::new();
     for (power, prefix) in PREFIXES.iter().enumerate() {
         if rest % 1024 != 0 {
             parts.push(format!("{}{prefix}{}", rest % 1024, if power == 0 { "B" } else { "iB" }));

@@ -45,7 +45,9 @@ pub fn parse_ms(text: &str) -> Result<i64, DurationError> {
     }
 
     let invalid = || DurationError::Invalid(text.to_owned());
-    let (mut rest, mut next_unit, mut total) = (text, 0, 0u64);
+    let mut rest = text;
+    let mut next_unit = 0;
+    let mut total = 0u64;
     while !rest.is_empty() {
         let (number, tail) = rest.split_at(rest.find(|c: char| !c.is_ascii_digit()).unwrap_or(rest.len()));
         let (unit, tail) = tail.split_at(tail.find(|c: char| c.is_ascii_digit()).unwrap_or(tail.len()));

@@ -191,7 +191,8 @@ impl FloatHistogram {
                 count,
             };
         }
-        let (inner, outer) = (bounds::inner(index, self.schema), bounds::exponential(index, self.schema));
+        let inner = bounds::inner(index, self.schema);
+        let outer = bounds::exponential(index, self.schema);
         let (lower, upper) = match side {
             Side::Positive => (inner, outer),
             Side::Negative => (-outer, -inner),

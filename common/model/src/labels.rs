@@ -339,7 +339,8 @@ pub fn cmp_canonical(mut a: &[u8], mut b: &[u8]) -> Ordering {
     let words = a.as_chunks::<8>().0.iter().zip(b.as_chunks::<8>().0);
     let unequal_len = a.len() - 8 * words.take_while(|(a, b)| a == b).count();
     while !a.is_empty() && !b.is_empty() {
-        let (of_a, of_b) = (take_bytes(&mut a).expect(VALID), take_bytes(&mut b).expect(VALID));
+        let of_a = take_bytes(&mut a).expect(VALID);
+        let of_b = take_bytes(&mut b).expect(VALID);
         if a.len() < unequal_len
             && let order @ (Ordering::Less | Ordering::Greater) = of_a.cmp(of_b)
         {

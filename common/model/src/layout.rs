@@ -158,7 +158,9 @@ impl Layout {
             return self.partitions().collect();
         }
         // Both layouts cut the range of keys into equal pieces.
-        let (own, others, at) = (u32::from(self.count), u32::from(other.count), u32::from(partition.0));
+        let own = u32::from(self.count);
+        let others = u32::from(other.count);
+        let at = u32::from(partition.0);
         (at * own / others..((at + 1) * own).div_ceil(others)).map(|at| PartitionId(at as u16)).collect()
     }
 
@@ -217,7 +219,8 @@ mod tests {
 
     #[test]
     fn targets_spread_evenly_over_a_shard() {
-        let (layout, mut counts) = (on(0..3).unwrap(), [0; 3]);
+        let layout = on(0..3).unwrap();
+        let mut counts = [0; 3];
         for instance in 0..3000 {
             counts[usize::from(layout.of_series(&TenantId::anonymous(), &target(&instance.to_string())).0)] += 1;
         }
@@ -230,7 +233,8 @@ mod tests {
             shard in prop::option::of(prop::collection::btree_set(0..24u16, 1..12)),
             instances in prop::collection::vec(any::<u32>(), 1..12),
         ) {
-            let (tenant, lost) = (TenantId::anonymous(), shard.and_then(on).unwrap_or(Layout::all(24)));
+            let tenant = TenantId::anonymous();
+            let lost = shard.and_then(on).unwrap_or(Layout::all(24));
             let home = |instance: &u32| lost.of_series(&tenant, &target(&instance.to_string()));
             let derived = on(instances.iter().map(|instance| home(instance).0).collect::<BTreeSet<_>>()).unwrap();
             for instance in &instances {

@@ -161,7 +161,9 @@ fn hexadecimal(text: &str) -> Option<f64> {
         return None;
     }
 
-    let (mut mantissa, mut scale, mut sticky) = (0u64, 0i64, false);
+    let mut mantissa = 0u64;
+    let mut scale = 0i64;
+    let mut sticky = false;
     for (at, digit) in whole.bytes().chain(fraction.bytes()).enumerate() {
         let digit = u64::from(char::from(digit).to_digit(16)?);
         if mantissa >> 60 == 0 {

@@ -116,7 +116,8 @@ mod tests {
     fn matchers_that_fix_the_target_fix_the_partition() {
         let tenant = TenantId::anonymous();
         let of = |matchers: &[Matcher]| of_matchers(&tenant, matchers, 24);
-        let (job, instance) = (Matcher::equal("job", "node"), Matcher::equal("instance", "a:9100"));
+        let job = Matcher::equal("job", "node");
+        let instance = Matcher::equal("instance", "a:9100");
         let other = Matcher::equal("__name__", "up");
         let series = LabelSet::from_pairs([("__name__", "up"), ("job", "node"), ("instance", "a:9100")]);
         assert_eq!(of(&[other, instance.clone(), job.clone()]), Some(of_series(&tenant, &series, 24)));

@@ -78,7 +78,8 @@ struct Translated {
 
 impl Translated {
     fn of(pattern: &str, parsed: parser::Parsed) -> Self {
-        let (translated, engine_bytes) = (emit::anchored(&parsed), size::engine_bytes(&parsed));
+        let translated = emit::anchored(&parsed);
+        let engine_bytes = size::engine_bytes(&parsed);
         let anchored = fast_matcher::without_outer_anchors(parsed.root);
         let (shape, shape_bytes) = FastMatcher::of(&anchored);
         let needs_engine = !shape.is_small(pattern.len() <= GLOB_BYTES_MAX);

@@ -216,7 +216,8 @@ impl Layouts {
         let dividing = self.in_era(era);
         let mut reads = BTreeMap::<PartitionId, PartitionRead>::new();
         for other in self.schedule.eras_in(range).filter(|_| dividing.contains(home)) {
-            let (layout, times) = (self.in_era(other), self.schedule.times_of(other));
+            let layout = self.in_era(other);
+            let times = self.schedule.times_of(other);
             let range = TimeRange::new(range.start_ms.max(times.start_ms), range.end_ms.min(times.end_ms));
 
             let mut add = |partition, jobs: Option<&BTreeSet<String>>| {

@@ -204,7 +204,8 @@ mod tests {
 
     /// Returns a supervisor whose sleep only advances the clock.
     fn supervisor() -> (Supervisor, Arc<ManualClock>, Registry) {
-        let (clock, registry) = (Arc::new(ManualClock::at(0)), Registry::new());
+        let clock = Arc::new(ManualClock::at(0));
+        let registry = Registry::new();
         let moved = Arc::clone(&clock);
         let sleep = move |pause| {
             moved.advance(pause);

@@ -71,7 +71,8 @@ impl FaultyProxy {
     pub fn start(service: SocketAddr) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
-        let (is_faulty, requests) = (AtomicBool::new(true), AtomicU64::new(0));
+        let is_faulty = AtomicBool::new(true);
+        let requests = AtomicU64::new(0);
         let state = Arc::new(State {
             service,
             is_faulty,
@@ -166,7 +167,8 @@ fn refuse(client: &mut TcpStream, status: &str, header: &str) -> io::Result<()> 
 fn read_response(reader: &mut impl BufRead, is_head: bool) -> io::Result<Vec<u8>> {
     let mut response = Vec::new();
     let status = append_line(reader, &mut response)?;
-    let (mut body_len, mut is_chunked) = (None, false);
+    let mut body_len = None;
+    let mut is_chunked = false;
     loop {
         let line = append_line(reader, &mut response)?.to_ascii_lowercase();
         match line.split_once(':') {
@@ -203,7 +205,8 @@ fn append_line(reader: &mut impl BufRead, bytes: &mut Vec<u8>) -> io::Result<Str
 }
 
 fn read_request(reader: &mut BufReader<TcpStream>) -> io::Result<Request> {
-    let (mut head, mut body_len) = (String::new(), 0);
+    let mut head = String::new();
+    let mut body_len = 0;
     loop {
         let mut line = String::new();
         if reader.read_line(&mut line)? == 0 {

@@ -61,8 +61,10 @@ impl TestServer {
     /// Starts a server on a Unix domain socket. Its `address` is a placeholder.
     pub fn start_unix(path: &Path, handler: impl Fn(&Parts) -> Response<Body> + Send + Sync + 'static) -> Self {
         let listener = UnixListener::bind(path).unwrap();
-        let (requests, mut accepting) = (Arc::new(Mutex::new(Vec::new())), JoinSet::new());
-        let (seen, handler): (_, Arc<Handler>) = (requests.clone(), Arc::new(move |parts, _: &Bytes| handler(parts)));
+        let requests = Arc::new(Mutex::new(Vec::new()));
+        let mut accepting = JoinSet::new();
+        let seen = requests.clone();
+        let handler: Arc<Handler> = Arc::new(move |parts, _: &Bytes| handler(parts));
         accepting.spawn(async move {
             let mut connections = JoinSet::new();
             while let Ok((stream, _)) = listener.accept().await {
@@ -82,7 +84,9 @@ impl TestServer {
         accepting.spawn(async move {
             let mut connections = JoinSet::new();
             while let Ok((stream, _)) = listener.accept().await {
-                let (tls, handler, seen) = (tls.clone(), handler.clone(), seen.clone());
+                let tls = tls.clone();
+                let handler = handler.clone();
+                let seen = seen.clone();
                 connections.spawn(async move {
                     match tls {
                         None => serve(stream, handler, seen).await,
@@ -120,7 +124,8 @@ where
     S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
 {
     let service = hyper::service::service_fn(move |request: Request<Incoming>| {
-        let (handler, seen) = (handler.clone(), seen.clone());
+        let handler = handler.clone();
+        let seen = seen.clone();
         async move {
             let (parts, body) = request.into_parts();
             let body = body.collect().await.map(|body| body.to_bytes()).unwrap_or_default();

@@ -20,7 +20,8 @@ impl Work {
     pub fn count(&self, is_aliased: bool) -> Result<(), &'static str> {
         self.all.set(self.all.get() + 1);
         self.aliased.set(self.aliased.get() + u64::from(is_aliased));
-        let (all, aliased) = (self.all.get() as f64, self.aliased.get() as f64);
+        let all = self.all.get() as f64;
+        let aliased = self.aliased.get() as f64;
         let beyond = ((all - ALIASED_FREELY) / (ALIASED_HARDLY - ALIASED_FREELY)).clamp(0.0, 1.0);
         if aliased > 100.0 && all > 1000.0 && aliased / all > 0.99 - 0.89 * beyond {
             return Err("document contains excessive aliasing");

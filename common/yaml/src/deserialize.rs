@@ -192,7 +192,8 @@ impl<'de> MapAccess<'de> for Entries<'_, '_> {
 
     fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, DecodeError> {
         let Some(entry) = self.rest.next() else { return Ok(None) };
-        let (key, value) = (entry.key_node, At::new(entry.value, entry.is_aliased, self.work));
+        let key = entry.key_node;
+        let value = At::new(entry.value, entry.is_aliased, self.work);
         self.value = Some(value);
         self.key_position.set(key.position);
         At { node: key, ..value }.decode(seed).map(Some)

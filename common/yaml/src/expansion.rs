@@ -19,7 +19,9 @@ struct Extent {
 /// Fails if `text` is invalid, or if it is too large or too deep once its aliases are replaced. It builds no tree.
 pub fn check_expansion(text: &str, bytes_max: usize) -> Result<(), String> {
     let mut reader = Reader::new(text, StrInput::new(text));
-    let (mut anchors, mut enclosing, mut current) = (HashMap::new(), Vec::new(), Extent::default());
+    let mut anchors = HashMap::new();
+    let mut enclosing = Vec::new();
+    let mut current = Extent::default();
     loop {
         let (event, _) = reader.next().map_err(|it| format!("yaml: line {}: {}", it.position.0, it.message))?;
         let (extent, anchor) = match event {

@@ -80,7 +80,8 @@ impl<'n, 't> Resolver<'n, 't, '_> {
                 continue;
             }
 
-            let (key, position) = (scalar.text().map_err(|error| Problem::at(key_node, error))?, key_node.position);
+            let key = scalar.text().map_err(|error| Problem::at(key_node, error))?;
+            let position = key_node.position;
             match own_lines.insert(key.clone(), position.0) {
                 Some(first_line) => self.reject(Flaw::Duplicate { key, position, first_line }, key_node, is_aliased)?,
                 None if scalar.is_merge() => deferred = Some(value),
@@ -101,7 +102,8 @@ impl<'n, 't> Resolver<'n, 't, '_> {
             Precedence::Own => entry,
             Precedence::Later => std::mem::replace(&mut self.mapping.entries[at], entry),
             Precedence::Neither => {
-                let (position, first_line) = (entry.key_node.position, self.mapping.entries[at].key_node.position.0);
+                let position = entry.key_node.position;
+                let first_line = self.mapping.entries[at].key_node.position.0;
                 let flaw = Flaw::Duplicate { key: entry.key, position, first_line };
                 return self.reject(flaw, entry.key_node, entry.is_aliased);
             }

@@ -158,7 +158,8 @@ impl ApiClient {
         secrets.add_all(&self.secrets);
         secrets.add_fields(&body);
 
-        let (status, headers) = (response.status(), std::mem::take(response.headers_mut()));
+        let status = response.status();
+        let headers = std::mem::take(response.headers_mut());
         let at = url.host_str().unwrap_or_default().to_owned() + url.path();
         if status.is_success() {
             let body = read(&mut response, RESPONSE_BYTES_MAX).await;

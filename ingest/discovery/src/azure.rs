@@ -140,7 +140,8 @@ impl Poll for AzureDiscovery {
         };
         let unknown = || DiscovererError::Server(config.environment.clone(), "unknown Azure environment");
         let cloud = Cloud::named(&config.environment).ok_or_else(unknown)?;
-        let (clouds, context) = (options.clouds.clone(), options.context.clone());
+        let clouds = options.clouds.clone();
+        let context = options.context.clone();
         let tokens = AzureTokens::new(identity, cloud.authority, cloud.resource, clouds.clone(), context)?;
         let client = ApiClient::new(config.http.clone(), options, config.refresh_interval.as_std())?;
         Ok(Self { config, cloud, clouds, client, tokens, interfaces: BTreeMap::new(), refreshes: 0 })
@@ -233,8 +234,10 @@ impl AzureDiscovery {
             "" => (id.to_owned(), NETWORK),
             set => {
                 // In a scale set, the request path includes the machine, but the interface ID does not.
-                let (resource_group, name) = (resource_group(id), id.rsplit('/').next().unwrap_or_default());
-                let (subscription, instance) = (&self.config.subscription_id, &member.machine.instance_id);
+                let resource_group = resource_group(id);
+                let name = id.rsplit('/').next().unwrap_or_default();
+                let subscription = &self.config.subscription_id;
+                let instance = &member.machine.instance_id;
                 let path = format!(
                     "/subscriptions/{subscription}/resourceGroups/{resource_group}/providers/microsoft.Compute\
                      /virtualMachineScaleSets/{set}/virtualMachines/{instance}/networkInterfaces/{name}"
@@ -265,7 +268,8 @@ impl AzureDiscovery {
             };
 
             let Some(ip) = interface.properties.ip_configurations.first().filter(|_| is_primary) else { continue };
-            let (private, public) = (&ip.properties.private_ip, &ip.properties.public.properties.ip_address);
+            let private = &ip.properties.private_ip;
+            let public = &ip.properties.public.properties.ip_address;
             if private.is_empty() {
                 return Err(RefreshError::Http(format!("unable to find a private IP for VM {}", machine.name)));
             }

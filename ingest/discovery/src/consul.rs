@@ -65,7 +65,8 @@ impl Discoverer for ConsulDiscovery {
     async fn run(self, reporter: Reporter) {
         let (sender, mut findings) = mpsc::channel(RESULTS_QUEUED_MAX);
         let source = Source { datacenter: self.datacenter().await.into(), config: self.config, agent: self.agent };
-        let (mut tasks, mut services) = (JoinSet::new(), BTreeMap::new());
+        let mut tasks = JoinSet::new();
+        let mut services = BTreeMap::new();
         if source.has_fixed_services() {
             let names = source.config.services.iter().cloned().collect();
             source.follow(names, &mut services, &mut tasks, &sender);

@@ -58,7 +58,8 @@ impl<P: Poll> Discoverer for P {
 
     async fn run(mut self, reporter: Reporter) {
         let name = <P as Poll>::NAME;
-        let (clock, metrics) = (reporter.options.context.clock.clone(), reporter.options.metrics.clone());
+        let clock = reporter.options.context.clock.clone();
+        let metrics = reporter.options.metrics.clone();
         // Create the counter up front, so that the first failure shows as an increase.
         let failures = metrics.refresh_failures.with_label_values(&[name, &reporter.job]);
 

@@ -39,7 +39,8 @@ impl Poll for DnsDiscovery {
     const NAME: &'static str = "dns";
 
     fn new(config: DnsSdConfig, options: &DiscoveryOptions) -> Result<Self, DiscovererError> {
-        let (resolver, metrics) = (options.resolver.clone(), options.metrics.clone());
+        let resolver = options.resolver.clone();
+        let metrics = options.metrics.clone();
         Ok(Self { config, resolver, metrics, groups: BTreeMap::new() })
     }
 

@@ -179,7 +179,8 @@ impl Poll for DockerSwarmDiscovery {
 
     /// Lists the swarm's targets. All managers return the same data to every client, so the group is never node-local.
     async fn refresh(&mut self) -> Result<Vec<TargetGroup>, RefreshError> {
-        let (session, port) = (self.daemon.connect().await?, self.config.port);
+        let session = self.daemon.connect().await?;
+        let port = self.config.port;
         let group = match self.config.role.as_str() {
             "nodes" => swarm::nodes(&session.filtered("nodes").await?, port),
             "services" => {

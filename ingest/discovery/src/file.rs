@@ -40,7 +40,8 @@ impl Poll for FileDiscovery {
 
     fn new(config: FileSdConfig, options: &DiscoveryOptions) -> Result<Self, DiscovererError> {
         let changed = Arc::new(Notify::new());
-        let (tell, metrics) = (changed.clone(), options.metrics.clone());
+        let tell = changed.clone();
+        let metrics = options.metrics.clone();
         let watcher = notify::recommended_watcher(move |event: notify::Result<notify::Event>| match event {
             Ok(event) if matches!(event.kind, EventKind::Access(_)) => {}
             Ok(_) => tell.notify_one(),

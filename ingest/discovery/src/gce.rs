@@ -75,7 +75,8 @@ impl Poll for GceDiscovery {
         let mut url = self.clouds.url("https://compute.googleapis.com/compute/v1/projects")?;
         url.path_segments_mut().expect("it has a path").extend([project, "zones", zone, "instances"]);
 
-        let (mut targets, mut token) = (Vec::new(), String::new());
+        let mut targets = Vec::new();
+        let mut token = String::new();
         for _ in 0..PAGES_MAX {
             let given = [("filter", filter), ("pageToken", &token)].into_iter().filter(|(_, value)| !value.is_empty());
             url.query_pairs_mut().clear().extend_pairs(given);

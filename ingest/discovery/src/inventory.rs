@@ -112,7 +112,8 @@ pub(super) type NextPage = fn(&Value, usize, u32) -> Option<String>;
 impl Api {
     pub(super) async fn list(&self, list: List<'_>) -> Result<Vec<Value>, RefreshError> {
         let first = self.clouds.url(list.url)?;
-        let (mut url, mut all) = (first.clone(), Vec::new());
+        let mut url = first.clone();
+        let mut all = Vec::new();
         for number in 1..=PAGES_MAX {
             let response = self.client.get(&url, &list.headers).await?;
             let mut page: Value = response.json()?;

@@ -78,11 +78,14 @@ impl Discoverer for KubernetesDiscovery {
         let mut followers = JoinSet::new();
 
         for (number, watch) in self.watches.into_iter().enumerate() {
-            let (api, events) = (self.api.clone(), sender.clone());
+            let api = self.api.clone();
+            let events = sender.clone();
             followers.spawn(Follower { api, watch, number, pace: self.pace, events }.run());
         }
 
-        let (mut has_reported, mut pause, mut due) = (false, Duration::ZERO, Instant::now());
+        let mut has_reported = false;
+        let mut pause = Duration::ZERO;
+        let mut due = Instant::now();
         loop {
             let wants_report = store.is_stale() || (store.is_complete() && !has_reported);
             if wants_report && Instant::now() >= due {

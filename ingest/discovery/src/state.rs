@@ -53,7 +53,8 @@ impl State {
         reports: mpsc::WeakSender<Command>,
         publish: watch::Sender<Arc<TargetSets>>,
     ) -> Self {
-        let (jobs, providers) = (BTreeMap::new(), BTreeMap::new());
+        let jobs = BTreeMap::new();
+        let providers = BTreeMap::new();
         Self {
             options,
             jobs,
@@ -138,7 +139,9 @@ impl State {
                 return None;
             }
         };
-        let (id, queue, options) = (self.next_id, self.reports.clone(), self.options.clone());
+        let id = self.next_id;
+        let queue = self.reports.clone();
+        let options = self.options.clone();
         self.next_id += 1;
         let task = self.running.spawn(run(Reporter { job: job.to_owned(), provider: id, queue, options }));
         self.providers.insert(id, Provider { config, task, groups: None, is_complete: false });

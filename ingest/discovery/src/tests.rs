@@ -128,12 +128,10 @@ async fn static_targets_are_there_once_applied() {
 async fn alertmanagers_are_found_beside_targets_to_scrape() {
     let (options, registry) = options();
     let metrics = options.metrics.of_alertmanagers();
-    let (scraped, notified) =
-        (Discovery::start(options.clone()), Discovery::start(DiscoveryOptions { metrics, ..options }));
-    let (a, b) = (
-        job("{job_name: a, static_configs: [{targets: ['h:1']}]}"),
-        job("{job_name: b, static_configs: [{targets: ['h:2', 'h:3']}]}"),
-    );
+    let scraped = Discovery::start(options.clone());
+    let notified = Discovery::start(DiscoveryOptions { metrics, ..options });
+    let a = job("{job_name: a, static_configs: [{targets: ['h:1']}]}");
+    let b = job("{job_name: b, static_configs: [{targets: ['h:2', 'h:3']}]}");
     scraped.apply(&[a]).await;
     notified.look_for(vec![("config-0".to_owned(), b.discovery.clone())]).await;
     await_targets(&mut notified.targets(), "config-0", "{__address__=\"h:2\"}\n{__address__=\"h:3\"}").await;
@@ -164,7 +162,8 @@ async fn files_are_watched_and_bad_ones_change_nothing() {
         ))])
         .await;
     let mut targets = discovery.targets();
-    let (yml, json) = (at("a.yml").display().to_string(), at("b.json").display().to_string());
+    let yml = at("a.yml").display().to_string();
+    let json = at("b.json").display().to_string();
     let first = format!("{{__address__=\"h:1\", __meta_filepath=\"{yml}\", x=\"1\"}}");
     await_targets(&mut targets, "f", &first).await;
 
@@ -189,7 +188,8 @@ async fn files_are_watched_and_bad_ones_change_nothing() {
 #[tokio::test]
 async fn labels_that_only_discovery_sees_are_news_and_empty_files_have_no_targets() {
     let dir = tempfile::tempdir().unwrap();
-    let (a, b) = (dir.path().join("a.yml"), dir.path().join("b.json"));
+    let a = dir.path().join("a.yml");
+    let b = dir.path().join("b.json");
     write(&a, "- targets: ['h:1']\n  labels: {__meta_task: db, rack: 7}\n");
     write(&b, r#"[{"targets": ["h:2"]}]"#);
     let discovery = Discovery::start(options().0);

@@ -52,7 +52,8 @@ impl<'a> Parser<'a> {
             return Err(format!("XML elements are nested more than {DEPTH_MAX} levels deep"));
         }
 
-        let (mut fields, mut text) = (Map::new(), String::new());
+        let mut fields = Map::new();
+        let mut text = String::new();
         loop {
             match self.next()? {
                 Event::Start(start) => {

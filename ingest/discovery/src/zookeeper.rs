@@ -78,7 +78,8 @@ async fn follow<C: Format>(
     reporter: &Reporter,
 ) -> Result<(), SessionError> {
     let mut session = Session::open(server, timeout).await?;
-    let (mut nodes, mut changed) = (Nodes::new(), paths.to_vec());
+    let mut nodes = Nodes::new();
+    let mut changed = paths.to_vec();
     loop {
         read::<C>(&mut session, changed, paths, &mut nodes).await?;
         if !reporter.report(nodes.values().flatten().cloned().collect()).await {

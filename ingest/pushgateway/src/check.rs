@@ -100,7 +100,8 @@ impl<'a, F: Fn(&str) -> Vec<&'a StoredFamily>> Check<'a, F> {
                 Some(HISTOGRAM) => "histogram",
                 _ => continue,
             };
-            let (name, base) = (quote(name), quote(base));
+            let name = quote(name);
+            let base = quote(base);
             return Some(format!(
                 "collected metric named {name} collides with previously collected {kind} named {base}"
             ));
@@ -115,7 +116,8 @@ impl<'a, F: Fn(&str) -> Vec<&'a StoredFamily>> Check<'a, F> {
         let is_there = |part: &String| !(self.elsewhere)(part).is_empty();
         let part = suffixes.iter().map(|suffix| format!("{name}{suffix}")).find(is_there)?;
         let what = if part.ends_with("_bucket") { "histogram" } else { what };
-        let (name, part) = (quote(name), quote(&part));
+        let name = quote(name);
+        let part = quote(&part);
         Some(format!("collected {what} named {name} collides with previously collected metric named {part}"))
     }
 }

@@ -176,7 +176,8 @@ fn json_of(r#type: i32, metric: &Metric) -> Value {
         (SUMMARY, Some(own), _) => {
             let quantiles: BTreeMap<_, _> =
                 own.quantile.iter().map(|own| (format_g(own.quantile()), format_g(own.value()))).collect();
-            let (count, sum) = (own.sample_count().to_string(), format_g(own.sample_sum()));
+            let count = own.sample_count().to_string();
+            let sum = format_g(own.sample_sum());
             json!({"labels": labels, "quantiles": quantiles, "count": count, "sum": sum})
         }
         (HISTOGRAM, _, Some(own)) => {
@@ -186,7 +187,8 @@ fn json_of(r#type: i32, metric: &Metric) -> Value {
                 .map(|own| (format_g(own.upper_bound()), number(own.cumulative_count_float, own.cumulative_count)))
                 .collect();
             let buckets = own.native().map_or_else(|| json!(buckets), |native| native_buckets(&native));
-            let (count, sum) = (number(own.sample_count_float, own.sample_count), format_g(own.sample_sum()));
+            let count = number(own.sample_count_float, own.sample_count);
+            let sum = format_g(own.sample_sum());
             json!({"labels": labels, "buckets": buckets, "count": count, "sum": sum})
         }
         _ => json!({"labels": labels, "value": format_g(value(metric))}),

@@ -14,7 +14,8 @@ pub fn check_readable(group: &Labels, families: &BTreeMap<String, MetricFamily>)
 }
 
 fn problem_of(group: &Labels, name: &str, family: &MetricFamily) -> Option<String> {
-    let (r#type, shown) = (family.r#type.unwrap_or(COUNTER), quote(name));
+    let r#type = family.r#type.unwrap_or(COUNTER);
+    let shown = quote(name);
     let has_bound = |metric: &Metric| group.contains_key("le") || metric.label.iter().any(|pair| pair.name() == "le");
     if name.is_empty() {
         Some(format!("invalid metric name {shown}"))

@@ -69,7 +69,8 @@ fn split(labels: &str) -> Result<Labels, String> {
     }
 
     for pair in parts.chunks_exact(2) {
-        let (name, value) = (pair[0], pair[1]);
+        let name = pair[0];
+        let value = pair[1];
         let bare = name.strip_suffix(BASE64).unwrap_or(name);
         if !is_legacy_label_name(bare) || bare.starts_with("__") {
             return Err(format!("improper label name {}", quote(bare)));

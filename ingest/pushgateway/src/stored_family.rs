@@ -20,7 +20,8 @@ pub(crate) struct StoredFamily {
 
 impl StoredFamily {
     pub(crate) fn new(pushed_at_ns: i64, family: &MetricFamily) -> Self {
-        let (name, message) = (family.name(), family.encode_to_vec());
+        let name = family.name();
+        let message = family.encode_to_vec();
         let series = family.metric.iter().map(|metric| series(name, metric)).collect();
         Self { pushed_at_ns, r#type: family.r#type.unwrap_or(COUNTER), series, message }
     }

@@ -148,7 +148,8 @@ impl Parser<'_> {
             return Ok(());
         }
 
-        let (shown, known) = (quote(&family), self.families.get_mut(&family).expect("it was made"));
+        let shown = quote(&family);
+        let known = self.families.get_mut(&family).expect("it was made");
         if keyword == "HELP" {
             if known.help.is_some() {
                 return error(format!("second HELP line for metric name {shown}"));
@@ -315,7 +316,8 @@ impl Parser<'_> {
             return error(format!("expected float as value, got {}", quote(&text)));
         };
 
-        let (family, at) = (sample.family.clone(), self.metric_position(&sample));
+        let family = sample.family.clone();
+        let at = self.metric_position(&sample);
         let known = self.families.get_mut(&family).expect("it was made");
         let metric = &mut known.metric[at];
         set_value(metric, known.r#type.unwrap_or(COUNTER), &sample, value)?;

@@ -110,7 +110,8 @@ impl Line {
 
     /// Reads only the name and labels of the series that starts at the lexer's position.
     pub(super) fn read_series(&mut self, lexer: &mut Lexer<'_>) -> Result<()> {
-        let (entry, first) = (lexer.pos, lexer.next());
+        let entry = lexer.pos;
+        let first = lexer.next();
         self.read_series_after(lexer, first, entry).map(drop)
     }
 
@@ -185,7 +186,8 @@ impl Line {
     }
 
     fn check_unit(&self, body: &[u8]) -> Result<()> {
-        let (family, unit) = (&body[self.family.clone()], &body[self.text.clone()]);
+        let family = &body[self.family.clone()];
+        let unit = &body[self.text.clone()];
         if unit.is_empty() || is_unit_suffix(family, unit) {
             return Ok(());
         }

@@ -151,7 +151,8 @@ fn parse_content_type(content_type: &str) -> Option<(String, Vec<(String, &str)>
         }
 
         let (name, value) = parameter.split_once('=')?;
-        let (name, value) = (name.trim().to_ascii_lowercase(), value.trim());
+        let name = name.trim().to_ascii_lowercase();
+        let value = value.trim();
         let quoted = value.strip_prefix('"').and_then(|value| value.strip_suffix('"'));
         let value = quoted.or_else(|| is_token(value).then_some(value))?;
 
@@ -168,7 +169,8 @@ fn parse_content_type(content_type: &str) -> Option<(String, Vec<(String, &str)>
 
 /// Splits at semicolons outside quotes.
 fn split_parameters(header: &str) -> impl Iterator<Item = &str> {
-    let (mut in_quotes, mut escaped) = (false, false);
+    let mut in_quotes = false;
+    let mut escaped = false;
     header.split(move |c| {
         let is_end = c == ';' && !in_quotes;
         in_quotes ^= c == '"' && !escaped;

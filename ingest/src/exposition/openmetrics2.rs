@@ -144,7 +144,8 @@ impl<'a> Parser<'a> {
 
     fn read_metadata(&mut self, lexer: &mut Lexer<'a>, keyword: Token, entry: usize) -> Result<()> {
         self.line.read_metadata(lexer, keyword, entry)?;
-        let (family, text) = (&self.body[self.line.family.clone()], &self.body[self.line.text.clone()]);
+        let family = &self.body[self.line.family.clone()];
+        let text = &self.body[self.line.text.clone()];
         if family.is_empty() || std::str::from_utf8(family).is_err() {
             return Err(ParseErrorKind::MetricName(lossy(family)));
         }
@@ -166,7 +167,8 @@ impl<'a> Parser<'a> {
         }
 
         if matches!(self.metric_type, MetricType::Info | MetricType::StateSet) && !self.unit.is_empty() {
-            let (metric, unit) = (quote_bytes(family), quote_bytes(self.unit));
+            let metric = quote_bytes(family);
+            let unit = quote_bytes(self.unit);
             return Err(ParseErrorKind::UnitOfType { metric_type: self.metric_type, metric, unit });
         }
         Ok(())
@@ -310,7 +312,8 @@ impl<'a> Parser<'a> {
     }
 
     fn metadata_event(&self, keyword: Token) -> Event<'_> {
-        let (family, text) = (plain(self.family, unescape), &self.body[self.line.text.clone()]);
+        let family = plain(self.family, unescape);
+        let text = &self.body[self.line.text.clone()];
         match keyword {
             Token::Help => Event::Help { family, text: plain(text, unescape) },
             Token::Type => Event::Type { family, metric_type: self.metric_type },
@@ -395,7 +398,8 @@ impl SeriesLabels<'_> {
     }
 
     fn build(&self, limits: &LabelLimits) -> Result<ExposedLabels> {
-        let (parser, point) = (self.parser, self.parser.point());
+        let parser = self.parser;
+        let point = self.parser.point();
         let text = &parser.body[parser.line.series.clone()];
         let name = utf8(parser.family, text)?;
         let name = if point.suffix.is_empty() { name } else { Cow::Owned(format!("{name}{}", point.suffix)) };

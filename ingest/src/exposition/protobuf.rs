@@ -196,7 +196,11 @@ impl<'a> Parser<'a> {
 impl<'a> Family<'a> {
     /// Reads all fields except the metrics. Returns `None` for a family without metrics.
     fn read(message: Reader<'a>) -> Result<Option<Self>, ParseErrorKind> {
-        let (mut name, mut help, mut unit, mut number, mut has_metrics) = (&b""[..], &b""[..], &b""[..], 0, false);
+        let mut name = &b""[..];
+        let mut help = &b""[..];
+        let mut unit = &b""[..];
+        let mut number = 0;
+        let mut has_metrics = false;
         let mut fields = message;
         while let Some(tag) = fields.tag()? {
             match tag.field {
@@ -318,7 +322,8 @@ impl<'p> ExemplarPosition<'p> {
 /// Reads the `LabelPair`s of a metric or an exemplar, which are field 1 in both. Labels beyond the limit are counted
 /// but not stored.
 fn pairs<'m>(message: &'m [u8], limits: &LabelLimits, metric: &str) -> Result<Vec<Pair<'m>>, ParseErrorKind> {
-    let (mut pairs, mut count) = (Vec::new(), 0);
+    let mut pairs = Vec::new();
+    let mut count = 0;
     let mut fields = Reader::new(message);
     while let Some(tag) = fields.tag()? {
         if tag.field == 1 {

@@ -494,7 +494,8 @@ fn quotes_that_end_no_label_fail_when_the_labels_are_read() {
 proptest! {
     #[test]
     fn text_and_openmetrics_samples_round_trip(series in prop::collection::vec(series(), 0..6)) {
-        let (mut text, mut openmetrics) = (String::new(), String::new());
+        let mut text = String::new();
+        let mut openmetrics = String::new();
         for (labels, value, ts) in &series {
             for (out, ts) in [(&mut text, ts.map(|ts| ts.to_string())), (&mut openmetrics, ts.map(|ts| format!("{:.3}", ts as f64 / 1000.0)))] {
                 write_series(labels, out);

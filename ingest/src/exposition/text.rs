@@ -34,7 +34,8 @@ pub(super) struct Parser<'a> {
 
 impl<'a> Parser<'a> {
     pub(super) fn new(body: &'a [u8], dialect: Dialect) -> Self {
-        let (metric_type, line) = (MetricType::Unknown, Line::default());
+        let metric_type = MetricType::Unknown;
+        let line = Line::default();
         Self { body, dialect, pos: 0, is_done: false, metric_type, line, created: None, unit: None }
     }
 

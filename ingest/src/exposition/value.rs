@@ -20,7 +20,9 @@ const EXACT_DIGITS: usize = 15;
 pub(super) fn short_decimal(bytes: &[u8]) -> Option<(f64, usize)> {
     let is_negative = bytes.first() == Some(&b'-');
     let mut at = usize::from(is_negative);
-    let (mut mantissa, mut digits, mut exponent) = (0u64, 0, 0i32);
+    let mut mantissa = 0u64;
+    let mut digits = 0;
+    let mut exponent = 0i32;
     while let Some(digit) = digit_at(bytes, at) {
         mantissa = mantissa.wrapping_mul(10).wrapping_add(digit);
         (digits, at) = (digits + 1, at + 1);
@@ -51,7 +53,8 @@ pub(super) fn short_decimal(bytes: &[u8]) -> Option<(f64, usize)> {
 fn short_exponent(bytes: &[u8]) -> Option<(i32, usize)> {
     let is_negative = bytes.first() == Some(&b'-');
     let start = usize::from(is_negative || bytes.first() == Some(&b'+'));
-    let (mut power, mut at) = (0, start);
+    let mut power = 0;
+    let mut at = start;
     while let Some(digit) = digit_at(bytes, at) {
         (power, at) = (power * 10 + digit as i32, at + 1);
         if at > start + 3 {

@@ -100,7 +100,8 @@ impl Claim {
 impl Pair {
     /// Elects the replica of a pair's first claim, which also owns all earlier time.
     pub(super) fn new(claim: &Claim) -> Self {
-        let (current, now_ms) = (claim.slice_from(TimestampMs::MIN), claim.now_ms);
+        let current = claim.slice_from(TimestampMs::MIN);
+        let now_ms = claim.now_ms;
         let progress = claim.report.as_ref().map(|report| Progress::new(report.reached_ms, claim.failover_timeout_ms));
         // A pair that has expired and is elected afresh must not reuse the source of its earlier deltas.
         let election = if progress.is_some() { now_ms.unsigned_abs() } else { 0 };

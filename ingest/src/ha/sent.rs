@@ -37,7 +37,8 @@ pub(crate) struct Sent {
 
 impl Sent {
     pub(crate) fn new(now_ms: TimestampMs) -> Self {
-        let (oldest_ms, newest_ms) = (TimestampMs::MAX, TimestampMs::MIN);
+        let oldest_ms = TimestampMs::MAX;
+        let newest_ms = TimestampMs::MIN;
         Self { oldest_ms, newest_ms, now_ms, ..Self::default() }
     }
 

@@ -14,7 +14,8 @@ pub struct Settings {
 impl Default for Settings {
     /// Returns the defaults of Mimir.
     fn default() -> Self {
-        let (cluster_label, replica_label) = ("cluster".to_owned(), "__replica__".to_owned());
+        let cluster_label = "cluster".to_owned();
+        let replica_label = "__replica__".to_owned();
         Self { cluster_label, replica_label, clusters_max: 100, failover_timeout_ms: 30_000 }
     }
 }

@@ -77,7 +77,8 @@ impl Node {
 
     /// Sends one request with pairs of a series and a timestamp.
     fn send_all(&self, cluster: &str, replica: &str, samples: &[(u64, i64)]) -> Vec<Fate> {
-        let (tenant, settings) = (TenantId::anonymous(), Settings { clusters_max: 2, ..Settings::default() });
+        let tenant = TenantId::anonymous();
+        let settings = Settings { clusters_max: 2, ..Settings::default() };
         let mut sent = Sent::new(self.clock.now_ms());
         samples.iter().for_each(|(series, ts)| sent.add(*ts, hash(*series)));
         let verdict = self.tracker.decide(&tenant, &settings, cluster, replica, &sent).now_or_never().unwrap();

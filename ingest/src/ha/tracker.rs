@@ -222,7 +222,8 @@ impl Tracker {
             info!(%tenant, cluster = ?claim.cluster, replica = ?claim.replica, "elected another server of an HA pair");
         }
         let pair = Arc::new(response.pairs.remove(&claim.cluster).ok_or_else(invalid_response)?);
-        let (mut cache, now) = (self.cache.lock(), self.clock.monotonic());
+        let mut cache = self.cache.lock();
+        let now = self.clock.monotonic();
         let expires = now + CACHE_LIFETIME;
         if now >= cache.next_sweep {
             cache.pairs.retain(|_, cached| now < cached.expires);
@@ -233,7 +234,8 @@ impl Tracker {
     }
 
     fn cached(&self, tenant: &TenantId, cluster: &str) -> Option<Arc<Pair>> {
-        let (key, now) = ((tenant.clone(), cluster.to_owned()), self.clock.monotonic());
+        let key = (tenant.clone(), cluster.to_owned());
+        let now = self.clock.monotonic();
         self.cache.lock().pairs.get(&key).filter(|cached| now < cached.expires).map(|cached| Arc::clone(&cached.pair))
     }
 }

@@ -43,7 +43,8 @@ pub(super) fn push<'a>(message: Reader<'a>, list: &mut Vec<Attribute<'a>>, bytes
 
 /// Reads a `KeyValue`.
 fn read_one(mut fields: Reader<'_>) -> Result<Attribute<'_>, WireError> {
-    let (mut key, mut value) = (&b""[..], Value::Empty);
+    let mut key = &b""[..];
+    let mut value = Value::Empty;
     while let Some(tag) = fields.tag()? {
         match tag.field {
             1 => {

@@ -42,7 +42,8 @@ impl Identity {
     /// Adds the name, the version and the attributes of the scope in a `ScopeMetrics`.
     pub(super) fn with_scope(self, mut message: Reader<'_>) -> Result<Self, WireError> {
         let Some(scope) = message.next_message(1)? else { return Ok(self) };
-        let (mut fields, mut texts) = (scope, [&b""[..]; 2]);
+        let mut fields = scope;
+        let mut texts = [&b""[..]; 2];
         while let Some(tag) = fields.tag()? {
             match tag.field {
                 1 | 2 if tag.wire_type == BYTES => texts[tag.field as usize - 1] = fields.bytes(tag.field)?,
@@ -57,7 +58,8 @@ impl Identity {
     }
 
     fn with_point(self, point: &Point<'_>) -> Result<Self, WireError> {
-        let (value, sum) = (point.value.to_bits(), point.sum.unwrap_or_default().to_bits());
+        let value = point.value.to_bits();
+        let sum = point.sum.unwrap_or_default().to_bits();
         let mut hash = self
             .with_attributes(&point.attributes)?
             .with_numbers(&[point.start_ns, point.time_ns, value, sum, point.count, u64::from(point.is_marker())])

@@ -36,7 +36,11 @@ pub(super) fn fields(exemplars: &[Exemplar]) -> Vec<u8> {
 }
 
 fn read_one(message: Reader<'_>) -> Result<Option<Exemplar>, WireError> {
-    let (mut fields, mut value, mut time_ns, mut trace, mut span) = (message, None, 0, &b""[..], &b""[..]);
+    let mut fields = message;
+    let mut value = None;
+    let mut time_ns = 0;
+    let mut trace = &b""[..];
+    let mut span = &b""[..];
     while let Some(tag) = fields.tag()? {
         match tag.field {
             2 => time_ns = fixed(&mut fields, tag)?,
@@ -64,7 +68,8 @@ fn read_one(message: Reader<'_>) -> Result<Option<Exemplar>, WireError> {
 
 /// Encodes an exemplar's labels: the trace and span IDs, and also the attributes if everything fits the length limit.
 fn labels(trace: &[u8], span: &[u8], attributes: &[Attribute<'_>]) -> Result<Vec<u8>, WireError> {
-    let (mut out, mut chars) = (Vec::new(), 0);
+    let mut out = Vec::new();
+    let mut chars = 0;
     let ids: Vec<_> = [(TRACE_ID, trace), (SPAN_ID, span)].into_iter().filter(|(_, id)| is_id(id)).collect();
     for (name, id) in &ids {
         let text: String = id.iter().map(|byte| format!("{byte:02x}")).collect();

@@ -72,7 +72,8 @@ fn common_fields(point: &Point<'_>, schema: i64, is_delta: bool) -> Vec<u8> {
     if is_delta {
         put_varint(&mut fields, 14, GAUGE);
     }
-    let (ts, start): (TimestampMs, TimestampMs) = (to_ms(point.time_ns), to_ms(point.start_ns));
+    let ts: TimestampMs = to_ms(point.time_ns);
+    let start: TimestampMs = to_ms(point.start_ns);
     put_varint(&mut fields, 15, ts as u64);
     if start != 0 {
         put_varint(&mut fields, 17, start as u64);
@@ -84,7 +85,9 @@ impl Layout {
     /// Builds the layout from pairs of index and count, in ascending index order. Counts with the same index are merged
     /// into one bucket.
     fn new(buckets: impl Iterator<Item = (i64, u64)>) -> Self {
-        let (mut layout, mut next, mut last) = (Self::default(), 0, 0i64);
+        let mut layout = Self::default();
+        let mut next = 0;
+        let mut last = 0i64;
         let mut buckets = buckets.peekable();
         while let Some((index, mut count)) = buckets.next() {
             while let Some((_, more)) = buckets.next_if(|(other, _)| *other == index) {

@@ -80,7 +80,8 @@ impl Shared {
     ) -> Result<Result<(), NameError>, WireError> {
         let Some(mut fields) = scope else { return Ok(Ok(())) };
 
-        let (mut name, mut version) = (&b""[..], &b""[..]);
+        let mut name = &b""[..];
+        let mut version = &b""[..];
         let attributes = super::attributes::read(fields, 3)?;
         while let Some(tag) = fields.tag()? {
             if let 1 | 2 = tag.field {

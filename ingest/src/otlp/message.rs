@@ -304,7 +304,8 @@ fn read_counts(out: &mut Vec<u64>, fields: &mut Reader<'_>, tag: Tag) -> Result<
 }
 
 fn read_quantile(mut fields: Reader<'_>) -> Result<(f64, f64), WireError> {
-    let (mut quantile, mut value) = (0.0, 0.0);
+    let mut quantile = 0.0;
+    let mut value = 0.0;
     while let Some(tag) = fields.tag()? {
         match tag.field {
             1 => quantile = f64::from_bits(fixed(&mut fields, tag)?),

@@ -179,7 +179,9 @@ impl Admission {
     }
 
     async fn message(&self, body: Bytes) -> Result<Bytes, ExportError> {
-        let (format, encoding, limits) = (self.format, self.encoding, self.permit.receiver().body_limits());
+        let format = self.format;
+        let encoding = self.encoding;
+        let limits = self.permit.receiver().body_limits();
         let is_long = encoding == Encoding::Gzip || (format == Format::Json && body.len() > INLINE_BODY_BYTES_MAX);
         let memory = self.permit.memory.clone();
         let unpack = move || unpack(body, format, encoding, limits, &memory);
@@ -247,7 +249,8 @@ fn unpack(
 }
 
 fn gunzip(body: &[u8], limits: BodyLimits, memory: &RequestMemory) -> Result<Bytes, WriteError> {
-    let (mut collector, mut meter) = (BodyCollector::new(Encoding::Gzip, limits, Vec::new()), memory.meter());
+    let mut collector = BodyCollector::new(Encoding::Gzip, limits, Vec::new());
+    let mut meter = memory.meter();
     for piece in body.chunks(GZIP_PIECE_BYTES) {
         let before = collector.decompressed_bytes();
         collector.push(piece)?;

@@ -39,7 +39,8 @@ struct State {
 #[async_trait]
 impl Sink for Store {
     async fn append(&self, batch: Arc<SampleBatch>) -> Result<AppendOutcome, AppendError> {
-        let (mut state, mut outcome) = (self.0.lock(), AppendOutcome::default());
+        let mut state = self.0.lock();
+        let mut outcome = AppendOutcome::default();
         state.appends += 1;
         let known = batch.known.iter().enumerate().map(|(at, sample)| {
             let labels = state.series[sample.series.0 as usize].clone();
@@ -64,7 +65,8 @@ impl Sink for Store {
             }
         }
         let exemplars = batch.exemplars.iter().map(|found| {
-            let (exemplar, name) = (&found.exemplar, found.series.metric_name().unwrap_or_default());
+            let exemplar = &found.exemplar;
+            let name = found.series.metric_name().unwrap_or_default();
             let le = found.series.get_or_empty("le");
             format!("exemplar of {name}{le} {} {} @{}", exemplar.labels, exemplar.value, exemplar.ts - NOW_MS)
         });
@@ -95,7 +97,8 @@ impl Bench {
     fn new(change: impl FnOnce(&mut OtlpConfig)) -> Self {
         let mut config = OtlpConfig::default();
         change(&mut config);
-        let (store, registry) = (Arc::new(Store::default()), prometheus::Registry::new());
+        let store = Arc::new(Store::default());
+        let registry = prometheus::Registry::new();
         let receiver = Receiver::new(
             ReceiverConfig::new(11),
             store.clone(),
@@ -358,7 +361,8 @@ async fn samples_that_the_store_refuses_are_the_senders_mistake() {
 #[tokio::test]
 async fn bad_requests_are_refused_before_anything_is_stored() {
     let bench = Bench::new(|_| {});
-    let (protobuf, json) = ("application/x-protobuf", "application/json");
+    let protobuf = "application/x-protobuf";
+    let json = "application/json";
     for (headers, body, begin) in [
         (
             ("text/plain", ""),
@@ -393,7 +397,9 @@ fn a_large_request_is_translated_in_parts() {
     let series = |part_bytes| {
         let mut translation = Translation::new(message.clone(), settings.clone(), part_bytes);
         translation.check().unwrap();
-        let (mut series, mut parts, mut has_more) = (Vec::new(), 0, true);
+        let mut series = Vec::new();
+        let mut parts = 0;
+        let mut has_more = true;
         while has_more {
             let mut out = Vec::new();
             has_more = translation.next(&mut out).unwrap();

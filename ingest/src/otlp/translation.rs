@@ -91,7 +91,8 @@ impl Translation {
     /// Appends the next part to `out`, and returns whether another one follows.
     pub(super) fn next(&mut self, out: &mut Vec<u8>) -> Result<bool, WriteError> {
         let Self { settings, body, part_bytes, state } = self;
-        let (namer, full_at) = (settings.namer(), out.len().saturating_add(*part_bytes));
+        let namer = settings.namer();
+        let full_at = out.len().saturating_add(*part_bytes);
         let buffers = Buffers::default();
         let mut part = Part { settings, namer, state, out, full_at, has_points: false, buffers };
         match part.request(Reader::new(body)) {
@@ -115,7 +116,8 @@ impl Translation {
 
     /// Checks that the rest of the request can be decoded. Returns the number of its deltas.
     pub(super) fn check(&self) -> Result<usize, WriteError> {
-        let (mut rest, mut out) = (self.clone(), Vec::new());
+        let mut rest = self.clone();
+        let mut out = Vec::new();
         // The delta points are already decoded during the first pass.
         while !rest.is_delta() && rest.next(&mut out)? {
             out.clear();
@@ -161,7 +163,9 @@ impl<'a> Part<'a, '_> {
 
     /// Translates a `ResourceMetrics`.
     fn resource(&mut self, message: Reader<'a>) -> Result<(), Stop> {
-        let (mut fields, mut attributes, mut bytes) = (message, Vec::new(), 0);
+        let mut fields = message;
+        let mut attributes = Vec::new();
+        let mut bytes = 0;
         while let Some(resource) = fields.next_message(1)? {
             attributes::read_into(resource, 1, &mut attributes, &mut bytes)?;
         }
@@ -219,7 +223,8 @@ impl<'a> Part<'a, '_> {
     }
 
     fn with_scope(&self, mut fields: Reader<'a>, shared: &Shared) -> Result<Result<Shared, NameError>, WireError> {
-        let (mut scope, mut schema_url) = (None, &b""[..]);
+        let mut scope = None;
+        let mut schema_url = &b""[..];
         while let Some(tag) = fields.tag()? {
             match tag.field {
                 1 => {
@@ -344,7 +349,8 @@ impl<'a> Part<'a, '_> {
         data: &Data<'a>,
         mut take: impl FnMut(&mut Self, &mut Point<'a>) -> Result<(), Stop>,
     ) -> Result<(), Stop> {
-        let (mut fields, mut point) = (data.points, Point::default());
+        let mut fields = data.points;
+        let mut point = Point::default();
         while let Some(tag) = fields.tag()? {
             if tag.field != 1 {
                 fields.skip(tag)?;
@@ -384,12 +390,13 @@ impl<'a> Part<'a, '_> {
     /// Counts `bytes` against the request's size limit. Must be called before writing or copying.
     fn spend(&mut self, bytes: usize) -> Result<(), Stop> {
         self.state.bytes = self.state.bytes.saturating_add(bytes);
-        let (what, max) = ("bytes after expanding its labels", BYTES_MAX);
+        let what = "bytes after expanding its labels";
+        let max = BYTES_MAX;
         if self.state.bytes > max {
             return Err(Stop::Failed(WriteError::TooMany { what, max }));
         }
-        let (what, max) =
-            ("bytes after expanding its labels in one point, resource or list of metrics", PART_BYTES_MAX);
+        let what = "bytes after expanding its labels in one point, resource or list of metrics";
+        let max = PART_BYTES_MAX;
         if self.out.len().saturating_add(bytes) > max {
             return Err(Stop::Failed(WriteError::TooMany { what, max }));
         }

@@ -153,7 +153,8 @@ impl Scratch {
     /// Marks a batch as one of deltas, and adds their IDs.
     pub(super) fn identify_deltas(&self, batch: &mut SampleBatch, sent: &SampleOrigins) {
         let id = |origin: &Origin| self.delta_ids.get(origin.series as usize).copied().unwrap_or_default();
-        let (known, fresh) = (sent.known.iter().map(id).collect(), sent.fresh.iter().map(id).collect());
+        let known = sent.known.iter().map(id).collect();
+        let fresh = sent.fresh.iter().map(id).collect();
         (batch.is_delta, batch.delta_ids) = (true, BatchDeltaIds { known, fresh });
     }
 
@@ -191,7 +192,8 @@ impl Decoder {
         ts_max: TimestampMs,
         scratch: &mut Scratch,
     ) -> Result<Decoded, WriteError> {
-        let (mut buffer, mut rejections) = (std::mem::take(&mut scratch.body), Rejections::default());
+        let mut buffer = std::mem::take(&mut scratch.body);
+        let mut rejections = Rejections::default();
         let is_delta = request.is_delta();
         let body = request.decode(self.options(&scratch.memory), &mut buffer, &mut rejections);
         let decoded = body.and_then(|body| self.decode_body(tenant, body, rejections, ts_max, scratch));
@@ -219,7 +221,8 @@ impl Decoder {
         let samples = kept + rejections.samples;
         let batch = SampleBatch { tenant: tenant.clone(), known: Vec::with_capacity(kept), ..SampleBatch::default() };
         let sent = SampleOrigins { tenant: tenant.clone(), known: Vec::with_capacity(kept), fresh: Vec::new() };
-        let (histograms, dropped) = (scratch.histograms.len(), scratch.dropped);
+        let histograms = scratch.histograms.len();
+        let dropped = scratch.dropped;
         let decoded = Decoded { batch, metadata, samples, histograms, dropped, sent, rejections, ..Decoded::default() };
         BatchBuilder { body, limits: &self.limits.labels, ts_max, scratch, decoded }.build()
     }
@@ -236,7 +239,8 @@ impl Decoder {
         let tenant_key = self.hasher.hash(tenant.as_str().as_bytes()) ^ scratch.label_limits.cache_key(&self.hasher);
         let RequestLimits { series_max, samples_max, exemplars_max, .. } = self.limits;
         let too_many = |what, max| Err(WriteError::TooMany { what, max });
-        let (mut metadata, mut exemplars) = (Vec::new(), 0);
+        let mut metadata = Vec::new();
+        let mut exemplars = 0;
 
         scratch.series.clear();
         scratch.samples.clear();
@@ -273,7 +277,8 @@ impl Decoder {
             let Some(item) = walker.next()? else { return Ok(metadata) };
             match item {
                 RequestField::Series(series) if is_dropped(series.labels) => {
-                    let (floats, histograms) = (series.samples.len(), series.histograms);
+                    let floats = series.samples.len();
+                    let histograms = series.histograms;
                     scratch.dropped = scratch.dropped.plus(Skipped { floats, histograms, exemplars: series.exemplars });
                 }
                 RequestField::Series(_) if scratch.series.len() == series_max => return too_many("series", series_max),
@@ -360,7 +365,8 @@ impl Decoder {
         for (position, rejection) in &outcome.rejected {
             let origin = sent.origin(*position);
             rejections.histograms += usize::from(scratch.histograms.at(origin.sample).is_some());
-            let (sample, window_ms) = (scratch.samples[origin.sample as usize], scratch.out_of_order_window_ms);
+            let sample = scratch.samples[origin.sample as usize];
+            let window_ms = scratch.out_of_order_window_ms;
             rejections.add_from_store(*rejection, sample, window_ms, || scratch.label_fields(origin))?;
         }
         // This replaces any earlier reason, because it is the one that names what the sender has to fix.
@@ -398,7 +404,8 @@ impl Decoder {
 
             match &labels {
                 Ok(labels) => {
-                    let (labels, sample) = (labels.clone(), scratch.samples[origin.sample as usize]);
+                    let labels = labels.clone();
+                    let sample = scratch.samples[origin.sample as usize];
                     let histogram = scratch.histograms.at(origin.sample).cloned();
                     batch.histograms.fresh.extend(histogram.map(|histogram| (batch.fresh.len(), histogram)));
                     batch

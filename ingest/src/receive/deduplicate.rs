@@ -50,8 +50,10 @@ impl HaPart {
         now_ms: TimestampMs,
         ts_max: TimestampMs,
     ) -> Result<Self, WriteError> {
-        let (is_long, is_delta) = (request.is_long(), request.is_delta());
-        let (mut body, mut rejections) = (Vec::new(), Rejections::default());
+        let is_long = request.is_long();
+        let is_delta = request.is_delta();
+        let mut body = Vec::new();
+        let mut rejections = Rejections::default();
         let length = request.decode(options, &mut body, &mut rejections)?.len();
         body.truncate(length);
         let survey = Survey::of(&body, options, settings, is_delta, now_ms, ts_max)?;
@@ -99,10 +101,12 @@ impl HaPart {
     /// Copies the fields of a series that remain to `out`. Returns whether a sample or an exemplar is among them.
     fn filter(&mut self, series: &HaSeries, out: &mut Vec<u8>) -> Result<bool, WireError> {
         let replica = self.survey.senders[series.sender].replica.as_str();
-        let (mut fields, mut has_data) = (Reader::within(&self.body, series.fields.start, series.fields.end), false);
+        let mut fields = Reader::within(&self.body, series.fields.start, series.fields.end);
+        let mut has_data = false;
         while let Some(tag) = fields.tag()? {
             if self.is_delta && tag.field == DELTA_ID {
-                let (source, hash) = (self.verdicts[series.sender].delta_source(), fields.fixed64()?);
+                let source = self.verdicts[series.sender].delta_source();
+                let hash = fields.fixed64()?;
                 let origin = DeltaOrigin { source, interval_ms: series.interval_ms };
                 put_fixed64(out, DELTA_ID, if source == 0 { hash } else { origin.id(hash) });
                 continue;
@@ -159,7 +163,8 @@ impl Decode for HaPart {
         buffer.clear();
         buffer.reserve(self.body.len());
 
-        let (mut copied, mut filtered) = (0, Vec::new());
+        let mut copied = 0;
+        let mut filtered = Vec::new();
         let all_series = std::mem::take(&mut self.survey.series);
         for series in &all_series {
             if self.pass == Pass::Rest {

@@ -93,7 +93,8 @@ pub(crate) fn series_name(fields: &[u8]) -> String {
 
 fn build(fields: &[u8], limits: &LabelLimits) -> Result<LabelSet, LabelsError> {
     let mut labels: Vec<(&str, &str)> = Vec::with_capacity(LABELS_EXPECTED);
-    let (mut count, mut are_valid) = (0, true);
+    let mut count = 0;
+    let mut are_valid = true;
     // Keep reading after an invalid label, because malformed protobuf further on must fail the whole request.
     each(fields, |name, value| {
         let (Ok(name), Ok(value)) = (std::str::from_utf8(name), std::str::from_utf8(value)) else {
@@ -120,7 +121,8 @@ fn build(fields: &[u8], limits: &LabelLimits) -> Result<LabelSet, LabelsError> {
     limits.check(labels.iter().copied()).map_err(|error| LabelsError::Series(error.into()))?;
 
     if let Some(twice) = labels.windows(2).find(|pair| pair[0].0 == pair[1].0) {
-        let (labels, name) = (series_name(fields), twice[0].0.to_owned());
+        let labels = series_name(fields);
+        let name = twice[0].0.to_owned();
         return Err(LabelsError::Series(SeriesError::Duplicate { labels, name }));
     }
 
@@ -155,7 +157,8 @@ fn each<'a>(fields: &'a [u8], mut take: impl FnMut(&'a [u8], &'a [u8])) -> Resul
 fn describe(labels: &[(&[u8], &[u8])]) -> String {
     let mut out = String::from("{");
     for (i, (name, value)) in labels.iter().enumerate() {
-        let (name, value) = (String::from_utf8_lossy(name), String::from_utf8_lossy(value));
+        let name = String::from_utf8_lossy(name);
+        let value = String::from_utf8_lossy(value);
         let name = if is_legacy_label_name(&name) { name.into_owned() } else { quote(&name) };
         out.push_str(if i > 0 { ", " } else { "" });
         out.push_str(&format!("{name}={}", quote(&value)));

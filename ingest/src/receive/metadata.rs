@@ -93,7 +93,8 @@ impl MetadataStore {
             return 0;
         }
         let mut tenants = self.tenants.write();
-        let (mut metrics, mut dropped) = (tenants.take(tenant), 0);
+        let mut metrics = tenants.take(tenant);
+        let mut dropped = 0;
         let free = self.memory_bytes_max.saturating_sub(tenants.memory_bytes);
         let unreserved = free.saturating_sub(self.memory_bytes_max / 4);
         let room = unreserved.max(free.min(SMALL_TENANT_BYTES_MAX)).max(metrics.memory_bytes());
@@ -134,7 +135,8 @@ mod tests {
 
     #[test]
     fn the_newest_metadata_of_a_bounded_number_of_metrics_is_kept() {
-        let (store, tenant) = (MetadataStore::new(2), TenantId::anonymous());
+        let store = MetadataStore::new(2);
+        let tenant = TenantId::anonymous();
         store.put(&tenant, [("b".into(), helped("old")), ("a".into(), helped("a")), ("c".into(), helped("no room"))]);
         store.put(&tenant, [("b".into(), helped("new")), ("a".into(), helped(&"x".repeat(TEXT_BYTES_MAX + 1)))]);
         let list: Vec<_> = store.list(&tenant).iter().map(|(name, m)| format!("{name} {}", m.help)).collect();
@@ -159,7 +161,8 @@ mod tests {
     #[test]
     fn a_large_tenant_leaves_room_for_thousands_of_small_ones() {
         let store = MetadataStore { memory_bytes_max: 8 << 20, ..MetadataStore::new(usize::MAX) };
-        let (large, long) = (TenantId::anonymous(), "x".repeat(TEXT_BYTES_MAX));
+        let large = TenantId::anonymous();
+        let long = "x".repeat(TEXT_BYTES_MAX);
         let dropped = store.put(&large, (0..1_000).map(|i| (i.to_string(), helped(&long))));
         assert!(dropped > 0 && dropped + store.list(&large).len() == 1_000);
         let put_small = |i: usize| store.put(&TenantId::new(&format!("t{i}")).unwrap(), [("a".into(), helped("a"))]);

@@ -201,7 +201,9 @@ impl Receiver {
     ) -> Result<(D, Total), WriteError> {
         self.maintain_cache();
         let RequestPermit { submitted, rules, .. } = permit;
-        let (mut total, mut shared, mut memory) = (Total::default(), None, permit.memory.clone());
+        let mut total = Total::default();
+        let mut shared = None;
+        let mut memory = permit.memory.clone();
         loop {
             // Only the first part is charged, because the later parts reuse its memory.
             let memory = std::mem::take(&mut memory);
@@ -243,7 +245,9 @@ impl Receiver {
         (scratch.memory, scratch.label_limits) = (memory, permit.rules.labels);
         scratch.out_of_order_window_ms = permit.rules.out_of_order_window_ms;
         scratch.drops.clone_from(&permit.rules.drops);
-        let (receiver, tenant, is_long) = (self.clone(), permit.tenant.clone(), request.is_long());
+        let receiver = self.clone();
+        let tenant = permit.tenant.clone();
+        let is_long = request.is_long();
         let decode = move || {
             let decoded = receiver.decoder.decode(&tenant, &mut request, ts_max, &mut scratch);
             (request, decoded, scratch)
@@ -282,7 +286,9 @@ impl Receiver {
         scratch: Scratch,
     ) -> Result<(WriteSummary, Rejections), WriteError> {
         let Decoded { mut batch, metadata, samples, histograms, fresh_series, dropped, rejections, sent } = decoded;
-        let (is_delta, in_order_only, request) = (batch.is_delta, batch.in_order_only, batch.request.clone());
+        let is_delta = batch.is_delta;
+        let in_order_only = batch.in_order_only;
+        let request = batch.request.clone();
         self.metrics.count_dropped_metadata(tenant, self.metadata.put(tenant, metadata));
         self.metrics.fresh.inc_by(fresh_series as u64);
 
@@ -412,7 +418,8 @@ async fn defer<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> 
         Ok(done) => Ok(done),
         Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
         Err(_) => {
-            let (reason, retry_after) = ("the node is shutting down".into(), Duration::from_secs(1));
+            let reason = "the node is shutting down".into();
+            let retry_after = Duration::from_secs(1);
             Err(AppendError::Unavailable { reason, retry_after }.into())
         }
     }

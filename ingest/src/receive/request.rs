@@ -138,7 +138,9 @@ impl<'a> RequestReader<'a> {
         fields.skip_run(LABELS)?;
         let mut labels = message.position()..fields.position();
 
-        let (mut exemplars, mut histograms, mut delta_id) = (0, 0, None);
+        let mut exemplars = 0;
+        let mut histograms = 0;
+        let mut delta_id = None;
         while let Some(tag) = fields.tag()? {
             match tag.field {
                 LABELS => {
@@ -219,7 +221,9 @@ impl<'w> Series<'w> {
     /// Reads the histograms, sorted by timestamp.
     pub fn histograms(&self) -> Result<Vec<RequestHistogram>> {
         HISTOGRAMS.check(self.histograms)?;
-        let (mut histograms, mut fields, mut entries) = (Vec::with_capacity(self.histograms), self.message, 0);
+        let mut histograms = Vec::with_capacity(self.histograms);
+        let mut fields = self.message;
+        let mut entries = 0;
         while let Some(tag) = fields.tag()? {
             if tag.field == 4 {
                 let histogram = RequestHistogram::read(fields.message(4)?)?;
@@ -236,7 +240,8 @@ impl<'w> Series<'w> {
 
     /// Reads the exemplars.
     pub fn exemplars(&self) -> Result<Vec<Exemplar<'w>>> {
-        let (mut exemplars, mut fields) = (Vec::with_capacity(self.exemplars), self.message);
+        let mut exemplars = Vec::with_capacity(self.exemplars);
+        let mut fields = self.message;
         while let Some(tag) = fields.tag()? {
             if tag.field == 3 {
                 exemplars.push(exemplar(fields.message(3)?)?);
@@ -251,7 +256,8 @@ impl<'w> Series<'w> {
 /// Reads a sample and its start timestamp.
 #[inline]
 fn sample(mut fields: Reader<'_>) -> Result<(Sample, TimestampMs)> {
-    let (mut sample, mut start) = (Sample { ts: 0, value: 0.0 }, 0);
+    let mut sample = Sample { ts: 0, value: 0.0 };
+    let mut start = 0;
     while let Some(tag) = fields.tag()? {
         match tag.field {
             1 => sample.value = double(&mut fields, tag)?,

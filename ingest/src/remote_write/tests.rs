@@ -67,7 +67,8 @@ impl Sink for Store {
             outcome.rejected.extend(refused.map(|rejection| (SamplePosition::Known(at), rejection)));
         }
         for (at, fresh) in batch.fresh.iter().enumerate() {
-            let (ts, value) = (fresh.sample.ts, fresh.sample.value);
+            let ts = fresh.sample.ts;
+            let value = fresh.sample.value;
             let histogram = text_at(&batch.histograms.fresh, at) + &start_at(&batch.start_timestamps.fresh, at);
             let series = format!("{} {}{histogram}", batch.tenant, fresh.labels);
             let refused = state.keep(series, ts, value, &mut outcome);
@@ -123,7 +124,8 @@ impl Bench {
     fn with(change: impl FnOnce(&mut ReceiverConfig)) -> Self {
         let mut config = ReceiverConfig::new(11);
         change(&mut config);
-        let (store, clock) = (Arc::new(Store::default()), Arc::new(ManualClock::at(NOW_MS)));
+        let store = Arc::new(Store::default());
+        let clock = Arc::new(ManualClock::at(NOW_MS));
         let registry = prometheus::Registry::new();
         let metrics = Metrics::register(&registry).unwrap();
         let metadata = Arc::new(MetadataStore::new(100));

@@ -78,7 +78,9 @@ impl V2Options<'_> {
     pub(super) fn to_v1(self, body: &[u8], out: &mut Vec<u8>, rejections: &mut Rejections) -> Result<(), WriteError> {
         let symbols = Symbols::read(body)?;
         let mut fields = Reader::new(body);
-        let (mut parts, mut labels, mut series) = (Parts::default(), Vec::new(), Vec::new());
+        let mut parts = Parts::default();
+        let mut labels = Vec::new();
+        let mut series = Vec::new();
         let mut last_family = (Vec::new(), RawMetadata::default());
         let mut skipped_bytes = 0;
 
@@ -123,7 +125,8 @@ impl V2Options<'_> {
     }
 
     fn check_bytes(self, bytes: usize) -> Result<(), WriteError> {
-        let (what, max) = ("bytes after expanding its symbols", self.limits.body.decompressed_bytes_max);
+        let what = "bytes after expanding its symbols";
+        let max = self.limits.body.decompressed_bytes_max;
         if bytes > max { Err(WriteError::TooMany { what, max }) } else { Ok(()) }
     }
 
@@ -135,7 +138,8 @@ impl V2Options<'_> {
         out: &mut Vec<u8>,
     ) -> Result<(), WriteError> {
         let metadata = parts.metadata;
-        let (metric_type, unit) = (metric_type(metadata.number), symbols.text(metadata.unit));
+        let metric_type = metric_type(metadata.number);
+        let unit = symbols.text(metadata.unit);
         let replaced = |name: &[u8]| name == TYPE_LABEL.as_bytes() || name == UNIT_LABEL.as_bytes();
         let is_known = metric_type != MetricType::Unknown || !unit.is_empty();
         let with_metadata = self.metadata_labels && is_known;
@@ -191,7 +195,10 @@ impl V2Options<'_> {
         message: Reader<'_>,
         symbols: &Symbols<'_>,
     ) -> Result<Result<Vec<u8>, RefError>, WriteError> {
-        let (mut fields, mut refs, mut out, mut scalars) = (message, Vec::new(), Vec::new(), Vec::new());
+        let mut fields = message;
+        let mut refs = Vec::new();
+        let mut out = Vec::new();
+        let mut scalars = Vec::new();
         while let Some(tag) = fields.tag()? {
             if tag.field == 1 {
                 read_refs(&mut fields, tag, &mut refs)?;
@@ -267,7 +274,8 @@ impl<'a> Parts<'a> {
 
 impl<'a> Symbols<'a> {
     fn read(body: &'a [u8]) -> Result<Self, WriteError> {
-        let (mut fields, mut symbols) = (Reader::new(body), Vec::new());
+        let mut fields = Reader::new(body);
+        let mut symbols = Vec::new();
         while let Some(tag) = fields.tag()? {
             if tag.field != SYMBOLS {
                 fields.skip(tag)?;

@@ -58,7 +58,9 @@ impl ScrapeManager {
         let (publish, status) = watch::channel(Arc::default());
         let budget =
             BodyBudget::new(options.bodies_bytes_max, &options.query_memory, options.metrics.body_bytes.clone());
-        let (pools, ending, running) = (BTreeMap::new(), Vec::new(), JoinSet::new());
+        let pools = BTreeMap::new();
+        let ending = Vec::new();
+        let running = JoinSet::new();
         let state = State { options, budget, targets, pools, ending, running, publish };
         let mut task = JoinSet::new();
         task.spawn(state.run(queue));

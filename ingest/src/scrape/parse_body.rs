@@ -182,7 +182,8 @@ impl SampleRules<'_> {
         metadata: &Mutex<MetadataCache>,
     ) -> (ParsedBody, Result<(), ScrapeError>) {
         // A steady target exposes the same series as last time.
-        let (known, slots) = (Vec::with_capacity(cache.len()), Vec::with_capacity(cache.len()));
+        let known = Vec::with_capacity(cache.len());
+        let slots = Vec::with_capacity(cache.len());
         let mut reading = ParsedBody { known, slots, ..ParsedBody::default() };
         let outcome = self.read_events(body, cache, metadata, &mut reading);
         let outcome = match outcome {
@@ -297,7 +298,8 @@ impl SampleRules<'_> {
             reading.ahead += 1;
         } else {
             self.read_exemplars(&line, &series, point.ts, reading)?;
-            let (start, histogram) = (self.start(sample), line.histogram);
+            let start = self.start(sample);
+            let histogram = line.histogram;
             reading.push(series, Value { point, start, histogram });
         }
         Ok(())

@@ -67,8 +67,13 @@ impl ScrapePool {
         // Create the counter up front, so that the first failure shows as an increase.
         options.metrics.sync_failed.with_label_values(&[&name]);
 
-        let (loops, elsewhere, dropped) = (Vec::new(), Vec::new(), Vec::new());
-        let (forced, dropped_count, groups, size) = (None, 0, None, Size::default());
+        let loops = Vec::new();
+        let elsewhere = Vec::new();
+        let dropped = Vec::new();
+        let forced = None;
+        let dropped_count = 0;
+        let groups = None;
+        let size = Size::default();
         Ok(Self {
             name,
             options,
@@ -305,7 +310,8 @@ impl ScrapePool {
             None => self.client.clone(),
             Some(socket) => self.client.over_socket(socket),
         };
-        let (config, features) = (self.config.clone(), self.options.features);
+        let config = self.config.clone();
+        let features = self.options.features;
         Arc::new(Spec { target, config, features, client, request, forced: self.forced.clone() })
     }
 
@@ -362,7 +368,8 @@ impl ScrapePool {
             *tenants.entry(target.tenant.clone()).or_default() += 1;
         }
 
-        let (config, dropped) = (self.config.clone(), self.dropped.as_slice().into());
+        let config = self.config.clone();
+        let dropped = self.dropped.as_slice().into();
         PoolStatus {
             config,
             tenants,

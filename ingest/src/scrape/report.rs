@@ -67,7 +67,8 @@ impl TargetSeries {
         handles: &[Option<SeriesHandle>],
         stale: &[usize],
     ) -> bool {
-        let (mut known, mut fresh) = (placed.known_from, placed.fresh_from);
+        let mut known = placed.known_from;
+        let mut fresh = placed.fresh_from;
         let mut went_stale = false;
         for handle in self.handles.iter_mut().take(placed.count) {
             if handle.is_none() {

@@ -69,7 +69,8 @@ impl Spec {
 
     /// Returns whether both specs produce the same series from the same lines.
     fn makes_series_of(&self, other: &Self) -> bool {
-        let (a, b) = (&self.config, &other.config);
+        let a = &self.config;
+        let b = &other.config;
         self.target.labels == other.target.labels
             && a.honor_labels == b.honor_labels
             && a.metric_relabel_configs == b.metric_relabel_configs
@@ -132,7 +133,8 @@ impl ScrapeLoop {
             has_changed: false,
         };
         let next_tick = Instant::now();
-        let (last_started, last_slot) = (None, None);
+        let last_started = None;
+        let last_slot = None;
         let drops = options.drop_rules.of(&spec.target.tenant);
 
         Self {
@@ -339,7 +341,8 @@ impl ScrapeLoop {
         self.observe_interval(started);
         self.follow_drop_rules();
 
-        let (spec, drops) = (self.spec.clone(), self.drops.clone());
+        let spec = self.spec.clone();
+        let drops = self.drops.clone();
         let refusal = self.options.sink.check_tenant(&spec.target.tenant).err();
         let fetched = match refusal.map(|error| ScrapeError::Tenant(error.to_string())).or_else(|| spec.forced.clone())
         {
@@ -420,7 +423,8 @@ impl ScrapeLoop {
             _ if fetched.body.is_empty() => Format::Text,
             Ok(negotiated) => {
                 if negotiated.is_fallback {
-                    let (target, content_type) = (&self.spec.target.url_text, fetched.content_type);
+                    let target = &self.spec.target.url_text;
+                    let content_type = fetched.content_type;
                     let format = negotiated.format;
                     debug!(target, ?content_type, ?format, "unusable content type, using fallback_scrape_protocol");
                 }
@@ -456,7 +460,9 @@ impl ScrapeLoop {
     ) -> (ParsedBody, Result<BudgetedBody, ScrapeError>) {
         let empty = LineCache::new(self.options.hasher.clone());
         let mut cache = std::mem::replace(&mut self.appender.cache, empty);
-        let (spec, live, drops) = (self.spec.clone(), self.live.clone(), self.drops.clone());
+        let spec = self.spec.clone();
+        let live = self.live.clone();
+        let drops = self.drops.clone();
 
         let work = tokio::task::spawn_blocking(move || {
             let body = body_at(&bytes, format, scraped_at, now);

@@ -193,7 +193,8 @@ fn histogram_forms(labels: &LabelSetBuilder, config: &ScrapeConfig) -> Result<Hi
         Some("1" | "t" | "T" | "true" | "TRUE" | "True") => Ok(true),
         Some("0" | "f" | "F" | "false" | "FALSE" | "False") => Ok(false),
         Some(other) => {
-            let (what, other) = (name.trim_matches('_').replace('_', " "), quote(other));
+            let what = name.trim_matches('_').replace('_', " ");
+            let other = quote(other);
             Err(Invalid::new(format!("error parsing {what}: strconv.ParseBool: parsing {other}: invalid syntax")))
         }
     };

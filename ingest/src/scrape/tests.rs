@@ -72,7 +72,9 @@ struct StoredSample {
 
 impl Default for Recorder {
     fn default() -> Self {
-        let (appends, held, waiting) = (watch::channel(0).0, watch::channel(false).0, watch::channel(0).0);
+        let appends = watch::channel(0).0;
+        let held = watch::channel(false).0;
+        let waiting = watch::channel(0).0;
         Self { kept: Mutex::default(), appends, held, waiting }
     }
 }
@@ -236,7 +238,8 @@ struct Setting {
 
 impl Default for Setting {
     fn default() -> Self {
-        let (clock, ownership) = (Arc::new(SystemClock::default()), Arc::new(OwnsAll));
+        let clock = Arc::new(SystemClock::default());
+        let ownership = Arc::new(OwnsAll);
         Self {
             sink: Arc::default(),
             clock,
@@ -253,7 +256,8 @@ impl World {
     }
 
     fn within(Setting { sink, clock, ownership, sync_pause, timeout_min }: Setting) -> Self {
-        let (registry, fs) = (Registry::new(), Arc::new(InMemory::default()));
+        let registry = Registry::new();
+        let fs = Arc::new(InMemory::default());
         let options = ScrapeOptions {
             context: ClientContext {
                 fs: fs.clone(),

@@ -94,9 +94,10 @@ impl<'a> Scene<'a> {
     /// Starts the nodes and waits until the cluster has settled. `SERVICE` in the configuration is replaced by the
     /// service's address.
     pub(super) async fn start_nodes(&mut self, config: &str) -> Result<()> {
-        let (environment, service) = (&mut *self.environment, self.service.address.to_string());
-        let (alertmanager, rule_file) =
-            (ALERTMANAGER.replace("SERVICE", &service), environment.nodes[0].file(RULE_FILE));
+        let environment = &mut *self.environment;
+        let service = self.service.address.to_string();
+        let alertmanager = ALERTMANAGER.replace("SERVICE", &service);
+        let rule_file = environment.nodes[0].file(RULE_FILE);
         environment.configure(&config.replace("SERVICE", &service));
         environment.notify_by([Alerting { alertmanager, rule_file, rules: RULES.to_owned() }])?;
         for at in 0..environment.nodes.len() {

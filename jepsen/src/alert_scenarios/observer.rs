@@ -96,7 +96,8 @@ impl Observer {
             }
             if unmet_at.elapsed() >= LASTS || unmet_at - began > WAIT_MAX {
                 let outcome = if is_met { "Holds".to_owned() } else { format!("Violated: not {wanted:?}") };
-                let (seconds, Active { firing, pending }) = ((unmet_at - began).as_secs(), active);
+                let seconds = (unmet_at - began).as_secs();
+                let Active { firing, pending } = active;
                 println!("{outcome}: {phase}, after {seconds} s: firing {firing:?}, pending {pending:?}");
                 return Ok(is_met);
             }

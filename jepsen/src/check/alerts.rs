@@ -51,8 +51,11 @@ pub fn check(events: &[Event]) -> Verdict {
     let mut verdict = Verdict::new("A-told");
     let courses = courses(events);
     let end = mark(events, Mark::AlertsSettled).unwrap_or_else(|| events.last().map_or(0, |event| event.t_ns));
-    let (mut receivers, mut notified) = (Receivers::default(), BTreeSet::<u32>::new());
-    let (mut notices, mut doubles, troubles) = (0, BTreeMap::<_, usize>::new(), troubles(events));
+    let mut receivers = Receivers::default();
+    let mut notified = BTreeSet::<u32>::new();
+    let mut notices = 0;
+    let mut doubles = BTreeMap::<_, usize>::new();
+    let troubles = troubles(events);
     for event in events {
         let Action::Notice(notice) = &event.action else { continue };
         notices += 1;
@@ -140,7 +143,8 @@ mod tests {
     }
 
     fn notice(at: u64, receiver: &str, firing: &[u32], resolved: &[u32]) -> Event {
-        let (key, receiver) = (String::new(), receiver.to_owned());
+        let key = String::new();
+        let receiver = receiver.to_owned();
         let notice = Notice { key, receiver, firing: firing.to_vec(), resolved: resolved.to_vec() };
         Event { node: Some("n1".to_owned()), ..event(at, Kind::Ok, Action::Notice(notice)) }
     }

@@ -13,8 +13,10 @@ use crate::history::{Event, excused_ns, outages};
 /// Checks every gap between acknowledged writes against `limit`. Without a limit, the longest gap is only reported.
 pub fn check(events: &[Event], limit: Option<Limit>) -> Verdict {
     let mut verdict = Verdict::new("M3-silence");
-    let (outages, all) = (outages(events), silences(events));
-    let (mut longest, mut beyond) = (0, 0);
+    let outages = outages(events);
+    let all = silences(events);
+    let mut longest = 0;
+    let mut beyond = 0;
     for silence in &all {
         let excused = excused_ns(&outages, &(silence.from_ns..silence.until_ns));
         let ns = (silence.until_ns - silence.from_ns).saturating_sub(excused);

@@ -39,7 +39,8 @@ impl Elements {
         for operation in operations(events, |action| samples_of(action).is_some()) {
             let acked_ns = operation.ok().map(|event| event.t_ns);
             for sample in samples_of(&operation.invoke.action).into_iter().flat_map(Samples::iter) {
-                let (invoked_ns, failed) = (operation.invoke.t_ns, operation.failed());
+                let invoked_ns = operation.invoke.t_ns;
+                let failed = operation.failed();
                 elements.add(Element { sample, invoked_ns, acked_ns, failed });
             }
         }

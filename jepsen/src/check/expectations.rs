@@ -4,7 +4,8 @@ use super::Verdict;
 use crate::history::{Action, Event};
 
 pub fn check(events: &[Event]) -> Verdict {
-    let (mut verdict, mut count) = (Verdict::new("D-state"), 0);
+    let mut verdict = Verdict::new("D-state");
+    let mut count = 0;
     for event in events {
         let Action::Observation { subject, expected, found } = &event.action else { continue };
         count += 1;

@@ -28,7 +28,10 @@ pub fn check(events: &[Event], several: bool, bounds: TimeBounds) -> Verdict {
 }
 
 fn check_queries(events: &[Event], windows: &[Range<u64>], bounds: TimeBounds, verdict: &mut Verdict) {
-    let (mut queries, mut pending, mut balanced, mut refused) = (0, 0, 0, 0);
+    let mut queries = 0;
+    let mut pending = 0;
+    let mut balanced = 0;
+    let mut refused = 0;
     let requested = operations(events, |action| matches!(action, Action::Ask(_)));
     for query in requested.iter().filter(|query| windows.iter().any(|window| window.contains(&query.invoke.t_ns))) {
         // The completion is missing if the run finished first.
@@ -60,7 +63,8 @@ fn check_queries(events: &[Event], windows: &[Range<u64>], bounds: TimeBounds, v
 }
 
 fn check_shutdown_readiness(events: &[Event], several: bool, verdict: &mut Verdict) {
-    let (mut ready, mut unready) = (Vec::new(), Vec::new());
+    let mut ready = Vec::new();
+    let mut unready = Vec::new();
     for event in events {
         let Action::Farewell(report) = event.action else { continue };
         let about = || format!("{} at {} ns: {report:?}", event.node.as_deref().unwrap_or("?"), event.t_ns);
@@ -81,7 +85,8 @@ fn check_shutdown_readiness(events: &[Event], several: bool, verdict: &mut Verdi
 
 /// Returns the periods from the start of a graceful shutdown until all nodes were ready again.
 fn windows(events: &[Event]) -> Vec<Range<u64>> {
-    let (mut windows, mut since) = (Vec::new(), None);
+    let mut windows = Vec::new();
+    let mut since = None;
     for event in events {
         match &event.action {
             Action::Fault(trouble) if Fault::named(&trouble.fault).is_some_and(Fault::is_graceful) => {

@@ -33,7 +33,9 @@ pub fn check(events: &[Event], bounds: TimeBounds, judges_writes: bool) -> Verdi
 }
 
 fn periods(events: &[Event]) -> Vec<Period<'_>> {
-    let (mut periods, mut current, mut from_ns) = (Vec::new(), None, 0);
+    let mut periods = Vec::new();
+    let mut current = None;
+    let mut from_ns = 0;
     for event in events {
         match &event.action {
             Action::Fault(fault) => current = Some(fault),
@@ -53,7 +55,8 @@ fn periods(events: &[Event]) -> Vec<Period<'_>> {
 
 /// Returns the number of reports that came late enough in a fault to be judged.
 fn check_status(events: &[Event], periods: &[Period<'_>], bounds: TimeBounds, verdict: &mut Verdict) -> usize {
-    let (mut judged, mut latest_ns) = (0, 0);
+    let mut judged = 0;
+    let mut latest_ns = 0;
     for report in operations(events, |action| matches!(action, Action::Health { .. })) {
         let Some(response) = report.ok() else { continue };
         let covers = |period: &&Period<'_>| period.ns.start <= report.invoke.t_ns && response.t_ns < period.ns.end;
@@ -75,8 +78,10 @@ fn check_status(events: &[Event], periods: &[Period<'_>], bounds: TimeBounds, ve
 }
 
 fn check_writes(events: &[Event], periods: &[Period<'_>], bounds: TimeBounds, verdict: &mut Verdict) {
-    let (limit, gaps) = (bounds.writes_with_an_unhealthy_node(), silences(events));
-    let (mut longest_ns, mut beyond) = (0, 0);
+    let limit = bounds.writes_with_an_unhealthy_node();
+    let gaps = silences(events);
+    let mut longest_ns = 0;
+    let mut beyond = 0;
     for period in periods.iter().filter(|period| !period.event.whole) {
         let overlaps =
             gaps.iter().map(|gap| gap.until_ns.min(period.ns.end).saturating_sub(gap.from_ns.max(period.ns.start)));
@@ -136,7 +141,8 @@ mod tests {
 
     #[test]
     fn writes_may_stop_only_without_a_quorum() {
-        let (stalled, reports) = ([1, 9, 20, 36, 45, 60], [(30, false)]);
+        let stalled = [1, 9, 20, 36, 45, 60];
+        let reports = [(30, false)];
         assert_eq!(verdict(FULL_DISK, &stalled, &reports).violated("writes stopped"), 1);
         assert_eq!(verdict(Fault::Lasting(Lasting::NoQuorum), &stalled, &reports).outcome, Outcome::Holds);
     }

@@ -15,7 +15,9 @@ pub fn check(events: &[Event]) -> Verdict {
     let mut sent: Vec<u64> = elements.all.iter().map(|element| element.invoked_ns).collect();
     acked.sort_unstable();
     sent.sort_unstable();
-    let (mut complete, mut flagged, mut errors) = (0, 0, 0);
+    let mut complete = 0;
+    let mut flagged = 0;
+    let mut errors = 0;
     for operation in operations(events, |action| matches!(action, Action::Count(_))) {
         let Some(event) = operation.ok() else {
             errors += 1;

@@ -6,7 +6,8 @@ use super::Verdict;
 use crate::history::{Action, Event};
 
 pub fn check(events: &[Event]) -> Verdict {
-    let (mut verdict, mut first) = (Verdict::new("A-pending"), BTreeMap::new());
+    let mut verdict = Verdict::new("A-pending");
+    let mut first = BTreeMap::new();
     for event in events {
         let Action::Pending { alert, since } = &event.action else { continue };
         let first = *first.entry(alert).or_insert(since);

@@ -63,7 +63,8 @@ pub fn query_failures(events: &[Event]) -> Vec<u64> {
         .filter(|&(completed, _, _)| completed < ends)
         .collect();
     queries.sort_unstable();
-    let (mut windows, mut since) = (Vec::new(), None);
+    let mut windows = Vec::new();
+    let mut since = None;
     for (completed, invoked, responded) in queries {
         if !responded {
             since.get_or_insert(invoked);

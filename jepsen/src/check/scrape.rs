@@ -45,7 +45,8 @@ pub fn check(events: &[Event], bounds: &Bounds) -> Verdict {
             targets.entry(&scrape.target).or_default().push((event.t_ns, node));
         }
     }
-    let (mut longest, mut beyond) = (0, 0);
+    let mut longest = 0;
+    let mut beyond = 0;
     for (target, scrapes) in &targets {
         for gap in check_gaps(target, scrapes, bounds, &mut verdict) {
             longest = longest.max(gap);

@@ -68,7 +68,10 @@ fn see(elements: &Elements, done: &DoneRead<'_>, number: usize, sightings: &mut 
 }
 
 fn judge(elements: &Elements, sightings: &[ElementReads], verdict: &mut Verdict) {
-    let (mut acked, mut unread, mut recovered, mut unacked) = (0, 0, 0, 0);
+    let mut acked = 0;
+    let mut unread = 0;
+    let mut recovered = 0;
+    let mut unacked = 0;
     let mut latencies = Vec::new();
     for (element, seen) in elements.all.iter().zip(sightings) {
         let Some(acked_ns) = element.acked_ns else {

@@ -83,7 +83,8 @@ fn put_label(fields: &mut Vec<u8>, name: &str, value: &str) {
 /// Encodes the labels of a series. `instance` differs for each series, so that a writer's series spread over the
 /// partitions.
 fn labels(metric: &str, writer: u32, series: u32) -> Vec<u8> {
-    let (series, writer) = (series.to_string(), writer.to_string());
+    let series = series.to_string();
+    let writer = writer.to_string();
     let instance = format!("series-{series}");
     let labels =
         [("__name__", metric), ("instance", &instance), ("job", "jepsen"), ("series", &series), ("writer", &writer)];

@@ -15,7 +15,8 @@ const NODE_MISSING: &str = "PharosNodeMissing";
 const REPEATS: usize = 10;
 
 pub(super) async fn watchdog(stage: &mut Stage<'_>) -> Result<()> {
-    let (webhook, all) = (Webhook::start().await, stage.all());
+    let webhook = Webhook::start().await;
+    let all = stage.all();
     stage.configure_alerting("", RULES.to_owned(), webhook.config())?;
     stage.start_and_settle(&all).await?;
     webhook.wait_for_repeats(WATCHDOG).await?;

@@ -39,7 +39,9 @@ pub(super) async fn default_shipping(stage: &mut Stage<'_>) -> Result<()> {
     let cluster = build_history(stage).await?;
     stage.delete_witnesses(0).await?;
     // Neither a seal nor a deletion takes these samples to the object store.
-    let (client, api, ts_ms) = (stage.client.clone().for_tenant("shipped"), stage.api(0), wall_ms());
+    let client = stage.client.clone().for_tenant("shipped");
+    let api = stage.api(0);
+    let ts_ms = wall_ms();
     retry("write the witnesses", || witnesses::write(&client, &api, KEPT, ts_ms)).await?;
     stage.log_step("wait for one shipping interval");
     tokio::time::sleep(DEFAULT_SHIP_INTERVAL + SHIPPING_TIME).await;
@@ -52,7 +54,9 @@ pub(super) async fn default_shipping(stage: &mut Stage<'_>) -> Result<()> {
 
 pub(super) async fn snapshot(stage: &mut Stage<'_>) -> Result<()> {
     let store = store_directory(stage)?;
-    let (cluster, all, api) = (build_history(stage).await?, stage.all(), stage.api(0));
+    let cluster = build_history(stage).await?;
+    let all = stage.all();
+    let api = stage.api(0);
     stage.delete_witnesses(0).await?;
     stage.log_step("take a snapshot");
     stage.mark_recovery_point();
@@ -71,7 +75,9 @@ pub(super) async fn snapshot(stage: &mut Stage<'_>) -> Result<()> {
 pub(super) async fn oversized_heads(stage: &mut Stage<'_>) -> Result<()> {
     build_history(stage).await?;
     stage.delete_witnesses(0).await?;
-    let (client, all, api) = (stage.client.clone().for_tenant("exploding"), stage.all(), stage.api(0));
+    let client = stage.client.clone().for_tenant("exploding");
+    let all = stage.all();
+    let api = stage.api(0);
     let explode = || async {
         match client.write(&api, encode_explosion(wall_ms())).await {
             WriteOutcome::Acked => Ok(()),
@@ -94,7 +100,8 @@ pub(super) async fn oversized_heads(stage: &mut Stage<'_>) -> Result<()> {
 
 pub(super) async fn one_survivor(stage: &mut Stage<'_>) -> Result<()> {
     build_history(stage).await?;
-    let (survivor, others) = (0, [1, 2]);
+    let survivor = 0;
+    let others = [1, 2];
     stage.log_step("kill the survivor, so that it misses samples, seals and a deletion");
     stage.kill(&[survivor]).await;
     stage.delete_witnesses(others[0]).await?;
@@ -117,7 +124,8 @@ pub(super) async fn lost_partitions(stage: &mut Stage<'_>) -> Result<()> {
     let nodes: Vec<usize> = victims.keys().copied().collect();
     stage.destroy(&nodes).await?;
 
-    let (api, environment) = (stage.api(queried), &*stage.environment);
+    let api = stage.api(queried);
+    let environment = &*stage.environment;
     for id in victims.values() {
         retry("remove a node", || stage.client.force_removal(&api, id)).await?;
     }
@@ -137,7 +145,8 @@ pub(super) async fn lost_partitions(stage: &mut Stage<'_>) -> Result<()> {
 }
 
 pub(super) async fn old_disks(stage: &mut Stage<'_>) -> Result<()> {
-    let (cluster, all) = (build_history(stage).await?, stage.all());
+    let cluster = build_history(stage).await?;
+    let all = stage.all();
     stage.log_step("copy the disks");
     stage.kill(&all).await;
     for node in &stage.environment.nodes {
@@ -156,13 +165,16 @@ pub(super) async fn old_disks(stage: &mut Stage<'_>) -> Result<()> {
 }
 
 pub(super) async fn first_disk(stage: &mut Stage<'_>) -> Result<()> {
-    let (client, api, ts_ms) = (stage.client.clone().for_tenant("first"), stage.api(0), wall_ms());
+    let client = stage.client.clone().for_tenant("first");
+    let api = stage.api(0);
+    let ts_ms = wall_ms();
     let first_write = || async {
         while witnesses::write(&client, &api, KEPT, ts_ms).await.is_err() {
             tokio::time::sleep(FIRST_WRITE_PAUSE).await;
         }
     };
-    let (mut waiting, mut is_acknowledged) = (stage.all(), false);
+    let mut waiting = stage.all();
+    let mut is_acknowledged = false;
     while !is_acknowledged {
         anyhow::ensure!(!waiting.is_empty(), "no write was acknowledged within {FIRST_WRITE_TIMEOUT:?}");
         stage.log_step("start a node");
@@ -181,7 +193,8 @@ pub(super) async fn first_disk(stage: &mut Stage<'_>) -> Result<()> {
 
 pub(super) async fn lost_claim(stage: &mut Stage<'_>) -> Result<()> {
     let store = store_directory(stage)?;
-    let (cluster, all) = (build_history(stage).await?, stage.all());
+    let cluster = build_history(stage).await?;
+    let all = stage.all();
     stage.delete_witnesses(0).await?;
     stage.destroy(&all).await?;
     fs::remove_file(store.join("v1/cluster.json"))?;

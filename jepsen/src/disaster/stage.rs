@@ -67,7 +67,9 @@ impl<'a> Stage<'a> {
 
     /// Records an observation for D-state.
     pub(super) fn expect(&self, subject: impl Display, expected: impl Display, found: impl Display) {
-        let (subject, expected, found) = (subject.to_string(), expected.to_string(), found.to_string());
+        let subject = subject.to_string();
+        let expected = expected.to_string();
+        let found = found.to_string();
         self.record(Action::Observation { subject, expected, found });
     }
 
@@ -168,7 +170,8 @@ impl<'a> Stage<'a> {
 
     /// Waits until the coverage counter `name` has grown.
     pub(super) async fn wait_for_more(&mut self, name: &str) -> Result<()> {
-        let (deadline, mut before) = (Instant::now() + TIMEOUT, None);
+        let deadline = Instant::now() + TIMEOUT;
+        let mut before = None;
         loop {
             self.environment.observe().await;
             let total = self.environment.coverage.totals().get(name).copied().unwrap_or(0.0);

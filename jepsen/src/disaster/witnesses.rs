@@ -71,7 +71,8 @@ impl Stage<'_> {
     /// Deletes one group through a node.
     pub(super) async fn delete_witnesses(&self, at: usize) -> Result<()> {
         self.log_step("delete series");
-        let (api, selector) = (self.api(at), format!("{METRIC}{{writer=\"{DELETED}\"}}"));
+        let api = self.api(at);
+        let selector = format!("{METRIC}{{writer=\"{DELETED}\"}}");
         for (_, client, _) in self.tenants() {
             retry("delete the witnesses", || client.delete_series(&api, &selector)).await?;
         }
@@ -81,7 +82,8 @@ impl Stage<'_> {
     /// Expects that every node has the silence, the retention rules and the kept series, and no deleted sample.
     pub(super) async fn observe_witnesses(&self) -> Result<()> {
         for (at, node) in self.environment.nodes.iter().enumerate() {
-            let (api, name) = (&self.api(at), &node.name);
+            let api = &self.api(at);
+            let name = &node.name;
             let rules = retry("read the retention rules", || self.client.document(api, "retention.yml")).await?;
             self.expect(format!("retention.yml on {name}"), RETENTION, rules.content);
             let silences = retry("list the silences", || self.client.silences(api)).await?;

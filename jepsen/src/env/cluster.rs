@@ -37,7 +37,8 @@ impl Environment {
 
     /// Returns whether the other nodes consider a node alive.
     pub async fn is_reachable(&self, at: usize) -> Result<bool> {
-        let (status, peer) = (self.status_but(Some(at)).await?, self.peer(at));
+        let status = self.status_but(Some(at)).await?;
+        let peer = self.peer(at);
         Ok(status.nodes.iter().any(|node| node.peer == peer && node.alive))
     }
 
@@ -61,7 +62,8 @@ impl Environment {
     /// Requests the next change of the partitions through a node, once the previous one has been prepared. It does not
     /// wait for the new one, so that later faults strike during its preparation and around its start.
     pub async fn change_partitions(&self, at: usize) -> Result<()> {
-        let (api, deadline) = (self.nodes[at].address.api.to_string(), Instant::now() + SETTLE_TIMEOUT);
+        let api = self.nodes[at].address.api.to_string();
+        let deadline = Instant::now() + SETTLE_TIMEOUT;
         loop {
             let requested = match self.client.status(&api).await {
                 Ok(status) if status.next_era.is_some() => {
@@ -168,7 +170,8 @@ impl Environment {
 
     /// Returns the member id of a node.
     pub async fn id_of(&self, at: usize) -> Result<String> {
-        let (status, peer) = (self.status_but(None).await?, self.peer(at));
+        let status = self.status_but(None).await?;
+        let peer = self.peer(at);
         let node = status.nodes.into_iter().find(|node| node.peer == peer);
         node.map(|node| node.id).ok_or_else(|| anyhow!("{} is not in the cluster status", self.nodes[at].name))
     }

@@ -98,7 +98,8 @@ mod tests {
             "v1/anonymous/00001/manifests/00000000000000000002-00-n1-t1.json",
             "v1/cluster.json",
         ];
-        let (root, whole) = (tempfile::tempdir().unwrap(), [1, 2, 3, 0, 0, 0]);
+        let root = tempfile::tempdir().unwrap();
+        let whole = [1, 2, 3, 0, 0, 0];
         for name in NAMES {
             let path = root.path().join(name);
             fs::create_dir_all(path.parent().unwrap()).unwrap();

@@ -97,7 +97,8 @@ impl Disk {
     pub fn fill(&self) -> Result<()> {
         self.need_image()?;
         let filler = File::create(self.path.join(FILLER))?;
-        let (mut len, mut step) = (0, statvfs(&self.path)?.f_bavail * statvfs(&self.path)?.f_frsize);
+        let mut len = 0;
+        let mut step = statvfs(&self.path)?.f_bavail * statvfs(&self.path)?.f_frsize;
         while step >= FILLER_STEP_BYTES_MIN {
             match fallocate(&filler, FallocateFlags::empty(), len, step) {
                 Ok(()) => len += step,

@@ -62,14 +62,17 @@ impl Net {
         match self.kind {
             NetKind::Loopback => {
                 // Hold both listeners at once, so that the two ports differ.
-                let (api, peer) = (TcpListener::bind("127.0.0.1:0")?, TcpListener::bind("127.0.0.1:0")?);
+                let api = TcpListener::bind("127.0.0.1:0")?;
+                let peer = TcpListener::bind("127.0.0.1:0")?;
                 let ip = Ipv4Addr::LOCALHOST;
                 Ok(NodeAddress { ip, api: api.local_addr()?, peer: peer.local_addr()?, namespace: None })
             }
             NetKind::Namespaces => {
-                let (name, ip) = (node_name(number), node_ip(number));
+                let name = node_name(number);
+                let ip = node_ip(number);
                 add_namespace(&name, ip).await?;
-                let (api, peer) = (SocketAddr::new(ip.into(), API_PORT), SocketAddr::new(ip.into(), PEER_PORT));
+                let api = SocketAddr::new(ip.into(), API_PORT);
+                let peer = SocketAddr::new(ip.into(), PEER_PORT);
                 Ok(NodeAddress { ip, api, peer, namespace: Some(name) })
             }
         }

@@ -22,7 +22,8 @@ impl Environment {
 
     /// Runs `pharos cluster recover` on the disk of a stopped node.
     pub async fn recover(&self, at: usize) -> Result<()> {
-        let (node, program) = (&self.nodes[at], self.program()?);
+        let node = &self.nodes[at];
+        let program = self.program()?;
         let store = self.store_access();
         let mut arguments: Vec<_> = store.variables.iter().map(|(name, value)| format!("{name}={value}")).collect();
         arguments.extend([program, "cluster", "recover", "--yes"].map(str::to_owned));

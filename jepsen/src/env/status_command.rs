@@ -26,7 +26,8 @@ async fn status(program: &Path, api: &str) -> Result<String> {
 impl Environment {
     /// Waits until every node has reported "all well".
     pub async fn wait_until_all_well(&self) -> Result<()> {
-        let (deadline, program) = (Instant::now() + ALL_WELL_TIMEOUT, &self.options.node.program);
+        let deadline = Instant::now() + ALL_WELL_TIMEOUT;
+        let program = &self.options.node.program;
         for node in &self.nodes {
             let api = node.address.api.to_string();
             while !says_all_well(program, &api).await.unwrap_or(false) {

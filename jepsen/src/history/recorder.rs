@@ -36,7 +36,8 @@ impl Recorder {
     pub fn record(&self, process: u32, kind: Kind, action: Action, about: EventDetails<'_>) {
         let mut state = self.lock();
         let t_ns = u64::try_from(self.started.elapsed().as_nanos()).expect("a run is shorter than 500 years");
-        let (node, error) = (about.node.map(str::to_owned), about.error);
+        let node = about.node.map(str::to_owned);
+        let error = about.error;
         let event = Event { process, kind, action, t_ns, node, error };
         let line = serde_json::to_string(&event).expect("an event is plain data");
         // If the harness's disk is full, the final flush reports it.

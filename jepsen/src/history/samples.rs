@@ -115,7 +115,8 @@ mod tests {
 
     #[test]
     fn samples_round_trip_in_order() {
-        let (one, two) = (sample(7, 10, 5), sample(8, 10, 6));
+        let one = sample(7, 10, 5);
+        let two = sample(8, 10, 6);
         let lists = [
             vec![],
             vec![one, one, one],

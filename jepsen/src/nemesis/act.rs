@@ -72,7 +72,8 @@ impl Nemesis {
         let trouble = self.trouble(environment, step).await;
         environment.observe().await;
         let detail = if step.detail == Detail::None { String::new() } else { format!("  {:?}", step.detail) };
-        let (second, nodes) = (self.recorder.elapsed_ns() as f64 / 1e9, trouble.nodes.join(" "));
+        let second = self.recorder.elapsed_ns() as f64 / 1e9;
+        let nodes = trouble.nodes.join(" ");
         println!("{second:7.1} s  {} {nodes}{detail}", trouble.fault);
         self.recorder.record(self.process, Kind::Info, Action::Fault(trouble.clone()), EventDetails::default());
         inject(environment, step).await?;
@@ -94,7 +95,8 @@ impl Nemesis {
     }
 
     async fn trouble(&self, environment: &Environment, step: &Step) -> FaultEvent {
-        let (victims, nodes) = (step.victims(), environment.nodes.len());
+        let victims = step.victims();
+        let nodes = environment.nodes.len();
         let leads = environment.leads().await;
         let many = step.fault.reach() != Reach::Across && 2 * victims.len() >= nodes;
         // One node is already permanently gone when the second one is killed.

@@ -33,7 +33,8 @@ pub(super) async fn keep_sending(environment: &Environment, until: Instant) -> R
 }
 
 async fn send_oversized(environment: &Environment, until: Instant) -> Result<()> {
-    let (client, bodies) = (&environment.client, OVERSIZED_SAMPLES.map(encode_oversized));
+    let client = &environment.client;
+    let bodies = OVERSIZED_SAMPLES.map(encode_oversized);
     for node in environment.nodes.iter().cycle().take_while(|_| Instant::now() < until) {
         let api = node.address.api.to_string();
         for body in &bodies {
@@ -74,7 +75,8 @@ async fn memory_limit_bytes(environment: &Environment) -> Result<u64> {
 
 /// Deletes the series of the explosion, as the manual advises.
 pub(super) async fn delete(environment: &Environment) -> Result<()> {
-    let (api, deadline) = (environment.nodes[0].address.api.to_string(), Instant::now() + DELETE_TIMEOUT);
+    let api = environment.nodes[0].address.api.to_string();
+    let deadline = Instant::now() + DELETE_TIMEOUT;
     // A deletion visits one partition after another, which takes longer than the clients of the workload wait.
     let client = Client::new(DELETE_TIMEOUT);
     while let Err(reason) = client.delete_series(&api, EXPLODING_METRIC).await {

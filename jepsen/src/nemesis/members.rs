@@ -56,7 +56,8 @@ pub(super) async fn roll(environment: &mut Environment, step: &Step) -> Result<(
 /// Restarts the other nodes while one is down, as far as `pharos cluster can-stop` permits, and then restarts all of
 /// them. Nothing but that command keeps the restarts from costing a quorum.
 pub(super) async fn roll_guarded(environment: &mut Environment, step: &Step) -> Result<()> {
-    let (down, deadline) = (step.order[0], Instant::now() + NOTICE_TIMEOUT);
+    let down = step.order[0];
+    let deadline = Instant::now() + NOTICE_TIMEOUT;
     environment.nodes[down].kill().await;
     while environment.is_reachable(down).await.unwrap_or(true) {
         ensure!(Instant::now() < deadline, "a killed node is still reported as alive after {NOTICE_TIMEOUT:?}");

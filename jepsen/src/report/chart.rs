@@ -39,7 +39,8 @@ pub(super) fn chart(title: &str, lines: &[Line], bands: &[Band], scale: Scale) -
     let y = |value: f64| TOP + (HEIGHT - TOP - BOTTOM) * (1.0 - part(value).clamp(0.0, 1.0));
     let mut svg = format!("<h3>{title}</h3><svg viewBox=\"0 0 {WIDTH} {HEIGHT}\" width=\"{WIDTH}\" role=\"img\">");
     for band in bands {
-        let (from, width) = (x(band.from), (x(band.until) - x(band.from)).max(1.0));
+        let from = x(band.from);
+        let width = (x(band.until) - x(band.from)).max(1.0);
         let height = HEIGHT - TOP - BOTTOM;
         push(
             &mut svg,

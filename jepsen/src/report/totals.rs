@@ -77,7 +77,9 @@ pub struct Spread {
 impl Spread {
     fn of(mut values: Vec<u64>) -> Self {
         let mut of = |part| quantile(&mut values, part);
-        let (p50, p90, max) = (of(0.5), of(0.9), of(1.0));
+        let p50 = of(0.5);
+        let p90 = of(0.9);
+        let max = of(1.0);
         Self { count: values.len(), p50, p90, max }
     }
 }
@@ -99,7 +101,8 @@ pub fn add_up(paths: &[PathBuf]) -> Result<Totals> {
     }
     ensure!(!files.is_empty(), "no run summary found");
     // Deduplicate, because a run's directory and the `--results` directory hold the same summary.
-    let (mut summaries, mut seen) = (Vec::new(), BTreeSet::new());
+    let mut summaries = Vec::new();
+    let mut seen = BTreeSet::new();
     for file in files {
         let bytes = fs::read(&file)?;
         let summary = serde_json::from_slice(&bytes).with_context(|| file.display().to_string())?;

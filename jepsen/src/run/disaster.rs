@@ -17,7 +17,8 @@ impl Run<'_> {
         outcome: &mut Outcome,
     ) -> Result<()> {
         environment.configure(&self.config(&[])?);
-        let ((stop, shared), writers) = (self.share(environment, disaster.sample_clock()), self.writers());
+        let (stop, shared) = self.share(environment, disaster.sample_clock());
+        let writers = self.writers();
         // The clients start before the nodes, so that they get the first acknowledgements of the cluster.
         self.mark(Mark::LoadBegins);
         let workers = self.start_sample_clients(&writers, &shared);

@@ -79,7 +79,8 @@ impl Alert {
 
 /// Fires alerts until the run stops. Then it resolves most of them and leaves some firing.
 pub async fn fire_until_stopped(mut source: Source, shared: Shared) {
-    let (mut alerts, mut made): (Vec<Alert>, u32) = (Vec::new(), 0);
+    let mut alerts: Vec<Alert> = Vec::new();
+    let mut made: u32 = 0;
     let started = Instant::now();
     while !*shared.stop.borrow() {
         let wanted = (started.elapsed().as_secs_f64() * source.rate) as u32;
@@ -181,16 +182,20 @@ fn posted(alerts: &[Alert], wall: i64) -> Bytes {
 
 /// Formats a timestamp as in `2026-01-02T03:04:05.678Z`.
 fn rfc3339(ms: i64) -> String {
-    let (days, in_day) = (ms.div_euclid(86_400_000), ms.rem_euclid(86_400_000));
+    let days = ms.div_euclid(86_400_000);
+    let in_day = ms.rem_euclid(86_400_000);
     // Days since 0000-03-01, in eras of 400 years.
     let day = days + 719_468;
-    let (era, of_era) = (day.div_euclid(146_097), day.rem_euclid(146_097));
+    let era = day.div_euclid(146_097);
+    let of_era = day.rem_euclid(146_097);
     let year = (of_era - of_era / 1460 + of_era / 36_524 - of_era / 146_096) / 365;
     let of_year = of_era - (365 * year + year / 4 - year / 100);
     let month = (5 * of_year + 2) / 153;
-    let (day, month) = (of_year - (153 * month + 2) / 5 + 1, if month < 10 { month + 3 } else { month - 9 });
+    let day = of_year - (153 * month + 2) / 5 + 1;
+    let month = if month < 10 { month + 3 } else { month - 9 };
     let year = year + era * 400 + i64::from(month <= 2);
-    let (hours, minutes) = (in_day / 3_600_000, in_day / 60_000 % 60);
+    let hours = in_day / 3_600_000;
+    let minutes = in_day / 60_000 % 60;
     format!("{year:04}-{month:02}-{day:02}T{hours:02}:{minutes:02}:{:06.3}Z", (in_day % 60_000) as f64 / 1000.0)
 }
 

@@ -53,7 +53,8 @@ mod tests {
     #[test]
     fn each_line_is_read_once_and_whole() {
         let dir = tempfile::tempdir().unwrap();
-        let (log, mut from) = (dir.path().join("log"), 0);
+        let log = dir.path().join("log");
+        let mut from = 0;
         assert!(whole_lines(&log, &mut from).is_err());
         std::fs::write(&log, "a\nno con").unwrap();
         assert_eq!(whole_lines(&log, &mut from).unwrap(), "a\n");

@@ -25,7 +25,8 @@ pub fn pending_rules() -> String {
 
 /// Polls the nodes until the run stops, and records each start time when it is first seen.
 pub async fn watch_pending_until_stopped(shared: Shared) {
-    let (mut pace, process) = (Pace::new(POLLS_PER_SECOND, shared.stop.clone()), shared.processes.next());
+    let mut pace = Pace::new(POLLS_PER_SECOND, shared.stop.clone());
+    let process = shared.processes.next();
     let mut known = BTreeSet::new();
     while pace.turn().await {
         let endpoints = shared.endpoints.borrow().clone();

@@ -32,7 +32,8 @@ pub async fn read_until_stopped(writers: Vec<(Family, u32)>, rate: f64, mut rng:
     while !writers.is_empty() && pace.turn().await {
         let (family, writer) = writers[rng.usize(..writers.len())];
         let now_ms = shared.clock.now_ms();
-        let (from_ms, to_ms) = (now_ms - shared.clock.of(RECENT), now_ms + AHEAD_MS);
+        let from_ms = now_ms - shared.clock.of(RECENT);
+        let to_ms = now_ms + AHEAD_MS;
         let wanted = Read { writer, from_ms, to_ms, ..Read::default() };
         let call = QueryRequest::begin(QueryPath::Retried, &shared);
         let mut responded = false;

@@ -61,7 +61,8 @@ impl RegisterClient<'_> {
     async fn swap(&self, known: Document, to: u64) -> (Kind, Option<Document>) {
         let call = |swapped| RegisterCall::Cas { from: value_of(&known), to, swapped };
         self.note(Kind::Invoke, call(false), None);
-        let (name, content) = (name(self.register), to.to_string());
+        let name = name(self.register);
+        let content = to.to_string();
         let (kind, swapped, error) =
             match self.shared.client.put_document(&self.endpoint.api, &name, known.version, &content).await {
                 PutOutcome::Done => (Kind::Ok, true, None),

@@ -33,7 +33,8 @@ pub struct Writer {
 pub async fn write_until_stopped(mut writer: Writer, shared: Shared) {
     let mut pace = Pace::new(writer.rate, shared.stop.clone());
     let mut process = shared.processes.next();
-    let (mut last_ts, mut written) = (0, 0);
+    let mut last_ts = 0;
+    let mut written = 0;
     let mut older: Option<Bytes> = None;
     while pace.turn().await {
         let samples = writer.next_samples(shared.clock.now_ms(), &mut last_ts, &mut written);
@@ -127,7 +128,8 @@ mod tests {
 
     #[test]
     fn a_list_goes_on_where_it_was_and_time_never_repeats() {
-        let (mut last_ts, mut written) = (0, 0);
+        let mut last_ts = 0;
+        let mut written = 0;
         let mut writer = writer(Family::Append);
         let mut samples = writer.next_samples(1, &mut last_ts, &mut written);
         samples.extend(writer.next_samples(1, &mut last_ts, &mut written));
@@ -137,7 +139,8 @@ mod tests {
 
     #[test]
     fn a_set_has_one_sample_for_each_series_and_values_of_its_own() {
-        let (mut last_ts, mut written) = (0, 0);
+        let mut last_ts = 0;
+        let mut written = 0;
         let samples = writer(Family::Set).next_samples(1, &mut last_ts, &mut written);
         assert_eq!(samples.iter().map(|sample| sample.series).collect::<Vec<_>>(), [2000, 2001, 2002]);
         assert_eq!(samples[0].value, (2 << 32) + 1);

@@ -221,7 +221,8 @@ mod tests {
         "identities: [{name: a, user: u, expires: '1970-01-01T00:00:01Z', grants: [{roles: [operator]}]}]";
 
     pub(crate) fn client_context(clock: Arc<dyn Clock>) -> ClientContext {
-        let (proxies, user_agent) = (EnvironmentProxies::from_lookup(|_: &str| None), "test".parse().unwrap());
+        let proxies = EnvironmentProxies::from_lookup(|_: &str| None);
+        let user_agent = "test".parse().unwrap();
         ClientContext { fs: Arc::new(Disk), clock, proxies, user_agent }
     }
 
@@ -266,7 +267,8 @@ mod tests {
 
     #[test]
     fn keys_that_would_close_an_older_node_are_rejected_during_an_upgrade() {
-        let (auth, since) = (authenticator(Some(token(1))), Feature::ClaimGrants.since());
+        let auth = authenticator(Some(token(1)));
+        let since = Feature::ClaimGrants.since();
         let document =
             |keys| format!("oidc: [{{issuer: 'https://a', roles_claim: r, role_mapping: {{a: [operator]}}, {keys}}}]");
         assert_eq!(auth.check(&document("audience: a"), since - 1, 0), Ok(vec![]));

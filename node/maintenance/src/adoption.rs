@@ -149,7 +149,8 @@ impl Adopter {
             return Ok(());
         }
         let catalog = self.catalog(partition);
-        let (node, now_ms) = (self.cluster.node_id().0, self.clock.now_ms());
+        let node = self.cluster.node_id().0;
+        let now_ms = self.clock.now_ms();
         let log = self.host.closes_adopted_blocks().then_some(&*self.log);
         let adoption = Adoption { log, node, expected, now_ms };
         catalog.begin_change(&tenant).await.adopt(adoption).await?;
@@ -163,7 +164,8 @@ impl Adopter {
     /// Compares all manifests with this node's replica of the metadata, which needs no quorum. The
     /// replica may merely lag, so the result must be [confirmed](Self::confirm).
     pub(crate) async fn find_outdated(&self) -> Result<Vec<Outdated>, ObjectError> {
-        let (known, partitions) = (Versions::of(self.cluster.meta().local_manifests()), self.cluster.partitions());
+        let known = Versions::of(self.cluster.meta().local_manifests());
+        let partitions = self.cluster.partitions();
         let tenants = stored_tenants(&self.bucket).await?;
         let mut manifests = Vec::new();
         for tenant in tenants {

@@ -56,7 +56,9 @@ impl Rehearsal<'_> {
             None => report.findings = Box::pin(check_receipts(self.bucket)).await?,
         }
 
-        let (inventory, mut with_samples, mut unshipped) = (inventory.unwrap_or_default(), Vec::new(), Vec::new());
+        let inventory = inventory.unwrap_or_default();
+        let mut with_samples = Vec::new();
+        let mut unshipped = Vec::new();
         for (partition, tenants) in partitions_in(self.bucket, &inventory).await? {
             let found = self.of_partition(&inventory, partition, &tenants).await?;
             with_samples.extend(found.tenants.iter().map(|(tenant, range)| (partition, tenant.clone(), *range)));
@@ -67,7 +69,8 @@ impl Rehearsal<'_> {
         }
 
         // The state is read last, because a running cluster backs up a partition before it uses it.
-        let (claim, state) = (self.bucket.read_claim().await?, self.read_state().await?);
+        let claim = self.bucket.read_claim().await?;
+        let state = self.read_state().await?;
         report.cluster = claim.map(|claim| claim.cluster).or(state.as_ref().map(|state| state.cluster.clone()));
 
         let Findings { holes, doubts, notes, shipped_until_ms, .. } = &mut report.findings;
@@ -119,7 +122,8 @@ impl Rehearsal<'_> {
         tenants: &BTreeSet<TenantId>,
     ) -> Result<Findings, BackupError> {
         let Self { bucket, is_deep, scratch, .. } = *self;
-        let (mut attempts, mut holes_before) = (0, Vec::new());
+        let mut attempts = 0;
+        let mut holes_before = Vec::new();
 
         loop {
             attempts += 1;
@@ -173,7 +177,8 @@ pub async fn preview_give_back(bucket: &Bucket) -> Result<GiveBack, GiveBackErro
 
 /// Returns the ID of the store's owner, and the record of the restore that gave it the store.
 async fn last_takeover(bucket: &Bucket) -> Result<(String, Takeover), GiveBackError> {
-    let (claim, takeover) = (bucket.read_claim().await.map_err(BackupError::from)?, Takeover::read(bucket).await?);
+    let claim = bucket.read_claim().await.map_err(BackupError::from)?;
+    let takeover = Takeover::read(bucket).await?;
     let found = claim.zip(takeover).filter(|(claim, takeover)| takeover.led_to(claim));
     found.map(|(claim, takeover)| (claim.cluster, takeover)).ok_or(GiveBackError::NoTakeover)
 }

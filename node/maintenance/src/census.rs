@@ -36,7 +36,8 @@ enum CensusError {
 
 /// `backed_up` describes the registry in this node's newest state backup.
 pub(super) async fn run(cluster: &RaftNode, mut backed_up: watch::Receiver<RegistryStatus>) {
-    let (mut changes, mut is_failing) = (cluster.meta().registry_changes(), false);
+    let mut changes = cluster.meta().registry_changes();
+    let mut is_failing = false;
     loop {
         let Ok(epoch) = changes.wait_for(|it| it.needs_census).await.map(|it| it.epoch) else { return };
         if cluster.meta_group().status().is_leader {

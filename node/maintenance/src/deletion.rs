@@ -84,7 +84,8 @@ impl Admin {
             now_ms: self.clock.now_ms(),
         };
 
-        let (local, request) = (&*self.local, &request);
+        let local = &*self.local;
+        let request = &request;
         let call = |node: NodeId| async move {
             if node == self.local.cluster.node_id() {
                 return run(local, partition, deletion, request.now_ms).await;

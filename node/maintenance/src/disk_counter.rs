@@ -144,7 +144,9 @@ impl DiskCounter {
             process: self.process,
         });
         let bytes = bytes.expect("a counter is plain data");
-        let (files, path, content) = (self.files.clone(), self.path.clone(), bytes.clone());
+        let files = self.files.clone();
+        let path = self.path.clone();
+        let content = bytes.clone();
         let written = pharos_blocking::spawn(move || pharos_fs::replace(&*files, &path, &content)).await;
         let written = written.unwrap_or_else(|panic| Err(std::io::Error::other(panic)));
         written.map_err(|source| ObjectError::Sync { key: self.key.clone(), source })?;
@@ -155,7 +157,8 @@ impl DiskCounter {
     }
 
     async fn on_disk(&self) -> Option<u64> {
-        let (files, path) = (self.files.clone(), self.path.clone());
+        let files = self.files.clone();
+        let path = self.path.clone();
         match off_thread(move || files.read(&path)).await {
             // The disk is from before the first count, for example from a release that had no counter.
             Err(error) if error.kind() == ErrorKind::NotFound => Some(0),
@@ -173,7 +176,8 @@ impl DiskCounter {
 
 /// Returns the counts of a cluster's nodes by key, if they are the only sign of life that the cluster gives.
 pub(crate) async fn counts_of_older_release(bucket: &Bucket, cluster: &str) -> Result<Vec<(String, u64)>, ObjectError> {
-    let (prefix, mut counts) = (format!("{DIRECTORY}/{cluster}-"), Vec::new());
+    let prefix = format!("{DIRECTORY}/{cluster}-");
+    let mut counts = Vec::new();
     for key in bucket.list(DIRECTORY).await?.into_iter().filter(|key| key.starts_with(&prefix)) {
         match serde_json::from_slice(&bucket.get(&key).await?) {
             Ok(Encoded { hears_knocks: true, .. }) => return Ok(Vec::new()),

@@ -85,7 +85,8 @@ impl Eras {
     /// Requests an era, unless the newest one already has the changes. Returns the number of the era that has them.
     pub async fn request(&self, request: &EraRequest) -> Result<usize, EraError> {
         let meta = self.local.cluster.meta();
-        let (topology, now_ms) = (meta.read_topology().await?, self.clock.now_ms());
+        let topology = meta.read_topology().await?;
+        let now_ms = self.clock.now_ms();
 
         let current = newest(&topology);
         let mut era = current.clone();
@@ -109,8 +110,10 @@ impl Eras {
             None => self.regular_start().max(self.boundary_from(previous_ms.max(0) + 1)),
         };
 
-        let (number, partitions) = (topology.eras.len() + 1, era.partitions);
-        let (is_exact, founders) = (request.from_ms.is_some(), self.founders(&topology));
+        let number = topology.eras.len() + 1;
+        let partitions = era.partitions;
+        let is_exact = request.from_ms.is_some();
+        let founders = self.founders(&topology);
         meta.change_eras(EraChange::Plan { number, era, is_exact, founders }).await?;
         info!(era = number, partitions, "requested a change of the partitions");
         Ok(number)
@@ -121,14 +124,16 @@ impl Eras {
     pub async fn cancel(&self) -> Result<(usize, Era), EraError> {
         let meta = self.local.cluster.meta();
         let topology = meta.read_topology().await?;
-        let (schedule, next) = (topology.schedule(), topology.eras.len() + 1);
+        let schedule = topology.schedule();
+        let next = topology.eras.len() + 1;
 
         let (number, outcome) = if topology.next_era.is_some() && !topology.is_voiding() {
             (next, topology.newest_era())
         } else {
             let outcome = schedule.cancellation().ok_or(EraError::NothingToCancel)?;
             // The fences decide. This only spares the writes a pause, and the cluster an era, if the answer is plain.
-            let (stores, from_ms) = (self.local.stores.all(), outcome.from_ms);
+            let stores = self.local.stores.all();
+            let from_ms = outcome.from_ms;
             let search = move || stores.iter().any(|(_, store)| store.tenant_with_samples_from(from_ms).is_some());
             if off_thread(search).await {
                 return Err(EraError::InEffect);

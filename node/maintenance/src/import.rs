@@ -134,7 +134,8 @@ impl Admin {
     ) -> Result<ImportState, ImportRefused> {
         self.check_others_know_imports().await?;
         let layouts = self.router.layouts_for_write(tenant).await.map_err(|error| temporary(error.to_string()))?;
-        let (shard, later) = (layouts.newest().shard().map(<[u16]>::to_vec), layouts.schedule().later());
+        let shard = layouts.newest().shard().map(<[u16]>::to_vec);
+        let later = layouts.schedule().later();
         let schedule = (!later.is_empty()).then(|| (self.local.cluster.cluster().partitions, Arc::clone(later)));
 
         let manifests = self.local.manifests(tenant).await.map_err(|error| temporary(with_causes(&error)))?;
@@ -221,7 +222,8 @@ impl Admin {
         }
 
         let request = ImportRequest { tenant: tenant.as_str().to_owned(), now_ms: self.clock.now_ms() };
-        let (request, part) = (&request, &part);
+        let request = &request;
+        let part = &part;
         let call = |node: NodeId| async move {
             let response = if node == self.local.cluster.node_id() {
                 run(&self.local, request, part.clone()).await
@@ -268,7 +270,8 @@ async fn run(local: &Arc<LocalPartitions>, request: &ImportRequest, part: Bytes)
         Ok(tenant) => tenant,
         Err(error) => return ImportResponse::Failed(ImportRefused { reason: error.to_string(), is_temporary: false }),
     };
-    let (local, now_ms) = (Arc::clone(local), request.now_ms);
+    let local = Arc::clone(local);
+    let now_ms = request.now_ms;
     let taken = tokio::spawn(async move { take(&local, &tenant, part, now_ms).await }).await;
     taken.unwrap_or_else(|panicked| ImportResponse::Failed(temporary(panicked.to_string())))
 }
@@ -281,7 +284,8 @@ async fn take(local: &LocalPartitions, tenant: &TenantId, part: Bytes, now_ms: T
         Err(panicked) => return ImportResponse::Failed(temporary(panicked.to_string())),
     };
 
-    let (id, meta) = (PartitionId(part.header.partition), local.cluster.meta());
+    let id = PartitionId(part.header.partition);
+    let meta = local.cluster.meta();
     if let Err(error) = meta.refresh_layouts().await {
         return ImportResponse::Failed(temporary(with_causes(&error)));
     }
@@ -305,7 +309,8 @@ async fn take(local: &LocalPartitions, tenant: &TenantId, part: Bytes, now_ms: T
     match importer.run(tenant, part.into_import(), owner, now_ms).await {
         Ok(samples) => ImportResponse::Done { samples },
         Err(error) => {
-            let (reason, is_temporary) = (with_causes(&error), error.is_temporary());
+            let reason = with_causes(&error);
+            let is_temporary = error.is_temporary();
             ImportResponse::Failed(ImportRefused { reason, is_temporary })
         }
     }

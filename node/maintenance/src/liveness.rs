@@ -29,7 +29,8 @@ const ROUNDS_FOR_REMOVED_MEMBERS: u64 = 5;
 /// Returns whether a node of `cluster` responds. An unanswered knock stays in the store, because deleting it would look
 /// like a response to other nodes that are waiting too.
 pub(crate) async fn is_running(bucket: &Bucket, cluster: &str) -> Result<bool, ObjectError> {
-    let (knock, counts) = (Knock::new(bucket, cluster), counts_of_older_release(bucket, cluster).await?);
+    let knock = Knock::new(bucket, cluster);
+    let counts = counts_of_older_release(bucket, cluster).await?;
     let wait = if counts.is_empty() { KNOCK_WAIT } else { COUNT_INTERVAL + KNOCK_WAIT };
     info!(cluster, ?wait, "checking that the cluster which owns the object store is not running");
     knock.send().await?;

@@ -74,7 +74,8 @@ impl Recovery {
         object_store: Option<&str>,
     ) -> Result<Self, RecoveryError> {
         let registry = Registry::new();
-        let (dir, clock) = (storage_path.join(CLUSTER_DIR), Arc::new(SystemClock::default()));
+        let dir = storage_path.join(CLUSTER_DIR);
+        let clock = Arc::new(SystemClock::default());
         let metrics = Metrics::register(&registry).map_err(OpenError::from)?;
         let survivor = Survivor::open(host.files(), &dir, host.wal_options(), clock, metrics).await?;
 

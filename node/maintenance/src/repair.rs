@@ -70,7 +70,8 @@ impl Admin {
         // The entries are cloned, because a closure over borrowed entries yields a future that cannot be boxed as
         // `Send`.
         let of_manifest = |manifest: Arc<Manifest>| {
-            let (tenant, partition) = (manifest.tenant.clone(), manifest.partition);
+            let tenant = manifest.tenant.clone();
+            let partition = manifest.partition;
             let files: Vec<FileEntry> = manifest.all_files().cloned().collect();
             files.into_iter().map(move |file| (tenant.clone(), partition, file))
         };
@@ -96,7 +97,8 @@ impl Admin {
             return Err(format!("there is no partition {partition}"));
         }
 
-        let (tenant, now_ms) = (tenant.as_str().to_owned(), self.clock.now_ms());
+        let tenant = tenant.as_str().to_owned();
+        let now_ms = self.clock.now_ms();
         let request = &RepairRequest { partition, tenant, key: key.to_owned(), now_ms };
         let call = |node: NodeId| async move {
             let response = if node == self.local.cluster.node_id() {

@@ -219,7 +219,8 @@ impl Restore<'_> {
 
     /// Publishes the progress at `/-/ready`, and logs it if it has changed.
     fn show(&self, reason: Option<String>) {
-        let (is_failing, phase) = (reason.is_some(), Phase::Restoring { reason });
+        let is_failing = reason.is_some();
+        let phase = Phase::Restoring { reason };
         if self.phase.send_replace(phase.clone()) == phase {
             return;
         }

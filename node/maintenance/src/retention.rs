@@ -88,7 +88,8 @@ impl Retention {
             Some(url) => url.strip_prefix("file://").map(PathBuf::from),
             None => Some(config.storage_path.clone()),
         };
-        let (downsampling, is_standalone) = (config.downsampling, config.cluster.is_none());
+        let downsampling = config.downsampling;
+        let is_standalone = config.cluster.is_none();
         let is_query_node = config.is_query_node();
         Self { downsampling, is_standalone, is_query_node, ..Self::unlimited(default_retention(config), folder) }
     }
@@ -408,7 +409,8 @@ mod tests {
             let limits = file(section).storage.tsdb.unwrap().retention.unwrap_or(flags.clone());
             warnings(flags, &limits, knows_capacity).join("\n")
         };
-        let (none, week) = (of_flags(None, None), of_flags(Some(WEEK), None));
+        let none = of_flags(None, None);
+        let week = of_flags(Some(WEEK), None);
         assert_eq!(texts(&week, "", true) + &texts(&none, "", true) + &texts(&none, "retention: {time: 3d}", true), "");
         assert!(texts(&none, "retention: {time: 0}", true).contains("no sample is ever deleted"));
         assert!(texts(&week, "retention: {size: 1GB}", true).contains("--storage.tsdb.retention.* flags are ignored"));

@@ -32,7 +32,8 @@ impl Admin {
     /// Returns what the configured retention would delete now, with `rules` in place of `retention.yml` if they are
     /// given. This reads the indexes of all data files.
     pub async fn retention_preview(&self, rules: Option<&RetentionRules>) -> Result<Vec<RuleUsage>, CommitError> {
-        let (mut all, wanted) = (Vec::new(), self.retention.wanted());
+        let mut all = Vec::new();
+        let wanted = self.retention.wanted();
         let policy = rules.map_or_else(|| Arc::clone(&wanted), |rules| Arc::new(wanted.with_rules(rules.clone())));
         for tenant in self.local.tenants_with_files().await? {
             all.extend(self.usage_by_rule(&tenant, &policy).await?);
@@ -72,7 +73,8 @@ impl Admin {
                     found.usage += *share;
                     if share.series > 0 && retained.may_expire() && cutoff.is_out(rule, retained.file.end_ms) {
                         found.expired += *share;
-                        let (from_ms, until_ms) = (retained.file.min_ts, retained.file.max_ts);
+                        let from_ms = retained.file.min_ts;
+                        let until_ms = retained.file.max_ts;
                         found.expired_from_ms = Some(found.expired_from_ms.map_or(from_ms, |ms| ms.min(from_ms)));
                         found.expired_until_ms = found.expired_until_ms.max(Some(until_ms));
                     }

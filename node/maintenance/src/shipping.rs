@@ -57,7 +57,8 @@ impl Admin {
     /// Returns the reports of all nodes. Warnings name the nodes and the partitions that are missing from them.
     pub async fn shipping(&self) -> ClusterResponse<Vec<(NodeId, ShippingReport)>> {
         let memory = self.memory.account(MemoryKind::Metadata);
-        let (mut merged, mut warnings) = (vec![(self.local.cluster.node_id(), report(&self.local))], Vec::new());
+        let mut merged = vec![(self.local.cluster.node_id(), report(&self.local))];
+        let mut warnings = Vec::new();
         for (node, report) in self.local.locator.request_from_others(&ShippingRequest, &memory).await {
             match report {
                 Ok(report) => merged.push((node, report)),
@@ -130,7 +131,8 @@ async fn ship_while_leading(local: &LocalPartitions, partition: PartitionId) {
             continue;
         };
 
-        let (store, catalog) = (Arc::clone(reader.partition()), Arc::clone(reader.catalog()));
+        let store = Arc::clone(reader.partition());
+        let catalog = Arc::clone(reader.catalog());
         let shipper = Shipper::new(store, catalog, owner, leadership.clone(), shippers.context.clone());
         let shipper = Arc::new(shipper);
         shippers.insert(partition, Arc::clone(&shipper));

@@ -102,7 +102,9 @@ impl StateBackup {
     pub async fn run(self, bucket: Bucket) {
         let (registry, backed_up) = watch::channel(RegistryStatus::default());
         let backups = async {
-            let (mut saved, mut receipt, mut is_failing) = (None, None, false);
+            let mut saved = None;
+            let mut receipt = None;
+            let mut is_failing = false;
             loop {
                 pharos_tick::tick(CHECK_INTERVAL).await;
                 let current = self.local_contents();
@@ -182,7 +184,8 @@ impl StateBackup {
         }
 
         let (state, contents) = self.capture(&keys).await?;
-        let (left_out, partitions) = (state.left_out(), state.partitions_of_all_eras());
+        let left_out = state.left_out();
+        let partitions = state.partitions_of_all_eras();
         objects.add(&off_thread(move || state.encode()).await).await?;
         if self.cluster.supports(Feature::ShippedWalFormat2) {
             Box::pin(StoreReceipt::update(bucket, partitions)).await?;
@@ -200,7 +203,8 @@ impl StateBackup {
 
     async fn capture(&self, keys: &StateKeys) -> Result<(SavedState, Contents), RestoreError> {
         let meta = self.cluster.meta();
-        let (documents, silences) = (meta.read_documents().await?, meta.read_silences().await?);
+        let documents = meta.read_documents().await?;
+        let silences = meta.read_silences().await?;
         let mut state = SavedState::of(self.cluster.cluster(), &self.retention_flags, &documents, &silences, keys)?;
         state.tenant_layouts = meta.read_layouts().await?;
         let registry = state.tenant_layouts.status();
@@ -215,7 +219,8 @@ impl StateBackup {
 
         // The eras are read last, so that they have all partitions that the registry names.
         let topology = meta.read_topology().await?;
-        let (eras, next_era) = (topology.eras.len(), topology.next_era.clone());
+        let eras = topology.eras.len();
+        let next_era = topology.next_era.clone();
         state.eras = Arc::clone(&topology.eras);
         state.fenced_era = next_era.clone().filter(|next| next.is_fenced).map(|next| next.era);
 
@@ -244,7 +249,8 @@ pub(crate) async fn forgotten_eras(cluster: &RaftNode, saved: &SavedState) -> Re
     if saved.cluster != cluster.cluster().id || !lacks_any(&cluster.meta().topology().latest()) {
         return Ok(None);
     }
-    let (topology, newest) = (cluster.meta().read_topology().await?, saved.eras_of_lost_cluster(None).len());
+    let topology = cluster.meta().read_topology().await?;
+    let newest = saved.eras_of_lost_cluster(None).len();
     Ok(lacks_any(&topology)
         .then(|| format!("the store has change {newest} of the partitions, which the cluster does not know")))
 }

@@ -126,7 +126,9 @@ async fn flush_loop(maintenance: Arc<Maintenance>) {
 impl Maintenance {
     /// Starts the tasks. A shutdown abandons the steps in progress, because every step can be repeated.
     pub fn start(self, tasks: &Tasks) {
-        let (local, clock_file, pause) = (self.local.clone(), self.clock_file.clone(), look_pause(self.seal_interval));
+        let local = self.local.clone();
+        let clock_file = self.clock_file.clone();
+        let pause = look_pause(self.seal_interval);
         let maintenance = Arc::new(self);
         // No task is vital. Without them the node still accepts samples and serves queries until it runs out of space.
         tasks.spawn("seal", Need::Optional, maintenance.clone(), sealing::seal_loop);
@@ -221,7 +223,8 @@ mod tests {
         let tasks = Tasks::new(Supervisor::register(&Registry::new(), cluster.first.clock.clone(), sleep).unwrap());
         cluster.first.start(&tasks);
         // The store never responds. Only the seal sends it a request that concerns the tenant.
-        let (mut connections, mut request) = (Vec::new(), String::new());
+        let mut connections = Vec::new();
+        let mut request = String::new();
         while !request.contains("anonymous") {
             let mut connection = BufReader::new(store.accept().await.unwrap().0);
             connection.read_line(&mut request).await.unwrap();

@@ -49,7 +49,8 @@ impl Policy {
     /// Replaces the selections, and the settings in `global` that the object has. An error changes nothing. To get its
     /// `additionalScrapeConfigs` and its ignored fields, also translate the object.
     pub fn adopt(&mut self, prometheus: &Value) -> Result<(), Rejection> {
-        let (id, spec) = (ObjectId::of(Kind::Prometheus, prometheus), &prometheus["spec"]);
+        let id = ObjectId::of(Kind::Prometheus, prometheus);
+        let spec = &prometheus["spec"];
         let selections = SELECTORS.into_iter().map(|(kind, name)| Ok((kind, selection(spec, name, &id.namespace)?)));
         let selections: Vec<_> = selections.collect::<Result<_, Rejection>>()?;
 
@@ -130,7 +131,8 @@ pub(crate) fn additional_jobs<'a>(
 fn read_jobs(written: &str, policy: &Policy) -> Result<Vec<Job>, String> {
     let configs = parse::<Vec<ScrapeConfig>>(written);
     let configs = configs.map_err(|error| format!("line {} is not valid", error.position.unwrap_or_default().0))?;
-    let (mut jobs, mut names) = (Vec::new(), BTreeSet::new());
+    let mut jobs = Vec::new();
+    let mut names = BTreeSet::new();
     for (number, mut config) in (1..).zip(configs.unwrap_or_default()) {
         let name = &config.job_name;
         let is_of_object = SELECTORS.iter().any(|(kind, _)| name.starts_with(&kind.prefix()));

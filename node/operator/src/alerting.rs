@@ -42,7 +42,8 @@ pub(crate) fn fragment<'a>(
     let config = parse(translator, keys, &blanks)?;
 
     let mut receivers = config.receivers.clone();
-    let (mut reader, mut unavailable) = (translator.with_sources(sources), BTreeMap::new());
+    let mut reader = translator.with_sources(sources);
+    let mut unavailable = BTreeMap::new();
     for (at, (blank, parsed)) in blanks.iter().zip(&mut receivers).enumerate() {
         let filled = match (receiver(&mut reader, at), reader.missing.take()) {
             (Err(problem), _) | (_, Some(problem)) => Err(problem),
@@ -69,7 +70,8 @@ fn confine(translator: &Translator<'_>, keys: &mut Keys) {
     };
 
     let add_matcher = |owner: &mut Keys, key: &str| {
-        let (mut matchers, own) = (take_list(owner, key), routing::matcher("namespace", "=", namespace));
+        let mut matchers = take_list(owner, key);
+        let own = routing::matcher("namespace", "=", namespace);
         if is_confined && (key == "matchers" || !matchers.contains(&own)) {
             matchers.push(own);
         }
@@ -95,7 +97,8 @@ fn parse(translator: &mut Translator<'_>, mut keys: Keys, receivers: &[Value]) -
     keys.insert("route".to_owned(), json!({"receiver": ROOT, "routes": routes}));
     keys.insert("receivers".to_owned(), receivers.iter().cloned().chain([json!({"name": ROOT})]).collect());
 
-    let (policy, text) = (translator.policy, format!("{:#}", Value::from(keys)));
+    let policy = translator.policy;
+    let text = format!("{:#}", Value::from(keys));
     translator.charge(text.len())?;
 
     let read = |global| Config::parse_part(&text, global, policy.grammar).map_err(|error| error.to_string());

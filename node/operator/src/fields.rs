@@ -75,7 +75,8 @@ pub(crate) struct Translator<'a> {
 impl<'a> Translator<'a> {
     pub(crate) fn new(policy: &'a Policy, id: ObjectId, tenant: TenantId, sources: Option<&'a Sources>) -> Self {
         let is_trusted = id.kind == Kind::Prometheus || policy.is_trusted(&id.namespace);
-        let (references, ignored) = (BTreeSet::new(), BTreeSet::new());
+        let references = BTreeSet::new();
+        let ignored = BTreeSet::new();
         Self { policy, id, tenant, is_trusted, is_strict: true, sources, references, ignored, missing: None, bytes: 0 }
     }
 
@@ -89,7 +90,8 @@ impl<'a> Translator<'a> {
         if !from.is_object() && !from.is_null() {
             return Err(Rejection::at(path, "it must be an object"));
         }
-        let (mut to, mut known) = (Keys::new(), Vec::new());
+        let mut to = Keys::new();
+        let mut known = Vec::new();
         self.add(path, from, fields, &mut to, &mut known)?;
         let given = from.as_object().into_iter().flatten().filter(|(_, value)| !is_empty(value));
         let unknown = given.filter(|(name, _)| !known.contains(&name.as_str()));

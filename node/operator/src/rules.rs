@@ -33,7 +33,8 @@ pub(crate) fn file(translator: &mut Translator<'_>, spec: &Value) -> Result<Valu
 
 pub(crate) fn groups(translator: &mut Translator<'_>, spec: &Value) -> Result<Vec<ConfiguredGroup>, Rejection> {
     let text = format!("{:#}", file(translator, spec)?);
-    let (policy, path) = (translator.policy, translator.id.path());
+    let policy = translator.policy;
+    let path = translator.id.path();
     let read =
         uploaded_file::read(&text, &policy.parser).map_err(|error| Rejection::of_parser("spec.groups", &error))?;
     let configured = read.groups.into_iter().map(|mut group| {

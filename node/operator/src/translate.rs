@@ -42,7 +42,8 @@ pub enum Output {
 /// Translates an object of `tenant`. It compiles regular expressions, so call it on a blocking thread.
 pub fn translate(policy: &Policy, kind: Kind, object: &Value, tenant: &TenantId, sources: &Sources) -> Translation {
     let mut translator = Translator::new(policy, ObjectId::of(kind, object), tenant.clone(), None);
-    let (spec, mut unavailable) = (&object["spec"], BTreeMap::new());
+    let spec = &object["spec"];
+    let mut unavailable = BTreeMap::new();
 
     let budget = if translator.is_trusted { usize::MAX } else { PATTERN_BYTES_MAX };
     let outcome = regex::with_budget(budget, || match kind {
@@ -58,7 +59,8 @@ pub fn translate(policy: &Policy, kind: Kind, object: &Value, tenant: &TenantId,
     });
 
     let outcome = outcome.map_err(|error| Rejection::at("spec", error)).and_then(|(outcome, pattern_bytes)| {
-        let (mut output, bytes) = (outcome?, pattern_bytes + translator.bytes);
+        let mut output = outcome?;
+        let bytes = pattern_bytes + translator.bytes;
         match &mut output {
             Output::Jobs(jobs) => jobs.iter_mut().take(1).for_each(|job| job.bytes = bytes),
             Output::Alerting(fragment) => fragment.bytes = bytes,

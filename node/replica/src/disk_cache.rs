@@ -56,7 +56,8 @@ pub async fn follow_loop(local: Arc<LocalPartitions>, pause: Duration) {
 }
 
 async fn follow(local: &LocalPartitions) -> Result<(), ReadError> {
-    let (readers, mut manifests) = (local.all(), Vec::new());
+    let readers = local.all();
+    let mut manifests = Vec::new();
     for catalog in readers.iter().map(|reader| reader.catalog()) {
         for manifest in catalog.all_manifests().await.map_err(CommitError::from)? {
             manifests.push(manifest?);

@@ -36,7 +36,8 @@ impl DroppedTenants {
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, Malformed> {
-        let (mut reader, mut deletions) = (Reader::new(bytes), TenantDeletions::default());
+        let mut reader = Reader::new(bytes);
+        let mut deletions = TenantDeletions::default();
         while !reader.is_empty() {
             let (tenant, deletion) = read(&mut reader)?;
             deletions.advance(tenant.as_str(), deletion);

@@ -97,7 +97,8 @@ impl Fence {
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, Malformed> {
-        let (mut reader, mut state) = (Reader::new(bytes), State::default());
+        let mut reader = Reader::new(bytes);
+        let mut state = State::default();
         if !reader.is_empty() {
             state.epoch = reader.u64("layout fence")?;
         }

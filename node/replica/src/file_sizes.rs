@@ -30,7 +30,8 @@ peer_request!(FileSizesRequest: Call(FileSizes) -> FileSizes);
 pub async fn collect(local: &LocalPartitions, peers: Option<&Liveness>) -> Result<FileSizes, PointerError> {
     let partitions: Vec<PartitionId> = local.partitions().collect();
     let parts = stream::iter(partitions).map(|partition| of_partition(local, peers, partition));
-    let (mut parts, mut all) = (parts.buffer_unordered(PARTITIONS_AT_ONCE), FileSizes::default());
+    let mut parts = parts.buffer_unordered(PARTITIONS_AT_ONCE);
+    let mut all = FileSizes::default();
     while let Some(part) = parts.next().await {
         all.merge(part?);
     }

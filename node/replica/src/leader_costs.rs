@@ -55,7 +55,8 @@ impl RuleCosts {
     }
 
     fn microcores(&self) -> BTreeMap<PartitionId, u64> {
-        let (mut costs, mut groups) = (BTreeMap::new(), self.0.lock());
+        let mut costs = BTreeMap::new();
+        let mut groups = self.0.lock();
         groups.retain(|group| group.strong_count() > 0);
         for group in groups.iter().filter_map(Weak::upgrade) {
             let last = group.evaluations.lock();
@@ -100,7 +101,9 @@ impl CostReporter {
         let mut led_since = BTreeMap::new();
         loop {
             pharos_tick::tick(INTERVAL).await;
-            let (costs, before, mut total) = (self.microcores(), std::mem::take(&mut led_since), 0);
+            let costs = self.microcores();
+            let before = std::mem::take(&mut led_since);
+            let mut total = 0;
             for partition in self.cluster.led_partitions() {
                 let Some(group) = self.cluster.replica(partition) else { continue };
                 let cost = LeaderCost { term: group.term(), microcores: costs.get(&partition).copied().unwrap_or(0) };
@@ -118,7 +121,8 @@ impl CostReporter {
     fn microcores(&self) -> BTreeMap<PartitionId, u64> {
         let mut costs = self.rules.microcores();
         for status in self.scrapes.pools().values().flat_map(|pool| &pool.active) {
-            let (target, nanoseconds) = (&status.target, SCRAPE_NS + status.samples() * SCRAPED_SAMPLE_NS);
+            let target = &status.target;
+            let nanoseconds = SCRAPE_NS + status.samples() * SCRAPED_SAMPLE_NS;
             let partition = self.led.partition_of_target(&target.tenant, &target.labels);
             *costs.entry(partition).or_default() += microcores(nanoseconds, target.interval);
         }
@@ -132,7 +136,8 @@ mod tests {
 
     #[test]
     fn a_rule_group_costs_a_whole_evaluation_until_it_is_removed() {
-        let (costs, partition) = (RuleCosts::default(), PartitionId(3));
+        let costs = RuleCosts::default();
+        let partition = PartitionId(3);
         let group = costs.add_group(partition, Duration::from_secs(1));
         let after_query = |at, samples: usize| {
             group.add_query(at, samples as u64, samples);

@@ -42,7 +42,8 @@ impl PointerStore for MetaPointers {
         expected: u64,
         next: ManifestPointer,
     ) -> Result<SwapOutcome, PointerError> {
-        let (version, object) = (next.version, write(&next));
+        let version = next.version;
+        let object = write(&next);
         let swapped = if version == expected.saturating_add(1) {
             self.0.swap_manifest(partition, tenant, expected, object).await
         } else {

@@ -29,7 +29,8 @@ pub(super) fn apply(command: &[u8], store: &Partition) -> Bytes {
 }
 
 pub fn decode_response(response: &[u8]) -> Result<Vec<LabelSet>, Malformed> {
-    let (mut reader, mut all) = (Reader::new(response), Vec::new());
+    let mut reader = Reader::new(response);
+    let mut all = Vec::new();
     while !reader.is_empty() {
         all.push(LabelSet::from_canonical(reader.prefixed("labels")?).map_err(|_| Malformed("labels"))?);
     }
@@ -37,7 +38,8 @@ pub fn decode_response(response: &[u8]) -> Result<Vec<LabelSet>, Malformed> {
 }
 
 fn decode(command: &[u8]) -> Result<(TenantId, Vec<SeriesRef>), Malformed> {
-    let (mut reader, mut series) = (Reader::new(&command[1..]), Vec::new());
+    let mut reader = Reader::new(&command[1..]);
+    let mut series = Vec::new();
     let tenant = TenantId::new(reader.prefixed_str("tenant id")?).map_err(|_| Malformed("tenant id"))?;
     while !reader.is_empty() && series.len() < SERIES_MAX {
         series.push(SeriesRef(reader.varint32("series")?));

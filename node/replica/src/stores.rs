@@ -118,11 +118,13 @@ impl Stores {
         let stores = Arc::clone(self);
         Arc::new(move |id: PartitionId| {
             let options = PartitionOptions { hash_seed: stores.options.hash_seed, ..PartitionOptions::default() };
-            let (dir, files) = (stores.dir(id), Arc::clone(stores.files()));
+            let dir = stores.dir(id);
+            let files = Arc::clone(stores.files());
             let opened = Partition::open(&dir, files, options, &stores.options.metrics)?;
             let store = Arc::new(opened.partition.with_copy_budget(stores.options.copies.clone()));
             let (machine, raft_state) = PartitionStateMachine::open(Arc::clone(&store), opened.raft_state)?;
-            let (rules, sent) = (Arc::clone(machine.rules()), Arc::clone(machine.sent()));
+            let rules = Arc::clone(machine.rules());
+            let sent = Arc::clone(machine.sent());
             let pushed = Arc::clone(machine.pushed());
             let fence = Arc::clone(machine.fence());
             let ledger = Arc::clone(machine.ledger());

@@ -121,7 +121,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_failed_task_is_restarted() {
-        let (tasks, (events, mut received)) = (tasks(), unbounded_channel());
+        let tasks = tasks();
+        let (events, mut received) = unbounded_channel();
         tasks.spawn("failing", Need::Optional, events, |events| async move {
             events.send("started").unwrap();
             Err::<(), _>("no disk")
@@ -131,7 +132,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn final_steps_run_after_the_tasks_have_ended_and_are_bounded() {
-        let (tasks, (events, mut received)) = (tasks(), unbounded_channel());
+        let tasks = tasks();
+        let (events, mut received) = unbounded_channel();
         tasks.spawn("hanging", Need::Optional, events, hang);
         assert_eq!(received.recv().await, Some("started"));
         let (report, had_ended) = oneshot::channel();
@@ -144,7 +146,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn no_task_starts_after_the_shutdown() {
-        let (tasks, (events, mut received)) = (tasks(), unbounded_channel());
+        let tasks = tasks();
+        let (events, mut received) = unbounded_channel();
         tasks.shutdown().await;
         tasks.spawn("late", Need::Optional, events, hang);
         assert_eq!(received.recv().await, None);
@@ -152,7 +155,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn dropping_the_owner_cancels_its_tasks_and_final_steps() {
-        let (tasks, (events, mut received)) = (tasks(), unbounded_channel());
+        let tasks = tasks();
+        let (events, mut received) = unbounded_channel();
         tasks.spawn("hanging", Need::Optional, events.clone(), hang);
         tasks.on_shutdown("final", hang(events));
         assert_eq!(received.recv().await, Some("started"));

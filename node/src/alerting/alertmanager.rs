@@ -147,13 +147,15 @@ impl OwnAlertmanager {
         let current = documents.get(ALERTMANAGER_DOCUMENT).map(|document| document.current());
         if let Some(current) = current.filter(|current| !current.content.trim().is_empty()) {
             let name = format!("document {ALERTMANAGER_DOCUMENT} version {}", current.version);
-            let (version, text) = (current.version, current.content.clone());
+            let version = current.version;
+            let text = current.content.clone();
             return Ok(Some(Source { name, version, text, dir: self.dir() }));
         }
 
         let Some(file) = &self.host.context.flags.config_file else {
             // If the Alertmanager is already running, its document was removed.
-            let (name, dir) = ("no configuration".to_owned(), PathBuf::new());
+            let name = "no configuration".to_owned();
+            let dir = PathBuf::new();
             return Ok(self.get().map(|_| Source { name, version: u64::MAX, text: NOBODY.to_owned(), dir }));
         };
         let name = file.display().to_string();
@@ -237,7 +239,8 @@ impl OwnAlertmanager {
 
     fn apply_merged(&self, base: &Checked, routings: &[Routing]) -> std::io::Result<()> {
         let HostContext { node, storage_path, sending, .. } = &*self.host.context;
-        let (mut loaded, dir) = (base.loaded.clone(), storage_path.join(DIR));
+        let mut loaded = base.loaded.clone();
+        let dir = storage_path.join(DIR);
         objects::merge(routings, &mut loaded, sending, &node.limits().of(&TenantId::anonymous()).firewall());
         self.host.apply(loaded, base.source.version, self.silences.clone(), &dir, |instance| self.connect(instance))
     }
@@ -266,7 +269,8 @@ impl OwnAlertmanager {
 
     /// Connects a new Alertmanager to the rules, the silences and the metrics.
     fn connect(&self, instance: &AlertmanagerInstance) {
-        let (node, alertmanager) = (&self.host.context.node, &instance.alertmanager);
+        let node = &self.host.context.node;
+        let alertmanager = &instance.alertmanager;
         alertmanager.set_alert_labels(self.alert_labels.lock().clone());
         alertmanager.set_rule_groups(&self.rule_groups.lock());
         self.take_over_log(alertmanager);

@@ -83,7 +83,8 @@ impl BudgetMonitor {
 
     async fn run(self, metrics: Metrics) {
         let budget = &self.node.alert_budget;
-        let (own_posted, mut loan) = (budget.account(ANONYMOUS, Use::Posted), self.queries.loan());
+        let own_posted = budget.account(ANONYMOUS, Use::Posted);
+        let mut loan = self.queries.loan();
         let as_value = |bytes: usize| i64::try_from(bytes).unwrap_or(i64::MAX);
 
         loop {

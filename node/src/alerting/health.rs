@@ -180,7 +180,8 @@ impl HealthMonitor {
                 generator_url: format!("{}/cluster", self.external_url).into(),
             }
         };
-        let (alerts, interval_ms) = (alerts.into_iter().map(alert).collect(), INTERVAL.as_millis() as i64);
+        let alerts = alerts.into_iter().map(alert).collect();
+        let interval_ms = INTERVAL.as_millis() as i64;
         let batch =
             Arc::new(AlertBatch { group: GROUP.into(), record: 0, slot: now, interval_ms, is_newest: true, alerts });
 

@@ -118,8 +118,10 @@ impl HistoryRecorder {
     }
 
     fn record(&self, (labels, sample): (LabelSet, Sample)) {
-        let (event, shared) = (FreshSample { labels, sample }, &self.shared);
-        let (bytes, mut queues) = (bytes_of(&event), shared.queues.lock());
+        let event = FreshSample { labels, sample };
+        let shared = &self.shared;
+        let bytes = bytes_of(&event);
+        let mut queues = shared.queues.lock();
         let queue = queues.entry(self.tenant.clone()).or_insert_with(|| {
             shared.tasks.spawn(self.clone().store_queue());
             Queue::default()

@@ -63,7 +63,8 @@ impl HostContext {
         };
         let cluster = Some(node.cluster.clone());
         let history = HistoryRecorder::new(node.id(), node.router().clone(), cluster, node.clock().clone(), registry)?;
-        let (storage_path, flags) = (flags.node.storage_path.clone(), flags.alertmanager.clone());
+        let storage_path = flags.node.storage_path.clone();
+        let flags = flags.alertmanager.clone();
         Ok(Self { history: flags.records_history.then_some(history), node, flags, storage_path, external_url, sending })
     }
 }
@@ -96,7 +97,8 @@ impl Host {
         before_start: impl FnOnce(&AlertmanagerInstance),
     ) -> io::Result<()> {
         let _applying = self.applying.lock();
-        let (node, external_url) = (&self.context.node, self.context.external_url.clone());
+        let node = &self.context.node;
+        let external_url = self.context.external_url.clone();
         if let Some(AlertmanagerInstance { alertmanager, .. }) = self.instance() {
             alertmanager.apply(config, version, senders);
             if let Some((instance, _)) = &mut *self.running.lock() {
@@ -105,7 +107,8 @@ impl Host {
             return Ok(());
         }
 
-        let (config, peers) = (ActiveConfig::new(config, version), node.alertmanager_peers(self.tenant.clone()));
+        let config = ActiveConfig::new(config, version);
+        let peers = node.alertmanager_peers(self.tenant.clone());
         let alertmanager =
             Alertmanager::open(node.id().0, dir, self.settings(), config, senders, peers, node.clock().clone())?;
         let instance = AlertmanagerInstance { alertmanager, silences, templates, external_url };

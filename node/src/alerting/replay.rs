@@ -28,7 +28,9 @@ pub(super) async fn on_own_thread<T: Send + 'static, F: Future<Output = T> + 'st
     app: &Arc<App>,
     work: impl FnOnce(Arc<App>) -> F + Send + 'static,
 ) -> Result<T, ReplayError> {
-    let (stop, app, runtime) = (app.stop.child_token(), Arc::clone(app), Handle::current());
+    let stop = app.stop.child_token();
+    let app = Arc::clone(app);
+    let runtime = Handle::current();
     let _cancel = stop.clone().drop_guard();
     let done = off_thread(move || runtime.block_on(stop.run_until_cancelled(Box::pin(work(app))))).await;
     done.ok_or_else(|| ReplayError::Unavailable("the node is shutting down".to_owned()))

@@ -106,7 +106,8 @@ mod tests {
 
     /// Proposes to a queue that stays full for `full_for`. Returns the result and the elapsed time.
     async fn propose(full_for: Duration, error: ProposeError) -> (Result<Bytes, ProposeError>, Duration) {
-        let (begun, last_timeout) = (Instant::now(), Cell::new(WRITE_MAX + QUEUE_PAUSE));
+        let begun = Instant::now();
+        let last_timeout = Cell::new(WRITE_MAX + QUEUE_PAUSE);
         let response = retry_while_overloaded(WRITE_MAX, |time_left| {
             assert!(time_left < last_timeout.replace(time_left), "all attempts share one time");
             let response = if begun.elapsed() < full_for { Err(error.clone()) } else { Ok(Bytes::new()) };

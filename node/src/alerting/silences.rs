@@ -108,8 +108,8 @@ impl ClusterSilences {
     /// Imports silences from another Alertmanager unchanged. Silences that are already known or are past their
     /// retention are skipped.
     pub async fn take_over(&self, silences: Vec<Silence>) -> Result<ImportedSilences, WriteError> {
-        let (mut fit, mut taken) =
-            (Vec::new(), ImportedSilences { silences: silences.len(), ..ImportedSilences::default() });
+        let mut fit = Vec::new();
+        let mut taken = ImportedSilences { silences: silences.len(), ..ImportedSilences::default() };
         for silence in silences {
             match problem(&silence, self.clock.now_ms()) {
                 None => fit.push(silence),
@@ -133,7 +133,8 @@ impl ClusterSilences {
     /// An operator's import may exceed the limit on the number of silences, but a tenant's may not.
     fn check_imported_count(&self, known: &Silences, imported: &[Silence]) -> Result<(), SilenceError> {
         let added = imported.iter().filter(|silence| known.get(&silence.id).is_none()).count();
-        let (silences, limit) = (known.iter().count() + added, self.limits.silences);
+        let silences = known.iter().count() + added;
+        let limit = self.limits.silences;
         if self.tenant.is_some() && added > 0 && (1..silences).contains(&limit) {
             return Err(SilenceError::TooMany { silences, limit });
         }

@@ -78,8 +78,10 @@ impl Tenants {
         flags: &ServerFlags,
         registry: &Registry,
     ) -> Result<Self, TenantsError> {
-        let (node, metrics) = (store.node.clone(), Metrics::register(registry)?);
-        let (hosts, objects) = (&own.host.context, watch::Sender::new(objects));
+        let node = store.node.clone();
+        let metrics = Metrics::register(registry)?;
+        let hosts = &own.host.context;
+        let objects = watch::Sender::new(objects);
         let alertmanagers = Services::start(node.clone(), hosts.clone(), objects.subscribe(), metrics.clone());
         // A configuration may have been deleted while this node was down.
         alertmanager::tenants_on_disk(&hosts.storage_path)
@@ -158,7 +160,8 @@ impl Tenants {
         let running = self.rulers.get(tenant.as_str()).map(|ruler| ruler.manager.configured()).unwrap_or_default();
         let file = group_names::file(tenant, namespace);
         let old = running.iter().find(|old| old.file == file && old.group.name == group.name);
-        let (old_bytes, new_bytes) = (old.map_or(0, |old| old.group.estimated_bytes()), group.estimated_bytes());
+        let old_bytes = old.map_or(0, |old| old.group.estimated_bytes());
+        let new_bytes = group.estimated_bytes();
         self.node.alert_budget.check_config(tenant.as_str(), old_bytes, new_bytes).map_err(|it| it.to_string())
     }
 

@@ -27,7 +27,8 @@ pub enum Removal {
 pub fn find_removal(name: &str, old: &str, new: &str) -> Option<Removal> {
     let tree = |text: &str| parse::<Value>(text).ok().map(Option::unwrap_or_default);
     let missing = |list: fn(&Value) -> BTreeSet<String>| {
-        let (old, new) = (list(&tree(old)?), list(&tree(new)?));
+        let old = list(&tree(old)?);
+        let new = list(&tree(new)?);
         Some(Vec::from_iter(old.difference(&new).cloned()))
     };
 

@@ -37,7 +37,8 @@ impl DropDocument {
     /// Parses the document. An empty text has no rules.
     pub fn read(text: &str) -> Result<Self, String> {
         let document: Option<Document> = parse(text).map_err(|error| error.to_string())?;
-        let (mut read, mut selectors) = (Self::default(), BTreeMap::<TenantId, usize>::new());
+        let mut read = Self::default();
+        let mut selectors = BTreeMap::<TenantId, usize>::new();
         for (at, entry) in document.unwrap_or_default().drop.into_iter().enumerate() {
             let within = |error: String| format!("rule {} of drop: {error}", at + 1);
             let tenant = tenant_ids::in_document(&entry.tenant).map_err(|error| within(format!("tenant: {error}")))?;

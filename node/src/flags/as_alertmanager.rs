@@ -181,7 +181,8 @@ impl ServerFlags {
             texts.insert(name.to_owned(), text.to_owned());
         }
 
-        let (listens, has_tls) = (matches.contains_id(LISTEN), !given[TLS_CERT].is_empty());
+        let listens = matches.contains_id(LISTEN);
+        let has_tls = !given[TLS_CERT].is_empty();
         let ip = if has_tls { None } else { peers::ip_towards(&given[PEERS]) };
         let own = OwnAddress { listen: &given[LISTEN], advertise: &given[ADVERTISE], host_name, ip };
         let cluster = peers::cluster(&own, &given[PEERS], listens, &given["cluster.label"], has_tls);

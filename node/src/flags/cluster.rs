@@ -204,7 +204,8 @@ mod tests {
     #[test]
     fn invalid_flag_combinations_are_rejected_with_the_reason() {
         assert_eq!(read(&[]), Ok(None));
-        let (name, store) = (("cluster.name", "a"), ("object-store", "s3://bucket"));
+        let name = ("cluster.name", "a");
+        let store = ("object-store", "s3://bucket");
         for (given, expected) in [
             (vec![name], "--cluster.name=a: needs --cluster.listen-address"),
             (vec![("cluster.allow-plaintext", "true")], "--cluster.allow-plaintext=true: needs"),

@@ -80,7 +80,8 @@ fn ship_interval(read: &FlagReader<'_>) -> Result<Option<Duration>, FlagError> {
         return read.duration_unless_zero(SHIP_INTERVAL);
     }
     // A store inside the storage path is lost together with the WAL, so shipping would only cost disk writes.
-    let (url, storage_path) = (&read.0["object-store"], std::path::absolute(&read.0["storage.path"]));
+    let url = &read.0["object-store"];
+    let storage_path = std::path::absolute(&read.0["storage.path"]);
     let is_inside = |dir: &str| storage_path.is_ok_and(|storage_path| Path::new(dir).starts_with(storage_path));
     let shares_the_disk = url.is_empty() || url.strip_prefix("file://").is_some_and(is_inside);
     Ok((!shares_the_disk).then_some(SHIP_INTERVAL_DEFAULT))

@@ -47,7 +47,9 @@ impl Applied {
         sources: &SourceWatches,
         is_upgrading: bool,
     ) -> Self {
-        let (mut objects, mut jobs, mut alerting) = (BTreeMap::new(), Vec::new(), ObjectsByTenant::new());
+        let mut objects = BTreeMap::new();
+        let mut jobs = Vec::new();
+        let mut alerting = ObjectsByTenant::new();
         for (id, record) in &records.objects {
             let (Some(object), Ok(tenant)) = (&record.accepted, TenantId::new(&record.tenant)) else { continue };
             let translated = translator.get(id, object, &tenant, &sources.values);

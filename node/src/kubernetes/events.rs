@@ -85,7 +85,8 @@ impl Events {
 
     fn send(&self, record: &Record, is_warning: bool, reason: &str, mut message: String) {
         message.truncate(message.floor_char_boundary(MESSAGE_BYTES_MAX));
-        let (ObjectId { kind, namespace, name }, now) = (&record.id, rfc3339(self.clock.now_ms()));
+        let ObjectId { kind, namespace, name } = &record.id;
+        let now = rfc3339(self.clock.now_ms());
         let event = json!({
             "apiVersion": "v1",
             "kind": "Event",

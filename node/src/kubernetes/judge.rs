@@ -79,7 +79,9 @@ impl Judge<'_> {
         let awaited = self.prometheus.filter(|_| self.translator.policy.adopted.is_none());
         let is_complete = previous.is_complete || seen.is_complete() && awaited.is_none();
         let mut records = Records { objects: BTreeMap::new(), summary: seen.summary(), is_complete };
-        let (mut taken, mut others, mut unlisted) = (Taken::default(), Usage::default(), 0);
+        let mut taken = Taken::default();
+        let mut others = Usage::default();
+        let mut unlisted = 0;
 
         for (id, object) in all {
             let old = previous.objects.get(&id);
@@ -171,7 +173,8 @@ impl Judge<'_> {
 
         let translated = self.translator.get(id, object, tenant, self.sources);
         taken.translations.push(translated.clone());
-        let (policy, bytes) = (&self.translator.policy, translated.bytes);
+        let policy = &self.translator.policy;
+        let bytes = translated.bytes;
         let output = translated.translation.outcome.as_ref().map_err(ToString::to_string)?;
         if id.kind == Kind::Prometheus {
             policy.clone().adopt(object).map_err(|rejection| rejection.to_string())?;

@@ -64,7 +64,8 @@ impl Stored {
         if texts.revision == self.texts.revision {
             return;
         }
-        let (mut parsed, mut summary) = (BTreeMap::new(), Summary::default());
+        let mut parsed = BTreeMap::new();
+        let mut summary = Summary::default();
         for (key, text) in &texts.records {
             if &**key == SUMMARY_KEY {
                 summary = serde_json::from_str(text).unwrap_or_default();
@@ -92,7 +93,8 @@ impl Stored {
         let has_new_summary = wanted.summary != known.summary || wanted.is_complete && !known.is_complete;
         let summary = has_new_summary.then(|| (Arc::from(SUMMARY_KEY), Some(text(&wanted.summary)), None));
 
-        let (mut changes, mut room) = (Vec::<Change>::new(), 0);
+        let mut changes = Vec::<Change>::new();
+        let mut room = 0;
         // Removals come last, so that a rule that has moved between objects is never absent.
         for (key, text, news) in written.chain(gone).chain(summary) {
             let bytes = key.len() + text.as_deref().map_or(0, str::len);

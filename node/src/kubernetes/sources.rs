@@ -35,7 +35,8 @@ impl SourceWatches {
             let has_room = policy.is_trusted(namespace)
                 || *count < NAMESPACE_SOURCES_MAX && self.mirrors.len() < UNTRUSTED_SOURCES_MAX;
             if has_room && self.mirrors.len() < SOURCES_MAX && !self.mirrors.contains_key(reference) {
-                let (namespace, name) = (Some(namespace.as_str()), Some(name.as_str()));
+                let namespace = Some(namespace.as_str());
+                let name = Some(name.as_str());
                 let mirror = client.mirror(Resources { api_version: "v1", resource: kind.resource(), namespace, name });
                 self.mirrors.insert(reference.clone(), (mirror, Arc::default()));
                 *count += 1;

@@ -59,11 +59,14 @@ impl App {
         is_visible: impl Fn(&str) -> bool + Send + 'static,
     ) -> KubernetesStatus {
         let permit = self.kubernetes.counting.clone().lock_owned().await;
-        let (applied, targets) = (self.kubernetes.applied(), self.kubernetes.discovered.known());
+        let applied = self.kubernetes.applied();
+        let targets = self.kubernetes.discovered.known();
         let enabled = self.kubernetes.enabled.is_some();
 
         off_thread(move || {
-            let (_permit, deadline, mut is_cut) = (permit, Instant::now() + COUNTING_MAX, false);
+            let _permit = permit;
+            let deadline = Instant::now() + COUNTING_MAX;
+            let mut is_cut = false;
             let mut count = |job: &Job| {
                 is_cut = Instant::now() > deadline;
                 Some(job.survivors(targets.get(&job.config.job_name).filter(|_| !is_cut)?))

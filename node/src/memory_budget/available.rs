@@ -37,7 +37,8 @@ fn limit_files_of(line: &str) -> Option<(Box<Path>, &str, [&'static str; 2])> {
         return Some((Path::new(CGROUP_ROOT).into(), group, ["memory.max", "memory.high"]));
     }
     // Only `memory.stat` shows a container the limits of the groups above it.
-    let (root, files) = (Path::new(CGROUP_ROOT).join("memory"), ["memory.limit_in_bytes", "memory.stat"]);
+    let root = Path::new(CGROUP_ROOT).join("memory");
+    let files = ["memory.limit_in_bytes", "memory.stat"];
     controllers.split(',').any(|name| name == "memory").then(|| (root.into(), group, files))
 }
 

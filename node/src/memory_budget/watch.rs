@@ -84,14 +84,17 @@ impl MemoryWatch {
     }
 
     async fn run(self) {
-        let (mut limit, mut children, mut calm) = (None, Vec::new(), CALM_MEASUREMENTS);
+        let mut limit = None;
+        let mut children = Vec::new();
+        let mut calm = CALM_MEASUREMENTS;
         for round in 0_u64.. {
             let Some(app) = self.app.upgrade() else { return };
             if round % LIMIT_EVERY == 0 {
                 limit = Some(follow_limit(&app, limit));
             }
 
-            let (resident, limit) = (resident::bytes(&children), limit.unwrap_or(usize::MAX));
+            let resident = resident::bytes(&children);
+            let limit = limit.unwrap_or(usize::MAX);
             if round % LIMIT_EVERY == 0 {
                 // Until a new child has loaded its program, it reports the node's memory, so it is measured only later.
                 children = resident::children();
@@ -132,7 +135,8 @@ impl MemoryWatch {
 
 /// Returns the current limit. If it has changed, the share of the heads follows it, unless a flag has fixed that.
 fn follow_limit(app: &App, before: Option<usize>) -> usize {
-    let (flag, available) = (app.flags.memory_limit_bytes, available::bytes());
+    let flag = app.flags.memory_limit_bytes;
+    let available = available::bytes();
     let shares = MemoryShares::within(flag.unwrap_or(available), &app.flags);
     let limit = shares.real_limit(available);
     if before.is_some_and(|before| before != limit) {

@@ -32,7 +32,8 @@ pub(crate) struct Formation {
 impl Formation {
     /// Returns the wait that applies to this start, if any. Call it before `cluster_dir` is created.
     pub(crate) fn begin(files: Arc<dyn FileSystem>, cluster_dir: &Path, initial_nodes: usize) -> Option<Self> {
-        let (marker, replicas) = (marker_of(cluster_dir), replication_factor(initial_nodes));
+        let marker = marker_of(cluster_dir);
+        let replicas = replication_factor(initial_nodes);
         if replicas < 2 || !is_empty(&*files, cluster_dir) && files.read(&marker).is_err() {
             return None;
         }

@@ -161,7 +161,8 @@ impl ClusterOpener<'_> {
     }
 
     fn gossip(&self, of_cluster: &ClusterConfig) -> Result<Option<GossipOptions>, OpenError> {
-        let (secrets, again) = (gossip_secrets(of_cluster)?, of_cluster.clone());
+        let secrets = gossip_secrets(of_cluster)?;
+        let again = of_cluster.clone();
         if of_cluster.gossip_secret.is_none() && of_cluster.allow_plaintext {
             warn!(
                 "gossip between nodes is not encrypted: anyone who can reach the port can read and forge it. Set the same --cluster.gossip-secret-file on all nodes"

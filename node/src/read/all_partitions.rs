@@ -136,7 +136,8 @@ impl AllPartitions for ClusterPartitions {
             node.copied().ok_or(NoReplica { partition: partition.0.into() })
         };
 
-        let (mut plan, mut reasons) = (ReadPlan::new(ReadKind::HeadCopy, None), Vec::new());
+        let mut plan = ReadPlan::new(ReadKind::HeadCopy, None);
+        let mut reasons = Vec::new();
         let mut next = choose(&plan).ok();
         while let Some(node) = next {
             let copied = if node == self.locator.own {

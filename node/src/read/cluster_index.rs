@@ -110,7 +110,8 @@ impl ClusterIndex<'_> {
         assignment: &Assignment,
     ) -> Result<Vec<IndexResult>, QueryError> {
         let calls = assignment.shares.iter().map(|share| self.find_at(share, what, request, assignment.version));
-        let (mut all, mut failed) = (Vec::new(), None);
+        let mut all = Vec::new();
+        let mut failed = None;
         for result in join_all(calls).await {
             match result {
                 Ok(found) => all.extend(found),
@@ -137,7 +138,8 @@ impl ClusterIndex<'_> {
         request: &IndexRequest,
         version: LayoutVersion,
     ) -> Result<Vec<IndexResult>, QueryError> {
-        let (node, partitions) = (node_of(&share.worker).expect("the placement names nodes"), &share.partitions);
+        let node = node_of(&share.worker).expect("the placement names nodes");
+        let partitions = &share.partitions;
         if node == self.local.locator.own {
             let unconfirmed = request.outage.as_ref().map(|outage| outage.unconfirmed().clone()).unwrap_or_default();
             let found = run_index_query(self.local, what, request, partitions, &unconfirmed).await?;

@@ -288,7 +288,8 @@ async fn label_counts(
     request: &IndexRequest,
     names: Option<&Vec<String>>,
 ) -> Result<Vec<IndexResult>, QueryError> {
-    let (mut sum, select) = (LabelCounts::default(), request.selects(false).remove(0));
+    let mut sum = LabelCounts::default();
+    let select = request.selects(false).remove(0);
     for reader in readers {
         let counts = reader.count_by_label(select.clone(), names.cloned()).await?;
         let memory = Arc::clone(&request.memory);

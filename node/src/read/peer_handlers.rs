@@ -55,7 +55,8 @@ pub(crate) fn serve_lookups(handlers: &Handlers, local: &Arc<LocalPartitions>, m
         Ok(charged_stream(response.to_bytes(), memory))
     });
     handlers.serve_stream(&state, |(local, memory), request: CopyRequest| async move {
-        let (copy, memory) = (request.respond(&local).await?, memory.account(MemoryKind::Metadata));
+        let copy = request.respond(&local).await?;
+        let memory = memory.account(MemoryKind::Metadata);
         memory.try_grow(copy.len()).map_err(|error| rejected(error.to_string()))?;
         Ok(charged_stream(copy, Arc::new(memory)))
     });

@@ -138,7 +138,8 @@ mod tests {
             caller: Caller { user: Some("u".to_owned()), ..Caller::default() },
         };
         let stats = QueryStats::default();
-        let (query, origin) = ("up \"x\"", Some(&origin));
+        let query = "up \"x\"";
+        let origin = Some(&origin);
         let ended = EndedQuery {
             tenant: "a",
             query,

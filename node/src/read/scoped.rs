@@ -72,7 +72,8 @@ impl ScopedIndex<'_> {
     pub async fn series(self, request: IndexRequest) -> Result<Vec<LabelSet>, QueryError> {
         let mut all = Vec::new();
         for part in self.requests(&request) {
-            let (tenant, limit) = (part.tenant.clone(), request.limit - all.len());
+            let tenant = part.tenant.clone();
+            let limit = request.limit - all.len();
             if limit > 0 {
                 let found = self.node.series(IndexRequest { limit, ..part }).await?;
                 all.extend(found.into_iter().map(|labels| self.scope.labels(&tenant, labels)));
@@ -153,7 +154,8 @@ impl ScopedIndex<'_> {
         let requests = self.scope.tenants().iter().filter_map(|part| {
             let matcher_sets: Vec<_> = sets.iter().filter_map(|set| self.scope.matchers(part, set)).collect();
             let range = self.scope.range(&part.tenant, request.range).filter(|_| !matcher_sets.is_empty())?;
-            let (tenant, memory) = (part.tenant.clone(), request.memory.clone());
+            let tenant = part.tenant.clone();
+            let memory = request.memory.clone();
             Some(IndexRequest {
                 tenant,
                 matcher_sets,

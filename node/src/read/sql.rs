@@ -56,7 +56,8 @@ impl SqlCaller {
         }
         self.check(&text, 0)?;
         let options = QueryOptions { scope: Some(self.scope.clone()), reader: Reader::Sql, ..self.options.clone() };
-        let (tenant, range) = (self.scope.first().clone(), self.range);
+        let tenant = self.scope.first().clone();
+        let range = self.range;
         Ok(app.engine.sql(SqlRequest { tenant, text, range, rows_max, format, options, catalog: Box::new(self) }))
     }
 

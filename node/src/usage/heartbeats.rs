@@ -48,7 +48,8 @@ impl Heartbeats {
             return Some(format!("no reads have been stored in this period: {reason}"));
         };
         (to_ms - from_ms < since_ms / 4 * 3).then(|| {
-            let (observed, wanted) = (format_ms((to_ms - from_ms) / 1000 * 1000), format_ms(since_ms));
+            let observed = format_ms((to_ms - from_ms) / 1000 * 1000);
+            let wanted = format_ms(since_ms);
             format!(
                 "only {observed} of the last {wanted} were observed, so a metric that is read less often looks unused"
             )
@@ -86,7 +87,8 @@ impl Heartbeats {
         for Member { id, since_ms } in members {
             let samples = self.0.get(id).map(Vec::as_slice).unwrap_or_default();
             let due_ms = from_ms.max(*since_ms);
-            let (first_ms, last_ms) = (samples.first().map(|it| it.ts), samples.last().map_or(due_ms, |it| it.ts));
+            let first_ms = samples.first().map(|it| it.ts);
+            let last_ms = samples.last().map_or(due_ms, |it| it.ts);
             if let Some(first_ms) = first_ms.filter(|first_ms| first_ms - due_ms > silence_max_ms) {
                 problems.push(format!("node {id} recorded nothing before {}", rfc3339(first_ms)));
             }

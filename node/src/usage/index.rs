@@ -58,7 +58,8 @@ impl<'a> Index<'a> {
                 return Err(QueryError::Execution("upgrade all nodes before you count series by label".to_owned()));
             }
 
-            let (scope, names) = (ReadScope::of(self.tenant.clone()), [label.to_owned()]);
+            let scope = ReadScope::of(self.tenant.clone());
+            let names = [label.to_owned()];
             let index = self.reads.node.scoped(&scope);
             let count = |memory| index.label_counts(Some(&names[..]), self.request(&selector, memory));
             let (mut counts, _memory) = self.reads.lookups.run(self.tenant, count).await?;
@@ -84,7 +85,8 @@ impl<'a> Index<'a> {
     }
 
     fn request(self, selector: &[Matcher], memory: Arc<Account>) -> IndexRequest {
-        let (tenant, matcher_sets) = (self.tenant.clone(), vec![selector.to_vec()]);
+        let tenant = self.tenant.clone();
+        let matcher_sets = vec![selector.to_vec()];
         IndexRequest { tenant, matcher_sets, range: self.range, limit: usize::MAX, memory, outage: None }
     }
 }

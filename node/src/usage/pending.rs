@@ -74,7 +74,8 @@ impl Pending {
             return false;
         }
 
-        let (reads, bytes) = (self.tenants.entry(tenant.clone()).or_default(), target.bytes());
+        let reads = self.tenants.entry(tenant.clone()).or_default();
+        let bytes = target.bytes();
         let key = (target, reader);
         if let Some(last_ms) = reads.last_ms.get_mut(&key) {
             *last_ms = now_ms;
@@ -142,7 +143,8 @@ mod tests {
 
     #[test]
     fn a_read_that_is_repeated_while_it_is_stored_stays() {
-        let (mut pending, tenant) = (Pending::default(), TenantId::anonymous());
+        let mut pending = Pending::default();
+        let tenant = TenantId::anonymous();
         pending.add(&tenant, metric("a"), Reader::Query, 1);
         pending.add(&tenant, metric("b"), Reader::Query, 1);
         let stored = pending.of(&tenant);
@@ -154,7 +156,9 @@ mod tests {
 
     #[test]
     fn an_overflow_concerns_only_its_tenant() {
-        let (mut pending, full, other) = (Pending::default(), TenantId::anonymous(), TenantId::new("b").unwrap());
+        let mut pending = Pending::default();
+        let full = TenantId::anonymous();
+        let other = TenantId::new("b").unwrap();
         assert!((0..100_000).any(|number| !pending.add(&full, metric(number), Reader::Query, 7)));
         assert!(pending.add(&other, metric("a"), Reader::Query, 8));
         assert_eq!((pending.of(&full).lost_ms, pending.of(&other).lost_ms, pending.lost_ms), (Some(7), None, None));

@@ -43,17 +43,20 @@ impl App {
     /// Compares a document with the rules in effect.
     pub fn preview_drops<'a>(&'a self, new: &'a DropDocument) -> BoxFuture<'a, Result<DropPreview, QueryError>> {
         async move {
-            let (mut preview, none) = (DropPreview::default(), TenantDrops::default());
+            let mut preview = DropPreview::default();
+            let none = TenantDrops::default();
             let tenants: BTreeSet<TenantId> = new.0.keys().cloned().chain(self.node.drop_rules().tenants()).collect();
             for tenant in &tenants {
                 let old = self.node.drop_rules().of(tenant).unwrap_or_default();
                 let wanted = new.0.get(tenant).unwrap_or(&none);
                 let added = wanted.without(&old);
-                let (added_rules, removed_rules) = (added.rules().count(), old.without(wanted).rules().count());
+                let added_rules = added.rules().count();
+                let removed_rules = old.without(wanted).rules().count();
 
                 if added_rules + removed_rules > 0 {
                     let (series, dropped_series) = saving(Index::of_active_series(&self.reads, tenant), &added).await?;
-                    let (conflicts, tenant) = (conflicts(self, tenant, &added).await, tenant.to_string());
+                    let conflicts = conflicts(self, tenant, &added).await;
+                    let tenant = tenant.to_string();
                     let changed =
                         TenantPreview { tenant, added_rules, removed_rules, series, dropped_series, conflicts };
                     preview.tenants.push(changed);

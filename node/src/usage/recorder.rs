@@ -71,7 +71,8 @@ impl Recorder {
                 continue;
             }
             let Some(stored) = scope.borrowed_matchers(part, requested) else { continue };
-            let (tenant, targets) = (&part.tenant, Target::of(&stored));
+            let tenant = &part.tenant;
+            let targets = Target::of(&stored);
             let mut pending = self.pending.lock();
             for target in targets {
                 if !pending.add(tenant, target, reader, now_ms) {
@@ -125,7 +126,8 @@ impl Recorder {
         let existing = Index { reads, tenant, range }.series(vec![Matcher::equal(METRIC_NAME, USAGE_METRIC)]);
         let existing = existing.await.map_err(|error| error.to_string())?;
 
-        let (now_ms, previous_ms) = (reads.node.clock().now_ms(), self.heartbeats_ms.lock().get(tenant).copied());
+        let now_ms = reads.node.clock().now_ms();
+        let previous_ms = self.heartbeats_ms.lock().get(tenant).copied();
         let (waiting, node_lost_ms) = {
             let pending = self.pending.lock();
             (pending.of(tenant), pending.lost_ms)

@@ -159,7 +159,8 @@ impl UsageReport {
         uses: BTreeMap<Target, Use>,
         ignored: &[String],
     ) -> Result<BTreeMap<String, Use>, QueryError> {
-        let (mut by_name, mut unresolved) = (BTreeMap::<String, Use>::new(), 0_usize);
+        let mut by_name = BTreeMap::<String, Use>::new();
+        let mut unresolved = 0_usize;
         for (target, used) in uses {
             match target {
                 Target::Metric(name) => by_name.entry(name).or_default().add(&used),
@@ -198,7 +199,8 @@ impl UsageReport {
         old: &BTreeSet<String>,
         bytes_per_series: Option<u64>,
     ) {
-        let (drops, recorded) = (app.node.drop_rules().of(tenant).unwrap_or_default(), recorded_names(app, tenant));
+        let drops = app.node.drop_rules().of(tenant).unwrap_or_default();
+        let recorded = recorded_names(app, tenant);
         for rule in drops.rules() {
             match rule {
                 [only] if only.name == METRIC_NAME && only.op == MatchOp::Equal => {

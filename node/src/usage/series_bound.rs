@@ -17,7 +17,8 @@ pub(super) fn series_max(partition_series_limit: u32) -> usize {
 
 /// Removes the samples of the new series that exceed `max`, and returns their number. `existing` must be sorted.
 pub(super) fn remove_excess(samples: &mut Vec<FreshSample>, existing: &[LabelSet], max: usize) -> usize {
-    let (before, mut total) = (samples.len(), existing.iter().map(weight).sum::<usize>());
+    let before = samples.len();
+    let mut total = existing.iter().map(weight).sum::<usize>();
     samples.retain(|sample| {
         if existing.binary_search(&sample.labels).is_ok() {
             return true;

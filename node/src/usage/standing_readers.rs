@@ -25,7 +25,9 @@ pub(super) struct RuleRead {
 
 /// Returns the selectors with which the rules of any tenant read this one, directly or through a view.
 pub(super) async fn rule_reads(app: &App, tenant: &TenantId) -> Vec<RuleRead> {
-    let (all, engine, tenant) = (all_groups(app), Arc::clone(&app.engine), tenant.clone());
+    let all = all_groups(app);
+    let engine = Arc::clone(&app.engine);
+    let tenant = tenant.clone();
     let views = Arc::clone(&app.views);
     off_thread(move || {
         let mut reads = Vec::new();

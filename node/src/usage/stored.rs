@@ -44,8 +44,8 @@ impl Use {
 
 impl Stored {
     pub async fn read(reads: &Reads, engine: &Engine, tenant: &TenantId, since_ms: i64) -> Result<Self, QueryError> {
-        let (now_ms, options) =
-            (reads.node.clock().now_ms(), QueryOptions { is_unobserved: true, ..QueryOptions::default() });
+        let now_ms = reads.node.clock().now_ms();
+        let options = QueryOptions { is_unobserved: true, ..QueryOptions::default() };
 
         // The heartbeats are read first, so that the reads cover at least their period.
         let matchers = vec![Matcher::equal(METRIC_NAME, USAGE_METRIC), Matcher::equal("reader", "")];

@@ -30,7 +30,8 @@ struct Cell {
 
 /// Returns the histogram that has exactly these buckets, or `None` if they do not determine one.
 pub(super) fn reconstruct(count: f64, sum: f64, listed: &[ListedBucket]) -> Option<FloatHistogram> {
-    let (mut positive, mut negative) = (Vec::<Cell>::new(), Vec::<Cell>::new());
+    let mut positive = Vec::<Cell>::new();
+    let mut negative = Vec::<Cell>::new();
     let mut histogram = FloatHistogram { count, sum, schema: SCHEMA_MAX, ..FloatHistogram::default() };
     for &(rule, Float(lower), Float(upper), Float(count)) in listed {
         match rule {
@@ -66,7 +67,8 @@ pub(super) fn reconstruct(count: f64, sum: f64, listed: &[ListedBucket]) -> Opti
 
 /// Returns the spans and the counts of cells, which must be in the order of their distance from zero.
 fn side(cells: &[Cell], schema: i32) -> Option<(Vec<Span>, Vec<f64>)> {
-    let (mut spans, mut end) = (Vec::<Span>::new(), 0_i32);
+    let mut spans = Vec::<Span>::new();
+    let mut end = 0_i32;
     for cell in cells {
         let index = (cell.outer.log2() * f64::from(schema).exp2()).round();
         if !index.is_finite() {

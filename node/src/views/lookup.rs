@@ -86,7 +86,8 @@ impl<'a> ViewLookup<'a> {
             for at in 0..open.view.sources.len() {
                 asked.push(self.ask(app, open, at, &read_path, &memory));
             }
-            let (view, lists) = (Arc::clone(&open.view), try_join_all(asked).await?);
+            let view = Arc::clone(&open.view);
+            let lists = try_join_all(asked).await?;
             let found = off_thread(move || union(&view, lists)).await?;
             Ok(Some((found, memory)))
         })
@@ -100,7 +101,8 @@ impl<'a> ViewLookup<'a> {
         read_path: &str,
         memory: &Account,
     ) -> Result<Found, QueryError> {
-        let (view, source) = (&*open.view, &open.view.sources[at]);
+        let view = &*open.view;
+        let source = &open.view.sources[at];
         let enforced = &self.scope.tenants()[0].matchers;
         let matcher_sets = self.sets_of(SourceScope { label: &view.label, source: &source.name, enforced });
         let (Some(matcher_sets), Some(range)) = (matcher_sets, self.scope.range(&view.name, self.range)) else {
@@ -155,9 +157,12 @@ impl<'a> ViewLookup<'a> {
 impl Asked<'_> {
     async fn of_tenant(&self, app: &App, tenant: &TenantId, outage: Option<&Arc<Outage>>) -> Result<Found, QueryError> {
         let scope = app.node.limit_reads(ReadScope::of(tenant.clone()));
-        let (index, range, limit) = (app.node.scoped(&scope), self.range, self.limit.unwrap_or(usize::MAX));
+        let index = app.node.scoped(&scope);
+        let range = self.range;
+        let limit = self.limit.unwrap_or(usize::MAX);
         let request = |memory: Arc<Account>| {
-            let (tenant, matcher_sets) = (tenant.clone(), self.matcher_sets.clone());
+            let tenant = tenant.clone();
+            let matcher_sets = self.matcher_sets.clone();
             IndexRequest { tenant, matcher_sets, range, limit, memory, outage: outage.cloned() }
         };
 

@@ -115,20 +115,23 @@ pub(super) fn seconds(ms: TimestampMs) -> String {
 
 impl HttpSource {
     pub(super) fn new(config: SourceConfig, clients: Clients, metrics: SourceMetrics) -> Self {
-        let (preferred, in_flight) = (AtomicUsize::new(0), Semaphore::new(IN_FLIGHT_MAX));
+        let preferred = AtomicUsize::new(0);
+        let in_flight = Semaphore::new(IN_FLIGHT_MAX);
         Self { config, clients, client: Mutex::default(), preferred, in_flight, failures: Mutex::default(), metrics }
     }
 
     /// Returns the newest error, if the requests keep failing.
     pub(super) fn outage(&self) -> Option<String> {
-        let (now, failures) = (self.clients.context.clock.monotonic(), self.failures.lock());
+        let now = self.clients.context.clock.monotonic();
+        let failures = self.failures.lock();
         let lasts = |it: &&Failures| it.last >= it.first + OUTAGE_AFTER && now < it.last + OUTAGE_FORGOTTEN_AFTER;
         failures.as_ref().filter(lasts).map(|it| it.problem.clone())
     }
 
     /// Tries the URLs in turn until one responds. They share the time that is left.
     pub(super) async fn call<T: Send + 'static>(&self, call: &Call<'_>, decode: Decode<T>) -> Result<T, SourceError> {
-        let (urls, first) = (&self.config.urls, self.preferred.load(Ordering::Relaxed));
+        let urls = &self.config.urls;
+        let first = self.preferred.load(Ordering::Relaxed);
         let mut problems = Vec::new();
         for tried in 0..urls.len() {
             let at = (first + tried) % urls.len();
@@ -159,7 +162,8 @@ impl HttpSource {
     }
 
     fn note_failure(&self, problem: String) {
-        let (last, mut failures) = (self.clients.context.clock.monotonic(), self.failures.lock());
+        let last = self.clients.context.clock.monotonic();
+        let mut failures = self.failures.lock();
         // Readers of the view get only the name of the source.
         if failures.as_ref().is_none_or(|it| last >= it.last + OUTAGE_FORGOTTEN_AFTER) {
             warn!(urls = ?self.config.urls, problem, "the source of a view is failing");

@@ -9,7 +9,7 @@ use crate::flags::ServerFlags;
 
 /// Builds the conversion settings from the flags and the configuration.
 pub(crate) fn settings(flags: &ServerFlags, config: &OtlpConfig) -> Arc<Settings> {
-    let (metadata_labels, takes_deltas) =
-        (flags.feature("type-and-unit-labels"), flags.feature("otlp-native-delta-ingestion"));
+    let metadata_labels = flags.feature("type-and-unit-labels");
+    let takes_deltas = flags.feature("otlp-native-delta-ingestion");
     Arc::new(Settings::new(config.clone(), flags.query_lookback).with_features(metadata_labels, takes_deltas))
 }

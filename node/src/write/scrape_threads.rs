@@ -24,7 +24,8 @@ pub(crate) struct ScrapeThreads {
 impl ScrapeThreads {
     pub(crate) fn start() -> io::Result<Self> {
         let count = thread::available_parallelism().map_or(1, |cores| (cores.get() / CORES_PER_THREAD).max(1));
-        let (mut runtimes, mut running) = (Vec::new(), Vec::new());
+        let mut runtimes = Vec::new();
+        let mut running = Vec::new();
         for at in 0..count {
             let runtime = Builder::new_current_thread().enable_all().thread_name("scrape-read").build()?;
             let (end, ended) = oneshot::channel();

@@ -70,7 +70,8 @@ mod tests {
 
     #[test]
     fn a_partition_is_failing_until_an_append_to_it_succeeds_or_the_failure_is_old() {
-        let (health, seconds) = (AppendHealth::default(), Duration::from_secs);
+        let health = AppendHealth::default();
+        let seconds = Duration::from_secs;
         let lasted = |now| health.longest_failure(seconds(now)).map(|failure| failure.lasted.as_secs());
         let error = AppendError::Timeout(seconds(1));
         health.failed(0, &AppendError::TooLarge { reason: String::new() }, seconds(0));

@@ -97,7 +97,9 @@ impl MemoryGuard {
         limit_bytes: u64,
         registry: &Registry,
     ) -> Result<Arc<Self>, prometheus::Error> {
-        let (state, plan, wanted) = (Mutex::default(), watch::Sender::default(), Notify::new());
+        let state = Mutex::default();
+        let plan = watch::Sender::default();
+        let wanted = Notify::new();
         let metrics = GuardMetrics::register(registry)?;
         let guard = Self {
             local,
@@ -158,7 +160,8 @@ impl MemoryGuard {
     /// Takes in the new reports of peers, measures the local heads and publishes a plan. Returns this node's report.
     /// It may block briefly.
     fn measure(&self, reports: Vec<(NodeId, Report)>) -> Report {
-        let (own_id, stores) = (self.local.cluster.node_id(), self.local.stores.all());
+        let own_id = self.local.cluster.node_id();
+        let stores = self.local.stores.all();
         let topology = self.local.cluster.meta().topology().latest();
         let mut state = self.state.lock();
         let now = self.clock.monotonic();
@@ -211,7 +214,8 @@ impl MemoryGuard {
 
     fn publish(&self, mut plan: Plan) {
         let previous = self.plan();
-        let (scope, ratio) = (plan.widest_scope(), plan.ratio());
+        let scope = plan.widest_scope();
+        let ratio = plan.ratio();
         plan.refusing_since_ms = scope.map(|_| previous.refusing_since_ms.unwrap_or_else(|| self.clock.now_ms()));
         self.metrics.usage_ratio.set(ratio);
         self.local.cluster.set_refuses_new_series(scope.is_some());

@@ -93,7 +93,8 @@ impl Source for LedPartitions {
 
     fn is_sent_before<'a>(&'a self, before_ms: TimestampMs, of: &'a Recipient) -> BoxFuture<'a, bool> {
         let call = move |(node, partitions): (NodeId, Vec<PartitionId>)| async move {
-            let (tenant, destination) = (of.tenant.to_string(), of.destination.clone());
+            let tenant = of.tenant.to_string();
+            let destination = of.destination.clone();
             let request =
                 SentRequest { tenant, destination, before_ms, partitions: partitions.iter().map(|id| id.0).collect() };
             if node == self.local.locator.own {

@@ -193,7 +193,8 @@ impl WriteRouter {
         let has_delta_ids = has_ids && self.cluster.supports(Feature::DeltaIds);
         let limits_active_series = self.cluster.supports(Feature::EndedSeries);
         let allows_decimals = self.cluster.supports(Feature::DecimalValues);
-        let (mut time, start_timestamps) = (self.time_for(batch), self.start_timestamps);
+        let mut time = self.time_for(batch);
+        let start_timestamps = self.start_timestamps;
         time.settled_ms = time.settled_ms.min(self.backlog_from_ms(batch, routing).unwrap_or(TimestampMs::MAX));
 
         RecordRules {
@@ -290,7 +291,8 @@ impl WriteRouter {
         selection: Selection,
         outcome: &mut AppendOutcome,
     ) -> Result<Vec<usize>, AppendError> {
-        let (mut rules, selection) = (self.record_rules(batch, &selection, &route.routing), Arc::new(selection));
+        let mut rules = self.record_rules(batch, &selection, &route.routing);
+        let selection = Arc::new(selection);
         // The total of a late delta is stored at a later timestamp, which must belong to the same partition.
         if rules.has_delta_ids
             && let Some(ts) = batch.timestamps().find(|ts| selection.times.is_none_or(|times| times.contains(*ts)))
@@ -407,7 +409,8 @@ async fn scan_batch<T: Send + 'static>(
     if is_small(batch) {
         return Ok(work(batch, routing));
     }
-    let (batch, routing) = (Arc::clone(batch), Arc::clone(routing));
+    let batch = Arc::clone(batch);
+    let routing = Arc::clone(routing);
     let result = pharos_blocking::spawn(move || work(&batch, &routing)).await;
     result.map_err(|panicked| unavailable(panicked.to_string()))
 }

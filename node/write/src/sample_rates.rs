@@ -80,7 +80,8 @@ impl SampleRates {
     pub(crate) fn all(&self, now: Duration) -> HashMap<TenantId, f64> {
         let mut windows = self.0.lock();
         windows.advance(now);
-        let (mut rates, seconds) = (HashMap::<TenantId, f64>::new(), WINDOW_SECONDS as f64);
+        let mut rates = HashMap::<TenantId, f64>::new();
+        let seconds = WINDOW_SECONDS as f64;
         let overlap = 1.0 - (now.as_secs_f64() / seconds).fract();
         for (window, weight) in [(&windows.current, 1.0), (&windows.previous, overlap)] {
             for (tenant, samples) in window {
@@ -108,7 +109,8 @@ mod tests {
 
     #[test]
     fn a_rate_fades_within_two_minutes() {
-        let (rates, tenant) = (SampleRates::default(), TenantId::anonymous());
+        let rates = SampleRates::default();
+        let tenant = TenantId::anonymous();
         (0..60).for_each(|second| rates.add(&tenant, 10, Duration::from_secs(second)));
         let seen = [60, 90, 120].map(|second| rates.all(Duration::from_secs(second)).get(&tenant).copied());
         assert_eq!(seen, [Some(10.0), Some(5.0), None]);

@@ -83,7 +83,8 @@ impl Ledger {
         series: impl Iterator<Item = &'a str>,
         now: Duration,
     ) -> (Vec<Verdict>, Counts) {
-        let (mut uncounted, mut admitted) = (Counts::default(), Counts::default());
+        let mut uncounted = Counts::default();
+        let mut admitted = Counts::default();
         let grants = self.grants.get(tenant).into_iter().flatten();
         grants.filter(|grant| !grant.ended_before(usage.counted_at)).for_each(|grant| uncounted.add(&grant.counts));
         let at_best = if now.saturating_sub(usage.counted_at) > COUNT_AGE_MAX { Verdict::Wait } else { Verdict::Admit };

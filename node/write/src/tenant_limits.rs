@@ -107,7 +107,8 @@ impl TenantLimits {
         let admitted = self.with_buckets(tenant, |buckets, rates, now| buckets.admit(tenant, rates, now));
         admitted.unwrap_or(Ok(())).map_err(|exceeded| {
             let Exceeded { key, rate, used, is_unconfirmed } = exceeded;
-            let (per_second, burst) = (rate.per_second, rate.burst);
+            let per_second = rate.per_second;
+            let burst = rate.burst;
             let detail =
                 format!("it allows {per_second} per second and a burst of {burst}, of which {used:.0} are used");
             LimitError { is_unconfirmed, ..self.refuse(tenant, key, detail, Some(exceeded.wait())) }
@@ -175,8 +176,9 @@ impl TenantLimits {
             }
             let topology = locator.topology.latest();
             let others = topology.current_members().map(|member| member.spec.id).filter(|node| *node != locator.own);
-            let (others, peers, request) =
-                (locator.liveness.filter_alive(others), locator.peers().clone(), RatesRequest(report));
+            let others = locator.liveness.filter_alive(others);
+            let peers = locator.peers().clone();
+            let request = RatesRequest(report);
             // A slow node must not delay the next report to the others. A lost report only lets a tenant write more.
             tokio::spawn(async move {
                 join_all(others.into_iter().map(|node| client::call(&*peers, node, &request, REPORT_TIMEOUT))).await;

@@ -92,7 +92,8 @@ impl UsageSource {
     /// Returns the usage of one tenant, or of all that have series or write.
     pub async fn collect(&self, only: Option<&TenantId>) -> ClusterUsage {
         let (reports, mut warnings) = self.reports(only).await;
-        let (mut merged, mut partitions) = (BTreeMap::<String, TenantUsage>::new(), BTreeMap::new());
+        let mut merged = BTreeMap::<String, TenantUsage>::new();
+        let mut partitions = BTreeMap::new();
         for (_, report) in reports {
             // During an election, two nodes may report the same partition.
             partitions.extend(report.partitions);
@@ -158,7 +159,8 @@ impl UsageSource {
 
     /// Returns the mean charge for a series of the tenant in this node's heads, if they have any.
     pub async fn bytes_per_series(&self, tenant: &TenantId) -> Option<u64> {
-        let (stores, tenant) = (self.local.stores.all(), tenant.clone());
+        let stores = self.local.stores.all();
+        let tenant = tenant.clone();
         off_thread(move || {
             let charges = stores.iter().filter_map(|(_, store)| store.series_charge(&tenant));
             let (bytes, series) = charges.fold((0_u64, 0_u64), |sum, charge| (sum.0 + charge.0, sum.1 + charge.1));

@@ -67,7 +67,8 @@ impl Checker<'_> {
     fn expect(&mut self, expr: &mut Expr, wanted: ValueType, context: &str) {
         let got = self.expr(expr);
         if got != wanted {
-            let (wanted, got) = (wanted.documented(), got.documented());
+            let wanted = wanted.documented();
+            let got = got.documented();
             self.error(expr.span, format!("expected type {wanted} in {context}, got {got}"));
         }
     }
@@ -81,8 +82,10 @@ impl Checker<'_> {
     }
 
     fn call(&mut self, span: Span, call: &mut Call) {
-        let (function, given) = (call.function, call.args.len());
-        let (name, listed) = (quote(function.name), function.args.len());
+        let function = call.function;
+        let given = call.args.len();
+        let name = quote(function.name);
+        let listed = function.args.len();
         match function.arity {
             Arity::Exact if given != listed => {
                 self.error(span, format!("expected {listed} argument(s) in call to {name}, got {given}"));
@@ -120,7 +123,8 @@ impl Checker<'_> {
         };
         let got = arg.value_type();
         if got != ValueType::Vector {
-            let (wanted, got) = (ValueType::Vector.documented(), got.documented());
+            let wanted = ValueType::Vector.documented();
+            let got = got.documented();
             self.error(span, format!("expected type {wanted} in call to function \"info\", got {got}"));
         }
         match &mut arg.kind {
@@ -137,7 +141,8 @@ impl Checker<'_> {
             // The last matcher was generated from the metric name.
             let written = &selector.matchers[..selector.matchers.len() - 1];
             for matcher in written.iter().filter(|matcher| matcher.name == METRIC_NAME) {
-                let (name, other) = (quote(name), quote(&matcher.value));
+                let name = quote(name);
+                let other = quote(&matcher.value);
                 self.error(span, format!("metric name must not be set twice: {name} or {other}"));
             }
         } else if !selector.bypass_empty_matcher_check
@@ -148,7 +153,8 @@ impl Checker<'_> {
     }
 
     fn binary(&mut self, span: Span, binary: &mut Binary) {
-        let (lhs, rhs) = (self.expr(&mut binary.lhs), self.expr(&mut binary.rhs));
+        let lhs = self.expr(&mut binary.lhs);
+        let rhs = self.expr(&mut binary.rhs);
         let op = binary.op;
         let operator_span = self.operator_span(binary);
         let matching = binary.matching.as_mut().expect("the parser gives every operator a matching");
@@ -204,7 +210,8 @@ impl Checker<'_> {
 
     /// Returns the span between the two operands, without the surrounding whitespace.
     fn operator_span(&self, binary: &Binary) -> Span {
-        let (start, end) = (binary.lhs.span.end as usize, binary.rhs.span.start as usize);
+        let start = binary.lhs.span.end as usize;
+        let end = binary.rhs.span.start as usize;
         let between = self.input.get(start..end).unwrap_or_default();
         let trimmed = between.trim_matches([' ', '\t', '\n', '\r']);
         let lead = between.len() - between.trim_start_matches([' ', '\t', '\n', '\r']).len();

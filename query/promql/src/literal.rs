@@ -49,7 +49,8 @@ pub(crate) fn parse_number(text: &str) -> Result<f64, String> {
 
 /// Returns the bytes of a quoted string, with escapes resolved.
 pub(crate) fn unquote(quoted: &str) -> Vec<u8> {
-    let (quote, inner) = (quoted.as_bytes()[0], &quoted[1..quoted.len() - 1]);
+    let quote = quoted.as_bytes()[0];
+    let inner = &quoted[1..quoted.len() - 1];
     match quote {
         b'`' => inner.as_bytes().to_vec(),
         _ => unescape(inner, quote).expect("the lexer has checked the escapes"),

@@ -95,7 +95,8 @@ impl Timeline<'_> {
 
 /// Returns the names of the alerts that fired or were notified, the noisiest first.
 pub fn noisiest<'a>(timelines: &[(&'a LabelSet, Timeline<'_>)], range: TimeRange) -> Vec<(&'a str, Noise)> {
-    let (mut by_name, mut counted) = (BTreeMap::<&str, Noise>::new(), BTreeSet::new());
+    let mut by_name = BTreeMap::<&str, Noise>::new();
+    let mut counted = BTreeSet::new();
     for (alert, timeline) in timelines {
         let name = alert.get_or_empty("alertname");
         let noise = by_name.entry(name).or_default();

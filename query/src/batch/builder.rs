@@ -74,12 +74,14 @@ impl BatchBuilder {
         drop_name: bool,
         write: impl FnOnce(PointsOut<'_>) -> Result<(), E>,
     ) -> Result<(), E> {
-        let (bits, floats) = (self.present.len(), self.values.len());
+        let bits = self.present.len();
+        let floats = self.values.len();
         self.present.resize(bits + self.words, 0);
         self.values.resize(floats + self.steps, 0.0);
         self.row_histograms.clear();
 
-        let (present, values) = (&mut self.present[bits..], &mut self.values[floats..]);
+        let present = &mut self.present[bits..];
+        let values = &mut self.values[floats..];
         let written = write(PointsOut { present, values, histograms: &mut self.row_histograms });
         if written.is_err() || self.present[bits..].iter().all(|word| *word == 0) {
             self.present.truncate(bits);

@@ -100,7 +100,8 @@ fn decode_steps(bytes: &mut Reader<'_>, words: usize) -> Result<HistogramSteps, 
 fn decode_layout(bytes: &mut Reader<'_>) -> Result<FloatHistogram, Malformed> {
     let schema = i32::from_le_bytes(bytes.array("schema")?);
     let zero_threshold = bytes.f64("zero threshold")?;
-    let (positive_spans, negative_spans) = (decode_spans(bytes)?, decode_spans(bytes)?);
+    let positive_spans = decode_spans(bytes)?;
+    let negative_spans = decode_spans(bytes)?;
     let bounds = bytes.u32("bounds")? as usize;
     let custom_values = decode_floats(bytes, bounds)?;
     let layout = FloatHistogram {

@@ -72,7 +72,8 @@ fn histograms_travel_with_their_rows_and_weigh_by_their_size() {
     builder.push(Row { present: &[1 << 5, 0], ..first.row(1) });
     let filtered = builder.finish().unwrap();
     let batch = RowBatch::new(first.into_record().slice(1, 2)).unwrap();
-    let (mixed, floats) = (batch.row(0), batch.row(1));
+    let mixed = batch.row(0);
+    let floats = batch.row(1);
     assert_eq!(mixed.float_steps().collect::<Vec<_>>(), [3]);
     assert_eq!(mixed.histogram_steps().map(|(step, _)| step).collect::<Vec<_>>(), [5, 69]);
     assert_eq!((mixed.point(3), mixed.point(5)), (Point::Float(1.5), Point::Histogram(Arc::clone(&histogram))));

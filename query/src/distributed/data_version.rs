@@ -78,7 +78,9 @@ pub(crate) async fn track_changes_on_workers(
         track_on_worker(channels, &share.worker, query, Tracking { tracked, since }, probes)
     });
 
-    let (mut of_workers, mut changed, mut empty_reads) = (Vec::new(), Vec::new(), Vec::new());
+    let mut of_workers = Vec::new();
+    let mut changed = Vec::new();
+    let mut empty_reads = Vec::new();
     for ((changes, empty), share) in try_join_all(calls).await?.into_iter().zip(shares) {
         of_workers.push(WorkerVersion { share: share.clone(), worker_revision: changes.worker_revision });
         changed.extend(changes.changed);

@@ -107,7 +107,8 @@ mod tests {
         let revision = Revision::Partitions(Arc::new(vec![(unit(0), PartitionVersion { head: 1, files: 2 })]));
         let worker_revision = WorkerRevision { incarnation: u64::MAX, revision };
         let tracked = TrackedRange { tenant: tenant.clone(), units: vec![unit(0), unit(7)], until_ms: -3 };
-        let (matchers, range) = (vec![Matcher::equal("a", "b")], TimeRange::new(1, 2));
+        let matchers = vec![Matcher::equal("a", "b")];
+        let range = TimeRange::new(1, 2);
         let request = SelectRequest {
             tenant,
             matchers,

@@ -99,7 +99,8 @@ impl Settings {
             memory_bytes_max: self.memory_bytes_max,
             deadline: worker_context.clock.monotonic() + Duration::from_millis(self.time_left_ms),
         };
-        let (source, clock) = (Arc::clone(&worker_context.source), Arc::clone(&worker_context.clock));
+        let source = Arc::clone(&worker_context.source);
+        let clock = Arc::clone(&worker_context.clock);
         let memory = Arc::new(worker_context.memory.account(MemoryKind::Part));
         let mut query = QueryContext::new(source, tenant, limits, clock, memory);
         query.type_and_unit_labels = self.type_and_unit_labels;

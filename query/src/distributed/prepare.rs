@@ -70,7 +70,8 @@ pub(super) async fn prepare(
     tracking: Option<Tracking>,
     probes: Vec<Probe>,
 ) -> Result<(Option<Changes>, Vec<Probe>), QueryError> {
-    let (read, layout_epoch) = (query.read_id(), query.layout_epoch);
+    let read = query.read_id();
+    let layout_epoch = query.layout_epoch;
     let request = WorkerRequest::Prepare { read, layout_epoch, tracking, probes: probes.clone() };
     match call(channels, &worker, &request).await? {
         WorkerResponse::Prepared { changes, are_empty } if are_empty.len() == probes.len() => {

@@ -133,7 +133,8 @@ impl ExecutionPlan for ReceiveExec {
     fn with_new_children(self: Arc<Self>, mut inputs: Vec<Arc<dyn ExecutionPlan>>) -> Result<Arc<dyn ExecutionPlan>> {
         match (inputs.pop(), inputs.is_empty()) {
             (Some(input), true) => {
-                let (shares, figures) = (Arc::clone(&self.shares), Arc::clone(&self.figures));
+                let shares = Arc::clone(&self.shares);
+                let figures = Arc::clone(&self.figures);
                 Ok(Arc::new(Self { input, shares, figures }))
             }
             _ => internal_err!("a network boundary must have exactly one input"),
@@ -147,7 +148,8 @@ impl ExecutionPlan for ReceiveExec {
         let is_needed = partition == 0 || !self.shares[partition].units.is_empty();
         let records = is_needed.then(|| self.input.execute(partition, task)).transpose()?;
         let task = partition;
-        let (worker, figures) = (self.shares[task].worker.clone(), Arc::clone(&self.figures));
+        let worker = self.shares[task].worker.clone();
+        let figures = Arc::clone(&self.figures);
         let received = Received { records, worker, task, figures, query, evaluations };
         let records = futures::stream::try_unfold(received, |mut received| async move {
             Ok(received.next().await?.map(|record| (record, received)))

@@ -100,7 +100,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_slow_read_keeps_its_view_while_others_come_and_go() {
         let source: Arc<dyn SeriesSource> = Arc::new(Local::new(Arc::new(Vec::<PartitionReader>::new())));
-        let (reads, slow) = (RecentReads::default(), ReadId::unique());
+        let reads = RecentReads::default();
+        let slow = ReadId::unique();
         let first = reads.view(slow, &source);
         for _ in 0..10 {
             sleep(Duration::from_secs(5)).await;

@@ -124,7 +124,8 @@ fn the_plans_of_all_scripts_come_back_as_they_were_sent() {
 fn damaged_plans_are_refused_or_are_other_plans() {
     let text = "topk by (a) (2, sum by (a, b) (rate({x=~\"a.*\"}[5m] offset 1m)) + 3) * on (a) group_left (b) clamp_max(y @ 7, 1)";
     let (plan, grid) = plans(&parse_expr(text, &ParserOptions::ALL).unwrap(), EvalTime::Instant { at_ms: 0 }).unwrap();
-    let (task, converter) = (TaskContext::default(), DefaultPhysicalProtoConverter {});
+    let task = TaskContext::default();
+    let converter = DefaultPhysicalProtoConverter {};
     let decode = |bytes: &[u8], inputs: &[_]| PlanCodec.try_decode(bytes, inputs, &task, &converter);
     let mut nodes = vec![physical(&plan, grid)];
     while let Some(node) = nodes.pop() {
@@ -233,7 +234,8 @@ fn a_repeated_selector_is_reduced_twice_on_workers() {
 
 #[test]
 fn a_leaf_of_one_worker_is_sent_to_no_other() {
-    let (leaf, one) = ("x", "x{job=\"a\", instance=\"b\"}");
+    let leaf = "x";
+    let one = "x{job=\"a\", instance=\"b\"}";
     let shares = |text: &str| {
         let Query::Rows(plan) =
             lower(&parse_expr(text, &ParserOptions::ALL).unwrap(), &settings(EvalTime::Instant { at_ms: 0 }).0)
@@ -311,7 +313,8 @@ fn limits_hold_on_both_sides_of_the_boundary() {
     let samples = EngineOptions { max_samples: 100, ..EngineOptions::default() };
     // Three series fit within the limit on a worker, but a hundred do not fit on the coordinator.
     for text in ["quantile(0.5, m)", "sum(m)", "m"] {
-        let (own, theirs) = (alone(series(100), samples.clone()), spread(series(100), samples.clone()));
+        let own = alone(series(100), samples.clone());
+        let theirs = spread(series(100), samples.clone());
         let [own, theirs] =
             [own, theirs].map(|engine| range(&engine, text).map_err(|error| error.to_string()).is_err());
         assert_eq!(theirs, own, "{text}");
@@ -370,7 +373,8 @@ fn an_expression_deeper_than_a_plan_may_be_is_cut_in_two() {
     let deep = format!("{}m{}", "abs(".repeat(90), ")".repeat(90));
     let scalars = format!("m + ({})", vec!["time()"; 90].join(" + "));
     for text in [deep, scalars] {
-        let (own, theirs) = (alone(series(3), EngineOptions::default()), spread(series(3), EngineOptions::default()));
+        let own = alone(series(3), EngineOptions::default());
+        let theirs = spread(series(3), EngineOptions::default());
         let evaluate = |engine: Engine, text: String| {
             let runtime = tokio::runtime::Builder::new_multi_thread()
                 .worker_threads(2)
@@ -426,8 +430,10 @@ impl SeriesSource for Endless {
     ) -> Result<Vec<Box<dyn Selection>>, ReadError> {
         let selection = |_: &ReadUnit| {
             self.alive.fetch_add(1, Ordering::SeqCst);
-            let (alive, handed_out) = (Arc::clone(&self.alive), Arc::clone(&self.handed_out));
-            let (inner, request) = (self.inner.clone(), request.clone());
+            let alive = Arc::clone(&self.alive);
+            let handed_out = Arc::clone(&self.handed_out);
+            let inner = self.inner.clone();
+            let request = request.clone();
             Box::new(EndlessSelection { inner, request, alive, handed_out }) as Box<dyn Selection>
         };
         Ok(units.iter().map(selection).collect())
@@ -463,7 +469,8 @@ fn dropping_a_query_stops_its_workers() {
     let source = MemorySource::new(1);
     source.append(&LabelSet::from_pairs([("__name__", "m")]), [Sample { ts: 0, value: 1.0 }]);
     let endless = Endless { inner: source, alive: Arc::default(), handed_out: Arc::default() };
-    let (alive, handed_out) = (Arc::clone(&endless.alive), Arc::clone(&endless.handed_out));
+    let alive = Arc::clone(&endless.alive);
+    let handed_out = Arc::clone(&endless.handed_out);
     let endless = Arc::new(endless);
     let workers = ["a", "b"].map(|name| (worker(name), Worker::new(Arc::clone(&endless) as _, clock(), 0)));
     let placement = FixedPlacement { replicas: vec![vec![worker("a")]], local_worker: None };

@@ -44,7 +44,8 @@ impl std::fmt::Debug for Worker {
 impl Worker {
     /// Creates a standalone worker without a memory limit.
     pub fn new(source: Arc<dyn SeriesSource>, clock: Arc<dyn Clock>, incarnation: u64) -> Self {
-        let (memory, protocol) = (MemoryBudget::unlimited(), Box::new(|| u32::MAX));
+        let memory = MemoryBudget::unlimited();
+        let protocol = Box::new(|| u32::MAX);
         Self::at(WorkerContext { source, clock, memory, protocol }, incarnation)
     }
 

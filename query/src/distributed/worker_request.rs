@@ -175,7 +175,8 @@ mod tests {
             (unit(7), PartitionVersion { head: 1 << 41, files: 0 }),
         ];
         let revision = Revision::Partitions(std::sync::Arc::new(versions));
-        let (matchers, range) = (vec![Matcher::equal("a", "b")], TimeRange::new(1, 2));
+        let matchers = vec![Matcher::equal("a", "b")];
+        let range = TimeRange::new(1, 2);
         let request = SelectRequest {
             tenant,
             matchers,

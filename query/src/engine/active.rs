@@ -227,7 +227,8 @@ mod tests {
 
     #[test]
     fn the_last_slow_queries_are_remembered_with_their_outcome() {
-        let (all, clock) = (ActiveQueries::default(), Arc::new(ManualClock::default()));
+        let all = ActiveQueries::default();
+        let clock = Arc::new(ManualClock::default());
         let run = |text: &str, took: Duration, outcome: Option<Result<u64, &QueryError>>| {
             let listed = all.add("a".to_owned(), text, Times::instant(0), &(clock.clone() as _), None);
             clock.advance(took);

@@ -58,7 +58,8 @@ impl Engine {
         tenant: &'a TenantId,
     ) -> Result<QueryPermit<'a>, QueryError> {
         let arrived = self.clock.monotonic();
-        let (loads, is_demoted) = (self.loads_for(registered), registered.is_demoted.load(Ordering::Relaxed));
+        let loads = self.loads_for(registered);
+        let is_demoted = registered.is_demoted.load(Ordering::Relaxed);
         let is_busy = |now| is_demoted || loads.is_some_and(|loads| loads.is_busy(tenant, now));
         let class = match (is_demoted, is_busy(arrived)) {
             (true, _) => Class::Demoted,

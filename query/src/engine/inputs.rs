@@ -88,7 +88,8 @@ fn ranges_at(plan: &Plan, at: TimestampMs) -> Vec<(Vec<Matcher>, TimeRange)> {
 }
 
 fn selectors(plan: &Plan) -> Vec<(Vec<Matcher>, i64)> {
-    let (mut found, mut pending) = (Vec::new(), vec![(plan, 0_i64)]);
+    let mut found = Vec::new();
+    let mut pending = vec![(plan, 0_i64)];
     while let Some((plan, mut reach_ms)) = pending.pop() {
         match &plan.op {
             Op::Scan(scan) => {

@@ -18,7 +18,9 @@ impl QueryRun<'_> {
     /// Parses and lowers the query's text. Compiling patterns can take a second, so unless they are simple that happens
     /// on the query threads, where the caller can abandon it at the deadline.
     pub(super) async fn parse(&self) -> Result<(Expr, Lowered), QueryError> {
-        let (text, parser, settings) = (self.expression.text, self.engine.options.parser, self.settings());
+        let text = self.expression.text;
+        let parser = self.engine.options.parser;
+        let settings = self.settings();
         let (parsed, regex_bytes) = match parse_quickly(text, &parser, &settings) {
             Some(parsed) => parsed,
             None => {

@@ -48,7 +48,8 @@ impl QueryRun<'_> {
     }
 
     fn partitions_since(&self, plan: &Plan, from_ms: TimestampMs) -> Vec<PartitionId> {
-        let (mut partitions, mut left) = (BTreeSet::new(), vec![plan]);
+        let mut partitions = BTreeSet::new();
+        let mut left = vec![plan];
         while let Some(plan) = left.pop() {
             if let Op::Scan(Scan { selector, .. }) | Op::Raw { selector, .. } = &plan.op {
                 let own = self.partitions_matching(&selector.matchers, from_ms);
@@ -94,7 +95,8 @@ impl QueryRun<'_> {
     }
 
     fn first_requests_of_plan(&self, plan: &Plan, at: TimestampMs) -> Vec<SelectRequest> {
-        let (mut requests, mut left) = (Vec::new(), vec![(plan, at)]);
+        let mut requests = Vec::new();
+        let mut left = vec![(plan, at)];
         while let Some((plan, mut at)) = left.pop() {
             match &plan.op {
                 Op::Scan(_) | Op::Raw { .. } => requests.push(leaf_request(&plan.op, &Grid::instant(at), self.tenant)),

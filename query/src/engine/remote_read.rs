@@ -68,7 +68,8 @@ impl QueryRun<'_> {
             return Ok(RemoteOutcome { warnings, evaluated: None });
         }
 
-        let (mut gathered, mut paid) = (Vec::with_capacity(selectors.len()), Vec::new());
+        let mut gathered = Vec::with_capacity(selectors.len());
+        let mut paid = Vec::new();
         for (selector, mut parts) in selectors.into_iter().zip(series) {
             let (own, own_memory) = self.own_samples(tree, &selector, &context).await?;
             paid.push(own_memory);

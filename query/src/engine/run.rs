@@ -237,7 +237,8 @@ impl QueryRun<'_> {
                     .await
             }
             PlannedQuery::Rows(Rows { physical, grid, form }) => {
-                let (grid, form) = (*grid, *form);
+                let grid = *grid;
+                let form = *form;
                 self.run_to_result(physical, context, move |rows, query| result::of(form, rows, &grid, query)).await
             }
         }
@@ -250,7 +251,8 @@ impl QueryRun<'_> {
         context: &Arc<QueryContext>,
         make: impl FnOnce(RowBuffer, &QueryContext) -> datafusion::common::Result<Value> + Send + 'static,
     ) -> Evaluated {
-        let (rows, query) = (self.gathered(physical, context), Arc::clone(context));
+        let rows = self.gathered(physical, context);
+        let query = Arc::clone(context);
         let work = async move {
             let rows = rows.await?;
             let started = query.clock().monotonic();
@@ -275,7 +277,8 @@ impl QueryRun<'_> {
         physical: &Arc<dyn ExecutionPlan>,
         context: &Arc<QueryContext>,
     ) -> impl Future<Output = Result<RowBuffer, QueryError>> + Send + 'static {
-        let (physical, query) = (Arc::clone(physical), Arc::clone(context));
+        let physical = Arc::clone(physical);
+        let query = Arc::clone(context);
         let task = self.engine.session.task(Arc::clone(context));
         async move {
             let own = |error| QueryError::from_datafusion(&error, query.limits.memory_bytes_max);

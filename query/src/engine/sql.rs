@@ -62,7 +62,8 @@ impl Engine {
     /// Starts a statement in a child process of this binary, whose `main` must pass [`crate::sql::CHILD_ARGUMENT`] on
     /// to [`crate::sql::run_child`]. Dropping the output cancels the statement.
     pub fn sql(self: &Arc<Self>, request: SqlRequest) -> Output {
-        let (engine, times) = (Arc::clone(self), Times::instant(self.clock.now_ms()));
+        let engine = Arc::clone(self);
+        let times = Times::instant(self.clock.now_ms());
         let (registered, _) = self.begin(&request.tenant, &request.text, times, request.options.clone());
         Output::start(|out| Arc::new(Statement { engine, request, times, registered, out }).run())
     }
@@ -79,7 +80,8 @@ impl Statement {
         registered.listed.set_outcome(outcome.map(|stats| stats.total_queryable_samples));
         let log = engine.log.read().clone();
         if let Some(log) = log {
-            let (Times { start_ms, end_ms, step_ms }, origin) = (*times, request.options.origin.as_deref());
+            let Times { start_ms, end_ms, step_ms } = *times;
+            let origin = request.options.origin.as_deref();
             let tenant = registered.listed.tenant();
             log.log(&EndedQuery { tenant, query: &request.text, start_ms, end_ms, step_ms, origin, outcome });
         }
@@ -214,12 +216,14 @@ impl EngineHost {
 
 impl Host for EngineHost {
     fn metrics(&self) -> BoxFuture<'_, Result<StringList, QueryError>> {
-        let (statement, memory) = (Arc::clone(&self.statement), self.lookup_memory());
+        let statement = Arc::clone(&self.statement);
+        let memory = self.lookup_memory();
         on_task(Some(&self.threads), async move { statement.request.catalog.metrics(memory).await }).boxed()
     }
 
     fn labels(&self, metric: String) -> BoxFuture<'_, Result<StringList, QueryError>> {
-        let (statement, memory) = (Arc::clone(&self.statement), self.lookup_memory());
+        let statement = Arc::clone(&self.statement);
+        let memory = self.lookup_memory();
         on_task(Some(&self.threads), async move { statement.request.catalog.labels(metric, memory).await }).boxed()
     }
 

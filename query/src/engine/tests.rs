@@ -200,7 +200,8 @@ fn the_heaps_of_a_pick_are_paid_for_and_cover_some_steps_at_a_time() {
 #[test]
 fn topk_and_its_relatives_buffer_only_candidate_rows() {
     let evaluate = |memory_limit, text: &str| {
-        let (parser, parallelism) = (ParserOptions::ALL, 1);
+        let parser = ParserOptions::ALL;
+        let parallelism = 1;
         let engine =
             engine(series(600), EngineOptions { memory_limit, parser, parallelism, ..EngineOptions::default() });
         let range = QueryRange { start_ms: 0, end_ms: 100_000, step: Duration::from_millis(10) };
@@ -359,7 +360,8 @@ impl SeriesSource for Waiting {
 
 fn waiting(options: EngineOptions) -> (Engine, Arc<Notify>, Arc<AtomicUsize>) {
     let source = Waiting { inner: MemorySource::new(1), go: Arc::default(), selecting: Arc::default() };
-    let (go, selecting) = (Arc::clone(&source.go), Arc::clone(&source.selecting));
+    let go = Arc::clone(&source.go);
+    let selecting = Arc::clone(&source.selecting);
     (engine(source, options), go, selecting)
 }
 

@@ -50,7 +50,8 @@ impl MetricUsage {
     pub(super) fn record(&self, tenant: &TenantId, client: &str, text: &str, tree: &Expr, now: TimestampMs) -> usize {
         let (kept, rest) = text.split_at(text.floor_char_boundary(TEXT_BYTES_MAX));
         let text = if rest.is_empty() { kept.to_owned() } else { format!("{kept}…") };
-        let (names, mut evicted) = (metric_names(tree), 0);
+        let names = metric_names(tree);
+        let mut evicted = 0;
         let mut uses = self.0.lock();
         for name in names.into_iter().take(NAMES_MAX) {
             let key = (tenant.clone(), name.to_owned(), client.to_owned());

@@ -149,7 +149,10 @@ impl QueryRun<'_> {
         }
 
         let enforced = self.options.scope.as_ref().map(|scope| scope.tenants()[0].matchers.clone()).unwrap_or_default();
-        let (view, tree, settings, grid) = (Arc::clone(view), tree.into_owned(), self.settings(), self.times.grid());
+        let view = Arc::clone(view);
+        let tree = tree.into_owned();
+        let settings = self.settings();
+        let grid = self.times.grid();
         let planned = async move { ViewPlan::new(&view, &tree, &enforced, &settings, grid, sums) };
         let plan = on_task(self.engine.threads_of(self.registered), planned).await?;
 
@@ -169,7 +172,8 @@ impl QueryRun<'_> {
             asked.push(self.ask_or_leave_out(&asking, source, requests));
         }
 
-        let (mut warnings, mut infos) = (BTreeSet::new(), BTreeSet::new());
+        let mut warnings = BTreeSet::new();
+        let mut infos = BTreeSet::new();
         let responses = try_join_all(asked).await?;
         for (parts, left_out) in responses {
             gathered.warnings.extend(left_out);
@@ -214,7 +218,8 @@ impl QueryRun<'_> {
 
     /// Sends one request. Returns `None` for a probe that has found nothing.
     async fn ask(&self, asking: &Asking<'_>, source: usize, request: &Request) -> Result<Option<Part>, SourceError> {
-        let (view, memory) = (asking.view, asking.memory);
+        let view = asking.view;
+        let memory = asking.memory;
         let sent = SourceRequest {
             text: &request.text,
             grid: request.grid,
@@ -278,7 +283,8 @@ impl QueryRun<'_> {
         plan: &Arc<ViewPlan>,
         parts: Vec<Part>,
     ) -> Result<(Arc<QueryContext>, PlannedQuery), QueryError> {
-        let (view, shared) = (Arc::clone(view), Arc::clone(plan));
+        let view = Arc::clone(view);
+        let shared = Arc::clone(plan);
         let combined = async move { combine(&view, &shared, parts) };
         let responses = on_task(self.engine.threads_of(self.registered), combined).await?;
         let series: usize = responses.iter().map(|(_, list)| list.len()).sum();

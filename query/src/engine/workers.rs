@@ -44,7 +44,8 @@ impl QueryRun<'_> {
             return track_changes_on_workers(&*workers.channels, &shares, probes, query, until_ms, since).await;
         }
 
-        let (tenant, units) = (self.tenant.clone(), units(self.partitions_of_plan(plan)).collect());
+        let tenant = self.tenant.clone();
+        let units = units(self.partitions_of_plan(plan)).collect();
         let earlier = match since {
             Some(DataVersion::Here(revision)) => Some(revision),
             _ => None,

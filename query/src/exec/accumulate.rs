@@ -130,7 +130,8 @@ impl Accumulator for Avg {
     }
 
     fn merge(lanes: &mut [f64], other: &[f64], steps: usize, step: usize) {
-        let (own_is_mean, other_is_mean) = (lanes[3 * steps + step] != 0.0, other[3 * steps + step] != 0.0);
+        let own_is_mean = lanes[3 * steps + step] != 0.0;
+        let other_is_mean = other[3 * steps + step] != 0.0;
         let more = KahanSum { sum: other[step], lost: other[steps + step] };
         let count = other[2 * steps + step];
 
@@ -153,7 +154,9 @@ impl Accumulator for Avg {
     }
 
     fn finish(lanes: &[f64], steps: usize, step: usize) -> f64 {
-        let (sum, compensation, count) = (lanes[step], lanes[steps + step], lanes[2 * steps + step]);
+        let sum = lanes[step];
+        let compensation = lanes[steps + step];
+        let count = lanes[2 * steps + step];
         if lanes[3 * steps + step] != 0.0 { sum + compensation } else { sum / count + compensation / count }
     }
 }
@@ -274,7 +277,8 @@ impl<const ROOT: bool> Accumulator for Spread<ROOT> {
 
     /// Merges two states with Chan's parallel variance formula.
     fn merge(lanes: &mut [f64], other: &[f64], steps: usize, step: usize) {
-        let (own, more) = (lanes[2 * steps + step], other[2 * steps + step]);
+        let own = lanes[2 * steps + step];
+        let more = other[2 * steps + step];
         let count = own + more;
         let delta = other[steps + step] - lanes[steps + step];
         lanes[step] += other[step] + delta * delta * own * more / count;

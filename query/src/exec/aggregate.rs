@@ -187,7 +187,8 @@ impl<A: Accumulator> Groups<A> {
     }
 
     fn into_rows(mut self, query: &QueryContext) -> Result<(Vec<RowBatch>, FunctionAnnotations)> {
-        let (steps, words) = (self.steps, self.words);
+        let steps = self.steps;
+        let words = self.words;
         let mut output = BatchWriter::new(steps);
         for (at, key) in self.keys.iter().enumerate() {
             query.check_deadline_at(at)?;

@@ -31,7 +31,8 @@ pub(super) fn run(call: OperatorContext) -> Result<RowStream> {
         let mut output = BatchWriter::new(call.grid.n);
         for (labels, count) in &counts.rows {
             call.query.check_deadline()?;
-            let (present, values) = (&count.present, &count.values);
+            let present = &count.present;
+            let values = &count.values;
             output.builder()?.push(Row { labels, drop_name: false, present, values, histograms: None });
         }
         output.finish()

@@ -186,7 +186,8 @@ impl Evaluation<'_> {
             }
             HistogramCall::Fraction => {
                 let result = self.result_row(key, group, |evaluation, step, found, annotations| {
-                    let (lower, upper) = (evaluation.params[0].at(step), evaluation.params[1].at(step));
+                    let lower = evaluation.params[0].at(step);
+                    let upper = evaluation.params[1].at(step);
                     Some(evaluation.fraction(lower, upper, found, annotations))
                 })?;
                 self.send(key, group.drop_name, &result)
@@ -300,7 +301,8 @@ impl Evaluation<'_> {
         }
         let mut buffer = Vec::new();
         let (labels, drop_name) = self.names.apply(labels, drop_name, &mut buffer);
-        let (present, values) = (&result.present, &result.values);
+        let present = &result.present;
+        let values = &result.values;
         self.output.add(Row { labels, drop_name, present, values, histograms: None })
     }
 }

@@ -95,7 +95,8 @@ fn winners(infos: &CollectedRows, members: &[RowId], steps: usize, query: &Query
                 best = Some(at);
                 continue;
             };
-            let (time, known) = (infos.rows.get(*id).values[step], infos.rows.get(members[other]).values[step]);
+            let time = infos.rows.get(*id).values[step];
+            let known = infos.rows.get(members[other]).values[step];
             if time == known {
                 return Err(conflict(&series[other].labels, &series[at].labels, time));
             }

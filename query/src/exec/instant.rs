@@ -39,7 +39,8 @@ impl InstantRead {
 
     /// Returns the time range of the samples that the steps of a grid may need.
     pub(super) fn range(&self, grid: &Grid, shift: &TimeShift) -> TimeRange {
-        let (first, last) = (shift.reference(grid.start_ms), shift.reference(grid.at(grid.n - 1)));
+        let first = shift.reference(grid.start_ms);
+        let last = shift.reference(grid.at(grid.n - 1));
         let lookback_ms = self.lookback_ms();
         let ahead_ms = if matches!(self, Self::Smoothed { .. }) { lookback_ms } else { 0 };
         // A sample that is exactly as old as the lookback delta is excluded.
@@ -142,7 +143,8 @@ fn newest(
     mut found: impl FnMut(usize, StepSample),
 ) {
     let SeriesSamples { floats, histograms, .. } = samples;
-    let (mut next_float, mut next_histogram) = (0, 0);
+    let mut next_float = 0;
+    let mut next_histogram = 0;
     for (step, reference) in times.iter() {
         let float = last_until(floats.ts, &mut next_float, reference);
         let sample = match (float, last_until(histograms.ts, &mut next_histogram, reference)) {
@@ -213,10 +215,12 @@ fn smoothed(samples: Samples<'_>, times: ReferenceTimes<'_>, lookback_ms: i64, o
         }
 
         let after = live.get(next).copied().filter(|after| samples.ts[*after] <= reference.saturating_add(lookback_ms));
-        let (t0, v0) = (samples.ts[before], samples.values[before]);
+        let t0 = samples.ts[before];
+        let v0 = samples.values[before];
         let value = match after {
             Some(after) if t0 != reference => {
-                let (t1, v1) = (samples.ts[after], samples.values[after]);
+                let t1 = samples.ts[after];
+                let v1 = samples.values[after];
                 v0 + (v1 - v0) * (reference - t0) as f64 / (t1 - t0) as f64
             }
             _ => v0,
@@ -243,7 +247,8 @@ fn smoothed_mixed(
             ts.partition_point(|ts| *ts <= reference.saturating_sub(lookback_ms))
                 ..ts.partition_point(|ts| *ts <= reference.saturating_add(lookback_ms))
         };
-        let (floats, histograms) = (around(samples.floats.ts), around(samples.histograms.ts));
+        let floats = around(samples.floats.ts);
+        let histograms = around(samples.histograms.ts);
         if histograms.is_empty() {
             continue;
         }
@@ -304,7 +309,9 @@ mod tests {
     }
 
     fn points(read: InstantRead, shift: TimeShift, samples: &SampleColumns) -> [Option<Point>; 5] {
-        let (mut present, mut values, mut histograms) = ([0], [0.0; 5], HistogramSteps::default());
+        let mut present = [0];
+        let mut values = [0.0; 5];
+        let mut histograms = HistogramSteps::default();
         let mut out = PointsOut { present: &mut present, values: &mut values, histograms: &mut histograms };
         let series =
             InstantSeries { samples: samples.into(), metric_name: "m", wide_lookback: WideLookback::default() };

@@ -114,8 +114,8 @@ struct Join<'a> {
 
 impl Join<'_> {
     fn group(&mut self, group: Group<'_>) -> Result<()> {
-        let (fill_left, fill_right) =
-            (self.matching.fill_left.map(|fill| fill.0), self.matching.fill_right.map(|fill| fill.0));
+        let fill_left = self.matching.fill_left.map(|fill| fill.0);
+        let fill_right = self.matching.fill_right.map(|fill| fill.0);
         let (fill_many, fill_one) = if self.swapped { (fill_right, fill_left) } else { (fill_left, fill_right) };
         let fill_one = fill_one.map(|fill| (fill, self.sides.union(self.sides.one, group.one)));
 
@@ -194,7 +194,8 @@ impl Join<'_> {
         if bits.iter().all(|word| *word == 0) {
             return Ok(());
         }
-        let (values, histograms) = (&self.values, Some(&self.points.histograms));
+        let values = &self.values;
+        let histograms = Some(&self.points.histograms);
         self.output.add(Row { labels, drop_name, present: &bits, values, histograms })
     }
 }

@@ -80,7 +80,9 @@ impl Mapper {
         let mut output = BatchWriter::new(self.grid.n);
         for row in batch.rows() {
             let (labels, marked) = self.names.apply(row.labels, row.drop_name, &mut self.labels);
-            let (kernel, grid, annotations) = (&self.kernel, &self.grid, &mut self.annotations);
+            let kernel = &self.kernel;
+            let grid = &self.grid;
+            let annotations = &mut self.annotations;
             let written = output.builder()?.push_points(labels, marked, |mut out: PointsOut<'_>| {
                 out.present.iter_mut().enumerate().for_each(|(at, word)| *word = row.float_word(at));
                 out.values.copy_from_slice(row.values);
@@ -117,7 +119,8 @@ fn apply_to_histogram(
         Kernel::EvaluationTime => Some(Point::Float(grid.at(step) as f64 / 1000.0)),
         Kernel::HistogramStat(stat) => Some(Point::Float(stat.of(histogram))),
         Kernel::WithScalar { op, scalar_left, scalar, .. } => {
-            let (own, scalar) = (Point::Histogram(Arc::clone(histogram)), Point::Float(scalar.at(step)));
+            let own = Point::Histogram(Arc::clone(histogram));
+            let scalar = Point::Float(scalar.at(step));
             let (left, right) = if *scalar_left { (scalar, own) } else { (own, scalar) };
             match binary::apply(*op, &left, &right, annotations) {
                 Outcome::Value(point) => Some(point),

@@ -160,7 +160,8 @@ impl Reader {
 /// Returns the float samples in the left-open window. With `anchored` or `smoothed`, a sample is added on each
 /// boundary.
 fn in_window(raw: Samples<'_>, window: &RangeWindow, end: TimestampMs) -> Vec<Sample> {
-    let (start, with_markers) = (end.saturating_sub(window.range_ms), with_markers(window));
+    let start = end.saturating_sub(window.range_ms);
+    let with_markers = with_markers(window);
     let live = raw.ts.iter().zip(raw.values).filter(|(_, value)| with_markers || !is_stale(**value));
     let all: Vec<Sample> = live.map(|(ts, value)| Sample { ts: *ts, value: *value }).collect();
     if window.selection == Selection::Plain {

@@ -134,7 +134,8 @@ impl OperatorExec {
         let Some((shared, ops)) = call.query.shared_scans.clone().zip(self.sharable_ops.clone()) else {
             return dispatch::run(call, self.shared.clone());
         };
-        let (tenant, scope) = (call.query.tenant.clone(), call.query.scope().map(|scope| scope.tenants().to_vec()));
+        let tenant = call.query.tenant.clone();
+        let scope = call.query.scope().map(|scope| scope.tenants().to_vec());
         let key =
             ScanKey { tenant, scope, ops, grid: call.grid, partition: call.partition, partitions: call.partitions };
         let query = Arc::clone(&call.query);

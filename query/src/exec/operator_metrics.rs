@@ -161,7 +161,8 @@ mod tests {
         let clock = Arc::new(ManualClock::default());
         let sets = [ExecutionPlanMetricsSet::new(), ExecutionPlanMetricsSet::new()];
         let busy = |mut below: Option<Timed>, millis: u64, set: &ExecutionPlanMetricsSet| {
-            let (own, polls) = (Arc::clone(&clock), 3);
+            let own = Arc::clone(&clock);
+            let polls = 3;
             let mut polled = 0;
             let rows = futures::stream::poll_fn(move |context| {
                 own.advance(Duration::from_millis(millis));

@@ -97,8 +97,11 @@ impl RangeEval {
 
     /// Counts the samples in each step's window as read. `weight` returns the sample count of an index range.
     fn count(&self, ts: &[TimestampMs], weight: impl Fn(Range<usize>) -> u64, call: &OperatorContext) {
-        let (grid, window) = (self.kernel.grid(), self.kernel.window());
-        let (mut first, mut end, mut total) = (0, 0, 0u64);
+        let grid = self.kernel.grid();
+        let window = self.kernel.window();
+        let mut first = 0;
+        let mut end = 0;
+        let mut total = 0u64;
         let mut read_at = |step: usize| {
             let window_end = window.at_ms.unwrap_or(grid.at(step)).saturating_sub(window.offset_ms);
             while end < ts.len() && ts[end] <= window_end {
@@ -171,7 +174,8 @@ impl RowsEval {
         for row in batch.rows() {
             self.gather(row);
             let (labels, marked) = self.names.apply(row.labels, row.drop_name, &mut self.labels);
-            let (samples, range) = (SeriesSamples::from(&self.samples), &mut self.range);
+            let samples = SeriesSamples::from(&self.samples);
+            let range = &mut self.range;
             let evaluated = output
                 .builder()?
                 .push_points(labels, marked, |out: PointsOut<'_>| range.eval(samples, row.labels, out, call));

@@ -103,7 +103,8 @@ mod tests {
     fn copies_come_in_batches_of_the_usual_size() {
         let mut builder = BatchBuilder::new(1);
         (0..100).for_each(|i| {
-            let (present, values) = (&[1], &[f64::from(i)]);
+            let present = &[1];
+            let values = &[f64::from(i)];
             builder.push(Row { labels: &[], drop_name: i == 9, present, values, histograms: None });
         });
         let steps = 10_000;

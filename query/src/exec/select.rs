@@ -48,10 +48,13 @@ pub(super) fn selections(
     request: SelectRequest,
 ) -> Result<BoxStream<'static, Result<Selected>>> {
     let own = own_units(call, &request)?;
-    let (source, task) = (Arc::clone(&call.query.source), Arc::clone(&call.task));
-    let (counters, clock) = (call.read.clone(), Arc::clone(call.query.clock()));
+    let source = Arc::clone(&call.query.source);
+    let task = Arc::clone(&call.task);
+    let counters = call.read.clone();
+    let clock = Arc::clone(call.query.clock());
     let counters = counters.expect("a leaf counts what it reads");
-    let (query, span) = (Arc::clone(&call.query), call.span);
+    let query = Arc::clone(&call.query);
+    let span = call.span;
     let is_instant = matches!(&*call.op, Op::Scan(scan) if !matches!(scan.read, Read::Range { .. }));
     let projection = call.projection;
 
@@ -62,8 +65,12 @@ pub(super) fn selections(
     let planned_epoch = call.share.as_ref().map(|_| query.layout_epoch);
 
     let selects = futures::stream::try_unfold(own, move |mut left| {
-        let (source, request, task) = (Arc::clone(&source), request.clone(), Arc::clone(&task));
-        let (read, clock, query) = (counters.clone(), Arc::clone(&clock), Arc::clone(&query));
+        let source = Arc::clone(&source);
+        let request = request.clone();
+        let task = Arc::clone(&task);
+        let read = counters.clone();
+        let clock = Arc::clone(&clock);
+        let query = Arc::clone(&query);
         async move {
             if left.is_empty() {
                 return Ok(None);

@@ -73,10 +73,12 @@ fn by_labels(a: &LabelSet, b: &LabelSet, names: &[String]) -> Ordering {
 
 /// Compares in natural order: runs of digits as numbers, and everything else bytewise.
 fn natural(a: &str, b: &str) -> Ordering {
-    let (mut a, mut b) = (a.as_bytes(), b.as_bytes());
+    let mut a = a.as_bytes();
+    let mut b = b.as_bytes();
     while let (Some(x), Some(y)) = (a.first(), b.first()) {
         if x.is_ascii_digit() && y.is_ascii_digit() {
-            let (left, right) = (digits(&mut a), digits(&mut b));
+            let left = digits(&mut a);
+            let right = digits(&mut b);
             let ordering = left.len().cmp(&right.len()).then_with(|| left.cmp(right));
             if ordering.is_ne() {
                 return ordering;

@@ -174,7 +174,8 @@ struct Candidate<'a> {
 impl Candidate<'_> {
     /// Compares two candidates. The better candidate is greater.
     fn compare(&self, other: &Self) -> Ordering {
-        let (own, theirs) = (self.value, other.value);
+        let own = self.value;
+        let theirs = other.value;
         let by_value = match self.kind {
             // NaN ranks last for both `topk` and `bottomk`.
             TopKKind::Topk | TopKKind::Bottomk if own.is_nan() || theirs.is_nan() => theirs.is_nan().cmp(&own.is_nan()),

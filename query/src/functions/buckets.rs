@@ -78,7 +78,8 @@ pub fn quantile(phi: f64, buckets: &mut Vec<Bucket>) -> (f64, Option<Monotonicit
         0 if bounded[0].upper_bound <= 0.0 => bounded[0].upper_bound,
         0 => bounded[0].upper_bound * (rank / bounded[0].count),
         at => {
-            let (below, bucket) = (bounded[at - 1], bounded[at]);
+            let below = bounded[at - 1];
+            let bucket = bounded[at];
             let share = (rank - below.count) / (bucket.count - below.count);
             below.upper_bound + (bucket.upper_bound - below.upper_bound) * share
         }
@@ -153,7 +154,8 @@ fn make_cumulative(buckets: &mut [Bucket]) -> Option<MonotonicityFix> {
         if is_noise(highest, bucket.count) {
             bucket.count = highest;
         } else if bucket.count < highest {
-            let (bound, diff) = (bucket.upper_bound, highest - bucket.count);
+            let bound = bucket.upper_bound;
+            let diff = highest - bucket.count;
             let sum = raised.get_or_insert(MonotonicityFix { min_bucket: bound, max_bucket: bound, max_diff: 0.0 });
             sum.min_bucket = sum.min_bucket.min(bound);
             sum.max_bucket = sum.max_bucket.max(bound);
@@ -172,7 +174,8 @@ fn is_noise(a: f64, b: f64) -> bool {
     if a.is_nan() && b.is_nan() {
         return true;
     }
-    let (sum, diff) = (a.abs() + b.abs(), (a - b).abs());
+    let sum = a.abs() + b.abs();
+    let diff = (a - b).abs();
     if a == 0.0 || b == 0.0 || sum < f64::MIN_POSITIVE {
         return diff < NOISE * f64::MIN_POSITIVE;
     }

@@ -31,14 +31,17 @@ impl Civil {
     fn from_days(days: i64, second_of_day: i64) -> Self {
         // Years that begin in March have their leap day at the end.
         let since = days + DAYS_TO_EPOCH;
-        let (era, day_of_era) = (since.div_euclid(DAYS_PER_ERA), since.rem_euclid(DAYS_PER_ERA));
+        let era = since.div_euclid(DAYS_PER_ERA);
+        let day_of_era = since.rem_euclid(DAYS_PER_ERA);
         let year_of_era = (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
         let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
         let shifted_month = (5 * day_of_year + 2) / 153;
         let day = day_of_year - (153 * shifted_month + 2) / 5 + 1;
         let month = if shifted_month < 10 { shifted_month + 3 } else { shifted_month - 9 };
         let year = year_of_era + era * 400 + i64::from(month <= 2);
-        let (hour, minute, second) = (second_of_day / 3600, second_of_day / 60 % 60, second_of_day % 60);
+        let hour = second_of_day / 3600;
+        let minute = second_of_day / 60 % 60;
+        let second = second_of_day % 60;
         Self { year, month, day, hour, minute, second, days }
     }
 
@@ -49,7 +52,8 @@ impl Civil {
         let secs = if representable { secs as i64 } else { i64::MIN };
         let since_start = secs.wrapping_add(GO_START_TO_EPOCH) as u64;
         let secs = i128::from(since_start) - i128::from(GO_START_TO_EPOCH);
-        let (days, rest) = (secs.div_euclid(i128::from(SECS_PER_DAY)), secs.rem_euclid(i128::from(SECS_PER_DAY)));
+        let days = secs.div_euclid(i128::from(SECS_PER_DAY));
+        let rest = secs.rem_euclid(i128::from(SECS_PER_DAY));
         // The casts are lossless, because a day count needs about 17 bits fewer than the seconds.
         Self::from_days(days as i64, rest as i64)
     }

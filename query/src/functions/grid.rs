@@ -134,7 +134,8 @@ mod tests {
 
     #[test]
     fn steps_that_are_set_are_found_in_order() {
-        let (mut present, mut values) = ([0; 2], [0.0; 70]);
+        let mut present = [0; 2];
+        let mut values = [0.0; 70];
         let mut out = StepWriter { present: &mut present, values: &mut values };
         [69, 0, 63, 64].into_iter().for_each(|step| out.set(step, step as f64));
         assert_eq!(set_steps(&present).collect::<Vec<_>>(), [0, 63, 64, 69]);

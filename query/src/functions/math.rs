@@ -159,7 +159,8 @@ mod tests {
 
     fn apply(id: FunctionId, parameters: &[f64], value: f64) -> Option<f64> {
         let parameters = parameters.iter().map(|&value| ScalarArg::Constant(value)).collect();
-        let (mut present, mut values) = ([1], [value]);
+        let mut present = [1];
+        let mut values = [value];
         MathKernel::new(id, parameters).expect("a math function").apply(&mut present, &mut values);
         (present == [1]).then_some(values[0])
     }
@@ -172,7 +173,8 @@ mod tests {
     #[test]
     fn functions_of_one_value_agree_with_go() {
         use FunctionId as F;
-        let (inf, nan) = (f64::INFINITY, f64::NAN);
+        let inf = f64::INFINITY;
+        let nan = f64::NAN;
         for (id, value, result) in [
             (F::Abs, -1.5, 1.5),
             (F::Ceil, -0.5, -0.0),
@@ -245,14 +247,16 @@ mod tests {
     #[test]
     fn parameters_may_change_from_step_to_step() {
         let bounds = vec![ScalarArg::PerStep([0.0, 5.0, 0.0].into()), ScalarArg::Constant(3.0)];
-        let (mut present, mut values) = ([0b111], [9.0, 9.0, 2.0]);
+        let mut present = [0b111];
+        let mut values = [9.0, 9.0, 2.0];
         MathKernel::new(FunctionId::Clamp, bounds).unwrap().apply(&mut present, &mut values);
         assert_eq!((present, values[0], values[2]), ([0b101], 3.0, 2.0));
     }
 
     #[test]
     fn extremes_of_two_follow_go() {
-        let (inf, nan) = (f64::INFINITY, f64::NAN);
+        let inf = f64::INFINITY;
+        let nan = f64::NAN;
         for (a, b, max, min) in [
             (1.0, 2.0, 2.0, 1.0),
             (nan, 1.0, nan, nan),

@@ -12,7 +12,8 @@ pub(super) type Started = (TimestampMs, TimestampMs);
 /// reset, or OpenTelemetry's unknown start of a cumulative counter, which is not. The previous sample decides: if its
 /// start timestamp is unknown or invalid, this one is treated as unknown too.
 pub(super) fn is_start_reset(before: Started, sample: Started) -> bool {
-    let ((before_start, before_ts), (start, ts)) = (before, sample);
+    let (before_start, before_ts) = before;
+    let (start, ts) = sample;
     if start == before_start || start == 0 || start >= ts || start < before_ts {
         return false;
     }

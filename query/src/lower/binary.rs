@@ -15,7 +15,8 @@ impl Lowering<'_> {
         let buckets = if is_trim(binary.op) || compares { Buckets::Needed } else { self.buckets };
         let (left, right) =
             self.with_buckets(buckets, |lowering| (lowering.plan(&binary.lhs), lowering.plan(&binary.rhs)));
-        let (left, right) = (left?, right?);
+        let left = left?;
+        let right = right?;
 
         let changed = changes_meaning(binary.op) || binary.return_bool;
         let names = if changed { self.changed() } else { NameRule::Keep };

@@ -54,7 +54,8 @@ fn seconds(expr: &DurationExpr, settings: &Settings) -> Result<f64, QueryError> 
         DurationExprKind::Plus(inner) => seconds(inner, settings)?,
         DurationExprKind::Minus(inner) => -seconds(inner, settings)?,
         DurationExprKind::Binary { op, lhs, rhs } => {
-            let (left, right) = (seconds(lhs, settings)?, seconds(rhs, settings)?);
+            let left = seconds(lhs, settings)?;
+            let right = seconds(rhs, settings)?;
             match op {
                 DurationOp::Add => left + right,
                 DurationOp::Sub => left - right,

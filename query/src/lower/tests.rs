@@ -142,7 +142,8 @@ fn a_shared_subplan_has_the_span_of_its_last_occurrence_and_counts_all_of_them()
     shares.dedup();
     let consumer = |id, consumer, written| crate::plan::SharedPlan { id, consumer, consumers: 2, written };
     let at = |text: &str, found: &str| text.rfind(found).unwrap();
-    let (inner, outer) = (at(text, "x"), at(text, "sum(x) + 1"));
+    let inner = at(text, "x");
+    let outer = at(text, "sum(x) + 1");
     let consumers: Vec<_> = shares.iter().map(|(share, span)| (*share, span.start as usize)).collect();
     assert_eq!(
         consumers,

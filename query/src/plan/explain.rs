@@ -51,7 +51,8 @@ impl Op {
             Self::Scan(scan) => scan.to_string(),
             Self::Raw { selector, range } => format!("[{}]{}", format_ms(range.range_ms), selector.shift),
             Self::RangeOverSubquery { window, call, .. } => {
-                let (range, step) = (format_ms(window.range_ms), format_ms(window.step_ms));
+                let range = format_ms(window.range_ms);
+                let step = format_ms(window.step_ms);
                 format!("{}[{range}:{step}]{}", snake(call.function), window.shift)
             }
             Self::Map { function, .. } => function.to_string(),

@@ -102,7 +102,8 @@ mod tests {
             (vec![("__name__", "m")], vec![]),
             (vec![], vec![]),
         ] {
-            let (labels, want) = (LabelSet::from_pairs(labels), LabelSet::from_pairs(want));
+            let labels = LabelSet::from_pairs(labels);
+            let want = LabelSet::from_pairs(want);
             assert_eq!(without_metadata(labels.as_bytes(), &mut Vec::new()), want.as_bytes(), "{labels}");
             assert_eq!(drop_metadata(&labels), want);
         }

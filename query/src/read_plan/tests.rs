@@ -26,7 +26,8 @@ fn next(plan: &mut ReadPlan, error: QueryError) -> Result<String, String> {
 fn each_kind_tolerates_its_number_of_failed_nodes_and_then_reports_the_last() {
     use ReadKind::{HeadCopy, Lookup, Query, SqlScan};
     for (kind, last) in [(Query, "c"), (SqlScan, "c"), (Lookup, "c"), (HeadCopy, "d")] {
-        let (mut plan, mut node) = (plan(kind), Ok("a".to_owned()));
+        let mut plan = plan(kind);
+        let mut node = Ok("a".to_owned());
         while let Ok(name) = &node {
             node = next(&mut plan, QueryError::Worker { worker: worker(name), reason: "down".into() });
         }
@@ -36,7 +37,8 @@ fn each_kind_tolerates_its_number_of_failed_nodes_and_then_reports_the_last() {
 
 #[test]
 fn outdated_layouts_are_refreshed_once_before_a_node_is_excluded() {
-    let (mut plan, outdated) = (plan(ReadKind::Query), QueryError::OutdatedLayout { worker: Some(worker("a")) });
+    let mut plan = plan(ReadKind::Query);
+    let outdated = QueryError::OutdatedLayout { worker: Some(worker("a")) };
     assert_eq!(next(&mut plan, outdated.clone()).unwrap(), "a");
     assert!(plan.is_refreshed());
     assert_eq!(next(&mut plan, outdated).unwrap(), "b");

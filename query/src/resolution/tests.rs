@@ -71,7 +71,8 @@ const GAIN_SPREAD: u32 = 4;
 fn push_bounded(record: &mut AppendRecordBuilder) {
     let labels = |name: &str| LabelSet::from_pairs([("__name__", name), ("job", "y")]);
     let mut random = fastrand::Rng::with_seed(8);
-    let (mut buckets, mut length) = ([0.0; 4], 0.0);
+    let mut buckets = [0.0; 4];
+    let mut length = 0.0;
     for minute in 0..30 * 60 {
         let ts = BEGAN_MS + minute * 60_000 + 7_000;
         if minute % 397 == 0 {
@@ -110,10 +111,13 @@ fn fill(partition: &Partition) {
     let limits = AppendLimits { out_of_order_window_ms: 0, max_timestamp_ms: TimestampMs::MAX, series_max: u32::MAX };
     let mut record = AppendRecordBuilder::new(TenantId::anonymous(), limits);
     let labels = |name: &str| LabelSet::from_pairs([("__name__", name), ("job", "x"), ("of", name)]);
-    let (counter, gauge, native) = (labels("requests_total"), labels("temperature"), labels("latency"));
+    let counter = labels("requests_total");
+    let gauge = labels("temperature");
+    let native = labels("latency");
     let converted = labels("converted");
     let mut random = fastrand::Rng::with_seed(7);
-    let (mut total, mut observed) = (0, 0.0);
+    let mut total = 0;
+    let mut observed = 0.0;
     for minute in 0..30 * 60 {
         let ts = BEGAN_MS + minute * 60_000 + 7_000;
         total = if random.u32(..300) == 0 { 0 } else { total + random.i64(0..100) };
@@ -148,7 +152,8 @@ impl Store {
     }
 
     async fn filled(fill: fn(&Partition), fetched_bytes_max: u64) -> Self {
-        let (registry, tenant) = (Registry::new(), TenantId::anonymous());
+        let registry = Registry::new();
+        let tenant = TenantId::anonymous();
         let dir = tempfile::tempdir().unwrap();
         let metrics = Metrics::register(&registry).unwrap();
         let opened = Partition::open(&dir.path().join("head"), Arc::new(Disk), PartitionOptions::default(), &metrics);
@@ -221,7 +226,8 @@ impl Store {
             for resolution_ms in RESOLUTIONS_MS {
                 let found = self.evaluate(query, steps, Resolution::UpTo(resolution_ms)).await;
                 assert_eq!(found.stats.resolution_ms, resolution_ms, "{query}");
-                let (found, minutes) = (numbers(&found.value), (2 * resolution_ms / 60_000) as f64);
+                let found = numbers(&found.value);
+                let minutes = (2 * resolution_ms / 60_000) as f64;
                 assert_eq!(found.len(), all.len(), "{query}");
                 for ((_, found), (ts, all)) in found.iter().zip(&all) {
                     let bounds = per_minute(*ts);
@@ -283,10 +289,8 @@ async fn exact_functions_read_downsampled_files_and_are_bit_identical() {
             [(HOUR_MS, 0, HOUR_MS), (300_000, 0, 300_000), (HOUR_MS, 900_000, 300_000), (HOUR_MS, 1, 0), (90_000, 0, 0)]
         {
             let steps = (step_ms, off_ms);
-            let (all, found) = (
-                store.evaluate(&query, steps, Resolution::Raw).await,
-                store.evaluate(&query, steps, Resolution::Auto).await,
-            );
+            let all = store.evaluate(&query, steps, Resolution::Raw).await;
+            let found = store.evaluate(&query, steps, Resolution::Auto).await;
             assert_eq!(bits(&found.value), bits(&all.value), "{query} at {steps:?}");
             assert_eq!((&found.warnings, &found.infos), (&all.warnings, &all.infos), "{query} at {steps:?}");
             assert_eq!(all.stats.resolution_ms, 0);
@@ -323,10 +327,8 @@ async fn the_rate_of_a_counter_is_exact_from_copies_where_its_range_is_a_scrape_
         ("rate(frequent_total[1h13s1ms])", 0),
         ("rate(frequent_total[1h15s])", 0),
     ] {
-        let (all, found) = (
-            store.evaluate(query, (HOUR_MS, 0), Resolution::Raw).await,
-            store.evaluate(query, (HOUR_MS, 0), Resolution::Auto).await,
-        );
+        let all = store.evaluate(query, (HOUR_MS, 0), Resolution::Raw).await;
+        let found = store.evaluate(query, (HOUR_MS, 0), Resolution::Auto).await;
         assert_eq!((bits(&found.value), found.stats.resolution_ms), (bits(&all.value), resolution_ms), "{query}");
         assert_eq!(bits(&all.value).len(), usize::from(query != "rate(requests_total[1m])"), "{query}");
     }
@@ -451,7 +453,8 @@ async fn by_step_a_step_has_two_samples_and_a_range_five_and_the_rest_is_exact()
 #[test]
 fn by_step_is_to_other_releases_a_resolution_that_no_copy_has() {
     use crate::wire::WireFormat;
-    let (mut step, mut below) = (Vec::new(), Vec::new());
+    let mut step = Vec::new();
+    let mut below = Vec::new();
     Resolution::Step.encode(&mut step);
     Resolution::UpTo(-1).encode(&mut below);
     assert_eq!((&step, Resolution::decode(&mut &step[..]).unwrap()), (&below, Resolution::Step));

@@ -161,7 +161,8 @@ fn print(name: &str, report: &Report) {
 
 /// Runs the upstream scripts and returns the number of evaluations.
 fn upstream_scripts_pass_on(folder: &Path, mut run: impl FnMut(&Path) -> Report) -> usize {
-    let (mut passed, mut total) = (0, 0);
+    let mut passed = 0;
+    let mut total = 0;
     for path in scripts(folder) {
         let report = run(&path);
         print(&path.display().to_string(), &report);

@@ -82,7 +82,8 @@ impl RowsPlanner {
             Arc::clone(rows)
         };
 
-        let (is_apart, is_spread) = (runs_per_partition(rows), is_spread(rows));
+        let is_apart = runs_per_partition(rows);
+        let is_spread = is_spread(rows);
         match reach {
             // Partitions stay separate and share the scalar arguments.
             InputScope::Each => Ok(over(Stage::Whole, Arc::clone(rows))),

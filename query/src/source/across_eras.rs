@@ -77,7 +77,8 @@ async fn select_unit(
     unit: ReadUnit,
     request: &SelectRequest,
 ) -> Result<Selection, ReadError> {
-    let (era, home) = (unit.era(), unit.partition());
+    let era = unit.era();
+    let home = unit.partition();
     if era > layouts.schedule().newest_era() || home.0 >= layouts.schedule().partitions() {
         return Err(ReadError::Stopped(format!("partition {home} does not exist in era {era}")));
     }

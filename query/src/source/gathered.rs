@@ -25,7 +25,8 @@ impl GatheredSource {
 
     fn find(&self, request: &SelectRequest) -> Option<&InMemorySeries> {
         let has = |of: &RemoteSelector| {
-            let (own, requested) = (of.range, request.range);
+            let own = of.range;
+            let requested = request.range;
             of.matchers == request.matchers && (requested.is_empty() || own.union(requested) == own)
         };
         self.0.get()?.iter().find_map(|(selector, series)| has(selector).then_some(series))
@@ -103,7 +104,8 @@ fn merged_columns(parts: Vec<Series>) -> SampleColumns {
     samples.sort_by_key(|(ts, store, _)| (*ts, *store));
     samples.dedup_by_key(|(ts, ..)| *ts);
 
-    let (mut columns, mut before) = (SampleColumns::default(), None);
+    let mut columns = SampleColumns::default();
+    let mut before = None;
     for (ts, store, point) in samples {
         match point {
             Point::Float(value) => {

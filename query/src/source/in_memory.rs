@@ -89,7 +89,8 @@ impl SeriesBatch for InMemoryBatch {
             let first = ts.partition_point(|ts| *ts < self.request.range.start_ms);
             first..ts.partition_point(|ts| *ts <= self.request.range.end_ms).max(first)
         };
-        let (floats, histograms) = (in_range(&columns.ts), in_range(&columns.histogram_ts));
+        let floats = in_range(&columns.ts);
+        let histograms = in_range(&columns.histogram_ts);
         Ok(SeriesSamples::from(columns).slice(floats, histograms))
     }
 }

@@ -59,7 +59,8 @@ impl Local {
 
     /// Returns how many of the leading units can be read from their own local replicas alone, as far as this node knows.
     fn count_direct(&self, units: &[ReadUnit], request: &SelectRequest) -> usize {
-        let (schedule, era) = (self.readers.schedule(), units.first().copied().map_or(0, ReadUnit::era));
+        let schedule = self.readers.schedule();
+        let era = units.first().copied().map_or(0, ReadUnit::era);
         let is_uniform = || match self.readers.layouts(&request.tenant) {
             Some(layouts) => layouts.is_uniform(era, &request.matchers, request.range),
             None => !self.readers.awaits_census(&request.tenant),

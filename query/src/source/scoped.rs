@@ -31,7 +31,8 @@ pub(crate) struct ScopedSource {
 /// Returns the requests to storage that `request` stands for, each with the position of its tenant in the scope.
 pub(crate) fn scoped_requests(scope: &ReadScope, request: &SelectRequest) -> Vec<(usize, SelectRequest)> {
     let requests = scope.tenants().iter().enumerate().filter_map(|(at, part)| {
-        let (range, matchers) = (scope.range(&part.tenant, request.range)?, scope.matchers(part, &request.matchers)?);
+        let range = scope.range(&part.tenant, request.range)?;
+        let matchers = scope.matchers(part, &request.matchers)?;
         Some((at, SelectRequest { tenant: part.tenant.clone(), matchers, range, ..request.clone() }))
     });
     requests.collect()

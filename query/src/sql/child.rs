@@ -77,7 +77,8 @@ async fn run(session: Arc<Session>, client: Arc<Client>, job: Job) -> Result<(),
     let schema = Arc::clone(&prepared.schema);
     let mut encoder = Encoder::new(job.format, &schema, Arc::clone(&client))?;
 
-    let (mut left, mut is_truncated) = (job.rows_max, false);
+    let mut left = job.rows_max;
+    let mut is_truncated = false;
     if left > 0 {
         let mut batches = prepared.execute();
         while !is_truncated && let Some(batch) = batches.try_next().await? {

@@ -56,7 +56,8 @@ impl Client {
     }
 
     pub(super) fn replies(self: &Arc<Self>, call: &Call) -> BoxStream<'static, Bytes> {
-        let (number, (sender, replies)) = (self.next_call.fetch_add(1, Ordering::Relaxed), mpsc::unbounded_channel());
+        let number = self.next_call.fetch_add(1, Ordering::Relaxed);
+        let (sender, replies) = mpsc::unbounded_channel();
         self.calls.lock().insert(number, sender);
         self.send(&ToNode::Call(number, call.to_bytes().into()));
         let next = |mut call: OpenCall| async move {

@@ -51,7 +51,8 @@ fn correct_terms(
     operator: LogicalPlan,
     correct: impl Fn(Expr, &DFSchema) -> Result<Expr>,
 ) -> Result<Transformed<LogicalPlan>> {
-    let (schema, names) = (merge_schema(&operator.inputs()), NamePreserver::new(&operator));
+    let schema = merge_schema(&operator.inputs());
+    let names = NamePreserver::new(&operator);
     operator.map_expressions(|expr| {
         let name = names.save(&expr);
         let corrected = expr.transform_up(|term| correct(term, &schema).map(Transformed::yes))?;

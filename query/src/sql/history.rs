@@ -77,7 +77,8 @@ impl HistoryReader {
         Ok(match self.kind {
             Kind::Changes => {
                 let read = periods::samples_for(range, self.context.now_ms);
-                let (history, mut rows) = (self.read(ALERTS, read).await?, Vec::new());
+                let history = self.read(ALERTS, read).await?;
+                let mut rows = Vec::new();
                 for (alert, periods) in history.alerts(read.end_ms) {
                     let within = periods::changes(&periods).filter(|(ts, _)| range.contains(*ts));
                     rows.extend(within.map(|(ts, state)| Change { ts, alert, state }));
@@ -118,7 +119,8 @@ impl Table for HistoryTable {
     fn scan<'a>(&'a self, TableRead { projection, filters }: TableRead<'a>) -> Planning<'a> {
         Box::pin(async move {
             let kept = projection.cloned().unwrap_or_else(|| (0..self.schema().fields().len()).collect());
-            let (client, table) = (Arc::clone(&self.client), self.kind.table());
+            let client = Arc::clone(&self.client);
+            let table = self.kind.table();
             let source = client.open(Call::OpenHistory(table.to_owned(), range_of(filters))).await?.source;
             Ok(stream_plan(table.to_owned(), Arc::new(self.schema().project(&kept)?), 1, move |share| {
                 let kept = kept.clone();

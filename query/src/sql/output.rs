@@ -39,7 +39,8 @@ impl Output {
     where
         W: Future<Output = Result<(), QueryError>> + Send + 'static,
     {
-        let ((sender, pieces), mut task) = (mpsc::channel(1), JoinSet::new());
+        let (sender, pieces) = mpsc::channel(1);
+        let mut task = JoinSet::new();
         task.spawn(statement(OutputSender { pieces: sender, has_sent: AtomicBool::new(false) }));
         Self { pieces, task, current: None }
     }

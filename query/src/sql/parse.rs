@@ -57,7 +57,8 @@ pub(super) fn parse(text: &str) -> Result<Statement, QueryError> {
 }
 
 fn check_tokens(tokens: &[TokenWithSpan]) -> Result<(), QueryError> {
-    let (mut operators, mut depth) = (0, 0_usize);
+    let mut operators = 0;
+    let mut depth = 0_usize;
     for TokenWithSpan { token, span } in tokens {
         match token {
             Token::Whitespace(_) | Token::Comma | Token::Number(..) | Token::SingleQuotedString(_) => {}

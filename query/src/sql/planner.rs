@@ -38,7 +38,8 @@ pub(super) async fn plan(job: &Job, state: &SessionState, client: &Arc<Client>) 
     let mut statement = parse(&job.text).map_err(fail)?;
     correct_syntax(&mut statement)?;
 
-    let (mut known, mut has_named_columns) = (Known::default(), false);
+    let mut known = Known::default();
+    let mut has_named_columns = false;
     loop {
         let tables = Tables { state, client, now_ms: job.now_ms, known: &known };
         let error = match SqlToRel::new(&tables).sql_statement_to_plan(statement.clone()) {
@@ -113,7 +114,8 @@ impl Tables<'_> {
         }
         let Some(stored) = self.known.metrics.get(name) else { return self.lack(Missing::Metric(name.to_owned())) };
         let Some(labels) = stored else { return plan_err!("table '{name}' not found") };
-        let (client, columns) = (Arc::clone(self.client), Columns::of_labels(labels));
+        let client = Arc::clone(self.client);
+        let columns = Columns::of_labels(labels);
         Ok(Arc::new(Provider(MetricTable { client, metric: name.to_owned(), columns, buckets: None })))
     }
 

@@ -129,7 +129,9 @@ impl Pool {
         }
         let mut idle = self.idle.lock();
         if idle.iter().filter(|(other, _)| other.is_background == process.is_background).count() < self.sizes.idle_max {
-            let (id, all, mut expiry) = (process.id, Arc::downgrade(&self.idle), JoinSet::new());
+            let id = process.id;
+            let all = Arc::downgrade(&self.idle);
+            let mut expiry = JoinSet::new();
             expiry.spawn(async move {
                 tokio::time::sleep(IDLE_FOR).await;
                 if let Some(all) = all.upgrade() {

@@ -61,7 +61,8 @@ pub(crate) struct Process {
 impl Process {
     /// Starts a process whose fixed charge `memory` holds.
     pub(super) fn start(memory: Account, running: IntGauge) -> io::Result<Self> {
-        let ((messages, their_messages), (grants, their_grants)) = (socket_pair()?, socket_pair()?);
+        let (messages, their_messages) = socket_pair()?;
+        let (grants, their_grants) = socket_pair()?;
         let mut command = Command::new(PROGRAM);
         command.arg0("pharos").arg(CHILD_ARGUMENT).stdin(their_messages).stdout(their_grants);
         // The node's environment may hold credentials.
@@ -69,7 +70,8 @@ impl Process {
         command.envs(std::env::vars_os().filter(|(name, _)| name == "LD_LIBRARY_PATH" || name == "RUST_BACKTRACE"));
         let child = command.spawn()?;
 
-        let ((messages, writer), (frames, queued)) = (messages.into_split(), mpsc::channel(QUEUED_FRAMES_MAX));
+        let (messages, writer) = messages.into_split();
+        let (frames, queued) = mpsc::channel(QUEUED_FRAMES_MAX);
         tokio::spawn(write_frames(queued, writer));
         running.inc();
 
@@ -100,7 +102,8 @@ impl Process {
 
         self.is_idle = false;
         let Self { id, messages, frames, grants, growth, is_background, .. } = self;
-        let (growth, frames) = (&*growth.insert(server.reserve()), &*frames);
+        let growth = &*growth.insert(server.reserve());
+        let frames = &*frames;
 
         let demote = async {
             demoted.await;
@@ -160,7 +163,8 @@ impl Process {
 impl Drop for Process {
     fn drop(&mut self) {
         let (mut child, memory) = self.child.take().expect("a process is dropped once");
-        let (growth, running) = (self.growth.take(), self.running.clone());
+        let growth = self.growth.take();
+        let running = self.running.clone();
         let _ = child.start_kill();
         if let Ok(runtime) = Handle::try_current() {
             runtime.spawn(async move {

@@ -70,7 +70,8 @@ pub(super) struct PromqlTable {
 impl PromqlTable {
     pub(super) async fn evaluate(client: &Arc<Client>, call: &PromqlCall) -> Result<Self> {
         let Opened { source, labels, .. } = client.open(Call::OpenPromql(call.clone())).await?;
-        let (is_empty, columns) = (labels.is_none(), Columns::of_labels(&labels.unwrap_or_default()));
+        let is_empty = labels.is_none();
+        let columns = Columns::of_labels(&labels.unwrap_or_default());
         Ok(Self { client: Arc::clone(client), text: call.text.clone(), columns, source, is_empty })
     }
 

@@ -68,7 +68,8 @@ fn scan_below<'a>(plan: &'a LogicalPlan, filters: &mut Vec<Expr>) -> Option<&'a 
 
 /// Returns the widest buckets within which the expressions are constant for a series.
 fn buckets_of<'a>(exprs: impl Iterator<Item = &'a Expr>, columns: &Columns) -> Result<Option<Buckets>> {
-    let (mut width_ms, mut is_constant) = (0, true);
+    let mut width_ms = 0;
+    let mut is_constant = true;
     for expr in exprs {
         expr.apply(|term| {
             if let Some(own_ms) = bucket_width_ms(term) {

@@ -72,7 +72,8 @@ impl Scans {
 
     /// Reads a share. If its node fails before it has returned a row, other replicas are tried.
     async fn read_with_retry(&self, share: &Share, memory: &MemoryReservation, out: &mut ChunkWriter) -> Result<()> {
-        let (mut plan, mut shares) = (read_plan(&self.context, &self.scan), vec![share.clone()]);
+        let mut plan = read_plan(&self.context, &self.scan);
+        let mut shares = vec![share.clone()];
         loop {
             let Err(error) = self.read_all(&shares, memory, out).await else { return Ok(()) };
             if !out.rewind() {

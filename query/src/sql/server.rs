@@ -50,7 +50,8 @@ enum Source {
 
 impl Server {
     pub(super) fn new(context: Arc<SqlContext>, job: &Job) -> Self {
-        let (pool, carries_warnings) = (context.query.pool(), job.format == Some(Format::Json));
+        let pool = context.query.pool();
+        let carries_warnings = job.format == Some(Format::Json);
         Self { context, pool, threads: job.threads, carries_warnings, sources: Mutex::default() }
     }
 
@@ -110,7 +111,8 @@ impl Server {
     /// Restricts a range to that of the request, and checks that the tenant may read that much.
     fn allowed_range(&self, table: &str, wanted: TimeRange) -> Result<TimeRange> {
         let SqlContext { host, range, now_ms, .. } = &*self.context;
-        let (start_ms, end_ms) = (range.start_ms.max(wanted.start_ms), range.end_ms.min(wanted.end_ms));
+        let start_ms = range.start_ms.max(wanted.start_ms);
+        let end_ms = range.end_ms.min(wanted.end_ms);
         let explained = |error| fail(QueryError::Parse(format!("{error}: restrict ts of the table {table}")));
         host.check_length(end_ms.min(*now_ms).saturating_sub(start_ms.max(0))).map_err(explained)?;
         Ok(TimeRange { start_ms, end_ms })

@@ -86,7 +86,10 @@ impl Summary {
 
     /// Adds floats up to `end_ms` or to the next staleness marker, and returns their number. There must be one.
     fn add_floats(&mut self, ts: &[TimestampMs], values: &[f64], end_ms: TimestampMs) -> usize {
-        let (mut sum, mut min_key, mut max_key, mut count) = (self.sum, self.min_key, self.max_key, 0);
+        let mut sum = self.sum;
+        let mut min_key = self.min_key;
+        let mut max_key = self.max_key;
+        let mut count = 0;
         for (_, &value) in ts.iter().zip(values).take_while(|(ts, value)| **ts <= end_ms && !is_stale(**value)) {
             let key = order_key(value);
             (min_key, max_key) = (min_key.min(key), max_key.max(key));
@@ -148,7 +151,9 @@ impl Summaries {
         }
 
         let group = self.groups.get_mut(labels).expect("the group was just added");
-        let (before, ts, values) = (group.list.len(), samples.floats.ts, samples.floats.values);
+        let before = group.list.len();
+        let ts = samples.floats.ts;
+        let values = samples.floats.values;
         let mut at = 0;
         while at < ts.len() {
             if is_stale(values[at]) {

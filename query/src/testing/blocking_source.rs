@@ -43,7 +43,9 @@ impl Gate {
 }
 
 pub(crate) fn gated() -> (GatedSource, Gate) {
-    let ((begins, started), (open, opened), (ends, ended)) = (mpsc::channel(), mpsc::channel(), mpsc::channel());
+    let (begins, started) = mpsc::channel();
+    let (open, opened) = mpsc::channel();
+    let (ends, ended) = mpsc::channel();
     let batch = GatedBatch { read: AtomicUsize::new(0), begins: Mutex::new(begins), opened: Mutex::new(opened), ends };
     (GatedSource { batch: Mutex::new(Some(batch)) }, Gate { started, open, ended })
 }

@@ -120,7 +120,8 @@ impl SeriesBatch for SplitBatch {
         let mut decoded = SampleColumns::default();
         let whole = self.whole.samples(i, &mut decoded)?;
         let before = |ts: &[TimestampMs]| ts.partition_point(|ts| *ts < self.boundary);
-        let (floats, histograms) = (before(whole.floats.ts), before(whole.histograms.ts));
+        let floats = before(whole.floats.ts);
+        let histograms = before(whole.histograms.ts);
         scratch.clear();
         append(scratch, whole.slice(0..floats, 0..histograms));
         append(scratch, whole.slice(floats..whole.floats.ts.len(), histograms..whole.histograms.ts.len()));

@@ -78,7 +78,8 @@ impl HeadLog for DirectLog {
 /// Returns up to five eras in the first 40 minutes. Each may add partitions, and spreads some targets of `jobs`.
 pub(crate) fn random_schedule(rng: &mut Rng, jobs: &[&str]) -> Schedule {
     let founding = rng.u16(1..4);
-    let (mut blocks, mut partitions) = (rng.choose_multiple(1..10, rng.clone().usize(1..5)), founding);
+    let mut blocks = rng.choose_multiple(1..10, rng.clone().usize(1..5));
+    let mut partitions = founding;
     blocks.sort_unstable();
     let era = |block: i64| {
         partitions = if rng.bool() && partitions < 5 { partitions * 2 } else { partitions + rng.u16(..3) };
@@ -103,7 +104,8 @@ impl Stores {
         schedule: Schedule,
         block_ms: i64,
     ) -> Result<Arc<Self>, ReadError> {
-        let (dir, registry) = (folder().expect("a folder"), Registry::new());
+        let dir = folder().expect("a folder");
+        let registry = Registry::new();
         let pointers = Arc::new(MemoryPointers::default());
         let objects = format!("file://{}", dir.path().join("objects").display());
         let object_metrics = ObjectMetrics::register(&registry).expect("a new registry");
@@ -183,9 +185,10 @@ async fn route(
         start_timestamps: true,
         downsampling: None,
     };
-    let (layouts, units) =
-        (schedule.clone().of_wide_tenant(&tenant), Vec::from_iter(UnitSet::all(0, memory.partitions())));
-    let (mut records, mut scratch) = (BTreeMap::new(), SampleColumns::default());
+    let layouts = schedule.clone().of_wide_tenant(&tenant);
+    let units = Vec::from_iter(UnitSet::all(0, memory.partitions()));
+    let mut records = BTreeMap::new();
+    let mut scratch = SampleColumns::default();
     for mut selection in memory.select(&units, &all, Projection::ALL).await? {
         while let Some(batch) = selection.next_batch().await? {
             for i in 0..batch.len() {

@@ -54,7 +54,8 @@ impl ViewPlan {
         grid: Grid,
         sums: Sums,
     ) -> Result<Self, QueryError> {
-        let (mut whole, tree) = (lower(tree, settings)?, resolve_times(tree, settings)?);
+        let mut whole = lower(tree, settings)?;
+        let tree = resolve_times(tree, settings)?;
         let reads = reads(&mut whole.query, grid, &view.name)?;
         let (lowered, fetches) = match whole.query {
             Query::Raw { .. } => (whole, vec![Fetch { expr: tree, kind: LeafKind::Exact, grid }]),

@@ -49,7 +49,8 @@ impl SourceScope<'_> {
     }
 
     pub(crate) fn conflict(&self, stored: &LabelSet) -> SourceError {
-        let (label, value) = (self.label, quote(stored.get_or_empty(self.label)));
+        let label = self.label;
+        let value = quote(stored.get_or_empty(self.label));
         SourceError::Refused(format!(
             "it stores series with {label}={value}: rename that label there, or give the view another label"
         ))
@@ -89,7 +90,8 @@ impl SourceScope<'_> {
                 0 => String::new(),
                 offset_ms => format!(" offset {}", format_ms(offset_ms)),
             };
-            let (label, selector) = (self.label, selector_text(&matchers));
+            let label = self.label;
+            let selector = selector_text(&matchers);
             distinct.insert(format!("group by ({label}) (last_over_time({selector}[{window}]{offset}))"));
         }
         let terms: Vec<String> = distinct.into_iter().collect();

@@ -230,7 +230,8 @@ impl Splitter<'_> {
             FunctionId::AbsentOverTime => called("last_over_time", call.args.clone(), span),
             _ => return None,
         };
-        let (expr, op) = (Box::new(series), AggregateOp::Group);
+        let expr = Box::new(series);
+        let op = AggregateOp::Group;
         let any = ExprKind::Aggregate(Aggregate { op, expr, param: None, grouping: Vec::new(), without: false });
         let mut present = self.leaf(Expr::new(span, any), LeafKind::Exact, Vec::new());
         // The labels of the result come from the matchers of a bare selector.
@@ -260,7 +261,8 @@ fn is_per_series(function: FunctionId) -> bool {
 
 /// Returns an aggregation with the grouping and the parameter of `like`.
 fn aggregated(like: &Aggregate, op: AggregateOp, operand: Expr, span: Span) -> Expr {
-    let (param, grouping) = (like.param.clone(), like.grouping.clone());
+    let param = like.param.clone();
+    let grouping = like.grouping.clone();
     let aggregate = Aggregate { op, expr: Box::new(operand), param, grouping, without: like.without };
     Expr::new(span, ExprKind::Aggregate(aggregate))
 }

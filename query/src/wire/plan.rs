@@ -145,7 +145,9 @@ impl WireFormat for Matcher {
     }
 
     fn decode(bytes: &mut &[u8]) -> Result<Self, WireError> {
-        let (op, name, value) = (MatchOp::decode(bytes)?, String::decode(bytes)?, String::decode(bytes)?);
+        let op = MatchOp::decode(bytes)?;
+        let name = String::decode(bytes)?;
+        let value = String::decode(bytes)?;
         Self::new(op, name, value).map_err(|error| WireError::Invalid { kind: "matcher", reason: error.to_string() })
     }
 }

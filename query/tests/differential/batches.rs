@@ -28,7 +28,8 @@ pub(crate) async fn run(rules: &[Case], all: &Data, schedule: Schedule) -> [(Dat
     stores.append(&newer.source(1), AppendLimits::NONE).await.expect("a store");
     let second = run_batch(rules, all.clone(), &tested, "after series were created").await;
 
-    let (tenant, matchers) = (TenantId::anonymous(), [Matcher::equal("job", DELETED_JOB)]);
+    let tenant = TenantId::anonymous();
+    let matchers = [Matcher::equal("job", DELETED_JOB)];
     let deletion = Deletion { tenant: &tenant, matchers: &matchers, range: TimeRange::ALL };
     for reader in &stores.readers {
         deletion.run(reader, &DirectLog(reader.partition().clone()), WRITER, 0).await.expect("a disk that works");
@@ -47,7 +48,8 @@ async fn run_batch(rules: &[Case], data: Data, tested: &Engine, when: &str) -> (
         drop(rule.evaluate_with(tested, options.clone()).await);
     }
     let hits = || counter(tested, "pharos_query_shared_scans_total", "hit");
-    let (hits_before, mut outcomes) = (hits(), Vec::new());
+    let hits_before = hits();
+    let mut outcomes = Vec::new();
     for rule in rules {
         let mut verdict = rule.verdict_between(&data, &reference, tested, options.clone()).await;
         if let Verdict::Differs { got, .. } = &mut verdict {

@@ -69,7 +69,8 @@ impl Pair {
             let options = EngineOptions { parser, parallelism: 1, results_cache_bytes, ..EngineOptions::default() };
             Engine::new(Arc::new(source.clone()), options, Arc::clone(&clock) as _).expect("an engine")
         };
-        let (cached, plain) = (engine(1 << 20), engine(0));
+        let cached = engine(1 << 20);
+        let plain = engine(0);
         Self { source, clock, cached, plain }
     }
 

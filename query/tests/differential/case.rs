@@ -297,7 +297,8 @@ impl Case {
         match self.step_ms {
             None => format!("eval instant at {} {}", at(self.start_ms), self.text),
             Some(step_ms) => {
-                let (start, end) = (at(self.start_ms), at(self.end_ms));
+                let start = at(self.start_ms);
+                let end = at(self.end_ms);
                 format!("eval range from {start} to {end} step {} {}", at(step_ms), self.text)
             }
         }

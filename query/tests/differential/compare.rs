@@ -149,7 +149,8 @@ fn is_sorted(expr: &Expr, value: &Value) -> bool {
     elements.windows(2).all(|pair| {
         // Histograms are not sorted.
         let (Point::Float(a), Point::Float(b)) = (&pair[0].point, &pair[1].point) else { return true };
-        let (a, b) = (*a, *b);
+        let a = *a;
+        let b = *b;
         match call.function.id {
             FunctionId::Sort => ascends(a, b),
             FunctionId::SortDesc => ascends(-a, -b),

@@ -30,9 +30,11 @@ enum Reader {
 
 /// Returns each case of a seed with its outcome, by the data that was stored then. Odd seeds have native histograms.
 pub(crate) async fn run(seed: u64) -> Vec<(Data, Vec<(Case, Verdict)>)> {
-    let (mut rng, native) = (Rng::with_seed(seed), seed % 2 == 1);
+    let mut rng = Rng::with_seed(seed);
+    let native = seed % 2 == 1;
     let data = if native { Data::random_native(&mut rng) } else { Data::random(&mut rng, ValuePattern::Wild) };
-    let (memory, schedule) = (data.source(1), random_schedule(&mut rng, &["api", "db"]));
+    let memory = data.source(1);
+    let schedule = random_schedule(&mut rng, &["api", "db"]);
     let unchanged = Stores::of(&memory, Schedule::fixed(1)).await.expect("a store");
     let changed = Stores::of(&memory, schedule.clone()).await.expect("a store");
     let mut outcomes = Vec::new();

@@ -171,7 +171,8 @@ impl<'a> Generator<'a> {
             1 => format!("predict_linear({matrix}, {})", self.pick(&["60", "600", "-30", "time()"])),
             2 => format!("absent_over_time({matrix})"),
             3 if self.is_today() => {
-                let (value, trend) = (self.pick(&["0.1", "0.5", "0.9", "1"]), self.pick(&["0.1", "0.5", "0.9"]));
+                let value = self.pick(&["0.1", "0.5", "0.9", "1"]);
+                let trend = self.pick(&["0.1", "0.5", "0.9"]);
                 format!("double_exponential_smoothing({matrix}, {value}, {trend})")
             }
             4..8 if self.is_today() => format!("{}({matrix})", self.pick(&RANGE_TODAY)),
@@ -207,7 +208,8 @@ impl<'a> Generator<'a> {
         };
         match self.rng.u8(..6) {
             0 if self.is_today() => {
-                let (lower, upper) = (self.pick(&["0", "0.3", "-Inf", "1"]), self.pick(&["1", "2", "Inf", "0.7"]));
+                let lower = self.pick(&["0", "0.3", "-Inf", "1"]);
+                let upper = self.pick(&["1", "2", "Inf", "0.7"]);
                 format!("histogram_fraction({lower}, {upper}, {buckets})")
             }
             1 if self.is_today() => format!("histogram_quantiles({buckets}, \"q\", 0.5, 0.9)"),

@@ -174,7 +174,8 @@ fn both<A, B>(left: Result<A>, right: Result<B>) -> Result<(A, B)> {
 
 /// Returns all results, or all their errors.
 fn all<T>(results: impl Iterator<Item = Result<T>>) -> Result<Vec<T>> {
-    let (mut done, mut reasons) = (Vec::new(), Vec::new());
+    let mut done = Vec::new();
+    let mut reasons = Vec::new();
     for result in results {
         match result {
             Ok(value) => done.push(value),

@@ -46,7 +46,8 @@ impl Prometheus {
             .spawn()?;
         let mut log = BufReader::new(child.stderr.take().context("no log")?);
         // The two messages come in either order.
-        let (mut address, mut is_ready) = (String::new(), false);
+        let mut address = String::new();
+        let mut is_ready = false;
         while address.is_empty() || !is_ready {
             let mut line = String::new();
             ensure!(log.read_line(&mut line)? > 0, "prometheus ended before it was ready");
@@ -77,7 +78,9 @@ impl Prometheus {
         let (path, body) = match step_ms {
             None => ("/api/v1/query", format!("query={query}&time={}", secs(start_ms))),
             Some(step_ms) => {
-                let (start, end, step) = (secs(start_ms), secs(end_ms), secs(step_ms));
+                let start = secs(start_ms);
+                let end = secs(end_ms);
+                let step = secs(step_ms);
                 ("/api/v1/query_range", format!("query={query}&start={start}&end={end}&step={step}"))
             }
         };

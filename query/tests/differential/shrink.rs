@@ -80,7 +80,8 @@ fn fewer_steps(case: &Case) -> Vec<Case> {
     }
     let mut shorter = Vec::new();
     for (from, to) in [(0, steps / 2), ((steps + 1) / 2, steps), (1, steps), (0, steps - 1)] {
-        let (start_ms, end_ms) = (case.start_ms + from * step_ms, case.start_ms + to * step_ms);
+        let start_ms = case.start_ms + from * step_ms;
+        let end_ms = case.start_ms + to * step_ms;
         shorter.push(Case { start_ms, end_ms, ..case.clone() });
     }
     shorter

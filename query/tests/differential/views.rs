@@ -28,14 +28,16 @@ const LABEL: &str = "A";
 /// have native histograms.
 pub(crate) async fn run(seed: u64, dialect: Dialect) -> (Data, Vec<(Case, Verdict)>) {
     let is_today = dialect == Dialect::Today;
-    let (mut rng, native) = (Rng::with_seed(seed), is_today && seed % 2 == 1);
+    let mut rng = Rng::with_seed(seed);
+    let native = is_today && seed % 2 == 1;
     let pattern = if is_today { ValuePattern::Wild } else { ValuePattern::Mild };
     let mut data = if native { Data::random_native(&mut rng) } else { Data::random(&mut rng, pattern) };
     for series in &mut data.series {
         let source = series.labels.get("zone").unwrap_or("c").to_owned();
         series.labels = series.labels.to_builder().remove("zone").set(LABEL, &source).build();
     }
-    let (union, view) = (engine(&data), view_of(&data, dialect));
+    let union = engine(&data);
+    let view = view_of(&data, dialect);
     let mut cases = Vec::new();
     for _ in 0..EXPRESSIONS {
         let mut generator = Generator::new(&mut rng, dialect);
@@ -128,7 +130,8 @@ impl RemoteSource for OtherEngine {
         memory: &'a RemoteMemory,
     ) -> BoxFuture<'a, Result<SourceResponse, SourceError>> {
         Box::pin(async move {
-            let (tenant, grid) = (TenantId::anonymous(), request.grid);
+            let tenant = TenantId::anonymous();
+            let grid = request.grid;
             assert!(grid.n <= 11_000, "the API refuses {} steps", grid.n);
             let options = QueryOptions { lookback: Some(request.lookback), ..QueryOptions::default() };
             let outcome = if grid.n == 1 {

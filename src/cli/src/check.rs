@@ -117,7 +117,8 @@ fn check_configs(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
 
                 for job in loaded.scrape_configs.iter().filter(|job| lints_intervals && job.scrape_interval >= LOOKBACK)
                 {
-                    let (name, interval) = (&job.job_name, job.scrape_interval);
+                    let name = &job.job_name;
+                    let interval = job.scrape_interval;
                     let text = "too long scrape interval found, data point will be marked as stale";
                     print_line(format_args!("  FAILED: {text} - job: {name}, interval: {interval}"))?;
                     worst = worst.max(Outcome::Lint);

@@ -40,7 +40,8 @@ pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
 }
 
 async fn delete(matches: &ArgMatches) -> anyhow::Result<()> {
-    let (text, output) = (|name| matches.get_one::<String>(name).cloned(), Output::of(matches));
+    let text = |name| matches.get_one::<String>(name).cloned();
+    let output = Output::of(matches);
     let client = Client::new(matches)?.with_tenant(text("tenant"))?;
     let selectors = matches.get_many::<String>("selector").into_iter().flatten();
     let mut form: Vec<_> = selectors.map(|selector| ("match[]", selector.clone())).collect();

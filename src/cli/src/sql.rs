@@ -105,7 +105,9 @@ async fn export(response: reqwest::Response) -> anyhow::Result<()> {
     const INCOMPLETE: &str =
         "the output is incomplete: its last line, or the server's slow queries, may give the reason";
     let mut warnings = response.headers().get(WARNINGS_HEADER).cloned();
-    let (mut body, mut out, mut for_terminal) = (reqwest::Body::from(response), io::stdout(), Vec::new());
+    let mut body = reqwest::Body::from(response);
+    let mut out = io::stdout();
+    let mut for_terminal = Vec::new();
     while let Some(frame) = body.frame().await.transpose().context(INCOMPLETE)? {
         match frame.into_data() {
             Ok(bytes) if out.is_terminal() => for_terminal.extend_from_slice(&bytes),

@@ -37,7 +37,8 @@ fn runtime() -> io::Result<Runtime> {
 }
 
 fn run_scripts(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
-    let (runtime, mut failed) = (runtime()?, false);
+    let runtime = runtime()?;
+    let mut failed = false;
     for file in files(matches) {
         let text = std::fs::read_to_string(file).with_context(|| format!("read {}", file.display()))?;
         // Run on a runtime thread, because the stack size of the main thread cannot be set.

@@ -78,8 +78,10 @@ async fn dispatch(all: &ArgMatches) -> anyhow::Result<()> {
     form.extend(by.map(|label| ("by", label.clone())));
     let response = client.post("status/usage", &form).await?;
 
-    let (report, limit) = (&response["data"], *matches.get_one::<usize>("limit").expect("it has a default"));
-    let (summary, problems) = (summary(report), problems(report));
+    let report = &response["data"];
+    let limit = *matches.get_one::<usize>("limit").expect("it has a default");
+    let summary = summary(report);
+    let problems = problems(report);
     problems.iter().for_each(|problem| eprint_line(format_args!("warning: {problem}")));
     if command == "suggest" {
         return suggest::run(&client, matches, report, limit, &[summary, problems].concat()).await;
@@ -97,7 +99,8 @@ fn summary(report: &Value) -> Vec<String> {
         lines.push(format!("Reads were observed for {length}, from {} to {}.", time(from_ms), time(to_ms)));
     }
     for it in items(&report["selectors"]).iter().take(SELECTORS_MAX) {
-        let (selector, metrics) = (text(&it["selector"]), &it["metrics"]);
+        let selector = text(&it["selector"]);
+        let metrics = &it["metrics"];
         lines.push(format!(
             "The selector {selector} counts as a read of {metrics} metrics, unless you pass it to --ignore."
         ));

@@ -72,7 +72,8 @@ async fn admit(
 ) -> Result<Authorized, Refusal> {
     let verified = request.extensions.get::<VerifiedToken>();
     let auth = verified.map_or_else(|| app.auth.state(), |token| token.state.clone());
-    let (header, is_enforced) = (TenantHeader::of(&request.headers), auth.is_enforced());
+    let header = TenantHeader::of(&request.headers);
+    let is_enforced = auth.is_enforced();
     if matches!(auth, AuthState::Open) || auth.is_public(requirement) {
         return Ok(if is_enforced { Authorized::public() } else { Authorized::by_header(header) });
     }

@@ -177,7 +177,8 @@ mod tests {
     async fn only_one_body_that_expands_beyond_the_budget_is_admitted_at_a_time() {
         let reader = reader(Duration::from_secs(60));
         let read = || reader.read(pieces(&[3]), 7);
-        let (first, second) = (read().await.unwrap(), read().await.unwrap());
+        let first = read().await.unwrap();
+        let second = read().await.unwrap();
         first.charge(REQUEST_BYTES_MAX / 2).unwrap();
         assert_eq!(second.charge(REQUEST_BYTES_MAX / 2).unwrap_err().status(), StatusCode::SERVICE_UNAVAILABLE);
         second.charge(1 << 20).expect("a small request still fits");
@@ -189,7 +190,8 @@ mod tests {
     async fn a_large_request_and_a_large_query_exclude_each_other() {
         let queries = MemoryBudget::new(REQUEST_BYTES_MAX);
         let reader = reader_beside(queries.clone(), Duration::from_secs(60));
-        let (body, query) = (reader.read(Body::empty(), 7).await.unwrap(), queries.account(MemoryKind::Query));
+        let body = reader.read(Body::empty(), 7).await.unwrap();
+        let query = queries.account(MemoryKind::Query);
         query.try_grow(query.limit()).unwrap();
         assert_eq!(body.charge(REQUEST_BYTES_MAX).unwrap_err().status(), StatusCode::SERVICE_UNAVAILABLE);
         query.clear();

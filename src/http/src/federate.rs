@@ -51,7 +51,8 @@ async fn exposed(
     let (found, memory) = app
         .lookups
         .run(scope.first(), |memory| {
-            let (tenant, matcher_sets) = (scope.first().clone(), matcher_sets.clone());
+            let tenant = scope.first().clone();
+            let matcher_sets = matcher_sets.clone();
             let requested = IndexRequest { tenant, matcher_sets, range, limit: usize::MAX, memory, outage: None };
             async move {
                 if requested.matcher_sets.is_empty() { Ok(BTreeMap::new()) } else { index.newest(requested).await }

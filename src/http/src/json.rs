@@ -193,8 +193,10 @@ fn write_samples(
     at: usize,
     from: usize,
 ) -> JsonCursor {
-    let (series, has_more) = (&all[at], at + 1 < all.len());
-    let (floats, histograms) = (series.samples.len(), series.histograms.len());
+    let series = &all[at];
+    let has_more = at + 1 < all.len();
+    let floats = series.samples.len();
+    let histograms = series.histograms.len();
     if from == 0 {
         write_comma(out, at);
         out.extend_from_slice(br#"{"metric":"#);

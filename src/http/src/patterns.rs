@@ -51,7 +51,8 @@ pub(crate) async fn parse_params<T: Send + 'static, E: From<ApiError> + Send + '
     if let Some((value, bytes)) = regex::if_quick(params.iter().map(|(_, value)| value), || read(app, params)) {
         return Ok((value?, charge(app, bytes)?));
     }
-    let (shared, params) = (app.clone(), params.clone());
+    let shared = app.clone();
+    let params = params.clone();
     parse(app, move || read(&shared, &params)).await
 }
 

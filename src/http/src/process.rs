@@ -55,7 +55,8 @@ async fn serve(mut flags: ServerFlags, manual: &'static Manual) -> Result<(), Se
     let files = ConfigFiles::read(&flags)?;
     let access = access(&flags, &clock)?;
     let mut signals = Signals::install().map_err(ServerError::Signals)?;
-    let (stop, stop_serving) = (CancellationToken::new(), CancellationToken::new());
+    let stop = CancellationToken::new();
+    let stop_serving = CancellationToken::new();
     let shutdown_max = flags.web_shutdown_delay.unwrap_or_default().saturating_add(flags.web_shutdown_timeout);
     let shutdown = pharos_node::enforce_shutdown_deadline(stop.clone(), shutdown_max).map_err(ServerError::Signals)?;
     let phase = watch::Sender::default();

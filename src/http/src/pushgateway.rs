@@ -213,7 +213,8 @@ fn unpack(encoding: &str, body: &[u8]) -> Result<Vec<u8>, String> {
             collector.push(body).and_then(|()| collector.finish()).map_err(|error| error.to_string())?
         }
         "snappy" => {
-            let (mut bytes, max) = (Vec::new(), BODY_BYTES_MAX as u64 + 1);
+            let mut bytes = Vec::new();
+            let max = BODY_BYTES_MAX as u64 + 1;
             let read = snap::read::FrameDecoder::new(body).take(max).read_to_end(&mut bytes);
             if read.map_err(|error| error.to_string())? > BODY_BYTES_MAX {
                 return Err(format!("body size limit exceeded: more than {BODY_BYTES_MAX} bytes"));

@@ -55,9 +55,11 @@ impl Refusals {
 
     pub(super) fn record(&self, refused: &Refused<'_>, now_ms: i64) {
         let Refused { identity, route, client, refusal, is_enforced } = refused;
-        let (mode, reason) = (if *is_enforced { "enforce" } else { "report" }, reason(refusal));
+        let mode = if *is_enforced { "enforce" } else { "report" };
+        let reason = reason(refusal);
         self.total.with_label_values(&[mode, reason]).inc();
-        let (mut logged, interval) = (self.logged.lock(), now_ms / LOG_INTERVAL_MS);
+        let mut logged = self.logged.lock();
+        let interval = now_ms / LOG_INTERVAL_MS;
         if logged.interval != interval {
             *logged = Logged { interval, kinds: HashSet::new() };
         }

@@ -89,7 +89,8 @@ async fn respond(
     let body = bodies.read(body, BODY_BYTES_MAX).await.map_err(Rejection::Body)?;
     // The decoded matchers take about as much as the decompressed message, and stay until the queries have run.
     body.charge(snappy_block_bytes(&body.bytes, &BODY_LIMITS)).map_err(Rejection::Body)?;
-    let (bytes, labels) = (body.bytes.clone(), external.clone());
+    let bytes = body.bytes.clone();
+    let labels = external.clone();
     let (request, _patterns) =
         patterns::parse(app, move || Request::read(&bytes, &labels).map_err(Rejection::Request)).await?;
 
@@ -172,7 +173,8 @@ fn in_one_message(app: &App, outcomes: Vec<Selected>, external: &LabelSet) -> Re
 /// Builds a streamed response. Chunks are encoded as the client reads them.
 fn in_frames(app: &App, outcomes: Vec<Selected>, external: LabelSet) -> Response {
     let bytes_max = app.flags.remote_read.frame_bytes_max;
-    let (mut all, mut memory) = (Vec::new(), Vec::new());
+    let mut all = Vec::new();
+    let mut memory = Vec::new();
     for (query, selected) in outcomes.into_iter().enumerate() {
         all.push((query, selected.series));
         memory.push(selected.memory);

@@ -99,7 +99,8 @@ impl ParseState {
         let mut unescaped = Vec::new();
         let mut at = 0;
         while at < bytes.len() {
-            let (rest, begin) = (&bytes[at..], at);
+            let rest = &bytes[at..];
+            let begin = at;
             at += match self {
                 Self::RequestLine(_) | Self::Headers(_) => {
                     self.pass_line(rest, |i, edit| unescaped.push((begin + i, edit)))

@@ -94,7 +94,8 @@ async fn write(
     match admit(&state.app, sender).await {
         Ok(admission) => {
             let charge = RateCharge::new(&state.app.node, &sender.tenant, admission.submitted());
-            let (version, written) = (admission.version(), receive(state, admission, body).await);
+            let version = admission.version();
+            let written = receive(state, admission, body).await;
             charge.finish(stored(&written).map(|stored| stored.samples));
             (Some(version), written)
         }

@@ -138,7 +138,8 @@ impl Store {
     /// Fetches the matching series within `remote_timeout`. Their size is charged to `memory`.
     pub async fn read(&self, query: &StoreQuery, memory: &dyn Memory) -> Result<Vec<Series>, ReadError> {
         let _running = self.metrics.begin();
-        let (limit, mut has_begun) = (self.config.remote_timeout.as_std(), false);
+        let limit = self.config.remote_timeout.as_std();
+        let mut has_begun = false;
         let read = timeout(limit, self.read_response(query, memory, &mut has_begun)).await;
         read.unwrap_or_else(|_| {
             let text = format!("context deadline exceeded: request timed out after {}", self.config.remote_timeout);
@@ -166,13 +167,15 @@ impl Store {
         let response = response.map_err(|error| ReadError::NoResponse(self.not_sent(&error.problem)))?;
         let status = response.status();
         if !status.is_success() {
-            let (url, text) = (&self.shown_url, quote_body(response, ERROR_BODY_CHARS_MAX).await);
+            let url = &self.shown_url;
+            let text = quote_body(response, ERROR_BODY_CHARS_MAX).await;
             let text = format!("remote server {url} returned http status {status}: {}", text.trim_matches('\n'));
             return Err(ReadError::NoResponse(text));
         }
 
         let content_type = response.headers().get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
-        let (content_type, code) = (content_type.unwrap_or_default().to_owned(), status.as_str().to_owned());
+        let content_type = content_type.unwrap_or_default().to_owned();
+        let code = status.as_str().to_owned();
         let seconds = requested_at.elapsed().as_secs_f64();
         if content_type.starts_with(STREAMED) {
             self.metrics.record_response("chunked", seconds);

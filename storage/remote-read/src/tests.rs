@@ -117,7 +117,8 @@ async fn a_read_request_matches_that_of_prometheus() {
         respond(200, "application/x-protobuf", snap::raw::Encoder::new().compress_vec(&message).unwrap())
     })
     .await;
-    let (stores, memory) = (store(&server, "headers: {X-Scope-OrgID: me}"), Budget::default());
+    let stores = store(&server, "headers: {X-Scope-OrgID: me}");
+    let memory = Budget::default();
     let series = read(&stores, &memory).await.unwrap();
     assert_eq!(series, [up("a", &[(2000, 1.0)]), up("b", &[(2000, 1.0)])]);
     assert!(memory.held.load(Ordering::Relaxed) < 1000, "what is decoded is not paid for any more");
@@ -145,7 +146,8 @@ async fn the_configuration_decides_which_selectors_are_sent_to_a_store() {
         let query = stores[0].query(selector, RANGE)?;
         Some(format!("{query:?}").matches("LabelMatcher {").count())
     };
-    let (job, zone) = (Matcher::equal("job", "a"), Matcher::equal("zone", "other"));
+    let job = Matcher::equal("job", "a");
+    let zone = Matcher::equal("zone", "other");
     let not_job = Matcher::new(MatchOp::Regex, "job", "a").unwrap();
     let any = store(&server, "");
     assert_eq!(matchers(&any, std::slice::from_ref(&job)), Some(2));
@@ -168,7 +170,8 @@ async fn streamed_chunks_are_trimmed_to_the_requested_range() {
 
 #[tokio::test]
 async fn a_damaged_response_fails_as_a_whole() {
-    let (first, second) = (frame("a", &[1000]), frame("b", &[1000]));
+    let first = frame("a", &[1000]);
+    let second = frame("b", &[1000]);
     let mut flipped = first.clone();
     *flipped.last_mut().unwrap() ^= 1;
     let length = second[0];

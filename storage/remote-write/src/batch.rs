@@ -211,7 +211,8 @@ impl Batch {
         }
 
         // All samples have the same timestamp, so each series has exactly one.
-        let (mut first, mut second) = (Self::default(), Self::default());
+        let mut first = Self::default();
+        let mut second = Self::default();
         for (i, series) in self.series().enumerate() {
             let part = if i < times.len() / 2 { &mut first } else { &mut second };
             part.begin_series(series.labels);

@@ -191,7 +191,8 @@ mod tests {
         ] {
             let config: RemoteWriteConfig = parse(&format!("{{url: 'http://h', {entry}}}")).unwrap().unwrap();
             let credentials = CloudCredentials::of(&config, &clients).unwrap().unwrap();
-            let (url, mut headers) = (server.url("/write"), HeaderMap::new());
+            let url = server.url("/write");
+            let mut headers = HeaderMap::new();
             credentials.authorize(&Method::POST, &url, &mut headers, b"").await.unwrap();
             assert_eq!(headers[AUTHORIZATION], format!("Bearer {expected}"), "{entry}");
             let requests = server.requests().len();

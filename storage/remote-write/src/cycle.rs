@@ -84,7 +84,9 @@ impl Runner {
     /// Sends until `stop` is cancelled.
     pub(crate) async fn run(mut self, stop: CancellationToken) {
         let deadline = self.sender.destination.config.queue_config.batch_send_deadline.as_std();
-        let (source, clock, recipient) = (Arc::clone(&self.source), Arc::clone(&self.clock), self.recipient.clone());
+        let source = Arc::clone(&self.source);
+        let clock = Arc::clone(&self.clock);
+        let recipient = self.recipient.clone();
         let _beginning = AbortOnDropHandle::new(tokio::spawn(begin_new_partitions(source, clock, recipient)));
 
         while !stop.is_cancelled() {
@@ -173,7 +175,8 @@ impl Runner {
     }
 
     fn show(&self) {
-        let (metrics, queue) = (&self.sender.metrics, &self.sender.destination.config.queue_config);
+        let metrics = &self.sender.metrics;
+        let queue = &self.sender.destination.config.queue_config;
         metrics.shards.set(self.pace.shards as i64);
         metrics.shards_desired.set(self.pace.shards_desired);
         metrics.shards_min.set(queue.min_shards);
@@ -299,7 +302,8 @@ impl Runner {
         // will have been sent, which the metric for the highest sent timestamp reports.
         let until_ms = rounds.iter().map(|round| round.position.watermark_ms).min();
         for round in rounds {
-            let (partition, done) = (round.partition, Sent { round: round.position.round, before_ms: round.before_ms });
+            let partition = round.partition;
+            let done = Sent { round: round.position.round, before_ms: round.before_ms };
             if round.position.resend.has_overflown() {
                 self.sender.metrics.repeated_ranges.inc();
             }
@@ -354,7 +358,8 @@ impl Runner {
         shards: &mut Shards,
     ) -> (Box<Filler>, Result<(), SourceError>) {
         let Round { partition, position, .. } = round;
-        let (partition, tenant) = (*partition, &self.recipient.tenant);
+        let partition = *partition;
+        let tenant = &self.recipient.tenant;
         let metrics = if let Part::Late { metrics } = &part { &metrics[..] } else { &[] };
         let selected = self.source.select(partition, tenant, range, metrics).await;
         let mut selection = match selected {
@@ -378,7 +383,8 @@ impl Runner {
                 Err(error) => return (filler, Err(error)),
             };
 
-            let (mut from, count) = (0, batch.len());
+            let mut from = 0;
+            let count = batch.len();
             while from < count {
                 // Decoding and relabelling are CPU-bound, so they run on a blocking thread.
                 let filled = tokio::task::spawn_blocking(move || {

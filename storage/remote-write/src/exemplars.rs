@@ -76,7 +76,8 @@ mod tests {
             SeriesExemplars { labels: labels.into(), exemplars: times.iter().map(exemplar).collect() }
         };
         let mut exemplars = Exemplars::default();
-        let (one, other) = (PartitionId(1), PartitionId(2));
+        let one = PartitionId(1);
+        let other = PartitionId(2);
         let times = |exemplars: &mut Exemplars, labels: &str| {
             exemplars.take(labels.as_bytes()).map(|exemplar| exemplar.ts).collect::<Vec<_>>()
         };

@@ -36,7 +36,8 @@ pub(crate) struct Relabeller {
 
 impl Relabeller {
     pub(crate) fn new(external: LabelSet, rules: Vec<RelabelConfig>, validation: NameValidation) -> Self {
-        let (remembered, merged) = (HashMap::new(), Vec::new());
+        let remembered = HashMap::new();
+        let merged = Vec::new();
         Self { external, rules, validation, remembered, remembered_bytes: 0, merged }
     }
 

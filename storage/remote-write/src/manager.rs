@@ -128,7 +128,9 @@ impl Shared {
         let Destination { remote_name, shown_url, .. } = &destination;
         info!(remote_name, url = shown_url, "Starting remote write");
         let stop = CancellationToken::new();
-        let (shared, token, of) = (Arc::clone(self), stop.clone(), destination.clone());
+        let shared = Arc::clone(self);
+        let token = stop.clone();
+        let of = destination.clone();
 
         let task = tokio::spawn(async move {
             if let Some(old) = old {

@@ -209,7 +209,8 @@ impl Metrics {
     }
 
     pub(crate) fn of(&self, remote_name: &str, url: &str) -> DestinationMetrics {
-        let (all, labels) = (&self.0, [remote_name, url]);
+        let all = &self.0;
+        let labels = [remote_name, url];
         let mut in_use = all.in_use.lock();
         *in_use.entry(labels.map(str::to_owned)).or_default() += 1;
 

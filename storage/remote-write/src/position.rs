@@ -98,7 +98,8 @@ pub struct Position {
 
 impl Position {
     fn at(watermark_ms: TimestampMs) -> Self {
-        let (resend, behind) = (Behind::default(), Behind::default());
+        let resend = Behind::default();
+        let behind = Behind::default();
         Self { round: 0, sent_ms: watermark_ms, watermark_ms, resend, behind }
     }
 

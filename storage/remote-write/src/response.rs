@@ -78,7 +78,8 @@ fn written(headers: &HeaderMap, sent: RequestSummary) -> Option<Written> {
         return Some(Written { any: true, refused: Counts::default() });
     }
     let count = |name: &str| headers.get(name)?.to_str().ok()?.trim().parse::<usize>().ok();
-    let (floats, histograms) = (count(SAMPLES_WRITTEN), count(HISTOGRAMS_WRITTEN));
+    let floats = count(SAMPLES_WRITTEN);
+    let histograms = count(HISTOGRAMS_WRITTEN);
     if floats.is_none() && histograms.is_none() {
         return None;
     }

@@ -146,7 +146,9 @@ impl Sender {
                 }
             };
 
-            let (counts, bytes, begun) = (batch.counts(), body.len(), Instant::now());
+            let counts = batch.counts();
+            let bytes = body.len();
+            let begun = Instant::now();
             self.metrics.count_sent(counts);
             let response = self.request(message, body, attempt).await;
             self.metrics.duration.observe(begun.elapsed().as_secs_f64());
@@ -200,7 +202,8 @@ impl Sender {
         if message == WriteMessage::V1 && batch.is_small() {
             return compress(&encode(message, batch, &Default::default()));
         }
-        let (metadata, own) = (Arc::clone(&self.metadata), std::mem::take(batch));
+        let metadata = Arc::clone(&self.metadata);
+        let own = std::mem::take(batch);
         let encoded = tokio::task::spawn_blocking(move || {
             let metadata = if message == WriteMessage::V2 { metadata.for_batch(&own) } else { Arc::default() };
             (compress(&encode(message, &own, &metadata)), own)
@@ -271,7 +274,8 @@ impl Sender {
                 authorized.map_err(|error| format!("cannot sign the request: {}", with_causes(&error)))?;
             }
             let response = client.send(Method::POST, url, &headers, body).await.map_err(|error| error.to_string())?;
-            let (status, headers) = (response.status(), response.headers().clone());
+            let status = response.status();
+            let headers = response.headers().clone();
             if let (Some(credentials), StatusCode::FORBIDDEN | StatusCode::UNAUTHORIZED) = (credentials, status) {
                 credentials.forget().await;
             }

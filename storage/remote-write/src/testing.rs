@@ -171,7 +171,10 @@ impl SeriesBatch for Batch {
 
     fn series(&mut self, i: usize) -> Result<SeriesSamples<'_>, SourceError> {
         let (labels, ts, values) = &self.0[i];
-        let (start_ts, histogram_ts, histograms, histogram_start_ts) = (&[][..], &[][..], &[][..], &[][..]);
+        let start_ts = &[][..];
+        let histogram_ts = &[][..];
+        let histograms = &[][..];
+        let histogram_start_ts = &[][..];
         Ok(SeriesSamples { labels, ts, values, start_ts, histogram_ts, histograms, histogram_start_ts })
     }
 }
@@ -223,7 +226,8 @@ impl Receiver {
 }
 
 fn decode(series: &[u8]) -> (Vec<u8>, Vec<(TimestampMs, u64)>) {
-    let (mut labels, mut samples) = (Vec::new(), Vec::new());
+    let mut labels = Vec::new();
+    let mut samples = Vec::new();
     for (field, bytes) in fields(series) {
         match field {
             1 => {

@@ -87,7 +87,8 @@ pub async fn copy(from: &Bucket, to: &Bucket, progress: &CopyProgress, now_ms: T
 
     let transfer = Transfer::open(from, before.guarded(), progress).await?;
     let previous = prepare_target(&transfer, &claim).await?;
-    let (of_source, next) = (of_source.unwrap_or_default(), Inventory::default());
+    let of_source = of_source.unwrap_or_default();
+    let next = Inventory::default();
     for key in of_source.keys() {
         if !from.exists(key).await? {
             return Err(BackupError::Damaged { key: key.clone() }.into());
@@ -238,7 +239,8 @@ impl Run<'_> {
         chain: &[ObjectName],
         expected: Option<ObjectName>,
     ) -> Result<Manifests, BackupError> {
-        let (from, last) = (self.transfer.from, chain.last().copied());
+        let from = self.transfer.from;
+        let last = chain.last().copied();
         let gap = chain.iter().enumerate().find(|(at, name)| name.number as usize != *at).map(|(_, name)| *name);
         if let Some(name) = gap.or(expected.filter(|end| Some(*end) > last)) {
             return Err(BackupError::Damaged { key: name.key(partition) });
@@ -267,7 +269,8 @@ impl Run<'_> {
         let from = self.transfer.from;
         // It shows the loss of the inventory, because the copy has no receipts of partitions.
         let receipt = from.get_optional(STORE_RECEIPT_KEY).await?;
-        let (deleted, states) = (from.list(DELETED_TENANTS).await?, StateObjects::list(from).await?);
+        let deleted = from.list(DELETED_TENANTS).await?;
+        let states = StateObjects::list(from).await?;
         let state = states.newest_with_key().await?.map(|(key, _)| key.to_owned());
         let copied = self.previous.objects.iter().find(|key| key.starts_with(STATE_DIRECTORY));
         if let Some(key) = copied.filter(|key| Some(*key) > state.as_ref()) {
@@ -295,7 +298,8 @@ impl Run<'_> {
         manifests: Manifests,
         files: Vec<FileEntry>,
     ) -> Result<(), BackupError> {
-        let (transfer, mut needed) = (&self.transfer, BTreeSet::new());
+        let transfer = &self.transfer;
+        let mut needed = BTreeSet::new();
         let versions = self.check_versions(partition, &manifests)?;
         needed.extend(files.iter().flat_map(|file| [file.key.clone(), file.index_key()]));
         let copy_file = |file: FileEntry| async move { transfer.copy_file(&file).await };

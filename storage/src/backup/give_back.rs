@@ -56,7 +56,8 @@ impl Takeover {
 
     /// Begins the record of cluster `by`, which is about to replace the claim `previous`. It needs an [`Self::update`].
     pub fn new(previous: Claim, by: String, at_ms: TimestampMs, with_heads: BTreeSet<u16>) -> Self {
-        let (deleted_tenants, manifests) = (BTreeSet::new(), BTreeMap::new());
+        let deleted_tenants = BTreeSet::new();
+        let manifests = BTreeMap::new();
         Self { previous, by, at_ms, state: None, deleted_tenants, manifests, with_heads: Some(with_heads) }
     }
 
@@ -125,7 +126,8 @@ impl GiveBack {
             let mut parts = folder.split('/').skip(1);
             Some((TenantId::new(parts.next()?).ok()?, PartitionId(parts.next()?.parse().ok()?)))
         }));
-        let (markers, mut rollbacks) = (takeover.later_markers(bucket).await?, Vec::new());
+        let markers = takeover.later_markers(bucket).await?;
+        let mut rollbacks = Vec::new();
         for (tenant, partition) in folders {
             let recorded = match takeover.manifests.get(&folder(&tenant, partition)) {
                 None => Recorded::Nothing,

@@ -31,8 +31,10 @@ struct Fork {
 impl StoredManifest {
     /// Encodes a manifest that no node has written.
     pub(super) fn of(tenant: &TenantId, manifest: &Manifest) -> Self {
-        let (version, bytes) = (manifest.version, manifest.encode());
-        let (checksum, owner) = (crc32fast::hash(&bytes), WriterTerm { node: 0, term: NO_TERM });
+        let version = manifest.version;
+        let bytes = manifest.encode();
+        let checksum = crc32fast::hash(&bytes);
+        let owner = WriterTerm { node: 0, term: NO_TERM };
         let key = manifest_key(tenant, PartitionId(manifest.partition), version, checksum, owner);
         let text = String::from_utf8_lossy(&bytes).into_owned();
         Self { pointer: ManifestPointer { version, key, checksum }, is_committed: true, text, forks: Vec::new() }

@@ -125,7 +125,8 @@ impl Survey<'_> {
             findings.holes.push(Hole::new(HoleKind::State, describe(&damage)));
         }
 
-        let (catalog, heads) = (&Catalog::of_store(partition, self.bucket), &heads);
+        let catalog = &Catalog::of_store(partition, self.bucket);
+        let heads = &heads;
         let mut tenants: BTreeSet<TenantId> = tenants.iter().chain(heads.keys()).cloned().collect();
         tenants.extend(receipt.manifests.keys().filter_map(|tenant| TenantId::new(tenant).ok()));
         let of_tenant =
@@ -179,7 +180,8 @@ impl Survey<'_> {
         receipt: &PartitionReceipt,
         head: Option<&HeadEdge>,
     ) -> Result<Findings, BackupError> {
-        let (mut findings, partition) = (Findings::default(), catalog.partition());
+        let mut findings = Findings::default();
+        let partition = catalog.partition();
         let floor = self.version_floors.get(tenant.as_str()).copied().unwrap_or_default();
         if floor == u64::MAX {
             return Ok(findings);
@@ -302,7 +304,8 @@ impl Survey<'_> {
     }
 
     async fn remove_scratch(&self) -> Result<(), BackupError> {
-        let (files, dir) = (Arc::clone(&self.files), self.scratch.to_owned());
+        let files = Arc::clone(&self.files);
+        let dir = self.scratch.to_owned();
         match run_blocking(move || Ok(files.remove_dir_all(&dir))).await? {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(LoadError::Scratch(error).into()),
             _ => Ok(()),

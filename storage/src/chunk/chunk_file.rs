@@ -211,7 +211,8 @@ impl ChunkFile {
 
     fn check_file(&self) -> io::Result<()> {
         let Some(Backing { file, map }) = self.backing.get() else { return Ok(()) };
-        let (found, len) = (file.size()?, self.written.load(Ordering::Acquire));
+        let found = file.size()?;
+        let len = self.written.load(Ordering::Acquire);
         if found < len as u64 {
             let text = format!("{} has {found} bytes, but the checkpoint expects {len}", self.path.display());
             return Err(io::Error::new(io::ErrorKind::UnexpectedEof, text));
@@ -358,7 +359,8 @@ impl ChunkFile {
 
     /// Reads only the header of the chunk at `offset`, without verifying its checksum.
     pub(crate) fn unverified_header(&self, offset: usize, scratch: &mut ChunkBytes) -> Option<ChunkHeader> {
-        let (bytes, range) = (&mut scratch.bytes, offset..offset + CHUNK_HEADER_BYTES);
+        let bytes = &mut scratch.bytes;
+        let range = offset..offset + CHUNK_HEADER_BYTES;
         bytes.clear();
         if range.end > self.written.load(Ordering::Acquire) {
             return self.read_somewhere(offset, scratch).ok();

@@ -146,7 +146,8 @@ impl OpenChunk {
     fn encode_xor(&self, code: &mut BitCode, xor: u64) -> (u8, u8) {
         let leading = xor.leading_zeros().min(LEADING_MAX);
         let significant = 64 - leading - xor.trailing_zeros();
-        let (kept_leading, kept) = (u32::from(self.leading), u32::from(self.significant));
+        let kept_leading = u32::from(self.leading);
+        let kept = u32::from(self.significant);
         let fits = kept > 0 && leading >= kept_leading && leading + significant <= kept_leading + kept;
         // A window that is too wide wastes bits on every sample, whereas a new window is described only once.
         if fits && kept <= significant + WINDOW_BITS {
@@ -210,7 +211,9 @@ impl OpenChunk {
 
     /// Loads the streams of up to [`PRELOADED_SERIES`] chunks.
     pub(crate) fn preload_streams<'a>(pool: &ChunkArena, chunks: impl Iterator<Item = &'a Self>) {
-        let (mut tails, mut len, mut bits_max) = ([ArenaBlockId::NONE; PRELOADED_SERIES], 0, 0);
+        let mut tails = [ArenaBlockId::NONE; PRELOADED_SERIES];
+        let mut len = 0;
+        let mut bits_max = 0;
         for (tail, chunk) in tails.iter_mut().zip(chunks) {
             (*tail, len, bits_max) = (chunk.tail, len + 1, bits_max.max(chunk.bits));
         }
@@ -325,7 +328,8 @@ pub fn decode(stream: &[u8], count: u8, mut sample: impl FnMut(TimestampMs, u64)
     let mut ts = reader.take(64)? as i64;
     let mut value = reader.take(64)?;
     let mut step = 0_i64;
-    let (mut leading, mut significant) = (0_u32, 0_u32);
+    let mut leading = 0_u32;
+    let mut significant = 0_u32;
     sample(ts, value);
 
     let mut left = u32::from(count) - 1;
@@ -406,7 +410,8 @@ impl BitReader<'_> {
         if end > self.bytes.len() * 8 {
             return Err(END);
         }
-        let (byte, skipped) = (self.at / 8, (self.at % 8) as u32);
+        let byte = self.at / 8;
+        let skipped = (self.at % 8) as u32;
         self.at = end;
         let word = self.read_word(byte) << skipped;
         let missing = (skipped + len).saturating_sub(64);

@@ -53,7 +53,8 @@ impl OpenHistogramChunk {
             return false;
         }
         let newest = PackedHistogram { hint: histogram.hint_after(&self.newest), ..histogram.clone() };
-        let (len, step) = (self.stream.len(), ts.wrapping_sub(self.newest_ts));
+        let len = self.stream.len();
+        let step = ts.wrapping_sub(self.newest_ts);
         put_signed(&mut self.stream, step.wrapping_sub(self.step));
         wire::put_after(&mut self.stream, &newest, &self.newest);
         if self.stream.len() > HISTOGRAM_CHUNK_BYTES_MAX {

@@ -73,7 +73,8 @@ pub(super) fn encode(
 
 /// Returns the columns that a raw file needs to hold the series of the given indexes.
 pub(super) fn columns_of<'a>(indexes: impl IntoIterator<Item = &'a Index>) -> FileColumns {
-    let (mut census, mut start_timestamps) = (LabelFrequency::default(), false);
+    let mut census = LabelFrequency::default();
+    let mut start_timestamps = false;
     for index in indexes {
         index.count_labels(&mut census);
         start_timestamps |= index.has_start_timestamps();

@@ -39,7 +39,8 @@ impl Job {
     ) -> Self {
         let end_ms = files.iter().map(|file| file.end_ms).max().expect("a merge has files");
         let span = BlockSpan::new(files[0].start_ms, end_ms);
-        let (partition, version) = (PartitionId(manifest.partition), manifest.version);
+        let partition = PartitionId(manifest.partition);
+        let version = manifest.version;
 
         if files[0].resolution_ms > 0 {
             let key = if level == files[0].level {

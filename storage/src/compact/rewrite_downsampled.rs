@@ -67,7 +67,8 @@ fn extend_optional(column: &mut Vec<i64>, len: usize, more: Vec<i64>) {
 fn leave_out(hidden: &[TimeRange], samples: &mut SampleColumns, aggregates: &mut Aggregates) {
     let is_visible = |ts: TimestampMs| !hidden.iter().any(|range| range.contains(ts));
     let visible = |times: &[TimestampMs]| times.iter().map(|ts| is_visible(*ts)).collect::<Vec<_>>();
-    let (floats, of_histograms) = (visible(&samples.ts), visible(&samples.histogram_ts));
+    let floats = visible(&samples.ts);
+    let of_histograms = visible(&samples.histogram_ts);
     let Aggregates { counts, sums, mins, maxs, histogram_counts, durations_ms, tail_secs: _ } = aggregates;
     [&mut samples.ts, &mut samples.start_ts, counts, durations_ms].into_iter().for_each(|list| retain(list, &floats));
     [&mut samples.values, sums, mins, maxs].into_iter().for_each(|list| retain(list, &floats));

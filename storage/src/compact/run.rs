@@ -162,7 +162,9 @@ impl Compactor {
         self.metrics.compaction_read_bytes.inc_by(read);
         self.metrics.compaction_written_bytes.inc_by(bytes);
         self.metrics.observe(tenant, self.catalog.partition(), done.totals());
-        let (partition, start_ms, files) = (self.catalog.partition(), files[0].min_ts, files.len());
+        let partition = self.catalog.partition();
+        let start_ms = files[0].min_ts;
+        let files = files.len();
         info!(%tenant, %partition, start_ms, to_level = level, files, samples, bytes, "compacted data files");
         Ok(Compacted { files, level: *level, samples })
     }

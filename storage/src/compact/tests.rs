@@ -32,7 +32,8 @@ type Whole = BTreeMap<LabelSet, (Vec<(i64, u64, i64)>, Vec<(i64, PackedHistogram
 
 async fn whole(node: &TestNode) -> Whole {
     let mut selection = node.reader().select(&request(Vec::new(), TimeRange::ALL)).await.unwrap();
-    let (mut found, mut scratch) = (Whole::new(), SampleColumns::default());
+    let mut found = Whole::new();
+    let mut scratch = SampleColumns::default();
     while let Some(batch) = selection.next_batch().await.unwrap() {
         for i in 0..batch.len() {
             let of = batch.samples(i, &mut scratch).unwrap();
@@ -140,7 +141,8 @@ async fn queries_under_way_end_and_then_the_joined_files_go() {
     let mut selection = node.reader().select(&request(Vec::new(), TimeRange::ALL)).await.unwrap();
     node.compact(owner(1)).await.unwrap();
     node.sealer().run(&tenant(), owner(1), 10 * GRACE_MS).await.unwrap();
-    let (mut count, mut scratch) = (0, SampleColumns::default());
+    let mut count = 0;
+    let mut scratch = SampleColumns::default();
     while let Some(batch) = selection.next_batch().await.unwrap() {
         count += (0..batch.len()).map(|i| batch.samples(i, &mut scratch).unwrap().ts.len()).sum::<usize>();
     }
@@ -158,7 +160,8 @@ async fn compaction_drops_deleted_samples_and_keeps_concurrent_deletions() {
     delete(&node, "late", TimeRange::new(0, DAY * BLOCK_MS - 1)).await;
     expected.get_mut(&series("late")).unwrap().retain(|(ts, _)| *ts >= DAY * BLOCK_MS);
     let pause = node.faults.pause_at("-l1-");
-    let (compactor, tenant) = (node.compactor(), tenant());
+    let compactor = node.compactor();
+    let tenant = tenant();
     let mut compacting = pin!(compactor.run(&tenant, owner(1), DAY * BLOCK_MS));
     tokio::select! {
         done = &mut compacting => panic!("{done:?}"),
@@ -389,7 +392,8 @@ async fn files_and_list_of_released_versions_are_joined() {
         "files": files, "tombstones": [], "retired": [],
     });
     let bytes = Bytes::from(manifest.to_string());
-    let (key, checksum) = ("v1/anonymous/00007/manifests/3.json".to_owned(), crc32fast::hash(&bytes));
+    let key = "v1/anonymous/00007/manifests/3.json".to_owned();
+    let checksum = crc32fast::hash(&bytes);
     node.bucket.put(&key, bytes).await.unwrap();
     let pointer = ManifestPointer { version: 3, key, checksum };
     let swapped = node.pointers.compare_and_swap(&tenant(), PARTITION, 0, pointer).await.unwrap();
@@ -415,7 +419,8 @@ async fn memory_does_not_grow_with_the_number_of_series() {
         let files = files.into_iter().map(|file| (file, RoaringBitmap::new())).collect();
         let mut series = SeriesInOrder::new(node.bucket.clone(), Handle::current(), files);
         let read = move || {
-            let (mut peak, mut count) = (0, 0);
+            let mut peak = 0;
+            let mut count = 0;
             while series.next().unwrap().is_some() {
                 peak = peak.max(series.memory_bytes());
                 count += 1;
@@ -521,7 +526,9 @@ proptest! {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         runtime.block_on(async {
             let mut node = TestNode::new();
-            let (mut now, mut term, mut model) = (0_i64, 1, BTreeMap::<(usize, i64), Option<u64>>::new());
+            let mut now = 0_i64;
+            let mut term = 1;
+            let mut model = BTreeMap::<(usize, i64), Option<u64>>::new();
             let name = |series: usize| format!("m{series}");
             for op in ops.into_iter().chain([Op::Wait(14), Op::Seal, Op::Compact]) {
                 match op {

@@ -29,7 +29,8 @@ impl Compactor {
         let files: Vec<_> =
             files.filter(|file| !Planned::rewrite(manifest, &file.key).is_some_and(has_failed)).cloned().collect();
 
-        let (mut found, mut keys) = (None, Vec::new());
+        let mut found = None;
+        let mut keys = Vec::new();
         for file in files {
             match self.has_deleted(manifest, &file).await {
                 Some(false) => keys.push(file.key),

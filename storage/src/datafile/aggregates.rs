@@ -114,7 +114,8 @@ impl AggregateLists {
         aggregates.durations_ms.iter().for_each(|duration_ms| self.durations.push(Some(*duration_ms)));
         self.tail_secs = Some(aggregates.tail_secs).filter(|_| !aggregates.durations_ms.is_empty());
 
-        let (mut mantissas, mut histograms) = (mantissas.iter(), aggregates.histogram_counts.iter());
+        let mut mantissas = mantissas.iter();
+        let mut histograms = aggregates.histogram_counts.iter();
         let mut float = 0;
         for (has_mantissa, is_histogram) in mantissa_def.iter().zip(histogram_def) {
             if *is_histogram == DEF_VALUE {

@@ -163,7 +163,8 @@ impl StringTable {
     }
 
     fn find(&self, value: &str) -> Option<usize> {
-        let (mut low, mut high) = (0, self.len());
+        let mut low = 0;
+        let mut high = self.len();
         while low < high {
             let middle = low + (high - low) / 2;
             match self.get(middle).cmp(value) {
@@ -247,7 +248,8 @@ impl Index {
 
     /// Estimates the number of samples of a row in `range`, assuming that they are evenly spaced.
     pub(crate) fn samples_within(&self, row: u32, range: TimeRange) -> u64 {
-        let (times, samples) = (self.row_range(row), u64::from(self.row_samples(row)));
+        let times = self.row_range(row);
+        let samples = u64::from(self.row_samples(row));
         let has_all = range.start_ms <= times.start_ms && times.end_ms <= range.end_ms;
         if has_all { samples } else { share_within(range, times, samples) }
     }

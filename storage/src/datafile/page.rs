@@ -175,7 +175,8 @@ impl<V: Values> DecompressedPage<V> {
             rest = behind;
             Ok(EncodedLevels { bytes, width: (i16::BITS - max.leading_zeros()) as usize, len: num_values as usize })
         };
-        let (rep, def) = (levels(descriptor.max_rep_level())?, levels(descriptor.max_def_level())?);
+        let rep = levels(descriptor.max_rep_level())?;
+        let def = levels(descriptor.max_def_level())?;
 
         let rows = Rows::decode(rep, def, descriptor.max_def_level() as u8, rows as usize)?;
         let values = V::open(buf.slice(buf.len() - rest.len()..), rows.values())?;

@@ -145,7 +145,8 @@ impl RowReader {
 
     /// Estimates the number of floats that reading a row yields in `range`.
     pub(crate) fn floats_within(&self, row: u32, range: TimeRange) -> usize {
-        let (index, has_ends) = (self.file.index(), self.aggregate_columns(row).contains(&SampleColumn::Durations));
+        let index = self.file.index();
+        let has_ends = self.aggregate_columns(row).contains(&SampleColumn::Durations);
         let samples = if index.row_layout(row).histograms { 0 } else { index.samples_within(row, range) as usize };
         if has_ends { 2 * samples } else { samples }
     }
@@ -197,7 +198,8 @@ impl RowReader {
         let layout = self.file.index().row_layout(row);
         let times = self.file.index().row_range(row);
         let samples = self.file.index().row_samples(row) as usize;
-        let (floats_before, histograms_before) = (out.ts.len(), out.histogram_ts.len());
+        let floats_before = out.ts.len();
+        let histograms_before = out.histogram_ts.len();
 
         self.timestamp_page(row)?.append_row(row, &mut out.ts)?;
         let ts = &out.ts[floats_before..];

@@ -61,7 +61,8 @@ pub(crate) struct ClosedColumn {
 impl RowGroup {
     pub(crate) fn new(columns: &FileColumns) -> Result<Self> {
         let schema = FileSchema::new(columns)?.descriptor();
-        let (labels, samples) = (label_properties(), sample_properties(columns));
+        let labels = label_properties();
+        let samples = sample_properties(columns);
         let find = |path: &str| {
             let column = schema.columns().iter().find(|column| column.path().string() == path);
             column.cloned().expect("a column of the schema")

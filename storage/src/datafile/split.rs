@@ -78,7 +78,8 @@ impl RowColumns {
 
     /// Merges the start timestamps of floats and histograms in sample order. The samples must already be split.
     fn split_start_timestamps(&mut self, samples: &SampleColumns) {
-        let (mut floats, mut histograms) = (samples.start_ts.iter(), samples.histogram_start_ts.iter());
+        let mut floats = samples.start_ts.iter();
+        let mut histograms = samples.histogram_start_ts.iter();
         for def in &self.histogram_def {
             let next = if *def == DEF_VALUE { histograms.next() } else { floats.next() };
             let start = next.copied().filter(|start| *start != 0);

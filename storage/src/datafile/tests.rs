@@ -216,7 +216,8 @@ proptest! {
                 known.map(|(ts, start)| (*ts, *start)).collect::<Vec<_>>()
             };
             prop_assert_eq!(of(&read.ts, &read.start_ts), of(&samples.ts, &samples.start_ts));
-            let (read, samples) = ((read.histogram_ts, read.histogram_start_ts), (&samples.histogram_ts, &samples.histogram_start_ts));
+            let read = (read.histogram_ts, read.histogram_start_ts);
+            let samples = (&samples.histogram_ts, &samples.histogram_start_ts);
             prop_assert_eq!(of(&read.0, &read.1), of(samples.0, samples.1));
         }
     }
@@ -327,7 +328,8 @@ async fn an_index_that_is_damaged_or_of_another_file_is_rebuilt() {
 #[test]
 fn rows_that_break_the_rules_are_refused() {
     let samples = |ts: &[i64]| SampleColumns { ts: ts.to_vec(), values: vec![0.0; ts.len()], ..Default::default() };
-    let (a, b) = (labels(&[("x", "a")]), labels(&[("x", "b")]));
+    let a = labels(&[("x", "a")]);
+    let b = labels(&[("x", "b")]);
     let mut writer = Writer::new(Vec::new(), Default::default()).unwrap();
     writer.append(&b, &samples(&[1, 2])).unwrap();
     assert!(matches!(writer.append(&a, &samples(&[1])), Err(WriteError::Unsorted { .. })));
@@ -423,7 +425,8 @@ fn kept_rows() -> Rows {
 /// Returns the rows of the version 2 fixture.
 fn kept_rows_with_histograms() -> Rows {
     let mut rows = kept_rows();
-    let (start, mut mixed) = (1_700_000_000_000, rows.values().next().unwrap().clone());
+    let start = 1_700_000_000_000;
+    let mut mixed = rows.values().next().unwrap().clone();
     let gauge = FloatHistogram { counter_reset_hint: CounterResetHint::Gauge, sum: f64::NAN, ..counter(2) };
     let fraction = FloatHistogram { zero_threshold: 0.001, zero_count: 0.5, count: 0.5, ..Default::default() };
     let known = FloatHistogram { counter_reset_hint: CounterResetHint::NotCounterReset, ..counter(3) };

@@ -10,12 +10,16 @@ use crate::test_node::{BLOCK_MS, Dump, TestNode, labels, owner, tenant};
 #[tokio::test]
 async fn a_series_deleted_while_its_block_is_sealed_stays_deleted() {
     let node = TestNode::new();
-    let (gone, kept) = (labels(&[("__name__", "gone")]), labels(&[("__name__", "kept")]));
+    let gone = labels(&[("__name__", "gone")]);
+    let kept = labels(&[("__name__", "kept")]);
     for ts in (0..2 * BLOCK_MS).step_by(10_000) {
         node.append(&gone, ts, 1.0);
         node.append(&kept, ts, 2.0);
     }
-    let (matchers, of, log, reader) = ([Matcher::equal("__name__", "gone")], tenant(), node.log(), node.reader());
+    let matchers = [Matcher::equal("__name__", "gone")];
+    let of = tenant();
+    let log = node.log();
+    let reader = node.reader();
     let deletion = Deletion { tenant: &of, matchers: &matchers, range: TimeRange::ALL };
 
     let pause = node.faults.pause_at("/data/");

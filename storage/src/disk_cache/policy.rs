@@ -220,7 +220,8 @@ mod tests {
 
     #[test]
     fn names_are_those_of_the_format() {
-        let (index, file) = (Piece { file: FileId(0xab), offset: None }, format!("{:0>32}", "ab"));
+        let index = Piece { file: FileId(0xab), offset: None };
+        let file = format!("{:0>32}", "ab");
         assert_eq!(Piece::parse(&format!("{file}-index-7")), Some((index, 7)));
         assert_eq!(Piece { offset: Some(4), ..index }.name(9), format!("{file}-4-9"));
         assert_eq!(Piece::parse("notes.txt"), None);

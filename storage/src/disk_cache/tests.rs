@@ -34,7 +34,8 @@ fn cached(dir: &Path) -> Vec<PathBuf> {
 
 #[tokio::test]
 async fn after_a_restart_cached_data_needs_no_bucket_request() {
-    let ((mut node, expected), dir) = (sealed().await, tempfile::tempdir().unwrap());
+    let (mut node, expected) = sealed().await;
+    let dir = tempfile::tempdir().unwrap();
     let disk = restart(&mut node, dir.path(), 1 << 20);
     assert_eq!(node.dump().await, expected);
     disk.flushed().await;
@@ -45,7 +46,8 @@ async fn after_a_restart_cached_data_needs_no_bucket_request() {
 
 #[tokio::test]
 async fn indexes_are_prefetched_and_evicted_with_their_files() {
-    let ((mut node, expected), dir) = (sealed().await, tempfile::tempdir().unwrap());
+    let (mut node, expected) = sealed().await;
+    let dir = tempfile::tempdir().unwrap();
     restart(&mut node, dir.path(), 1 << 20);
     node.cache.follow_manifests(&node.bucket, &[node.manifest().await]).await.unwrap();
     assert_eq!(cached(dir.path()).len(), 3);
@@ -68,11 +70,13 @@ async fn damaged_truncated_or_missing_pieces_are_read_from_the_bucket() {
     let damages: [fn(&Path); 3] =
         [flipped, |path| std::fs::write(path, []).unwrap(), |path| std::fs::remove_file(path).unwrap()];
     for damage in damages {
-        let ((mut node, expected), dir) = (sealed().await, tempfile::tempdir().unwrap());
+        let (mut node, expected) = sealed().await;
+        let dir = tempfile::tempdir().unwrap();
         let disk = restart(&mut node, dir.path(), 1 << 20);
         node.dump().await;
         disk.flushed().await;
-        let (disk, pieces) = (restart(&mut node, dir.path(), 1 << 20), cached(dir.path()));
+        let disk = restart(&mut node, dir.path(), 1 << 20);
+        let pieces = cached(dir.path());
         pieces.iter().for_each(|path| damage(path));
         assert_eq!(node.dump().await, expected);
         disk.flushed().await;
@@ -85,7 +89,8 @@ async fn damaged_truncated_or_missing_pieces_are_read_from_the_bucket() {
 
 #[tokio::test]
 async fn it_keeps_to_its_size_also_when_that_was_lowered() {
-    let ((mut node, expected), dir) = (sealed().await, tempfile::tempdir().unwrap());
+    let (mut node, expected) = sealed().await;
+    let dir = tempfile::tempdir().unwrap();
     for blocks in [5, 2, 0] {
         let disk = restart(&mut node, dir.path(), blocks * 4096);
         assert_eq!(node.dump().await, expected);

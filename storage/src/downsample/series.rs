@@ -53,13 +53,15 @@ impl Downsampled {
     fn fill_floats(&mut self, from: &SampleColumns, parts: Option<&Aggregates>, resolution_ms: i64) {
         let SampleColumns { ts, values, start_ts, .. } = from;
         let is_break = |a: usize, b: usize| {
-            let (before, value) = (values[a], values[b]);
+            let before = values[a];
+            let value = values[b];
             value < before || before.is_nan() != value.is_nan() || !start_ts.is_empty() && start_ts[a] != start_ts[b]
         };
         let is_break = |a, b| self.is_counter && is_break(a, b);
         let kept = kept(ts, resolution_ms, |i| is_stale(values[i]), is_break);
 
-        let (samples, aggregates) = (&mut self.samples, &mut self.aggregates);
+        let samples = &mut self.samples;
+        let aggregates = &mut self.aggregates;
         if self.is_counter && from.histogram_ts.is_empty() {
             fill_durations(from, parts, &kept, resolution_ms, aggregates);
         }
@@ -143,7 +145,8 @@ fn kept(
     is_break: impl Fn(usize, usize) -> bool,
 ) -> Vec<usize> {
     let mut kept = Vec::new();
-    let (mut start, mut before) = (0, None);
+    let mut start = 0;
+    let mut before = None;
     while let Some(first) = ts.get(start) {
         let end_ms = window_end(*first, resolution_ms);
         let end = start + ts[start..].iter().take_while(|ts| **ts <= end_ms).count();

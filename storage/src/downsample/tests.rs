@@ -26,7 +26,9 @@ fn floats() -> impl Strategy<Value = SampleColumns> {
     ];
     let odd = prop_oneof![40 => Just(0_u64), 1 => Just(STALE_NAN_BITS), 1 => Just(NORMAL_NAN_BITS)];
     prop::collection::vec((step, value, odd), 1..400).prop_map(|steps| {
-        let (mut columns, mut ts, mut total) = (SampleColumns::default(), -3_000, 0);
+        let mut columns = SampleColumns::default();
+        let mut ts = -3_000;
+        let mut total = 0;
         for (step, more, odd) in steps {
             ts += step;
             total = more.map_or(0, |more| total + more);
@@ -77,7 +79,8 @@ proptest! {
         let mut coarse = Downsampled::default();
         coarse.take_from(&fine, COARSE_MS);
         for (fewer, resolution_ms) in [(&fine, FINE_MS), (&coarse, COARSE_MS)] {
-            let (first, last) = (samples.ts[0], *samples.ts.last().unwrap());
+            let first = samples.ts[0];
+            let last = *samples.ts.last().unwrap();
             let ends = (first.div_euclid(resolution_ms)..=last.div_euclid(resolution_ms) + 1).map(|at| at * resolution_ms);
             for end in ends {
                 for takes_markers in [false, true] {

@@ -194,7 +194,8 @@ impl Head {
     ) -> (AppendResponse, AppendCounts) {
         let bounds = Bounds::new(self, &record.limits, record.time);
         let series_max = record.limits.series_max as usize;
-        let (is_delta, counts) = (record.is_delta, AppendCounts::default());
+        let is_delta = record.is_delta;
+        let counts = AppendCounts::default();
         let charged_bytes_max = record.ceiling_bytes.map_or(u64::MAX, |ceiling| ceiling.saturating_sub(others_bytes));
 
         let mut appender = RecordAppender {
@@ -246,7 +247,8 @@ impl Head {
             let position = record.known_refs.len() + at;
             let value = values.at(position, fresh.value_bits);
             let sample = NewSample { ts: fresh.ts, value, start_ts: start_timestamps.stored(position) };
-            let (created_before, charged_before) = (appender.counts.series_created, self.series_charged_bytes());
+            let created_before = appender.counts.series_created;
+            let charged_before = self.series_charged_bytes();
 
             // Samples of one series are adjacent, so look up its labels only once.
             let known = last.filter(|(labels, _)| **labels == fresh.labels).map(|(_, slot)| Ok(slot));

@@ -32,7 +32,8 @@ impl Head {
     ) -> Result<SeriesCounts, Undecided> {
         let slots = self.index.select_by(&request.matchers, regex_matches)?;
 
-        let (mut counted, mut by_pair) = (SeriesCounts::default(), vec![0u32; self.index.pair_limit()]);
+        let mut counted = SeriesCounts::default();
+        let mut by_pair = vec![0u32; self.index.pair_limit()];
         for slot in slots.iter().filter(|slot| self.series[*slot as usize].chunk.newest_ts() >= request.range.start_ms)
         {
             counted.series += 1;

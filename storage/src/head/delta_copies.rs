@@ -42,8 +42,10 @@ pub(super) fn reaches_back_to(until_ms: TimestampMs, ts: TimestampMs, origin: De
 
 /// Returns `None` if a start is missing, or if the counted deltas overlap each other, so that their starts mean nothing.
 fn by_intervals(counted: &[(TimestampMs, u64)], ts: TimestampMs, origin: DeltaOrigin) -> Option<Overlap> {
-    let (start_ms, slack_ms) = (origin.start_ms(ts)?, tolerance_ms(origin));
-    let (mut covered_ms, mut next_start_ms) = (0, TimestampMs::MAX);
+    let start_ms = origin.start_ms(ts)?;
+    let slack_ms = tolerance_ms(origin);
+    let mut covered_ms = 0;
+    let mut next_start_ms = TimestampMs::MAX;
     for (other_ms, other) in others(counted, origin, start_ms.saturating_add(slack_ms + 1)) {
         if other_ms > next_start_ms.saturating_add(slack_ms) {
             return None;
@@ -96,7 +98,8 @@ mod tests {
 
     #[test]
     fn without_usable_starts_only_the_same_timestamp_is_a_copy() {
-        let (times, expected) = ([1_000, 2_000, 3_005, 4_000], [Whole, Part, Part, Nothing]);
+        let times = [1_000, 2_000, 3_005, 4_000];
+        let expected = [Whole, Part, Part, Nothing];
         assert_eq!(check(&[(1_000, 1_000), (3_000, 3_000)], times.map(|ts| (ts, ts))), expected);
         assert_eq!(check(&[(0, 1_000), (0, 3_000)], times.map(|ts| (0, ts))), expected);
     }

@@ -117,14 +117,17 @@ impl Head {
     /// Finds the series that have become silent, and counts those that are overdue. A series with a known interval is
     /// also awaited if it has had no sample in the last `awaited_s` seconds.
     pub(crate) fn sweep(&mut self, now_s: u16, awaited_s: u16) {
-        let (mut silent, mut overdue, mut awaited) = (Vec::new(), 0, 0);
+        let mut silent = Vec::new();
+        let mut overdue = 0;
+        let mut awaited = 0;
         for slot in self.index.live_slots() {
             match self.series[slot as usize].activity {
                 Activity::Unknown => {
                     self.series[slot as usize].activity = Activity::Seen { at_s: now_s, interval_s: 0 }
                 }
                 Activity::Seen { at_s, interval_s } => {
-                    let (idle_s, interval_s) = (now_s.wrapping_sub(at_s), u16::from(interval_s));
+                    let idle_s = now_s.wrapping_sub(at_s);
+                    let interval_s = u16::from(interval_s);
                     let silence_s = if interval_s == 0 { SILENCE_DEFAULT_S } else { 2 * interval_s + SILENCE_EXTRA_S };
                     let is_overdue = interval_s > 0 && idle_s > interval_s + 1;
                     let is_awaited = is_overdue || (interval_s > 0 && idle_s >= awaited_s);

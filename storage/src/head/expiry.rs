@@ -59,7 +59,8 @@ impl Head {
     }
 
     pub(super) fn drop_orphaned_exemplars(&mut self, shared: &Shared<'_>) {
-        let (head_number, refs) = (self.head_number, &*shared.refs);
+        let head_number = self.head_number;
+        let refs = &*shared.refs;
         self.exemplars.retain(|series| refs.resolve(head_number, series).is_some());
     }
 
@@ -88,7 +89,8 @@ impl Head {
     /// command says so, and the others get tombstones. Returns the number of affected series.
     pub(crate) fn delete(&mut self, command: &DeleteCommand, shared: &mut Shared<'_>) -> u64 {
         let removes = command.removes_series && Some(command.range.start_ms) <= self.min_ts;
-        let (mut touched, mut emptied) = (0, Vec::new());
+        let mut touched = 0;
+        let mut emptied = Vec::new();
         for slot in self.index.select(&command.matchers) {
             let series = &self.series[slot as usize];
             // Samples that arrive later with newer timestamps are not deleted.

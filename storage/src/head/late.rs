@@ -48,7 +48,8 @@ impl LateSamples {
     }
 
     fn push(&mut self, of: &AppendRecord, position: SamplePosition, labels: &LabelSet) {
-        let (SampleLookup { ts, value }, record) = (sample_at(of, position), &mut self.record);
+        let SampleLookup { ts, value } = sample_at(of, position);
+        let record = &mut self.record;
         let value_bits = match value {
             SampleValue::Float(bits) => bits,
             SampleValue::Histogram(histogram) => {
@@ -85,7 +86,8 @@ impl Head {
         response: &mut AppendResponse,
         counts: &mut AppendCounts,
     ) -> LateSamples {
-        let (mut late, mut last) = (LateSamples::new(record), None);
+        let mut late = LateSamples::new(record);
+        let mut last = None;
         for rejected @ RejectedSample { position, reason } in std::mem::take(&mut response.rejected) {
             let sample = sample_at(record, position);
             if reason != RejectReason::TooOld || sample.ts < from_ms {

@@ -76,7 +76,8 @@ impl Head {
     }
 
     fn stored_samples(&self, slot: Slot, files: &ChunkFileList) -> Option<StoredSamples> {
-        let (series, mut samples) = (&self.series[slot.0 as usize], StoredSamples::default());
+        let series = &self.series[slot.0 as usize];
+        let mut samples = StoredSamples::default();
         let mut walk = ChunkWalk::new(files, series.series, series.last_chunk, self.dropped_until_ms);
         let mut chunk = ChunkBytes::default();
         while let Some(header) = walk.next(&mut chunk).transpose().ok()? {

@@ -122,12 +122,15 @@ impl Head {
             return;
         }
 
-        let (series, mut traces, mut labels) = (self.index.len(), Vec::new(), Vec::new());
+        let series = self.index.len();
+        let mut traces = Vec::new();
+        let mut labels = Vec::new();
         for slot in std::mem::take(&mut self.releases.chosen).into_iter().map(Slot) {
             labels.clear();
             self.index.copy_labels(slot, &mut labels);
 
-            let (ts, is_total) = (self.series[slot.0 as usize].chunk.newest_ts(), self.delta_ids.has(slot));
+            let ts = self.series[slot.0 as usize].chunk.newest_ts();
+            let is_total = self.delta_ids.has(slot);
             // A trace would keep deleted samples from being written again.
             let has_deletions = !is_total && self.tombstones.contains_key(&self.series_at(slot));
             if ts != TimestampMs::MIN && !has_deletions {

@@ -36,9 +36,11 @@ impl Head {
     }
 
     fn read_chains(&self, files: &ChunkFileList, budget_bytes: &mut usize) -> Option<Vec<Chain>> {
-        let (mut chains, mut chunk) = (Vec::new(), ChunkBytes::default());
+        let mut chains = Vec::new();
+        let mut chunk = ChunkBytes::default();
         for slot in self.index.live_slots().iter().map(|slot| slot as usize) {
-            let (series, mut chunks) = (&self.series[slot], Vec::new());
+            let series = &self.series[slot];
+            let mut chunks = Vec::new();
             let mut walk = ChunkWalk::new(files, series.series, series.last_chunk, TimestampMs::MIN);
             while let Some(header) = walk.next(&mut chunk).transpose().ok()? {
                 *budget_bytes = budget_bytes.checked_sub(chunk.len())?;

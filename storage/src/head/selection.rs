@@ -276,7 +276,8 @@ impl HeadSelection {
         open.decode(HistogramRequest { range, form }, out)
             .map_err(|reason| self.damaged(i, ChunkDamage { at: ChunkPtr::NONE, reason }))?;
 
-        let (floats_before, histograms_before) = (out.ts.len(), out.histogram_ts.len());
+        let floats_before = out.ts.len();
+        let histograms_before = out.histogram_ts.len();
         out_of_order.floats |= self.read_out_of_order(series, range, out);
         out_of_order.histograms |= self.read_out_of_order_histograms(series, range, out);
         if let Some(start_timestamps) = start_timestamps {

@@ -130,7 +130,8 @@ impl World {
     }
 
     async fn import(&mut self, partition: usize, samples: &Samples, crash: Option<Crash>) {
-        let (rows, number) = (self.rows(partition, samples), self.serial);
+        let rows = self.rows(partition, samples);
+        let number = self.serial;
         let replica = &mut self.replicas[partition];
         replica.schedule(crash);
         if !replica.import(&rows, number).await {
@@ -199,7 +200,8 @@ impl World {
     }
 
     async fn compact(&mut self, partition: usize, crash: Option<Crash>) {
-        let (settings, sample_ms) = (self.settings, self.tenant_newest_ms().await.unwrap_or(TimestampMs::MIN));
+        let settings = self.settings;
+        let sample_ms = self.tenant_newest_ms().await.unwrap_or(TimestampMs::MIN);
         let replica = &mut self.replicas[partition];
         replica.model.allow_expiry(&settings, self.now_ms);
         loop {
@@ -238,7 +240,8 @@ impl Replica {
 
     /// Returns whether the import succeeded.
     async fn import(&self, rows: &[Row], number: usize) -> bool {
-        let (ts, own_rows) = (&rows[0].1, rows.to_vec());
+        let ts = &rows[0].1;
+        let own_rows = rows.to_vec();
         let window = BlockSpan::new(ts[0], ts[ts.len() - 1] + 1);
         let read = move |i: usize, samples: &mut SampleColumns| {
             (_, samples.ts, samples.values) = own_rows[i].clone();
@@ -269,7 +272,8 @@ impl Replica {
     }
 
     async fn delete(&mut self, series: usize, range: TimeRange, crash: Option<Crash>) {
-        let (tenant, matchers) = (tenant(), [Matcher::equal("series", series.to_string())]);
+        let tenant = tenant();
+        let matchers = [Matcher::equal("series", series.to_string())];
         let deletion = Deletion { tenant: &tenant, matchers: &matchers, range };
         let run = async |Self { node, term, .. }: &Self| {
             deletion.run(&node.reader(), &*node.log(), owner(*term), node.clock.now_ms()).await

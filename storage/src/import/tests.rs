@@ -117,7 +117,8 @@ async fn head_samples_that_overlap_an_import_are_still_sealed() {
 async fn deletions_do_not_hide_later_imports() {
     let node = TestNode::new();
     let delete = async || {
-        let (tenant, matchers) = (tenant(), [pharos_model::Matcher::equal("__name__", "old")]);
+        let tenant = tenant();
+        let matchers = [pharos_model::Matcher::equal("__name__", "old")];
         let deletion = Deletion { tenant: &tenant, matchers: &matchers, range: TimeRange::ALL };
         deletion.run(&node.reader(), &*node.log(), owner(1), 0).await.unwrap();
     };
@@ -212,7 +213,8 @@ async fn a_crash_at_any_write_loses_nothing_doubles_nothing_and_leaves_nothing()
 /// leader.
 #[tokio::test]
 async fn two_leaders_import_a_part_once() {
-    let (old_owner, new_owner) = (WriterTerm { node: 1, term: 5 }, WriterTerm { node: 2, term: 6 });
+    let old_owner = WriterTerm { node: 1, term: 5 };
+    let new_owner = WriterTerm { node: 2, term: 6 };
     for k in 0.. {
         let old = TestNode::new();
         import(&old, first_day(), old_owner).await.unwrap();
@@ -288,7 +290,8 @@ async fn downsampled_imports_neither_hide_nor_duplicate_overlapping_head_samples
         let downsampling = Some(Downsampling { aggregate: Aggregate::Sum, resolution_ms: BLOCK_MS });
         let requested = SelectRequest { downsampling, ..request(Vec::new(), TimeRange::ALL) };
         let mut selection = node.reader().select(&requested).await.unwrap();
-        let (mut counts, mut scratch) = (Vec::new(), SampleColumns::default());
+        let mut counts = Vec::new();
+        let mut scratch = SampleColumns::default();
         while let Some(batch) = selection.next_batch().await.unwrap() {
             for i in 0..batch.len() {
                 let samples = batch.samples(i, &mut scratch).unwrap();

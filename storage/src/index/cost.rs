@@ -32,7 +32,8 @@ impl Index {
         if matchers.len() > MATCHERS_MAX {
             return None;
         }
-        let (mut first, mut second) = ((self.len(), None), (self.len(), None));
+        let mut first = (self.len(), None);
+        let mut second = (self.len(), None);
         for matcher in matchers {
             match self.listed_series(matcher).filter(|_| !matcher.matches_empty()) {
                 Some(0) => return Some(0),
@@ -63,7 +64,8 @@ impl Index {
 
     /// Returns the cost of listing the values of a label among the matching series.
     pub(crate) fn label_values_cost(&self, name: &str, matchers: &[Matcher]) -> Option<usize> {
-        let (series, values) = (self.series_bound(matchers)?, self.pairs.of_name(name).len());
+        let series = self.series_bound(matchers)?;
+        let values = self.pairs.of_name(name).len();
         self.cost(matchers, series, if matchers.is_empty() { values / VALUES_PER_UNIT } else { series.min(values) })
     }
 

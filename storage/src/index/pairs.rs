@@ -139,7 +139,9 @@ impl Pairs {
         push_tight(&mut self.ends, self.text.len() as u32);
         self.has_series.resize(self.ends.len().div_ceil(64), 0);
 
-        let (seed, text, ends) = (self.seed, &self.text, &self.ends);
+        let seed = self.seed;
+        let text = &self.text;
+        let ends = &self.ends;
         let rehash = |&other: &u32| {
             let start = if other == 0 { 0 } else { ends[other as usize - 1] as usize };
             Self::hash(seed, &text[start..ends[other as usize] as usize])

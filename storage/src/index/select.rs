@@ -152,7 +152,8 @@ impl Index {
         matcher: &Matcher,
         mut accepts: impl FnMut(PairId) -> bool,
     ) -> RoaringBitmap {
-        let (pair_of, absent) = (self.pair_finder(&matcher.name), matcher.matches_empty());
+        let pair_of = self.pair_finder(&matcher.name);
+        let absent = matcher.matches_empty();
         let mut kept = Vec::with_capacity(selected.len() as usize);
         self.visit_preloaded(selected, |some| {
             kept.extend(some.iter().filter(|slot| pair_of(**slot).map_or(absent, &mut accepts)).map(|slot| slot.0));

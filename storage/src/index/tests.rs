@@ -120,7 +120,8 @@ fn the_few_series_of_a_pod_are_checked_without_a_union_of_all_containers() {
             );
         }
     }
-    let (pod, job) = (Matcher::equal("pod", "7"), Matcher::equal("job", "kubelet"));
+    let pod = Matcher::equal("pod", "7");
+    let job = Matcher::equal("job", "kubelet");
     let of_pod = index.select(std::slice::from_ref(&pod));
     for (op, value, slot) in [
         (MatchOp::NotEqual, "", 22),
@@ -228,7 +229,8 @@ fn the_cost_of_a_read_follows_its_most_selective_matcher_and_the_size_of_labels(
         );
     }
     let matcher = |op, name: &str, value: &str| Matcher::new(op, name, value).unwrap();
-    let (job, hosts) = (Matcher::equal("job", "a"), matcher(MatchOp::Regex, "host", "7|8"));
+    let job = Matcher::equal("job", "a");
+    let hosts = matcher(MatchOp::Regex, "host", "7|8");
     let one_host = [job.clone(), Matcher::equal("host", "7")];
     assert_eq!(index.series_bound(&one_host), Some(10));
     assert_eq!(index.series_bound(&[job.clone(), hosts]), Some(20));

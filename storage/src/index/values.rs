@@ -121,7 +121,8 @@ impl SortedValues {
     /// Returns the position of the first value from `start` for which `holds` is false. It must be false for all later
     /// values too.
     fn end_of(&self, start: usize, holds: impl Fn(&str) -> bool) -> usize {
-        let (mut low, mut high) = (start, self.pairs.len());
+        let mut low = start;
+        let mut high = self.pairs.len();
         while low < high {
             let middle = low + (high - low) / 2;
             if holds(self.texts.get(middle)) { low = middle + 1 } else { high = middle }
@@ -136,7 +137,8 @@ impl SortedValues {
             return found;
         }
 
-        let (mut at, end) = (self.texts.range(range.start).start, self.texts.range(range.end - 1).end);
+        let mut at = self.texts.range(range.start).start;
+        let end = self.texts.range(range.end - 1).end;
         let finder = memmem::Finder::new(literal);
         while let Some(hit) = finder.find(&self.texts.text().as_bytes()[at..end]) {
             let place = self.texts.at(at + hit);

@@ -47,7 +47,9 @@ impl StoreContents {
             return Err(InspectError::NoStore);
         }
 
-        let (mut manifests, mut unreadable, mut lists) = (Vec::new(), Vec::new(), HashSet::new());
+        let mut manifests = Vec::new();
+        let mut unreadable = Vec::new();
+        let mut lists = HashSet::new();
         for ((tenant, partition), keys) in pointers(objects.keys()) {
             match newest(bucket, &keys).await? {
                 Ok((manifest, named)) => {

@@ -65,7 +65,8 @@ pub async fn repair_file(
             change.fence_older_leaders(owner, now_ms).await?;
             change.commit(&Edit::TakeOut(vec![file.key.clone()]), owner, now_ms).await?;
             cache.evict(std::slice::from_ref(&file.key));
-            let (samples, reason) = (finding.samples, finding.reason);
+            let samples = finding.samples;
+            let reason = finding.reason;
             warn!(key = finding.key, reason, samples, "removed a lost data file from the manifest");
             Ok(Repaired::DataTakenOut)
         }

@@ -44,7 +44,8 @@ impl StoredSeries {
             opened.extend(open_files(bucket, &cache, &manifest, entries).await?);
         }
 
-        let (bucket, runtime) = (bucket.clone(), Handle::current());
+        let bucket = bucket.clone();
+        let runtime = Handle::current();
         run_blocking(move || {
             let SeriesRequest { matcher_sets, range } = request;
             let all = [Vec::new()];
@@ -52,7 +53,8 @@ impl StoredSeries {
 
             let mut chosen = Vec::new();
             for file in opened {
-                let (index, mut rows) = (file.file.index(), RoaringBitmap::new());
+                let index = file.file.index();
+                let mut rows = RoaringBitmap::new();
                 for matchers in matcher_sets {
                     rows.extend(index.select_for(matchers, range, &CancelCheck::default())?);
                 }

@@ -87,7 +87,8 @@ async fn bytes_are_shared_out_by_a_label() {
     let node = store().await;
     for file in &node.manifest().await.files {
         let names = usage_by_label(&node.bucket, file, "__name__").await.unwrap();
-        let (large, small) = (names["large"], names["small"]);
+        let large = names["large"];
+        let small = names["small"];
         assert_eq!((large.series, large.samples, small.samples), (1, 100, 10));
         assert_eq!(large.bytes + small.bytes, file.bytes + file.index_bytes);
         assert!(large.bytes > small.bytes);
@@ -129,7 +130,8 @@ async fn samples_are_those_that_a_query_reads() {
         let request = SeriesRequest { matcher_sets, range };
         let mut series = StoredSeries::open(&node.bucket, files, request).await.unwrap();
         let read = tokio::task::spawn_blocking(move || {
-            let (texts, mut found) = (series.label_texts(), Dump::new());
+            let texts = series.label_texts();
+            let mut found = Dump::new();
             while let Some(labels) = series.next().unwrap() {
                 assert!(labels.iter().all(|label| texts.contains(label.name) && texts.contains(label.value)));
                 let samples = series.samples();

@@ -14,7 +14,9 @@ pub async fn usage_by_label(
     file: &FileEntry,
     label: &str,
 ) -> Result<BTreeMap<String, Usage>, ReadError> {
-    let (key, label, bytes) = (file.index_key(), label.to_owned(), file.bytes + file.index_bytes);
+    let key = file.index_key();
+    let label = label.to_owned();
+    let bytes = file.bytes + file.index_bytes;
     let object = bucket.get(&key).await?;
     run_blocking(move || {
         let index =

@@ -8,7 +8,8 @@ impl Manifest {
     /// Replaces the `missing` files with those of `later` that have samples of their time. Returns false if they
     /// certainly lack some samples, which are then recorded as lost.
     pub(crate) fn substitute(&mut self, missing: &[FileEntry], later: &Self) -> bool {
-        let (complete_until_ms, lost_before) = (self.complete_until_ms(), self.lost.len());
+        let complete_until_ms = self.complete_until_ms();
+        let lost_before = self.lost.len();
         let times = |file: &FileEntry| TimeRange::new(file.min_ts, file.max_ts);
         let incomplete = logical_files(&self.files).filter(|shards| shards.iter().any(|shard| missing.contains(shard)));
         let incomplete: Vec<_> = incomplete.map(FileEntry::from_shards).collect();

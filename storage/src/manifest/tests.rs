@@ -115,8 +115,10 @@ fn catalog(pointers: &Arc<MemoryPointers>, bucket: &crate::object::Bucket) -> Ca
 
 #[tokio::test]
 async fn a_commit_over_a_stale_view_reads_again_and_keeps_both_changes() {
-    let (pointers, bucket) = (Arc::new(MemoryPointers::default()), memory_bucket(Arc::new(InMemory::new())));
-    let (ours, theirs) = (catalog(&pointers, &bucket), catalog(&pointers, &bucket));
+    let pointers = Arc::new(MemoryPointers::default());
+    let bucket = memory_bucket(Arc::new(InMemory::new()));
+    let ours = catalog(&pointers, &bucket);
+    let theirs = catalog(&pointers, &bucket);
     ours.begin_change(&tenant()).await.commit(&Edit::AddFile(entry(0, 0)), owner(1), 0).await.unwrap();
     theirs.begin_change(&tenant()).await.commit(&Edit::AddFile(entry(100, 0)), owner(2), 0).await.unwrap();
     let done = ours.begin_change(&tenant()).await.commit(&Edit::AddFile(entry(200, 0)), owner(1), 0).await.unwrap();
@@ -167,7 +169,8 @@ impl PointerStore for Overtaken {
 
 #[tokio::test]
 async fn an_overtaken_commit_of_the_same_owner_harms_nothing_and_leaves_nothing() {
-    let (inner, bucket) = (Arc::new(MemoryPointers::default()), memory_bucket(Arc::new(InMemory::new())));
+    let inner = Arc::new(MemoryPointers::default());
+    let bucket = memory_bucket(Arc::new(InMemory::new()));
     let by = Mutex::new(Some((catalog(&inner, &bucket), Edit::AddFile(entry(0, 0)))));
     let ours = Catalog::new(PARTITION, bucket.clone(), Arc::new(Overtaken { inner: inner.clone(), by }), 1_000);
     let done = ours.begin_change(&tenant()).await.commit(&Edit::AddFile(entry(100, 0)), owner(1), 0).await.unwrap();
@@ -179,7 +182,8 @@ async fn an_overtaken_commit_of_the_same_owner_harms_nothing_and_leaves_nothing(
 
 #[tokio::test]
 async fn old_versions_are_deleted_after_their_grace() {
-    let (pointers, bucket) = (Arc::new(MemoryPointers::default()), memory_bucket(Arc::new(InMemory::new())));
+    let pointers = Arc::new(MemoryPointers::default());
+    let bucket = memory_bucket(Arc::new(InMemory::new()));
     let catalog = catalog(&pointers, &bucket);
     for (i, now_ms) in [0, 10, 20, 5_000].into_iter().enumerate() {
         catalog.collect_garbage(&tenant(), now_ms).await.unwrap();
@@ -204,8 +208,10 @@ async fn a_torn_published_pointer_is_written_again() {
 
 #[tokio::test]
 async fn a_new_leader_fences_earlier_ones_and_deletes_their_orphans() {
-    let (pointers, bucket) = (Arc::new(MemoryPointers::default()), memory_bucket(Arc::new(InMemory::new())));
-    let (old, new) = (catalog(&pointers, &bucket), catalog(&pointers, &bucket));
+    let pointers = Arc::new(MemoryPointers::default());
+    let bucket = memory_bucket(Arc::new(InMemory::new()));
+    let old = catalog(&pointers, &bucket);
+    let new = catalog(&pointers, &bucket);
     let kept = entry(0, 0);
     bucket.put(&kept.key, Bytes::from_static(b"kept")).await.unwrap();
     old.begin_change(&tenant()).await.commit(&Edit::AddFile(kept.clone()), owner(1), 0).await.unwrap();

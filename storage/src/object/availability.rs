@@ -49,7 +49,8 @@ mod tests {
 
     #[test]
     fn retries_are_bounded_by_the_length_of_the_outage() {
-        let (store, start) = (Availability::default(), Instant::now());
+        let store = Availability::default();
+        let start = Instant::now();
         let retries = |seconds| store.record_failure(start + Duration::from_secs(seconds), Duration::from_secs(30));
         assert_eq!([0, 2, 3].map(retries), [true, true, false], "the store has never worked");
         store.record_success();

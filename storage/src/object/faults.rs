@@ -235,7 +235,8 @@ impl ObjectStore for FaultyStore {
     }
 
     fn delete_stream(&self, locations: BoxStream<'static, Result<Path>>) -> BoxStream<'static, Result<Path>> {
-        let (faults, inner) = (self.faults.clone(), Arc::clone(&self.inner));
+        let faults = self.faults.clone();
+        let inner = Arc::clone(&self.inner);
         let checked = locations.and_then(move |location| {
             let faults = faults.clone();
             async move {

@@ -102,7 +102,8 @@ impl Settings<'_> {
 
     /// Configures a builder. The options are returned separately because the builder does not expose them.
     fn builder(&self, bucket: &str) -> (AmazonS3Builder, ClientOptions) {
-        let (mut builder, mut options) = (AmazonS3Builder::new(), ClientOptions::new());
+        let mut builder = AmazonS3Builder::new();
+        let mut options = ClientOptions::new();
         for (name, value) in self.environment.iter().filter(|(name, _)| name.starts_with("AWS_")) {
             match name.to_ascii_lowercase().parse() {
                 Ok(AmazonS3ConfigKey::Client(key)) => options = options.with_config(key, value),
@@ -148,7 +149,8 @@ impl Settings<'_> {
 /// Returns the URL of a bucket in virtual-hosted style. An endpoint that already names the bucket is kept. Returns
 /// `None` for an IP address, with which only path style works.
 fn virtual_hosted(endpoint: &str, bucket: &str) -> Option<String> {
-    let (mut url, prefix) = (Url::parse(endpoint).ok()?, format!("{bucket}."));
+    let mut url = Url::parse(endpoint).ok()?;
+    let prefix = format!("{bucket}.");
     let is_in_path = url.path().trim_end_matches('/').rsplit('/').next() == Some(bucket);
     if !is_in_path {
         let host = url.domain()?.to_owned();

@@ -110,7 +110,8 @@ impl HttpService for Transport {
             outcome if is_retried => return outcome,
             Err(error) => with_causes(&error),
             Ok(response) => {
-                let (status, body) = (response.status(), response.into_body().bytes().await.unwrap_or_default());
+                let status = response.status();
+                let body = response.into_body().bytes().await.unwrap_or_default();
                 let text: String = String::from_utf8_lossy(&body).chars().take(QUOTED_CHARS_MAX).collect();
                 format!("the service responded with {status} {text}").trim_end().to_owned()
             }
@@ -127,7 +128,8 @@ impl Transport {
     async fn exchange(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let has_parameter = |name| request.uri().query().unwrap_or_default().split('&').any(|pair| pair == name);
         let is_listing = has_parameter("list-type=2") || has_parameter("comp=list");
-        let (returns_document, is_deletion) = (is_listing || request.method() == Method::POST, has_parameter("delete"));
+        let returns_document = is_listing || request.method() == Method::POST;
+        let is_deletion = has_parameter("delete");
         let secrets = sent_secrets(&request);
 
         let response = self.client.execute(request).await?;

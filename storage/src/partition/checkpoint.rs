@@ -148,7 +148,8 @@ pub(super) fn decode(bytes: &[u8], options: HeadOptions) -> Result<DecodedCheckp
 }
 
 fn decode_late_heads(payload: &[u8], heads: &[Head]) -> Result<BTreeMap<TenantId, LateHeads>, Malformed> {
-    let (mut reader, mut all) = (Reader::new(payload), BTreeMap::new());
+    let mut reader = Reader::new(payload);
+    let mut all = BTreeMap::new();
     while !reader.is_empty() {
         let late = LateHeads::decode(&mut reader)?;
         match [late.frozen, late.open].map(|late| heads.get(late.number as usize).map(Head::tenant)) {

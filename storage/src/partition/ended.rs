@@ -73,8 +73,8 @@ impl Partition {
     pub(crate) fn next_choice(&self, tenant: &TenantId) -> Option<(u64, Bytes)> {
         let state = self.state.read();
         let head = state.head(tenant)?;
-        let (generation, mut series) =
-            (head.release_generation() + 1, head.ended_series().take(CHOSEN_SERIES_MAX).collect::<Vec<_>>());
+        let generation = head.release_generation() + 1;
+        let mut series = head.ended_series().take(CHOSEN_SERIES_MAX).collect::<Vec<_>>();
         drop(state);
         series.sort_unstable();
         (!series.is_empty()).then(|| (generation, record::choose_ended(tenant, generation, &series)))

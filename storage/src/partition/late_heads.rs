@@ -92,7 +92,8 @@ impl LateHeads {
     pub(super) fn decode(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
         const FIELD: &str = "late head";
         let mut head = || -> Result<_, Malformed> {
-            let (number, generation) = (reader.varint32(FIELD)?, reader.varint(FIELD)?);
+            let number = reader.varint32(FIELD)?;
+            let generation = reader.varint(FIELD)?;
             Ok(LateHead { number, generation, samples: reader.varint(FIELD)?, opened_ms: reader.signed(FIELD)? })
         };
         Ok(Self { frozen: head()?, open: head()? })

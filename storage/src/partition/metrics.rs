@@ -277,9 +277,15 @@ impl HeadGauges {
     }
 
     fn refresh(&self) {
-        let (mut series, mut chunks, mut exemplars, mut unwritten, mut damaged) = (0, 0, 0, 0, 0);
-        let (mut late_samples, mut late_bytes) = (0, 0);
-        let (mut min_ts, mut max_ts) = (None::<i64>, None::<i64>);
+        let mut series = 0;
+        let mut chunks = 0;
+        let mut exemplars = 0;
+        let mut unwritten = 0;
+        let mut damaged = 0;
+        let mut late_samples = 0;
+        let mut late_bytes = 0;
+        let mut min_ts = None::<i64>;
+        let mut max_ts = None::<i64>;
         let mut exemplars_since_ms = None;
 
         let heads: Vec<_> = self.heads.lock().iter().filter_map(Weak::upgrade).collect();
@@ -312,7 +318,8 @@ impl HeadGauges {
         self.late_samples.set(late_samples as i64);
         self.late_bytes.set(late_bytes as i64);
 
-        let (min_ts, max_ts) = (min_ts.unwrap_or(0), max_ts.unwrap_or(0));
+        let min_ts = min_ts.unwrap_or(0);
+        let max_ts = max_ts.unwrap_or(0);
         self.min_time.set(min_ts);
         self.max_time.set(max_ts);
         self.min_time_seconds.set(min_ts as f64 / 1e3);

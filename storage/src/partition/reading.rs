@@ -132,7 +132,8 @@ impl Partition {
     pub fn labels_of(&self, tenant: &TenantId, series: &[SeriesRef]) -> Vec<Option<LabelSet>> {
         let state = self.state.read();
         let labels = |series: &SeriesRef| {
-            let (head, mut bytes) = (state.head(tenant)?, Vec::new());
+            let head = state.head(tenant)?;
+            let mut bytes = Vec::new();
             head.index().copy_labels(state.refs.resolve(head.head_number(), *series)?, &mut bytes);
             Some(LabelSet::from_canonical_trusted(&bytes))
         };

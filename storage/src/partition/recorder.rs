@@ -121,7 +121,8 @@ impl Recorder {
         let inner = self.0.lock();
         let recording = inner.recording.as_ref()?;
         let skipped = from.checked_sub(recording.first)? as usize;
-        let (mut commands, mut bytes) = (Vec::new(), 0);
+        let mut commands = Vec::new();
+        let mut bytes = 0;
         for command in recording.commands.iter().skip(skipped).take(until.saturating_sub(from) as usize) {
             bytes += command.len() + COMMAND_OVERHEAD_BYTES;
             if bytes > bytes_max && !commands.is_empty() {
@@ -152,7 +153,8 @@ mod tests {
 
     #[test]
     fn commands_are_read_in_order_and_within_the_size() {
-        let (recorder, budget) = (Recorder::default(), Arc::new(RecordingBudget::new(1000)));
+        let recorder = Recorder::default();
+        let budget = Arc::new(RecordingBudget::new(1000));
         recorder.record(b"-");
         assert_eq!(recorder.start(&budget), 1);
         [b"a", b"b", b"c"].iter().for_each(|command| recorder.record(*command));
@@ -168,7 +170,8 @@ mod tests {
     fn a_change_that_is_not_recorded_ends_the_recording_and_frees_its_memory() {
         let ends: [fn(&Recorder); 2] = [|recorder| recorder.record(b"b"), Recorder::interrupt];
         for end in ends {
-            let (recorder, budget) = (Recorder::default(), Arc::new(RecordingBudget::new(CHARGE)));
+            let recorder = Recorder::default();
+            let budget = Arc::new(RecordingBudget::new(CHARGE));
             recorder.start(&budget);
             recorder.record(b"a");
             end(&recorder);

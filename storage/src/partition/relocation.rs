@@ -29,8 +29,11 @@ impl State {
 
     /// Returns the heads to move, starting with those that keep the oldest file.
     fn heads_to_relocate(&self, idle_before_ms: TimestampMs) -> Vec<u32> {
-        let (mut numbers, mut seen) = (Vec::new(), HashSet::new());
-        let (mut moved, mut freed, mut worthwhile) = (0, 0, 0);
+        let mut numbers = Vec::new();
+        let mut seen = HashSet::new();
+        let mut moved = 0;
+        let mut freed = 0;
+        let mut worthwhile = 0;
         let closed_files = self.files.list().iter().count().saturating_sub(1);
 
         'files: for (_, coverage) in self.files.with_coverage().take(closed_files) {

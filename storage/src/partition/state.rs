@@ -147,7 +147,8 @@ impl State {
         on_released: impl FnMut(&LabelSet, u64),
     ) -> u64 {
         let Some((head, mut shared)) = self.head_mut(tenant) else { return 0 };
-        let (head_number, before) = (head.head_number(), head.index().len());
+        let head_number = head.head_number();
+        let before = head.index().len();
         head.release(generation, &mut shared, on_released);
         self.reclaim(head_number, before)
     }

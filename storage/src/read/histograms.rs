@@ -98,7 +98,9 @@ pub(crate) fn sort(out: &mut SampleColumns) {
 /// Removes the histograms whose timestamps `keep` rejects.
 pub(crate) fn retain(out: &mut SampleColumns, keep: impl Fn(TimestampMs) -> bool) {
     let mut behind_gap = false;
-    let (mut ts, mut histograms, mut start_timestamps) = (Vec::new(), Vec::new(), Vec::new());
+    let mut ts = Vec::new();
+    let mut histograms = Vec::new();
+    let mut start_timestamps = Vec::new();
     let samples = out.histogram_ts.drain(..).zip(out.histograms.drain(..));
     for (i, (at, mut histogram)) in samples.enumerate() {
         if !keep(at) {

@@ -47,7 +47,8 @@ pub fn freeze_late(tenant: &TenantId, generation: u64) -> Bytes {
 /// Encodes a command that chooses series for a release, if `generation` follows that of the head's previous choice. Its
 /// response is empty. It needs version 8 of the cluster protocol.
 pub fn choose_ended(tenant: &TenantId, generation: u64, series: &[SeriesRef]) -> Bytes {
-    let (mut out, mut previous) = (of_generation(RecordKind::ChooseEnded, tenant, generation).to_vec(), 0);
+    let mut out = of_generation(RecordKind::ChooseEnded, tenant, generation).to_vec();
+    let mut previous = 0;
     for series in series {
         put_signed(&mut out, i64::from(series.0) - i64::from(std::mem::replace(&mut previous, series.0)));
     }
@@ -56,7 +57,8 @@ pub fn choose_ended(tenant: &TenantId, generation: u64, series: &[SeriesRef]) ->
 
 pub(super) fn decode_series(reader: &mut Reader<'_>) -> Result<Vec<SeriesRef>, Malformed> {
     const FIELD: &str = "series reference";
-    let (mut series, mut previous) = (Vec::new(), 0_u32);
+    let mut series = Vec::new();
+    let mut previous = 0_u32;
     while !reader.is_empty() {
         let next = i64::from(previous).saturating_add(reader.signed(FIELD)?);
         previous = u32::try_from(next).map_err(|_| Malformed(FIELD))?;

@@ -67,7 +67,8 @@ proptest! {
         let mut builder = AppendRecordBuilder::new(TenantId::anonymous(), LIMITS);
         let mut sent = Vec::new();
         for (at, is_histogram) in known.iter().chain(&fresh).enumerate() {
-            let (ts, histogram) = (histograms[at].0, packed(&histograms[at].1));
+            let ts = histograms[at].0;
+            let histogram = packed(&histograms[at].1);
             let series = SeriesRef(at as u32 * 3);
             match (at < known.len(), is_histogram) {
                 (true, true) => builder.push_known_histogram(series, ts, &histogram),
@@ -366,7 +367,8 @@ fn the_kept_commands_of_protocol_7_are_decoded() {
     assert_eq!((kept.has_version_7_rules, kept.ceiling_bytes, kept.fresh.len()), (true, Some(300), 1));
 
     let kept = include_bytes!("../../testdata/remove-series.bin");
-    let (tenant, matchers) = (TenantId::new("t").unwrap(), [Matcher::equal("a", "b")]);
+    let tenant = TenantId::new("t").unwrap();
+    let matchers = [Matcher::equal("a", "b")];
     assert_eq!(delete_and_remove_series(&tenant, &matchers, TimeRange::new(0, 5)).unwrap()[..], kept[..]);
     assert!(matches!(Command::decode(kept), Ok(Command::DeleteSeries(DeleteCommand { removes_series: true, .. }))));
 }

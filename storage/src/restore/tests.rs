@@ -35,7 +35,8 @@ async fn old_node() -> TestNode {
 }
 
 async fn delete(node: &TestNode) {
-    let (tenant, matchers) = (tenant(), [Matcher::equal("job", "deleted")]);
+    let tenant = tenant();
+    let matchers = [Matcher::equal("job", "deleted")];
     let deletion = Deletion { tenant: &tenant, matchers: &matchers, range: TimeRange::ALL };
     deletion.run(&node.reader(), &*node.log(), OLD, 0).await.unwrap();
 }

@@ -54,7 +54,8 @@ impl LateFlusher {
         let id = self.catalog.partition();
         // This is proposed for a frozen head too, so that a new leader first applies the deletions of earlier ones.
         self.log.propose(id, record::freeze_late(tenant, generation)).await?;
-        let (partition, of) = (Arc::clone(&self.partition), tenant.clone());
+        let partition = Arc::clone(&self.partition);
+        let of = tenant.clone();
         if !run_blocking(move || Ok(partition.is_late_head_frozen(&of, generation))).await? {
             return Ok(SealReport::default());
         }
@@ -137,7 +138,9 @@ impl LateFiles<'_> {
         block_ms: i64,
         key_of: impl Fn(BlockSpan) -> String,
     ) -> Result<Vec<(String, BlockSpan)>, SealError> {
-        let (partition, tenant, flushed) = (Arc::clone(self.partition), self.tenant.clone(), self.flushed);
+        let partition = Arc::clone(self.partition);
+        let tenant = self.tenant.clone();
+        let flushed = self.flushed;
         let list = move || match flushed {
             Flushed::Block(span) => Ok(vec![span]),
             Flushed::Late(generation) => Ok(partition.late_blocks(&tenant, generation, block_ms)),
@@ -155,8 +158,10 @@ impl LateFiles<'_> {
     ) -> Result<Vec<FileEntry>, SealError> {
         let mut files = Vec::new();
         for (key, span) in blocks {
-            let (partition, tenant) = (Arc::clone(self.partition), self.tenant.clone());
-            let (flushed, span) = (self.flushed, *span);
+            let partition = Arc::clone(self.partition);
+            let tenant = self.tenant.clone();
+            let flushed = self.flushed;
+            let span = *span;
             let select = move || match flushed {
                 Flushed::Block(_) => Ok(partition.select_block(&tenant, span)),
                 Flushed::Late(generation) => Ok(partition.select_late_block(&tenant, generation, span)),

@@ -19,14 +19,17 @@ impl LateFlusher {
     }
 
     async fn try_release(&self, tenant: &TenantId, owner: WriterTerm, now_ms: TimestampMs) -> Result<(), SealError> {
-        let (id, partition, of) = (self.catalog.partition(), Arc::clone(&self.partition), tenant.clone());
+        let id = self.catalog.partition();
+        let partition = Arc::clone(&self.partition);
+        let of = tenant.clone();
         let Some((generation, choice)) = run_blocking(move || Ok(partition.next_choice(&of))).await? else {
             return Ok(());
         };
         self.log.propose(id, choice).await?;
         // A deposed leader may not have applied the choice, and would then write the series of an earlier one. If it
         // applies a later one while it writes, the removal has no effect.
-        let (partition, of) = (Arc::clone(&self.partition), tenant.clone());
+        let partition = Arc::clone(&self.partition);
+        let of = tenant.clone();
         if run_blocking(move || Ok(partition.release_generation(&of))).await? != generation {
             return Ok(());
         }

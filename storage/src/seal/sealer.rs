@@ -97,7 +97,8 @@ impl Sealer {
     }
 
     async fn extent(&self, tenant: &TenantId) -> Result<Option<HeadExtent>, SealError> {
-        let (partition, tenant) = (Arc::clone(&self.partition), tenant.clone());
+        let partition = Arc::clone(&self.partition);
+        let tenant = tenant.clone();
         Ok(run_blocking(move || Ok(partition.extent(&tenant))).await?)
     }
 
@@ -121,7 +122,8 @@ impl Sealer {
             return Box::pin(self.flusher().write_and_commit(run.tenant, part, run.owner, run.now_ms)).await;
         }
 
-        let (partition, of) = (Arc::clone(&self.partition), run.tenant.clone());
+        let partition = Arc::clone(&self.partition);
+        let of = run.tenant.clone();
         let series = run_blocking(move || Ok(partition.select_block(&of, span))).await?;
         let range = TimeRange::new(span.start_ms, span.end_ms - 1);
         let block = BlockFile { key: key.clone(), series, range, damage: self.damage };

@@ -113,8 +113,10 @@ async fn a_deposed_leader_does_not_bring_a_block_in_twice() {
     let node = TestNode::new();
     let expected = fill(&node);
     let theirs = Arc::new(Catalog::new(PARTITION, node.bucket.clone(), node.pointers.clone(), GRACE_MS));
-    let (old, new) = (node.sealer(), Sealer { catalog: theirs, ..node.sealer() });
-    let (a, b) = (tenant(), tenant());
+    let old = node.sealer();
+    let new = Sealer { catalog: theirs, ..node.sealer() };
+    let a = tenant();
+    let b = tenant();
     let (old, new) = tokio::join!(old.run(&a, owner(1), 0), new.run(&b, owner(2), 0));
     assert!(old.is_ok() || new.is_ok());
     node.sealer().run(&tenant(), owner(3), 0).await.unwrap();
@@ -129,13 +131,15 @@ async fn an_old_leader_neither_replaces_nor_removes_the_files_of_a_newer_one() {
     let old_owner = WriterTerm { node: 1, term: 5 };
     for new_owner in [WriterTerm { node: 2, term: 6 }, WriterTerm { node: 2, term: 5 }] {
         for k in 0.. {
-            let (old, mut expected) = (TestNode::new(), Dump::new());
+            let old = TestNode::new();
+            let mut expected = Dump::new();
             let new = old.peer();
             for node in [&old, &new] {
                 expected = fill(node);
             }
             let sealer = Sealer { rule: SealRule { idle: false, ..rule() }, ..old.sealer() };
-            let (tenant, pause) = (tenant(), old.faults.pause_after(k));
+            let tenant = tenant();
+            let pause = old.faults.pause_after(k);
             let mut running = pin!(sealer.run(&tenant, old_owner, 2 * GRACE_MS));
             tokio::select! {
                 done = &mut running => {

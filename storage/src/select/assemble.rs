@@ -45,7 +45,8 @@ impl Assembly<'_> {
         let in_files = |member: usize| self.sources[member].iter().filter(|source| source.origin != HEAD);
         let index = |source: &Source| self.files[source.origin as usize].file.index();
 
-        let (mut batch, mut scratch) = (DecodedSeries::default(), SampleColumns::default());
+        let mut batch = DecodedSeries::default();
+        let mut scratch = SampleColumns::default();
         let all = (0..self.sources.len()).flat_map(in_files);
         let floats: usize =
             all.map(|source| readers[source.origin as usize].floats_within(source.row, self.range)).sum();
@@ -54,8 +55,10 @@ impl Assembly<'_> {
 
         self.assemble(batch, |member, at, labels, batch| {
             let source = &self.sources[member][at];
-            let (file, row) = (source.origin as usize, source.row);
-            let (reader, wanted) = (&mut readers[file], HistogramRequest { range: self.range, form: forms[member] });
+            let file = source.origin as usize;
+            let row = source.row;
+            let reader = &mut readers[file];
+            let wanted = HistogramRequest { range: self.range, form: forms[member] };
             let hidden = self.files[file].deleted_ranges(labels);
             let is_plain = hidden.is_empty() && reader.reads_plain_floats(row);
 
@@ -86,7 +89,8 @@ impl Assembly<'_> {
         // A tombstone may match any label.
         let projection = if files.iter().all(|file| file.hidden.is_empty()) { projection } else { Projection::ALL };
 
-        let (mut scratch, mut labels) = (SampleColumns::default(), Vec::new());
+        let mut scratch = SampleColumns::default();
+        let mut labels = Vec::new();
         for (member, sources) in sources.iter().enumerate() {
             fill_label_bytes(head, files, sources[0], &projection, &mut labels);
             let mut read = |at: usize, series: &mut DecodedSeries| -> Result<(), ReadError> {

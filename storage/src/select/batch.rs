@@ -140,7 +140,8 @@ impl DecodedSeries {
     }
 
     pub(super) fn samples(&self, i: usize) -> SampleSlices<'_> {
-        let (start, end) = (self.start(i), self.ends[i]);
+        let start = self.start(i);
+        let end = self.ends[i];
         self.samples.slice(start.floats..end.floats, start.histograms..end.histograms)
     }
 
@@ -178,7 +179,8 @@ impl DecodedSeries {
     /// Merges samples into the series being built, in time order. For an existing timestamp, the earlier value wins.
     pub(super) fn merge(&mut self, more: SampleSlices<'_>) {
         let start = self.open_start();
-        let (floats, histograms) = (&self.samples.ts[start.floats..], &self.samples.histogram_ts[start.histograms..]);
+        let floats = &self.samples.ts[start.floats..];
+        let histograms = &self.samples.histogram_ts[start.histograms..];
         if shares_time(floats, more.histogram_ts) || shares_time(histograms, more.ts) {
             let rest = without_other_type(more, floats, histograms);
             return self.merge(rest.slices());
@@ -281,8 +283,9 @@ impl<V: Clone> Column<'_, V> {
             return merge_column(start, ts, values, more_ts, more_values);
         }
 
-        let (mut own_ts, mut own_values, mut own_start_timestamps) =
-            (ts.split_off(start), values.split_off(start), start_timestamps.split_off(start));
+        let mut own_ts = ts.split_off(start);
+        let mut own_values = values.split_off(start);
+        let mut own_start_timestamps = start_timestamps.split_off(start);
         let more_start_timestamps = more_start_timestamps.iter().copied().chain(std::iter::repeat(0));
         let more: Vec<_> = more_values.iter().cloned().zip(more_start_timestamps).collect();
         let appended = start_timestamps::paired(&mut own_values, &mut own_start_timestamps, |pairs| {

@@ -34,10 +34,12 @@ impl FileSamples {
         member: usize,
         read: impl FnOnce(&mut SampleColumns) -> Result<(), ReadError>,
     ) -> Result<(), ReadError> {
-        let (floats, histograms) = (self.samples.ts.len(), self.samples.histogram_ts.len());
+        let floats = self.samples.ts.len();
+        let histograms = self.samples.histogram_ts.len();
         read(&mut self.samples)?;
         self.samples.complete_start_timestamps();
-        let (floats, histograms) = (floats..self.samples.ts.len(), histograms..self.samples.histogram_ts.len());
+        let floats = floats..self.samples.ts.len();
+        let histograms = histograms..self.samples.histogram_ts.len();
         self.rows.push((member, RowSamples { floats, histograms }));
         Ok(())
     }

@@ -96,7 +96,8 @@ impl SelectedFile {
             index.label_bytes(*row, &mut bytes);
             let hidden = self.deleted_ranges(&bytes);
             let TimeRange { start_ms, end_ms } = index.row_range(*row);
-            let (first, last) = (start_ms.max(requested.start_ms), end_ms.min(requested.end_ms));
+            let first = start_ms.max(requested.start_ms);
+            let last = end_ms.min(requested.end_ms);
             !hidden.iter().any(|range| range.start_ms <= first && last <= range.end_ms)
         });
     }

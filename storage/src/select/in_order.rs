@@ -62,7 +62,8 @@ impl SeriesInOrder {
     /// file wins for a duplicate timestamp.
     pub(crate) fn new(bucket: Bucket, runtime: Handle, files: Vec<(SelectedFile, RoaringBitmap)>) -> Self {
         let inputs = files.into_iter().map(|(file, left_out)| Input::new(file, left_out)).collect();
-        let (series, scratch) = (DecodedSeries::default(), SampleColumns::default());
+        let series = DecodedSeries::default();
+        let scratch = SampleColumns::default();
         Self { bucket, runtime, inputs, range: TimeRange::ALL, series, scratch }
     }
 
@@ -88,7 +89,8 @@ impl SeriesInOrder {
 
     /// Returns all label names and values of the remaining series.
     pub(crate) fn label_texts(&self) -> BTreeSet<String> {
-        let (mut texts, mut bytes) = (BTreeSet::new(), Vec::new());
+        let mut texts = BTreeSet::new();
+        let mut bytes = Vec::new();
         for input in &self.inputs {
             let index = input.selected.file.index();
             for row in (input.row..index.len() as u32).filter(|row| !input.left_out.contains(*row)) {
@@ -168,10 +170,12 @@ impl SeriesInOrder {
         let ahead_bytes = AHEAD_BYTES_MAX / self.inputs.len() as u64;
         let lacking = members.iter().filter(|at| self.inputs[**at].lacks_pages());
         let fetches = lacking.map(|&at| {
-            let (bucket, input) = (&self.bucket, &self.inputs[at]);
+            let bucket = &self.bucket;
+            let input = &self.inputs[at];
             let end = input.selected.file.index().len().min((input.row + AHEAD_ROWS_MAX) as usize) as u32;
             let rows: Vec<u32> = (input.row..end).filter(|row| !input.left_out.contains(*row)).collect();
-            let (file, wanted) = (Arc::clone(&input.selected.file), input.reader.missing(&rows, 1, ahead_bytes));
+            let file = Arc::clone(&input.selected.file);
+            let wanted = input.reader.missing(&rows, 1, ahead_bytes);
             async move { Ok::<_, ReadError>((at, file.fetch(bucket, wanted).await?)) }
         });
         let fetches: Vec<_> = fetches.collect();

@@ -53,7 +53,8 @@ pub(super) fn merge_layers(layers: &[Layer], aggregate: Aggregate, range: TimeRa
     }
     all.sort_by_key(|interval| interval.from_ms);
 
-    let (mut floats, mut rest) = (SampleColumns::default(), &all[..]);
+    let mut floats = SampleColumns::default();
+    let mut rest = &all[..];
     while !rest.is_empty() {
         let (group, later) = rest.split_at(count_overlapping(rest));
         append_fullest(group, layers, aggregate, &mut floats);
@@ -78,7 +79,8 @@ pub(super) fn merge_layers(layers: &[Layer], aggregate: Aggregate, range: TimeRa
 }
 
 fn intervals(at: usize, layer: &Layer, range: TimeRange) -> impl Iterator<Item = Interval> {
-    let (samples, resolution_ms) = (layer.series.first_open(), layer.resolution_ms);
+    let samples = layer.series.first_open();
+    let resolution_ms = layer.resolution_ms;
     samples.ts.iter().zip(&samples.values).enumerate().map(move |(i, (&ts, &value))| {
         let left_out = samples.left_out.get(i).copied().unwrap_or(0);
         let start_ts = samples.start_ts.get(i).copied().unwrap_or(0);

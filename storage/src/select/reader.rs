@@ -191,7 +191,8 @@ impl PartitionReader {
         if !left.is_empty() {
             let request = request.clone();
             let selected = run_blocking_cancellable(move |caller| {
-                let (mut selected, mut bytes) = (Vec::with_capacity(left.len()), 0);
+                let mut selected = Vec::with_capacity(left.len());
+                let mut bytes = 0;
                 for Self { partition, pin, .. } in left {
                     if bytes > HEAD_BYTES_TOGETHER_MAX {
                         break;

@@ -274,7 +274,8 @@ fn interleaved_histograms_lose_their_counter_reset_hints() {
         Arc::new(histogram)
     };
     let mut batch = DecodedSeries::default();
-    let (two, one) = ([known(1), known(2)], [known(3)]);
+    let two = [known(1), known(2)];
+    let one = [known(3)];
     batch.merge(SampleSlices { histogram_ts: &[10, 20], histograms: &two, ..NOTHING });
     batch.merge(SampleSlices { histogram_ts: &[30], histograms: &one, ..NOTHING });
     batch.end_series(labels(&[("a", "behind")]).as_bytes(), std::iter::empty());
@@ -392,15 +393,18 @@ async fn heads_are_selected_together_as_long_as_they_fit() {
 async fn pages_are_fetched_ahead_within_a_limit_and_their_batch_reports_a_failure() {
     use crate::object::faults::Operation;
 
-    let (node, request) = (sealed_node().await, request(Vec::new(), TimeRange::ALL));
+    let node = sealed_node().await;
+    let request = request(Vec::new(), TimeRange::ALL);
     let select = async |bytes_max| {
         let mut selection = node.reader().select(&request).await.unwrap();
         selection.fetch_ahead(bytes_max).await;
         selection
     };
-    let (mut fetched, limited) = (select(1 << 20).await, select(1).await);
+    let mut fetched = select(1 << 20).await;
+    let limited = select(1).await;
     node.faults.reject(Operation::Get, "/data/");
-    let (mut failed, bytes) = (select(1 << 20).await, fetched.fetched_bytes());
+    let mut failed = select(1 << 20).await;
+    let bytes = fetched.fetched_bytes();
     assert_eq!(fetched.next_batch().await.unwrap().unwrap().len(), 3);
     assert_eq!((fetched.fetched_bytes(), limited.fetched_bytes()), (bytes, 0));
     node.faults.clear();
@@ -413,7 +417,8 @@ async fn a_recent_range_has_its_out_of_order_samples_wherever_they_are_kept() {
 
     // 32 samples are cut into a chunk, and fewer stay in a buffer.
     for count in [0, 1, 32, 33] {
-        let (mut node, series) = (TestNode::new(), labels(&[("__name__", "m")]));
+        let mut node = TestNode::new();
+        let series = labels(&[("__name__", "m")]);
         let mut times: Vec<i64> = (0..=125).map(|i| i * 100).chain(12_401..12_401 + count).collect();
         let mut record = AppendRecordBuilder::new(tenant(), AppendLimits::NONE);
         times.iter().for_each(|ts| record.push_fresh(&series, *ts, 1.0));

@@ -69,10 +69,12 @@ pub async fn record_deletion(
     };
 
     let range = TimeRange::new(range.start_ms, range.end_ms.min(newest_ms).min(now_ms));
-    let (bucket, folder) = (catalog.bucket(), deletions_of_tenant(catalog.partition(), tenant));
+    let bucket = catalog.bucket();
+    let folder = deletions_of_tenant(catalog.partition(), tenant);
     if !range.is_empty() {
         let command = record::delete_and_remove_series(tenant, matchers, range)?;
-        let (crc, LogPosition { cluster, term, index }) = (crc32fast::hash(&command), position);
+        let crc = crc32fast::hash(&command);
+        let LogPosition { cluster, term, index } = position;
         let key = format!("{folder}/{}_{time_ms}_{crc:08x}_{cluster}_{term}_{index}{SUFFIX}", range.end_ms);
         bucket.put(&key, encode(&key, |out| out.extend_from_slice(&command))).await.map_err(CommitError::from)?;
     }

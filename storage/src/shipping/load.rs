@@ -160,7 +160,8 @@ impl Loader {
         // The scratch heads must not count towards the node's metrics.
         let metrics = Metrics::register(&Registry::new()).map_err(io::Error::other)?;
         let opened = Partition::open(dir, files, PartitionOptions::default(), &metrics).map_err(io::Error::other)?;
-        let (import, versions) = (Some(opened.partition.import()?), ManifestVersions::new());
+        let import = Some(opened.partition.import()?);
+        let versions = ManifestVersions::new();
         Ok(Self { heads: opened.partition, import, last: None, versions, has_all_versions: false })
     }
 

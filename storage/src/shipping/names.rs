@@ -110,8 +110,12 @@ impl ObjectName {
         let (fields, suffix) = name.split_once('.')?;
         let mut fields = fields.split('-');
         let mut field = |prefix: &str| fields.next()?.strip_prefix(prefix)?.parse::<u64>().ok();
-        let (epoch, serial, number) = (field("e")?.try_into().ok()?, field("s")?, field("")?.try_into().ok()?);
-        let (until_ms, node, term) = (field("u")?.try_into().ok()?, field("n")?, field("t")?);
+        let epoch = field("e")?.try_into().ok()?;
+        let serial = field("s")?;
+        let number = field("")?.try_into().ok()?;
+        let until_ms = field("u")?.try_into().ok()?;
+        let node = field("n")?;
+        let term = field("t")?;
         let kind = ObjectKind::ALL.into_iter().find(|kind| kind.as_str() == suffix)?;
         let parsed = Self { chain: ChainId { epoch, term, node, serial }, number, until_ms, kind };
         (parsed.to_string() == name).then_some(parsed)
@@ -148,7 +152,8 @@ impl Listing {
         let prefix = format!("{}/", folder(partition));
         let mut objects: Vec<_> = keys.iter().filter_map(|key| ObjectName::parse(key.strip_prefix(&prefix)?)).collect();
         objects.sort_unstable();
-        let (is_protected, has_end) = (keys.contains(&protection_key(partition)), keys.contains(&end_key(partition)));
+        let is_protected = keys.contains(&protection_key(partition));
+        let has_end = keys.contains(&end_key(partition));
         Self { objects, is_protected, has_end }
     }
 
@@ -213,7 +218,8 @@ mod tests {
     #[test]
     fn the_newest_chain_with_a_complete_base_is_current() {
         let older = ["e0-s7-00000000-u7-n1-t9.base", "e0-s7-00000001-u8-n1-t9.segment"];
-        let (part, base) = ("e0-s5-00000000-u9-n2-t10.part", "e0-s5-00000001-u9-n2-t10.base");
+        let part = "e0-s5-00000000-u9-n2-t10.part";
+        let base = "e0-s5-00000001-u9-n2-t10.base";
         let term = |names: &[&str]| listing(names).current().map(|chain| chain[0].chain.term);
         assert_eq!(term(&[older[0], older[1], part]), Some(9));
         assert_eq!(term(&[older[0], older[1], base]), Some(9), "a part is missing");

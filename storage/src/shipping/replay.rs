@@ -204,7 +204,8 @@ impl Replay {
     }
 
     async fn remove_scratch(&self) -> Result<(), ReplayError> {
-        let (files, dir) = (Arc::clone(&self.files), self.scratch.clone());
+        let files = Arc::clone(&self.files);
+        let dir = self.scratch.clone();
         match run_blocking(move || Ok(files.remove_dir_all(&dir))).await? {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(ReplayError::Scratch(error)),
             _ => Ok(()),

@@ -126,7 +126,9 @@ impl Shipper {
         context: Arc<ShippingContext>,
     ) -> Self {
         let progress = watch::Sender::new(Progress { caught_up_ms: context.monotonic_ms(), ..Progress::default() });
-        let (work, awaited, wake) = (Mutex::default(), AtomicU64::new(0), Notify::new());
+        let work = Mutex::default();
+        let awaited = AtomicU64::new(0);
+        let wake = Notify::new();
         Self {
             partition,
             catalog,
@@ -210,7 +212,8 @@ impl Shipper {
 
         // Such an attempt makes no request, and the backup should be current soon after the store is back.
         let is_held_back = matches!(done, Err(ShipError::Object(ObjectError::Unverified { .. })));
-        let (error, partition) = (done.err().map(|error| with_causes(&error)), self.id());
+        let error = done.err().map(|error| with_causes(&error));
+        let partition = self.id();
         match (&error, work.failures) {
             (Some(error), 0) => warn!(error, %partition, "cannot ship the WAL to the object store, retrying"),
             (None, 1..) => info!(%partition, "shipping the WAL works again"),
@@ -233,7 +236,8 @@ impl Shipper {
     }
 
     async fn ship(&self, work: &mut Work, interval: Duration) -> Result<(), ShipError> {
-        let (recorder, now_ms) = (self.partition.recorder(), self.context.monotonic_ms());
+        let recorder = self.partition.recorder();
+        let now_ms = self.context.monotonic_ms();
         let end = recorder.end();
         if work.chain.as_ref().is_some_and(|chain| recorder.backlog_bytes(chain.position).is_none()) {
             self.context.metrics.overflows.inc();
@@ -343,7 +347,8 @@ impl Shipper {
     }
 
     async fn put(&self, name: ObjectName, object: Bytes) -> Result<(), ShipError> {
-        let (key, bytes) = (name.key(self.id()), object.len());
+        let key = name.key(self.id());
+        let bytes = object.len();
         within(REQUEST_TIMEOUT, &key, self.catalog.bucket().put(&key, object)).await?;
         self.context.metrics.count(name.kind, bytes);
         // Without this, a copy of the store that lacks the last objects would look like a complete one.

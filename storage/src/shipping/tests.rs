@@ -116,15 +116,18 @@ impl Leader {
     fn with(node: TestNode, term: u64, clock: Arc<ManualClock>, adjust: impl FnOnce(&mut ShippingContext)) -> Self {
         let mut context = ShippingContext::new(Some(INTERVAL), 64 << 20, clock.clone(), &Registry::new()).unwrap();
         adjust(&mut context);
-        let (context, leadership) = (Arc::new(context), Arc::new(TestLeadership::new(&node)));
-        let (partition, catalog) = (node.partition.clone(), node.catalog.clone());
+        let context = Arc::new(context);
+        let leadership = Arc::new(TestLeadership::new(&node));
+        let partition = node.partition.clone();
+        let catalog = node.catalog.clone();
         let shipper = Shipper::new(partition, catalog, owner(term), leadership.clone(), context.clone());
         Self { node, clock, leadership, context, shipper }
     }
 
     /// Returns the leader of another term, on another replica with the same state.
     fn successor(&self, term: u64, adjust: impl FnOnce(&mut ShippingContext)) -> Self {
-        let (node, export) = (self.node.peer(), self.node.partition.export());
+        let node = self.node.peer();
+        let export = self.node.partition.export();
         let mut import = node.partition.import().unwrap();
         (0..).map_while(|number| export.piece(number)).for_each(|piece| import.write(&piece).unwrap());
         import.finish().unwrap();
@@ -208,7 +211,8 @@ async fn replay_into(
 
 /// Returns a text for all samples of each series in the heads. It has the bits of the floats, so that NaNs compare.
 fn heads(partition: &Partition) -> BTreeMap<(TenantId, LabelSet), String> {
-    let (mut all, mut samples) = (BTreeMap::new(), SampleColumns::default());
+    let mut all = BTreeMap::new();
+    let mut samples = SampleColumns::default();
     for tenant in partition.tenants() {
         let everything = SelectRequest { tenant: tenant.clone(), ..request(Vec::new(), TimeRange::ALL) };
         let selection = partition.select(&everything);

@@ -33,7 +33,8 @@ async fn a_missing_or_truncated_index_does_not_prevent_a_backup() {
         node.append(&labels(&[("__name__", "m"), ("job", "x")]), ts, ts as f64);
     }
     node.sealer().run(&tenant(), owner(1), 0).await.unwrap();
-    let (expected, manifest) = (node.dump().await, node.catalog.current(&tenant()).await.unwrap());
+    let expected = node.dump().await;
+    let manifest = node.catalog.current(&tenant()).await.unwrap();
     node.catalog.bucket().delete(&manifest.files[0].index_key()).await.unwrap();
     node.catalog.bucket().put(&manifest.files[1].index_key(), "cut".into()).await.unwrap();
 
@@ -55,7 +56,8 @@ async fn node_of_copy(copy: Bucket) -> TestNode {
 #[tokio::test]
 async fn a_node_restored_from_a_backup_keeps_new_samples_in_the_blocks_of_the_backup() {
     let series = labels(&[("__name__", "m"), ("job", "x")]);
-    let (node, all) = (TestNode::new(), TestNode::new());
+    let node = TestNode::new();
+    let all = TestNode::new();
     for ts in (0..BLOCK_MS / 2).step_by(10_000) {
         node.append(&series, ts, 1.0);
         all.append(&series, ts, 1.0);

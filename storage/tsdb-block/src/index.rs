@@ -179,7 +179,8 @@ impl Contents {
             return Err(Reason::Checksum(WHAT));
         }
         let mut cursor = Cursor::new(body, WHAT);
-        let (symbols, series) = (cursor.u64()?, cursor.u64()?);
+        let symbols = cursor.u64()?;
+        let series = cursor.u64()?;
         let mut others = Vec::new();
         while !cursor.rest.is_empty() {
             others.push(cursor.u64()?);
@@ -211,7 +212,8 @@ impl<R: ReadAt> SeriesReader<'_, R> {
 
     /// Reads the series at the current offset.
     fn read(&mut self) -> Result<Series, BlockError> {
-        let (index, at) = (self.index, self.at);
+        let index = self.index;
+        let at = self.at;
         let fail = |reason: Reason| reason.at(&index.path, at);
         let length = self.entry_bytes(ENTRY_BYTES_MAX);
         self.damaged_at = length.is_err().then_some(at);
@@ -255,7 +257,8 @@ impl<R: ReadAt> SeriesReader<'_, R> {
     /// Advances to the next entry, skipping any zero padding between sections. Returns whether there is one.
     /// Behind a damaged entry, the next one is the first whose checksum matches.
     fn find(&mut self) -> Result<bool, BlockError> {
-        let (index, end) = (self.index, self.index.series.1);
+        let index = self.index;
+        let end = self.index.series.1;
         let damaged_at = self.damaged_at.take();
         self.at = damaged_at.map_or(self.at, |at| at + 1);
         loop {

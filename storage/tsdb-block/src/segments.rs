@@ -44,7 +44,8 @@ impl<R: ReadAt> Segments<R> {
     }
 
     pub fn read(&mut self, chunk: &ChunkMeta) -> Result<RawChunk<'_>, BlockError> {
-        let (file, at) = ((chunk.reference >> 32) as usize, chunk.reference & u64::from(u32::MAX));
+        let file = (chunk.reference >> 32) as usize;
+        let at = chunk.reference & u64::from(u32::MAX);
         let Some(path) = self.files.get(file).map(|(path, ..)| path.clone()) else {
             let folder = self.files.first().and_then(|(path, ..)| path.parent()).unwrap_or(Path::new("chunks"));
             return Err(Reason::Malformed("the index refers to a chunk file that does not exist").in_file(folder));

@@ -35,8 +35,8 @@ impl Symbols {
         let mut reader = Scanner { index, at: table, buffer: Vec::new(), used: 0, left: 8, crc: 0 };
         let head = reader.ensure(8)?;
         let mut head = Cursor::new(head, WHAT);
-        let (bytes, len) =
-            (head.u32().map_err(|reason| (reason, table))?, head.u32().map_err(|reason| (reason, table))?);
+        let bytes = head.u32().map_err(|reason| (reason, table))?;
+        let len = head.u32().map_err(|reason| (reason, table))?;
         reader.skip(8);
 
         // The checksum covers the symbol count, but not the table's length.
@@ -52,7 +52,8 @@ impl Symbols {
         }
         positions.push(reader.at);
 
-        let (found, end) = (reader.finish()?, table + 4 + u64::from(bytes));
+        let found = reader.finish()?;
+        let end = table + 4 + u64::from(bytes);
         let mut expected = [0; 4];
         index.read_exact_at(&mut expected, end).map_err(|error| (error.into(), end))?;
         if found != u32::from_be_bytes(expected) {
@@ -82,7 +83,8 @@ impl Symbols {
         if number >= self.len {
             return Err(Reason::Malformed("a series refers to a symbol that does not exist"));
         }
-        let (start, end) = (self.positions[number / STRIDE], self.positions[number / STRIDE + 1]);
+        let start = self.positions[number / STRIDE];
+        let end = self.positions[number / STRIDE + 1];
         let mut bytes = vec![0; (end - start) as usize];
         index.read_exact_at(&mut bytes, start)?;
         let mut cursor = Cursor::new(&bytes, WHAT);
@@ -93,14 +95,16 @@ impl Symbols {
     }
 
     fn at_position(&self, index: &impl ReadAt, position: u32) -> Result<Arc<[u8]>, Reason> {
-        let (start, end) = (self.positions[0], *self.positions.last().expect("a table has an end"));
+        let start = self.positions[0];
+        let end = *self.positions.last().expect("a table has an end");
         if !(start..end).contains(&u64::from(position)) {
             return Err(Reason::Malformed("a series refers to a symbol that does not exist"));
         }
         let mut bytes = vec![0; (end - u64::from(position)).min(10) as usize];
         index.read_exact_at(&mut bytes, position.into())?;
         let mut cursor = Cursor::new(&bytes, WHAT);
-        let (length, behind) = (cursor.uvarint()?, bytes.len() - cursor.rest.len());
+        let length = cursor.uvarint()?;
+        let behind = bytes.len() - cursor.rest.len();
         let from = u64::from(position) + behind as u64;
         if length > end.saturating_sub(from) {
             return Err(Reason::Truncated(WHAT));

@@ -142,7 +142,8 @@ impl Fixture {
 }
 
 fn labels(i: usize) -> LabelSet {
-    let (series, half) = (format!("s{i:02}"), if i < SERIES / 2 { "first" } else { "" });
+    let series = format!("s{i:02}");
+    let half = if i < SERIES / 2 { "first" } else { "" };
     LabelSet::from_pairs([("__name__", "metric"), ("series", &series), ("half", half)])
 }
 
@@ -245,7 +246,8 @@ async fn read(file: Vec<u8>, has_index: bool, entry: FileEntry) -> Result<Rows, 
         downsampling: None,
     };
     let mut selection = reader.select(&request).await?;
-    let (mut rows, mut scratch) = (Rows::new(), SampleColumns::default());
+    let mut rows = Rows::new();
+    let mut scratch = SampleColumns::default();
     while let Some(batch) = selection.next_batch().await? {
         for i in 0..batch.len() {
             let row = Row::new(batch.samples(i, &mut scratch)?);

@@ -198,7 +198,8 @@ impl World {
             Op::Move => {
                 let dir = tempfile::tempdir().expect("a folder");
                 let moved = open(dir.path());
-                let (export, mut import) = (self.partition.export(), moved.import().expect("a disk that works"));
+                let export = self.partition.export();
+                let mut import = moved.import().expect("a disk that works");
                 let pieces = (0..).map_while(|number| export.piece(number));
                 pieces.for_each(|piece| import.write(&piece).expect("a disk that works"));
                 import.finish().expect("all of it");
@@ -212,9 +213,11 @@ impl World {
     fn append(&mut self, limits: AppendLimits, samples: impl Iterator<Item = (Series, TimestampMs, Bits, bool)>) {
         let mut builder = AppendRecordBuilder::new(TenantId::anonymous(), limits);
         builder.use_start_timestamps(StartTimestampMode { stored: true, zero_samples: false });
-        let (mut known, mut fresh): (Vec<Sent>, Vec<Sent>) = (Vec::new(), Vec::new());
+        let mut known: Vec<Sent> = Vec::new();
+        let mut fresh: Vec<Sent> = Vec::new();
         for (series, ts, (bits, start), has_labels) in samples {
-            let (labels, value) = (series.labels(), f64::from_bits(bits));
+            let labels = series.labels();
+            let value = f64::from_bits(bits);
             match self.newest_refs.get(&labels).filter(|_| !has_labels) {
                 Some(series) => {
                     builder.push_known(*series, ts, value);

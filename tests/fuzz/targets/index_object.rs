@@ -48,7 +48,8 @@ fn check(index: &Index) {
             LabelSet::from_canonical(&bytes).expect("labels of a row are a canonical set")
         })
         .collect();
-    let (mut names, mut values) = (BTreeSet::new(), BTreeSet::new());
+    let mut names = BTreeSet::new();
+    let mut values = BTreeSet::new();
     index.names_of(&rows, &mut names);
     for name in names.iter().take(2) {
         values.extend(index.values_of(name, &rows));

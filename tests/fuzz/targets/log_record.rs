@@ -109,7 +109,8 @@ fn read_log(memory: &Arc<Sim>) -> Result<(RecoveredGroups, RecoveryReport), Open
     let (log, report) = Log::open(fs, Path::new(DIR), OPTIONS, Arc::new(ManualClock::default()), METRICS.clone())?;
     let group = |id| {
         let handle = log.group(GroupId(id));
-        let (hard, entries) = (handle.hard_state(), handle.read(0, u64::MAX));
+        let hard = handle.hard_state();
+        let entries = handle.read(0, u64::MAX);
         if let Ok(entries) = &entries {
             let first = hard.purged.map_or(0, |purged| purged.index.saturating_add(1));
             assert!(entries.iter().map(|entry| entry.id.index).eq((first..).take(entries.len())), "a gap");

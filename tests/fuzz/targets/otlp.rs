@@ -59,7 +59,8 @@ fuzz_target!(|input: &[u8]| {
         let written = RUNTIME.block_on(admission.write(Bytes::copy_from_slice(body)));
         written.map_or_else(|error| error.to_string(), |summary| format!("{summary:?}"))
     };
-    let (first, stored) = (send(), store.take());
+    let first = send();
+    let stored = store.take();
     assert_eq!((send(), store.take()), (first, stored));
 });
 

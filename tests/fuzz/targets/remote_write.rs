@@ -48,7 +48,8 @@ fuzz_target!(|input: &[u8]| {
         let written = admitted.write(body.clone());
         outcome(RUNTIME.block_on(written))
     };
-    let (first, stored) = (write(), store.take());
+    let first = write();
+    let stored = store.take();
     assert_eq!((write(), store.take()), (first, stored));
     gzip(input);
 });

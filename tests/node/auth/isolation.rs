@@ -67,7 +67,9 @@ fn matching(patterns: &[&str]) -> Routes {
 
 /// Sends all routes, and returns those that were not refused, and the text of all responses.
 fn served(send_route: impl Fn(&str) -> (u16, String)) -> (Routes, String) {
-    let (mut served, mut text, now) = (Routes::new(), String::new(), now_ms() / 1000 + 1);
+    let mut served = Routes::new();
+    let mut text = String::new();
+    let now = now_ms() / 1000 + 1;
     let all = "%7B__name__%3D~%22marker.*%22%7D";
     // A deletion of series without `match[]`, and of a tenant with it, fails only after it has been authorized.
     let parameters = format!("query={all}&start={}&end={now}&step=60&analyze=true", now - 3600);
@@ -134,7 +136,8 @@ fn start(folder: &std::path::Path) -> Node {
 fn each_role_reaches_only_its_routes_and_its_tenant() {
     let folder = tempfile::tempdir().unwrap();
     let node = start(folder.path());
-    let (operator, roles) = (Token::new(), ["read", "write", "admin"]);
+    let operator = Token::new();
+    let roles = ["read", "write", "admin"];
     let [of_a, of_b, of_anonymous] = [(); 3].map(|()| roles.map(|_| Token::new()));
     let mut identities = vec![operator.with_role("operator", &[])];
     for (tokens, tenant) in [(&of_a, "a"), (&of_b, "b"), (&of_anonymous, "anonymous")] {

@@ -15,7 +15,8 @@ fn a_browser_logs_in_selects_tenants_and_logs_out() {
         return;
     }
     let folder = tempfile::tempdir().unwrap();
-    let (web, hash) = (folder.path().join("web.yml"), bcrypt::hash("één", 4).unwrap());
+    let web = folder.path().join("web.yml");
+    let hash = bcrypt::hash("één", 4).unwrap();
     std::fs::write(&web, json!({"basic_auth_users": {"ops": hash}}).to_string()).unwrap();
     let flags = [ADMIN_API, "--web.open-health-checks", &format!("--web.config.file={}", web.display())];
     let node = Node::start_in(folder.path(), NO_SCRAPES, &flags);

@@ -17,7 +17,9 @@ fn a_jwt_of_any_algorithm_gets_its_grants_with_and_without_web_users() {
     let fixture: Value = serde_json::from_str(JWTS).unwrap();
     let tokens = fixture["tokens"].as_object().unwrap();
     let bearer = |text: &str| Token { text: text.to_owned(), hash: String::new() };
-    let (folder, operator, reader) = (tempfile::tempdir().unwrap(), Token::new(), Token::new());
+    let folder = tempfile::tempdir().unwrap();
+    let operator = Token::new();
+    let reader = Token::new();
     let web = folder.path().join("web.yml");
     std::fs::write(&web, "").unwrap();
     let flags = [ADMIN_API, &operator.operator_flag(folder.path()), &format!("--web.config.file={}", web.display())];

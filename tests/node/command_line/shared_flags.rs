@@ -123,7 +123,8 @@ fn tenant_list_counts_the_groups_of_rule_files() {
 #[test]
 fn a_range_query_covers_the_time_since() {
     let node = Node::start(NO_SCRAPES, &[]);
-    let (url, end) = (node.url(""), now_ms() / 1000);
+    let url = node.url("");
+    let end = now_ms() / 1000;
     // A flag may stand between the positional URL and the expression.
     let line = format!("query range {url} --since=2h vector(1) --end={end} --step=1h -o json");
     let printed = json_of(&run_in(&node.folder, &line));

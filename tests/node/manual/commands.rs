@@ -53,7 +53,8 @@ const FILES: [(&str, &str); 11] = [
 /// Returns the commands in the code blocks of a page, with continuation lines joined.
 fn commands(page: &str) -> Vec<String> {
     let mut commands: Vec<String> = Vec::new();
-    let (mut fenced, mut goes_on) = (false, false);
+    let mut fenced = false;
+    let mut goes_on = false;
     for line in page.lines() {
         fenced ^= line.starts_with("```");
         let Some(text) = line.strip_prefix("    ").or(fenced.then_some(line)) else { continue };
@@ -97,7 +98,8 @@ fn prepare(folder: &Path, page: &str) {
 
 /// Returns the command to run in place of a documented one, or `None` if it concerns other machines.
 fn runnable(command: &str, node: &Node) -> Option<String> {
-    let (address, data) = (&node.address, node.folder.join("data"));
+    let address = &node.address;
+    let data = node.folder.join("data");
     let command = command.split(" # ").next().unwrap_or_default().trim_end();
     let own = command.replace("localhost:9090", address).replace("/var/lib/prometheus", "prometheus");
     let own = if own.starts_with("pharos store") { own.replace("./data", &data.display().to_string()) } else { own };
@@ -129,7 +131,8 @@ fn commands_of_the_manual_work() {
     assert!(import(&folder.path().join("prometheus"), &node, &[]).status.success());
     let has_curl = installed("curl");
     let path = format!("{}:{}", folder.path().join("bin").display(), std::env::var("PATH").unwrap());
-    let (mut count, mut failed) = (0, String::new());
+    let mut count = 0;
+    let mut failed = String::new();
     for page in [vec![root().join("README.md")], files(&root().join("docs/manual"), "md")].concat() {
         let text = fs::read_to_string(&page).unwrap();
         let name = page.file_name().and_then(|name| name.to_str()).unwrap();

@@ -52,7 +52,8 @@ fn of_page(page: &str) -> BTreeMap<String, Row> {
 fn of_node(exposition: &str) -> BTreeMap<String, Row> {
     let label = Regex::new(r#"(\w+)="(?:[^"\\]|\\.)*""#).unwrap();
     let mut families: BTreeMap<String, Row> = BTreeMap::new();
-    let (mut name, mut row) = (String::new(), Row::default());
+    let mut name = String::new();
+    let mut row = Row::default();
     for line in exposition.lines().chain(["# HELP end "]) {
         if let Some((next, help)) = line.strip_prefix("# HELP ").and_then(|line| line.split_once(' ')) {
             families.insert(std::mem::replace(&mut name, next.to_owned()), std::mem::take(&mut row));
@@ -88,7 +89,8 @@ fn reference_of_metrics_matches_a_running_node() {
     let node = Node::start(NO_SCRAPES, &[]);
     let (status, exposition) = node.get("/metrics");
     assert_eq!(status, 200);
-    let (seen, code) = (of_node(&exposition), sources::code());
+    let seen = of_node(&exposition);
+    let code = sources::code();
     let mut rows = of_page(&page::read(PAGE));
     rows.retain(|name, row| seen.contains_key(name) || code.iter().any(|file| file.contains(&row.help)));
     for (name, mut row) in seen {

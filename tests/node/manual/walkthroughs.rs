@@ -19,7 +19,8 @@ pub const PAGES: [&str; 2] = ["tutorial.md", "multi-tenancy.md"];
 /// Divides a page into its `sh` blocks and the remaining text.
 pub fn split(page: &str) -> (String, String) {
     let mut parts = page.split("```sh\n");
-    let (mut script, mut rest) = (String::new(), parts.next().unwrap_or_default().to_owned());
+    let mut script = String::new();
+    let mut rest = parts.next().unwrap_or_default().to_owned();
     for part in parts {
         let (block, text) = part.split_once("```").expect("the block ends");
         script.push_str(block);
@@ -73,7 +74,8 @@ fn follow(name: &str, addresses: &[(&str, &str)]) -> Node {
 
 #[test]
 fn the_tutorial_ends_with_a_notification() {
-    let (mut exporter, receiver) = (Node::start(NO_SCRAPES, &[]), Webhook::start());
+    let mut exporter = Node::start(NO_SCRAPES, &[]);
+    let receiver = Webhook::start();
     let node = follow(PAGES[0], &[("localhost:9101", &exporter.address), ("localhost:9199", &receiver.address)]);
     eventually("the exporter is scraped", || node.number("up", None) == Some(1.0));
     exporter.kill();

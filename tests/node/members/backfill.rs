@@ -47,7 +47,8 @@ fn backfilled_series_equal_the_live_ones_although_the_node_of_the_job_is_killed(
     let file = own.path().join("rules.yml");
     std::fs::write(&file, rules("live")).unwrap();
     // Each slice of the job reads from this store, so the test can hold the job between two slices.
-    let (runtime, reads_left) = (tokio::runtime::Runtime::new().unwrap(), Arc::new(AtomicUsize::new(1)));
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let reads_left = Arc::new(AtomicUsize::new(1));
     let left = reads_left.clone();
     let store = runtime.block_on(TestServer::start(move |_| {
         let is_up = left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok();
@@ -60,7 +61,8 @@ fn backfilled_series_equal_the_live_ones_although_the_node_of_the_job_is_killed(
     );
     let mut cluster = Cluster::with(own, 3, &config, |_| Vec::new());
     // The input reaches into the future, so that no live evaluation races with a write.
-    let (node, written_ms) = (&cluster.nodes[0], now_ms());
+    let node = &cluster.nodes[0];
+    let written_ms = now_ms();
     for (offset, instance) in [(0, "a"), (1, "b"), (2, "c")] {
         let input: Vec<_> =
             (0..900).map(|at| (written_ms + (at - 450) * INTERVAL_MS, (at * 7 + offset) as f64)).collect();

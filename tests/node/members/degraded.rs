@@ -39,7 +39,8 @@ fn a_node_with_a_full_disk_gives_up_its_leaderships_until_there_is_room() {
 
     // This is more than the node's WAL segment can hold.
     for number in 0..12 {
-        let (node, body) = (&cluster.nodes[number % 3], large_request(number, 1000));
+        let node = &cluster.nodes[number % 3];
+        let body = large_request(number, 1000);
         eventually("a write succeeds", || node.post("/api/v1/write", &WRITE_HEADERS, &body).0 == 204);
     }
     assert_eq!(healthy.number("count(filling)", None), Some(12_000.0));

@@ -24,7 +24,8 @@ fn count(node: &Node, ts: i64) -> bool {
 #[test]
 fn differences_add_up_whichever_node_takes_them_and_whichever_dies() {
     let mut cluster = Cluster::of(3);
-    let (first, mut counted) = (now_ms() - 60_000, 0);
+    let first = now_ms() - 60_000;
+    let mut counted = 0;
     for dies in 0..3 {
         for sent in 0..10 {
             if sent == 5 {

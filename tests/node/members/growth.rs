@@ -75,8 +75,10 @@ fn a_cluster_that_has_grown_is_restored_from_its_store() {
 #[test]
 fn a_disk_from_before_the_growth_catches_up_with_the_store() {
     let (mut cluster, feed) = start(1);
-    let (store, node) = (Store::in_folder(cluster.own.path()), &mut cluster.nodes[0]);
-    let (data, copy) = (node.folder.join("data"), node.folder.join("copy"));
+    let store = Store::in_folder(cluster.own.path());
+    let node = &mut cluster.nodes[0];
+    let data = node.folder.join("data");
+    let copy = node.folder.join("copy");
     feed.write(node, 0..2);
     node.kill();
     let copied = std::process::Command::new("cp").args(["--archive", "--sparse=always"]).args([&data, &copy]).status();
@@ -119,10 +121,12 @@ fn a_huge_target_is_spread_without_an_operator_and_the_status_recommends_growing
     const SERIES: usize = 400;
     let flags = ["--storage.seal-interval=6s", "--cluster.spread-target-series=300"].map(str::to_owned);
     let cluster = Cluster::with(tempfile::tempdir().unwrap(), 4, NO_SCRAPES, |_| flags.to_vec());
-    let (node, ids) = (&cluster.nodes[0], Vec::from_iter((0..SERIES).map(|id| id.to_string())));
+    let node = &cluster.nodes[0];
+    let ids = Vec::from_iter((0..SERIES).map(|id| id.to_string()));
     let write = |ts: i64| {
         let labels = ids.iter().map(|id| [("__name__", "m"), ("id", id.as_str()), ("instance", "k"), ("job", "state")]);
-        let (labels, sample) = (Vec::from_iter(labels), [(ts, 1.0)]);
+        let labels = Vec::from_iter(labels);
+        let sample = [(ts, 1.0)];
         let series: Vec<_> = labels.iter().map(|labels| (&labels[..], &sample[..])).collect();
         eventually("the samples are accepted", || node.write(&series).0 == 204);
     };

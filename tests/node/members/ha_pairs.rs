@@ -36,7 +36,9 @@ fn write(node: &Node, replica: &str, samples: &[(i64, f64)]) -> u16 {
 
 /// Writes the value 0 with remote write 2.0.
 fn write_v2(node: &Node, replica: &str, ts: i64) -> (u16, String) {
-    let (mut request, mut series, mut sample) = (Vec::new(), Vec::new(), vec![0x10]);
+    let mut request = Vec::new();
+    let mut series = Vec::new();
+    let mut sample = vec![0x10];
     for symbol in ["", "__name__", "m", "cluster", "c", "replica", replica] {
         field(&mut request, 0x22, symbol.as_bytes());
     }
@@ -69,7 +71,8 @@ fn a_pair_is_one_series_through_a_failover_and_restarts() {
     for node in &cluster.nodes {
         eventually("the node applies the limits", || get(node, "/api/v1/user_limits")["accept_ha_samples"] == true);
     }
-    let (nodes, start) = (&mut cluster.nodes, now_ms() - 60_000);
+    let nodes = &mut cluster.nodes;
+    let start = now_ms() - 60_000;
 
     assert_eq!(write_v2(&nodes[0], "a", start).0, 204);
     let (status, text) = write_v2(&nodes[1], "b", start + 1);

@@ -29,7 +29,8 @@ fn set_limits(nodes: &[Node]) {
 
 /// Writes one series for each target, and retries as a sender would.
 fn write(node: &Node, tenant: &str, metric: &str, ts: i64) {
-    let (names, sample): (Vec<_>, _) = ((0..TARGETS).map(|at| format!("i{at}")).collect(), [(ts, 1.0)]);
+    let names: Vec<_> = (0..TARGETS).map(|at| format!("i{at}")).collect();
+    let sample = [(ts, 1.0)];
     let labels: Vec<_> =
         names.iter().map(|it| [("__name__", metric), ("instance", it.as_str()), ("job", "j")]).collect();
     let body = write_request(&labels.iter().map(|labels| (&labels[..], &sample[..])).collect::<Vec<_>>());
@@ -80,8 +81,10 @@ fn sealed(store: &Store, tenant: &str) -> Vec<u64> {
 #[test]
 fn tenants_keep_their_partitions_through_a_kill_a_restart_and_a_restore() {
     let mut cluster = Cluster::with(tempfile::tempdir().unwrap(), 3, NO_SCRAPES, |_| flags());
-    let (store, first_ms) = (Store::in_folder(cluster.own.path()), aligned_past_ms(6));
-    let (tenants, later_ms) = (["old", "a", "b", "pair"], first_ms + 70 * 60_000);
+    let store = Store::in_folder(cluster.own.path());
+    let first_ms = aligned_past_ms(6);
+    let tenants = ["old", "a", "b", "pair"];
+    let later_ms = first_ms + 70 * 60_000;
     write(&cluster.nodes[0], "old", "sealed", first_ms);
     set_limits(&cluster.nodes);
     std::thread::scope(|scope| {
@@ -148,7 +151,9 @@ fn a_survivor_that_missed_the_registry_recovers_it() {
 #[test]
 fn a_node_that_was_paused_while_tenants_registered_reads_and_writes_their_partitions() {
     let cluster = Cluster::of(4);
-    let (paused, ts, tenants) = (&cluster.nodes[3], now_ms(), ["a", "b", "c", "d"]);
+    let paused = &cluster.nodes[3];
+    let ts = now_ms();
+    let tenants = ["a", "b", "c", "d"];
     set_limits(&cluster.nodes);
     paused.signal("STOP");
     // The lookup waits for the elections, which the census would otherwise have to outlast.
@@ -196,7 +201,8 @@ fn imports_scrapes_rules_and_deletions_follow_the_layout() {
 fn a_deleted_tenant_gets_a_new_layout() {
     let node =
         Node::start(NO_SCRAPES, &["--web.enable-admin-api", "--query.timeout=2s", "--object-store.delete-delay=3s"]);
-    let (ts, header) = (now_ms(), [("x-scope-orgid", "a")]);
+    let ts = now_ms();
+    let header = [("x-scope-orgid", "a")];
     write(&node, "a", "m", ts);
     set_limits(std::slice::from_ref(&node));
     write(&node, "a", "m", ts + 1);

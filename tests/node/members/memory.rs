@@ -53,7 +53,8 @@ fn delete_explosion(node: &Node) {
 fn an_explosion_stops_below_the_budget_of_the_smallest_replica_and_spares_everything_else() {
     let only_the_last = |at| if at == 2 { vec![SMALL_HEADS.to_owned()] } else { Vec::new() };
     let mut cluster = Cluster::with(tempfile::tempdir().unwrap(), 3, NO_SCRAPES, only_the_last);
-    let (start, large) = (now_ms() - 60_000, &cluster.nodes[0]);
+    let start = now_ms() - 60_000;
+    let large = &cluster.nodes[0];
     assert_eq!(write_one(large, "steady", start).0, 204);
     for node in &cluster.nodes {
         // One head of 8 KiB is 0.4% of the smallest budget.

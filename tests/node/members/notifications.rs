@@ -75,7 +75,8 @@ fn without_a_quorum_the_watchdog_stops_and_an_alert_names_the_missing_nodes() {
     cluster.nodes[1..].iter_mut().for_each(Node::kill);
     let missing = || webhook.count("firing PharosNodeMissing+PharosNodeMissing");
     eventually("both nodes are reported", || missing() > 1);
-    let (heartbeats, reports) = (webhook.count("firing Watchdog"), missing());
+    let heartbeats = webhook.count("firing Watchdog");
+    let reports = missing();
     eventually("the report is repeated", || missing() > reports + 2);
     assert_eq!((webhook.count("firing Watchdog"), webhook.count("resolved Watchdog")), (heartbeats, 0));
     let alerts = cluster.nodes[0].get("/api/v2/alerts").1;

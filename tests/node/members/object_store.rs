@@ -111,7 +111,8 @@ fn time_ms(start_ms: i64, number: i64) -> i64 {
 
 /// Asserts the count and the sum of all written samples.
 fn assert_whole(node: &Node, start_ms: i64, minutes: i64, series: usize) {
-    let (count, series) = (minutes * SAMPLES_PER_MINUTE, series as i64);
+    let count = minutes * SAMPLES_PER_MINUTE;
+    let series = series as i64;
     let at = Some(time_ms(start_ms, count - 1) as f64 / 1000.0);
     let of = |function: &str| node.number(&format!("sum({function}_over_time(fed[1d]))"), at);
     assert_eq!(of("count"), Some((count * series) as f64), "minute {minutes}");
@@ -125,7 +126,8 @@ fn a_bucket_at_a_bad_time_loses_nothing_doubles_nothing_and_keeps_no_rest() {
     let mut minutes = 0;
     // Write 90 minutes in total, because a block is sealed once the newest sample is 65 minutes later.
     for round in 0..3 {
-        let (killed, queried) = (round % 3, (round + 1) % 3);
+        let killed = round % 3;
+        let queried = (round + 1) % 3;
         write(&cluster.nodes[queried], start_ms, minutes..minutes + 15);
         cluster.nodes[killed].kill();
         write(&cluster.nodes[queried], start_ms, minutes + 15..minutes + 30);

@@ -10,7 +10,8 @@ use crate::restore::{ALERTMANAGER, RETENTION, SERIES, Store, delete_first_series
 #[test]
 fn a_cluster_is_restored_from_its_store_and_loses_nothing_to_elections_and_compaction() {
     let own = tempfile::tempdir().unwrap();
-    let (store, key) = (Store::in_folder(own.path()), own.path().join("state.key"));
+    let store = Store::in_folder(own.path());
+    let key = own.path().join("state.key");
     std::fs::write(&key, "5a".repeat(32)).unwrap();
     let mut flags =
         vec!["--storage.seal-interval=1m".to_owned(), format!("--object-store.state-key-file={}", key.display())];

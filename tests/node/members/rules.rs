@@ -71,7 +71,8 @@ struct Alertmanager {
 impl Alertmanager {
     fn start() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let (port, alerts) = (listener.local_addr().unwrap().port(), Arc::new(Mutex::new(Vec::new())));
+        let port = listener.local_addr().unwrap().port();
+        let alerts = Arc::new(Mutex::new(Vec::new()));
         let noted = Arc::clone(&alerts);
         std::thread::spawn(move || {
             for mut connection in listener.incoming().flatten() {

@@ -51,7 +51,9 @@ fn assert_refused((status, body): (u16, String), expected: &str) {
 fn series_limits_hold_across_nodes_and_partitions_and_spare_existing_series() {
     let mut cluster = Cluster::of(3);
     set_limits(&cluster.nodes, LIMITS);
-    let (nodes, ts, stored) = (&cluster.nodes, now_ms(), (204, String::new()));
+    let nodes = &cluster.nodes;
+    let ts = now_ms();
+    let stored = (204, String::new());
 
     // All series of one target are in one partition.
     assert_eq!(write(&nodes[0], "skewed", "m", 0..190, 1, ts), stored);

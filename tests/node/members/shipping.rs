@@ -48,7 +48,8 @@ fn a_failing_store_is_reported_across_a_failover_and_caught_up_afterwards() {
     wait_shipped(&cluster.nodes[1], now_ms());
 
     // A file in place of the folder makes all writes below it fail.
-    let (folder, aside) = (objects.join("wal-v1"), cluster.own.path().join("aside"));
+    let folder = objects.join("wal-v1");
+    let aside = cluster.own.path().join("aside");
     std::fs::rename(&folder, &aside).unwrap();
     std::fs::write(&folder, "").unwrap();
     write(&cluster.nodes[0], "during", now_ms());
@@ -123,7 +124,8 @@ impl Drop for StopOnDrop<'_> {
 #[test]
 fn losing_all_disks_under_load_loses_no_shipped_sample_and_undoes_no_deletion() {
     let own = tempfile::tempdir().unwrap();
-    let (store, start_ms) = (Store::in_folder(own.path()), aligned_past_ms(6));
+    let store = Store::in_folder(own.path());
+    let start_ms = aligned_past_ms(6);
     let mut flags = vec!["--storage.seal-interval=1m".to_owned(), "--object-store.ship-interval=1s".to_owned()];
     let mut old = Cluster::with(own, 3, NO_SCRAPES, |_| flags.clone());
     let write = |node: &Node, tenant: &str, metric: &str, offsets_ms: &[i64]| {
@@ -136,8 +138,10 @@ fn losing_all_disks_under_load_loses_no_shipped_sample_and_undoes_no_deletion() 
     write(&old.nodes[1], "team-a", "fed", &[7]);
     eventually("there are data files", || !store.files().is_empty());
 
-    let (address, load_ms) = (old.nodes[1].address.clone(), 60 * MINUTE_MS);
-    let (acknowledged, stop) = (AtomicI64::new(0), AtomicBool::new(false));
+    let address = old.nodes[1].address.clone();
+    let load_ms = 60 * MINUTE_MS;
+    let acknowledged = AtomicI64::new(0);
+    let stop = AtomicBool::new(false);
     let shipped = std::thread::scope(|scope| {
         let _stop = StopOnDrop(&stop);
         scope.spawn(|| {
@@ -171,8 +175,8 @@ fn losing_all_disks_under_load_loses_no_shipped_sample_and_undoes_no_deletion() 
             (3..SERIES).map(|at| (format!("i{at}"), [0, 1, 13, 14, 72].map(|minute| minute * MINUTE_MS).to_vec()));
         assert_eq!(stored(node, "anonymous", "fed", start_ms), fed.collect::<BTreeMap<_, _>>());
         assert_eq!(Vec::from_iter(stored(node, "team-a", "fed", start_ms).into_values()), vec![vec![7]; SERIES]);
-        let (load, expected) =
-            (stored(node, "anonymous", "load", start_ms), Vec::from_iter(load_ms..load_ms + shipped));
+        let load = stored(node, "anonymous", "load", start_ms);
+        let expected = Vec::from_iter(load_ms..load_ms + shipped);
         assert!(load.len() == SERIES && load.values().all(|offsets_ms| offsets_ms.starts_with(&expected)), "{load:?}");
     };
     new.nodes.iter().for_each(assert_all_is_back);

@@ -94,8 +94,11 @@ fn a_tenant_is_notified_if_its_alertmanager_cannot_start_on_the_node_that_evalua
 
 #[test]
 fn a_tenant_is_configured_during_an_outage_of_the_store_and_is_restored_from_it() {
-    let (own, webhook) = (tempfile::tempdir().unwrap(), Webhook::start());
-    let (store, key, aside) = (Store::in_folder(own.path()), own.path().join("state.key"), own.path().join("aside"));
+    let own = tempfile::tempdir().unwrap();
+    let webhook = Webhook::start();
+    let store = Store::in_folder(own.path());
+    let key = own.path().join("state.key");
+    let aside = own.path().join("aside");
     std::fs::write(&key, "5a".repeat(32)).unwrap();
     let mut flags = vec![MIMIR_API.to_owned(), format!("--object-store.state-key-file={}", key.display())];
     // The store is a link, so that an outage begins and ends atomically.

@@ -72,10 +72,12 @@ fn counts(node: &Node, tenant: &str, start_ms: i64) -> Vec<String> {
 #[test]
 fn a_deletion_survives_the_death_of_its_leader_and_leaves_nothing_to_the_next_owner_of_the_name() {
     let own = tempfile::tempdir().unwrap();
-    let (store, start_ms) = (Store::in_folder(own.path()), aligned_past_ms(6));
+    let store = Store::in_folder(own.path());
+    let start_ms = aligned_past_ms(6);
     let mut cluster = Cluster::with(own, 3, NO_SCRAPES, |_| flags(&[]));
     set_limits(&cluster.nodes, "  out_of_order_time_window: 1d\n");
-    let (first, a) = (&cluster.nodes[0], Tenant(&cluster.nodes[0], "a"));
+    let first = &cluster.nodes[0];
+    let a = Tenant(&cluster.nodes[0], "a");
     fill(first, &store, "a", 8, start_ms);
     fill(first, &store, "ab", 5, start_ms);
     store_samples(first, "a", "late", 8, start_ms);
@@ -125,7 +127,8 @@ fn a_deletion_survives_the_death_of_its_leader_and_leaves_nothing_to_the_next_ow
 #[test]
 fn a_restore_finishes_a_deletion_and_keeps_a_tenant_that_reused_a_name() {
     let own = tempfile::tempdir().unwrap();
-    let (store, start_ms) = (Store::in_folder(own.path()), aligned_past_ms(6));
+    let store = Store::in_folder(own.path());
+    let start_ms = aligned_past_ms(6);
     let old = Cluster::with(own, 1, NO_SCRAPES, |_| flags(&[]));
     set_limits(&old.nodes, "  ingestion_tenant_shard_size: 2\n");
     let node = &old.nodes[0];
@@ -160,7 +163,8 @@ fn a_restore_finishes_a_deletion_and_keeps_a_tenant_that_reused_a_name() {
 #[test]
 fn a_recovery_from_a_node_that_missed_a_deletion_does_not_revive_the_tenant() {
     let own = tempfile::tempdir().unwrap();
-    let (store, start_ms) = (Store::in_folder(own.path()), aligned_past_ms(6));
+    let store = Store::in_folder(own.path());
+    let start_ms = aligned_past_ms(6);
     let mut cluster = Cluster::with(own, 3, NO_SCRAPES, |_| flags(&[]));
     fill(&cluster.nodes[2], &store, "a", 8, start_ms);
     assert_eq!(counts(&cluster.nodes[2], "a", start_ms), ["8", "8"]);

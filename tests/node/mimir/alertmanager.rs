@@ -12,8 +12,10 @@ const SILENCES: &str = "/alertmanager/api/v2/silences";
 
 #[test]
 fn alerts_and_silences_are_separate_and_survive_a_crash_but_not_a_deletion() {
-    let (mut node, webhooks) = (start(""), [Webhook::start(), Webhook::start()]);
-    let (a, b) = (Tenant(&node, "a"), Tenant(&node, "b"));
+    let mut node = start("");
+    let webhooks = [Webhook::start(), Webhook::start()];
+    let a = Tenant(&node, "a");
+    let b = Tenant(&node, "b");
     for (tenant, webhook) in [a, b].into_iter().zip(&webhooks) {
         let config = webhook_config(&webhook.address);
         assert_eq!(tenant.set_alertmanager(&config), (201, String::new()));
@@ -45,7 +47,8 @@ fn alerts_and_silences_are_separate_and_survive_a_crash_but_not_a_deletion() {
 
 #[test]
 fn a_private_receiver_is_blocked_until_the_limits_allow_it() {
-    let (node, webhook) = (Node::start(NO_SCRAPES, &[MIMIR_API, "--web.enable-admin-api"]), Webhook::start());
+    let node = Node::start(NO_SCRAPES, &[MIMIR_API, "--web.enable-admin-api"]);
+    let webhook = Webhook::start();
     let a = Tenant(&node, "a");
     assert_eq!((a.set_alertmanager(&webhook_config(&webhook.address)).0, a.post_alert("Down").0), (201, 200));
     eventually("the attempt fails", || a.get("/prometheus/api/v1/status/notifications").contains("firewall"));
@@ -57,7 +60,8 @@ fn a_private_receiver_is_blocked_until_the_limits_allow_it() {
 #[test]
 fn a_blocked_network_stays_blocked_where_private_addresses_are_allowed() {
     let node = start("  alertmanager_receivers_firewall_block_cidr_networks: 127.0.0.0/8\n");
-    let (a, webhook) = (Tenant(&node, "a"), Webhook::start());
+    let a = Tenant(&node, "a");
+    let webhook = Webhook::start();
     assert_eq!((a.set_alertmanager(&webhook_config(&webhook.address)).0, a.post_alert("Down").0), (201, 200));
     eventually("the attempt fails", || a.get("/prometheus/api/v1/status/notifications").contains("firewall"));
     assert_eq!(webhook.count("firing Down"), 0);

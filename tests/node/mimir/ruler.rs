@@ -12,7 +12,8 @@ fn yaml(text: &str) -> Value {
 #[test]
 fn groups_are_returned_as_written_and_can_be_deleted() {
     let node = start("");
-    let (a, b) = (Tenant(&node, "a"), Tenant(&node, "b"));
+    let a = Tenant(&node, "a");
+    let b = Tenant(&node, "b");
     let group = "name: cpu/load\nrules:\n    - alert: High\n      \
                  expr: |\n        sum(up)  by (job)\n          > 1\n      \
                  for: 5m\n      annotations:\n        summary: '{{ $labels.job }} is \"high\"'\n";
@@ -73,7 +74,8 @@ fn rules_read_and_write_only_their_tenant() {
 #[test]
 fn invalid_and_excessive_groups_are_refused() {
     let node = start("tenants: {a: {ruler_max_rules_per_rule_group: 1, ruler_max_rule_groups_per_tenant: 1}}");
-    let (a, valid) = (Tenant(&node, "a"), alerting_group("g", "up"));
+    let a = Tenant(&node, "a");
+    let valid = alerting_group("g", "up");
     assert_eq!([(); 2].map(|()| a.set_group("n", &valid).0), [202, 202]);
     for (group, expected) in [
         (alerting_group("g", "sum("), "could not parse expression"),
@@ -94,7 +96,8 @@ fn a_rule_whose_templates_expand_to_too_much_fails() {
     let node = start("");
     let template = format!("{{{{ range 1000 }}}}{}{{{{ end }}}}", "x".repeat(1000));
     let annotations: Value = (0..20).map(|at| (format!("a{at}"), template.clone())).collect();
-    let (a, group) = (Tenant(&node, "a"), alerting_group("Large", "vector(1)"));
+    let a = Tenant(&node, "a");
+    let group = alerting_group("Large", "vector(1)");
     assert_eq!(a.set_group("n", &format!("{group}      annotations: {annotations}")).0, 202);
     eventually("the rule fails", || a.get("/prometheus/api/v1/rules").contains("exceed the limit of 16777216 bytes"));
 }

@@ -139,7 +139,8 @@ fn a_node_routes_as_an_alertmanager() {
             let (status, response) = send("POST /-/reload HTTP/1.1", address, &[], b"").unwrap();
             assert_eq!(status, 200, "tree {tree}: {response}");
         }
-        let (expected, found) = (receivers(&real.address), receivers(&node.address));
+        let expected = receivers(&real.address);
+        let found = receivers(&node.address);
         assert!(expected.len() > LABEL_SETS / 2);
         for (labels, expected) in &expected {
             assert_eq!(found.get(labels), Some(expected), "tree {tree}, {labels}");

@@ -54,7 +54,8 @@ fn remote_read_responses_equal_those_of_prometheus_byte_by_byte() {
     }
     let folder = tempfile::tempdir().unwrap();
     let config = "global: {external_labels: {zone: z, replica: r}}\n";
-    let (peer, node) = (receiving_prometheus(folder.path(), config), Node::start(config, &[]));
+    let peer = receiving_prometheus(folder.path(), config);
+    let node = Node::start(config, &[]);
     eventually("Prometheus is ready", || peer.get("/-/ready").is_some_and(|(status, _)| status == 200));
     // Use few samples that do not cross a block boundary, so that Prometheus stores each series in one chunk.
     let start = now_ms() / 7_200_000 * 7_200_000 - 7_200_000;
@@ -64,7 +65,9 @@ fn remote_read_responses_equal_those_of_prometheus_byte_by_byte() {
         let at = |i: usize| start + i as i64 * 15_000 + [0, 1, shift, 0, 9_000][i % 5];
         values.iter().enumerate().map(|(i, value)| (at(i), *value)).collect()
     };
-    let (a, b, c) = (samples(0), samples(8_190), samples(-2));
+    let a = samples(0);
+    let b = samples(8_190);
+    let c = samples(-2);
     let request = write_request(&[
         (&[("__name__", "a"), ("zone", "own")], &a),
         (&[("__name__", "b"), ("job", "x")], &b),
@@ -82,7 +85,8 @@ fn remote_read_responses_equal_those_of_prometheus_byte_by_byte() {
             // Prometheus returns whole chunks, while Pharos trims them to the range.
             let range = if response_type == 1 { (0, start + 3_600_000) } else { range };
             let request = read_request(pattern, range.0, range.1, response_type);
-            let ((head, theirs), (our_head, ours)) = (read(&peer.address, &request), read(&node.address, &request));
+            let (head, theirs) = read(&peer.address, &request);
+            let (our_head, ours) = read(&node.address, &request);
             for header in ["content-type: ", "content-encoding: "] {
                 let value = |head: &str| head.lines().find_map(|line| line.strip_prefix(header).map(str::to_owned));
                 assert_eq!(value(&our_head), value(&head), "{header}");
@@ -95,7 +99,8 @@ fn remote_read_responses_equal_those_of_prometheus_byte_by_byte() {
         }
     }
     for bad in [&b"no snappy"[..], &compress(&[0x0a, 200]), &compress(&[0x10, 9])] {
-        let (theirs, ours) = (read(&peer.address, bad).0, read(&node.address, bad).0);
+        let theirs = read(&peer.address, bad).0;
+        let ours = read(&node.address, bad).0;
         assert!(theirs.starts_with("http/1.1 400") && ours.starts_with("http/1.1 400"), "{theirs} {ours}");
     }
 }
@@ -130,7 +135,8 @@ fn prometheus_queries_a_node_through_remote_read() {
 /// each store has.
 fn samples_of_both(start: i64) -> [Vec<u8>; 2] {
     let count = |numbers: std::ops::Range<i64>| numbers.map(|i| (start + i * 1000, i as f64)).collect::<Vec<_>>();
-    let (own, far) = (count(50..100), count(0..60));
+    let own = count(50..100);
+    let far = count(0..60);
     let own =
         write_request(&[(&[("__name__", "both"), ("job", "a")], &own), (&[("__name__", "own"), ("job", "a")], &own)]);
     let far = write_request(&[
@@ -162,11 +168,13 @@ fn prometheus_and_we_read_another_store_alike() {
         let config = format!("global: {{external_labels: {{zone: z}}}}\nremote_read: [{{url: '{url}', {options}}}]\n");
         let folder = folder.path().join(options.split(':').next().unwrap());
         std::fs::create_dir_all(&folder).unwrap();
-        let (peer, node) = (receiving_prometheus(&folder, &config), Node::start(&config, &[]));
+        let peer = receiving_prometheus(&folder, &config);
+        let node = Node::start(&config, &[]);
         eventually("Prometheus is ready", || peer.get("/-/ready").is_some_and(|(status, _)| status == 200));
         write(&peer.address, &own);
         write(&node.address, &own);
-        let (from, until) = (start as f64 / 1000.0 + 0.5, start as f64 / 1000.0 + 99.5);
+        let from = start as f64 / 1000.0 + 0.5;
+        let until = start as f64 / 1000.0 + 99.5;
         for expr in [
             "{job=~\".+\"}",
             "both",
@@ -182,7 +190,8 @@ fn prometheus_and_we_read_another_store_alike() {
         ] {
             let query = form_urlencoded::byte_serialize(expr.as_bytes()).collect::<String>();
             let path = format!("/api/v1/query_range?query={query}&start={from}&end={until}&step=9");
-            let (theirs, ours) = (peer.get(&path).unwrap(), node.get(&path));
+            let theirs = peer.get(&path).unwrap();
+            let ours = node.get(&path);
             let value = |body: &str| serde_json::from_str::<Value>(body).unwrap()["data"].take();
             assert_eq!((ours.0, value(&ours.1)), (theirs.0, value(&theirs.1)), "{options}: {expr}");
         }

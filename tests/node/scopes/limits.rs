@@ -24,7 +24,8 @@ impl Tenants {
         eventually("the limits apply", || get(node, &self.root, "other", "/api/v1/user_limits").1.contains("15m"));
         assert!(first_step_ms() >= self.now_ms - 15 * 60_000, "cached steps are cut too");
 
-        let (series, bytes) = (Some("max_fetched_series_per_query"), Some("max_fetched_chunk_bytes_per_query"));
+        let series = Some("max_fetched_series_per_query");
+        let bytes = Some("max_fetched_chunk_bytes_per_query");
         for (tenants, query, exceeded) in [
             ("a", "sum(m)", series),
             ("a", "m[1m]", series),

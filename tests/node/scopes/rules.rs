@@ -42,7 +42,8 @@ fn lists_are_the_union_of_their_tenants_and_changes_are_refused() {
     let node = Node::start(NO_SCRAPES, &FLAGS);
     set_limits(std::slice::from_ref(&node), "tenants: {c: {ruler_tenant_federation_enabled: true}}");
     let write = |tenant: &str| {
-        let (mut request, mut metadata) = (Vec::new(), vec![0x08, 2]);
+        let mut request = Vec::new();
+        let mut metadata = vec![0x08, 2];
         field(&mut metadata, 0x12, format!("of_{tenant}").as_bytes());
         field(&mut request, 0x1a, &metadata);
         let headers = [&WRITE_HEADERS[..], &[("x-scope-orgid", tenant)]].concat();

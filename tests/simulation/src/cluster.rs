@@ -161,7 +161,8 @@ impl Cluster {
 
     /// Ends all faults, and waits until the status says that the cluster can lose a node again.
     pub(crate) async fn heal_fully(&mut self) -> Result<(), Violation> {
-        let (server, machines) = (self.heal().await?, self.machines.len());
+        let server = self.heal().await?;
+        let machines = self.machines.len();
         let is_whole = async || {
             let status = server.node.cluster_status().await;
             let mut partitions = status.partitions.iter();
@@ -192,7 +193,8 @@ impl Cluster {
         let mut line = self.command_line(self.machines[machine].settings);
         if self.machines.len() > 1 {
             let address = |machine| format!("node-{machine}:9094");
-            let (own, all) = (address(machine), Vec::from_iter((0..self.machines.len()).map(address)).join(","));
+            let own = address(machine);
+            let all = Vec::from_iter((0..self.machines.len()).map(address)).join(",");
             line += &format!(
                 " --cluster.listen-address={own} --cluster.advertise-address={own} --cluster.initial-nodes={all} \
                  --cluster.name=simulated --cluster.allow-plaintext"

@@ -48,7 +48,8 @@ impl Transport for Interface {
         let port = self.network.0.lock().get(address).cloned().ok_or(io::ErrorKind::ConnectionRefused)?;
         let ends = Ends([self.link.clone(), port.link]);
         ends.clone().passable().await?;
-        let ((client, near), (server, far)) = (duplex(BUFFER_BYTES), duplex(BUFFER_BYTES));
+        let (client, near) = duplex(BUFFER_BYTES);
+        let (server, far) = duplex(BUFFER_BYTES);
         port.accepted.send(server).map_err(|_| io::ErrorKind::ConnectionRefused)?;
         tokio::spawn(relay(near, far, ends));
         Ok(Box::new(client))
@@ -86,7 +87,8 @@ impl Ends {
 }
 
 async fn relay(near: DuplexStream, far: DuplexStream, ends: Ends) {
-    let ((from_near, to_near), (from_far, to_far)) = (split(near), split(far));
+    let (from_near, to_near) = split(near);
+    let (from_far, to_far) = split(far);
     tokio::select! {
         _ = forward(from_near, to_far, ends.clone()) => {}
         _ = forward(from_far, to_near, ends.clone()) => {}

@@ -299,7 +299,8 @@ impl Plan {
         random.shuffle(&mut kinds);
         kinds.truncate(random.usize(3..=6));
         kinds.extend([Kind::Write; 2]);
-        let (machines, tenants) = (pick(&mut random, &[1, 1, 3, 3, 3, 3, 3, 4]), random.usize(1..=TENANTS.len()));
+        let machines = pick(&mut random, &[1, 1, 3, 3, 3, 3, 3, 4]);
+        let tenants = random.usize(1..=TENANTS.len());
         let mut planner = Planner { random, machines, tenants, steps: Vec::new() };
         planner.add(Kind::Write);
         let length = planner.random.usize(STEPS_MAX / 2..=STEPS_MAX);
@@ -308,7 +309,8 @@ impl Plan {
             planner.add(kind);
         }
         let Planner { mut random, mut steps, .. } = planner;
-        let (partitions, has_window) = (random.u16(1..=3), random.u8(..8) > 0);
+        let partitions = random.u16(1..=3);
+        let has_window = random.u8(..8) > 0;
         let mut settings = Settings::random(&mut random);
         // These choices have a generator of their own, so that they change nothing else that a seed does.
         let mut of_storage = Rng::with_seed(!seed);
@@ -404,9 +406,12 @@ struct Planner {
 
 impl Planner {
     fn add(&mut self, kind: Kind) {
-        let (machine, back) = (self.random.usize(..self.machines), pick(&mut self.random, &[0, 0, 1, 2, 4]));
-        let (sender, crash) = (self.sender(), Crash { machine, loses_power: self.random.bool() });
-        let (write, random) = (self.write(), &mut self.random);
+        let machine = self.random.usize(..self.machines);
+        let back = pick(&mut self.random, &[0, 0, 1, 2, 4]);
+        let sender = self.sender();
+        let crash = Crash { machine, loses_power: self.random.bool() };
+        let write = self.write();
+        let random = &mut self.random;
         let has_pending = |is_begin: fn(&Step) -> bool| self.steps.iter().any(is_begin);
         let steps = match kind {
             Kind::Write => vec![write],
@@ -419,7 +424,8 @@ impl Planner {
             Kind::Ended => {
                 let soon_ms = random.u64(..2_000);
                 let end = Step::EndSeries { back, wait_ms: pick(random, &[soon_ms, 5_000]) };
-                let (retry, older) = (Step::Rewrite { back, offset_ms: 0 }, Step::Rewrite { back, offset_ms: 5 });
+                let retry = Step::Rewrite { back, offset_ms: 0 };
+                let older = Step::Rewrite { back, offset_ms: 5 };
                 let deletion = Step::Delete { back, is_one_series: random.bool() };
                 vec![end, pick(random, &[retry, older, deletion, write, Step::Crash(crash), Step::Ship])]
             }
@@ -464,13 +470,15 @@ impl Planner {
             }
             Kind::OldDisks => vec![Step::CopyDisks],
             Kind::StoreCopy if random.u8(..3) == 0 => {
-                let (key_parts, omitted) = (pick(random, &[0, 1, 1, 4, 5]), pick(random, &[0, 0, 1, 3]));
+                let key_parts = pick(random, &[0, 1, 1, 4, 5]);
+                let omitted = pick(random, &[0, 0, 1, 3]);
                 vec![Step::RestoreMixedCopy { sender, key_parts, restarts: random.bool(), omitted }]
             }
             // Each moves the samples hours ahead, and they must stay behind the clock.
             Kind::Takeover if has_pending(|step| matches!(step, Step::TakeAndGiveBack { .. })) => vec![write],
             Kind::Takeover => {
-                let (seconds, deletes) = (pick(random, &[5, 30, 30]), random.bool());
+                let seconds = pick(random, &[5, 30, 30]);
+                let deletes = random.bool();
                 vec![Step::TakeAndGiveBack { sender, seconds, deletes, during_tenant_deletion: false }]
             }
             Kind::StoreCopy if random.u8(..3) == 0 => vec![Step::MoveStore { sender, starts_early: random.bool() }],

@@ -62,7 +62,8 @@ pub(crate) struct Server {
 impl Process {
     pub(crate) fn start(host: Arc<SimHost>, flags: ServerFlags, window: Duration) -> Self {
         let state = Arc::<Mutex<State>>::default();
-        let (own_host, own_state) = (host.clone(), state.clone());
+        let own_host = host.clone();
+        let own_state = state.clone();
         let task = tokio::task::spawn_local(async move {
             let failure = match Box::pin(Server::open(own_host, &flags, window)).await {
                 Ok(server) => server.run(&own_state).await,
@@ -109,7 +110,8 @@ impl Server {
         flags: &ServerFlags,
         window: Duration,
     ) -> Result<Arc<Self>, Box<dyn std::error::Error + Send + Sync>> {
-        let (registry, shares) = (Registry::new(), MemoryShares::of(flags));
+        let registry = Registry::new();
+        let shares = MemoryShares::of(flags);
         let clock = Arc::new(AgreedClock::new(host.world.clock.clone(), ClockMetrics::register(&registry)?));
         let memory = MemoryBudget::new(shares.queries);
         let context = NodeContext {
@@ -137,7 +139,8 @@ impl Server {
         let engine = Arc::new(engine.with_observer(reads.clone()).with_views(views.clone()));
         let tasks = Tasks::new(node.supervisor().clone());
         reads.start_recording(&tasks);
-        let (metadata, delete_delay) = (Arc::new(MetadataStore::new(0)), flags.node.object_delete_delay);
+        let metadata = Arc::new(MetadataStore::new(0));
+        let delete_delay = flags.node.object_delete_delay;
         DeletionTasks { node: node.clone(), engine: engine.clone(), metadata, delete_delay }
             .start(&tasks, &registry)?;
         Ok(Arc::new(Self { node, engine, reads, views, handles: Mutex::default(), tasks }))
@@ -151,7 +154,9 @@ impl Server {
     /// Follows the limits of tenants and the drop rules until the node has to exit, and returns the reason.
     async fn run(self: Arc<Self>, state: &Mutex<State>) -> String {
         state.lock().server = Some(self.clone());
-        let (node, limits, mut documents) = (&self.node, AppliedVersion::default(), self.node.meta().documents());
+        let node = &self.node;
+        let limits = AppliedVersion::default();
+        let mut documents = self.node.meta().documents();
         loop {
             tenant_limits::apply_new_version(&limits, &documents.latest(), node.limits(), node.router(), None);
             node.follow_drop_rules();

@@ -53,7 +53,8 @@ impl Stores {
         to: &str,
         mut choose: impl FnMut(&Path) -> &'a str,
     ) -> Result<()> {
-        let (mixed, mut keys) = (InMemory::new(), BTreeSet::new());
+        let mixed = InMemory::new();
+        let mut keys = BTreeSet::new();
         for url in from {
             keys.extend(self.objects(url).list(None).map_ok(|meta| meta.location).try_collect::<Vec<_>>().await?);
         }
@@ -124,7 +125,8 @@ impl ObjectStore for Client {
     }
 
     fn list(&self, prefix: Option<&Path>) -> BoxStream<'static, Result<ObjectMeta>> {
-        let (client, prefix) = (self.clone(), prefix.cloned());
+        let client = self.clone();
+        let prefix = prefix.cloned();
         let listing = async move { client.transmit().await.map(|()| client.objects.list(prefix.as_ref())) };
         stream::once(listing).try_flatten().boxed()
     }

@@ -40,7 +40,8 @@ fn run_alone(plan: &Plan) -> Result<String, String> {
     let mut child = Command::new(std::env::current_exe().expect("this program has a path"));
     child.args(["--exact", "tests::nodes_keep_their_promises", "--nocapture"]).env("RUST_BACKTRACE", "0");
     let output = child.env("PHAROS_SIM_PLAN", json(plan)).output().expect("this program can be started");
-    let (out, err) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    let out = String::from_utf8_lossy(&output.stdout);
+    let err = String::from_utf8_lossy(&output.stderr);
     match out.lines().find(|line| line.contains("digest")).filter(|_| output.status.success()) {
         Some(summary) => Ok(summary.to_owned()),
         None => Err(err.split_once(VIOLATION).map_or(&*err, |(_, violation)| violation).trim().to_owned()),
@@ -106,12 +107,14 @@ fn nodes_keep_their_promises() {
         Some(seed) => (seed, 1),
         None => (variable("PHAROS_SIM_FIRST").unwrap_or(1), variable("PHAROS_SIM_SEEDS").unwrap_or(SEEDS)),
     };
-    let (next, failures) = (AtomicU64::new(first), Mutex::new(Vec::new()));
+    let next = AtomicU64::new(first);
+    let failures = Mutex::new(Vec::new());
     let work = || {
         for seed in std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed)).take_while(|it| *it < first + count)
         {
             if let Err(violation) = run_alone(&Plan::of(seed)) {
-                let (reason, plan) = (violation.lines().take(2).collect::<String>(), json(&Plan::of(seed)));
+                let reason = violation.lines().take(2).collect::<String>();
+                let plan = json(&Plan::of(seed));
                 println!("seed {seed} failed: {reason}\nPHAROS_SIM_PLAN='{plan}'");
                 failures.lock().push((seed, violation));
             }

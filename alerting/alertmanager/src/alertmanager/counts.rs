@@ -26,7 +26,8 @@ impl Alertmanager {
     pub fn counts(&self) -> Counts {
         let is_log_unwritable = self.0.write_failure.lock().is_some();
         self.inspect(|view| {
-            let (dispatcher, as_of) = (view.dispatcher, view.ctx.as_of());
+            let dispatcher = view.dispatcher;
+            let as_of = view.ctx.as_of();
 
             let mut alerts = BTreeMap::from([("active", 0), ("suppressed", 0), ("unprocessed", 0)]);
             for alert in dispatcher.alerts().iter(as_of).filter(|alert| alert.fires(as_of)) {

@@ -55,7 +55,8 @@ impl DryRun {
         self.advance(due_at);
 
         let Self { dispatcher, ctx, .. } = self;
-        let (mut commands, mut attempts) = (VecDeque::from(dispatcher.tick(ctx)), Vec::new());
+        let mut commands = VecDeque::from(dispatcher.tick(ctx));
+        let mut attempts = Vec::new();
         while let Some(command) = commands.pop_front() {
             match command {
                 Command::Send { .. } => {}

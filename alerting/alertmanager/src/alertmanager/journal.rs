@@ -146,7 +146,9 @@ fn header() -> Vec<u8> {
 /// Writes each record as a row of length, CRC-32 and JSON, and returns the number of bytes written. Rows are encoded
 /// one at a time, because together they are as large as the node's whole state.
 fn write_rows<W: io::Write>(to: W, records: &[Record]) -> io::Result<(W, u64)> {
-    let (mut to, mut text, mut bytes) = (BufWriter::with_capacity(BUFFER_BYTES, to), Vec::new(), 0);
+    let mut to = BufWriter::with_capacity(BUFFER_BYTES, to);
+    let mut text = Vec::new();
+    let mut bytes = 0;
     for record in records {
         text.clear();
         serde_json::to_writer(&mut text, record).expect("records are texts and numbers");
@@ -175,7 +177,8 @@ fn read(bytes: &[u8]) -> Result<(Vec<Record>, Option<Damage>), String> {
         }
     }
 
-    let (mut records, mut damage): (_, Option<Damage>) = (Vec::new(), None);
+    let mut records = Vec::new();
+    let mut damage: Option<Damage> = None;
     while let Some((head, after)) = rest.split_at_checked(8)
         && let Some((text, next)) = after.split_at_checked(number(&head[..4]) as usize)
     {

@@ -106,7 +106,9 @@ impl Outbox {
     /// Takes the messages of the next request. Removes the queue if it is empty.
     fn next(&self, id: QueueId) -> Option<Vec<QueuedMessage>> {
         let mut queues = self.queues.lock();
-        let (queue, mut batch, mut bytes) = (queues.get_mut(&id)?, Vec::new(), 0);
+        let queue = queues.get_mut(&id)?;
+        let mut batch = Vec::new();
+        let mut bytes = 0;
         while batch.len() < BATCH_MAX
             && bytes < LARGE_BYTES
             && let Some(queued) = queue.pop_front()

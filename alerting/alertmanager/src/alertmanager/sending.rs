@@ -103,7 +103,8 @@ impl Shared {
         if is_rejected {
             self.metrics.failed(integration_ref.kind, failure.reason);
         }
-        let (flush, reason) = (message.idempotency_key.clone(), failure.reason);
+        let flush = message.idempotency_key.clone();
+        let reason = failure.reason;
         self.failed_notifications
             .lock()
             .insert(key.clone(), FailedNotification { flush, is_rejected, reason, message: failure.message.clone() });

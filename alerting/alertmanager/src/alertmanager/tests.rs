@@ -129,7 +129,8 @@ fn posted(name: &str) -> PostedAlert {
 
 #[tokio::test(start_paused = true)]
 async fn one_of_several_nodes_notifies_and_any_other_sends_the_end() {
-    let (network, inbox) = (Arc::default(), Inbox::default());
+    let network = Arc::default();
+    let inbox = Inbox::default();
     let dirs = [(); 3].map(|()| tempfile::tempdir().unwrap());
     let mut nodes: Vec<_> = (1..).zip(&dirs).map(|(id, dir)| start(id, 3, dir.path(), &network, &inbox)).collect();
     sleep(Duration::from_secs(10)).await;
@@ -151,7 +152,9 @@ async fn one_of_several_nodes_notifies_and_any_other_sends_the_end() {
 
 #[tokio::test(start_paused = true)]
 async fn alerts_of_rules_reach_every_node_and_a_restart_keeps_the_notification_log() {
-    let (network, inbox, dir) = (Arc::default(), Inbox::default(), tempfile::tempdir().unwrap());
+    let network = Arc::default();
+    let inbox = Inbox::default();
+    let dir = tempfile::tempdir().unwrap();
     let batch = |slot: i64, ends_at: Option<i64>| {
         let alert = Alert {
             labels: LabelSet::from_pairs([("alertname", "Rule")]),
@@ -186,7 +189,8 @@ async fn alerts_of_rules_reach_every_node_and_a_restart_keeps_the_notification_l
 
 #[tokio::test(start_paused = true)]
 async fn notifications_sent_in_isolation_reach_peers_after_a_restart() {
-    let (network, inbox): (Arc<Network>, _) = (Arc::default(), Inbox::default());
+    let network: Arc<Network> = Arc::default();
+    let inbox = Inbox::default();
     let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let one = start(1, 2, dirs[0].path(), &network, &inbox);
     let other = start(2, 2, dirs[1].path(), &network, &inbox);
@@ -209,7 +213,8 @@ async fn notifications_sent_in_isolation_reach_peers_after_a_restart() {
 
 #[tokio::test(start_paused = true)]
 async fn an_alert_is_not_accepted_while_a_disk_that_fails_may_come_back() {
-    let (network, inbox) = (Arc::default(), Inbox::default());
+    let network = Arc::default();
+    let inbox = Inbox::default();
     let root = tempfile::tempdir().unwrap();
     let dir = root.path().join("alerts");
     let node = start(1, 1, &dir, &network, &inbox);
@@ -227,7 +232,8 @@ async fn an_alert_is_not_accepted_while_a_disk_that_fails_may_come_back() {
 
 #[tokio::test(start_paused = true)]
 async fn an_unavailable_disk_does_not_block_notifications() {
-    let (network, inbox) = (Arc::default(), Inbox::default());
+    let network = Arc::default();
+    let inbox = Inbox::default();
     let root = tempfile::tempdir().unwrap();
     let dir = root.path().join("alerts");
     let node = start(1, 1, &dir, &network, &inbox);
@@ -239,7 +245,9 @@ async fn an_unavailable_disk_does_not_block_notifications() {
 
 #[tokio::test(start_paused = true)]
 async fn alerts_are_accepted_but_not_notified_during_the_start_delay() {
-    let (network, inbox, dir) = (Arc::default(), Inbox::default(), tempfile::tempdir().unwrap());
+    let network = Arc::default();
+    let inbox = Inbox::default();
+    let dir = tempfile::tempdir().unwrap();
     let node = start_delayed(1, 1, dir.path(), &network, &inbox, Duration::from_secs(100));
     assert_eq!(node.post(vec![posted("A")], false).await.accepted.len(), 1);
     sleep(Duration::from_secs(99)).await;
@@ -260,7 +268,9 @@ fn alerts_on_disk(dir: &Path) -> usize {
 
 #[tokio::test(start_paused = true)]
 async fn alerts_that_a_full_disk_cannot_save_are_not_acknowledged_but_are_notified_and_saved_later() {
-    let (network, inbox, dir) = (Arc::default(), Inbox::default(), tempfile::tempdir().unwrap());
+    let network = Arc::default();
+    let inbox = Inbox::default();
+    let dir = tempfile::tempdir().unwrap();
     let node = start(1, 1, dir.path(), &network, &inbox);
     fill_disk(dir.path());
     // The second request changes nothing in memory, and the third arrives while writes are suspended.
@@ -280,7 +290,8 @@ async fn alerts_that_a_full_disk_cannot_save_are_not_acknowledged_but_are_notifi
 #[tokio::test(start_paused = true)]
 async fn a_node_with_a_full_disk_acknowledges_alerts_only_if_a_peer_has_saved_them() {
     for is_peer_full in [false, true] {
-        let (network, inbox) = (Arc::default(), Inbox::default());
+        let network = Arc::default();
+        let inbox = Inbox::default();
         let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
         let nodes: Vec<_> = (1..).zip(&dirs).map(|(id, dir)| start(id, 2, dir.path(), &network, &inbox)).collect();
         sleep(Duration::from_secs(10)).await;

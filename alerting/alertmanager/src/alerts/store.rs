@@ -312,7 +312,8 @@ impl Store {
     /// still due. Runs every `--alerts.gc-interval`.
     pub fn forget_resolved(&mut self, as_of: AsOf, is_node_down: bool, is_owed: impl Fn(&LabelSet) -> bool) {
         let retention_ms = if is_node_down { RESOLVED_RETENTION_NODE_DOWN_MS } else { RESOLVED_RETENTION_MS };
-        let (changes, usage) = (&mut self.changes, &mut self.usage);
+        let changes = &mut self.changes;
+        let usage = &mut self.usage;
         self.alerts.retain(|_, named| {
             named.retain(|labels, sources| {
                 let outdated = sources
@@ -342,7 +343,8 @@ impl Store {
     }
 
     fn check_limit(&mut self, alert: &Alert, as_of: AsOf) -> Result<(), LimitReached> {
-        let (name, limit) = (alert.labels.get_or_empty(ALERT_NAME), self.limits.per_alertname);
+        let name = alert.labels.get_or_empty(ALERT_NAME);
+        let limit = self.limits.per_alertname;
         let posted = || self.alerts.get(name).into_iter().flat_map(HashMap::values).filter_map(Sources::versioned);
         let firing = || posted().filter(|posted| posted.alert.fires(as_of)).count();
         if limit > 0 && self.usage.firing.get(name, as_of, firing) >= limit {

@@ -137,7 +137,8 @@ fn an_alert_that_is_not_reported_again_expires_with_or_without_a_quorum() {
 
 #[test]
 fn an_end_counts_on_every_node_though_its_source_never_named_a_start() {
-    let (mut one, mut other) = (Store::default(), Store::default());
+    let mut one = Store::default();
+    let mut other = Store::default();
     let post = |store: &mut Store, now, end| {
         store.post(posted(None, Some(end)).accept(accept_options(now)).unwrap(), at(now)).unwrap()
     };
@@ -169,8 +170,8 @@ fn the_limit_drops_new_alerts_of_a_name_and_renews_old_ones() {
 }
 
 fn with_note(job: &str, note_bytes: usize) -> PostedAlert {
-    let (labels, annotations) =
-        (map(&[("alertname", "Down"), ("job", job)]), map(&[("note", &"x".repeat(note_bytes))]));
+    let labels = map(&[("alertname", "Down"), ("job", job)]);
+    let annotations = map(&[("note", &"x".repeat(note_bytes))]);
     PostedAlert { labels, annotations, ..PostedAlert::default() }
 }
 
@@ -275,7 +276,8 @@ fn an_alert_of_two_sources_fires_until_both_have_ended_it() {
 fn alerts_of_a_rule_group_are_confirmed_by_their_digest() {
     let mut store = Store::default();
     let later = |alert: &Arc<Alert>| Arc::new(Alert { updated_at: alert.updated_at + 1, ..Alert::clone(alert) });
-    let (one, over) = (of_rule("a", 2, End::Open), of_rule("a", 2, End::Resolved(MINUTE)));
+    let one = of_rule("a", 2, End::Open);
+    let over = of_rule("a", 2, End::Resolved(MINUTE));
     assert_eq!(store.confirm_rule_group("g", at_slot(1), digest(std::slice::from_ref(&one))), DigestMatch::Unknown);
     store.replace_rule_group("g", &all(at_slot(2), [one.clone()]));
     assert_eq!(store.confirm_rule_group("g", at_slot(3), digest(&[over])), DigestMatch::Unknown);

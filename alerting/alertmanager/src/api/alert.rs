@@ -60,7 +60,8 @@ impl Snapshot {
     }
 
     pub(super) fn status(&self, firing: &Firing, muted_by: &[&str]) -> Status {
-        let (inhibited_by, silenced_by) = (firing.inhibited_by(), self.silenced_by(firing));
+        let inhibited_by = firing.inhibited_by();
+        let silenced_by = self.silenced_by(firing);
         let is_notified = inhibited_by.is_empty() && silenced_by.is_empty() && muted_by.is_empty();
         Status {
             inhibited_by,

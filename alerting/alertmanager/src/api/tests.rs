@@ -75,7 +75,8 @@ fn silenced(id: &str, matchers: Vec<Matcher>, start: i64, end: i64) -> Silence {
 fn snapshot(matchers: &[Matcher]) -> Snapshot {
     let active_config = ActiveConfig::new(Config::parse(CONFIG, Path::new(""), Grammar::Either).unwrap(), 1);
     let as_of = AsOf { now: NOW * 1000, has_quorum: true };
-    let (mut alerts, mut silences) = (Store::default(), Silences::default());
+    let mut alerts = Store::default();
+    let mut silences = Silences::default();
     let mut inhibitor = Inhibitor::new(active_config.config.inhibit_rules.clone());
     for (text, end) in [
         ("alertname=Down job=db severity=page", End::ExpiresAt(1_200_000)),

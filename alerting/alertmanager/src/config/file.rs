@@ -81,7 +81,8 @@ impl RawConfig {
 
         let mut templates = self.templates;
         templates.iter_mut().for_each(|pattern| join_dir(dir, pattern));
-        let (tracing, warnings) = (self.tracing, matcher_parser.warnings);
+        let tracing = self.tracing;
+        let warnings = matcher_parser.warnings;
         Ok(Config { global, route, inhibit_rules, receivers, templates, time_intervals, tracing, warnings })
     }
 }

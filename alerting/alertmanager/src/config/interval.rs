@@ -82,7 +82,8 @@ impl Decode for Times {
         if start_time.is_empty() || end_time.is_empty() {
             return Err(reject("both start and end times must be provided".to_owned()));
         }
-        let (start, end) = (minute(&start_time).map_err(reject)?, minute(&end_time).map_err(reject)?);
+        let start = minute(&start_time).map_err(reject)?;
+        let end = minute(&end_time).map_err(reject)?;
         if start >= end {
             return Err(reject("start time cannot be equal or greater than end time".to_owned()));
         }

@@ -195,7 +195,8 @@ impl RawReceiver {
         }
         match self.labels.insert("name".to_owned(), name.clone()) {
             Some(other) if other != *name => {
-                let (name, other) = (quote(name), quote(&other));
+                let name = quote(name);
+                let other = quote(&other);
                 Err(format!("receiver label \"name\" must match receiver name {name}, got {other}"))
             }
             _ => Ok(()),

@@ -160,7 +160,8 @@ impl RawRoute {
 }
 
 fn group_by(names: Vec<String>, matcher_parser: &MatcherParser) -> Result<GroupBy, String> {
-    let (mut labels, mut is_all) = (BTreeSet::new(), false);
+    let mut labels = BTreeSet::new();
+    let mut is_all = false;
     for name in names {
         if name == "..." {
             is_all = true;

@@ -70,7 +70,8 @@ fn problem(path: &Path, name: &str) -> Option<String> {
 #[test]
 fn upstream_configurations_are_accepted_or_rejected_as_by_alertmanager() {
     let Some(folder) = pharos_test_skip::data_folder("PHAROS_ALERTMANAGER") else { return };
-    let (mut read, mut wrong) = (Vec::new(), Vec::new());
+    let mut read = Vec::new();
+    let mut wrong = Vec::new();
     for part in ["config/testdata", "cli/testdata", "doc/examples"] {
         for entry in std::fs::read_dir(folder.join(part)).unwrap() {
             let path = entry.unwrap().path();

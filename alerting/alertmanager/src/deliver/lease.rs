@@ -194,7 +194,9 @@ impl Lease {
         match &mut self.state {
             State::Idle => {}
             State::Waiting { since, attempt, without } => {
-                let (since, attempt, without) = (*since, *attempt, *without);
+                let since = *since;
+                let attempt = *attempt;
+                let without = *without;
                 if ctx.now >= self.starts_at(since, without, ctx) {
                     self.claim(attempt, ctx, commands);
                 }
@@ -229,7 +231,8 @@ impl Lease {
             }
             State::HeldByPeer { claim, last_contact, not_before, .. } => {
                 if ctx.now >= *last_contact + LEASE_TIMEOUT {
-                    let (claim, since) = (*claim, ctx.now.max(*not_before));
+                    let claim = *claim;
+                    let since = ctx.now.max(*not_before);
                     self.wait_if_due(since, claim.attempt, Some(claim.node));
                 }
             }
@@ -294,7 +297,8 @@ impl Lease {
     fn transfer(&mut self, wait: Duration, ctx: LeaseContext<'_>, commands: &mut Vec<Command>) {
         let State::Held { claim, renewed_at, .. } = &self.state else { return };
         // The higher attempt number makes the new claim win over the one that peers know.
-        let (claim, renewed_at) = (Claim { attempt: claim.attempt + 1, ..*claim }, *renewed_at);
+        let claim = Claim { attempt: claim.attempt + 1, ..*claim };
+        let renewed_at = *renewed_at;
         let until = ctx.now + wait;
         let order = order(&self.key, ctx.alive_peers.iter().copied().chain([self.me]));
         let rank = order.iter().position(|node| *node == self.me).expect("it is among them");

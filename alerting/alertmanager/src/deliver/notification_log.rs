@@ -292,7 +292,8 @@ mod tests {
 
     #[test]
     fn the_later_entry_wins_whatever_the_clocks_say() {
-        let (old, new) = (entry(1, &["a"], 900), entry(2, &["b"], 100));
+        let old = entry(1, &["a"], 900);
+        let new = entry(2, &["b"], 100);
         assert_eq!(old.merge(&new), new);
         assert_eq!(new.merge(&old), new);
     }
@@ -307,7 +308,8 @@ mod tests {
 
     #[test]
     fn entries_from_both_sides_of_a_split_merge_in_either_order() {
-        let (mut one, mut other) = (entry(3, &["a", "b"], 1), entry(4, &["b", "c"], 2));
+        let mut one = entry(3, &["a", "b"], 1);
+        let mut other = entry(4, &["b", "c"], 2);
         other.writes = one.writes.clone();
         one.written_by(2, 0);
         other.written_by(3, 0);
@@ -317,7 +319,8 @@ mod tests {
 
     #[test]
     fn nodes_fetch_missing_entries_until_their_logs_are_equal() {
-        let (mut one, mut other) = (Log::default(), Log::default());
+        let mut one = Log::default();
+        let mut other = Log::default();
         assert!(one.put(&key("a"), &entry(1, &["a"], 1)));
         assert!(one.put(&key("b"), &entry(1, &["b"], 1)));
         let seen = one.newest();

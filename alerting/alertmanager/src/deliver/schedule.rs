@@ -64,7 +64,8 @@ impl Schedule {
     pub fn due(&mut self, timing: Timing, now: TimestampMs) -> Option<FlushNumber> {
         // If the clock was set back, do not wait for it to reach its former time.
         self.since = self.since.min(now);
-        let (first, interval) = (self.next_at(timing), timing.group_interval_ms.max(1));
+        let first = self.next_at(timing);
+        let interval = timing.group_interval_ms.max(1);
         if now < first {
             return None;
         }

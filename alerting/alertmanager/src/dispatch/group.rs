@@ -155,7 +155,8 @@ impl Dispatcher {
 
     fn add_pipelines(&mut self, id: &GroupId) {
         for integration_ref in self.active_config.integrations(&id.receiver) {
-            let (kind, index) = (integration_ref.kind.to_owned(), integration_ref.index);
+            let kind = integration_ref.kind.to_owned();
+            let index = integration_ref.index;
             let key = LogKeyParts { group: id.clone(), kind, index }.key();
             match self.pipelines.get_mut(&key) {
                 Some(known) => known.integration_ref = *integration_ref,
@@ -259,7 +260,8 @@ impl Dispatcher {
         let Some(group) = self.groups.get(id) else { return };
         let entries: Vec<_> = group.pipelines.iter().filter_map(|key| self.log.get(key)).collect();
         let is_unnotified = |labels: &&LabelSet| entries.iter().all(|entry| !entry.notified.contains_key(*labels));
-        let (mut always_muted, mut resolved_unmuted) = (BTreeSet::new(), Vec::new());
+        let mut always_muted = BTreeSet::new();
+        let mut resolved_unmuted = Vec::new();
         for alert in group.alerts.iter().filter(is_unnotified).filter_map(|labels| self.alerts.get(labels, as_of)) {
             match (alert.fires(as_of), self.mutes(&alert.labels, as_of)) {
                 (true, true) => _ = always_muted.insert(alert.labels.clone()),
@@ -274,7 +276,10 @@ impl Dispatcher {
     /// Removes alerts that are resolved or no longer routed to the group, once no receiver believes them to be firing.
     pub(super) fn forget_unnotified(&mut self, id: &GroupId, as_of: AsOf) {
         let Some(group) = self.groups.get_mut(id) else { return };
-        let (log, alerts, routed, unsaved) = (&self.log, &self.alerts, &self.routed, &mut self.unsaved);
+        let log = &self.log;
+        let alerts = &self.alerts;
+        let routed = &self.routed;
+        let unsaved = &mut self.unsaved;
         let entries: Vec<_> = group.pipelines.iter().filter_map(|key| log.get(key)).collect();
         group.alerts.retain(|labels| {
             let known = alerts.get(labels, as_of);
@@ -290,7 +295,8 @@ impl Dispatcher {
     /// Decides what the integration for `key` must be sent at this moment.
     pub(super) fn decide(&self, key: &LogKey, number: FlushNumber, as_of: AsOf) -> Decision {
         let Some(pipeline) = self.pipelines.get(key) else { return Decision::Nothing };
-        let (id, integration) = (&pipeline.group, pipeline.integration_ref.integration);
+        let id = &pipeline.group;
+        let integration = pipeline.integration_ref.integration;
         let Some(group) = self.groups.get(id) else { return Decision::Nothing };
 
         let known = group.alerts.iter().filter_map(|labels| self.alerts.get(labels, as_of));
@@ -307,7 +313,8 @@ impl Dispatcher {
             .collect();
 
         let is_time_muted = !self.muted_by_intervals(group, as_of).is_empty();
-        let (repeat_flushes, rules_known_until) = (group.route_options.repeat_flushes, self.rules_known_until());
+        let repeat_flushes = group.route_options.repeat_flushes;
+        let rules_known_until = self.rules_known_until();
         let flush = Flush { number, repeat_flushes, rules_known_until, up_since: self.settling.up_since, as_of };
         let notified = self.log.get(key).map(|entry| &**entry);
         decide(Group { alerts: &alerts, is_time_muted }, integration, notified, flush)

@@ -22,7 +22,8 @@ impl Dispatcher {
     /// Imports entries of another Alertmanager's log. Must be called before any other event. Entries that are already
     /// known change nothing. Returns the number of new entries, and a reason for each entry that was skipped.
     pub fn import_log(&mut self, notified: Vec<NflogEntry>, ctx: &Context) -> (usize, Vec<String>) {
-        let (mut entries, mut left_out) = (0, Vec::new());
+        let mut entries = 0;
+        let mut left_out = Vec::new();
         for one in notified.into_iter().filter(|one| one.expires_at > ctx.now) {
             match self.log_keys(&one) {
                 Ok(keys) => entries += keys.iter().filter(|key| self.import_entry(key, &one, ctx)).count(),

@@ -77,7 +77,8 @@ impl Dispatcher {
     }
 
     fn group_notifications(&self, id: &GroupId, ctx: &Context) -> Option<GroupNotifications> {
-        let (group, as_of) = (self.groups.get(id)?, ctx.as_of());
+        let group = self.groups.get(id)?;
+        let as_of = ctx.as_of();
 
         let firing = group.alerts.iter().filter_map(|labels| self.alerts.get(labels, as_of));
         let muted = firing.filter(|alert| alert.fires(as_of)).map(|alert| {

@@ -214,7 +214,10 @@ impl Dispatcher {
     }
 
     fn changes_after(&self, after: Read, ctx: &Context) -> Changes {
-        let (mut entries, mut alerts, mut size, mut up_to) = (Vec::new(), Vec::new(), 0, after);
+        let mut entries = Vec::new();
+        let mut alerts = Vec::new();
+        let mut size = 0;
+        let mut up_to = after;
         let mut log = self.log.numbered(after.log).peekable();
         while let Some((number, key, entry)) = log.next_if(|_| size < ALERTS_MAX) {
             size += 1 + entry.notified.len();

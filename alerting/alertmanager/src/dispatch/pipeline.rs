@@ -114,7 +114,8 @@ impl Dispatcher {
 
                 let message = self.message(key, claim.flush, &notification, last.as_deref(), ctx);
                 let pipeline = self.pipelines.get_mut(key).expect("it is there");
-                let (receiver, integration_ref) = (pipeline.group.receiver.clone(), pipeline.integration_ref);
+                let receiver = pipeline.group.receiver.clone();
+                let integration_ref = pipeline.integration_ref;
                 pipeline.sending = Some(Sending { claim, begun: Some((*notification, last)) });
                 return (commands, Some(Attempt { receiver, integration_ref, number: claim.attempt, message }));
             }

@@ -70,7 +70,8 @@ impl Dispatcher {
     pub(super) fn restore(&mut self, disk: Vec<Record>, ctx: &Context) {
         // Only the last row of an alert counts, because the alert may have been resolved and restarted since an earlier
         // row.
-        let (mut alerts, mut entries) = (BTreeMap::new(), Vec::new());
+        let mut alerts = BTreeMap::new();
+        let mut entries = Vec::new();
         for record in disk {
             match record {
                 Record::Entry(row) => entries.push(row),

@@ -412,7 +412,8 @@ fn a_node_that_started_resolves_no_alert_of_a_rule_that_has_not_come_yet() {
 
 #[test]
 fn an_alert_of_a_removed_group_fires_until_another_group_reports_it_or_it_expires() {
-    let (old, new): (Arc<str>, Arc<str>) = ("old.yml;g".into(), "new.yml;g".into());
+    let old: Arc<str> = "old.yml;g".into();
+    let new: Arc<str> = "new.yml;g".into();
     let resolved = Arc::new(Alert { end: End::Resolved(90_000), ..Alert::clone(&of_rule(90)) });
     for (reported, resolved_at) in [(vec![of_rule(90)], None), (vec![resolved], Some(130)), (vec![], Some(190))] {
         let mut node = SingleNode::with(CONFIG.replace(", send_resolved: false", "").leak());

@@ -6,7 +6,8 @@ use super::Imported;
 
 /// Decodes as many rows as possible. A corrupt row is skipped, and everything after an invalid length is lost.
 pub(super) fn read<M: Message + Default>(bytes: &[u8]) -> Imported<M> {
-    let (mut items, mut left_out) = (Vec::new(), Vec::new());
+    let mut items = Vec::new();
+    let mut left_out = Vec::new();
     let mut rest = bytes;
     while !rest.is_empty() {
         let at = bytes.len() - rest.len();

@@ -185,7 +185,9 @@ mod tests {
     fn stored() -> MeshSilence {
         let one = SilenceMatcher { kind: 0, name: "a".to_owned(), pattern: "b".to_owned() };
         let time = Some(Timestamp { seconds: 5, nanos: 7_000_000 });
-        let (starts_at, ends_at, updated_at) = (time.clone(), time.clone(), time);
+        let starts_at = time.clone();
+        let ends_at = time.clone();
+        let updated_at = time;
         MeshSilence { id: "x".to_owned(), matchers: vec![one], starts_at, ends_at, updated_at, ..Default::default() }
     }
 

@@ -12,8 +12,10 @@ pub(super) fn matchers(text: &str) -> Result<Vec<Matcher>, MatcherError> {
 
 /// Splits at commas outside quotes. An empty last part is dropped, but other empty parts are kept and fail to parse.
 fn split(text: &str) -> Vec<&str> {
-    let (mut parts, mut start) = (Vec::new(), 0);
-    let (mut is_quoted, mut is_escaped) = (false, false);
+    let mut parts = Vec::new();
+    let mut start = 0;
+    let mut is_quoted = false;
+    let mut is_escaped = false;
     for (at, c) in text.char_indices() {
         match c {
             ',' if !is_quoted => {

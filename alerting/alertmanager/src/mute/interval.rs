@@ -42,7 +42,8 @@ impl TimeInterval {
     fn contains_local<Z: TimeZone>(&self, local: &DateTime<Z>) -> bool {
         let minute = (local.hour() * 60 + local.minute()) as u16;
         let weekday = local.weekday().num_days_from_sunday() as u8;
-        let (day, days) = (local.day() as i8, days_in_month(local.year(), local.month()));
+        let day = local.day() as i8;
+        let days = days_in_month(local.year(), local.month());
         let is_in_month = |range: &RangeInclusive<i8>| {
             let counted = |day: i8| if day < 0 { days + day + 1 } else { day };
             (counted(*range.start())..=counted(*range.end())).contains(&day)

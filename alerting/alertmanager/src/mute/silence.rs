@@ -139,7 +139,8 @@ impl Silences {
             self.check_size(&silence)?;
             return Ok(SilenceChange { silence, expired: None });
         }
-        let (silences, limit) = (self.by_id.len(), self.limits.silences);
+        let silences = self.by_id.len();
+        let limit = self.limits.silences;
         if limit > 0 && silences >= limit {
             return Err(SilenceError::TooMany { silences, limit });
         }
@@ -199,7 +200,8 @@ impl Silences {
     }
 
     fn check_size(&self, silence: &Silence) -> Result<(), SilenceError> {
-        let (bytes, limit) = (silence.text_bytes(), self.limits.silence_bytes);
+        let bytes = silence.text_bytes();
+        let limit = self.limits.silence_bytes;
         if limit > 0 && bytes > limit { Err(SilenceError::TooLarge { bytes, limit }) } else { Ok(()) }
     }
 }

@@ -66,7 +66,8 @@ fn routes(random: &mut Random, depth: usize, receivers: &mut usize, out: &mut St
 }
 
 fn config(random: &mut Random) -> String {
-    let (mut tree, mut receivers) = (String::new(), 0);
+    let mut tree = String::new();
+    let mut receivers = 0;
     routes(random, 1, &mut receivers, &mut tree);
     let names: String = (0..=receivers).map(|i| format!("- name: r{i}\n")).collect();
     format!("receivers:\n{names}route:\n  receiver: r0\n  routes:\n{tree}")

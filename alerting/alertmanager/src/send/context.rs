@@ -26,7 +26,9 @@ pub(super) struct SenderContext {
 impl SenderContext {
     pub(super) fn new(kind: &'static str, templates: &Arc<Templates>, options: &SenderOptions) -> Self {
         let SenderOptions { http, metrics, .. } = options;
-        let (clock, files, metrics) = (http.clock.clone(), http.fs.clone(), metrics.clone());
+        let clock = http.clock.clone();
+        let files = http.fs.clone();
+        let metrics = metrics.clone();
         Self { kind, clock, metrics, files, firewall: options.firewall.clone(), templates: templates.clone() }
     }
 

@@ -59,7 +59,8 @@ mod tests {
         let texts = ["content", "title", "message"].map(|key| format!("{key}: {}", "x".repeat(5000)));
         let receiver = format!("discord_configs: [{{webhook_url: '{URL}', {}}}]", texts.join(", "));
         let sent = test_context().send_to(&receiver, &message(1), &[(204, "")]).await;
-        let (content, embed) = (&sent.bodies[0]["content"], &sent.bodies[0]["embeds"][0]);
+        let content = &sent.bodies[0]["content"];
+        let embed = &sent.bodies[0]["embeds"][0];
         let chars =
             [content, &embed["title"], &embed["description"]].map(|text| text.as_str().unwrap().chars().count());
         assert_eq!(chars, [2000, 256, 4096]);

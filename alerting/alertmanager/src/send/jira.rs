@@ -109,7 +109,8 @@ impl Jira {
         } else {
             query += "statusCategory != Done and ";
         }
-        let (project, label) = (quote(&self.project(renderer)?), quote(&label(renderer)));
+        let project = quote(&self.project(renderer)?);
+        let label = quote(&label(renderer));
         Ok(format!("{query}project={project} and labels={label} order by status ASC,resolutiondate DESC"))
     }
 

@@ -15,7 +15,8 @@ pub type Senders = BTreeMap<String, Vec<Arc<dyn Sender>>>;
 
 /// Creates the senders of all receivers.
 pub fn senders(config: &Config, templates: &Arc<Templates>, options: &SenderOptions) -> Result<Senders, String> {
-    let (mut senders, mut clients) = (Senders::new(), http::Clients::default());
+    let mut senders = Senders::new();
+    let mut clients = http::Clients::default();
     for receiver in &config.receivers {
         let sender = |integration| sender_with(integration, templates, options, &mut clients);
         let of_receiver: Result<_, _> = receiver.integrations.iter().map(sender).collect();

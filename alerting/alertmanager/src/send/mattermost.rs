@@ -68,7 +68,8 @@ impl Mattermost {
 fn attachment(attachment: &MattermostAttachment, default: &MattermostAttachment, renderer: &Renderer<'_>) -> Value {
     let name = |template: &str, default: &str| renderer.name(template, default);
     let field = |field: &MattermostField| {
-        let (title, value) = (renderer.text(&field.title, ""), renderer.text(&field.value, ""));
+        let title = renderer.text(&field.title, "");
+        let value = renderer.text(&field.value, "");
         without_empty(json!({ "title": title, "value": value, "short": field.short }))
     };
 

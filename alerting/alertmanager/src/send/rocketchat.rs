@@ -73,7 +73,9 @@ impl Rocketchat {
 /// Renders an action. Only buttons are supported, with the fields that the Alertmanager sends.
 fn action(action: &RocketchatAction, renderer: &Renderer<'_>) -> Value {
     let RocketchatAction { text, url, msg, .. } = action;
-    let (text, url, msg) = (renderer.text(text, ""), renderer.name(url, ""), renderer.text(msg, ""));
+    let text = renderer.text(text, "");
+    let url = renderer.name(url, "");
+    let msg = renderer.text(msg, "");
     without_empty(json!({ "type": "button", "text": text, "url": url, "msg": msg }))
 }
 

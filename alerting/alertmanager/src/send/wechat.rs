@@ -46,7 +46,8 @@ impl WechatClient {
     }
 
     fn message(&self, renderer: &Renderer<'_>, token: &Secret) -> Result<Vec<Request>, SendResult> {
-        let (config, default) = (&self.config, Wechat::default());
+        let config = &self.config;
+        let default = Wechat::default();
         renderer.hide(token.expose());
         let mut url = below(config.api_url.as_ref(), "message/send")?;
         url.query_pairs_mut().append_pair("access_token", token.expose());

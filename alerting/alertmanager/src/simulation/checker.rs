@@ -114,11 +114,14 @@ fn notified_though_muted(view: &View<'_>) -> Vec<String> {
 fn notified_twice(view: &View<'_>) -> Vec<String> {
     // `known` holds the alerts that the receiver certainly has, each with its start and the time it was sent.
     // `believed` also holds those that it may believe to be firing.
-    let (mut known, mut believed) = (BTreeMap::<usize, (Ms, Ms)>::new(), BTreeSet::new());
+    let mut known = BTreeMap::<usize, (Ms, Ms)>::new();
+    let mut believed = BTreeSet::new();
     // When the receiver was last notified of each alert's resolution.
     let mut ended = BTreeMap::<usize, Ms>::new();
-    let (mut causes, mut violations) = (view.cluster.causes.clone(), Vec::new());
-    let (mut last_at, mut is_known) = (Ms::MIN / 2, true);
+    let mut causes = view.cluster.causes.clone();
+    let mut violations = Vec::new();
+    let mut last_at = Ms::MIN / 2;
+    let mut is_known = true;
     for notification in &view.notifications {
         let was_muted = |alert: &usize, since: Ms| overlaps(&view.muted[alert], since, notification.at);
         let is_news = |(alert, start): (&usize, &Ms)| {

@@ -438,7 +438,8 @@ impl Cluster {
                     self.later(at, Scheduled::Saved { node, run, key });
                 }
                 Command::Attempt(key) => {
-                    let (mut attempt, notes_first) = (None, self.fault != Some(Fault::LoggedAfterSending));
+                    let mut attempt = None;
+                    let notes_first = self.fault != Some(Fault::LoggedAfterSending);
                     self.act(node, |it, ctx| {
                         let (mut commands, begun) = it.dispatcher.begin(&key, ctx);
                         if notes_first {

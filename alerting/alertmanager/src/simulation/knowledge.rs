@@ -41,7 +41,8 @@ impl Cluster {
                 records.extend(disk.iter().cloned());
             }
         }
-        let (mut entries, mut alerts) = (Vec::new(), Vec::new());
+        let mut entries = Vec::new();
+        let mut alerts = Vec::new();
         for record in records {
             match record {
                 Record::Entry(row) => entries.push((row.key, row.entry)),

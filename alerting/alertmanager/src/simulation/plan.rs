@@ -130,7 +130,9 @@ impl Plan {
     }
 
     pub(super) fn long(seed: u64) -> Self {
-        let (busy, state_max, fault_max) = (3 * 3600 * SECOND, 3000 * SECOND, 2400 * SECOND);
+        let busy = 3 * 3600 * SECOND;
+        let state_max = 3000 * SECOND;
+        let fault_max = 2400 * SECOND;
         Self::new(seed, Size { faults: 5..30, busy, state_max, fault_max, ..SMALL })
     }
 
@@ -208,14 +210,17 @@ impl Plan {
             _ if alert == self.groups => "target",
             _ => "",
         };
-        let (name, group) = (alert.to_string(), self.group_of(alert).to_string());
+        let name = alert.to_string();
+        let group = self.group_of(alert).to_string();
         LabelSet::from_pairs([("alertname", &*name), ("group", &*group), ("role", role)])
     }
 }
 
 /// Generates events that switch something on and off, with each state lasting up to `longest`.
 fn toggle(rng: &mut Rng, until: Ms, longest: Ms, what: impl Fn(bool) -> PlannedEvent) -> Vec<(Ms, PlannedEvent)> {
-    let (mut at, mut is_on, mut all) = (0, false, Vec::new());
+    let mut at = 0;
+    let mut is_on = false;
+    let mut all = Vec::new();
     loop {
         at += rng.i64(SECOND..=longest);
         if at >= until {

@@ -82,7 +82,8 @@ impl Cluster {
         let group = attempt.message.group_labels.get_or_empty("group").parse().expect("as it was made");
         let firing: BTreeMap<_, _> =
             attempt.message.firing.iter().map(|it| (number(&it.labels), it.starts_at)).collect();
-        let (attempt_number, over) = (self.send_attempts.len(), attempt.message.resolved.len());
+        let attempt_number = self.send_attempts.len();
+        let over = attempt.message.resolved.len();
         self.trace.record(self.now, || {
             format!(
                 "node {node}: attempt {attempt_number} for receiver {receiver} group {group}: {firing:?}, {over} over"
@@ -113,7 +114,8 @@ impl Cluster {
             resolved.extend(self.planted_resolutions(group));
             let at = self.now + after;
             let attempt = self.send_attempts.len() - 1;
-            let (begun_at, is_from_minority) = (self.now, !self.has_quorum(node));
+            let begun_at = self.now;
+            let is_from_minority = !self.has_quorum(node);
             let notification = ReceivedNotification {
                 receiver,
                 group,
@@ -127,7 +129,8 @@ impl Cluster {
             };
             self.later(at, Scheduled::Received(notification));
         }
-        let (run, attempt) = (self.runs[&node], self.send_attempts.len() - 1);
+        let run = self.runs[&node];
+        let attempt = self.send_attempts.len() - 1;
         self.later(self.now + takes, Scheduled::Responded { node, run, key: key.clone(), attempt, send_result });
     }
 }

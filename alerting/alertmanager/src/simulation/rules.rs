@@ -136,7 +136,8 @@ impl Cluster {
     /// Repeats the alerts of the last evaluation while the evaluation of the newest slot is incomplete.
     fn repeat_alerts(&mut self, group: usize, report: ReportAlerts) {
         let RuleGroup { leader: Some((leader, _)), newest, .. } = &self.rule_groups[group] else { return };
-        let (leader, newest) = (*leader, newest.clone());
+        let leader = *leader;
+        let newest = newest.clone();
         self.send_alerts(
             group,
             leader,

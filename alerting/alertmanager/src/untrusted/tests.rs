@@ -45,7 +45,8 @@ fn forbidden_settings_are_named() {
 
 #[test]
 fn uploaded_templates_render_within_lower_limits() {
-    let (templates, message) = (load_config(&with_receiver(""), true).unwrap().templates, message(1));
+    let templates = load_config(&with_receiver(""), true).unwrap().templates;
+    let message = message(1);
     assert_eq!(templates.texts(&message).text("{{ template \"own\" }}").unwrap(), "mine");
     let error = templates.texts(&message).text("{{ range 300000 }}x{{ end }}").unwrap_err();
     assert!(error.contains("200000 steps"), "{error}");
@@ -54,7 +55,8 @@ fn uploaded_templates_render_within_lower_limits() {
 #[tokio::test]
 async fn senders_reach_neither_private_addresses_nor_files() {
     let server = TestServer::start(|_| respond(200, "text/plain", "")).await;
-    let (url, address) = (server.url("/"), server.address);
+    let url = server.url("/");
+    let address = server.address;
     let sns = format!(
         "sns_configs: [{{api_url: '{url}', topic_arn: t, sigv4: {{region: r, access_key: OWN, secret_key: hunter2}}}}]"
     );

@@ -149,7 +149,9 @@ fn a_group_with_many_series_lists_those_of_some_rules() {
     let series = |count: usize| -> BTreeSet<LabelSet> {
         (0..count).map(|at| LabelSet::from_pairs([("a", at.to_string())])).collect()
     };
-    let (few, many, all) = (series(10), series(6000), series(2 * LISTED_SERIES_MAX));
+    let few = series(10);
+    let many = series(6000);
+    let all = series(2 * LISTED_SERIES_MAX);
     let mut state = GroupState { rules: vec![Default::default(); 3], ..GroupState::default() };
     let mut replicated: Option<ReplicatedGroup> = None;
     let ended = || many.difference(&few).cloned().collect();

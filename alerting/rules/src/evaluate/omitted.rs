@@ -54,7 +54,8 @@ impl Omitted {
         let is_summary = |labels: &LabelSet, alert: &Alert| alert.is_active() && labels.get(SUMMARY_MARKER).is_some();
         let since = alerts.iter().filter(|(labels, it)| is_summary(labels, it)).map(|(_, it)| it.active_at).min();
         for (common, count) in self.summaries.values() {
-            let (labels, name) = (summary_labels(common), common.get_or_empty(ALERT_NAME));
+            let labels = summary_labels(common);
+            let name = common.get_or_empty(ALERT_NAME);
             // The common labels change with the omitted alerts, which must not restart the rule's `for`.
             if let Some(since) = since.filter(|_| !alerts.get(&labels).is_some_and(Alert::is_active)) {
                 alerts.insert(labels.clone(), Alert::pending_since(since));
@@ -81,7 +82,8 @@ mod tests {
 
     /// Omits two alerts for each severity, and returns the summaries with their values.
     fn summaries(severities: usize) -> Vec<String> {
-        let (mut omitted, mut active) = (Omitted::default(), BTreeMap::new());
+        let mut omitted = Omitted::default();
+        let mut active = BTreeMap::new();
         for (severity, pod) in
             (0..severities).flat_map(|severity| [(severity.to_string(), "a"), (severity.to_string(), "b")])
         {

@@ -57,7 +57,8 @@ impl EvaluationContext<'_> {
 
         let results = rules.iter().map(|&at| async move {
             let _permit = self.permit(own_permit).await;
-            let (begun_at, begun) = (self.clock.now_ms(), self.clock.monotonic());
+            let begun_at = self.clock.now_ms();
+            let begun = self.clock.monotonic();
             let outcome = match failure {
                 Some(failure) => Err(failure.clone()),
                 None => {
@@ -87,7 +88,8 @@ impl EvaluationContext<'_> {
             Rule::Recording(rule) => recorded(rule, result, group.limit)?,
             Rule::Alerting(rule) => {
                 let mut texts = TemplateExpander::new(self, slot);
-                let (returned, mut admission) = (result.len(), Admission::new(self.store, &rule.query, state));
+                let returned = result.len();
+                let mut admission = Admission::new(self.store, &rule.query, state);
                 let mut active_alerts = texts.admitted_alerts(rule, result, &mut admission).await?;
 
                 let mut alerts = (*state.alerts).clone();

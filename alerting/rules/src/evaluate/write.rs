@@ -63,7 +63,8 @@ impl EvaluationContext<'_> {
         });
 
         for writing in join_all(writes).await.into_iter().flatten() {
-            let (rule, state) = (&now.group.rules[writing.at], &mut state.rules[writing.at]);
+            let rule = &now.group.rules[writing.at];
+            let state = &mut state.rules[writing.at];
             state.took += writing.took;
             let samples = writing.samples.len();
             match state.take_written(writing) {
@@ -159,7 +160,8 @@ impl EvaluationContext<'_> {
 
 /// Groups consecutive rules into runs that are small enough for one write.
 fn runs(writings: impl Iterator<Item = RuleWrite>) -> Vec<Vec<RuleWrite>> {
-    let (mut runs, mut samples): (Vec<Vec<RuleWrite>>, usize) = (Vec::new(), 0);
+    let mut runs: Vec<Vec<RuleWrite>> = Vec::new();
+    let mut samples: usize = 0;
     for writing in writings {
         samples += writing.samples.len();
         match runs.last_mut().filter(|_| samples <= COMBINED_SAMPLES_MAX) {

@@ -86,8 +86,9 @@ impl Bench {
     }
 
     fn with(log: Option<Arc<dyn StateLog>>) -> Self {
-        let (store, notified, registry) =
-            (Arc::new(Metrics::default()), Arc::new(NotifiedState::default()), Registry::new());
+        let store = Arc::new(Metrics::default());
+        let notified = Arc::new(NotifiedState::default());
+        let registry = Registry::new();
         store.put("up", "1", 0, 1.0);
         let clock = Arc::new(RuntimeClock { started: Instant::now(), ahead_ms: AtomicI64::new(0) });
         let leadership = Arc::new(TestLeadership {

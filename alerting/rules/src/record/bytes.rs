@@ -230,7 +230,8 @@ fn read_identity(reader: &mut Reader<'_>) -> Result<RuleIdentity, Malformed> {
         1 => true,
         _ => return Err(Malformed(FIELD)),
     };
-    let (name, expression) = (reader.prefixed_str(FIELD)?.to_owned(), reader.prefixed_str(FIELD)?.to_owned());
+    let name = reader.prefixed_str(FIELD)?.to_owned();
+    let expression = reader.prefixed_str(FIELD)?.to_owned();
     Ok(RuleIdentity { is_alerting, name, expression, labels: read_texts(reader, FIELD)? })
 }
 
@@ -263,7 +264,9 @@ fn read_alert(reader: &mut Reader<'_>) -> Result<Arc<Alert>, Malformed> {
     }
     let active_at = reader.signed(FIELD)?;
     let mut time = |bit: u8| (times & bit > 0).then(|| reader.signed(FIELD)).transpose();
-    let (fired_at, keep_firing_since, resolved_at) = (time(HAS_FIRED)?, time(KEEPS_FIRING)?, time(IS_RESOLVED)?);
+    let fired_at = time(HAS_FIRED)?;
+    let keep_firing_since = time(KEEPS_FIRING)?;
+    let resolved_at = time(IS_RESOLVED)?;
     let value = reader.f64(FIELD)?;
     let annotations = (&read_texts(reader, FIELD)?).into();
     Ok(Arc::new(Alert { state, annotations, value, active_at, fired_at, keep_firing_since, resolved_at }))

@@ -27,7 +27,8 @@ fn alert() -> Arc<Alert> {
 
 /// Returns one change of each kind, in a valid order.
 fn all_changes() -> Vec<Change> {
-    let (rule, labels) = (0, LabelSet::from_pairs([("alertname", "A"), ("job", "x")]));
+    let rule = 0;
+    let labels = LabelSet::from_pairs([("alertname", "A"), ("job", "x")]);
     vec![
         Change::StaleSeries { series: series("old"), is_stale_series: true },
         Change::StaleSeries { series: series("older"), is_stale_series: false },

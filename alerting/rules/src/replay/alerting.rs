@@ -115,7 +115,8 @@ impl<'a> AlertStepper<'a> {
         elements: &[(usize, Point)],
     ) -> Result<BTreeMap<LabelSet, ActiveAlert>, RuleError> {
         let context = evaluation_context(self.context, &self.store);
-        let (mut expander, mut active) = (TemplateExpander::new(&context, slot), BTreeMap::new());
+        let mut expander = TemplateExpander::new(&context, slot);
+        let mut active = BTreeMap::new();
         let has_plain_labels = self.rule.labels.values().all(Template::is_plain);
 
         for (at, point) in elements {

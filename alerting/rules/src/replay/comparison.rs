@@ -38,7 +38,8 @@ impl Comparison {
         let steps = Steps { start_ms: output.range.start_ms - interval_ms, interval_ms, count };
         let selector = selector_text(&[Matcher::equal(METRIC_NAME, planned.rule().name())]);
 
-        let (mut comparison, mut cursors) = (Self::default(), vec![Cursor::default(); output.series.len()]);
+        let mut comparison = Self::default();
+        let mut cursors = vec![Cursor::default(); output.series.len()];
         let mut parts = Parts::new(steps, usize::MAX);
         while let Some((part, result)) = parts.next(|part| history.query(&selector, part, Overlay::default())).await {
             let result = match result {
@@ -81,7 +82,8 @@ impl Comparison {
     ) -> Result<Self, ReplayError> {
         let mut comparison = Self::default();
         for planned in plan.rules.iter().filter(|planned| planned.first_slot(range.start_ms) <= range.end_ms) {
-            let (first_ms, interval_ms) = (planned.first_slot(range.start_ms), planned.group.interval_ms);
+            let first_ms = planned.first_slot(range.start_ms);
+            let interval_ms = planned.group.interval_ms;
             let count = ((range.end_ms - first_ms) / interval_ms) as usize + 1;
             let steps = Steps { start_ms: first_ms - planned.offset_ms(), interval_ms, count };
             let selector = selector_text(&[Matcher::equal(METRIC_NAME, planned.rule().name())]);

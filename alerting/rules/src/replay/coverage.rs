@@ -121,7 +121,8 @@ async fn has_samples(
 
 /// Returns the ranges of consecutive flags that are set.
 fn runs(flags: &[bool]) -> Vec<Range<usize>> {
-    let (mut runs, mut start) = (Vec::new(), 0);
+    let mut runs = Vec::new();
+    let mut start = 0;
     for run in flags.chunk_by(|one, other| one == other) {
         runs.extend(run[0].then_some(start..start + run.len()));
         start += run.len();

@@ -155,7 +155,8 @@ impl Plan {
 
     /// Returns for each rule whether the rule `at` depends on it.
     pub(super) fn transitive_inputs(&self, at: usize) -> Vec<bool> {
-        let (mut found, mut pending) = (vec![false; self.rules.len()], vec![at]);
+        let mut found = vec![false; self.rules.len()];
+        let mut pending = vec![at];
         while let Some(reader) = pending.pop() {
             let reads = self.rules[reader].reads.keys().copied();
             pending.extend(reads.filter(|read| !std::mem::replace(&mut found[*read], true)));
@@ -175,7 +176,8 @@ fn needed_rules(
     let others = rules_of(&request.other_groups);
     all.extend(others.filter(|(.., rule)| recorded_name(rule).is_some_and(|name| recorded.contains(name))));
 
-    let (mut needed, mut dependencies) = (BTreeMap::<usize, PlannedRule>::new(), 0);
+    let mut needed = BTreeMap::<usize, PlannedRule>::new();
+    let mut dependencies = 0;
     while let Some(at) = pending.pop() {
         if needed.contains_key(&at) {
             continue;
@@ -196,7 +198,8 @@ fn needed_rules(
         }
 
         pending.extend(reads.keys());
-        let (group, start_ms) = (Arc::clone(group), request.range.start_ms - request.overlap_ms);
+        let group = Arc::clone(group);
+        let start_ms = request.range.start_ms - request.overlap_ms;
         needed.insert(
             at,
             PlannedRule {

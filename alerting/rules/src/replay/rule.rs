@@ -76,7 +76,8 @@ pub(super) struct Evaluator<'a> {
 impl<'a> Evaluator<'a> {
     /// Evaluates the rule's slots in `range`.
     pub(super) async fn run(self, state: RuleState, range: TimeRange) -> Result<Evaluated, ReplayError> {
-        let (planned, interval_ms) = (self.planned(), self.planned().group.interval_ms);
+        let planned = self.planned();
+        let interval_ms = self.planned().group.interval_ms;
         let mut done = Evaluated { state, outputs: Vec::new(), changes: Vec::new() };
         let start_ms = planned.first_slot(range.start_ms);
         if start_ms > range.end_ms {
@@ -113,7 +114,8 @@ impl<'a> Evaluator<'a> {
 
     fn overlay(self, slots: Steps) -> Overlay {
         let layer = |(read, reach_ms): (&usize, &i64)| {
-            let (writer, outputs) = (&self.plan.rules[*read], &self.outputs[*read]);
+            let writer = &self.plan.rules[*read];
+            let outputs = &self.outputs[*read];
             let read_from_ms = slots.start_ms.saturating_sub(*reach_ms);
             let first = outputs.partition_point(|it| it.range.end_ms + writer.group.interval_ms <= read_from_ms);
             let end_ms = slots.end_ms() - writer.delay_ms(self.planned());
@@ -151,7 +153,8 @@ impl<'a> Evaluator<'a> {
         builder: &mut OutputBuilder,
         state: &mut RuleState,
     ) -> Result<(), ReplayError> {
-        let (group, mut indexes) = (&self.planned().group.group, Vec::new());
+        let group = &self.planned().group.group;
+        let mut indexes = Vec::new();
         for labels in &result.series {
             indexes.push(self.build(builder, |builder| builder.index_of(renamed(rule, labels)))?);
         }
@@ -178,7 +181,8 @@ impl<'a> Evaluator<'a> {
             AlertStepper::new(self.context, self.at, rule, group.limit, &result.series, self.overlay(slots));
 
         for (step, elements) in result.steps.iter().enumerate() {
-            let (slot, mut outcome) = (slots.at(step), Ok(()));
+            let slot = slots.at(step);
+            let mut outcome = Ok(());
             if !elements.is_empty() || !state.alerts.is_empty() {
                 outcome = stepper.step(slot, elements, &mut state.alerts, changes).await;
                 self.charge(take(&mut stepper.new_bytes))?;

@@ -86,7 +86,8 @@ fn a_second_outage_adds_to_the_first() {
     replicated.rules[0].restored_alerts = Arc::new([(labels.clone(), old)].into());
     let restored_alerts =
         |after| resume(&replicated, &configured, after * MINUTE, OUTAGE).unwrap().rules[0].restored_alerts.clone();
-    let (soon, late) = (restored_alerts(2), restored_alerts(30));
+    let soon = restored_alerts(2);
+    let late = restored_alerts(30);
     let minutes = |alert: &RestoredAlert| (alert.active_at / MINUTE, alert.until / MINUTE);
     assert_eq!((soon.len(), minutes(&soon[&labels])), (1, (-30, 2 + 3)), "nobody waits as long as a wrong clock said");
     assert_eq!((late.len(), minutes(&late[&labels])), (3, (-30 + 30, 30 + 3)));

@@ -51,7 +51,8 @@ fn shown(alerts: &[LabelsAndAnnotations]) -> String {
         return "[]".to_owned();
     }
     let one = |(position, alert): (usize, &LabelsAndAnnotations)| {
-        let (labels, annotations) = (shown_labels(&alert.labels), shown_labels(&alert.annotations));
+        let labels = shown_labels(&alert.labels);
+        let annotations = shown_labels(&alert.annotations);
         format!("\n{position}:\n  Labels:{labels}\n  Annotations:{annotations}")
     };
     format!("[{}\n]", alerts.iter().enumerate().map(one).collect::<Vec<_>>().join(","))

@@ -32,7 +32,8 @@ impl Tree {
             Self::Object(texts.iter().map(|(name, text)| (name.clone(), Self::Text(text.clone()))).collect())
         };
         let alert = |alert: &LabelsAndAnnotations| {
-            let (labels, annotations) = (texts(&alert.labels), texts(&alert.annotations));
+            let labels = texts(&alert.labels);
+            let annotations = texts(&alert.annotations);
             Self::Object([("Labels".to_owned(), labels), ("Annotations".to_owned(), annotations)].into())
         };
         Self::List(alerts.iter().map(alert).collect())
@@ -58,7 +59,8 @@ impl Tree {
             out.push_str(&quote(text));
             return;
         }
-        let ([open, close], entries) = (self.brackets(), self.entries());
+        let [open, close] = self.brackets();
+        let entries = self.entries();
         out.push_str(open);
         for (at, ((_, name), entry)) in entries.iter().enumerate() {
             out.push_str(if at == 0 { "" } else { "," });
@@ -88,10 +90,13 @@ fn push_name(out: &mut String, name: &str) {
 
 fn compare(expected: &Tree, got: &Tree, level: usize) -> String {
     if let (Tree::Text(expected), Tree::Text(got)) = (expected, got) {
-        let (one, other) = (quote(expected), quote(got));
+        let one = quote(expected);
+        let other = quote(got);
         return if one == other { one } else { format!("{CHANGED}{one} => {other}{PLAIN}") };
     }
-    let ([open, close], old, new) = (expected.brackets(), expected.entries(), got.entries());
+    let [open, close] = expected.brackets();
+    let old = expected.entries();
+    let new = got.entries();
     let keys: BTreeSet<_> = old.keys().chain(new.keys()).collect();
     let mut out = open.to_owned();
     for (at, key) in keys.iter().enumerate() {

@@ -81,7 +81,8 @@ impl From<Element> for Sample {
 
 impl Sample {
     fn equals(&self, other: &Self, is_fuzzy: bool) -> bool {
-        let (one, two) = (self.value, other.value);
+        let one = self.value;
+        let two = other.value;
         let is_close = one == two || is_fuzzy && (one.next_up() == two || one.next_down() == two);
         self.labels == other.labels && self.histogram == other.histogram && is_close
     }

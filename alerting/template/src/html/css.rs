@@ -64,7 +64,8 @@ pub(super) fn end_of_quoted(text: &str, quote: char) -> Option<usize> {
 /// Decodes CSS escapes. A backslash with up to six hex digits is a code point, and consumes one following space. A
 /// backslash before any other character yields that character.
 pub(super) fn decode(text: &str) -> String {
-    let (mut out, mut rest) = (String::new(), text);
+    let mut out = String::new();
+    let mut rest = text;
     while let Some(at) = rest.find('\\') {
         out.push_str(&rest[..at]);
         rest = &rest[at + 1..];

@@ -6,7 +6,8 @@ pub(super) fn decode(text: &str) -> Cow<'_, str> {
     if !text.contains('&') {
         return Cow::Borrowed(text);
     }
-    let (mut out, mut rest) = (String::new(), text);
+    let mut out = String::new();
+    let mut rest = text;
     while let Some(at) = rest.find('&') {
         out.push_str(&rest[..at]);
         let entity = rest[at + 1..].split_once(';').and_then(|(name, behind)| Some((character(name)?, behind)));

@@ -72,7 +72,8 @@ impl<'a> Runner<'a> {
 
     fn function(&mut self, call: Call<'a>, dot: &Value, piped: Option<Value>) -> Result<Value, Stop> {
         let Call { function, arguments, position } = call;
-        let (name, given) = (function.name, arguments.len() + usize::from(piped.is_some()));
+        let name = function.name;
+        let given = arguments.len() + usize::from(piped.is_some());
         let wanted = function.takes.len();
         if function.more.is_some() && given < wanted {
             return Err(Stop::failed(format!("wrong number of args for {name}: want at least {wanted} got {given}")));

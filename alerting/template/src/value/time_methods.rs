@@ -100,7 +100,8 @@ impl Time {
 
     /// Rounds to the nearest multiple of `to` nanoseconds since Go's zero time, with halves rounded up.
     fn rounded(&self, to: i64) -> Self {
-        let (rest, to) = (self.truncated(to), TimeDelta::nanoseconds(to.max(1)));
+        let rest = self.truncated(to);
+        let to = TimeDelta::nanoseconds(to.max(1));
         self.moved(if rest + rest < to { -rest } else { to - rest })
     }
 

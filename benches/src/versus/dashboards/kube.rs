@@ -101,7 +101,8 @@ async fn measure_all(
     for group in groups {
         let mut sums = vec![0.0_f64; systems.len()];
         for (number, query) in (1_usize..).zip(&group.queries) {
-            let (name, first) = (format!("{} {number}: {}", group.name, query.title), request(query, 0));
+            let name = format!("{} {number}: {}", group.name, query.title);
+            let first = request(query, 0);
             check_results(systems, &name, &first).await.with_context(|| format!("{name}: {:?}", first.parameters))?;
             let (cpu_ms, _) = cpu_per_request(systems, pace, |turn| request(query, turn)).await?;
             sums.iter_mut().zip(&cpu_ms).for_each(|(sum, cpu_ms)| *sum += cpu_ms);
@@ -123,7 +124,8 @@ async fn check_results(systems: &[System], name: &str, request: &Request) -> Res
     let prometheus = systems.iter().position(|system| system.kind() == Kind::Prometheus);
     for (system, result) in systems.iter().zip(&results) {
         if system.kind() == Kind::VictoriaMetrics {
-            let (own, expected) = (series_with_data(result), series_with_data(&results[0]));
+            let own = series_with_data(result);
+            let expected = series_with_data(&results[0]);
             if own != expected {
                 println!("warning: {name}: {} returns {own} series instead of {expected}", system.name);
             }

@@ -141,7 +141,9 @@ async fn import(server: &Server, block: &Path) -> Result<()> {
 pub(super) async fn wait_until_compacted(server: &Server, plan: &Plan) -> Result<u64> {
     let quiet_min = if plan.pods.is_some() { QUIET } else { QUIET_AFTER_IMPORT };
     let compacted = async {
-        let (mut done, mut quiet, began) = (-1.0, Duration::ZERO, Instant::now());
+        let mut done = -1.0;
+        let mut quiet = Duration::ZERO;
+        let began = Instant::now();
         // A node pauses after compacting for as long as it has worked, so the required idle time grows with the elapsed
         // time.
         while quiet < quiet_min.max(began.elapsed() / 4) {

@@ -58,7 +58,8 @@ async fn compare(
     name: &str,
     parameters: &[(&str, String)],
 ) -> Result<[Figure; 6]> {
-    let (mut ours, mut figures) = (None, Figures::new(name));
+    let mut ours = None;
+    let mut figures = Figures::new(name);
     for server in servers {
         let mean = figures.measure(server, parameters).await?;
         let ours = *ours.get_or_insert(mean);
@@ -89,7 +90,8 @@ impl Figures {
         let [cold_cpu, cold_time, requests, bytes, warm_cpu, warm_time] = &mut self.0;
         let mut result = Value::Null;
         for (cpu, time) in [(cold_cpu, cold_time), (warm_cpu, warm_time)] {
-            let (before, began) = (store_use(server).await?, Instant::now());
+            let before = store_use(server).await?;
+            let began = Instant::now();
             let seconds;
             (seconds, result) = server.cpu_of(server.query("/api/v1/query_range", parameters)).await?;
             time.values.insert(server.kind, began.elapsed().as_secs_f64() * 1e3);

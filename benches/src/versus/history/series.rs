@@ -63,7 +63,8 @@ pub(super) fn of_hosts(scrapes: &[String], hosts: usize, interval_ms: i64) -> Ve
     let mut all = Vec::new();
     for (number, (labels, values)) in real.into_iter().filter(|(_, values)| values.len() == scrapes.len()).enumerate() {
         let (model, units) = Model::of(values, (interval_ms / INTERVAL_MS).max(1) as usize);
-        let (model, series) = (Arc::new(model), number.to_string());
+        let model = Arc::new(model);
+        let series = number.to_string();
         for host in 0..hosts {
             let instance = format!("host-{host:03}:9100");
             let own = [("instance", instance.as_str()), ("job", "node"), ("series", series.as_str())];

@@ -12,7 +12,8 @@ use crate::versus::process::{Kind, Server, free_address};
 
 /// Uploads the blocks and has them downsampled.
 pub(super) fn fill(plan: &Plan) -> Result<()> {
-    let (store, folder) = (format!("--objstore.config={}", store_config(plan)?), &plan.folder);
+    let store = format!("--objstore.config={}", store_config(plan)?);
+    let folder = &plan.folder;
     let path = |flag: &str, path: &Path| format!("{flag}={}", path.display());
     let blocks = path("--path", &folder.join("blocks"));
     run(&[

@@ -151,7 +151,8 @@ async fn a_secret_whose_file_changes_is_used_and_a_bad_one_is_not() {
 async fn a_flood_is_bounded_and_gossip_comes_back_after_it() {
     let mut cluster = TestCluster::of(2).await;
     let secret = secrets(&[SECRET]);
-    let (one, two) = (cluster.start(NodeId(1), secret.clone()), cluster.start(NodeId(2), secret));
+    let one = cluster.start(NodeId(1), secret.clone());
+    let two = cluster.start(NodeId(2), secret);
     let both_alive = || one.gossip.is_alive(NodeId(2)) && two.gossip.is_alive(NodeId(1));
     until("they hear each other", both_alive).await;
     let to = cluster.sockets[0].local_addr().unwrap();

@@ -127,7 +127,8 @@ fn a_secret_is_changed_in_three_steps_without_a_gap() {
 #[test]
 fn a_flood_in_one_name_keeps_out_no_other() {
     let (mut filter, metrics) = filter(&[SECRET]);
-    let (there, third) = (sealer(THERE, 7, &[SECRET]), sealer(THIRD, 7, &[SECRET]));
+    let there = sealer(THERE, 7, &[SECRET]);
+    let third = sealer(THIRD, 7, &[SECRET]);
     let mut forged = sealer(THERE, 8, &[SECRET]).seal(b"x").unwrap();
     forged[HEADER_COUNTER] ^= 1;
     for _ in 0..1000 {
@@ -146,7 +147,8 @@ const HEADER_COUNTER: usize = 24;
 #[test]
 fn reading_pauses_when_more_comes_than_is_read() {
     for (bytes, expected) in [(100, 1000), (60_000, 35)] {
-        let (mut slice, mut read) = (ReceiveBudget::default(), 0);
+        let mut slice = ReceiveBudget::default();
+        let mut read = 0;
         let now = at(9);
         while slice.pause(now).is_none() {
             slice.read(bytes);

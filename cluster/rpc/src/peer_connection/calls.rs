@@ -148,7 +148,8 @@ impl CallQueue {
         self.ping = false;
         for (_, pending) in std::mem::take(&mut self.pending) {
             self.metrics.pending_calls.dec();
-            let (node, reason) = (self.node, reason.to_owned());
+            let node = self.node;
+            let reason = reason.to_owned();
             let error = if pending.sent {
                 CallError::NoResponse { node, reason }
             } else {

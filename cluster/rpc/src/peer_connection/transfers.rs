@@ -110,7 +110,8 @@ fn upload_parts(
     failure: Arc<Mutex<Option<CallError>>>,
 ) -> impl Stream<Item = UploadPart> + Send + 'static {
     stream_parts(pieces).then(move |sent| {
-        let (shared, failure) = (Arc::clone(&shared), Arc::clone(&failure));
+        let shared = Arc::clone(&shared);
+        let failure = Arc::clone(&failure);
         async move {
             let part = match sent {
                 StreamPart::Piece(piece) => {

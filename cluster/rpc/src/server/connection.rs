@@ -106,8 +106,10 @@ async fn talk(state: &Arc<ServerState>, io: MeteredIo, connection_peer: Arc<Conn
         // Hyper passes the future of this request to the executor before it accepts another.
         let is_exchange = request.uri().path() == EXCHANGE_PATH;
         executor.run_next_on(if is_exchange { RunOn::ConnectionTask } else { RunOn::OwnTask });
-        let (state, connection_peer) = (Arc::clone(state), Arc::clone(&connection_peer));
-        let (mut peer, mut join_handler) = (peer.clone(), join_handler.clone());
+        let state = Arc::clone(state);
+        let connection_peer = Arc::clone(&connection_peer);
+        let mut peer = peer.clone();
+        let mut join_handler = join_handler.clone();
 
         async move {
             if is_for::<DoorServer<JoinServer>>(&request) {

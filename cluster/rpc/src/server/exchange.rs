@@ -78,7 +78,8 @@ impl Exchange {
     /// complete after that poll is spawned as a task.
     fn begin(&mut self, frame: Frame, cx: &mut Context<'_>) -> Option<Frame> {
         let shared = &self.state.shared;
-        let (id, options) = (frame.id, &shared.options);
+        let id = frame.id;
+        let options = &shared.options;
         let Ok(method) = u16::try_from(frame.method).map(Method) else {
             return Some(Frame::new(
                 Kind::ResourceExhausted,
@@ -87,7 +88,8 @@ impl Exchange {
             ));
         };
 
-        let (calls_max, bytes_max) = (options.serving_calls_max, options.serving_bytes_max);
+        let calls_max = options.serving_calls_max;
+        let bytes_max = options.serving_bytes_max;
         let Some(mut serving) = self.from.record.begin_call(frame.body.len(), calls_max, bytes_max) else {
             shared.metrics.rejected.with_label_values(&["busy"]).inc();
             let reason =
@@ -97,7 +99,8 @@ impl Exchange {
 
         shared.metrics.served_calls.count(method);
         let service = Arc::clone(&self.state.service);
-        let (node, body) = (self.from.node, frame.body);
+        let node = self.from.node;
+        let body = frame.body;
         let work: BoxFuture<'static, _> = Box::pin(async move { service.call(node, method, body).await });
         let mut work: Work = AssertUnwindSafe(work).catch_unwind();
         // If the task had used up tokio's budget, the call would stop at its first await, and a later one could pass it.
@@ -105,7 +108,8 @@ impl Exchange {
             return Some(build_response(id, outcome, options.body_bytes_max));
         }
 
-        let (responses, bytes_max) = (self.response_sender.clone(), options.body_bytes_max);
+        let responses = self.response_sender.clone();
+        let bytes_max = options.body_bytes_max;
         let task = shared.tasks.spawn(async move {
             let frame = build_response(id, work.await, bytes_max);
             serving.hold(frame.body.len());

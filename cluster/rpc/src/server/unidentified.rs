@@ -39,7 +39,8 @@ impl UnidentifiedConnections {
         {
             oldest.cancel();
         }
-        let (id, evicted) = (slots.next, CancellationToken::new());
+        let id = slots.next;
+        let evicted = CancellationToken::new();
         slots.next += 1;
         slots.taken.insert(id, evicted.clone());
         self.gauge.set(slots.taken.len() as i64);
@@ -63,7 +64,8 @@ mod tests {
     fn the_oldest_makes_room() {
         let gauge = IntGauge::new("strangers", "test").expect("a metric");
         let unidentified = UnidentifiedConnections::new(2, gauge.clone());
-        let (first, second) = (unidentified.enter(), unidentified.enter());
+        let first = unidentified.enter();
+        let second = unidentified.enter();
         drop(second);
         let second = unidentified.enter();
         assert!(!first.evicted.is_cancelled());

@@ -6,7 +6,8 @@ use crate::transport::memory::Memory;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_of_many_parallel_calls_gets_its_own_response() {
     let book = AddressBook::default();
-    let (one, _two) = (TestNode::start(NodeId(1), &book).await, TestNode::start(NodeId(2), &book).await);
+    let one = TestNode::start(NodeId(1), &book).await;
+    let _two = TestNode::start(NodeId(2), &book).await;
     let one = &one;
     let calls = (0..2000u64).map(|n| async move {
         let body = Bytes::from([&n.to_le_bytes()[..], &vec![n as u8; n as usize % 700]].concat());
@@ -24,7 +25,8 @@ async fn each_of_many_parallel_calls_gets_its_own_response() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn calls_are_begun_in_the_order_in_which_they_were_made() {
     let book = AddressBook::default();
-    let (one, two) = (TestNode::start(NodeId(1), &book).await, TestNode::start(NodeId(2), &book).await);
+    let one = TestNode::start(NodeId(1), &book).await;
+    let two = TestNode::start(NodeId(2), &book).await;
     one.reaches(NodeId(2)).await;
     // One task polls the calls in order. The responses may arrive in any order.
     let calls = (0..3000u64).map(|n| one.call(NodeId(2), NUMBERED, n.to_le_bytes().to_vec()));
@@ -37,7 +39,8 @@ async fn calls_are_begun_in_the_order_in_which_they_were_made() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_call_that_waits_holds_up_no_other() {
     let book = AddressBook::default();
-    let (one, two) = (TestNode::start(NodeId(1), &book).await, TestNode::start(NodeId(2), &book).await);
+    let one = TestNode::start(NodeId(1), &book).await;
+    let two = TestNode::start(NodeId(2), &book).await;
     let waits = one.spawn_call(NodeId(2), WAIT, "late".into());
     until("the call waits", || two.script.held() == 1).await;
     assert_eq!(one.call(NodeId(2), ECHO, "soon").await, Ok("soon".into()));
@@ -50,7 +53,8 @@ async fn a_call_that_waits_holds_up_no_other() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_call_given_up_by_its_caller_is_dropped_by_its_service() {
     let book = AddressBook::default();
-    let (one, two) = (TestNode::start(NodeId(1), &book).await, TestNode::start(NodeId(2), &book).await);
+    let one = TestNode::start(NodeId(1), &book).await;
+    let two = TestNode::start(NodeId(2), &book).await;
     let waits = one.spawn_call(NodeId(2), WAIT, Bytes::new());
     until("the call waits", || two.script.held() == 1).await;
     waits.abort();
@@ -61,8 +65,10 @@ async fn a_call_given_up_by_its_caller_is_dropped_by_its_service() {
 
 #[tokio::test(start_paused = true)]
 async fn a_call_whose_time_is_over_is_dropped_by_its_service() {
-    let (book, memory) = (AddressBook::default(), Memory::default());
-    let (one, two) = (memory.node(NodeId(1), &book, |_| ()).await, memory.node(NodeId(2), &book, |_| ()).await);
+    let book = AddressBook::default();
+    let memory = Memory::default();
+    let one = memory.node(NodeId(1), &book, |_| ()).await;
+    let two = memory.node(NodeId(2), &book, |_| ()).await;
     one.reaches(NodeId(2)).await;
     let late = one.network.call(NodeId(2), WAIT, Bytes::new(), Duration::from_millis(20)).await;
     assert!(matches!(&late, Err(CallError::NoResponse { reason, .. }) if reason.contains("20ms")), "{late:?}");
@@ -74,7 +80,8 @@ async fn a_call_whose_time_is_over_is_dropped_by_its_service() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rejections_and_panics_are_returned_to_the_caller() {
     let book = AddressBook::default();
-    let (one, _two) = (TestNode::start(NodeId(1), &book).await, TestNode::start(NodeId(2), &book).await);
+    let one = TestNode::start(NodeId(1), &book).await;
+    let _two = TestNode::start(NodeId(2), &book).await;
     let refused = |reason: &str| Err(CallError::Rejected { reason: reason.to_owned() });
     assert_eq!(one.call(NodeId(2), REJECT, "").await, refused("not for node 0000000000000001"));
     assert_eq!(

@@ -12,7 +12,8 @@ use super::*;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn calls_in_flight_are_lost_when_the_other_side_dies_and_it_is_found_when_it_is_back() {
     let book = AddressBook::default();
-    let (one, two) = (TestNode::start(NodeId(1), &book).await, TestNode::start(NodeId(2), &book).await);
+    let one = TestNode::start(NodeId(1), &book).await;
+    let two = TestNode::start(NodeId(2), &book).await;
     let waiting: Vec<_> = (0..20).map(|_| one.spawn_call(NodeId(2), WAIT, "x".into())).collect();
     until("all wait", || two.script.held() == 20).await;
     two.network.close().await;
@@ -47,12 +48,14 @@ impl Proxy {
     async fn to(target: &str) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let address = listener.local_addr().expect("bound").to_string();
-        let (stalled, target) = (Arc::new(AtomicBool::new(false)), target.to_owned());
+        let stalled = Arc::new(AtomicBool::new(false));
+        let target = target.to_owned();
         let gate = Arc::clone(&stalled);
         tokio::spawn(async move {
             while let Ok((near, _)) = listener.accept().await {
                 let far = TcpStream::connect(&target).await.expect("the node");
-                let ((near_in, near_out), (far_in, far_out)) = (near.into_split(), far.into_split());
+                let (near_in, near_out) = near.into_split();
+                let (far_in, far_out) = far.into_split();
                 tokio::spawn(pass(near_in, far_out, Arc::clone(&gate)));
                 tokio::spawn(pass(far_in, near_out, Arc::clone(&gate)));
             }
@@ -82,7 +85,8 @@ async fn a_peer_that_stops_reading_fills_its_own_queue_only() {
         setup.options.silence_max = Duration::from_secs(3600);
     };
     let one = TestNode::start_with(NodeId(1), &book, "127.0.0.1:0", patient).await;
-    let (two, _three) = (TestNode::start(NodeId(2), &book).await, TestNode::start(NodeId(3), &book).await);
+    let two = TestNode::start(NodeId(2), &book).await;
+    let _three = TestNode::start(NodeId(3), &book).await;
     let proxy = Proxy::to(&two.address).await;
     book.member(NodeId(2), &proxy.address);
     one.reaches(NodeId(2)).await;
@@ -162,7 +166,8 @@ async fn many_nodes_call_each_other() {
     let at_once = Semaphore::new(50);
     let pairs = (0..6).flat_map(|from| (1..=6).map(move |to| (from, to)));
     let calls = pairs.flat_map(|pair| [pair; 20]).map(|(from, to)| {
-        let (node, at_once): (&TestNode, _) = (&nodes[from], &at_once);
+        let node: &TestNode = &nodes[from];
+        let at_once = &at_once;
         async move {
             let _permit = at_once.acquire().await.expect("open");
             assert_eq!(node.call(NodeId(to), ECHO, "hi").await, Ok("hi".into()), "{from} to {to}");

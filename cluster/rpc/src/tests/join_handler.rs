@@ -32,7 +32,8 @@ async fn a_fresh_node_learns_who_is_there_and_is_taken_in() {
     let outsider = Arc::new(outsider);
     // Probe from a spawned task, as real nodes do.
     let probe = tokio::spawn({
-        let (outsider, address) = (Arc::clone(&outsider), two.address.clone());
+        let outsider = Arc::clone(&outsider);
+        let address = two.address.clone();
         async move { outsider.probe(&address, &fresh(NodeId(1))).await }
     });
     assert_eq!(probe.await.expect("no panic"), Ok(two.script.introduction()));

@@ -13,8 +13,10 @@ fn silence(node: &TestNode, of: NodeId) -> Duration {
 
 #[tokio::test(start_paused = true)]
 async fn an_idle_node_is_pinged_so_that_silence_means_something() {
-    let (book, memory) = (AddressBook::default(), Memory::default());
-    let (one, two) = (memory.node(NodeId(1), &book, |_| ()).await, memory.node(NodeId(2), &book, |_| ()).await);
+    let book = AddressBook::default();
+    let memory = Memory::default();
+    let one = memory.node(NodeId(1), &book, |_| ()).await;
+    let two = memory.node(NodeId(2), &book, |_| ()).await;
     assert_eq!(one.network.since_last_message(NodeId(2)), None);
     one.reaches(NodeId(2)).await;
     for _ in 0..600 {
@@ -28,8 +30,10 @@ async fn an_idle_node_is_pinged_so_that_silence_means_something() {
 
 #[tokio::test(start_paused = true)]
 async fn a_node_that_falls_silent_is_given_up_and_found_again() {
-    let (book, memory) = (AddressBook::default(), Memory::default());
-    let (one, two) = (memory.node(NodeId(1), &book, |_| ()).await, memory.node(NodeId(2), &book, |_| ()).await);
+    let book = AddressBook::default();
+    let memory = Memory::default();
+    let one = memory.node(NodeId(1), &book, |_| ()).await;
+    let two = memory.node(NodeId(2), &book, |_| ()).await;
     one.reaches(NodeId(2)).await;
     let waits = one.spawn_call(NodeId(2), WAIT, Bytes::new());
     until("the call waits", || two.script.held() == 1).await;
@@ -55,8 +59,10 @@ async fn a_node_that_falls_silent_is_given_up_and_found_again() {
 
 #[tokio::test(start_paused = true)]
 async fn transfers_end_with_the_connection_that_is_given_up() {
-    let (book, memory) = (AddressBook::default(), Memory::default());
-    let (one, two) = (memory.node(NodeId(1), &book, |_| ()).await, memory.node(NodeId(2), &book, |_| ()).await);
+    let book = AddressBook::default();
+    let memory = Memory::default();
+    let one = memory.node(NodeId(1), &book, |_| ()).await;
+    let two = memory.node(NodeId(2), &book, |_| ()).await;
     one.reaches(NodeId(2)).await;
     let network = Arc::clone(&one.network);
     // The service blocks before it reads, so no response arrives.
@@ -73,8 +79,10 @@ async fn transfers_end_with_the_connection_that_is_given_up() {
 
 #[tokio::test(start_paused = true)]
 async fn the_first_calls_wait_for_the_connection_but_not_for_ever() {
-    let (book, memory) = (AddressBook::default(), Memory::default());
-    let (one, two) = (memory.node(NodeId(1), &book, |_| ()).await, memory.node(NodeId(2), &book, |_| ()).await);
+    let book = AddressBook::default();
+    let memory = Memory::default();
+    let one = memory.node(NodeId(1), &book, |_| ()).await;
+    let two = memory.node(NodeId(2), &book, |_| ()).await;
     memory.stall(&two.address);
     let began = Instant::now();
     let short = one.network.call(NodeId(2), ECHO, Bytes::new(), SECOND).await.expect_err("stalled");
@@ -91,7 +99,8 @@ async fn the_first_calls_wait_for_the_connection_but_not_for_ever() {
 
 #[tokio::test(start_paused = true)]
 async fn a_node_that_is_down_is_tried_less_and_less_often() {
-    let (book, memory) = (AddressBook::default(), Memory::default());
+    let book = AddressBook::default();
+    let memory = Memory::default();
     let one = memory.node(NodeId(1), &book, |_| ()).await;
     book.member(NodeId(2), "127.0.0.1:2");
     assert!(reason(one.call(NodeId(2), ECHO, "").await.expect_err("nobody there")).contains("connection refused"));
@@ -108,8 +117,10 @@ async fn a_node_that_is_down_is_tried_less_and_less_often() {
 
 #[tokio::test(start_paused = true)]
 async fn the_connection_to_a_node_that_is_no_longer_known_is_closed() {
-    let (book, memory) = (AddressBook::default(), Memory::default());
-    let (one, two) = (memory.node(NodeId(1), &book, |_| ()).await, memory.node(NodeId(2), &book, |_| ()).await);
+    let book = AddressBook::default();
+    let memory = Memory::default();
+    let one = memory.node(NodeId(1), &book, |_| ()).await;
+    let two = memory.node(NodeId(2), &book, |_| ()).await;
     one.reaches(NodeId(2)).await;
     let waits = one.spawn_call(NodeId(2), WAIT, Bytes::new());
     until("the call waits", || two.script.held() == 1).await;
@@ -125,7 +136,9 @@ async fn the_connection_to_a_node_that_is_no_longer_known_is_closed() {
 
 #[tokio::test(start_paused = true)]
 async fn a_node_that_was_removed_is_cut_off_by_those_it_calls() {
-    let (book, theirs, memory) = (AddressBook::default(), AddressBook::default(), Memory::default());
+    let book = AddressBook::default();
+    let theirs = AddressBook::default();
+    let memory = Memory::default();
     let one = memory.node(NodeId(1), &book, |setup| setup.members = theirs.members()).await;
     let two = memory.node(NodeId(2), &book, |_| ()).await;
     theirs.member(NodeId(2), &two.address);
@@ -144,8 +157,10 @@ async fn a_node_that_was_removed_is_cut_off_by_those_it_calls() {
 
 #[tokio::test(start_paused = true)]
 async fn a_node_that_moved_is_found_at_its_new_address() {
-    let (book, memory) = (AddressBook::default(), Memory::default());
-    let (one, two) = (memory.node(NodeId(1), &book, |_| ()).await, memory.node(NodeId(2), &book, |_| ()).await);
+    let book = AddressBook::default();
+    let memory = Memory::default();
+    let one = memory.node(NodeId(1), &book, |_| ()).await;
+    let two = memory.node(NodeId(2), &book, |_| ()).await;
     one.reaches(NodeId(2)).await;
     let old = two.address.clone();
     let two =
@@ -158,8 +173,10 @@ async fn a_node_that_moved_is_found_at_its_new_address() {
 
 #[tokio::test(start_paused = true)]
 async fn closing_ends_calls_and_waits_for_all_tasks() {
-    let (book, memory) = (AddressBook::default(), Memory::default());
-    let (one, two) = (memory.node(NodeId(1), &book, |_| ()).await, memory.node(NodeId(2), &book, |_| ()).await);
+    let book = AddressBook::default();
+    let memory = Memory::default();
+    let one = memory.node(NodeId(1), &book, |_| ()).await;
+    let two = memory.node(NodeId(2), &book, |_| ()).await;
     let waits = one.spawn_call(NodeId(2), WAIT, Bytes::new());
     until("the call waits", || two.script.held() == 1).await;
     one.network.close().await;

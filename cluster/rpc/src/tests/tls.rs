@@ -32,7 +32,8 @@ async fn node(node: NodeId, book: &AddressBook, tls: TlsOptions) -> TestNode {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nodes_with_certificates_of_one_authority_talk() {
-    let (book, authority) = (AddressBook::default(), Authority::new());
+    let book = AddressBook::default();
+    let authority = Authority::new();
     let one = node(NodeId(1), &book, authority.certify("127.0.0.1")).await;
     let two = node(NodeId(2), &book, authority.certify("127.0.0.1")).await;
     assert_eq!(one.call(NodeId(2), ECHO, vec![5; 100_000]).await, Ok(vec![5; 100_000].into()));
@@ -51,7 +52,9 @@ async fn nodes_with_certificates_of_one_authority_talk() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_certificate_of_another_authority_is_refused_by_both_sides() {
-    let (book, authority, other) = (AddressBook::default(), Authority::new(), Authority::new());
+    let book = AddressBook::default();
+    let authority = Authority::new();
+    let other = Authority::new();
     let one = node(NodeId(1), &book, authority.certify("127.0.0.1")).await;
     let two = node(NodeId(2), &book, other.certify("127.0.0.1")).await;
     let failed = reason(one.call(NodeId(2), ECHO, "").await.expect_err("not one authority"));
@@ -66,7 +69,8 @@ async fn a_certificate_of_another_authority_is_refused_by_both_sides() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_certificate_has_to_name_the_host_of_its_node() {
-    let (book, authority) = (AddressBook::default(), Authority::new());
+    let book = AddressBook::default();
+    let authority = Authority::new();
     let one = node(NodeId(1), &book, authority.certify("127.0.0.1")).await;
     let two = node(NodeId(2), &book, authority.certify("two.example")).await;
     let failed = reason(one.call(NodeId(2), ECHO, "").await.expect_err("not its host"));
@@ -81,7 +85,8 @@ async fn a_certificate_has_to_name_the_host_of_its_node() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_cannot_speak_as_another() {
-    let (book, authority) = (AddressBook::default(), Authority::new());
+    let book = AddressBook::default();
+    let authority = Authority::new();
     let one = node(NodeId(1), &book, authority.certify("127.0.0.1")).await;
     // Node 3 has a valid certificate of its own, but claims to be node 2.
     let others = AddressBook::default();
@@ -97,7 +102,9 @@ async fn a_member_cannot_speak_as_another() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn new_certificates_are_used_without_a_restart() {
-    let (book, old, new) = (AddressBook::default(), Authority::new(), Authority::new());
+    let book = AddressBook::default();
+    let old = Authority::new();
+    let new = Authority::new();
     let one = node(NodeId(1), &book, old.certify("127.0.0.1")).await;
     let two = node(NodeId(2), &book, new.certify("127.0.0.1")).await;
     reason(one.call(NodeId(2), ECHO, "").await.expect_err("not one authority"));
@@ -109,7 +116,9 @@ async fn new_certificates_are_used_without_a_restart() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn renewed_files_are_used_and_bad_ones_leave_the_old_ones_in_use() {
-    let (book, old, new) = (AddressBook::default(), Authority::new(), Authority::new());
+    let book = AddressBook::default();
+    let old = Authority::new();
+    let new = Authority::new();
     let files = Arc::new(Mutex::new(old.certify("127.0.0.1")));
     let read = Arc::clone(&files);
     let one = TestNode::start_with(NodeId(1), &book, "127.0.0.1:0", |setup| {
@@ -117,10 +126,8 @@ async fn renewed_files_are_used_and_bad_ones_leave_the_old_ones_in_use() {
         setup.certificates = Some(Arc::new(move || Ok(read.lock().clone())));
     })
     .await;
-    let (two, three) = (
-        node(NodeId(2), &book, old.certify("127.0.0.1")).await,
-        node(NodeId(3), &book, new.certify("127.0.0.1")).await,
-    );
+    let two = node(NodeId(2), &book, old.certify("127.0.0.1")).await;
+    let three = node(NodeId(3), &book, new.certify("127.0.0.1")).await;
     let successful = || one.metric("pharos_rpc_certificates_last_reload_successful", &[]);
     // A partial update: the new certificate is written, but its key is not.
     let renewed = new.certify("127.0.0.1");
@@ -142,7 +149,8 @@ async fn renewed_files_are_used_and_bad_ones_leave_the_old_ones_in_use() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn plain_and_tls_do_not_mix() {
-    let (book, authority) = (AddressBook::default(), Authority::new());
+    let book = AddressBook::default();
+    let authority = Authority::new();
     let one = TestNode::start(NodeId(1), &book).await;
     let two = node(NodeId(2), &book, authority.certify("127.0.0.1")).await;
     reason(one.call(NodeId(2), ECHO, "").await.expect_err("plain to TLS"));
@@ -170,7 +178,8 @@ async fn without_tls_nothing_leaves_the_machine_unless_it_is_allowed() {
 
 #[test]
 fn unusable_certificates_are_named() {
-    let (good, other) = (Authority::new().certify("a"), Authority::new().certify("a"));
+    let good = Authority::new().certify("a");
+    let other = Authority::new().certify("a");
     let check = |tls: TlsOptions, words: &str| {
         let mut setup = setup(NodeId(1), &AddressBook::default(), &Registry::new());
         setup.security = Security::Mutual(tls);

@@ -20,7 +20,8 @@ fn header(count: usize) -> Bytes {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_large_upload_arrives_whole() {
     let book = AddressBook::default();
-    let (one, two) = (TestNode::start(NodeId(1), &book).await, TestNode::start(NodeId(2), &book).await);
+    let one = TestNode::start(NodeId(1), &book).await;
+    let two = TestNode::start(NodeId(2), &book).await;
     let mut digest = crc32fast::Hasher::new();
     (0..1024).for_each(|n| digest.update(&piece(n)));
     let response = one.network.upload(NodeId(2), SINK, "snapshot".into(), pieces(1024)).await;
@@ -31,7 +32,8 @@ async fn a_large_upload_arrives_whole() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_upload_whose_pieces_fail_is_an_error_at_both_ends() {
     let book = AddressBook::default();
-    let (one, two) = (TestNode::start(NodeId(1), &book).await, TestNode::start(NodeId(2), &book).await);
+    let one = TestNode::start(NodeId(1), &book).await;
+    let two = TestNode::start(NodeId(2), &book).await;
     let failed = CallError::Rejected { reason: "the disk is gone".to_owned() };
     let pieces = stream::iter([Ok(piece(0)), Err(failed.clone())]).boxed();
     assert_eq!(one.network.upload(NodeId(2), SINK, Bytes::new(), pieces).await, Err(failed));
@@ -41,7 +43,8 @@ async fn an_upload_whose_pieces_fail_is_an_error_at_both_ends() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_upload_given_up_by_its_sender_is_dropped_by_its_service() {
     let book = AddressBook::default();
-    let (one, two) = (TestNode::start(NodeId(1), &book).await, TestNode::start(NodeId(2), &book).await);
+    let one = TestNode::start(NodeId(1), &book).await;
+    let two = TestNode::start(NodeId(2), &book).await;
     for method in [SINK, STUCK] {
         let network = Arc::clone(&one.network);
         // An endless stream, which fills all buffers on the way.
@@ -58,7 +61,8 @@ async fn an_upload_given_up_by_its_sender_is_dropped_by_its_service() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_slow_reader_applies_backpressure_without_blocking_other_calls() {
     let book = AddressBook::default();
-    let (one, two) = (TestNode::start(NodeId(1), &book).await, TestNode::start(NodeId(2), &book).await);
+    let one = TestNode::start(NodeId(1), &book).await;
+    let two = TestNode::start(NodeId(2), &book).await;
     let mut download = one.network.download(NodeId(2), SOURCE, header(2048)).await.expect("a download");
     assert_eq!(download.next().await, Some(Ok(piece(0))));
     for n in 0..2000u64 {
@@ -98,7 +102,8 @@ async fn as_many_stalled_downloads_as_there_may_be_hold_up_no_call() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn any_number_of_transfers_may_be_given_up_on_one_connection() {
     let book = AddressBook::default();
-    let (one, two) = (TestNode::start(NodeId(1), &book).await, TestNode::start(NodeId(2), &book).await);
+    let one = TestNode::start(NodeId(1), &book).await;
+    let two = TestNode::start(NodeId(2), &book).await;
     for n in 0..12 {
         let mut open = Vec::new();
         for _ in 0..100 {
@@ -122,7 +127,8 @@ async fn any_number_of_transfers_may_be_given_up_on_one_connection() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_download_that_fails_says_why_and_where() {
     let book = AddressBook::default();
-    let (one, _two) = (TestNode::start(NodeId(1), &book).await, TestNode::start(NodeId(2), &book).await);
+    let one = TestNode::start(NodeId(1), &book).await;
+    let _two = TestNode::start(NodeId(2), &book).await;
     let refused = |reason: &str| CallError::Rejected { reason: reason.to_owned() };
     let none = one.network.download(NodeId(2), STUCK, Bytes::new()).await.map(drop);
     assert_eq!(none, Err(refused("no such source")));
@@ -134,7 +140,8 @@ async fn a_download_that_fails_says_why_and_where() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_download_cut_off_by_the_other_sides_death_is_lost_not_short() {
     let book = AddressBook::default();
-    let (one, two) = (TestNode::start(NodeId(1), &book).await, TestNode::start(NodeId(2), &book).await);
+    let one = TestNode::start(NodeId(1), &book).await;
+    let two = TestNode::start(NodeId(2), &book).await;
     let mut download = one.network.download(NodeId(2), SOURCE, header(4096)).await.expect("a download");
     assert_eq!(download.next().await, Some(Ok(piece(0))));
     two.network.close().await;

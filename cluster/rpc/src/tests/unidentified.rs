@@ -54,7 +54,8 @@ async fn the_error_for_a_removed_node_explains_how_to_rejoin() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_has_the_address_of_another_is_not_taken_for_it() {
     let book = AddressBook::default();
-    let (one, two) = (TestNode::start(NodeId(1), &book).await, TestNode::start(NodeId(2), &book).await);
+    let one = TestNode::start(NodeId(1), &book).await;
+    let two = TestNode::start(NodeId(2), &book).await;
     book.member(NodeId(3), &two.address);
     let refused = reason(one.call(NodeId(3), ECHO, "").await.expect_err("refused"));
     assert!(refused.contains("is for node 0000000000000003, but this is node 0000000000000002"), "{refused}");
@@ -96,9 +97,11 @@ async fn send_request(from: &TestNode, to: &str, caller: Option<Caller>) -> Stat
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_speaks_another_version_or_does_not_say_who_it_is_is_refused_unread() {
     let book = AddressBook::default();
-    let (one, two) = (TestNode::start(NodeId(1), &book).await, TestNode::start(NodeId(2), &book).await);
+    let one = TestNode::start(NodeId(1), &book).await;
+    let two = TestNode::start(NodeId(2), &book).await;
     let caller = one.network.shared.identity.caller(NodeId(2)).expect("in a cluster");
-    let (protocol_min, protocol_max) = (caller.protocol_max + 1, caller.protocol_max + 2);
+    let protocol_min = caller.protocol_max + 1;
+    let protocol_max = caller.protocol_max + 2;
     let newer = Caller { protocol_min, protocol_max, ..caller };
     let refused = send_request(&one, &two.address, Some(newer)).await;
     assert_eq!(refused.code(), Code::PermissionDenied);
@@ -112,7 +115,8 @@ async fn who_speaks_another_version_or_does_not_say_who_it_is_is_refused_unread(
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn garbage_of_every_kind_disturbs_nobody() {
     let book = AddressBook::default();
-    let (one, two) = (TestNode::start(NodeId(1), &book).await, TestNode::start(NodeId(2), &book).await);
+    let one = TestNode::start(NodeId(1), &book).await;
+    let two = TestNode::start(NodeId(2), &book).await;
     let mut random = fastrand::Rng::with_seed(3);
     let preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
     for n in 0..300 {
@@ -143,8 +147,8 @@ async fn a_flood_of_silent_connections_pushes_out_its_own() {
         setup.options.unidentified_max = 8;
         setup.options.introduction_timeout = Duration::from_secs(3600);
     };
-    let (one, two) =
-        (TestNode::start(NodeId(1), &book).await, TestNode::start_with(NodeId(2), &book, "127.0.0.1:0", narrow).await);
+    let one = TestNode::start(NodeId(1), &book).await;
+    let two = TestNode::start_with(NodeId(2), &book, "127.0.0.1:0", narrow).await;
     let three = TestNode::start(NodeId(3), &book).await;
     one.reaches(NodeId(2)).await;
     let mut flood = Vec::new();
@@ -165,7 +169,8 @@ async fn a_flood_of_silent_connections_pushes_out_its_own() {
 
 #[tokio::test(start_paused = true)]
 async fn a_connection_on_which_nobody_says_who_it_is_is_closed() {
-    let (book, memory) = (AddressBook::default(), Memory::default());
+    let book = AddressBook::default();
+    let memory = Memory::default();
     let two = memory.node(NodeId(2), &book, |_| ()).await;
     let began = tokio::time::Instant::now();
     let mut silent = memory.connect(&two.address).await.expect("it listens");
@@ -179,7 +184,8 @@ async fn a_connection_on_which_nobody_says_who_it_is_is_closed() {
 async fn connections_are_bounded() {
     let book = AddressBook::default();
     let few = |setup: &mut NetworkOptions| setup.options.connections_max = 2;
-    let (one, three) = (TestNode::start(NodeId(1), &book).await, TestNode::start(NodeId(3), &book).await);
+    let one = TestNode::start(NodeId(1), &book).await;
+    let three = TestNode::start(NodeId(3), &book).await;
     let two = TestNode::start_with(NodeId(2), &book, "127.0.0.1:0", few).await;
     one.reaches(NodeId(2)).await;
     three.reaches(NodeId(2)).await;

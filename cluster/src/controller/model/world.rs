@@ -326,7 +326,8 @@ impl World {
 
         let mut mixed = fresh;
         let ages = self.seen.len() as u64;
-        let (seen, random) = (&self.seen, &mut self.random);
+        let seen = &self.seen;
+        let random = &mut self.random;
         let mut old = || &seen[(random.below(ages) * random.below(2)) as usize];
         mixed.meta.clone_from(&old().meta);
         for (partition, report) in &mut mixed.partitions {

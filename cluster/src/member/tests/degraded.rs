@@ -37,7 +37,8 @@ impl Scene {
     async fn with_links(partitions: u16, others: Vec<SlowLink>) -> Self {
         let simulated = Running::with_seed(1);
         let link = SlowLink { address: address(SICK), ..SlowLink::default() };
-        let (shared, clock) = (link.clone(), Arc::new(PausedClock::new()));
+        let shared = link.clone();
+        let clock = Arc::new(PausedClock::new());
         let adjust = move |options: &mut MemberOptions| {
             let metrics = ClockMetrics::register(&Registry::new()).unwrap();
             options.clock = Arc::new(AgreedClock::new(Arc::clone(&clock) as _, metrics));
@@ -48,7 +49,8 @@ impl Scene {
             options.node.cluster.times = RaftTimes::default();
             options.times = MemberTimes::default();
             for link in others.iter().chain([&shared]).cloned() {
-                let (own, inner) = (options.listen.clone(), Arc::clone(&options.transport));
+                let own = options.listen.clone();
+                let inner = Arc::clone(&options.transport);
                 options.transport = Arc::new(LinkTransport { own, link, inner });
             }
         };
@@ -123,12 +125,14 @@ impl Scene {
     async fn check_catch_up(&mut self, backlog: u64) {
         // Let the leaders notice that the node is behind.
         sleep(6 * SECOND).await;
-        let (terms, wanted) = (self.terms(1), self.applied(1));
+        let terms = self.terms(1);
+        let wanted = self.applied(1);
         let fast_write = self.write_small(1).await.unwrap();
         for direction in [&self.link.inbound, &self.link.outbound] {
             direction.lock().limit = Some((BITS_PER_SECOND, ROUND_TRIP / 2));
         }
-        let (began, sent_before) = (Instant::now(), self.link.inbound.lock().bytes);
+        let began = Instant::now();
+        let sent_before = self.link.inbound.lock().bytes;
         self.cluster.start(vec![listed(SICK, &PORTS)]).await;
         let transfer_time = Duration::from_secs(backlog * 8 / BITS_PER_SECOND);
         while self.applied(SICK).iter().zip(&wanted).any(|(applied, wanted)| applied < wanted) {

@@ -92,7 +92,8 @@ async fn a_node_of_one_is_joined_by_others_when_it_listens() {
 async fn followers_hear_each_other_before_they_need_to() {
     let mut cluster = TestCluster::of(&[1, 2, 3]).await;
     let is_alive = |one: u16, other: u16| {
-        let (network, id) = (cluster.members[&one].network(), cluster.id(other));
+        let network = cluster.members[&one].network();
+        let id = cluster.id(other);
         network.since_last_message(id).is_some_and(|silence| silence < Duration::from_secs(1))
     };
     // There are no reads or writes, so these two nodes have not called each other.

@@ -14,7 +14,8 @@ impl TestCluster {
             let mut report = String::new();
             for port in ports {
                 let member = &self.members[port];
-                let (raft, status) = (member.node().meta_group().raft().metrics().latest(), member.status().await);
+                let raft = member.node().meta_group().raft().metrics().latest();
+                let status = member.status().await;
                 report += &format!("node {port} speaks {}: {raft:?}\n{status:?}\n", member.node().protocol());
             }
             panic!("protocol version {protocol} is not in force everywhere\n{report}");

@@ -99,7 +99,8 @@ impl Transport for LinkTransport {
         };
         let (local, proxy) = duplex(4 * PACKET_BYTES);
         let proxy: Box<dyn Io> = Box::new(proxy);
-        let ((from_local, to_local), (from_remote, to_remote)) = (split(proxy), split(remote));
+        let (from_local, to_local) = split(proxy);
+        let (from_remote, to_remote) = split(remote);
         forward(from_local, to_remote, there);
         forward(from_remote, to_local, back);
         Ok(Box::new(local))

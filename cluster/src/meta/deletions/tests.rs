@@ -10,7 +10,8 @@ fn kept() -> (State, Command, Command) {
 }
 
 fn commit(state: &mut State, version: u64) -> bool {
-    let (tenant, object) = ("a".to_owned(), "new".to_owned());
+    let tenant = "a".to_owned();
+    let object = "new".to_owned();
     !state.apply_command(Command::AdoptManifest { partition: 0, tenant, expected: 0, version, object }).is_rejection()
 }
 

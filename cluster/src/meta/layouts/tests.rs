@@ -79,7 +79,8 @@ impl World {
             }
             (self.census_epoch, self.found) = (self.registry.epoch, BTreeMap::new());
         }
-        let (epoch, step) = (self.census_epoch, self.census_step);
+        let epoch = self.census_epoch;
+        let step = self.census_step;
         self.census_step = (step + 1) % (COUNT + 2);
         if let Some(fence) = self.fences.get_mut(usize::from(step)) {
             *fence = epoch.max(*fence);

@@ -18,7 +18,8 @@ fn a_tenant_at_its_limit_can_replace_groups_but_not_add_any() {
 
 #[test]
 fn sizes_and_the_number_of_tenants_are_bounded() {
-    let (mut configs, full) = (TenantConfigs::default(), TENANT_BYTES_MAX - GROUP_OVERHEAD_BYTES);
+    let mut configs = TenantConfigs::default();
+    let full = TENANT_BYTES_MAX - GROUP_OVERHEAD_BYTES;
     assert!(!put(&mut configs, 0, "a", full + 1, None));
     let accepted = (0..20).filter(|tenant| put(&mut configs, *tenant, "a", full, None)).count();
     assert_eq!(accepted, ALL_TENANTS_BYTES_MAX / TENANT_BYTES_MAX);

@@ -123,7 +123,8 @@ mod tests {
 
     #[test]
     fn samples_on_a_node_that_is_down_are_not_given_up() {
-        let (partition, node) = (PartitionId(0), NodeId(1));
+        let partition = PartitionId(0);
+        let node = NodeId(1);
         let lost = topology(&[&[1, 2, 3]], &[2, 3]);
         assert_eq!(planned(&lost, &[(4, None)]), Err(PlanError::SilentReplica { partition, node }));
         assert_eq!(planned(&topology(&[&[1, 2, 3]], &[2]), &[(1, None)]), Err(PlanError::NotLost { partition }));

@@ -108,7 +108,8 @@ impl StateMachine for Journal {
             return Err(CheckpointError::Lost("no sync".into()));
         }
         let bytes = join(std::iter::once(&raft_state).chain(self.commands.lock().iter()));
-        let (sim, path) = (self.sim.clone(), self.path.clone());
+        let sim = self.sim.clone();
+        let path = self.path.clone();
         Ok(Box::new(move || Ok(replace(&sim, &path, &bytes)?)))
     }
 

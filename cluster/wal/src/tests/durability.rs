@@ -269,7 +269,8 @@ fn unsynced_records_of_the_last_run_are_synced_before_they_count() {
 fn a_dropped_group_gives_its_segments_back_and_does_not_come_back_itself() {
     let sim = Sim::new();
     let (log, _) = open(&sim);
-    let (dropped, stays) = (group(&log, 1), group(&log, 2));
+    let dropped = group(&log, 1);
+    let stays = group(&log, 2);
     append_commands(&stays, 0..1, 10);
     append_commands(&dropped, 0..40, 7000);
     stays.purge(LogId { term: 1, node: NodeId(7), index: 0 });

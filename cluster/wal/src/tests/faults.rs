@@ -346,7 +346,8 @@ fn an_end_that_cannot_be_read_is_no_torn_tail() {
     let path = segment::path(&dir(), 1);
     let bytes = sim.content(&path).unwrap();
     let scan = segment::scan(&bytes, 1, segment::SegmentPosition::Last);
-    let (last, end) = (scan.records.last().unwrap().0 as usize, scan.end);
+    let last = scan.records.last().unwrap().0 as usize;
+    let end = scan.end;
     // Lose in turn: the last record's frame (and the end of the record before), its payload, and unwritten space.
     for (lost, left) in [(last, 1), (end - 100, 2), (end + 8192, 3)] {
         let sim = sim.kill();

@@ -213,7 +213,10 @@ macro_rules! targets {
                         external_id: $sd.external_id,
                         ..SigV4Config::default()
                     };
-                    let (endpoint, port, refresh_interval, http) = ($sd.endpoint, $sd.port, $sd.refresh_interval, $sd.http);
+                    let endpoint = $sd.endpoint;
+                    let port = $sd.port;
+                    let refresh_interval = $sd.refresh_interval;
+                    let http = $sd.http;
                     let targets = AwsTargets::new(role, identity);
                     AwsTargets { endpoint, port, refresh_interval, http, $( $key: $sd.$key, )* ..targets }.with_defaults()
                 }

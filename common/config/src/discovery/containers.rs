@@ -101,7 +101,8 @@ impl Validate for KubernetesSdConfig {
         let role = self.role.ok_or_else(|| Invalid::new(text))?;
         self.http.check()?;
         let has_server = self.api_server.is_some();
-        let (has_file, own_http) = (!self.kubeconfig_file.is_empty(), self.http != HttpClientConfig::default());
+        let has_file = !self.kubeconfig_file.is_empty();
+        let own_http = self.http != HttpClientConfig::default();
         let own_namespace = self.namespaces.own_namespace;
         refuse(has_server && has_file, "cannot use 'kubeconfig_file' and 'api_server' simultaneously")?;
         let text = "cannot use a custom HTTP client configuration together with 'kubeconfig_file'";

@@ -134,7 +134,8 @@ checks_with_http! {
         if !sd.username.is_empty() || !sd.password.is_empty() {
             let text = "at most one of consul SD configuration username and password and basic auth can be configured";
             refuse(sd.http.basic_auth.is_some(), text)?;
-            let (username, password) = (sd.username.clone(), sd.password.clone());
+            let username = sd.username.clone();
+            let password = sd.password.clone();
             sd.http.basic_auth = Some(BasicAuth { username, password, ..BasicAuth::default() });
         }
         let text = "at most one of consul SD token, authorization, or oauth2 can be configured";
@@ -176,7 +177,8 @@ checks_with_http! {
     }
     MarathonSdConfig [auth_token_file] |sd| {
         refuse(sd.servers.is_empty(), "marathon_sd: must contain at least one Marathon server")?;
-        let (token, file) = (!sd.auth_token.is_empty(), !sd.auth_token_file.is_empty());
+        let token = !sd.auth_token.is_empty();
+        let file = !sd.auth_token_file.is_empty();
         refuse(token && file, "marathon_sd: at most one of auth_token & auth_token_file must be configured")?;
         if token || file {
             let text = "marathon_sd: at most one of basic_auth, auth_token & auth_token_file must be configured";

@@ -250,7 +250,8 @@ mod tests {
 
     #[test]
     fn a_map_shows_later_writes_and_truncations() {
-        let (sim, path) = (Sim::new(), Path::new("/chunks"));
+        let sim = Sim::new();
+        let path = Path::new("/chunks");
         sim.put(path, vec![7; 2]);
         let file = sim.open(path).unwrap();
         let map = file.map(4 * SECTOR_BYTES).unwrap();

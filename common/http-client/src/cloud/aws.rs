@@ -80,8 +80,11 @@ impl CredentialChain {
         clouds: Clouds,
         context: ClientContext,
     ) -> Result<Self, ClientError> {
-        let (client, near) = (TokenClient::new(http, &context)?, TokenClient::near(&context)?);
-        let (session_name, keys, region) = ("pharos".to_owned(), Mutex::default(), Mutex::default());
+        let client = TokenClient::new(http, &context)?;
+        let near = TokenClient::near(&context)?;
+        let session_name = "pharos".to_owned();
+        let keys = Mutex::default();
+        let region = Mutex::default();
         Ok(Self { identity, session_name, shared_endpoint: None, clouds, context, client, near, keys, region })
     }
 
@@ -179,7 +182,8 @@ impl Signer {
         headers: &mut HeaderMap,
         body: &[u8],
     ) -> Result<(), CloudError> {
-        let (region, keys) = (self.chain.region().await?, self.chain.keys().await?);
+        let region = self.chain.region().await?;
+        let keys = self.chain.keys().await?;
         let scope = Scope { region: &region, service: &self.service, at: self.chain.context.clock.now_ms() };
         Ok(sign(method, url, body, headers, &keys, scope)?)
     }

@@ -92,8 +92,10 @@ impl AzureTokens {
         clouds: Clouds,
         context: ClientContext,
     ) -> Result<Self, ClientError> {
-        let (client, near) = (TokenClient::new(Default::default(), &context)?, TokenClient::near(&context)?);
-        let (authority, resource) = (authority.to_owned(), resource.to_owned());
+        let client = TokenClient::new(Default::default(), &context)?;
+        let near = TokenClient::near(&context)?;
+        let authority = authority.to_owned();
+        let resource = resource.to_owned();
         Ok(Self { identity, authority, resource, clouds, context, client, near, token: Mutex::default() })
     }
 
@@ -131,7 +133,8 @@ impl AzureTokens {
             }
             AzureIdentity::Workload { tenant, client, token_file } => {
                 let file = or(token_file, "AZURE_FEDERATED_TOKEN_FILE");
-                let (tenant, client) = (or(tenant, "AZURE_TENANT_ID"), or(client, "AZURE_CLIENT_ID"));
+                let tenant = or(tenant, "AZURE_TENANT_ID");
+                let client = or(client, "AZURE_CLIENT_ID");
                 if file.is_empty() || tenant.is_empty() || client.is_empty() {
                     let names = "AZURE_FEDERATED_TOKEN_FILE, AZURE_TENANT_ID and AZURE_CLIENT_ID";
                     return Err(CloudError::Credentials(format!("no Azure workload identity: {names} must be set")));
@@ -143,7 +146,8 @@ impl AzureTokens {
             }
             AzureIdentity::Managed { client } => self.of_machine(client).await,
             AzureIdentity::Environment { tenant } => {
-                let (client, tenant) = (variable("AZURE_CLIENT_ID"), or(tenant, "AZURE_TENANT_ID"));
+                let client = variable("AZURE_CLIENT_ID");
+                let tenant = or(tenant, "AZURE_TENANT_ID");
                 let secret = Secret::new(variable("AZURE_CLIENT_SECRET"));
                 let found = if !secret.is_empty() && !client.is_empty() && !tenant.is_empty() {
                     AzureIdentity::Secret { tenant, client, secret }

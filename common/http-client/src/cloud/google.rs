@@ -67,7 +67,8 @@ enum Credentials {
 
 impl GoogleTokens {
     pub fn new(file: &str, scope: &'static str, clouds: Clouds, context: ClientContext) -> Result<Self, ClientError> {
-        let (client, near) = (TokenClient::new(Default::default(), &context)?, TokenClient::near(&context)?);
+        let client = TokenClient::new(Default::default(), &context)?;
+        let near = TokenClient::near(&context)?;
         Ok(Self { file: file.to_owned(), scope, clouds, context, client, near, token: Mutex::default() })
     }
 

@@ -48,8 +48,8 @@ mod tests {
     #[test]
     fn a_request_is_signed_with_its_date_and_host() {
         let key = Secret::new(include_str!("../testdata/rsa.pem"));
-        let (url, mut headers) =
-            (Url::parse("https://iaas.r.oraclecloud.com/20160918/instances?a=b").unwrap(), HeaderMap::new());
+        let url = Url::parse("https://iaas.r.oraclecloud.com/20160918/instances?a=b").unwrap();
+        let mut headers = HeaderMap::new();
         sign_get(&url, &mut headers, "t/u/f", &key, 1_767_225_600_000).unwrap();
         assert_eq!(headers[DATE], "Thu, 01 Jan 2026 00:00:00 GMT");
         let text = "date: Thu, 01 Jan 2026 00:00:00 GMT\n(request-target): get /20160918/instances?a=b\nhost: iaas.r.oraclecloud.com";

@@ -24,7 +24,8 @@ pub struct Keys<'a> {
 
 /// Adds the headers that sign a GET request. `now` is the time according to the service's clock.
 pub fn sign_get(url: &Url, headers: &mut HeaderMap, keys: Keys<'_>, now: TimestampMs) -> Result<(), CloudError> {
-    let (seconds, consumer) = (now.div_euclid(1000), keys.consumer.expose());
+    let seconds = now.div_euclid(1000);
+    let consumer = keys.consumer.expose();
     let text = Secret::new(format!("{}+{consumer}+GET+{url}++{seconds}", keys.secret.expose()));
     let signature = digest(&SHA1_FOR_LEGACY_USE_ONLY, text.expose().as_bytes());
     for (name, value) in [
@@ -45,7 +46,8 @@ mod tests {
     /// The expected signature is the output of `sha1sum` for the documented input string.
     #[test]
     fn a_request_is_signed_with_its_time() {
-        let (url, mut headers) = (Url::parse("https://eu.api.ovh.com/1.0/vps/a b").unwrap(), HeaderMap::new());
+        let url = Url::parse("https://eu.api.ovh.com/1.0/vps/a b").unwrap();
+        let mut headers = HeaderMap::new();
         let keys = Keys { application: "app", secret: &Secret::new("s3cret"), consumer: &Secret::new("c0nsumer") };
         sign_get(&url, &mut headers, keys, 1_767_225_600_999).unwrap();
         assert_eq!(headers[TIMESTAMP], "1767225600");

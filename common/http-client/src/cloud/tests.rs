@@ -49,7 +49,8 @@ struct Case {
 
 impl Case {
     async fn new() -> Self {
-        let (server, clock) = (tokens().await, Arc::new(ManualClock::at(1_767_225_600_000)));
+        let server = tokens().await;
+        let clock = Arc::new(ManualClock::at(1_767_225_600_000));
         let account = json!({
             "type": "service_account", "client_email": "me@p", "private_key_id": "k", "private_key": include_str!("../testdata/rsa.pem"),
         });
@@ -83,7 +84,8 @@ impl Case {
     }
 
     async fn azure(&self, identity: AzureIdentity, variables: &[(&str, &str)]) -> String {
-        let (authority, resource) = ("https://login.microsoftonline.com", "https://management.azure.com");
+        let authority = "https://login.microsoftonline.com";
+        let resource = "https://management.azure.com";
         let clouds = self.clouds(variables);
         let tokens = AzureTokens::new(identity, authority, resource, clouds, self.context.clone()).unwrap();
         let mut headers = HeaderMap::new();
@@ -189,7 +191,8 @@ async fn an_azure_assertion_names_its_certificate_by_thumbprint() {
     })
     .await;
     let authorize = async |own| {
-        let (authority, resource) = ("https://login.microsoftonline.com", "https://monitor.azure.com/");
+        let authority = "https://login.microsoftonline.com";
+        let resource = "https://monitor.azure.com/";
         let clouds = Clouds::at(server.url("/"), |_| None);
         let identity = AzureIdentity::Certificate(own);
         let tokens = AzureTokens::new(identity, authority, resource, clouds, case.context.clone()).unwrap();
@@ -203,7 +206,8 @@ async fn an_azure_assertion_names_its_certificate_by_thumbprint() {
             serde_json::from_slice(&BASE64_URL_SAFE_NO_PAD.decode(parts[at]).unwrap()).unwrap()
         };
         let thumbprint = ring::digest::digest(&ring::digest::SHA256, certificate.der());
-        let (header, claims) = (part(0), part(1));
+        let header = part(0);
+        let claims = part(1);
         assert_eq!((&header["alg"], header["x5c"].as_array().unwrap().len()), (&json!("PS256"), 1));
         assert_eq!(header["x5t#S256"], BASE64_URL_SAFE_NO_PAD.encode(thumbprint));
         assert_eq!(claims["aud"], "https://login.microsoftonline.com/t/oauth2/v2.0/token");

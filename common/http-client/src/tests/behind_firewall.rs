@@ -26,7 +26,8 @@ async fn the_firewall_checks_redirects_and_token_requests() {
     let oauth2 = format!("oauth2: {{client_id: i, client_secret: s, token_url: '{blocked}'}}");
     let server = TestServer::start(move |_| redirect(&blocked)).await;
     for yaml in ["{}", &oauth2] {
-        let (client, url) = (client("127.0.0.2/32", yaml).unwrap(), server.url("/"));
+        let client = client("127.0.0.2/32", yaml).unwrap();
+        let url = server.url("/");
         tokio::select! {
             result = get(&client, &url) => assert!(result.unwrap_err().contains("firewall"), "{yaml}"),
             _ = listener.accept() => panic!("{yaml} connected to the blocked address"),

@@ -61,7 +61,8 @@ async fn the_configured_server_name_is_sent_through_proxies() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let client = client(format!("http://u:p@{}", listener.local_addr().unwrap()));
     let proxy = async {
-        let (mut stream, mut head) = (BufReader::new(listener.accept().await.unwrap().0), String::new());
+        let mut stream = BufReader::new(listener.accept().await.unwrap().0);
+        let mut head = String::new();
         while !head.ends_with("\r\n\r\n") {
             assert_ne!(stream.read_line(&mut head).await.unwrap(), 0);
         }

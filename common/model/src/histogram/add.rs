@@ -36,7 +36,8 @@ impl FloatHistogram {
     }
 
     fn combine(&mut self, term: Term<'_>) -> Result<Adjustments, IncompatibleSchemas> {
-        let (other, sign) = (term.histogram, term.sign);
+        let other = term.histogram;
+        let sign = term.sign;
         let hints_collided = self.combine_hints(other)?;
         self.count += sign * other.count;
         self.sum += sign * other.sum;

@@ -119,7 +119,8 @@ impl Mean {
         self.seen.merge(other.seen);
         let count = self.count + other.count;
         if !self.is_incremental && !other.is_incremental {
-            let (mut value, mut lost) = (self.value.clone(), self.lost.clone());
+            let mut value = self.value.clone();
+            let mut lost = self.lost.clone();
             self.seen.settled(add_with_lost(&mut value, &mut lost, &other.value, other.lost.as_ref())?);
             if !value.has_overflow() {
                 (self.value, self.lost, self.count) = (value, lost, count);
@@ -157,7 +158,8 @@ impl Mean {
             self.seen.settled(self.value.kahan_add(histogram, &mut self.lost)?);
             return Ok(true);
         }
-        let (mut value, mut lost) = (self.value.clone(), self.lost.clone());
+        let mut value = self.value.clone();
+        let mut lost = self.lost.clone();
         self.seen.settled(value.kahan_add(histogram, &mut lost)?);
         if value.has_overflow() {
             return Ok(false);
@@ -284,7 +286,8 @@ mod tests {
     /// point.
     fn sum(terms: &[FloatHistogram]) -> (FloatHistogram, Adjustments) {
         let sum = running_sum(terms);
-        let (settled, whole) = (sum.settled(), sum.finish());
+        let settled = sum.settled();
+        let whole = sum.finish();
         for cut in 1..terms.len() {
             let mut first = Sum::from(running_sum(&terms[..cut]).into_state());
             first.merge(&running_sum(&terms[cut..])).unwrap();
@@ -298,7 +301,8 @@ mod tests {
     /// Like [`sum`], but for the mean.
     fn mean(terms: &[FloatHistogram]) -> (FloatHistogram, Adjustments) {
         let mean = running_mean(terms);
-        let (settled, whole) = (mean.settled(), mean.finish());
+        let settled = mean.settled();
+        let whole = mean.finish();
         for cut in 1..terms.len() {
             let mut first = Mean::from(running_mean(&terms[..cut]).into_state());
             first.merge(running_mean(&terms[cut..])).unwrap();
@@ -336,7 +340,8 @@ mod tests {
     #[test]
     fn both_hints_among_the_terms_collide() {
         let with = |hint| exponential(0, &[(0, &[1.0])]).with_hint(hint);
-        let (reset, not_reset) = (with(CounterResetHint::CounterReset), with(CounterResetHint::NotCounterReset));
+        let reset = with(CounterResetHint::CounterReset);
+        let not_reset = with(CounterResetHint::NotCounterReset);
         let unknown = with(CounterResetHint::Unknown);
         for terms in [[&reset, &unknown, &not_reset], [&not_reset, &unknown, &reset]] {
             let terms = terms.map(Clone::clone);

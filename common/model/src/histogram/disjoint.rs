@@ -103,7 +103,8 @@ mod tests {
 
     #[test]
     fn custom_buckets_have_closed_ends() {
-        let (below, above) = (f64::NEG_INFINITY, f64::INFINITY);
+        let below = f64::NEG_INFINITY;
+        let above = f64::INFINITY;
         assert_eq!(bounds(&custom(&[5.0], &[1.0, 2.0])), [(below, 5.0, 3, 1.0), (5.0, above, 0, 2.0)]);
     }
 }

@@ -29,7 +29,9 @@ impl FloatHistogram {
             return 0.0.into();
         }
 
-        let (mut lower_rank, mut upper_rank, mut rank) = (None, None, 0.0);
+        let mut lower_rank = None;
+        let mut upper_rank = None;
+        let mut rank = 0.0;
         for bucket in self.disjoint_buckets() {
             lower_rank = lower_rank.or_else(|| self.rank_in(bucket, rank, lower));
             upper_rank = upper_rank.or_else(|| self.rank_in(bucket, rank, upper));

@@ -155,7 +155,8 @@ impl PackedHistogram {
     pub fn to_float(&self) -> FloatHistogram {
         let layout = &*self.layout;
         let mut counts = self.counts();
-        let (count, zero_count) = (counts.next().unwrap_or_default(), counts.next().unwrap_or_default());
+        let count = counts.next().unwrap_or_default();
+        let zero_count = counts.next().unwrap_or_default();
         let positive = buckets_of(&layout.positive_spans) as usize;
         FloatHistogram {
             counter_reset_hint: self.hint,
@@ -193,7 +194,8 @@ impl PackedHistogram {
             ..Layout::clone(&self.layout)
         };
         let numbers = vec![0; layout.number_count() as usize];
-        let (hint, sum_bits) = (CounterResetHint::CounterReset, 0.0_f64.to_bits());
+        let hint = CounterResetHint::CounterReset;
+        let sum_bits = 0.0_f64.to_bits();
         Self { hint, layout: Arc::new(layout), sum_bits, numbers }
     }
 

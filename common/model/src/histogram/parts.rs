@@ -53,7 +53,8 @@ impl<C: Count> Parts<C> {
         let zero = self.reconcile_zero_buckets(term);
         self.zero = self.zero.plus(zero);
         let steps = self.reach_common_schema(term.histogram.schema);
-        let (schema, threshold) = (self.schema, self.zero_threshold);
+        let schema = self.schema;
+        let threshold = self.zero_threshold;
         for (buckets, side) in [(&mut self.positive, Side::Positive), (&mut self.negative, Side::Negative)] {
             let term = coarsened(term.cells(side), steps);
             // Skip the buckets that are already included in the zero bucket.
@@ -94,7 +95,8 @@ impl<C: Count> Parts<C> {
     /// Widens the zero bucket until it covers both zero buckets and splits no non-empty bucket of either histogram.
     /// Returns the term's zero count at the new threshold.
     fn reconcile_zero_buckets(&mut self, term: Term<'_>) -> C {
-        let (mut zero, mut threshold) = (term.zero(), term.histogram.zero_threshold);
+        let mut zero = term.zero();
+        let mut threshold = term.histogram.zero_threshold;
         // A loop on `!=` would never terminate with a NaN threshold.
         loop {
             if self.zero_threshold > threshold {
@@ -133,7 +135,8 @@ impl<C: Count> Buckets<C> {
         let mut other = other.peekable();
         let merged = std::iter::from_fn(move || match (mine.peek(), other.peek()) {
             (Some((a, _)), Some((b, _))) if a == b => {
-                let ((index, count), (_, more)) = (mine.next()?, other.next()?);
+                let (index, count) = mine.next()?;
+                let (_, more) = other.next()?;
                 Some((index, count.plus(more)))
             }
             (Some((a, _)), Some((b, _))) if a > b => other.next(),

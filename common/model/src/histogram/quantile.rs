@@ -94,7 +94,8 @@ impl FloatHistogram {
         if self.spread_over(&bucket) == Spread::Linear {
             return bucket.lower + (bucket.upper - bucket.lower) * fraction;
         }
-        let (lower, upper) = (bucket.lower.abs().log2(), bucket.upper.abs().log2());
+        let lower = bucket.lower.abs().log2();
+        let upper = bucket.upper.abs().log2();
         if bucket.lower > 0.0 {
             (lower + (upper - lower) * fraction).exp2()
         } else {

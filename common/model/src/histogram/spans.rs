@@ -22,7 +22,8 @@ pub(super) fn cells<'a, C: Copy>(
 
 /// Builds spans and counts from buckets in ascending index order. Adjacent buckets share a span.
 pub(super) fn packed<C>(cells: impl Iterator<Item = (i32, C)>) -> (Vec<Span>, Vec<C>) {
-    let (mut spans, mut counts) = (Vec::<Span>::new(), Vec::with_capacity(cells.size_hint().0));
+    let mut spans = Vec::<Span>::new();
+    let mut counts = Vec::with_capacity(cells.size_hint().0);
     let mut end = 0i32;
     for (index, count) in cells {
         match spans.last_mut() {

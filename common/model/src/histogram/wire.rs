@@ -187,7 +187,8 @@ fn read_whole(reader: &mut Reader<'_>, flags: u8, hint: CounterResetHint) -> Res
         return Err(Malformed("zero threshold"));
     }
 
-    let (positive_spans, negative_spans) = (read_spans(reader)?, read_spans(reader)?);
+    let positive_spans = read_spans(reader)?;
+    let negative_spans = read_spans(reader)?;
     let bounds = read_count(reader, FLOAT_BYTES)?;
     let custom_bound_bits = (0..bounds).map(|_| reader.u64(CUT_OFF)).collect::<Result<_, _>>()?;
     let layout = Layout { counts, schema, zero_threshold_bits, positive_spans, negative_spans, custom_bound_bits };

@@ -48,7 +48,8 @@ mod tests {
     #[test]
     fn a_bucket_that_counts_is_absorbed_whole() {
         // The buckets are (0.5,1], (1,2] and (2,4], mirrored below zero.
-        let (positive, negative) = ([(0, 1.0), (1, 2.0), (2, 4.0)], [(0, 8.0), (1, 16.0), (2, 32.0)]);
+        let positive = [(0, 1.0), (1, 2.0), (2, 4.0)];
+        let negative = [(0, 8.0), (1, 16.0), (2, 32.0)];
         assert_eq!(absorbed_by(0.5, &positive, &negative), (100.0, 0.5));
         assert_eq!(absorbed_by(1.0, &positive, &negative), (109.0, 1.0));
         assert_eq!(absorbed_by(1.5, &positive, &negative), (127.0, 2.0));

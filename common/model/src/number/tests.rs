@@ -177,7 +177,8 @@ fn pushed_fractions_are_as_short_as_possible_and_read_back_exactly() {
             let value = (state >> 11) as f64 / (1_u64 << 53) as f64 * -(10_f64.powi(exponent));
             let mut pushed = Vec::new();
             push_json(&mut pushed, value);
-            let (pushed, formatted) = (String::from_utf8(pushed).unwrap(), format_json(value));
+            let pushed = String::from_utf8(pushed).unwrap();
+            let formatted = format_json(value);
             assert_eq!((pushed.parse(), pushed.len()), (Ok(value), formatted.len()), "{pushed} and {formatted}");
         }
     }

@@ -222,7 +222,8 @@ fn hex<'a>(text: &'a str, rest: &'a str) -> Result<(u32, &'a str)> {
     match next() {
         None => Err(invalid_escape(text, rest)),
         Some('{') => {
-            let (mut code, mut digits) = (0u32, 0);
+            let mut code = 0u32;
+            let mut digits = 0;
             loop {
                 match next() {
                     Some('}') if digits > 0 => return Ok((code, chars.as_str())),

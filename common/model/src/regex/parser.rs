@@ -262,7 +262,8 @@ impl<'a> Parser<'a> {
 
         // A count that overflows is beyond the limit anyway.
         let value = |text: &str| text.parse().unwrap_or(u32::MAX);
-        let (min, max) = (value(min), max.map(value));
+        let min = value(min);
+        let max = max.map(value);
         if min > REPEAT_MAX || max.is_some_and(|max| max > REPEAT_MAX || min > max) {
             return Err(error("invalid repeat count", &rest[..=close]));
         }
@@ -312,7 +313,8 @@ impl<'a> Parser<'a> {
         self.at += 2;
 
         let mut flags = self.flags;
-        let (mut on, mut seen) = (true, true);
+        let mut on = true;
+        let mut seen = true;
         while let Some(c) = self.peek() {
             self.at += c.len_utf8();
             match c {

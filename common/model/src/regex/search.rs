@@ -26,7 +26,8 @@ impl SearchRegex {
     /// Replaces every match. The replacement is a template, as for [`super::Captures::expand`]. Returns `None` if the
     /// result would be longer than `bytes_max`, which is checked before each match is expanded.
     pub fn replace_all(&self, text: &str, replacement: &str, bytes_max: usize) -> Option<String> {
-        let (mut out, mut from) = (String::new(), 0);
+        let mut out = String::new();
+        let mut from = 0;
         for captures in self.engine.captures_iter(text) {
             let found = captures.get(0)?.range();
             out.push_str(&text[from..found.start]);

@@ -80,7 +80,8 @@ mod tests {
         for pattern in [r"\pL{20}", ".{300}", "[a-z]{1,1000}", "(?i)(?:straße){150}", "(?:ab|cd|e+){200}", "[^a]{300}"]
         {
             let parsed = parser::parse(pattern, true).unwrap();
-            let (bytes, translated) = (engine_bytes(&parsed), emit::anchored(&parsed));
+            let bytes = engine_bytes(&parsed);
+            let translated = emit::anchored(&parsed);
             assert!(compile(&translated, bytes).is_ok(), "{pattern} takes more than {bytes}");
             assert!(compile(&translated, bytes / 8).is_err(), "{pattern} takes far less than {bytes}");
         }

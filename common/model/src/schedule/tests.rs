@@ -11,7 +11,9 @@ fn target(job: u8, instance: Option<u8>) -> SpreadTarget {
 }
 
 fn series(name: &str, job: u8, instance: u8, id: u32) -> LabelSet {
-    let (job, instance, id) = (format!("j{job}"), format!("i{instance}"), id.to_string());
+    let job = format!("j{job}");
+    let instance = format!("i{instance}");
+    let id = id.to_string();
     LabelSet::from_pairs([("__name__", name), ("job", &job), ("instance", &instance), ("id", &id)])
 }
 
@@ -30,7 +32,8 @@ fn histories() -> impl Strategy<Value = Layouts> {
     let changes = prop::collection::vec((0..7u16, targets), 0..4);
     (1..6u16, changes, prop::option::of(prop::collection::vec(any::<u16>(), 1..4))).prop_map(
         |(founding, changes, shard)| {
-            let (mut count, mut later) = (founding, Vec::new());
+            let mut count = founding;
+            let mut later = Vec::new();
             for (added, targets) in changes {
                 count += added;
                 later.push(era(later.len() + 1, count, targets.into_iter().map(|it| target(it.0, it.1)).collect()));
@@ -50,15 +53,18 @@ proptest! {
         (start_ms, length_ms, dividing_ms) in (0..400i64, 0..400i64, 0..400i64),
         fixed_labels in 0..3usize,
     ) {
-        let (tenant, labels) = (TenantId::anonymous(), series("m", job, instance, id));
+        let tenant = TenantId::anonymous();
+        let labels = series("m", job, instance, id);
         let fixed = ["job", "instance"].into_iter().take(fixed_labels);
         let matchers: Vec<Matcher> = fixed.map(|name| Matcher::equal(name, labels.get_or_empty(name))).collect();
         prop_assert!(all_match(&matchers, &labels));
-        let (range, era) = (TimeRange::new(start_ms, start_ms + length_ms), layouts.schedule().era_at(dividing_ms));
+        let range = TimeRange::new(start_ms, start_ms + length_ms);
+        let era = layouts.schedule().era_at(dividing_ms);
         let reader = layouts.in_era(era).of_series(&tenant, &labels);
         prop_assert!(layouts.in_era(era).contains(reader));
         prop_assert!(layouts.in_era(era).of_matchers(&tenant, &matchers).is_none_or(|only| only == reader));
-        let (reads, pruned) = (layouts.reads_of(era, reader, &matchers, range), layouts.partitions_of(&matchers, range));
+        let reads = layouts.reads_of(era, reader, &matchers, range);
+        let pruned = layouts.partitions_of(&matchers, range);
         for ts in range.start_ms..=range.end_ms {
             let home = layouts.at(ts).of_series(&tenant, &labels);
             let finds = |read: &&PartitionRead| {
@@ -113,7 +119,8 @@ fn spreading_a_target_changes_no_other_tenant() {
 
 #[test]
 fn a_spread_target_is_even_and_keeps_histograms_together() {
-    let (tenant, layout) = (TenantId::anonymous(), wide(24, [era(1, 24, vec![target(0, Some(0))])]).newest());
+    let tenant = TenantId::anonymous();
+    let layout = wide(24, [era(1, 24, vec![target(0, Some(0))])]).newest();
     let mut counts = [0; 24];
     for id in 0..48_000 {
         counts[usize::from(layout.of_series(&tenant, &series("m", 0, 0, id)).0)] += 1;

@@ -115,7 +115,8 @@ fn ipv6_addresses(instance: &Value) -> (Vec<String>, Vec<String>) {
     /// Upper bound on the device index. AWS currently allows at most 15 devices per instance.
     const DEVICES_MAX: usize = 256;
 
-    let (mut all, mut primary) = (Vec::new(), Vec::<String>::new());
+    let mut all = Vec::new();
+    let mut primary = Vec::<String>::new();
     let interfaces = items(instance, "/networkInterfaceSet/item").iter();
     for interface in interfaces.filter(|interface| !text(interface, "/subnetId").is_empty()) {
         for found in items(interface, "/ipv6AddressesSet/item") {

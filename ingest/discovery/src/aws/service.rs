@@ -61,7 +61,9 @@ impl Service {
         protocol: Protocol,
         options: &DiscoveryOptions,
     ) -> Result<Self, ClientError> {
-        let (context, clouds, http) = (options.context.clone(), options.clouds.clone(), targets.http.clone());
+        let context = options.context.clone();
+        let clouds = options.clouds.clone();
+        let http = targets.http.clone();
         Ok(Self {
             client: ApiClient::new(http.clone(), options, targets.refresh_interval.as_std())?,
             signer: Signer::new(targets.identity.clone(), name, http, clouds.clone(), context)?,

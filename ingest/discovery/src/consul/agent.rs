@@ -75,7 +75,8 @@ impl Agent {
         parameters.extend(config.allow_stale.then(|| ("stale", String::new())));
         parameters.extend(config.node_meta.iter().map(|(key, value)| ("node-meta", format!("{key}:{value}"))));
 
-        let (refresh_interval, metrics) = (config.refresh_interval.as_std(), options.metrics.consul.clone());
+        let refresh_interval = config.refresh_interval.as_std();
+        let metrics = options.metrics.consul.clone();
         Ok(Self {
             client,
             watch_clients,
@@ -178,7 +179,8 @@ impl<'a> Watch<'a> {
         let mut url = self.url.clone();
         let is_blocking = self.index > 0 && self.agent.watches.load(Ordering::Relaxed) <= WAITING_MAX;
         if is_blocking {
-            let (index, wait) = (self.index.to_string(), format!("{}ms", WAIT.as_millis()));
+            let index = self.index.to_string();
+            let wait = format!("{}ms", WAIT.as_millis());
             url.query_pairs_mut().append_pair("index", &index).append_pair("wait", &wait);
         }
 

@@ -47,7 +47,8 @@ impl Agent {
 }
 
 fn handle_request(state: &Arc<watch::Sender<State>>, request: &http::request::Parts) -> http::Response<Body> {
-    let (now, path) = (state.latest(), request.uri.path().to_owned());
+    let now = state.latest();
+    let path = request.uri.path().to_owned();
     let requested = |name: &str| {
         let pairs = request.uri.query().unwrap_or_default().split('&');
         pairs.filter_map(|pair| pair.split_once('=')).find(|(key, _)| *key == name).map(|(_, value)| value.to_owned())

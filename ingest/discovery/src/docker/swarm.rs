@@ -185,7 +185,8 @@ pub(super) fn tasks(
 
     let mut targets = Vec::new();
     for task in tasks {
-        let (service, node) = (services.get(&*task.service_id), nodes.get(&*task.node_id));
+        let service = services.get(&*task.service_id);
+        let node = nodes.get(&*task.node_id);
 
         let mut common = MetaLabels::new(PREFIX);
         common.pairs("container_label_", &task.spec.container_spec.labels);

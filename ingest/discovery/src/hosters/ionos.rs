@@ -36,7 +36,8 @@ impl Inventory for IonosSdConfig {
 
 /// Returns the target for a server, or `None` if it has no addresses. The addresses of its last interface come first.
 fn target(server: &Value, list: &str, port: i64) -> Option<Target> {
-    let (mut all, mut by_interface) = (Vec::new(), BTreeMap::<String, Vec<String>>::new());
+    let mut all = Vec::new();
+    let mut by_interface = BTreeMap::<String, Vec<String>>::new();
     for interface in items(server, "/entities/nics/items").iter().filter(|of| of.get("properties").is_some()) {
         let ips = texts(interface, "/properties/ips");
         let name = interface.pointer("/properties/name").and_then(Value::as_str).unwrap_or("unnamed");

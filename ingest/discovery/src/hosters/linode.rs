@@ -59,7 +59,9 @@ impl Named {
 
 /// Returns the target for an instance, or `None` if it has no IPv4 address.
 fn target(config: &LinodeSdConfig, instance: &Value, ips: &[Value], ranges: &[Value]) -> Option<Target> {
-    let (mut public, mut private, mut extra) = (Named::default(), Named::default(), Vec::new());
+    let mut public = Named::default();
+    let mut private = Named::default();
+    let mut extra = Vec::new();
     let own = texts(instance, "/ipv4");
     own.first()?;
     for ip in own.iter().flat_map(|own| ips.iter().filter(move |ip| text(ip, "/address") == *own)) {

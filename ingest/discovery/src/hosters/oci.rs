@@ -112,7 +112,8 @@ impl User<'_> {
 
     async fn list(&self, service: &str, path: &str, wanted: &[(&str, &str)]) -> Result<Vec<Value>, RefreshError> {
         let first = self.url(service, &format!("{path}?limit=100{}", form(wanted)))?;
-        let (mut url, mut all) = (first.clone(), Vec::new());
+        let mut url = first.clone();
+        let mut all = Vec::new();
         for _ in 0..PAGES_MAX {
             let (page, next) = self.get(&url).await?;
             all.extend_from_slice(items(&page, ""));
@@ -126,7 +127,8 @@ impl User<'_> {
     /// Sends a signed GET request and returns the response and the token of the next page.
     async fn get(&self, url: &reqwest::Url) -> Result<(Value, Option<String>), RefreshError> {
         let OciSdConfig { tenancy, user, fingerprint, .. } = self.config;
-        let (key_id, now) = (format!("{tenancy}/{user}/{fingerprint}"), self.api.context.clock.now_ms());
+        let key_id = format!("{tenancy}/{user}/{fingerprint}");
+        let now = self.api.context.clock.now_ms();
         let mut headers = HeaderMap::new();
         oracle::sign_get(url, &mut headers, &key_id, &self.key, now)?;
         let response = self.api.client.get(url, &headers).await?;

@@ -27,7 +27,8 @@ impl Inventory for OutscaleSdConfig {
         let keys = Keys { id: self.access_key.clone(), secret, ..Keys::default() };
         let url = api.clouds.url(&format!("{}/ReadVms", self.endpoint.trim_end_matches('/')))?;
 
-        let (mut wanted, mut targets) = (json!({}), Vec::new());
+        let mut wanted = json!({});
+        let mut targets = Vec::new();
         for _ in 0..PAGES_MAX {
             let body = Bytes::from(wanted.to_string());
             let mut headers = HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static("application/json"))]);

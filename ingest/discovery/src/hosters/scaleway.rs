@@ -82,7 +82,8 @@ impl Lists<'_> {
         let mut found = BTreeMap::new();
         for ids in ids.chunks(INTERFACES_AT_ONCE) {
             let ids: Vec<_> = ids.iter().map(|id| ("resource_ids", &**id)).collect();
-            let (region, ids) = (region(&self.config.zone), form(&ids));
+            let region = region(&self.config.zone);
+            let ids = form(&ids);
             let path = format!("/ipam/v1/regions/{region}/ips?page_size=100&resource_types=instance_private_nic{ids}");
             for ip in self.all(&path, "/ips").await?.iter().filter(|ip| text(ip, "/is_ipv6") != "true") {
                 let address = text(ip, "/address");
@@ -155,7 +156,8 @@ fn machine(server: &Value, offers: &[Value], systems: &[Value], port: i64) -> Ta
         let found = items(server, "/ips").iter().find(|ip| text(ip, "/version") == version);
         found.map(|ip| text(ip, "/address")).unwrap_or_default()
     };
-    let (ipv4, ipv6) = (ip("IPv4"), ip("IPv6"));
+    let ipv4 = ip("IPv4");
+    let ipv6 = ip("IPv6");
     labels.set("baremetal_public_ipv4", &ipv4);
     labels.set("baremetal_public_ipv6", &ipv6);
     (address(if ipv4.is_empty() { &ipv6 } else { &ipv4 }, port), labels.build())

@@ -85,7 +85,8 @@ fn target(config: &StackitSdConfig, server: &Value) -> Option<Target> {
         let found = items(server, "/nics").iter().map(|of| (text(of, "/networkName"), text(of, pointer)));
         found.filter(|(_, ip)| !ip.is_empty()).collect::<Vec<_>>()
     };
-    let (public, private) = (of_interfaces("/publicIp"), of_interfaces("/ipv4"));
+    let public = of_interfaces("/publicIp");
+    let private = of_interfaces("/ipv4");
     labels.pairs("private_ipv4_", private.iter().map(|(network, ip)| (network, ip)));
     labels.set_if("public_ipv4", public.first().map(|(_, ip)| ip));
 

@@ -93,7 +93,8 @@ async fn oracle_requests_are_signed_with_the_key_of_a_user() {
 #[tokio::test]
 async fn a_list_that_fails_keeps_its_machines_and_an_empty_one_has_none() {
     let status = Arc::new(AtomicU16::new(200));
-    let (state, reply) = (status.clone(), recorded_responses(RESPONSES));
+    let state = status.clone();
+    let reply = recorded_responses(RESPONSES);
     let server = TestServer::start(move |request| match (state.load(Ordering::SeqCst), request.uri.query()) {
         (200, _) => reply(request),
         (204, _) => respond(200, "application/json", r#"{"instances": [], "meta": {"links": {"next": ""}}}"#),

@@ -111,7 +111,9 @@ impl Api {
         watch: &Watch,
         mut freshness: Freshness,
     ) -> Result<(Vec<T>, String), ApiError> {
-        let (mut objects, mut next, mut limit) = (Vec::new(), String::new(), PAGE_OBJECTS_MAX);
+        let mut objects = Vec::new();
+        let mut next = String::new();
+        let mut limit = PAGE_OBJECTS_MAX;
         loop {
             // Only the first request may name a version. The later pages belong to the same one.
             let is_cached = std::mem::replace(&mut freshness, Freshness::Latest) == Freshness::Any;

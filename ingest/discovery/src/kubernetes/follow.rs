@@ -55,7 +55,9 @@ impl<T: Parsed> Follower<T> {
     pub(super) async fn run(self) {
         // A source of jitter that is seeded differently on each node.
         let random = RandomState::new();
-        let (mut version, mut failures, mut rounds) = (None, 0, 0_u64);
+        let mut version = None;
+        let mut failures = 0;
+        let mut rounds = 0_u64;
         // A mirror's reader may already know of changes that the server's cache lacks.
         let is_mirror = matches!(self.watch.kind, Kind::Mirrored { .. });
         let mut freshness = if is_mirror { Freshness::Latest } else { Freshness::Any };

@@ -62,8 +62,8 @@ impl KubernetesClient {
         };
         let path = format!("{}/{}", watch.kind.path(namespace), name.unwrap_or_default());
 
-        let ((events, mut received), (publish, state)) =
-            (mpsc::channel(EVENTS_QUEUED_MAX), watch::channel(Arc::<Mirrored>::default()));
+        let (events, mut received) = mpsc::channel(EVENTS_QUEUED_MAX);
+        let (publish, state) = watch::channel(Arc::<Mirrored>::default());
         let mut tasks = JoinSet::new();
         let follower: Follower<Value> =
             Follower { api: self.0.clone(), watch, number: 0, pace: BackoffOptions::default(), events };

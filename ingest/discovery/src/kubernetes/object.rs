@@ -259,7 +259,9 @@ impl Parsed for Value {
 /// Empties what is nested too deeply for the parser, which would fail the whole list because of one object.
 fn shallow(json: &[u8]) -> Vec<u8> {
     const DEPTH_MAX: usize = 100;
-    let (mut depth, mut is_quoted, mut is_escaped) = (0_usize, false, false);
+    let mut depth = 0_usize;
+    let mut is_quoted = false;
+    let mut is_escaped = false;
     let is_kept = |byte: &u8| {
         let before = depth;
         match byte {

@@ -51,7 +51,8 @@ impl KubernetesClient {
 
     /// Returns all pages of a list. Fails rather than returning some of them.
     pub async fn list(&self, path: &str, label_selector: &str) -> Result<Vec<Value>, ReadError> {
-        let (mut pages, mut next) = (Vec::new(), String::new());
+        let mut pages = Vec::new();
+        let mut next = String::new();
         loop {
             let parameters = [("limit", PAGE_OBJECTS_MAX), ("continue", &next), ("labelSelector", label_selector)];
             let page = self.0.read(path, &parameters).await.map_err(Reason::from)?;

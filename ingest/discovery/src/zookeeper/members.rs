@@ -27,7 +27,8 @@ impl Format for ServersetSdConfig {
         labels.set("endpoint_host", host);
         labels.set("endpoint_port", port);
         for (name, own) in entries(field(&member, "additionalEndpoints")?)? {
-            let (name, (host, port)) = (sanitized(name), endpoint(own)?);
+            let name = sanitized(name);
+            let (host, port) = endpoint(own)?;
             labels.set(&format!("endpoint_host_{name}"), host);
             labels.set(&format!("endpoint_port_{name}"), port);
         }

@@ -135,7 +135,8 @@ impl Session {
 
     /// Waits until a watched node changes, and returns the paths of all changed nodes.
     pub(super) async fn changed(&mut self) -> Result<Vec<String>, SessionError> {
-        let (pause, mut last_heard) = (self.timeout / 3, Instant::now());
+        let pause = self.timeout / 3;
+        let mut last_heard = Instant::now();
         while self.changed.is_empty() {
             match self.receive(pause.saturating_sub(self.last_sent.elapsed())).await {
                 Ok(message) => {
@@ -181,7 +182,8 @@ impl Session {
         match xid {
             PING_XID => Ok(None),
             EVENT_XID => {
-                let (_kind, _state) = (take_i32(&mut message)?, take_i32(&mut message)?);
+                let _kind = take_i32(&mut message)?;
+                let _state = take_i32(&mut message)?;
                 self.changed.push_back(take_text(&mut message)?);
                 Ok(None)
             }

@@ -35,8 +35,11 @@ impl Server {
     async fn start(nodes: &[(&str, &str)]) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let (state, connections) = (Arc::<Mutex<State>>::default(), Arc::<Mutex<JoinSet<_>>>::default());
-        let (known, open, mut accepting) = (state.clone(), connections.clone(), JoinSet::new());
+        let state = Arc::<Mutex<State>>::default();
+        let connections = Arc::<Mutex<JoinSet<_>>>::default();
+        let known = state.clone();
+        let open = connections.clone();
+        let mut accepting = JoinSet::new();
         accepting.spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
                 open.lock().spawn(serve(stream, known.clone()));
@@ -119,7 +122,8 @@ async fn serve(stream: TcpStream, state: Arc<Mutex<State>>) -> io::Result<()> {
 
 fn respond(request: &[u8], client: &mpsc::UnboundedSender<Vec<u8>>, state: &mut State) -> Vec<u8> {
     let number = |at: usize| i32::from_be_bytes(request[at..at + 4].try_into().unwrap());
-    let (xid, kind) = (number(0), number(4));
+    let xid = number(0);
+    let kind = number(4);
     let head = |error: i32| numbers(&[xid, 0, 0, error]);
     if !matches!(kind, 3 | 4 | 8 | 12) {
         return head(0);

@@ -65,7 +65,8 @@ fn a_push_that_fails_leaves_its_time_and_nothing_else() {
 
 #[test]
 fn no_metric_has_the_name_of_a_part_of_another() {
-    let (part, whole) = ("h_bucket 1\n", "# TYPE h histogram\nh_count 1\n");
+    let part = "h_bucket 1\n";
+    let whole = "# TYPE h histogram\nh_count 1\n";
     for (first, second) in [(part, whole.to_owned()), (whole, part.to_owned()), (part, [part, whole].concat())] {
         let groups = Groups::default();
         assert_eq!(push(&groups, 1, &[("job", "a")], first, true), PushResult::Done);
@@ -96,7 +97,8 @@ fn pushes_beyond_the_size_limits_are_rejected() {
 
 #[test]
 fn a_copy_goes_on_as_the_original() {
-    let (groups, copy) = (Groups::default(), Groups::default());
+    let groups = Groups::default();
+    let copy = Groups::default();
     push(&groups, 1, &[("job", "a")], "# HELP x it's x\n# TYPE x histogram\nx_bucket{le=\"1\"} 1\nx_count 2\n", true);
     push(&groups, 2, &[("job", "b")], "y 1\n", true);
     copy.replace(Groups::decode(&groups.encode()).unwrap());

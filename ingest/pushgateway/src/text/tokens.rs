@@ -87,7 +87,8 @@ impl<'a> Tokens<'a> {
 
     /// Reads a name. Returns an empty string if no name starts at the current byte.
     fn name(&mut self, what: &str, starts: impl Fn(u8) -> bool) -> Result<String, Stop> {
-        let (mut token, mut is_quoted) = (Vec::new(), false);
+        let mut token = Vec::new();
+        let mut is_quoted = false;
         if !starts(self.byte) {
             return Ok(String::new());
         }

@@ -39,7 +39,8 @@ struct Fields<'t>(Vec<(&'static str, &'t str)>);
 impl<'t> Fields<'t> {
     fn read(text: &'t str, known: &[&'static str]) -> Result<Self> {
         let inner = text.strip_prefix('{').and_then(|text| text.strip_suffix('}')).ok_or(CompositeError::Malformed)?;
-        let (mut fields, mut rest) = (Vec::new(), Some(inner).filter(|inner| !inner.is_empty()));
+        let mut fields = Vec::new();
+        let mut rest = Some(inner).filter(|inner| !inner.is_empty());
         while let Some(text) = rest {
             let (name, text) = text.split_once(':').ok_or(CompositeError::Malformed)?;
             let known = known.iter().find(|known| **known == name);
@@ -93,7 +94,8 @@ impl<'t> Fields<'t> {
         let mut bounds: Vec<(f64, f64)> = Vec::new();
         for part in self.list(field)? {
             let (bound, value) = part.rsplit_once(':').ok_or_else(|| invalid(field, part))?;
-            let (bound, value) = (number(field, bound)?, number(field, value)?);
+            let bound = number(field, bound)?;
+            let value = number(field, value)?;
             if bound.is_nan() || bounds.last().is_some_and(|(last, _)| bound <= *last) {
                 return Err(invalid(field, part).into());
             }
@@ -160,7 +162,8 @@ pub(super) fn histogram(
     ];
     let fields = Fields::read(text, &known)?;
 
-    let (has_native, has_classic) = (fields.find("schema").is_some(), fields.find("bucket").is_some());
+    let has_native = fields.find("schema").is_some();
+    let has_classic = fields.find("bucket").is_some();
     let required = if has_native { &["zero_threshold", "zero_count"][..] } else { &["bucket"][..] };
     if let Some(field) = required.iter().copied().find(|field| fields.find(field).is_none()) {
         return Err(CompositeError::MissingField(field).into());
@@ -202,7 +205,8 @@ fn with_custom_buckets(
 ) -> Result<FloatHistogram, ParseErrorKind> {
     let mut classic = ClassicHistogram::default();
     let buckets = if fields.find("bucket").is_some() { fields.buckets()? } else { Vec::new() };
-    let (count, sum) = (fields.number(names.count)?, fields.number(names.sum)?);
+    let count = fields.number(names.count)?;
+    let sum = fields.number(names.sum)?;
     // The histogram remembers its first error, and `to_native` returns it.
     let _ = classic.set_count(count);
     let _ = classic.set_sum(sum);
@@ -216,7 +220,8 @@ fn with_custom_buckets(
 fn native(fields: &Fields<'_>, names: Names, hint: CounterResetHint) -> Result<FloatHistogram, ParseErrorKind> {
     let schema = fields.find("schema").unwrap_or_default();
     let schema = schema.parse::<i32>().ok().filter(|schema| (-4..=8).contains(schema));
-    let (count, zero_count) = (fields.count(names.count)?, fields.count("zero_count")?);
+    let count = fields.count(names.count)?;
+    let zero_count = fields.count("zero_count")?;
     let zero_threshold = fields.count("zero_threshold")?;
     if !zero_threshold.is_finite() {
         return Err(invalid("zero_threshold", &zero_threshold.to_string()).into());
@@ -230,7 +235,8 @@ fn native(fields: &Fields<'_>, names: Names, hint: CounterResetHint) -> Result<F
 
     let side = |spans_field, buckets_field| -> Result<Side> {
         let spans = fields.list(spans_field)?.map(|part| span(part).ok_or_else(|| invalid(spans_field, part)));
-        let (spans, counts) = (spans.collect::<Result<_>>()?, fields.list(buckets_field)?);
+        let spans = spans.collect::<Result<_>>()?;
+        let counts = fields.list(buckets_field)?;
         if is_float {
             let counts = counts.map(|part| number(buckets_field, part));
             return Ok(Side::with_counts(spans, counts.collect::<Result<_>>()?));

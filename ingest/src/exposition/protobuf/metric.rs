@@ -155,7 +155,8 @@ impl<'a> Metric<'a> {
     }
 
     fn clear(&mut self) {
-        let (mut labels, mut points) = (std::mem::take(&mut self.labels), std::mem::take(&mut self.points));
+        let mut labels = std::mem::take(&mut self.labels);
+        let mut points = std::mem::take(&mut self.points);
         labels.clear();
         points.clear();
         *self = Self { labels, points, forms: self.forms, ..Self::default() };
@@ -218,7 +219,8 @@ impl<'a> Metric<'a> {
             2 => self.sum = double(fields, tag)?,
             3 => {
                 tag.expect(BYTES)?;
-                let (mut quantile, mut value) = (0.0, 0.0);
+                let mut quantile = 0.0;
+                let mut value = 0.0;
                 let mut fields = fields.message(3)?;
                 while let Some(tag) = fields.tag()? {
                     match tag.field {
@@ -277,7 +279,10 @@ impl<'a> Metric<'a> {
     fn bucket(&mut self, fields: &mut Reader<'a>, tag: Tag) -> Result<()> {
         tag.expect(BYTES)?;
         let mut fields = fields.message(tag.field)?;
-        let (mut bound, mut count, mut count_float, mut position) = (0.0, 0, 0.0, None);
+        let mut bound = 0.0;
+        let mut count = 0;
+        let mut count_float = 0.0;
+        let mut position = None;
         while let Some(tag) = fields.tag()? {
             match tag.field {
                 1 => count = integer(&mut fields, tag)?,
@@ -384,7 +389,8 @@ fn start(fields: &mut Reader<'_>, tag: Tag) -> Result<Option<TimestampMs>> {
 fn timestamp(fields: &mut Reader<'_>, tag: Tag) -> Result<TimestampMs> {
     tag.expect(BYTES)?;
     let mut fields = fields.message(tag.field)?;
-    let (mut seconds, mut nanos) = (0i64, 0i32);
+    let mut seconds = 0i64;
+    let mut nanos = 0i32;
     while let Some(tag) = fields.tag()? {
         match tag.field {
             1 => seconds = integer(&mut fields, tag)? as i64,

@@ -337,7 +337,8 @@ fn every_sample_has_series_bytes_of_its_own() {
         |value: &str| Metric { histogram: Some(histogram()), label: vec![pair("a", value)], ..Metric::default() };
     let bytes = body(&[family("h", 4, vec![metric("1"), metric("2")]), family("h_sum", 1, vec![gauge(1.0, vec![])])]);
     let mut parser = Parser::new(&bytes, Format::Protobuf);
-    let (mut keys, mut labels) = (Vec::new(), Vec::new());
+    let mut keys = Vec::new();
+    let mut labels = Vec::new();
     while let Some(event) = parser.next().unwrap() {
         if let Event::Sample(sample) = event {
             keys.push(sample.series.to_vec());

@@ -75,9 +75,11 @@ fn a_failover_costs_each_series_at_most_the_documented_gap_whatever_the_other_ti
     for seed in 0..200 {
         let mut random = Random(seed);
         let mut pick = |choices: &[i64]| choices[random.below(choices.len() as i64) as usize];
-        let (interval_s, fails_s) = (pick(&[1, 5, 15, 120]), pick(&[130, 400, 707]));
+        let interval_s = pick(&[1, 5, 15, 120]);
+        let fails_s = pick(&[130, 400, 707]);
         let skews_s = vec![0, pick(&[0, 3, 25, 250, 590]), pick(&[0, -3, -25, -250, -1_800])];
-        let (is_sharded, lag_s) = (pick(&[0, 1]) == 1, pick(&[0, 0, 2, 40]).min(if interval_s > 15 { 2 } else { 40 }));
+        let is_sharded = pick(&[0, 1]) == 1;
+        let lag_s = pick(&[0, 0, 2, 40]).min(if interval_s > 15 { 2 } else { 40 });
         let scenario =
             Scenario { interval_s, skews_s, is_sharded, lag_s, outage_s: fails_s..fails_s + pick(&[400, 9_000]) };
         // In its first intervals, a pair has not yet shown that it is quiet.
@@ -98,7 +100,8 @@ fn a_failover_costs_each_series_at_most_the_documented_gap_whatever_the_other_ti
 #[test]
 fn a_quiet_pair_does_not_fail_over_and_never_has_to_retry() {
     for seed in 0..60 {
-        let (interval_s, skews_s) = ([60, 120, 300][seed as usize % 3], vec![0; 1 + seed as usize % 2]);
+        let interval_s = [60, 120, 300][seed as usize % 3];
+        let skews_s = vec![0; 1 + seed as usize % 2];
         let scenario = Scenario { interval_s, skews_s, is_sharded: false, lag_s: 0, outage_s: 0..0 };
         let outcome = run(&scenario, &mut Random(seed));
         assert_eq!(outcome.retries, 0, "seed {seed}");

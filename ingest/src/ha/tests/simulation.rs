@@ -30,7 +30,8 @@ struct Server {
 
 /// Returns the server of each stored timestamp.
 fn run(seed: u64, interval_ms: i64) -> BTreeMap<i64, &'static str> {
-    let (mut random, log) = (Random(seed), MemoryLog::of_format_1());
+    let mut random = Random(seed);
+    let log = MemoryLog::of_format_1();
     let nodes = [(); 3].map(|()| Node::new(&log, random.below(10_000)));
     let mut servers = ["a", "b"].map(|name| Server {
         name,
@@ -38,7 +39,9 @@ fn run(seed: u64, interval_ms: i64) -> BTreeMap<i64, &'static str> {
         queue: VecDeque::new(),
         silent_until: 0,
     });
-    let (crashing, mut log_down_until, mut stored) = (random.below(2) as usize, 0, BTreeMap::new());
+    let crashing = random.below(2) as usize;
+    let mut log_down_until = 0;
+    let mut stored = BTreeMap::new();
     for step in 0..STEPS {
         let is_faulty = step < FAULTY_STEPS;
         if is_faulty && random.below(200) == 0 {

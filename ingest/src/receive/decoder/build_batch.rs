@@ -33,7 +33,8 @@ pub(super) struct BatchBuilder<'b> {
 
 impl BatchBuilder<'_> {
     pub(super) fn build(mut self) -> Result<Decoded, WriteError> {
-        let (mut from, mut meter) = (0, self.scratch.memory.meter());
+        let mut from = 0;
+        let mut meter = self.scratch.memory.meter();
         let has_only_floats = self.scratch.histograms.len() == 0 && self.scratch.start_timestamps.is_empty();
         for (at, (position, handle)) in self.scratch.series.iter().zip(&self.scratch.handles).enumerate() {
             let samples = from..position.samples_end;
@@ -120,7 +121,8 @@ impl BatchBuilder<'_> {
     fn fresh(&mut self, series: u32, labels: &LabelSet, samples: Range<u32>) -> Result<(), WireError> {
         self.decoded.fresh_series += 1;
         for at in samples {
-            let (origin, sample) = (Origin { series, sample: at }, self.scratch.samples[at as usize]);
+            let origin = Origin { series, sample: at };
+            let sample = self.scratch.samples[at as usize];
             if sample.ts > self.ts_max {
                 self.refuse_ahead(origin)?;
                 continue;
@@ -153,7 +155,8 @@ impl BatchBuilder<'_> {
 
     #[cold]
     fn refuse_ahead(&mut self, origin: Origin) -> Result<(), WireError> {
-        let (body, at) = (self.body, self.scratch.series[origin.series as usize].at);
+        let body = self.body;
+        let at = self.scratch.series[origin.series as usize].at;
         let sample = self.scratch.samples[origin.sample as usize];
         self.decoded.rejections.histograms += usize::from(self.scratch.histograms.at(origin.sample).is_some());
         let label_fields = || series_at(body, at, |series| series.labels.to_vec());

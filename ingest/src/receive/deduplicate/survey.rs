@@ -64,7 +64,9 @@ impl Survey {
         now_ms: TimestampMs,
         ts_max: TimestampMs,
     ) -> Result<Self, WriteError> {
-        let (mut survey, mut numbers, mut meter) = (Self::default(), BTreeMap::new(), options.memory.meter());
+        let mut survey = Self::default();
+        let mut numbers = BTreeMap::new();
+        let mut meter = options.memory.meter();
         let series_limit = EntryLimit { what: "series", max: options.limits.series_max };
 
         let mut request = Reader::new(body);
@@ -88,7 +90,9 @@ impl Survey {
                 )?;
             }
 
-            let (mut fields, mut newest_ms, mut interval_ms) = (message, TimestampMs::MIN, 0);
+            let mut fields = message;
+            let mut newest_ms = TimestampMs::MIN;
+            let mut interval_ms = 0;
             fields.skip_run(LABELS)?;
             while let Some(tag) = fields.tag()? {
                 let times = read_times(&mut fields, tag)?;
@@ -116,8 +120,10 @@ impl Survey {
 /// Returns `None` unless the series has both HA labels. Repeated or invalid ones are left for the decoder to reject.
 fn read_labels<'b>(mut fields: Reader<'b>, settings: &Settings) -> Result<Option<Found<'b>>, WireError> {
     let mut found = Found { cluster: "", replica: "", replica_label_at: 0, hash: 0 };
-    let (mut ha_labels, start) = (0, fields.position());
-    let (mut replica_label_end, mut labels_end) = (start, start);
+    let mut ha_labels = 0;
+    let start = fields.position();
+    let mut replica_label_end = start;
+    let mut labels_end = start;
     while let Some(tag) = fields.tag()? {
         if tag.field == LABELS {
             tag.expect(BYTES)?;
@@ -161,7 +167,8 @@ pub(super) fn read_times(series: &mut Reader<'_>, tag: Tag) -> Result<Option<Tim
     };
 
     tag.expect(BYTES)?;
-    let (mut fields, mut times) = (series.message(tag.field)?, Times::default());
+    let mut fields = series.message(tag.field)?;
+    let mut times = Times::default();
     while let Some(tag) = fields.tag()? {
         if tag.field == timestamp_field {
             tag.expect(VARINT)?;

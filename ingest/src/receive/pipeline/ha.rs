@@ -77,7 +77,8 @@ impl Receiver {
 
         self.metrics.expired_deltas.inc_by(awaited as u64);
         self.metrics.deduplicated.inc_by(summary.duplicates as u64);
-        let (samples, histograms) = (rejections.samples, rejections.histograms);
+        let samples = rejections.samples;
+        let histograms = rejections.histograms;
         let summary = WriteSummary { samples, histograms, ..WriteSummary::default() };
         total.add(self.write_result(permit, summary, rejections))?;
         Ok(false)
@@ -93,9 +94,12 @@ impl Receiver {
         ts_max: TimestampMs,
         total: &mut Total,
     ) -> Result<(D, HaPart), WriteError> {
-        let (receiver, shared, is_long) = (Arc::clone(self), Arc::clone(rules), request.is_long());
+        let receiver = Arc::clone(self);
+        let shared = Arc::clone(rules);
+        let is_long = request.is_long();
         let read = move || {
-            let (options, now_ms) = (receiver.decoder.options(&memory), receiver.clock.now_ms());
+            let options = receiver.decoder.options(&memory);
+            let now_ms = receiver.clock.now_ms();
             let part = HaPart::read(&mut request, options, &shared.settings, now_ms, ts_max);
             part.map(|part| (request, part))
         };

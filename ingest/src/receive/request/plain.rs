@@ -28,7 +28,8 @@ impl<'a> RequestReader<'a> {
     /// Reads the next entry if it is a plain series. Anything else, valid or not, is left for [`Self::next`].
     #[inline]
     pub(crate) fn next_plain(&mut self) -> Option<PlainSeries<'a>> {
-        let (at, rest) = (self.fields.position(), self.fields.rest());
+        let at = self.fields.position();
+        let rest = self.fields.rest();
         let (header, length) = match *rest {
             [SERIES, length @ ..MORE, ..] => (2, usize::from(length)),
             [SERIES, low, high @ ..MORE, ..] => (3, two_byte_length(low, high)),
@@ -92,7 +93,9 @@ mod tests {
     use crate::wire::{put_bytes, put_varint};
 
     fn request(labels: &[Vec<u8>], value: Option<u64>, ts: u64, start_ts: Option<u64>) -> Vec<u8> {
-        let (mut request, mut series, mut sample) = (Vec::new(), Vec::new(), Vec::new());
+        let mut request = Vec::new();
+        let mut series = Vec::new();
+        let mut sample = Vec::new();
         labels.iter().for_each(|label| put_bytes(&mut series, 1, label));
         if let Some(bits) = value {
             sample.push(VALUE);
@@ -107,7 +110,8 @@ mod tests {
 
     /// Returns whether the fast path accepts the body, and checks that it agrees with the general path.
     fn is_plain(body: &[u8]) -> bool {
-        let (mut fast, mut general) = (RequestReader::new(body), RequestReader::new(body));
+        let mut fast = RequestReader::new(body);
+        let mut general = RequestReader::new(body);
         let Some(plain) = fast.next_plain() else {
             assert_eq!(fast.fields.position(), 0);
             return false;

@@ -150,7 +150,8 @@ async fn a_lowered_label_limit_also_refuses_cached_series() {
 
 #[tokio::test]
 async fn the_error_for_a_late_sample_names_the_window_of_the_tenant() {
-    let (bench, late) = (Bench::new(), vec![series(&[("__name__", "a")], &[(10, 7.0)])]);
+    let bench = Bench::new();
+    let late = vec![series(&[("__name__", "a")], &[(10, 7.0)])];
     bench.store.0.lock().refuse = Some((7.0, RejectReason::TooOld));
     let rules = TenantRules { out_of_order_window_ms: Some(3_600_000), ..TenantRules::default() };
     let error = bench.send_under(&rules, late).await.unwrap_err().to_string();

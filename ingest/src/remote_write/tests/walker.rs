@@ -19,7 +19,8 @@ const LIMITS: LabelLimits = LabelLimits { labels_max: 0, name_bytes_max: 0, valu
 
 /// Decodes a request with series before metadata, because their relative order is not significant.
 fn walk(body: &[u8]) -> Result<Vec<DecodedEvent>, WireError> {
-    let (mut series, mut metadata) = (Vec::new(), Vec::new());
+    let mut series = Vec::new();
+    let mut metadata = Vec::new();
     let mut walker = RequestReader::new(body);
     while let Some(item) = walker.next()? {
         match item {
@@ -63,7 +64,8 @@ fn expected(request: &WriteRequest) -> Vec<DecodedEvent> {
 fn label_set(labels: &[Label]) -> Option<String> {
     let mut pairs = Vec::new();
     for label in labels {
-        let (name, value) = (String::from_utf8(label.name.clone()).ok()?, String::from_utf8(label.value.clone()).ok()?);
+        let name = String::from_utf8(label.name.clone()).ok()?;
+        let value = String::from_utf8(label.value.clone()).ok()?;
         if name.is_empty() || pairs.iter().any(|(other, _)| *other == name) {
             return None;
         }
@@ -170,7 +172,8 @@ fn a_cut_request_is_refused_or_shorter_at_every_byte() {
 #[test]
 fn damage_behind_a_label_that_is_refused_is_damage() {
     let label = |bytes: &[u8]| [&[0x0a, bytes.len() as u8], bytes].concat();
-    let (refused, damaged) = (label(&[0x0a, 1, b'a', 0x12, 1, 0xff]), label(&[0x0a, 1, b'b', 0x12, 9, b'c']));
+    let refused = label(&[0x0a, 1, b'a', 0x12, 1, 0xff]);
+    let damaged = label(&[0x0a, 1, b'b', 0x12, 9, b'c']);
     let request = |labels: &[u8]| [&[0x0a, labels.len() as u8], labels].concat();
     let decoded = walk(&request(&refused)).unwrap();
     assert!(matches!(decoded[..], [DecodedEvent::Series { labels: None, .. }]), "{decoded:?}");

@@ -37,7 +37,8 @@ impl SampleRules<'_> {
         let Some(is_kept) = relabel::try_process(&mut labels, &self.config.metric_relabel_configs, validation) else {
             let metric = labels.get(METRIC_NAME).unwrap_or_default().chars().take(SHOWN_NAME_CHARS_MAX).collect();
             // Relabelling stopped early, so the length is a lower bound.
-            let (bytes, limit) = (relabel::GROWTH_BYTES_MAX, LabelLimits::CEILING.set_bytes_max);
+            let bytes = relabel::GROWTH_BYTES_MAX;
+            let limit = LabelLimits::CEILING.set_bytes_max;
             return Ok(Relabelled::TooLarge(LabelLimitError::Set { metric, bytes, limit }));
         };
         if !is_kept || labels.is_empty() {
@@ -50,7 +51,8 @@ impl SampleRules<'_> {
         }
 
         // Check before building the label set, because a far too large one cannot be built.
-        let (all, configured) = (labels.iter().map(|label| (label.name, label.value)), self.label_limits());
+        let all = labels.iter().map(|label| (label.name, label.value));
+        let configured = self.label_limits();
         if let Err(error) = configured.within_ceiling().check(all.clone()) {
             configured.check(all)?;
             return Ok(Relabelled::TooLarge(error));

@@ -35,7 +35,8 @@ impl ScrapeLoop {
         }
 
         if error.is_some() {
-            let (config, target) = (&self.spec.config, &self.spec.target);
+            let config = &self.spec.config;
+            let target = &self.spec.target;
             debug!(target = target.url_text, error = text, "scrape failed");
             if !config.scrape_failure_log_file.is_empty() {
                 let failure = Failure { at, error: &text, job: &config.job_name, target: &target.url_text };
@@ -52,7 +53,9 @@ impl ScrapeLoop {
 /// Formats a duration as Go does (`15s`, `1m0s`, `1h0m0s`, `500ms`), for the `interval` label of the metrics.
 fn go_duration(duration: Duration) -> String {
     let ms = duration.as_millis() as u64;
-    let (hours, minutes, seconds) = (ms / 3_600_000, ms / 60_000 % 60, (ms % 60_000) as f64 / 1000.0);
+    let hours = ms / 3_600_000;
+    let minutes = ms / 60_000 % 60;
+    let seconds = (ms % 60_000) as f64 / 1000.0;
     match (hours, minutes) {
         (0, 0) if ms < 1000 => format!("{ms}ms"),
         (0, 0) => format!("{seconds}s"),

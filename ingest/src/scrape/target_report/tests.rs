@@ -12,7 +12,8 @@ fn labels(text: &str) -> LabelSet {
 
 fn target(url: &str, at: Option<TimestampMs>) -> TargetSnapshot {
     let last = LastScrape { at, ..LastScrape::default() };
-    let (discovered, labels) = (labels("__address__=h:1 job=j"), labels("instance=h:1 job=j"));
+    let discovered = labels("__address__=h:1 job=j");
+    let labels = labels("instance=h:1 job=j");
     let (url, global_url) = (url.to_owned(), url.to_owned());
     TargetSnapshot { discovered, labels, url, global_url, interval_ms: 15_000, timeout_ms: 10_000, last, node: None }
 }
@@ -46,7 +47,8 @@ fn nodes_show_all_targets_once_and_the_newest_state_of_each() {
 
 #[test]
 fn targets_with_the_same_url_and_other_labels_are_two() {
-    let (one, mut other) = (node(&[("a", None)], 1, "", 0), node(&[("a", None)], 1, "", 0));
+    let one = node(&[("a", None)], 1, "", 0);
+    let mut other = node(&[("a", None)], 1, "", 0);
     other.get_mut("j").unwrap().active[0].labels = labels("instance=other job=j");
     assert_eq!(merge([one, other])["j"].active.len(), 2);
 }

@@ -198,7 +198,8 @@ async fn label_limits_name_the_offender() {
 #[tokio::test]
 async fn a_series_too_large_for_the_store_is_left_out_alone() {
     let (log, _guard) = Log::start();
-    let (long, longer) = ("x".repeat(150_000), "x".repeat(250_000));
+    let long = "x".repeat(150_000);
+    let longer = "x".repeat(250_000);
     let labels: Vec<_> = (0..5_000).map(|i| format!("l{i}=\"\"")).collect();
     let many = format!("many{{{}}} 1", labels.join(","));
     let too_large = format!("long{{b=\"{longer}\"}} 1\n{many}");

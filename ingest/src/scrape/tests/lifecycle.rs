@@ -77,7 +77,8 @@ async fn a_target_that_is_gone_ends_its_series_after_two_intervals() {
     world.discover(&[]);
     world.sink.wait_for("ended", |sink| sink.ended(UP) && sink.ended(&series("a"))).await;
     assert!(world.sink.ended(&series("scrape_samples_scraped")));
-    let (a, up) = (world.sink.samples(&series("a")), world.sink.samples(UP));
+    let a = world.sink.samples(&series("a"));
+    let up = world.sink.samples(UP);
     assert_eq!(a.last().unwrap().ts, up.last().unwrap().ts);
     assert!(world.manager.status().pools()["j"].active.is_empty());
 }

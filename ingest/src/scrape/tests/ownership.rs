@@ -51,7 +51,9 @@ impl Node {
         let share =
             Arc::new(Share { owns: Mutex::new(owns), changes: watch::channel(0).0, lookups: AtomicUsize::new(0) });
         let sync_pause = Duration::from_secs(3600);
-        let (sink, clock, ownership) = (sink.clone(), clock.clone(), share.clone());
+        let sink = sink.clone();
+        let clock = clock.clone();
+        let ownership = share.clone();
         let setting = Setting { sink, clock, ownership, sync_pause, ..Setting::default() };
         let node = Self { world: World::within(setting), share };
         node.find(targets).await;

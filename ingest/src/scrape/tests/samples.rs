@@ -16,7 +16,8 @@ async fn samples_get_the_targets_labels_and_the_target_its_own_series() {
     world.sink.wait_for("scraped twice", |sink| sink.count(UP) >= 2).await;
     let b = "{__name__=\"b\", instance=\"x\", job=\"j\", x=\"1\"}";
     assert_eq!(world.sink.exposed_series(), [series("a"), b.to_owned()]);
-    let (up, a) = (world.sink.samples(UP), world.sink.samples(&series("a")));
+    let up = world.sink.samples(UP);
+    let a = world.sink.samples(&series("a"));
     assert_eq!((up[0].value, a[0].value, world.sink.last(b)), (1.0, 1.0, Some(2.0)));
     assert_eq!(ts_of(&a[..2]), ts_of(&up[..2]));
     assert!(a[1].ts > a[0].ts);
@@ -180,7 +181,8 @@ async fn a_second_sample_of_a_series_is_left_out_and_counted_even_when_equal() {
     let (server, _) = serving("a 1\na 1\na 2\nb 3\nb 3 1000\n").await;
     let world = World::scraping(&server, "").await;
     world.sink.wait_for("scraped twice", |sink| sink.count(UP) >= 2).await;
-    let (a, up) = (world.sink.samples(&series("a")), world.sink.samples(UP));
+    let a = world.sink.samples(&series("a"));
+    let up = world.sink.samples(UP);
     assert_eq!(ts_of(&a[..2]), ts_of(&up[..2]));
     assert!(a.iter().all(|sample| sample.value == 1.0));
     assert!(ts_of(&world.sink.samples(&series("b"))).contains(&1000));
@@ -230,7 +232,9 @@ async fn handles_that_went_stale_are_sent_again_with_labels_in_the_same_scrape()
     assert_eq!(forgotten.len(), 2);
     let before = world.sink.count(&series("a"));
     world.sink.wait_for("scraped on", |sink| sink.count(&series("a")) >= before + 2 && sink.count(UP) > before).await;
-    let (a, b, up) = (world.sink.samples(&series("a")), world.sink.samples(&series("b")), world.sink.samples(UP));
+    let a = world.sink.samples(&series("a"));
+    let b = world.sink.samples(&series("b"));
+    let up = world.sink.samples(UP);
     let common = a.len().min(b.len()).min(up.len());
     assert_eq!(ts_of(&a[..common]), ts_of(&b[..common]));
     assert_eq!(ts_of(&a[..common]), ts_of(&up[..common]));

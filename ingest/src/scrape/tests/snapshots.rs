@@ -41,7 +41,8 @@ async fn a_snapshot_has_only_the_requested_data() {
         let metadata = Metadata { metric_type, help: help.into(), unit: String::new() };
         Family { name: name.into(), metadata }
     };
-    let (a, b) = (described("a", MetricType::Counter, "Help."), described("b", MetricType::Gauge, ""));
+    let a = described("a", MetricType::Counter, "Help.");
+    let b = described("b", MetricType::Gauge, "");
     let reported = |family, families_max| {
         let reported = metadata_of(&pools, |labels| labels.get("job") == Some("j"), family, families_max);
         reported.into_iter().flat_map(|target| target.families).collect::<Vec<_>>()

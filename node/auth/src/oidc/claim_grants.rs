@@ -85,7 +85,8 @@ impl ClaimGrants {
             .flat_map(|name| values_or_keys(claims, name).into_iter().map(move |value| (name.as_str(), value)))
             .collect();
 
-        let (mut granted, mut used) = (Granted::default(), BTreeSet::new());
+        let mut granted = Granted::default();
+        let mut used = BTreeSet::new();
         for rule in &self.rules {
             let required = || rule.required.iter().map(|(name, value)| (name.as_str(), value.as_str()));
             if !required().all(|pair| held.contains(&pair)) {
@@ -181,7 +182,8 @@ impl<'a> Granted<'a> {
             |tenant: &Option<TenantId>| whole.contains(&Grant { role: Role::Read, tenant: tenant.clone() });
         let of_all_tenants = selectors.get(&None).map(Vec::as_slice).unwrap_or_default();
 
-        let (mut restricted, mut has_conflict) = (BTreeMap::new(), false);
+        let mut restricted = BTreeMap::new();
+        let mut has_conflict = false;
         for (tenant, own) in selectors.iter().filter(|(tenant, _)| !reads_all_of(tenant) && !reads_all_of(&None)) {
             if let Some(matchers) = union(&[own.as_slice(), of_all_tenants].concat()) {
                 restricted.insert(tenant.clone(), matchers);

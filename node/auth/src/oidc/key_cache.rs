@@ -86,10 +86,12 @@ impl KeyCache {
             return None;
         }
 
-        let (cache, fetcher) = (Arc::clone(self), fetcher.clone());
+        let cache = Arc::clone(self);
+        let fetcher = fetcher.clone();
         Some(tokio::spawn(async move {
             let fetched = fetcher.fetch(&cache.source).await;
-            let (now, is_failing) = (fetcher.monotonic(), fetched.is_none());
+            let now = fetcher.monotonic();
+            let is_failing = fetched.is_none();
             cache.cached.store(Arc::new(match fetched {
                 Some(keys) => Cached { keys: Arc::new(keys), fetched_at: now, is_failing },
                 None => Cached { is_failing, ..Cached::clone(&cache.cached.load()) },

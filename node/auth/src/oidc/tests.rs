@@ -53,7 +53,8 @@ fn providers(entries: &[Value]) -> Result<Providers, String> {
 
 impl World {
     async fn start() -> Self {
-        let (published, clock) = (Arc::new(Mutex::new(key_set(1))), Arc::new(ManualClock::default()));
+        let published = Arc::new(Mutex::new(key_set(1)));
+        let clock = Arc::new(ManualClock::default());
         let keys = Arc::clone(&published);
         let server = TestServer::start(move |request| {
             let issuer = format!("http://{}/", request.headers["host"].to_str().unwrap());

@@ -43,7 +43,8 @@ impl Eras {
 
     /// Searches the partitions that this node leads.
     async fn find_huge_targets(&self, series_min: usize) -> Vec<Reshape> {
-        let (cluster, meta) = (&self.local.cluster, self.local.cluster.meta());
+        let cluster = &self.local.cluster;
+        let meta = self.local.cluster.meta();
         let topology = meta.topology().latest();
         // While every node holds every partition, spreading saves nothing.
         let is_useful = topology.active().count() > REPLICATION_FACTOR_MAX;

@@ -62,10 +62,13 @@ type Fenced = Option<(EraEnd, u64)>;
 
 impl Eras {
     pub(super) async fn prepare_eras(&self) {
-        let (cluster, mut fenced, mut last_error) = (&self.local.cluster, None, String::new());
+        let cluster = &self.local.cluster;
+        let mut fenced = None;
+        let mut last_error = String::new();
         loop {
             pharos_tick::tick(CHECK_INTERVAL).await;
-            let (topology, is_leader) = (cluster.meta().topology().latest(), cluster.meta_group().status().is_leader);
+            let topology = cluster.meta().topology().latest();
+            let is_leader = cluster.meta_group().status().is_leader;
             let Some(next) = topology.next_era.as_ref().filter(|_| is_leader) else {
                 cluster.set_era_obstacle(None);
                 // A cancelled growth leaves partitions that may have one replica. After a failure, the status shows
@@ -79,7 +82,8 @@ impl Eras {
             let advanced = self.advance(&topology, next, &mut fenced).await;
             cluster.set_era_obstacle(advanced.as_ref().err().map(|error| with_causes(error)));
             let Err(error) = advanced else { continue };
-            let (is_blocked, error) = (matches!(error, PreparationError::HasLaterSamples { .. }), with_causes(&error));
+            let is_blocked = matches!(error, PreparationError::HasLaterSamples { .. });
+            let error = with_causes(&error);
             if std::mem::replace(&mut last_error, error.clone()) != error {
                 warn!(error, "cannot prepare the change of the partitions yet, retrying");
             }
@@ -94,7 +98,9 @@ impl Eras {
     }
 
     async fn advance(&self, topology: &Topology, next: &NextEra, fenced: &mut Fenced) -> Result<(), PreparationError> {
-        let (number, from_ms, restarts) = (topology.eras.len() + 1, next.era.from_ms, topology.restarts());
+        let number = topology.eras.len() + 1;
+        let from_ms = next.era.from_ms;
+        let restarts = topology.restarts();
         if !next.is_exact && self.is_near(next) {
             return Ok(self.postpone(topology).await?);
         }
@@ -121,7 +127,8 @@ impl Eras {
             timeout(limit, self.check_files(from_ms)).await.map_err(|_| PreparationError::ManifestsTimeout)??;
         }
 
-        let (meta, mut backed_up) = (self.local.cluster.meta(), self.backed_up.clone());
+        let meta = self.local.cluster.meta();
+        let mut backed_up = self.backed_up.clone();
         meta.change_eras(EraChange::Fence { number, from_ms, restarts }).await?;
         let saved = backed_up.wait_for(|saved| saved.as_ref().is_some_and(|it| it.is_fenced && it.era == next.era));
         if !timeout(STEP_TIMEOUT, saved).await.is_ok_and(|saved| saved.is_ok()) {

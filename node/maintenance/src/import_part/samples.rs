@@ -89,7 +89,9 @@ mod tests {
 
     #[test]
     fn samples_of_overlapping_chunks_are_there_once_and_in_order() {
-        let (mut ts, mut values, mut start_timestamps) = (vec![1, 3, 2, 3], vec!['a', 'b', 'c', 'd'], vec![0, 7]);
+        let mut ts = vec![1, 3, 2, 3];
+        let mut values = vec!['a', 'b', 'c', 'd'];
+        let mut start_timestamps = vec![0, 7];
         assert!(order(&mut ts, &mut values, &mut start_timestamps));
         assert_eq!((ts, values, start_timestamps), (vec![1, 2, 3], vec!['a', 'c', 'b'], vec![0, 0, 7]));
         assert!(!order(&mut vec![1, 2], &mut vec!['a', 'b'], &mut Vec::new()));

@@ -96,7 +96,8 @@ impl RetentionCoordinator {
     /// Returns the state of the retention as this node knows it. It needs no quorum.
     pub fn report(&self) -> RetentionReport {
         let documents = self.local.cluster.meta().documents().latest();
-        let (record, failure) = (self.retention.record(), self.retention.failure());
+        let record = self.retention.record();
+        let failure = self.retention.failure();
         RetentionReport::of(&record, &self.facts(&documents), failure)
     }
 
@@ -128,7 +129,8 @@ impl RetentionCoordinator {
         };
 
         // The local replica shows whether there is anything to do, so an idle cluster sends no request.
-        let (documents, known) = (self.local.cluster.meta().documents().latest(), self.retention.record());
+        let documents = self.local.cluster.meta().documents().latest();
+        let known = self.retention.record();
         let mut record = known.clone();
         if !is_first && advance(&mut record, &self.facts(&documents))?.is_none() && record == known {
             return Ok(());
@@ -175,13 +177,15 @@ impl RetentionCoordinator {
         &self,
         change: impl Fn(&mut Record, &Facts) -> Result<T, RetentionError>,
     ) -> Result<T, RetentionError> {
-        let (meta, mut attempts) = (self.local.cluster.meta(), 0);
+        let meta = self.local.cluster.meta();
+        let mut attempts = 0;
         loop {
             let documents = meta.read_documents().await?;
             let known = Record::read(&documents, &self.local.cluster.cluster().id);
             let known = known.map_err(RetentionError::InvalidRecord)?;
 
-            let (mut record, facts) = (known.clone(), self.facts(&documents));
+            let mut record = known.clone();
+            let facts = self.facts(&documents);
             let outcome = change(&mut record, &facts)?;
             if record == known {
                 return Ok(outcome);
@@ -203,7 +207,8 @@ impl RetentionCoordinator {
 
     fn facts(&self, documents: &Documents) -> Facts {
         let topology = self.local.cluster.meta().topology().latest();
-        let (now_ms, settled_ms) = (self.clock.now_ms(), self.clock.settled_ms());
+        let now_ms = self.clock.now_ms();
+        let settled_ms = self.clock.settled_ms();
         Facts {
             members: topology.storage_members().map(|member| member.spec.id).collect(),
             rules: RulesDigest::of(current_rules(documents)),

@@ -124,7 +124,8 @@ impl Measurement<'_> {
             }
         }
 
-        let (kept_bytes, wanted_bytes) = (self.kept.rule().bytes, self.wanted.rule().bytes);
+        let kept_bytes = self.kept.rule().bytes;
+        let wanted_bytes = self.wanted.rule().bytes;
         if let Some(bytes_max) = wanted_bytes.filter(|_| wanted_bytes != kept_bytes) {
             let sizes = file_sizes::collect(self.local, Some(&self.local.locator.liveness)).await?;
             let usual_bytes = if is_first_decision { bytes_max / USUAL_EXCESS_PARTS } else { 0 };
@@ -190,7 +191,9 @@ impl Measurement<'_> {
         };
         let times: Vec<TimestampMs> = self.horizon_ms().into_iter().chain(sample_ms).collect();
 
-        let (catalogs, bytes_before, mut stored_bytes) = (self.local.all_catalogs(), impact.bytes, 0);
+        let catalogs = self.local.all_catalogs();
+        let bytes_before = impact.bytes;
+        let mut stored_bytes = 0;
         for (catalog, manifest) in catalogs.iter().zip(Catalog::current_of(&catalogs, tenant).await?) {
             stored_bytes += manifest.bytes();
 

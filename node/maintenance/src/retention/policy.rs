@@ -137,7 +137,8 @@ mod tests {
         let other = Limits { time_ms: Some(1), size: size(0, 500_000), ..Limits::default() };
         assert_eq!(one.or_longer(other), other.or_longer(one));
         assert_eq!(one.or_longer(other).describe(), "1d or 1GiB or 50% (1h resolution: 1d)");
-        let (by_time, by_size) = (Limits { size: None, ..other }, Limits { time_ms: None, ..other });
+        let by_time = Limits { size: None, ..other };
+        let by_size = Limits { time_ms: None, ..other };
         assert_eq!(by_time.or_longer(by_size).describe(), "no limit");
     }
 

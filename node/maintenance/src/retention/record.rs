@@ -174,7 +174,8 @@ impl Record {
         let is_suspect =
             self.is_restored && self.in_force.as_ref().is_some_and(|it| it.limits != question.wanted.limits);
         let deletes = if self.acts_as_prometheus(facts) { impact.is_large } else { !impact.is_empty() };
-        let (policy, now_ms) = (question.wanted, facts.now_ms);
+        let policy = question.wanted;
+        let now_ms = facts.now_ms;
         self.deferred_ms = None;
         if let Some(announced) = &mut self.announced {
             (announced.impact, announced.measured_ms) = (impact, now_ms);

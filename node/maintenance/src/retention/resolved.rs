@@ -78,7 +78,8 @@ impl RulesCache {
         let texts = versions.map(|version| (version.version, version.content.as_str())).chain([(0, "")]);
         let history: Vec<_> = texts.map(|(version, text)| (RulesDigest::of(text), version, text)).collect();
         self.0.retain(|cached, _| history.iter().any(|(digest, ..)| digest == cached));
-        let (mut missing, mut resolved) = (policy.rules.clone(), Vec::new());
+        let mut missing = policy.rules.clone();
+        let mut resolved = Vec::new();
         for (digest, version, text) in history {
             if missing.remove(&digest) {
                 resolved.push(Arc::clone(self.0.entry(digest).or_insert_with(|| Arc::new(parse(version, text)))));

@@ -38,7 +38,8 @@ impl StateKeys {
     /// authenticated, so the result cannot be passed off as another document.
     pub(super) fn encrypt(&self, name: &str, text: &str) -> Result<Option<String>, RestoreError> {
         let Some(key) = self.0.first() else { return Ok(None) };
-        let (mut nonce, mut sealed) = ([0; NONCE_LEN], text.as_bytes().to_vec());
+        let mut nonce = [0; NONCE_LEN];
+        let mut sealed = text.as_bytes().to_vec();
         getrandom::fill(&mut nonce).map_err(|_| RestoreError::Entropy)?;
         key.seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::from(name), &mut sealed)
             .expect("a document is far below the length limit of AES-GCM");
@@ -70,7 +71,8 @@ mod tests {
 
     #[test]
     fn a_document_is_decrypted_only_by_its_key_and_under_its_name() {
-        let (old, new) = ("a1".repeat(32), "B2".repeat(32));
+        let old = "a1".repeat(32);
+        let new = "B2".repeat(32);
         let keys = |text: &str| StateKeys::parse(text).unwrap();
         let encrypted = keys(&old).encrypt("a.yml", "password: x").unwrap().unwrap();
         assert_eq!(keys(&format!("{new}\n\n{old}\n")).decrypt("a.yml", &encrypted).unwrap(), "password: x");

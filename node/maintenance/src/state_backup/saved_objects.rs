@@ -59,7 +59,8 @@ impl SavedObjects {
             warn!("of the Kubernetes objects, only rules can be restored: the others need the API server");
         }
 
-        let (mut changes, mut room) = (Vec::<ObjectChange>::new(), 0);
+        let mut changes = Vec::<ObjectChange>::new();
+        let mut room = 0;
         let saved = self.rules.iter().chain(others.iter().flatten());
         for (key, record) in saved.filter(|(key, _)| !current.records.contains_key(*key)) {
             let bytes = key.len() + record.len();

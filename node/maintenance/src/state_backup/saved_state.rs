@@ -206,7 +206,8 @@ impl SavedState {
         keys: &StateKeys,
         now_ms: TimestampMs,
     ) -> Result<usize, RestoreError> {
-        let (documents, mut changes) = (meta.read_documents().await?, 0);
+        let documents = meta.read_documents().await?;
+        let mut changes = 0;
         for (name, saved) in &self.documents {
             let current = documents.get(name).map(|document| document.current());
             // Versions alone do not suffice, because a restored document starts again at version 1.
@@ -248,7 +249,8 @@ impl SavedState {
         for (id, saved) in self.silences.iter().filter(|(_, saved)| saved.keep_until_ms >= now_ms) {
             let known = current.get(id);
             if known.is_none_or(|known| known.version < saved.version && known.content != saved.content) {
-                let (expected, content) = (known.map_or(0, |known| known.version), saved.content.clone());
+                let expected = known.map_or(0, |known| known.version);
+                let content = saved.content.clone();
                 writes.push((id.to_owned(), SilenceWrite { expected, keep_until_ms: saved.keep_until_ms, content }));
             }
         }
@@ -281,7 +283,8 @@ mod tests {
     #[test]
     fn a_document_that_may_hold_secrets_is_encrypted_or_left_out() {
         let none = StateKeys::default();
-        let (encrypted, left_out) = (state(&keys()), state(&none));
+        let encrypted = state(&keys());
+        let left_out = state(&none);
         for state in [&encrypted, &left_out] {
             assert!(!String::from_utf8(state.encode()).unwrap().contains("hunter2"));
             assert_eq!(state.text("retention.yml", &none).unwrap(), "retention: []");

@@ -23,7 +23,8 @@ pub(super) struct SavedTenants {
 
 impl SavedTenants {
     pub(super) fn of(configs: &TenantConfigs, keys: &StateKeys) -> Result<Self, RestoreError> {
-        let (mut plain, mut alertmanagers) = (configs.clone(), BTreeMap::new());
+        let mut plain = configs.clone();
+        let mut alertmanagers = BTreeMap::new();
         for (tenant, config) in &mut plain.tenants {
             if let Some(text) = Arc::make_mut(config).alertmanager.take() {
                 alertmanagers.insert(tenant.clone(), Content::secret(&secret_name(tenant), &text, keys)?);

@@ -102,8 +102,10 @@ impl Maintenance {
 
     /// Runs at most one merge for each tenant in each partition, and returns the number of merges.
     async fn compact_in_turn(&self) -> usize {
-        let (mut large, mut small) = (Vec::new(), Vec::new());
-        let (retention, available_bytes) = (self.retention.wanted().rule(), self.retention.available_bytes());
+        let mut large = Vec::new();
+        let mut small = Vec::new();
+        let retention = self.retention.wanted().rule();
+        let available_bytes = self.retention.available_bytes();
         let newest = NewestSamples::default();
         let summarizes = self.local.cluster.supports(Feature::FileSummaries);
 
@@ -181,7 +183,8 @@ impl Maintenance {
         // Check leadership again, because the previous merge may have outlasted it.
         let Some(owner) = self.local.owner(reader.catalog().partition()) else { return false };
 
-        let (enforced, mut left_out) = (self.retention.enforced(), None);
+        let enforced = self.retention.enforced();
+        let mut left_out = None;
         if enforced.of_series(tenant).is_some() {
             let in_head_ms = reader.partition().extent(tenant).and_then(|extent| extent.max_ts);
             let newest_sample_ms = in_head_ms.max(newest.of(tenant, &self.local, &*self.clock).await);
@@ -257,7 +260,8 @@ impl Maintenance {
         owner: WriterTerm,
         newest_sample_ms: Option<TimestampMs>,
     ) -> Option<LeftOut> {
-        let (catalog, rules) = (reader.catalog(), policy.of_tenant(tenant));
+        let catalog = reader.catalog();
+        let rules = policy.of_tenant(tenant);
         let context = ExpiryContext {
             catalog: catalog.clone(),
             cache: self.local.cache.clone(),

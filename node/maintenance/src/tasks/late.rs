@@ -42,7 +42,8 @@ impl Maintenance {
     /// Flushes the late heads that are due, and returns the pause before the next round.
     async fn flush_late(&self, damage: &Damage) -> Duration {
         let block_ms = self.seal_interval.as_millis() as i64;
-        let (led, now_ms) = (self.local.led_partitions(), self.clock.now_ms());
+        let led = self.local.led_partitions();
+        let now_ms = self.clock.now_ms();
 
         // A checkpoint may be holding the lock of a partition.
         let find = move || {
@@ -54,7 +55,8 @@ impl Maintenance {
             due
         };
 
-        let (mut has_failed, mut has_succeeded) = (false, false);
+        let mut has_failed = false;
+        let mut has_succeeded = false;
         for (reader, owner, (tenant, generation)) in pharos_blocking::spawn(find).await.unwrap_or_default() {
             let partition = reader.catalog().partition();
             // Check leadership again, because the previous flush may have outlasted it.
@@ -62,7 +64,8 @@ impl Maintenance {
                 continue;
             }
 
-            let (head, now) = ((partition, tenant.clone()), self.clock.monotonic());
+            let head = (partition, tenant.clone());
+            let now = self.clock.monotonic();
             let flusher = self.flusher(&reader, damage.verdict(&head, now));
             let flushed = flusher.run(&tenant, generation, owner, self.clock.now_ms()).await;
             damage.note(head, &flushed, now);

@@ -23,10 +23,12 @@ const RELEASES_AT_ONCE: usize = 4;
 
 /// The next leader starts an interrupted release again.
 pub(super) async fn release_loop(maintenance: Arc<Maintenance>) {
-    let (pause, mut last_round) = (look_pause(maintenance.seal_interval).min(LONG_PAUSE), Duration::ZERO);
+    let pause = look_pause(maintenance.seal_interval).min(LONG_PAUSE);
+    let mut last_round = Duration::ZERO;
     loop {
         pharos_tick::tick(SHORT_PAUSE).await;
-        let (rule, now) = (maintenance.router.release_rule(), maintenance.clock.monotonic());
+        let rule = maintenance.router.release_rule();
+        let now = maintenance.clock.monotonic();
         // The times of ticks jitter, so the nearest one counts.
         let is_due = rule.is_memory_short || now.saturating_sub(last_round) + SHORT_PAUSE / 2 >= pause;
         if is_due && maintenance.local.cluster.supports(Feature::EndedSeries) {

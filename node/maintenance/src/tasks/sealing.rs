@@ -72,7 +72,8 @@ impl Maintenance {
         let after_ms = self.expired_by_size_until().await;
         self.local.report_damage();
 
-        let (newest, mut deferred) = (NewestSamples::default(), Vec::new());
+        let newest = NewestSamples::default();
+        let mut deferred = Vec::new();
         for (reader, owner) in self.local.led_partitions() {
             let partition = reader.catalog().partition();
             let pass = PartitionPass { maintenance: self, newest: &newest, reader, owner, after_ms };
@@ -179,7 +180,8 @@ impl PartitionPass<'_> {
 
     async fn run(&self, tenant: TenantId) {
         let Maintenance { local, clock, damage, .. } = self.maintenance;
-        let (partition, now) = (self.reader.catalog().partition(), clock.monotonic());
+        let partition = self.reader.catalog().partition();
+        let now = clock.monotonic();
         if local.owner(partition) != Some(self.owner) {
             return;
         }
@@ -202,9 +204,10 @@ impl PartitionPass<'_> {
 
     async fn sealer(&self, tenant: &TenantId, extent: Option<HeadExtent>) -> Sealer {
         let Maintenance { local, metrics, router, clock, retention, idle, damage, .. } = self.maintenance;
-        let (block_ms, partition) =
-            (self.maintenance.seal_interval.as_millis() as i64, self.reader.catalog().partition());
-        let (head, now) = ((partition, tenant.clone()), clock.monotonic());
+        let block_ms = self.maintenance.seal_interval.as_millis() as i64;
+        let partition = self.reader.catalog().partition();
+        let head = (partition, tenant.clone());
+        let now = clock.monotonic();
 
         let mut rule = SealRule {
             block_ms,
@@ -282,7 +285,8 @@ mod tests {
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn sealed_tenants_have_no_work_and_a_new_leader_takes_them_over_in_batches() {
         let cluster = Cluster::of(1).await;
-        let (maintenance, newest) = (&cluster.first, &NewestSamples::default());
+        let maintenance = &cluster.first;
+        let newest = &NewestSamples::default();
         let tenants = TAKEOVERS_MAX + 3;
         for (number, age_ms) in (0..tenants).flat_map(|number| [(number, 36 * HOUR_MS), (number, 30 * HOUR_MS)]) {
             let sample = Sample { ts: maintenance.clock.now_ms() - age_ms, value: 1.0 };

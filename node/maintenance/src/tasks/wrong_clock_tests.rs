@@ -203,7 +203,8 @@ impl Cluster {
             downsampling: None,
         };
         let mut selection = self.first.local.all()[0].select(&request).await.unwrap();
-        let (mut count, mut scratch) = (0, SampleColumns::default());
+        let mut count = 0;
+        let mut scratch = SampleColumns::default();
         while let Some(batch) = selection.next_batch().await.unwrap() {
             for series in 0..batch.len() {
                 count += batch.samples(series, &mut scratch).unwrap().ts.len() as i64;

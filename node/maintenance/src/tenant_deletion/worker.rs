@@ -67,7 +67,8 @@ impl Worker {
     }
 
     pub async fn run(mut self) {
-        let (mut has_markers, mut was_failing) = (false, false);
+        let mut has_markers = false;
+        let mut was_failing = false;
         loop {
             pharos_tick::tick(CHECK_INTERVAL).await;
             if !self.local.cluster.meta_group().status().is_leader {

@@ -18,7 +18,8 @@ const DROPPED_TARGETS_MAX: u64 = 100;
 const INTERVAL_DEFAULT: PromDuration = PromDuration::from_secs(30);
 
 pub(crate) fn load(translator: &Translator<'_>, draft: &Draft) -> Result<ScrapeConfig, Rejection> {
-    let (policy, path) = (translator.policy, draft.path.as_str());
+    let policy = translator.policy;
+    let path = draft.path.as_str();
     let parsed = parse::<ScrapeConfig>(&draft.text()).map_err(|error| Rejection::at(path, error.message))?;
     let mut config = parsed.unwrap_or_default();
 

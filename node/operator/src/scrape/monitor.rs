@@ -49,7 +49,8 @@ pub(super) fn drafts(translator: &mut Translator<'_>, spec: &Value) -> Result<Ve
         (_, Some("EndpointSlice")) => ("endpointslice", "endpoints"),
         _ => ("endpoints", "endpoints"),
     };
-    let (class, selector) = (class(policy, spec)?, steps::selector(translator, "spec", spec)?);
+    let class = class(policy, spec)?;
+    let selector = steps::selector(translator, "spec", spec)?;
 
     let mut discovery = steps::discovery(translator, "spec", role, spec);
     if let Some(attach) = [&spec["attachMetadata"], &class["attachMetadata"]].into_iter().find(|it| !it.is_null()) {
@@ -62,7 +63,8 @@ pub(super) fn drafts(translator: &mut Translator<'_>, spec: &Value) -> Result<Ve
 
     let monitor = Monitor { spec, class, keys: translator.convert("spec", spec, MONITOR)?, role, discovery, selector };
     let draft = |(at, endpoint)| {
-        let (path, name) = (format!("spec.{field}[{at}]"), format!("{}/{at}", translator.id.path()));
+        let path = format!("spec.{field}[{at}]");
+        let name = format!("{}/{at}", translator.id.path());
         let keys = translator.convert(&path, endpoint, ENDPOINT)?;
         monitor.complete(translator, Draft::new(path, name, keys), endpoint)
     };
@@ -83,7 +85,8 @@ impl Monitor<'_> {
             json!({"action": "drop", "source_labels": ["__meta_kubernetes_pod_phase"], "regex": "(Failed|Succeeded)"})
         });
 
-        let (mut steps, mut discoveries) = (vec![steps::first()], vec![self.discovery.clone()]);
+        let mut steps = vec![steps::first()];
+        let mut discoveries = vec![self.discovery.clone()];
         let port_name = text(&endpoint["port"]).unwrap_or_default();
         if is_pod {
             steps.extend(running.clone());
@@ -95,7 +98,8 @@ impl Monitor<'_> {
             steps.extend(steps::selecting(of, &self.selector));
         }
 
-        let (labels_end, port) = (steps.len(), port_filter(is_pod, &prefix, endpoint));
+        let labels_end = steps.len();
+        let port = port_filter(is_pod, &prefix, endpoint);
         steps.extend(
             port.iter().map(|(label, port)| json!({"action": "keep", "source_labels": [label], "regex": port})),
         );
@@ -103,7 +107,8 @@ impl Monitor<'_> {
             true => format!("a port named {port:?}"),
             false => format!("the container port {port}"),
         });
-        let (selector, port) = (self.selector.to_string(), port.unwrap_or_default());
+        let selector = self.selector.to_string();
+        let port = port.unwrap_or_default();
         draft.filter = Filter { labels_end, port_end: steps.len(), candidate, selector, port, mechanisms: 1 };
 
         if is_pod {

@@ -44,7 +44,8 @@ pub(super) fn draft(translator: &mut Translator<'_>, spec: &Value) -> Result<Dra
             let path = "spec.targets.ingress";
             let selector = steps::selector(translator, path, ingress)?;
             steps.extend(steps::selecting("ingress", &selector));
-            let (end, selector) = (steps.len(), selector.to_string());
+            let end = steps.len();
+            let selector = selector.to_string();
             draft.filter =
                 Filter { labels_end: end, port_end: end, candidate: "Ingress", selector, ..Filter::default() };
 

@@ -15,7 +15,8 @@ pub(super) fn is_confined(translator: &Translator<'_>) -> bool {
 
 /// Returns the discovery of `role` in the namespaces that the `namespaceSelector` of `owner` names.
 pub(super) fn discovery(translator: &mut Translator<'_>, path: &str, role: &str, owner: &Value) -> Value {
-    let (wanted, own) = (&owner["namespaceSelector"], Value::from(translator.id.namespace.as_str()));
+    let wanted = &owner["namespaceSelector"];
+    let own = Value::from(translator.id.namespace.as_str());
     let names: Vec<&Value> = items(&wanted["matchNames"]).collect();
     let wants_others = wanted["any"] == true || names.iter().any(|name| **name != own);
     let is_ignored = is_confined(translator) || translator.policy.adopted_field("ignoreNamespaceSelectors") == true;

@@ -93,7 +93,8 @@ fn rules_stay_in_their_tenant_and_their_enforced_namespace() {
         "groups: [{name: g, source_tenants: [other], rules: [{record: r, expr: 'a{ns=\"other\"} + rate(b[1m])'}]}]";
     let translation = translated(&adopting("enforcedNamespaceLabel: ns"), Kind::PrometheusRule, spec, &Sources::new());
     let Ok(Output::Rules(groups)) = &translation.outcome else { panic!("{translation:?}") };
-    let (group, rule) = (&groups[0], &groups[0].group.rules[0]);
+    let group = &groups[0];
+    let rule = &groups[0].group.rules[0];
     assert_eq!((&*group.key(), group.interval_ms), ("prometheusRule/shop/web;g", 30_000));
     assert_eq!((rule.query(), rule.labels()["ns"]), ("a{ns=\"shop\"} + rate(b{ns=\"shop\"}[1m])", "shop"));
     assert!(group.group.source_tenants.is_empty());
@@ -129,7 +130,8 @@ fn mechanisms_routes_and_patterns_count_towards_the_limits() {
 #[test]
 fn an_object_beyond_the_limit_of_its_namespace_is_not_counted() {
     let policy = Policy { limits: Limits { jobs: 3, ..Limits::default() }, ..trusting() };
-    let (one, mut quota) = (job(&policy, Kind::ScrapeConfig, "{}"), Quota::default());
+    let one = job(&policy, Kind::ScrapeConfig, "{}");
+    let mut quota = Quota::default();
     let admit = |(namespace, jobs)| quota.admit(&policy, namespace, &Output::Jobs(vec![one.clone(); jobs])).is_ok();
     assert_eq!([("a", 2), ("a", 2), ("a", 1), ("b", 3), ("shop", 9)].map(admit), [true, false, true, true, true]);
 }

@@ -66,7 +66,8 @@ fn a_field_that_no_table_lists_is_reported_and_not_copied() {
 
 #[test]
 fn names_cannot_leave_their_namespace() {
-    let (policy, kind) = (Policy::default(), Kind::ServiceMonitor);
+    let policy = Policy::default();
+    let kind = Kind::ServiceMonitor;
     check_rejected(
         &policy,
         kind,
@@ -123,11 +124,12 @@ fn the_kubelet_monitor_gets_the_same_targets_from_nodes_as_from_the_service() {
         endpoints: [{port: https-metrics, relabelings: [{sourceLabels: [__metrics_path__], targetLabel: metrics_path}]}]}";
     let of_service = "K_namespace=kube-system K_service_name=web K_service_label_k8s_app=kubelet K_service_labelpresent_k8s_app=true \
                       K_endpoint_port_name=https-metrics K_endpoint_address_target_kind=Node K_endpoint_address_target_name=n1";
-    let (of_service, of_node) =
-        (group("10.0.0.1:10250", of_service), group("10.0.0.1:10250", "K_node_name=n1 instance=n1"));
+    let of_service = group("10.0.0.1:10250", of_service);
+    let of_node = group("10.0.0.1:10250", "K_node_name=n1 instance=n1");
     let as_operator = job(&Policy { kubelet_service: None, ..Policy::default() }, Kind::ServiceMonitor, spec);
     let ours = job(&Policy::default(), Kind::ServiceMonitor, spec);
-    let (expected, found) = (targets(&as_operator, &of_service).remove(0), targets(&ours, &of_node).remove(0));
+    let expected = targets(&as_operator, &of_service).remove(0);
+    let found = targets(&ours, &of_node).remove(0);
     assert_eq!((&found.labels, &found.url), (&expected.labels, &expected.url));
     assert_eq!([found.labels.get("job"), found.labels.get("node")], [Some("kubelet"), Some("n1")]);
     assert!(targets(&ours, &of_service).is_empty());

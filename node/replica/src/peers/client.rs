@@ -43,7 +43,8 @@ pub async fn call_or_upload<R: PeerRequest<Kind = CallOrUpload>>(
     node: NodeId,
     request: &R,
 ) -> Result<R::Response, CallError> {
-    let (method, body) = (R::METHOD.number(), request.to_bytes());
+    let method = R::METHOD.number();
+    let body = request.to_bytes();
     Message::from_bytes(if body.len() <= CALL_BYTES_MAX {
         peers.call(node, method, body, RESPONSE_TIMEOUT).await?
     } else {
@@ -88,7 +89,8 @@ pub async fn download<R: PeerRequest<Kind = Download>>(
     request: &R,
     memory: &Account,
 ) -> Result<R::Response, DownloadError> {
-    let (pieces, mut charge) = (open_download(peers, node, request).await?, Charge { bytes: 0, memory });
+    let pieces = open_download(peers, node, request).await?;
+    let mut charge = Charge { bytes: 0, memory };
     let response = join(pieces, DOWNLOAD_BYTES_MAX, |bytes| charge.add(bytes)).await?;
     Ok(Message::from_bytes(response)?)
 }

@@ -38,7 +38,8 @@ pub struct PartitionLocator {
 impl PartitionLocator {
     /// `member` is `None` on a standalone node.
     pub fn of(cluster: &RaftNode, member: Option<&Member>) -> Self {
-        let (own, topology) = (cluster.node_id(), cluster.meta().topology());
+        let own = cluster.node_id();
+        let topology = cluster.meta().topology();
         let liveness = member.map_or_else(|| Liveness::alone(own, topology.clone()), Member::liveness);
         Self { own, topology, liveness, avoided: Arc::default() }
     }

@@ -135,7 +135,8 @@ async fn a_download_is_limited_and_releases_its_memory() {
 
 #[test]
 fn clearing_frees_the_state_of_handlers() {
-    let (handlers, state) = (Handlers::default(), Arc::new(()));
+    let handlers = Handlers::default();
+    let state = Arc::new(());
     handlers.serve_call(&state, |_, Probe| async { Ok(Empty) });
     handlers.serve_call_or_upload(1, &state, |_, _, Batch(_)| async { Ok((0, 0)) });
     handlers.serve_download(&state, |_, Zeros(_)| async { Ok(Raw(Bytes::new())) });

@@ -77,7 +77,8 @@ fn checkpoints_have_rule_groups_and_the_position_in_the_log_together() {
 
 #[test]
 fn a_deletion_drops_a_tenant_once_and_refuses_it_until_the_end() {
-    let (dir, tenant) = (tempfile::tempdir().unwrap(), TenantId::anonymous());
+    let dir = tempfile::tempdir().unwrap();
+    let tenant = TenantId::anonymous();
     let append = || {
         let mut record = AppendRecordBuilder::new(
             tenant.clone(),
@@ -103,7 +104,8 @@ fn a_deletion_drops_a_tenant_once_and_refuses_it_until_the_end() {
 
 #[test]
 fn a_copy_brings_rule_groups_with_it_wherever_it_is_cut() {
-    let (from, to) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let from = tempfile::tempdir().unwrap();
+    let to = tempfile::tempdir().unwrap();
     let (source, _) = open(from.path());
     let without = copy(&*source.export().unwrap());
     source.apply(&[evaluated(None, 10)]);
@@ -142,7 +144,8 @@ fn sample(ts: i64) -> Bytes {
 
 #[test]
 fn late_samples_for_destinations_are_noted_and_travel_with_the_samples() {
-    let (from, to) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let from = tempfile::tempdir().unwrap();
+    let to = tempfile::tempdir().unwrap();
     let (source, _) = open(from.path());
     source.apply(&[sample(10), sent(SentChange::Begin { watermark_ms: 100 }), sample(200), sample(50), sample(60)]);
     let position = |machine: &PartitionStateMachine| -> Position { machine.sent().get(&recipient()).unwrap() };
@@ -171,8 +174,10 @@ fn late_samples_for_destinations_are_noted_and_travel_with_the_samples() {
 
 #[test]
 fn ha_elections_travel_with_a_snapshot_and_survive_a_restart() {
-    let (from, to) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let ((source, _), (target, _)) = (open(from.path()), open(to.path()));
+    let from = tempfile::tempdir().unwrap();
+    let to = tempfile::tempdir().unwrap();
+    let (source, _) = open(from.path());
+    let (target, _) = open(to.path());
     source.apply(&[Bytes::from_static(include_bytes!("../../../../ingest/src/ha/tests/record-7.bin"))]);
     let expected = source.auxiliary.elections.encode();
     assert!(!expected.is_empty());
@@ -239,7 +244,8 @@ fn a_fence_refuses_outdated_appends_after_a_restart_and_on_a_new_replica() {
     let (machine, _) = open(dirs[0].path());
     assert_eq!(machine.apply(&[append("old", 0), Bytes::from_static(b"\x8d\x02")])[1], &b"\xfc\x01\x03old"[..]);
     machine.begin_checkpoint(Bytes::from_static(b"\x01")).unwrap()().unwrap();
-    let (copy, export) = (open(dirs[1].path()).0, machine.export().unwrap());
+    let copy = open(dirs[1].path()).0;
+    let export = machine.export().unwrap();
     let mut import = Arc::clone(&copy).import().unwrap();
     (0..).map_while(|number| export.piece(number).unwrap()).for_each(|piece| import.write(&piece).unwrap());
     import.finish().unwrap();
@@ -285,7 +291,8 @@ fn only_samples_that_are_not_deleted_are_beyond_the_end_of_an_era() {
     let (machine, _) = open(dir.path());
     let end = fence::end_era(8, EraEnd { era: 0, at_ms: 200 });
     assert_eq!(end, &b"\x97\x00\x90\x03"[..]);
-    let (matchers, range) = ([pharos_model::Matcher::equal("__name__", "m")], pharos_model::TimeRange::new(800, 1000));
+    let matchers = [pharos_model::Matcher::equal("__name__", "m")];
+    let range = pharos_model::TimeRange::new(800, 1000);
     let deletion = record::delete_and_remove_series(&TenantId::anonymous(), &matchers, range).unwrap();
     let responses = machine.apply(&[sample(100), sample(900), end.clone(), deletion, end]);
     assert_eq!([2, 4].map(|at| fence::tenant_beyond_end(&responses[at])), [Some("anonymous".to_owned()), None]);

@@ -72,7 +72,8 @@ impl Worker {
         for turn in 0_usize.. {
             let jobs = self.wait_until(|jobs| !jobs.is_empty()).await;
             let job = Arc::clone(&jobs[turn % jobs.len()]);
-            let (worker, id) = (self.clone(), job.id.clone());
+            let worker = self.clone();
+            let id = job.id.clone();
             tokio::select! {
                 _ = on_own_thread(&self.app, move |_| worker.take_turn(job)) => {}
                 _ = self.wait_until(|jobs| jobs.iter().all(|job| job.id != id)) => {}
@@ -90,7 +91,8 @@ impl Worker {
     }
 
     async fn wait_until(&self, holds: impl Fn(&[Arc<Backfill>]) -> bool) -> Vec<Arc<Backfill>> {
-        let (mut stored, mut leadership) = (self.app.node.meta().backfills(), Leadership::changes(&*self.led));
+        let mut stored = self.app.node.meta().backfills();
+        let mut leadership = Leadership::changes(&*self.led);
         loop {
             let jobs = self.own_jobs();
             self.jobs.set(jobs.len() as i64);
@@ -129,7 +131,8 @@ impl Worker {
         let tenant = TenantId::new(&job.tenant).map_err(|error| ReplayError::Failed(error.to_string()))?;
         let history = ClusterHistory::new(app, tenant.clone(), query_options(app, &tenant)).for_backfill();
         let plan = plan::remaining(app, job, &history).await.map_err(ReplayError::Failed)?;
-        let (mut replay, turn_ends) = (Replay::new(&plan, context(app, &tenant, &history)), Instant::now() + TURN);
+        let mut replay = Replay::new(&plan, context(app, &tenant, &history));
+        let turn_ends = Instant::now() + TURN;
         let mut gaps = StoredGaps::read(app, &tenant).await?;
         while let Some(slice) = replay.next_slice().await? {
             let range = TimeRange::new(progress.next_ms, slice.end_ms);

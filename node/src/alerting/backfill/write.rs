@@ -21,7 +21,9 @@ pub(super) async fn store(
 ) -> Result<u64, ReplayError> {
     let new_batch =
         || SampleBatch { tenant: tenant.clone(), may_be_any_age: true, is_retried: true, ..SampleBatch::default() };
-    let (mut batch, mut bytes, mut stored) = (new_batch(), 0, 0);
+    let mut batch = new_batch();
+    let mut bytes = 0;
+    let mut stored = 0;
 
     for (labels, (ts, point)) in samples {
         if let Point::Histogram(histogram) = point {

@@ -74,7 +74,8 @@ impl Notifications {
             ends_at: alert.resolved_at,
             generator_url: Arc::default(),
         };
-        let (group, alerts) = (rule.to_string().into(), alerts.iter().map(sent).collect());
+        let group = rule.to_string().into();
+        let alerts = alerts.iter().map(sent).collect();
         self.dry_run.notify(&AlertBatch { group, record: 0, slot, interval_ms: 0, is_newest: true, alerts });
     }
 }

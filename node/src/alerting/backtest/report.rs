@@ -105,7 +105,8 @@ impl Report {
 
     pub(super) fn add_change(&mut self, change: &AlertChange, memory: &Account) -> Result<(), ReplayError> {
         let AlertChange { slot, rule, labels, alert } = change;
-        let (summary, key) = (&mut self.rules[*rule], (*rule, labels.clone()));
+        let summary = &mut self.rules[*rule];
+        let key = (*rule, labels.clone());
         summary.digest.add(&(slot, labels, alert.is_active()));
         // An alert counts as firing up to the end, until it is resolved.
         let rest_ms = self.end.0 - slot;

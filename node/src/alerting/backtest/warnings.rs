@@ -20,7 +20,8 @@ pub(super) fn about_gaps(plan: &Plan, periods: &[IncompletePeriod]) -> Vec<Strin
 
 pub(super) fn about_data(plan: &Plan, missing: &MissingData) -> Vec<String> {
     let periods = missing.periods.iter().map(|period| {
-        let (start, end) = (rfc3339(period.start_ms), rfc3339(period.end_ms));
+        let start = rfc3339(period.start_ms);
+        let end = rfc3339(period.end_ms);
         format!("the rules found no samples from {start} to {end}, and the gap may be longer")
     });
     let selectors = missing.selectors.iter().map(|(selector, rule)| {

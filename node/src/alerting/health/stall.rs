@@ -54,7 +54,8 @@ mod tests {
 
     #[test]
     fn a_suspended_process_lacks_samples_even_before_it_notices() {
-        let (mut stall, seconds) = (Stall::default(), Duration::from_secs);
+        let mut stall = Stall::default();
+        let seconds = Duration::from_secs;
         stall.observe(false, seconds(0));
         assert!(stall.lacks_recent_samples(seconds(60)));
         for second in (60..=120).step_by(10) {

@@ -31,7 +31,8 @@ pub struct RuleSet {
 impl RuleSet {
     /// Returns the loaded groups of a file or namespace.
     pub async fn loaded(app: &App, tenant: &TenantId, file: &str) -> Result<Self, ReplayRefused> {
-        let (mut groups, key) = (loaded_groups(app, tenant).await?, file_key(tenant, file));
+        let mut groups = loaded_groups(app, tenant).await?;
+        let key = file_key(tenant, file);
         groups.retain(|group| group.file == key || group.file_key == key);
         Ok(Self { groups, not_loaded: Vec::new() })
     }
@@ -57,14 +58,16 @@ impl RuleSet {
             (namespace_file(tenant, namespace.as_deref().unwrap_or(stem)), INTERVAL_MS_DEFAULT, None)
         };
 
-        let (loaded, mut set) = (loaded_groups(app, tenant).await?, Self::default());
+        let loaded = loaded_groups(app, tenant).await?;
+        let mut set = Self::default();
         for mut group in groups {
             let files: Vec<&str> =
                 loaded.iter().filter(|it| it.group.name == group.name).map(|it| &*it.file_key).collect();
             let found = loaded_file(&files, &key);
             set.not_loaded.extend(found.is_none().then(|| group.name.clone()));
 
-            let (file_key, interval_ms) = (found.unwrap_or(&key).to_owned(), group.interval_ms.unwrap_or(interval_ms));
+            let file_key = found.unwrap_or(&key).to_owned();
+            let interval_ms = group.interval_ms.unwrap_or(interval_ms);
             let offset_ms = offset_ms.unwrap_or_else(|| app.tenants.delay_ms(tenant, &file_key, &group.name));
             group.query_offset_ms.get_or_insert(offset_ms);
             set.groups.push(Arc::new(ConfiguredGroup { file: file.to_owned(), file_key, group, interval_ms }));

@@ -120,7 +120,8 @@ impl History for ClusterHistory {
     }
 
     fn reserve(&self, bytes: usize) -> Result<(), ReplayError> {
-        let (mut reserved, bytes) = (self.reserved_bytes.lock(), bytes.next_multiple_of(RESERVATION_BYTES));
+        let mut reserved = self.reserved_bytes.lock();
+        let bytes = bytes.next_multiple_of(RESERVATION_BYTES);
         if bytes > *reserved {
             self.memory.try_grow(bytes - *reserved).map_err(|error| replay_error(error.into()))?;
         } else if bytes < *reserved {
@@ -149,7 +150,8 @@ pub(crate) fn replay_error(error: QueryError) -> ReplayError {
 }
 
 fn by_step(outcome: QueryOutcome, steps: Steps) -> Result<RangeResult, ReplayError> {
-    let (mut series, mut at_steps) = (Vec::new(), vec![Vec::new(); steps.count]);
+    let mut series = Vec::new();
+    let mut at_steps = vec![Vec::new(); steps.count];
     match outcome.value {
         Value::Matrix(matrix) if steps.count > 1 => {
             for Series { labels, samples, histograms } in matrix {

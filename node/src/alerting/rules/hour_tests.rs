@@ -159,7 +159,8 @@ impl Bench {
         let path = format!("--storage.path={}", folder.path().display());
         let matches = flags::command().try_get_matches_from(["server", &path, "--cluster.partitions=2"]).unwrap();
         let flags = ServerFlags::from_matches(&matches).unwrap();
-        let (clock, registry) = (Arc::new(ManualClock::at(BEGIN)), Registry::new());
+        let clock = Arc::new(ManualClock::at(BEGIN));
+        let registry = Registry::new();
         let agreed = Arc::new(AgreedClock::new(clock.clone(), ClockMetrics::register(&registry).unwrap()));
         let threads = QueryThreads::start().unwrap();
         let memory = MemoryBudget::new(1 << 30);
@@ -218,7 +219,8 @@ impl Bench {
             start_timestamps: false,
             downsampling: None,
         };
-        let (mut all, mut scratch) = (Samples::new(), SampleColumns::default());
+        let mut all = Samples::new();
+        let mut scratch = SampleColumns::default();
         for unit in UnitSet::all(0, self.node.source().partitions()) {
             for mut selection in self.node.source().select(&[unit], &request, Projection::ALL).await.unwrap() {
                 while let Some(batch) = selection.next_batch().await.unwrap() {
@@ -348,7 +350,8 @@ async fn run(folder: &Path) -> Vec<String> {
     let series = expected.keys().chain(found.keys()).filter(|series| !scraped.contains(series));
     for series in series.collect::<BTreeSet<_>>() {
         let empty = BTreeMap::new();
-        let (ours, theirs) = (found.get(series).unwrap_or(&empty), expected.get(series).unwrap_or(&empty));
+        let ours = found.get(series).unwrap_or(&empty);
+        let theirs = expected.get(series).unwrap_or(&empty);
         let times: BTreeSet<_> = ours.keys().chain(theirs.keys()).collect();
         let different = times.into_iter().filter(|ts| !are_equal(ours.get(ts), theirs.get(ts)));
         let different: Vec<_> = different

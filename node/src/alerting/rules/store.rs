@@ -67,7 +67,8 @@ pub struct ClusterStore {
 impl Store for ClusterStore {
     fn query<'a>(&'a self, expression: &'a str, at: TimestampMs) -> BoxFuture<'a, Result<RuleInput, String>> {
         Box::pin(async move {
-            let (shared_scans, origin) = (self.shared_scans.clone(), self.origin.clone());
+            let shared_scans = self.shared_scans.clone();
+            let origin = self.origin.clone();
             let source = self.outage().await?.map(|outage| self.node.source_during(&outage));
             let options = QueryOptions {
                 source,

@@ -116,7 +116,8 @@ impl TenantAlertmanager {
 
     /// Reconfigures the running Alertmanager, or opens one.
     fn build(&self, config: &TenantConfig, objects: &AlertingObjects, limits: &Keys) -> Result<(), String> {
-        let (context, dir) = (&*self.host.context, self.state_dir());
+        let context = &*self.host.context;
+        let dir = self.state_dir();
         let nobody = format!("alertmanager_config: {NOBODY:?}");
         let mut loaded = load(context, &self.tenant, config.alertmanager.as_deref().unwrap_or(&nobody), limits)?;
         merge(&objects.routings, &mut loaded, &context.sending, &limits.firewall());

@@ -85,7 +85,8 @@ impl Service for TenantRuler {
             let previous = if previous_limits == limits { previous } else { Arc::default() };
             let (mut groups, result) = block_in_place(|| self.parse(&config, &previous, &limits));
             groups.extend(objects.groups.iter().filter_map(|ConfiguredGroup { file, group, interval_ms, .. }| {
-                let (file, group) = (group_names::file(&self.tenant, file), within_limits(group.clone(), 0, &limits)?);
+                let file = group_names::file(&self.tenant, file);
+                let group = within_limits(group.clone(), 0, &limits)?;
                 Some(ConfiguredGroup { file_key: file.clone(), file, group, interval_ms: *interval_ms })
             }));
             self.config_memory.set(groups.iter().map(|configured| configured.group.estimated_bytes()).sum());
@@ -111,7 +112,8 @@ impl TenantRuler {
         let running = self.manager.configured();
         let running: BTreeMap<_, _> = running.iter().map(|it| ((&*it.file, &*it.group.name), &it.group)).collect();
 
-        let (mut groups, mut result) = (Vec::new(), Ok(()));
+        let mut groups = Vec::new();
+        let mut result = Ok(());
         for (namespace, name, stored) in config.groups() {
             let file = group_names::file(&self.tenant, namespace);
             let mut group = running.get(&(&*file, name)).copied().cloned();
@@ -157,7 +159,8 @@ impl Notifier for TenantNotifier {
             instance.alertmanager.notify(batch);
         } else if batch.is_newest {
             // It is configured but has not started here, for example because the disk is full.
-            let (peers, now) = (self.peers.clone(), self.clock.now_ms());
+            let peers = self.peers.clone();
+            let now = self.clock.now_ms();
             tokio::spawn(async move { forward(&batch, &*peers, now).await });
         }
     }

@@ -212,7 +212,8 @@ impl<S: Service> Services<S> {
 
         let started_after = self.deletion_id(tenant);
         let service = Arc::new(S::new(tenant.clone(), self.context.clone()));
-        let ((desired, changes), (report, applied)) = (watch::channel(desired), watch::channel(Applied::default()));
+        let (desired, changes) = watch::channel(desired);
+        let (report, applied) = watch::channel(Applied::default());
         self.metrics.services.with_label_values(&[S::NAME]).inc();
 
         let follower = Follower { tenant: tenant.clone(), started_after, changes, report };
@@ -226,11 +227,13 @@ impl<S: Service> Services<S> {
     }
 
     async fn watch_changes(self: Arc<Self>) -> io::Result<()> {
-        let (mut changes, mut limits) = (self.node.meta().tenant_configs(), self.node.limits().changes());
+        let mut changes = self.node.meta().tenant_configs();
+        let mut limits = self.node.limits().changes();
         let mut object_changes = self.objects.clone();
 
         loop {
-            let (configs, objects) = (changes.take_latest(), object_changes.take_latest());
+            let configs = changes.take_latest();
+            let objects = object_changes.take_latest();
             self.metrics.bytes.set(configs.bytes() as i64);
             for (tenant, running) in &*self.running.lock() {
                 if let Ok(tenant) = TenantId::new(tenant) {
@@ -347,7 +350,8 @@ mod tests {
 
     #[test]
     fn a_tenant_is_woken_only_by_its_own_changes() {
-        let (tenant, mut configs) = (TenantId::new("a").unwrap(), TenantConfigs::default());
+        let tenant = TenantId::new("a").unwrap();
+        let mut configs = TenantConfigs::default();
         let (desired, mut changes) = watch::channel(Desired::of(&tenant, &configs, Keys::default()));
         let mut wakes = |changed: &str, series_limit| {
             configs.revision += 1;

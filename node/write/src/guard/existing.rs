@@ -58,7 +58,8 @@ impl MemoryGuard {
 
 /// Encodes a request for as many of the series as fit, and returns it with their number.
 fn encode_request(partition: PartitionId, tenant: &TenantId, series: &[&LabelSet]) -> (Bytes, usize) {
-    let (mut request, mut count) = (Vec::new(), 0);
+    let mut request = Vec::new();
+    let mut count = 0;
     put_varint(&mut request, u64::from(partition.0));
     put_prefixed(&mut request, tenant.as_str().as_bytes());
     while count < series.len() && request.len() < REQUEST_BYTES_FULL {
@@ -111,7 +112,8 @@ mod tests {
 
     #[test]
     fn a_request_keeps_the_layout_of_protocol_7() {
-        let (tenant, labels) = (TenantId::new("t").unwrap(), LabelSet::from_pairs([("a", "b")]));
+        let tenant = TenantId::new("t").unwrap();
+        let labels = LabelSet::from_pairs([("a", "b")]);
         let recorded = b"\x07\x01t\x04\x01a\x01b";
         assert_eq!(encode_request(PartitionId(7), &tenant, &[&labels]), (Bytes::from_static(recorded), 1));
         let series = vec![labels.as_bytes()];

@@ -195,7 +195,8 @@ mod tests {
     fn series_that_the_hold_itself_may_have_made_overdue_do_not_prolong_it() {
         let overdue_later = |percent| move |second: u64| [83, 0, if second < 3 { 0 } else { percent }];
         assert_eq!(held_for(&mut Hold::default(), 0..60, overdue_later(20)), 6);
-        let (mut of_new_pods, mut of_all_pods) = (Hold::default(), Hold::default());
+        let mut of_new_pods = Hold::default();
+        let mut of_all_pods = Hold::default();
         of_all_pods.note_blocked_series();
         assert_eq!(held_for(&mut of_all_pods, 0..60, overdue_later(50)), 6);
         assert_eq!((held_for(&mut of_new_pods, 0..60, overdue_later(50)), of_new_pods.is_overlap()), (60, false));
@@ -227,7 +228,8 @@ mod tests {
     #[test]
     fn only_a_long_hold_casts_doubt_on_the_overdue_series_of_the_next() {
         for (first_seconds, expected) in [(2, (28, true)), (6, (6, false))] {
-            let (mut hold, next) = (Hold::default(), first_seconds + 2);
+            let mut hold = Hold::default();
+            let next = first_seconds + 2;
             held_for(&mut hold, 0..next, |second| if second < first_seconds { [81, 7, 8] } else { [75, 0, 12] });
             assert_eq!((held_for(&mut hold, next..next + 28, |_| [82, 0, 20]), hold.is_overlap()), expected);
         }

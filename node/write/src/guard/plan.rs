@@ -194,7 +194,8 @@ impl Plan {
 
     /// Returns why a new series of this metric is refused in a partition, or `None` if it is accepted.
     pub fn refusal(&self, partition: usize, tenant: &TenantId, metric: &str) -> Option<Scope> {
-        let (ratio, tenant) = (self.allowance(partition)?.load.ratio(), tenant.as_str());
+        let ratio = self.allowance(partition)?.load.ratio();
+        let tenant = tenant.as_str();
         let Offenders { metrics, tenants, is_reserve_spent, .. } = &self.offenders;
         if is_essential(metric) {
             (ratio >= ALL_FROM && *is_reserve_spent).then_some(Scope::All)
@@ -217,7 +218,8 @@ impl Plan {
     }
 
     fn widest_scope_among(&self, is_included: impl Fn(&str) -> bool) -> Option<Scope> {
-        let (ratio, Offenders { metrics, tenants, .. }) = (self.ratio(), &self.offenders);
+        let ratio = self.ratio();
+        let Offenders { metrics, tenants, .. } = &self.offenders;
         if ratio >= ALL_FROM && self.held_tenants.is_none() {
             Some(Scope::All)
         } else if ratio >= TENANTS_UNTIL && tenants.iter().any(|tenant| is_included(tenant)) {

@@ -69,12 +69,15 @@ impl WriteRouter {
         let pacer = Pacer::for_batch(guard, batch, &route.routing).await?;
         let began = Instant::now();
         let mut deadline = began + DELAY_MAX;
-        let (mut pending, mut is_repeat, mut were_all_held) = (vec![true; batch.fresh.len()], false, false);
+        let mut pending = vec![true; batch.fresh.len()];
+        let mut is_repeat = false;
+        let mut were_all_held = false;
         if batch.creates_series_only {
             pacer.exclude_histograms(batch, &mut pending);
         }
         loop {
-            let (plan, may_hold) = (guard.plan(), batch.is_retried || began.elapsed() < OWN_WRITE_HOLD_MAX);
+            let plan = guard.plan();
+            let may_hold = batch.is_retried || began.elapsed() < OWN_WRITE_HOLD_MAX;
             let round = Round { plan: Arc::clone(&plan), is_repeat, may_hold, were_all_held };
             let Admission { refused, held, waiting, grant } =
                 self.admit(guard, batch, &route.routing, &mut pending, round, outcome).await?;
@@ -155,7 +158,8 @@ impl WriteRouter {
         Round { plan, is_repeat, may_hold, were_all_held }: Round,
         outcome: &mut AppendOutcome,
     ) -> Result<Admission, AppendError> {
-        let (limits, is_restricted) = (self.global_limits(&batch.tenant, routing), plan.restricts(&batch.tenant));
+        let limits = self.global_limits(&batch.tenant, routing);
+        let is_restricted = plan.restricts(&batch.tenant);
         if limits.is_none() && !is_restricted {
             return Ok(Admission::default());
         }
@@ -190,7 +194,8 @@ impl WriteRouter {
         let Some(usage) = usage else { return Ok(Admission { refused, held, ..Admission::default() }) };
         // The count does not show the series that this batch ends.
         let may_make_room = is_near_limit && !is_repeat && has_markers(batch);
-        let ((verdicts, grant), mut waiting) = (self.grant(batch, &series, &usage), Vec::new());
+        let (verdicts, grant) = self.grant(batch, &series, &usage);
+        let mut waiting = Vec::new();
         for (series, verdict) in series.into_iter().zip(verdicts).filter(|(_, verdict)| *verdict != Verdict::Admit) {
             pending[series.samples.clone()].fill(false);
             if verdict == Verdict::Wait || may_make_room {

@@ -28,7 +28,8 @@ impl WriteRouter {
         route: &Route,
         outcome: &mut AppendOutcome,
     ) -> Result<(), AppendError> {
-        let (now_ms, mut late) = (self.clock.now_ms(), vec![false; batch.fresh.len()]);
+        let now_ms = self.clock.now_ms();
+        let mut late = vec![false; batch.fresh.len()];
         let is_backlog = |ts| ts < now_ms && route.routing.is_near_change(ts, now_ms);
         for (position, reason) in std::mem::take(&mut outcome.rejected) {
             match (position, reason) {

@@ -55,7 +55,8 @@ pub(super) fn group_lookups(
     for mut series in series {
         let first = &batch.fresh[series.samples.start];
         let partition = routing.partition_of(&first.labels, first.sample.ts);
-        let (at, metric) = (usize::from(partition.0), series.metric(batch));
+        let at = usize::from(partition.0);
+        let metric = series.metric(batch);
         series.refusal = plan.refusal(at, &batch.tenant, metric);
         series.is_held = series.refusal.is_none() && plan.holds(at, &batch.tenant, metric);
         lookups

@@ -66,7 +66,8 @@ impl WriteRouter {
         series: &[Candidate],
         usage: &Usage,
     ) -> (Vec<Verdict>, Option<OpenGrant>) {
-        let (mut ledger, now) = (self.ledger.lock(), self.clock.monotonic());
+        let mut ledger = self.ledger.lock();
+        let now = self.clock.monotonic();
         let metrics = series.iter().map(|series| series.metric(batch));
         let (verdicts, admitted) = ledger.decide(&batch.tenant, usage, metrics, now);
         let grant = (admitted.series > 0).then(|| ledger.grant(&batch.tenant, admitted, now));
@@ -75,7 +76,8 @@ impl WriteRouter {
 }
 
 fn metric_names(batch: &SampleBatch, series: &[Candidate]) -> Vec<String> {
-    let (mut names, mut bytes) = (BTreeSet::new(), 0);
+    let mut names = BTreeSet::new();
+    let mut bytes = 0;
     for name in series.iter().map(|series| series.metric(batch)) {
         if bytes < NAMES_BYTES_FULL && names.insert(name) {
             bytes += name.len();

@@ -35,7 +35,8 @@ impl TenantRouting {
 
     /// Returns whether the handle still names its series, but in another era than that of the sample.
     pub(super) fn is_of_other_era(&self, sample: &KnownSample) -> bool {
-        let (own, needed) = (stamp_of(sample.series), self.stamp_for(sample.series, sample.ts));
+        let own = stamp_of(sample.series);
+        let needed = self.stamp_for(sample.series, sample.ts);
         own[0] == needed[0] && own[1] != needed[1]
     }
 

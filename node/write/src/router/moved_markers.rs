@@ -47,7 +47,8 @@ impl WriteRouter {
         let sending = SendOptions { linger: Duration::ZERO, timeout: WRITE_MAX, repeat: OnUnknownOutcome::Retry };
         let mut fresh = Vec::new();
         for (&partition, markers) in &by_partition {
-            let (id, generation) = (PartitionId(partition as u16), routing.generation(partition));
+            let id = PartitionId(partition as u16);
+            let generation = routing.generation(partition);
             for markers in markers.chunks(series_labels::SERIES_MAX) {
                 let command = series_labels::command(&batch.tenant, markers.iter().map(|it| open_handle(it.series).1));
                 let response = self.cluster.propose_in(id, generation, command, sending).await;

@@ -35,7 +35,8 @@ impl WriteRouter {
         let partitions = scan_batch(batch, routing, partitions_of).await?;
         let sending = SendOptions { linger: Duration::ZERO, timeout: WRITE_MAX, repeat: OnUnknownOutcome::Retry };
         let read_reference = |id: PartitionId| async move {
-            let (partition, command) = (usize::from(id.0), read_reference_time(&batch.tenant));
+            let partition = usize::from(id.0);
+            let command = read_reference_time(&batch.tenant);
             let proposed = self.cluster.propose_in(id, routing.generation(partition), command, sending).await;
             let response = proposed.map_err(|error| self.failed(partition, append_error(partition, error)))?;
             let reference_ms = decode_reference_time(&response)

@@ -60,10 +60,8 @@ mod tests {
             (false, None, 0.5, 150, 9, false),
         ] {
             let limits = Arc::new(SeriesLimits { default: limit, ..SeriesLimits::default() });
-            let (rule, counts) = (
-                ReleaseRule { is_memory_short, threshold, limits },
-                EndedCounts { series: 320, markers, silent, ..EndedCounts::default() },
-            );
+            let rule = ReleaseRule { is_memory_short, threshold, limits };
+            let counts = EndedCounts { series: 320, markers, silent, ..EndedCounts::default() };
             assert_eq!(rule.is_due(&TenantId::anonymous(), counts), expected, "{rule:?} {counts:?}");
         }
     }

@@ -88,7 +88,8 @@ impl TenantRouting {
             return Vec::new();
         }
         let (oldest, newest) = times.fold((TimestampMs::MAX, TimestampMs::MIN), |(a, b), ts| (a.min(ts), b.max(ts)));
-        let (mut ranges, mut start_ms) = (Vec::new(), TimestampMs::MIN);
+        let mut ranges = Vec::new();
+        let mut start_ms = TimestampMs::MIN;
         for span in self.spans[1..].iter().filter(|span| oldest < span.from_ms && span.from_ms <= newest) {
             ranges.push(TimeRange::new(std::mem::replace(&mut start_ms, span.from_ms), span.from_ms - 1));
         }

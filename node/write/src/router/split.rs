@@ -222,7 +222,8 @@ impl<'a> Splitter<'a> {
     /// Returns the start timestamp to send with a fresh sample at `ts`, and makes sure that it causes no zero sample in
     /// an earlier era, where the series may belong to another partition.
     fn prepare_start(&mut self, partition: usize, start: TimestampMs, ts: TimestampMs) -> Option<TimestampMs> {
-        let (mode, from_ms) = (self.rules.start_timestamps, self.routing.span_at(ts).from_ms);
+        let mode = self.rules.start_timestamps;
+        let from_ms = self.routing.span_at(ts).from_ms;
         let is_in_era = start >= from_ms;
         if !mode.zero_samples {
             Some(start)
@@ -266,7 +267,8 @@ impl<'a> Splitter<'a> {
         record.limit_active_series(self.rules.limits_active_series);
         record.allow_decimals(self.rules.allows_decimals);
 
-        let (request, time) = (self.batch.request.as_ref(), self.rules.time);
+        let request = self.batch.request.as_ref();
+        let time = self.rules.time;
         let reference_ms = request.and_then(|request| request.reference_ms(PartitionId(partition as u16)));
         let settled_ms = reference_ms.map_or(time.settled_ms, |reference_ms| reference_ms.min(time.settled_ms));
         record.set_time(RecordTime { settled_ms, ..time });

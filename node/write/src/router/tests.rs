@@ -147,7 +147,8 @@ async fn an_in_order_only_batch_rejects_out_of_order_samples() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_write_needs_the_metadata_only_once_a_fence_has_refused_it() {
-    let (bench, series) = (Bench::open(ProposerOptions::default()).await, LabelSet::from_pairs([("__name__", "m")]));
+    let bench = Bench::open(ProposerOptions::default()).await;
+    let series = LabelSet::from_pairs([("__name__", "m")]);
     let status = || bench.cluster.meta().registry_status();
     bench.append(vec![sample(&series, NOW_MS)]).await.unwrap();
     assert_eq!((status().epoch, status().tenants), (0, 0));
@@ -350,10 +351,8 @@ fn a_batch_that_spans_eras_is_divided_at_their_starts() {
     let tenant = TenantId::anonymous();
     let era = |(from_ms, partitions)| pharos_model::Era { from_ms, partitions, spread: Default::default() };
     let schedule = pharos_model::Schedule::new(1, [(10, 2), (20, 3), (30, 4)].map(era).into());
-    let (routing, series) = (
-        TenantRouting::new(&tenant, &schedule.of_wide_tenant(&tenant), 0, Arc::default()),
-        LabelSet::from_pairs([("a", "b")]),
-    );
+    let routing = TenantRouting::new(&tenant, &schedule.of_wide_tenant(&tenant), 0, Arc::default());
+    let series = LabelSet::from_pairs([("a", "b")]);
     let positions = |times: &[i64]| {
         let batch = SampleBatch { fresh: times.iter().map(|ts| sample(&series, *ts)).collect(), ..Default::default() };
         let of_era = |times| {

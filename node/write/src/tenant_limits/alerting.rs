@@ -34,7 +34,8 @@ impl TenantLimits {
 
     /// Checks the template files of an Alertmanager configuration, given the size of each.
     pub fn check_templates(&self, tenant: &TenantId, sizes: &[usize]) -> Result<(), LimitError> {
-        let (keys, largest) = (self.of(tenant), sizes.iter().copied().max().unwrap_or(0));
+        let keys = self.of(tenant);
+        let largest = sizes.iter().copied().max().unwrap_or(0);
         self.check_count(tenant, TEMPLATES, keys.alertmanager_max_templates_count, sizes.len())?;
         self.check_count(tenant, TEMPLATE_SIZE, keys.alertmanager_max_template_size_bytes, largest)
     }

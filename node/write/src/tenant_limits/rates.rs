@@ -169,9 +169,11 @@ mod tests {
     /// Simulates 100 s of a limit of 10,000 samples per second. Each node gets a request at its own interval, given in
     /// milliseconds. Returns the samples that were accepted, and the requests that were refused.
     fn simulate(intervals_ms: [u64; 3]) -> (u64, u64) {
-        let (tenant, rates) =
-            (TenantId::anonymous(), Rates { samples: Some(Rate::new(10_000.0, 0.0)), requests: None });
-        let (mut nodes, mut accepted, mut refused) = (<[Buckets; 3]>::default(), 0, 0);
+        let tenant = TenantId::anonymous();
+        let rates = Rates { samples: Some(Rate::new(10_000.0, 0.0)), requests: None };
+        let mut nodes = <[Buckets; 3]>::default();
+        let mut accepted = 0;
+        let mut refused = 0;
         for ms in 1..=100_000 {
             let now = Duration::from_millis(ms);
             for (at, interval_ms) in intervals_ms.into_iter().enumerate() {
@@ -208,8 +210,10 @@ mod tests {
 
     #[test]
     fn a_request_is_admitted_after_the_wait_and_a_drained_bucket_is_forgotten() {
-        let (tenant, rates) = (TenantId::anonymous(), Rates { requests: Some(Rate::new(0.1, 2.0)), samples: None });
-        let (mut buckets, second) = (Buckets::default(), Duration::from_secs(1));
+        let tenant = TenantId::anonymous();
+        let rates = Rates { requests: Some(Rate::new(0.1, 2.0)), samples: None };
+        let mut buckets = Buckets::default();
+        let second = Duration::from_secs(1);
         let [first, next, last] = [(); 3].map(|()| buckets.admit(&tenant, rates, Duration::ZERO));
         assert_eq!((first, next, last.unwrap_err().wait()), (Ok(()), Ok(()), 10 * second));
         assert!(buckets.admit(&tenant, rates, 9 * second).is_err());

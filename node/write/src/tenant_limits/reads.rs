@@ -12,7 +12,8 @@ impl TenantLimits {
     /// Returns the scope with the limits of its tenants.
     pub fn limit_reads(&self, mut scope: ReadScope) -> ReadScope {
         let lower = |max: Option<u64>, other: Option<u64>| max.into_iter().chain(other).filter(|it| *it > 0).min();
-        let (mut limits, now_ms) = (scope.limits, self.clock.now_ms());
+        let mut limits = scope.limits;
+        let now_ms = self.clock.now_ms();
         let mut oldest_ms = std::mem::take(&mut scope.oldest_ms);
         for part in scope.tenants() {
             let keys = self.of(&part.tenant);

@@ -64,7 +64,8 @@ impl Lexer<'_> {
 
         self.take('.');
         self.take_if(is_digit);
-        let (mut got_dot, mut got_exponent) = (false, false);
+        let mut got_dot = false;
+        let mut got_exponent = false;
         loop {
             match self.peek() {
                 Some('.') => {

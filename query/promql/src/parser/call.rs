@@ -43,7 +43,8 @@ impl Parser<'_> {
     /// Parses arguments in parentheses, and returns them with the depth of the deepest one.
     fn arguments(&mut self) -> Parse<(Vec<Expr>, usize)> {
         self.expect(TokenKind::LeftParen)?;
-        let (mut args, mut depth) = (Vec::new(), 0);
+        let mut args = Vec::new();
+        let mut depth = 0;
         if self.take_if(TokenKind::RightParen)?.is_some() {
             return Ok((args, depth));
         }

@@ -83,7 +83,8 @@ impl Parser<'_> {
             self.error(span, "binop fill modifiers are experimental and not enabled");
         }
         let depth = lhs.depth.max(rhs.depth);
-        let (lhs, rhs) = (lhs.expr, rhs.expr);
+        let lhs = lhs.expr;
+        let rhs = rhs.expr;
         self.tree(span, ExprKind::Binary(Binary { op, lhs, rhs, return_bool, matching: Some(matching) }), depth)
     }
 

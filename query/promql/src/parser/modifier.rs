@@ -120,7 +120,8 @@ impl Parser<'_> {
 
     /// Applies `anchored` or `smoothed` to `expr`.
     pub(super) fn extend(&mut self, expr: &mut Expr, anchored: bool) {
-        let (span, name) = (expr.span, if anchored { "anchored" } else { "smoothed" });
+        let span = expr.span;
+        let name = if anchored { "anchored" } else { "smoothed" };
         if !self.options.extended_range_selectors {
             self.error(span, format!("{name} modifier is experimental and not enabled"));
             return;

@@ -33,7 +33,8 @@ impl Parser<'_> {
 
     /// Parses the rest of a selector whose metric name has already been consumed.
     fn named_selector(&mut self, name: Token<'_>) -> Parse<(Span, VectorSelector)> {
-        let (mut span, mut matchers) = (name.span(), Vec::new());
+        let mut span = name.span();
+        let mut matchers = Vec::new();
         if self.peek_kind()? == TokenKind::LeftBrace {
             let (braces, inside) = self.label_matchers()?;
             (span, matchers) = (span.to(braces), inside);

@@ -195,7 +195,8 @@ impl Parser<'_> {
             return self.unexpected();
         };
 
-        let (mut current, hint_given) = (base.histogram, step.hint_given);
+        let mut current = base.histogram;
+        let hint_given = step.hint_given;
         for i in 0..count {
             if i > 0 {
                 current = match combine(&current, &step.histogram, operation) {

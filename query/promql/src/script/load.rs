@@ -74,7 +74,8 @@ pub(super) fn parse(line: usize, text: &str, lines: &mut Lines<'_>) -> Result<Lo
             None => default_starts.iter().copied().cycle().take(samples).collect(),
         };
 
-        let (labels, values) = (description.labels, description.values);
+        let labels = description.labels;
+        let values = description.values;
         load.series.retain(|other| other.labels != labels);
         load.series.push(LoadedSeries { line, labels, values, start_offsets_ms });
     }

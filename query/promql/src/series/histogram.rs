@@ -72,7 +72,8 @@ fn combine_exponential(out: &mut FloatHistogram, base: &FloatHistogram, step: &F
     out.zero_threshold = threshold;
     out.zero_count = 0.0;
 
-    let (mut positive, mut negative) = (Buckets::new(), Buckets::new());
+    let mut positive = Buckets::new();
+    let mut negative = Buckets::new();
     for (side, sign) in [(base, 1.0), (step, sign)] {
         out.zero_count += sign * side.zero_count;
         let sides = [
@@ -199,7 +200,8 @@ mod tests {
             custom_values: bounds.to_vec(),
             ..histogram(CUSTOM_BUCKETS_SCHEMA, 0, counts)
         };
-        let (a, b) = (custom(&[1.0, 2.0, 4.0], &[1.0, 2.0, 3.0, 4.0]), custom(&[2.0, 4.0], &[10.0, 20.0, 30.0]));
+        let a = custom(&[1.0, 2.0, 4.0], &[1.0, 2.0, 3.0, 4.0]);
+        let b = custom(&[2.0, 4.0], &[10.0, 20.0, 30.0]);
         let sum = combine(&a, &b, Combine::Add).unwrap();
         assert_eq!(sum.custom_values, [2.0, 4.0]);
         assert_eq!(sum.positive_buckets, [13.0, 23.0, 34.0]);

@@ -19,7 +19,8 @@ fn short_expressions_stay_on_one_line() {
 #[test]
 fn long_expressions_are_split_and_indented() {
     let long = "http_requests_total_of_some_very_long_name{code=\"200\",instance=\"localhost:9090\"}";
-    let (a, b) = (format!("{long} + {long}"), format!("rate({long}[5m])"));
+    let a = format!("{long} + {long}");
+    let b = format!("rate({long}[5m])");
     for (text, lines) in [
         (a.clone(), vec![format!("  {long}"), "+".into(), format!("  {long}")]),
         (

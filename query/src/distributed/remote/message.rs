@@ -77,7 +77,8 @@ impl WireFormat for Key {
     }
 
     fn decode(bytes: &mut &[u8]) -> Result<Self, WireError> {
-        let ((high, low), (stage_id, task_number)) = (WireFormat::decode(bytes)?, WireFormat::decode(bytes)?);
+        let (high, low) = WireFormat::decode(bytes)?;
+        let (stage_id, task_number) = WireFormat::decode(bytes)?;
         Ok(Self(TaskKey { query_id: Uuid::from_u64_pair(high, low), stage_id, task_number }))
     }
 }

@@ -92,7 +92,8 @@ impl Worker {
         }
         let query = Arc::new(query);
 
-        let (reading, protocol) = (Arc::clone(&query), (self.worker_context.protocol)());
+        let reading = Arc::clone(&query);
+        let protocol = (self.worker_context.protocol)();
         let chunks = produce(&Handle::current(), |mut out| async move {
             // A scope prunes partitions by this node's layouts.
             if reading.scope().is_some() {

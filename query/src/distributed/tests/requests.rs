@@ -126,7 +126,8 @@ async fn only_the_workers_that_may_match_get_a_fragment() {
     let engine = engine.with_workers(Arc::new(placement), Arc::new(Remote(transport.clone()))).unwrap();
     let local = alone(source.clone(), EngineOptions::default());
     let check = async |text: &str, fragments: usize| {
-        let (tenant, options) = (TenantId::anonymous(), QueryOptions::default);
+        let tenant = TenantId::anonymous();
+        let options = QueryOptions::default;
         let range = QueryRange { start_ms: 0, end_ms: 100_000, step: Duration::from_secs(10) };
         let run = async |engine: &Engine| {
             let instant = engine.instant(&tenant, text, 0, options()).await.unwrap().value;

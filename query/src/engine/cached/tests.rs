@@ -22,7 +22,8 @@ struct Fixture {
 
 impl Fixture {
     fn new(options: EngineOptions) -> Self {
-        let (source, clock) = (filled(), Arc::new(ManualClock::at(NOW)));
+        let source = filled();
+        let clock = Arc::new(ManualClock::at(NOW));
         let engine = Engine::new(Arc::new(source.clone()), options, Arc::clone(&clock) as _).unwrap();
         Self { engine, source, clock }
     }
@@ -102,7 +103,8 @@ fn a_dashboard_that_is_refreshed_reads_its_newest_minutes_alone() {
 #[test]
 fn each_way_of_using_the_cache_is_counted() {
     let fixture = Fixture::cached();
-    let (start, end) = (NOW - 120 * MINUTE, NOW - 60 * MINUTE);
+    let start = NOW - 120 * MINUTE;
+    let end = NOW - 60 * MINUTE;
     fixture.evaluate(QUERY, start, end);
     assert_eq!(fixture.evaluate(QUERY, start, end), 0);
     assert_eq!(fixture.evaluate("sum  by(job)(rate(m_total{}[60s]))", start + STEP, end - STEP), 0);
@@ -120,7 +122,8 @@ fn each_way_of_using_the_cache_is_counted() {
 #[test]
 fn a_window_that_moves_back_computes_only_the_earlier_steps() {
     let fixture = Fixture::cached();
-    let (start, end) = (NOW - 180 * MINUTE, NOW - 120 * MINUTE);
+    let start = NOW - 180 * MINUTE;
+    let end = NOW - 120 * MINUTE;
     let whole = fixture.evaluate(QUERY, start, end);
     assert_eq!(fixture.evaluate(QUERY, start - 30 * MINUTE, end - 30 * MINUTE), 120 * 4 * 2);
     assert_eq!(fixture.evaluate(QUERY, start - 30 * MINUTE, end), 0);
@@ -132,7 +135,8 @@ fn a_window_that_moves_back_computes_only_the_earlier_steps() {
 #[test]
 fn late_samples_and_deletions_take_the_steps_that_see_them() {
     let fixture = Fixture::cached();
-    let (start, end) = (NOW - 120 * MINUTE, NOW - 60 * MINUTE);
+    let start = NOW - 120 * MINUTE;
+    let end = NOW - 60 * MINUTE;
     fixture.evaluate(QUERY, start, end);
     fixture.source.append(&labels("a"), [Sample { ts: NOW - 90 * MINUTE + 1, value: 5.0 }]);
     let after_out_of_order = fixture.evaluate(QUERY, start, end);
@@ -159,7 +163,8 @@ fn a_source_that_catches_up_invalidates_the_results_of_its_gap() {
 #[test]
 fn results_with_annotations_are_not_cached() {
     let fixture = Fixture::cached();
-    let (start, end) = (NOW - 120 * MINUTE, NOW - 60 * MINUTE);
+    let start = NOW - 120 * MINUTE;
+    let end = NOW - 60 * MINUTE;
     let text = "quantile(2, m_total)";
     let first = fixture.evaluate_with(text, start, end, QueryOptions::default());
     assert_eq!(first.warnings.len(), 1);
@@ -171,7 +176,8 @@ fn results_with_annotations_are_not_cached() {
 #[test]
 fn queries_with_different_parameters_are_cached_separately() {
     let fixture = Fixture::cached();
-    let (start, end) = (NOW - 120 * MINUTE, NOW - 60 * MINUTE);
+    let start = NOW - 120 * MINUTE;
+    let end = NOW - 60 * MINUTE;
     let text = "max_over_time(m_total[5m:])";
     let whole = fixture.evaluate(text, start, end);
     let lookback = QueryOptions { lookback: Some(Duration::from_secs(10)), ..QueryOptions::default() };
@@ -197,7 +203,8 @@ fn the_ends_of_time_are_no_trouble() {
 fn results_larger_than_the_cache_are_recomputed() {
     let options = EngineOptions { results_cache_bytes: 4000, parallelism: 1, ..EngineOptions::default() };
     let fixture = Fixture::new(options);
-    let (start, end) = (NOW - 120 * MINUTE, NOW - 60 * MINUTE);
+    let start = NOW - 120 * MINUTE;
+    let end = NOW - 60 * MINUTE;
     let whole = fixture.evaluate(QUERY, start, end);
     assert_eq!(fixture.evaluate(QUERY, start, end), whole);
     fixture.evaluate(QUERY, start, start + 5 * MINUTE);

@@ -57,8 +57,10 @@ fn shown_by(engine: &Engine, text: &str, analyze: bool) -> Vec<String> {
     fn with_workers(explained: &Explained, indent: usize, out: &mut Vec<String>) {
         lines(&Explained { children: Vec::new(), ..explained.clone() }, indent, out);
         for on in &explained.workers {
-            let (operator, detail) = ("@", on.worker.to_string());
-            let (estimated, measured) = (on.estimated, on.measured);
+            let operator = "@";
+            let detail = on.worker.to_string();
+            let estimated = on.estimated;
+            let measured = on.measured;
             lines(&Explained { operator, detail, estimated, measured, ..Explained::default() }, indent, out);
         }
         explained.children.iter().for_each(|child| with_workers(child, indent + 1, out));
@@ -121,7 +123,8 @@ fn the_figures_of_workers_add_up_to_those_of_a_single_node() {
             }
             (sum.0.series, sum.0.samples, sum.1.series, sum.1.samples)
         };
-        let (theirs, own) = (explain_by(&over_workers(), text, true).unwrap(), explain(text, true));
+        let theirs = explain_by(&over_workers(), text, true).unwrap();
+        let own = explain(text, true);
         let given =
             |plan: &Explained| plan.measured.map(|given| (given.figures.series, given.figures.samples)).unwrap();
         assert_eq!(given(&theirs.plan), given(&own.plan), "{text}");

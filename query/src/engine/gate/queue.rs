@@ -81,7 +81,8 @@ impl FairQueue {
 
     /// Adds a waiting query. The receiver is notified when the query counts as running.
     pub(super) fn push(&mut self, tenant: &TenantId) -> (Ticket, oneshot::Receiver<()>) {
-        let (ticket, (start, started)) = (self.next_ticket(), oneshot::channel());
+        let ticket = self.next_ticket();
+        let (start, started) = oneshot::channel();
         self.update(tenant, |queries| {
             if queries.waiting.is_empty() {
                 queries.turn = ticket;

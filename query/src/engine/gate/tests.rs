@@ -17,7 +17,8 @@ fn steps(permits: usize, arrivals: &str) -> String {
         (name, Box::pin(maybe_done(gate.enter(tenant, class))))
     };
     let mut waiting: Vec<_> = arrivals.chars().zip(&tenants).map(enter).collect();
-    let (mut running, mut steps) = (Vec::new(), Vec::new());
+    let mut running = Vec::new();
+    let mut steps = Vec::new();
     loop {
         running.extend(waiting.extract_if(.., |(_, query)| query.now_or_never().is_some()));
         steps.push(running.iter().map(|(name, _)| *name).collect::<String>());
@@ -58,7 +59,8 @@ fn rules_do_not_lock_out_requests() {
 
 #[test]
 fn a_canceled_query_keeps_no_permit_even_if_it_has_just_got_one() {
-    let (metrics, tenant) = (Metrics::new(1), TenantId::anonymous());
+    let metrics = Metrics::new(1);
+    let tenant = TenantId::anonymous();
     let gate = Gate::new(1, None, Some(&metrics));
     let queued = || metrics.queued.with_label_values(&["request"]).get();
     let running = gate.enter(&tenant, Class::Request).now_or_never().unwrap().unwrap();
@@ -76,8 +78,8 @@ fn a_canceled_query_keeps_no_permit_even_if_it_has_just_got_one() {
 
 #[test]
 fn a_full_queue_refuses_only_the_requests_of_its_tenant() {
-    let (gate, [a, b]) =
-        (Gate::new(1, Some(1), Some(&Metrics::new(1))), ["a", "b"].map(|it| TenantId::new(it).unwrap()));
+    let gate = Gate::new(1, Some(1), Some(&Metrics::new(1)));
+    let [a, b] = ["a", "b"].map(|it| TenantId::new(it).unwrap());
     let mut present = [Class::Request, Class::Request, Class::Rule, Class::Rule].map(|it| Box::pin(gate.enter(&a, it)));
     let _permits = present.each_mut().map(|query| query.now_or_never());
     assert!(matches!(gate.enter(&a, Class::Request).now_or_never(), Some(Err(QueryError::QueueFull { limit: 1 }))));

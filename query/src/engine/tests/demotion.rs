@@ -9,10 +9,13 @@ use super::*;
 async fn flood(has_neighbour: bool, busy_after: Duration) -> (u64, u64) {
     let source = Waiting { inner: MemorySource::new(1), go: Arc::default(), selecting: Arc::default() };
     source.inner.append(&LabelSet::from_pairs([("__name__", "m")]), [Sample { ts: 0, value: 7.0 }]);
-    let (go, selecting, clock) = (source.go.clone(), source.selecting.clone(), Arc::new(ManualClock::default()));
+    let go = source.go.clone();
+    let selecting = source.selecting.clone();
+    let clock = Arc::new(ManualClock::default());
     let options = EngineOptions { demotes_busy_tenants: true, ..EngineOptions::default() };
     let engine = Engine::new(Arc::new(source), options, clock.clone()).unwrap();
-    let (noisy, quiet) = (TenantId::anonymous(), TenantId::new("quiet").unwrap());
+    let noisy = TenantId::anonymous();
+    let quiet = TenantId::new("quiet").unwrap();
     if has_neighbour {
         engine.instant(&quiet, "1", 0, QueryOptions::default()).await.unwrap();
     }

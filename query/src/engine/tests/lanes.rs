@@ -85,7 +85,8 @@ impl SeriesSource for Rendezvous {
         _request: &SelectRequest,
         _: Projection,
     ) -> Result<Vec<Box<dyn Selection>>, ReadError> {
-        let (state, series_count) = (&self.state, self.series_count);
+        let state = &self.state;
+        let series_count = self.series_count;
         let selection = |_: &ReadUnit| {
             let selection = MeetingSelection { state: Arc::clone(state), series_count, batches: 2 };
             Box::new(selection) as Box<dyn Selection>

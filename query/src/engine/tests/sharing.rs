@@ -36,7 +36,8 @@ fn equal_parts_are_read_once_and_counted_as_often_as_written() {
         let Value::Matrix(series) = outcome.value else { panic!("{text}") };
         assert!(series[0].samples.len() == 11 && series[0].samples.iter().all(|at| at.value == value), "{text}");
         assert_eq!(read, read_once, "{text}");
-        let (total, total_once) = (outcome.stats.total_queryable_samples, once.stats.total_queryable_samples);
+        let total = outcome.stats.total_queryable_samples;
+        let total_once = once.stats.total_queryable_samples;
         assert_eq!(total, written * total_once, "{text}");
     }
 }

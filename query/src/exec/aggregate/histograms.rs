@@ -73,7 +73,8 @@ const NOT_RESET_SEEN: u32 = 2;
 
 impl Histograms {
     pub(super) fn new(rule: Rule, steps: usize) -> Self {
-        let (states, metric_names) = (BTreeMap::new(), BTreeMap::new());
+        let states = BTreeMap::new();
+        let metric_names = BTreeMap::new();
         Self { rule, steps, states, bytes: 0, metric_names, annotations: FunctionAnnotations::default() }
     }
 

@@ -97,7 +97,8 @@ mod tests {
 
     #[test]
     fn every_operator_agrees_with_its_scalar_form() {
-        let (values, others) = ([5.0, 7.0, -3.0], [2.0, 7.0, 4.0]);
+        let values = [5.0, 7.0, -3.0];
+        let others = [2.0, 7.0, 4.0];
         let sides = [(Operand::Values(&values), [5.0, 7.0, -3.0]), (Operand::Fill(7.0), [7.0; 3])];
         for op in OPERATORS {
             for (left, left_values) in sides {
@@ -113,7 +114,8 @@ mod tests {
 
     #[test]
     fn a_filter_keeps_left_values_where_it_holds() {
-        let (mut bits, mut out) = ([0b101], [0.0; 3]);
+        let mut bits = [0b101];
+        let mut out = [0.0; 3];
         let operands = Operands { left: Operand::Values(&[1.0, 2.0, 3.0]), right: Operand::Fill(2.0) };
         operands.filter(BinaryOp::Greater, &mut bits, &mut out);
         assert_eq!((bits, out[2]), ([0b100], 3.0));

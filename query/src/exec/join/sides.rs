@@ -29,7 +29,8 @@ pub(super) struct Sides<'a> {
 impl<'a> Sides<'a> {
     pub(super) fn new(left: &'a RowBuffer, right: &'a RowBuffer, matching: &Matching, words: usize) -> Self {
         let (many, one) = if matching.card == Cardinality::OneToMany { (right, left) } else { (left, right) };
-        let (mut keys, mut key) = (Keys::default(), Vec::new());
+        let mut keys = Keys::default();
+        let mut key = Vec::new();
         let mut members = |rows: &RowBuffer, adds_groups: bool| -> Vec<(usize, RowId)> {
             let with_group = |id| {
                 matching.on.key_of(rows.get(id).labels, &mut key);
@@ -41,7 +42,8 @@ impl<'a> Sides<'a> {
         let filled = matching.fill_left.is_some() || matching.fill_right.is_some();
         let sides = [members(one, true), members(many, filled)];
         let [one_groups, many_groups] = sides.map(|members| Grouped::new(&members, keys.len()));
-        let (many_any, one_any) = (any(many, words), any(one, words));
+        let many_any = any(many, words);
+        let one_any = any(one, words);
         let join = |a: u64, b: u64| if filled { a | b } else { a & b };
         let active = many_any.iter().zip(&one_any).map(|(a, b)| join(*a, *b)).collect();
         Self { many, one, many_groups, one_groups, active }

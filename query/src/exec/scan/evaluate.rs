@@ -91,7 +91,8 @@ impl Evaluator {
     fn evaluate_one(&mut self, series: &dyn SeriesBatch, i: usize) -> Result<()> {
         let labels = series.label_bytes(i);
         let mut samples = series.samples(i, &mut self.decoded).map_err(fail)?;
-        let (query, grid) = (&self.call.query, &self.call.grid);
+        let query = &self.call.query;
+        let grid = &self.call.grid;
         let held = samples.weight();
         query.reserve_samples(held)?;
         self.read.add_samples(held);

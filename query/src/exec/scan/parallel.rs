@@ -62,11 +62,13 @@ struct EvaluatedRun {
 /// Returns the rows of the selected series, evaluated concurrently with one task per evaluator.
 pub(super) fn rows(selected: Selected, evaluators: Vec<Evaluator>, call: &OperatorContext) -> RowStream {
     let parallel = evaluators.len();
-    let (free, call) = (Arc::new(Mutex::new(evaluators)), call.clone());
+    let free = Arc::new(Mutex::new(evaluators));
+    let call = call.clone();
     let runs = runs(selected, call.clone());
 
     let made = runs.map(move |run| {
-        let (free, call) = (Arc::clone(&free), call.clone());
+        let free = Arc::clone(&free);
+        let call = call.clone();
         async move {
             let run = run?;
             let mut evaluator = free.lock().pop().expect("no more runs are under way than there are lanes");

@@ -51,9 +51,11 @@ fn count(seen: SeriesSamples<'_>, is_event: impl Fn(Timed<'_>, Timed<'_>) -> boo
 
 /// Returns the floats and histograms merged in time order.
 fn in_order(seen: SeriesSamples<'_>) -> impl Iterator<Item = Timed<'_>> {
-    let (mut float, mut histogram) = (0, 0);
+    let mut float = 0;
+    let mut histogram = 0;
     std::iter::from_fn(move || {
-        let (float_ts, histogram_ts) = (seen.floats.ts.get(float), seen.histograms.ts.get(histogram));
+        let float_ts = seen.floats.ts.get(float);
+        let histogram_ts = seen.histograms.ts.get(histogram);
         match (float_ts, histogram_ts) {
             (Some(&ts), other) if other.is_none_or(|other| ts <= *other) => {
                 float += 1;

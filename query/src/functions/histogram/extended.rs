@@ -84,7 +84,8 @@ pub(in crate::functions) fn interpolate(
     counter: bool,
     report: &mut Report<'_>,
 ) -> Option<FloatHistogram> {
-    let (from, to) = (&series.list[at], &series.list[at + 1]);
+    let from = &series.list[at];
+    let to = &series.list[at + 1];
     if time_ms == series.ts[at] {
         return Some((**from).clone());
     }
@@ -117,7 +118,8 @@ fn add_reset_corrections(
     report: &mut Report<'_>,
 ) -> Option<()> {
     let last = seen.list.len() - 1;
-    let (mut next, mut before) = (1, left);
+    let mut next = 1;
+    let mut before = left;
     if crossed && last > 0 && seen.list[1].detect_reset(&seen.list[0]) {
         // The interpolation of the left end already accounts for this reset.
         before = &seen.list[1];

@@ -88,7 +88,8 @@ fn increase(
     resets: &[bool],
     report: &mut Report<'_>,
 ) -> Option<FloatHistogram> {
-    let (first, last) = (&*seen.list[0], &*seen.list[seen.list.len() - 1]);
+    let first = &*seen.list[0];
+    let last = &*seen.list[seen.list.len() - 1];
     let is_gauge = |histogram: &FloatHistogram| histogram.counter_reset_hint == CounterResetHint::Gauge;
     if counter && seen.list.iter().any(|histogram| is_gauge(histogram)) {
         report.annotations.add(annotations::not_a_counter(report.metric_name));

@@ -66,7 +66,8 @@ fn difference(window: &Window, seen: Samples<'_>, ends: Ends) -> Option<f64> {
 /// Interpolates linearly between sample `at` and the next one. A counter that was reset in between is assumed to have
 /// restarted from zero.
 fn interpolate(seen: Samples<'_>, at: usize, time_ms: i64, counter: bool) -> f64 {
-    let (mut from, to) = (seen.values[at], seen.values[at + 1]);
+    let mut from = seen.values[at];
+    let to = seen.values[at + 1];
     if counter && to < from {
         from = 0.0;
     }
@@ -74,7 +75,8 @@ fn interpolate(seen: Samples<'_>, at: usize, time_ms: i64, counter: bool) -> f64
 }
 
 fn lost_by_resets(left: f64, right: f64, between: &[f64]) -> f64 {
-    let (mut lost, mut before) = (0.0, left);
+    let mut lost = 0.0;
+    let mut before = left;
     for &value in between.iter().chain(std::iter::once(&right)) {
         if value < before {
             lost += before;

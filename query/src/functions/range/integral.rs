@@ -66,7 +66,8 @@ mod tests {
 
     #[test]
     fn areas_follow_the_rule_and_nan_is_zero() {
-        let (nan, inf) = (f64::NAN, f64::INFINITY);
+        let nan = f64::NAN;
+        let inf = f64::INFINITY;
         for (values, left, right, trapezoidal) in [
             (&[1.0, 3.0, 4.0][..], 40.0, 70.0, 55.0),
             (&[5.0], 0.0, 0.0, 0.0),

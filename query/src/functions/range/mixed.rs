@@ -110,7 +110,8 @@ impl RangeKernel {
             histogram::rate::resets(series.histograms, &mut resets);
         }
 
-        let (mut unused, mut also_unused) = (0, 0);
+        let mut unused = 0;
+        let mut also_unused = 0;
         let floats = Windows::new(series.floats.ts, &self.grid, &self.window, &mut unused);
         let histograms = Windows::new(series.histograms.ts, &self.grid, &self.window, &mut also_unused);
         for (floats, histograms) in floats.zip(histograms).filter(|(_, histograms)| !histograms.is_empty()) {
@@ -141,8 +142,10 @@ impl RangeKernel {
     ) -> StepOutcome {
         use RangeFunction as F;
         let HistogramSamples { ts, list, .. } = seen.histograms;
-        let (first_float, last_float) = (seen.floats.ts.first(), seen.floats.ts.last());
-        let (first, last) = (ts[0], ts[ts.len() - 1]);
+        let first_float = seen.floats.ts.first();
+        let last_float = seen.floats.ts.last();
+        let first = ts[0];
+        let last = ts[ts.len() - 1];
 
         match self.function {
             F::Rate | F::Increase | F::Delta | F::SumOverTime | F::AvgOverTime if first_float.is_some() => {
@@ -274,7 +277,9 @@ mod tests {
             calls.set(calls.get() + 1);
             if calls.get() > 3 { Err(FunctionError::SmoothingFactor(0.0)) } else { Ok(()) }
         };
-        let (mut present, mut values, mut histograms) = ([0], [0.0; 5], HistogramSteps::default());
+        let mut present = [0];
+        let mut values = [0.0; 5];
+        let mut histograms = HistogramSteps::default();
         let out = PointsOut { present: &mut present, values: &mut values, histograms: &mut histograms };
         let around = SeriesContext { metric_name: "m", go_on: &go_on };
         assert!(kernel.eval_series(series, around, out, &mut FunctionAnnotations::default()).is_err());
@@ -304,7 +309,9 @@ mod tests {
                 left_out: &[],
                 histograms: HistogramSamples { ts: &[], list: &[], start_ts: &[] },
             };
-            let (mut present, mut values, mut histograms) = ([0], [0.0; 64], HistogramSteps::default());
+            let mut present = [0];
+            let mut values = [0.0; 64];
+            let mut histograms = HistogramSteps::default();
             let out = PointsOut { present: &mut present, values: &mut values, histograms: &mut histograms };
             let around = SeriesContext { metric_name: "m", go_on: &|| Err(FunctionError::SmoothingFactor(0.0)) };
             let ended = kernel.eval_series(series, around, out, &mut FunctionAnnotations::default());

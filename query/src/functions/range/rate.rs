@@ -156,7 +156,9 @@ impl Scratch {
         let mut previous = None;
         let block = std::iter::from_fn(|| windows.next_unchecked()).take(BLOCK_STEPS);
         for window in block.filter(|window| window.len() >= 2) {
-            let (step, first, last) = (window.step, window.first, window.end - 1);
+            let step = window.step;
+            let first = window.first;
+            let last = window.end - 1;
             let times_ms = [ts[first] - window.start_ms, window.end_ms - ts[last], ts[last] - ts[first]];
             let key = (times_ms[0], times_ms[1], times_ms[2], gaps(first, last));
 

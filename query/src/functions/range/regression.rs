@@ -38,7 +38,8 @@ pub(super) fn fit(samples: Samples<'_>, origin_ms: TimestampMs) -> Line {
     }
 
     let n = samples.values.len() as f64;
-    let (sum_x, sum_y) = (sum_x.value(), sum_y.value());
+    let sum_x = sum_x.value();
+    let sum_y = sum_y.value();
     let covariance = sum_xy.value() - sum_x * sum_y / n;
     let variance = sum_xx.value() - sum_x * sum_x / n;
     let slope = covariance / variance;

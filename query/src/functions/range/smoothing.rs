@@ -23,7 +23,8 @@ impl Factors {
 
     /// Returns the smoothed last value. Requires at least two values.
     pub(super) fn smooth(self, values: &[f64]) -> f64 {
-        let (mut before, mut smoothed) = (0.0, values[0]);
+        let mut before = 0.0;
+        let mut smoothed = values[0];
         let mut trend = values[1] - values[0];
         for (at, &value) in values.iter().enumerate().skip(1) {
             if at > 1 {

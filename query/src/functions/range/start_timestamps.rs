@@ -56,7 +56,8 @@ pub(super) fn extrapolated(
 }
 
 fn increase(window: &Window, series: SamplesWithStart<'_>) -> Option<f64> {
-    let (first, last) = (window.first, window.end - 1);
+    let first = window.first;
+    let last = window.end - 1;
     let Samples { ts, values } = series.samples;
     let lost: f64 = (first + 1..=last).filter(|at| series.is_reset(*at)).fold(0.0, |sum, at| sum + values[at - 1]);
     let increase = values[last] - values[first] + lost;

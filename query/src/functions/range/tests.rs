@@ -57,7 +57,8 @@ fn run(
     samples: &[(i64, f64)],
 ) -> Result<(Vec<Option<f64>>, FunctionAnnotations), FunctionError> {
     let (ts, values): (Vec<i64>, Vec<f64>) = samples.iter().copied().unzip();
-    let (mut present, mut row) = (vec![0; grid.words()], vec![0.0; grid.n]);
+    let mut present = vec![0; grid.words()];
+    let mut row = vec![0.0; grid.n];
     let mut annotations = FunctionAnnotations::default();
     let mut kernel = RangeKernel::new(function, grid, window, parameters);
     // Evaluate twice to check that no state leaks from one series to the next.
@@ -121,7 +122,8 @@ fn a_sample_is_read_by_each_step_that_sees_it() {
         (F::Rate, plain(1), 4),
         (F::Rate, anchored, 12),
     ] {
-        let (mut present, mut values) = ([0], [0.0; 6]);
+        let mut present = [0];
+        let mut values = [0.0; 6];
         let mut kernel = RangeKernel::new(function, grid, window, Vec::new());
         for _ in 0..2 {
             let out = StepWriter { present: &mut present, values: &mut values };
@@ -407,7 +409,11 @@ mod reference {
     }
 
     fn avg(seen: &[(i64, f64)]) -> f64 {
-        let (mut sum, mut lost, mut mean, mut count, mut incremental) = (seen[0].1, 0.0, 0.0, 1.0, false);
+        let mut sum = seen[0].1;
+        let mut lost = 0.0;
+        let mut mean = 0.0;
+        let mut count = 1.0;
+        let mut incremental = false;
         for (i, &(_, value)) in seen.iter().enumerate().skip(1) {
             count = (i + 1) as f64;
             if !incremental {
@@ -427,7 +433,11 @@ mod reference {
     }
 
     fn variance(seen: &[(i64, f64)]) -> f64 {
-        let (mut count, mut mean, mut mean_lost, mut aux, mut aux_lost) = (0.0, 0.0, 0.0, 0.0, 0.0);
+        let mut count = 0.0;
+        let mut mean = 0.0;
+        let mut mean_lost = 0.0;
+        let mut aux = 0.0;
+        let mut aux_lost = 0.0;
         for &(_, value) in seen {
             count += 1.0;
             let delta = value - (mean + mean_lost);
@@ -463,9 +473,11 @@ mod reference {
     /// Integrates by the trapezoidal rule.
     fn area(seen: &[(i64, f64)]) -> f64 {
         let height = |value: f64| if value.is_nan() { 0.0 } else { value };
-        let (mut sum, mut lost) = (0.0, 0.0);
+        let mut sum = 0.0;
+        let mut lost = 0.0;
         for pair in seen.windows(2) {
-            let (a, b) = (height(pair[0].1), height(pair[1].1));
+            let a = height(pair[0].1);
+            let b = height(pair[1].1);
             let (both, lost_by_both) = kahan(b, a, 0.0);
             let (mean, lost_by_mean) = match both.is_infinite() && a.is_finite() && b.is_finite() {
                 true => kahan(b / 2.0, a / 2.0, 0.0),
@@ -478,7 +490,11 @@ mod reference {
     }
 
     fn regression(seen: &[(i64, f64)], origin_ms: i64) -> (f64, f64) {
-        let (mut n, mut x, mut y, mut xy, mut xx) = (0.0, (0.0, 0.0), (0.0, 0.0), (0.0, 0.0), (0.0, 0.0));
+        let mut n = 0.0;
+        let mut x = (0.0, 0.0);
+        let mut y = (0.0, 0.0);
+        let mut xy = (0.0, 0.0);
+        let mut xx = (0.0, 0.0);
         let mut flat = true;
         for (i, &(ts, value)) in seen.iter().enumerate() {
             flat &= i == 0 || value == seen[0].1;
@@ -492,7 +508,10 @@ mod reference {
         if flat {
             return if seen[0].1.is_infinite() { (NAN, NAN) } else { (0.0, seen[0].1) };
         }
-        let (x, y, xy, xx) = (x.0 + x.1, y.0 + y.1, xy.0 + xy.1, xx.0 + xx.1);
+        let x = x.0 + x.1;
+        let y = y.0 + y.1;
+        let xy = xy.0 + xy.1;
+        let xx = xx.0 + xx.1;
         let slope = (xy - x * y / n) / (xx - x * x / n);
         (slope, y / n - slope * x / n)
     }
@@ -501,7 +520,8 @@ mod reference {
         if seen.len() < 2 {
             return None;
         }
-        let ((first_ts, first), (last_ts, last)) = (seen[0], seen[seen.len() - 1]);
+        let (first_ts, first) = seen[0];
+        let (last_ts, last) = seen[seen.len() - 1];
         let mut result = last - first;
         if counter {
             for pair in seen.windows(2) {
@@ -552,7 +572,9 @@ mod reference {
         if seen.len() < 2 {
             return None;
         }
-        let (mut s0, mut s1, mut b) = (0.0, seen[0].1, seen[1].1 - seen[0].1);
+        let mut s0 = 0.0;
+        let mut s1 = seen[0].1;
+        let mut b = seen[1].1 - seen[0].1;
         for (i, &(_, value)) in seen.iter().enumerate().skip(1) {
             let x = sf * value;
             if i > 1 {
@@ -663,7 +685,8 @@ proptest! {
         let grid = Grid { start_ms: 0, step_ms, n };
         let eval = |kernel: &mut RangeKernel, samples: &[(i64, f64)]| {
             let (ts, values): (Vec<_>, Vec<_>) = samples.iter().copied().unzip();
-            let (mut present, mut out) = (vec![0; grid.words()], vec![0.0; n]);
+            let mut present = vec![0; grid.words()];
+            let mut out = vec![0.0; n];
             let writer = StepWriter { present: &mut present, values: &mut out };
             kernel.eval(Samples { ts: &ts, values: &values }, writer, &mut FunctionAnnotations::default()).unwrap();
             let bits: Vec<_> = (0..n).map(|step| is_set(&present, step).then(|| out[step].to_bits())).collect();

@@ -104,7 +104,8 @@ impl<'a> Windows<'a> {
         if self.next_step == self.steps {
             return None;
         }
-        let (step, end_ms) = (self.next_step, self.next_end_ms);
+        let step = self.next_step;
+        let end_ms = self.next_end_ms;
         let start_ms = end_ms.saturating_sub(self.range_ms);
         self.next_step += 1;
         self.next_end_ms = end_ms.saturating_add(self.step_ms);

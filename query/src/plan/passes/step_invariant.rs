@@ -21,7 +21,8 @@ fn repeat(plan: Plan) -> Plan {
     if matches!(plan.op, Op::Constant(_) | Op::Empty) {
         return plan;
     }
-    let (shape, span) = (plan.shape, plan.span);
+    let shape = plan.shape;
+    let span = plan.span;
     // The repeated subtree is evaluated at one step, but a subquery within it has several steps, so it may have its own
     // invariant subtrees.
     let inner = descend_into_subqueries(plan);

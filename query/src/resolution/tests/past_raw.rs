@@ -13,7 +13,8 @@ fn fill_up(partition: &Partition) {
     let mut record = AppendRecordBuilder::new(TenantId::anonymous(), limits);
     let up = |instance: &str| LabelSet::from_pairs([("__name__", "up"), ("instance", instance)]);
     for minute in 0..30 * 60 {
-        let (ts, value) = (BEGAN_MS + minute * MINUTE_MS + 7_000, minute as f64);
+        let ts = BEGAN_MS + minute * MINUTE_MS + 7_000;
+        let value = minute as f64;
         // The gap is in the raw samples, which begin with the second day.
         if !(25 * 60..25 * 60 + 30).contains(&minute) {
             record.push_fresh(&up("steady"), ts, value);
@@ -40,7 +41,8 @@ async fn keep_only(store: &Store, resolution_ms: i64) {
 
 /// Runs a range query between two minutes, with a step in minutes.
 async fn range(engine: &Engine, query: &str, [first, last, step]: [i64; 3]) -> Value {
-    let (start_ms, end_ms) = (BEGAN_MS + first * MINUTE_MS, BEGAN_MS + last * MINUTE_MS);
+    let start_ms = BEGAN_MS + first * MINUTE_MS;
+    let end_ms = BEGAN_MS + last * MINUTE_MS;
     let range = QueryRange { start_ms, end_ms, step: Duration::from_millis((step * MINUTE_MS) as u64) };
     let options = QueryOptions { resolution: Resolution::Auto, ..QueryOptions::default() };
     engine.range(&TenantId::anonymous(), query, range, options).await.unwrap().value
@@ -93,9 +95,11 @@ async fn cached_and_distributed_queries_widen_the_lookback_in_the_same_way() {
     let workers = InProcess::new([(id.clone(), Worker::new(store.source.clone(), clock.clone(), 1))]);
     let placement = FixedPlacement { replicas: vec![vec![id]], local_worker: None };
     let distributed = engine(1 << 20).with_workers(Arc::new(placement), Arc::new(workers)).unwrap();
-    let (plain, cached) = (engine(0), engine(1 << 20));
+    let plain = engine(0);
+    let cached = engine(1 << 20);
 
-    let (query, steps) = ("sum(up)", [20 * 60, 26 * 60, 2]);
+    let query = "sum(up)";
+    let steps = [20 * 60, 26 * 60, 2];
     // This fills the caches with results from raw samples.
     let raw = range(&cached, query, steps).await;
     assert_eq!(bits(&range(&distributed, query, steps).await), bits(&raw));

@@ -52,7 +52,8 @@ async fn problem(runner: &Runner, file: &str, eval: &Eval, adjusted: &mut Adjust
 fn problems(file: &str, text: &str, adjusted: &mut Adjusted) -> (Vec<String>, usize) {
     let script = Script::parse(text).unwrap();
     let runner = Runner::new(EngineOptions { delayed_name_removal: false, ..engine_options() }).unwrap();
-    let (mut found, mut total) = (Vec::new(), 0);
+    let mut found = Vec::new();
+    let mut total = 0;
     wait_for(async {
         for command in &script.commands {
             let Some(eval) = runner.prepare(command).unwrap() else { continue };
@@ -68,7 +69,9 @@ fn problems(file: &str, text: &str, adjusted: &mut Adjusted) -> (Vec<String>, us
 fn upstream_scripts_pass_with_names_removed_at_once_where_that_makes_no_difference() {
     let Some(folder) = upstream_folder() else { return };
     let mut adjusted = adjusted(LIST);
-    let (mut found, mut total, listed) = (Vec::new(), 0, adjusted.len());
+    let mut found = Vec::new();
+    let mut total = 0;
+    let listed = adjusted.len();
     for path in scripts(&folder) {
         let file = path.file_name().unwrap().to_str().unwrap();
         let (of_script, evals) = problems(file, &std::fs::read_to_string(&path).unwrap(), &mut adjusted);

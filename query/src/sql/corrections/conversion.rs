@@ -66,12 +66,14 @@ impl Conversion {
             }
             (Self::OneNan | Self::OneZero, _) => array,
             (Self::ToLocal(name), _) => {
-                let (zone, instants) = (name.parse::<Tz>()?, cast(&array, &nanoseconds(Some(name)))?);
+                let zone = name.parse::<Tz>()?;
+                let instants = cast(&array, &nanoseconds(Some(name)))?;
                 let instants = instants.as_primitive::<TimestampNanosecondType>();
                 Arc::new(instants.unary::<_, TimestampNanosecondType>(|it| to_local(zone, it)))
             }
             (Self::FromLocal(name), _) => {
-                let (zone, times) = (name.parse::<Tz>()?, cast(&array, &nanoseconds(None))?);
+                let zone = name.parse::<Tz>()?;
+                let times = cast(&array, &nanoseconds(None))?;
                 let times = times.as_primitive::<TimestampNanosecondType>();
                 let instants = times.unary::<_, TimestampNanosecondType>(|it| from_local(zone, it));
                 Arc::new(instants.with_timezone(Arc::clone(name)))
@@ -114,8 +116,10 @@ impl ScalarUDFImpl for Function {
 
 /// Adds an interval to the local time of `time`, or subtracts it.
 pub(super) fn local_sum(time: Expr, operator: Operator, interval: Expr, zone: Arc<str>) -> Expr {
-    let (zoned, span) = (nanoseconds(Some(&zone)), DataType::Interval(IntervalUnit::MonthDayNano));
-    let (to_local, from_local) = (Conversion::ToLocal(Arc::clone(&zone)), Conversion::FromLocal(zone));
+    let zoned = nanoseconds(Some(&zone));
+    let span = DataType::Interval(IntervalUnit::MonthDayNano);
+    let to_local = Conversion::ToLocal(Arc::clone(&zone));
+    let from_local = Conversion::FromLocal(zone);
 
     let apply = move |args: &[ColumnarValue]| -> Result<ColumnarValue> {
         let arrays = ColumnarValue::values_to_arrays(args)?;
@@ -123,7 +127,8 @@ pub(super) fn local_sum(time: Expr, operator: Operator, interval: Expr, zone: Ar
             Operator::Minus => numeric::sub(times, &arrays[1]),
             _ => numeric::add(times, &arrays[1]),
         };
-        let (instant, local) = (shift(&arrays[0])?, shift(&to_local.apply(Arc::clone(&arrays[0]))?)?);
+        let instant = shift(&arrays[0])?;
+        let local = shift(&to_local.apply(Arc::clone(&arrays[0]))?)?;
         // In the hour that the clocks repeat, only the instant shows which of the two is meant.
         let agrees = cmp::eq(&to_local.apply(Arc::clone(&instant))?, &local)?;
         Ok(ColumnarValue::Array(zip::zip(&agrees, &instant, &from_local.apply(local)?)?))

@@ -13,7 +13,8 @@ pub(super) fn correct(term: Expr) -> Result<Expr> {
     let varies =
         |part: &Expr| Ok(matches!(part, Expr::Column(_) | Expr::OuterReferenceColumn(..) | Expr::ScalarSubquery(_)));
 
-    let (mut comparisons, mut constants) = (Vec::new(), Vec::new());
+    let mut comparisons = Vec::new();
+    let mut constants = Vec::new();
     for item in membership.list {
         if item.exists(varies)? {
             comparisons.push((*membership.expr).clone().eq(item));

@@ -188,7 +188,8 @@ impl Merged {
     }
 
     fn add(&mut self, from: &mut TableWithJoins) -> Option<()> {
-        let (first, earlier) = (self.add_table(&mut from.relation)?, self.columns.len());
+        let first = self.add_table(&mut from.relation)?;
+        let earlier = self.columns.len();
         for (at, join) in from.joins.iter_mut().enumerate() {
             let right = self.add_table(&mut join.relation)?;
             let (side, constraint) = parts_of(join)?;
@@ -207,7 +208,8 @@ impl Merged {
                         }
 
                         let column = self.columns[earlier..].iter_mut().find(|it| it.name.value == name.value)?;
-                        let (left, right) = (column.value.to_string(), format!("{right}.{name}"));
+                        let left = column.value.to_string();
+                        let right = format!("{right}.{name}");
                         equalities.push(format!("{left} = {right}"));
                         match side {
                             Side::Both | Side::Left => {}

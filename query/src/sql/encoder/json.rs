@@ -22,8 +22,9 @@ impl JsonWriter {
     }
 
     pub(super) fn write(&mut self, batch: &RecordBatch) -> Result<Vec<u8>, EncodeError> {
-        let (options, mut columns, mut text) =
-            (FormatOptions::new().with_display_error(false), Vec::new(), String::new());
+        let options = FormatOptions::new().with_display_error(false);
+        let mut columns = Vec::new();
+        let mut text = String::new();
         for array in batch.columns() {
             let is_bare = array.data_type().is_numeric() || *array.data_type() == DataType::Boolean;
             columns.push((ArrayFormatter::try_new(&**array, &options)?, array.logical_nulls(), is_bare));

@@ -30,7 +30,8 @@ fn cell(text: &str) -> String {
         return text.to_owned();
     }
 
-    let (mut formula, mut length) = (String::from("=\""), 0);
+    let mut formula = String::from("=\"");
+    let mut length = 0;
     for c in text.chars() {
         if length == CONSTANT_CHARS_MAX {
             formula.push_str("\"&\"");

@@ -105,7 +105,8 @@ async fn list<const N: usize>(
 ) -> Result<Vec<[String; N]>, Status> {
     let text =
         format!("SELECT {} FROM information_schema.{listing} WHERE table_name LIKE '{pattern}'", columns.join(", "));
-    let (mut rows, mut all) = (start(text, LISTED_MAX + 1).await?, Vec::new());
+    let mut rows = start(text, LISTED_MAX + 1).await?;
+    let mut all = Vec::new();
     while let Some(batch) = rows.next().await? {
         for row in 0..batch.num_rows() {
             all.push(std::array::from_fn(|at| batch.column(at).as_string::<i32>().value(row).to_owned()));

@@ -51,8 +51,10 @@ impl Calls {
 
     pub(in crate::sql) fn start(&mut self, number: u64, call: Bytes, memory: MemoryReservation) -> Result<()> {
         memory.try_grow(CALL_BYTES + call.len())?;
-        let (server, failures) = (Arc::clone(&self.server), self.failures.clone());
-        let (allowed, mut task) = (Arc::new(Semaphore::new(REPLIES_AHEAD)), JoinSet::new());
+        let server = Arc::clone(&self.server);
+        let failures = self.failures.clone();
+        let allowed = Arc::new(Semaphore::new(REPLIES_AHEAD));
+        let mut task = JoinSet::new();
         let replies = Replies {
             call: number,
             frames: self.frames.clone(),

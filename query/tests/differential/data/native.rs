@@ -65,7 +65,8 @@ impl Counter {
     }
 
     fn samples(mut self, rng: &mut Rng, has_floats: bool) -> (Vec<Sample>, Vec<(TimestampMs, Arc<FloatHistogram>)>) {
-        let (mut samples, mut histograms) = (Vec::new(), Vec::new());
+        let mut samples = Vec::new();
+        let mut histograms = Vec::new();
         let interval_ms = [10_000, 15_000, 30_000, 60_000, 97_000][rng.usize(..5)];
         let mut at = if rng.bool() { 0 } else { rng.i64(0..SPAN_MS / 2000) * 1000 };
         let has_negative = rng.u8(..4) == 0;
@@ -125,7 +126,8 @@ impl Counter {
     }
 
     fn histogram(&self) -> FloatHistogram {
-        let (mut zero, mut sides) = (self.zero, [BTreeMap::new(), BTreeMap::new()]);
+        let mut zero = self.zero;
+        let mut sides = [BTreeMap::new(), BTreeMap::new()];
         for (side, counts) in [&self.positive, &self.negative].into_iter().enumerate() {
             for (index, count) in counts {
                 match self.index_of(*index) {

@@ -53,11 +53,14 @@ impl Generator<'_> {
             13 => format!("{} * ({})", self.number(), self.histograms(depth - 1)),
             14 | 15 => {
                 let op = self.pick(&["and", "or", "unless"]);
-                let (left, matching, right) = (self.histograms(depth - 1), self.matching(), self.histograms(depth - 1));
+                let left = self.histograms(depth - 1);
+                let matching = self.matching();
+                let right = self.histograms(depth - 1);
                 format!("({left}) {op} {matching}({right})")
             }
             16 | 17 => {
-                let (left, matching) = (self.histograms(depth - 1), self.matching_with_grouping());
+                let left = self.histograms(depth - 1);
+                let matching = self.matching_with_grouping();
                 let (op, right) = match self.rng.u8(..4) {
                     0 => (self.pick(&["*", "/"]), self.floats(depth - 1)),
                     1 | 2 => (self.pick(&["+", "-"]), left.clone()),
@@ -66,7 +69,8 @@ impl Generator<'_> {
                 format!("({left}) {op} {matching}({right})")
             }
             18 => {
-                let (left, right) = (self.native_leaf(), self.native_leaf());
+                let left = self.native_leaf();
+                let right = self.native_leaf();
                 let right = if self.rng.bool() { left.clone() } else { right };
                 format!("{left} {} {}{right}", self.pick(&["==", "!=", "== bool", "!= bool"]), self.matching())
             }
@@ -86,8 +90,8 @@ impl Generator<'_> {
                 format!("histogram_quantile({phi}, {})", self.histograms(depth))
             }
             7 | 8 => {
-                let (lower, upper) =
-                    (self.pick(&["0", "0.3", "-Inf", "1", "-0.7"]), self.pick(&["1", "2", "Inf", "0.7"]));
+                let lower = self.pick(&["0", "0.3", "-Inf", "1", "-0.7"]);
+                let upper = self.pick(&["1", "2", "Inf", "0.7"]);
                 format!("histogram_fraction({lower}, {upper}, {})", self.histograms(depth))
             }
             9 => {
@@ -124,7 +128,8 @@ impl Generator<'_> {
     }
 
     fn native_metric(&mut self) -> String {
-        let (metric, matcher) = (self.pick(&METRICS), self.pick(&MATCHERS));
+        let metric = self.pick(&METRICS);
+        let matcher = self.pick(&MATCHERS);
         match metric.strip_suffix('}') {
             Some(metric) => format!("{metric}, {matcher}}}"),
             None => format!("{metric}{{{matcher}}}"),

@@ -66,7 +66,8 @@ impl Generator<'_> {
         let is_comparison = self.rng.bool();
         let op = if is_comparison { self.comparison() } else { self.arithmetic() };
         let bool = if is_comparison && self.rng.u8(..3) == 0 { " bool" } else { "" };
-        let (left, right) = (self.operand(depth), self.operand(depth));
+        let left = self.operand(depth);
+        let right = self.operand(depth);
         match self.rng.u8(..10) {
             0 | 1 => format!("{left} {op}{bool} {}", self.scalar(depth)),
             2 => format!("{} {op}{bool} {right}", self.scalar(depth)),

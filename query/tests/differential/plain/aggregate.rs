@@ -130,7 +130,8 @@ fn variance(values: &[f64]) -> f64 {
     if values.iter().any(|value| !value.is_finite()) {
         return f64::NAN;
     }
-    let (mut mean, mut squares) = (values[0], 0.0);
+    let mut mean = values[0];
+    let mut squares = 0.0;
     for (i, value) in values.iter().enumerate().skip(1) {
         let delta = value - mean;
         mean += delta / (i + 1) as f64;

@@ -23,7 +23,8 @@ impl Plain<'_> {
                 let (left, right) = both(self.vector(&binary.lhs, grid), self.vector(&binary.rhs, grid))?;
                 let matching = binary.matching.as_ref().expect("two vectors are matched");
                 assemble(self, grid, |step| {
-                    let (left, right) = (vector_at(&left, step), vector_at(&right, step));
+                    let left = vector_at(&left, step);
+                    let right = vector_at(&right, step);
                     match binary.op.is_set() {
                         true => Ok(set(binary.op, left, right, &Matcher(matching))),
                         false => self.match_vectors(binary, (left, right), &Matcher(matching), |a, b| {

@@ -115,7 +115,8 @@ fn rising(buckets: &Buckets) -> (Buckets, bool) {
     let mut rising = buckets.clone();
     let mut was_raised = false;
     for i in 1..rising.len() {
-        let (before, own) = (rising[i - 1].1, rising[i].1);
+        let before = rising[i - 1].1;
+        let own = rising[i].1;
         let is_noise = (before - own).abs() / (before.abs() + own.abs()) < NOISE;
         if is_noise || own < before {
             rising[i].1 = before;
@@ -162,7 +163,8 @@ fn fraction(lower: f64, upper: f64, buckets: &Buckets) -> f64 {
 /// Returns the number of observations below a bound. The lowest bucket starts at zero if its upper bound is positive.
 fn below(bound: f64, buckets: &Buckets) -> f64 {
     let total = buckets[buckets.len() - 1].1;
-    let (mut start, mut sofar) = (f64::NEG_INFINITY, 0.0);
+    let mut start = f64::NEG_INFINITY;
+    let mut sofar = 0.0;
     for (i, (end, count)) in buckets.iter().enumerate() {
         if start >= bound {
             return capped(sofar, total);

@@ -12,7 +12,8 @@ pub(super) fn part(id: FunctionId, secs: f64) -> Option<f64> {
         return None;
     }
     let secs = secs as i64;
-    let (days, of_day) = (secs.div_euclid(DAY_SECS), secs.rem_euclid(DAY_SECS));
+    let days = secs.div_euclid(DAY_SECS);
+    let of_day = secs.rem_euclid(DAY_SECS);
     let (year, day_of_year) = year_and_day(days);
     let (month, day) = month_and_day(year, day_of_year);
     let value = match id {

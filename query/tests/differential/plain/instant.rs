@@ -78,7 +78,8 @@ impl Plain<'_> {
         let (rows, scalars) = both(self.vector(&call.args[0], grid), self.scalars(&call.args[1..], grid))?;
         let scalar = |i: usize, step: usize| scalars.get(i).map(|values| values[step]);
         assemble(self, grid, |step| {
-            let (first, second) = (scalar(0, step), scalar(1, step));
+            let first = scalar(0, step);
+            let second = scalar(1, step);
             let bounds = match id {
                 FunctionId::Clamp => Some((first.unwrap_or(f64::NAN), second.unwrap_or(f64::NAN))),
                 FunctionId::ClampMin => Some((first.unwrap_or(f64::NAN), f64::INFINITY)),

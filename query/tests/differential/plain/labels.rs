@@ -27,7 +27,8 @@ impl Plain<'_> {
     }
 
     pub(super) fn label_join(&self, call: &Call, grid: &Grid) -> Result<Rows> {
-        let (destination, separator) = (text_of(&call.args[1]), text_of(&call.args[2]));
+        let destination = text_of(&call.args[1]);
+        let separator = text_of(&call.args[2]);
         let sources: Vec<String> = call.args[3..].iter().map(text_of).collect();
         sources.iter().try_for_each(|source| check_name("source", "label_join", source))?;
         check_name("destination", "label_join", &destination)?;

@@ -231,7 +231,8 @@ impl Plain<'_> {
         let (left, right) = both(self.native(&binary.lhs, grid), self.native(&binary.rhs, grid))?;
         let matcher = Matcher(binary.matching.as_ref().expect("two vectors are matched"));
         assemble(self, grid, |step| {
-            let (left, right) = (vector_at(&left, step), vector_at(&right, step));
+            let left = vector_at(&left, step);
+            let right = vector_at(&right, step);
             match binary.op.is_set() {
                 true => Ok(set(binary.op, left, right, &matcher)),
                 false => {

@@ -67,7 +67,8 @@ impl Plain<'_> {
                 start_ms - vector.reach.0 < sample.ts && sample.ts <= end_ms + vector.reach.1 && vector.range_ms > 0
             };
             let samples: Vec<Sample> = series.samples.iter().filter(seen).copied().collect();
-            let (anchored, smoothed) = (vector.anchored, vector.smoothed);
+            let anchored = vector.anchored;
+            let smoothed = vector.smoothed;
             let window = Window { samples: &samples, start_ms, end_ms, ts: grid.at(step), anchored, smoothed };
             row.values.push(if samples.is_empty() { None } else { self.window_value(call, &window, &scalars)? });
         }

@@ -16,7 +16,8 @@ pub(super) fn change(window: &Window<'_>, is_counter: bool, per_second: bool) ->
         return edge_to_edge(window, is_counter, per_second);
     }
     let samples = window.samples;
-    let (first, last) = (samples.first()?, samples.last()?);
+    let first = samples.first()?;
+    let last = samples.last()?;
     if samples.len() < 2 {
         return None;
     }
@@ -67,7 +68,8 @@ impl Edges {
 /// interpolated across it.
 fn edge_to_edge(window: &Window<'_>, is_counter: bool, per_second: bool) -> Option<f64> {
     let samples = window.samples;
-    let (first, last) = (samples.first()?, samples.last()?);
+    let first = samples.first()?;
+    let last = samples.last()?;
     if last.ts <= window.start_ms || first.ts > window.end_ms {
         return None;
     }
@@ -89,7 +91,8 @@ fn edge_to_edge(window: &Window<'_>, is_counter: bool, per_second: bool) -> Opti
     let mut change = right - left;
     if is_counter {
         let within = samples.iter().filter(|sample| window.start_ms < sample.ts && sample.ts < window.end_ms);
-        let (mut previous, mut lost) = (left, 0.0);
+        let mut previous = left;
+        let mut lost = 0.0;
         for value in within.map(|sample| sample.value).chain([right]) {
             if value < previous {
                 lost += previous;

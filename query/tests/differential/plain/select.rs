@@ -201,7 +201,8 @@ impl Plain<'_> {
             DurationExprKind::Plus(inner) => self.duration_secs(inner),
             DurationExprKind::Minus(inner) => -self.duration_secs(inner),
             DurationExprKind::Binary { op, lhs, rhs } => {
-                let (left, right) = (self.duration_secs(lhs), self.duration_secs(rhs));
+                let left = self.duration_secs(lhs);
+                let right = self.duration_secs(rhs);
                 match op {
                     DurationOp::Add => left + right,
                     DurationOp::Sub => left - right,

@@ -10,7 +10,8 @@ use super::rate::{change, last_change};
 pub(super) fn value(id: FunctionId, window: &Window<'_>, scalars: &[f64]) -> Option<f64> {
     use FunctionId as F;
     let samples = window.samples;
-    let (first, last) = (samples.first()?, samples.last()?);
+    let first = samples.first()?;
+    let last = samples.last()?;
     let values = window.values();
     let secs = |ts: TimestampMs| ts as f64 / 1000.0;
     Some(match id {
@@ -80,7 +81,8 @@ fn best(samples: &[Sample], better: impl Fn(f64, f64) -> bool) -> Sample {
 
 /// Returns the population variance, computed with a running mean.
 fn variance(values: &[f64]) -> f64 {
-    let (mut mean, mut squares) = (Compensated::default(), Compensated::default());
+    let mut mean = Compensated::default();
+    let mut squares = Compensated::default();
     for (i, value) in values.iter().enumerate() {
         let delta = value - mean.total();
         mean = mean.add(delta / (i + 1) as f64);
@@ -98,7 +100,10 @@ fn regression(samples: &[Sample], at: TimestampMs) -> (f64, f64) {
     let n = samples.len() as f64;
     let points: Vec<(f64, f64)> = samples.iter().map(|s| ((s.ts - at) as f64 / 1e3, s.value)).collect();
     let total = |term: fn((f64, f64)) -> f64| sum(&points.iter().copied().map(term).collect::<Vec<f64>>());
-    let (x, y, xy, xx) = (total(|p| p.0), total(|p| p.1), total(|p| p.0 * p.1), total(|p| p.0 * p.0));
+    let x = total(|p| p.0);
+    let y = total(|p| p.1);
+    let xy = total(|p| p.0 * p.1);
+    let xx = total(|p| p.0 * p.0);
     let slope = (xy - x * y / n) / (xx - x * x / n);
     (slope, y / n - slope * x / n)
 }

@@ -16,7 +16,8 @@ const OLD_KEY: (&str, &str) = ("comment_required", "require-comment");
 
 /// Inserts the default subcommand if the arguments name no subcommand.
 pub(super) fn with_default_subcommand(root: &Command, mut args: Vec<OsString>) -> Vec<OsString> {
-    let (mut commands, mut begin) = (vec![root], 1);
+    let mut commands = vec![root];
+    let mut begin = 1;
     loop {
         let current = commands[commands.len() - 1];
         let default = DEFAULTS.iter().find(|(name, _)| *name == current.get_name()).map(|(_, default)| *default);

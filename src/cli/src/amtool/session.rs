@@ -83,7 +83,8 @@ impl Session {
             return;
         }
         let Ok(status) = self.api.status().await else { return };
-        let (own, its) = (ALERTMANAGER_VERSION, status.version_info.version);
+        let own = ALERTMANAGER_VERSION;
+        let its = status.version_info.version;
         if release(own) != release(&its) {
             eprint_line(format_args!(
                 "Warning: amtool version ({own}) and alertmanager version ({its}) are different."

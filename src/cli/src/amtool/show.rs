@@ -40,9 +40,11 @@ impl Show {
         .to_owned();
 
         for alert in alerts {
-            let (start, state) = (self.date(alert.starts_at), &alert.status.state);
+            let start = self.date(alert.starts_at);
+            let state = &alert.status.state;
             let cells = if self.output == Output::Extended {
-                let (labels, annotations) = (pairs(&alert.labels), pairs(&alert.annotations));
+                let labels = pairs(&alert.labels);
+                let annotations = pairs(&alert.annotations);
                 let end = self.date(alert.ends_at);
                 format!("{labels}\t{annotations}\t{start}\t{end}\t{}", alert.generator_url)
             } else {
@@ -71,7 +73,8 @@ impl Show {
             let matchers: Vec<String> = silence.matchers.iter().map(shown).collect();
             let end = self.date(silence.ends_at);
             let cells = if self.output == Output::Extended {
-                let (start, updated) = (self.date(silence.starts_at), self.date(*updated_at));
+                let start = self.date(silence.starts_at);
+                let updated = self.date(*updated_at);
                 format!("{{{}}}\t{start}\t{end}\t{updated}", matchers.join(","))
             } else {
                 format!("{}\t{end}", matchers.join(" "))

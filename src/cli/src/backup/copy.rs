@@ -47,7 +47,9 @@ pub(super) async fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let target = Location::any(to).and_then(|at| at.open_with(environment("PHAROS_TO_", std::env::vars())));
     let target = target.with_context(|| format!("open {to}"))?;
 
-    let (progress, began, now_ms) = (CopyProgress::default(), Instant::now(), SystemClock::default().now_ms());
+    let progress = CopyProgress::default();
+    let began = Instant::now();
+    let now_ms = SystemClock::default().now_ms();
     let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
     let mut copying = Box::pin(copy(&source, &target, &progress, now_ms));
     loop {
@@ -56,7 +58,8 @@ pub(super) async fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
             break;
         }
         if progress.has_listed.load(Ordering::Relaxed) {
-            let (done, left) = (bytes(count(&progress.bytes)), bytes(count(&progress.bytes_left)));
+            let done = bytes(count(&progress.bytes));
+            let left = bytes(count(&progress.bytes_left));
             let objects = count(&progress.objects);
             eprint_line(format_args!("copied {objects} objects with {done}, {left} of data files remain"));
         } else {

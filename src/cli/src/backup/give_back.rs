@@ -25,14 +25,16 @@ pub(super) fn command() -> Command {
 pub(super) async fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let store = matches.get_one::<String>("STORE").expect("clap requires the store");
     let bucket = Location::existing(store).and_then(|at| at.open()).with_context(|| format!("open {store}"))?;
-    let (is_dry_run, output) = (matches.get_flag("dry-run"), Output::of(matches));
+    let is_dry_run = matches.get_flag("dry-run");
+    let output = Output::of(matches);
     let plan = if is_dry_run {
         Box::pin(preview_give_back(&bucket)).await?
     } else {
         Box::pin(plan_give_back(&bucket)).await?
     };
 
-    let (previous, by) = (plan.takeover.previous.cluster.clone(), &plan.takeover.by);
+    let previous = plan.takeover.previous.cluster.clone();
+    let by = &plan.takeover.by;
     output.note(format_args!(
         "Cluster {by} took the store from cluster {previous} at {}.\n\
          Giving it back discards the samples, documents and silences that {by} has written since, and its changes to {} \

@@ -135,7 +135,8 @@ fn add_token(config: &mut HttpClientConfig, file: &Path) -> anyhow::Result<()> {
     let text = std::fs::read_to_string(file)?;
     let token = text.trim();
     ensure!(!token.is_empty() && token.bytes().all(|byte| byte.is_ascii_graphic()), "the file must hold only a token");
-    let (auth_type, credentials) = ("Bearer".to_owned(), Secret::new(token));
+    let auth_type = "Bearer".to_owned();
+    let credentials = Secret::new(token);
     config.authorization = Some(Authorization { auth_type, credentials, ..Authorization::default() });
     Ok(())
 }

@@ -239,7 +239,8 @@ async fn diff(client: &Client, matches: &ArgMatches) -> anyhow::Result<ExitCode>
 async fn current(client: &Client, matches: &ArgMatches) -> anyhow::Result<Option<(u64, String)>> {
     match client.get(&path(matches, "", &[])).await {
         Ok(response) => {
-            let (version, content) = (response["data"]["version"].as_u64(), response["data"]["content"].as_str());
+            let version = response["data"]["version"].as_u64();
+            let content = response["data"]["content"].as_str();
             let (version, content) =
                 version.zip(content).context("the response lacks the version or content of the document")?;
             Ok(Some((version, content.to_owned())))

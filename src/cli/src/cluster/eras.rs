@@ -79,7 +79,8 @@ pub(super) async fn run(client: &Client, command: &str, matches: &ArgMatches) ->
     }
     let response = client.post(&format!("admin/cluster/{command}"), &form).await?;
     let number = |field: &str| response["data"][field].as_u64().context("cannot parse the response");
-    let (era, revision) = (number("era")? as usize, number("revision")?);
+    let era = number("era")? as usize;
+    let revision = number("revision")?;
     let after = "the change continues: pharos cluster status shows its progress".to_owned();
     wait(client, matches, revision, after, move |status| progress(status, era)).await
 }
@@ -98,7 +99,8 @@ fn preview(status: &ClusterStatus, command: &str, matches: &ArgMatches) -> anyho
         }
         format!("The cluster grows from {now} to {wanted} partitions, on {}.", count(status.nodes.len(), "node"))
     } else {
-        let (tenant, job) = (text("tenant").unwrap_or(ANONYMOUS), text("job").unwrap_or_default());
+        let tenant = text("tenant").unwrap_or(ANONYMOUS);
+        let job = text("job").unwrap_or_default();
         let instance = text("instance");
         let target = describe_target(tenant, job, instance);
         let overlaps = |it: &SpreadTarget| {

@@ -40,7 +40,8 @@ impl Wait<'_> {
         self,
         look: impl Fn(&ClusterStatus, &Value) -> WaitState,
     ) -> anyhow::Result<ExitCode> {
-        let (client, revision) = (self.client, self.revision);
+        let client = self.client;
+        let revision = self.revision;
         self.until(async || {
             let status_json = client.get("status/cluster").await?["data"].take();
             let status = read(status_json.clone())?;

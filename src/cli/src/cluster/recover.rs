@@ -75,12 +75,15 @@ pub(super) async fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
 
 /// Describes what the recovery will do, and what may be lost.
 fn describe(survivor: &Survivor, newer_manifests: usize) -> String {
-    let (cluster, own, topology) = (survivor.cluster(), survivor.node_id(), survivor.topology());
+    let cluster = survivor.cluster();
+    let own = survivor.node_id();
+    let topology = survivor.topology();
     let partitions = |condition: ReplicaCondition| -> Vec<String> {
         let all = survivor.partitions().filter(|id| survivor.replica(*id) == condition).map(|id| id.0);
         all.map(|number| number.to_string()).collect()
     };
-    let (damaged, missing) = (partitions(ReplicaCondition::Damaged), partitions(ReplicaCondition::Missing));
+    let damaged = partitions(ReplicaCondition::Damaged);
+    let missing = partitions(ReplicaCondition::Missing);
 
     let mut lines = vec![format!("Node {own} becomes the only member of cluster {}, under a new id.", cluster.id)];
     lines.extend(survivor.interrupted_as().map(|_| "An earlier attempt was interrupted, and is completed.".to_owned()));

@@ -53,7 +53,10 @@ pub(super) fn blocked(status: &ClusterStatus, removed: &NodeName) -> Option<Stri
 /// Finds a node by the rules of the server.
 fn resolve<'a>(status: &'a ClusterStatus, name: &str) -> Result<&'a NodeStatus, String> {
     let member = |node: &NodeStatus| {
-        let (id, peer, http, zone) = (node.id.id()?, node.peer.clone(), node.http.clone(), node.zone.clone());
+        let id = node.id.id()?;
+        let peer = node.peer.clone();
+        let http = node.http.clone();
+        let zone = node.zone.clone();
         Some((id, Member { spec: NodeSpec { id, peer, http, zone }, state: node.state, since_ms: node.since_ms }))
     };
     let topology = Topology { members: status.nodes.iter().filter_map(member).collect(), ..Topology::default() };

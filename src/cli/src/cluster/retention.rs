@@ -32,7 +32,8 @@ pub(super) fn command() -> Command {
 
 pub(super) async fn run(client: &Client, matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let (command, matches) = matches.subcommand().expect("clap requires the subcommand");
-    let (output, report) = (Output::of(matches), client.get("status/cluster").await?["data"]["retention"].take());
+    let output = Output::of(matches);
+    let report = client.get("status/cluster").await?["data"]["retention"].take();
     if report.is_null() {
         bail!("this node runs a release in which each node has its own retention: use the --url of an upgraded node");
     }

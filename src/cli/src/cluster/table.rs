@@ -97,7 +97,9 @@ fn summary(status: &ClusterStatus) -> String {
     let in_state = |state| status.partitions.iter().filter(|partition| partition.state == state).count();
     let silent = status.nodes.iter().filter(|node| !node.alive).count();
     let moving = status.partitions.iter().filter(|partition| partition.moving.is_some()).count();
-    let (partitions, nodes, left) = (status.partitions.len(), status.nodes.len(), status.left);
+    let partitions = status.partitions.len();
+    let nodes = status.nodes.len();
+    let left = status.left;
 
     if status.problems().is_empty() {
         return format!("all well: {} on {}, at rest", count(partitions, "partition"), count(nodes, "node"));

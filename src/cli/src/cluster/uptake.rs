@@ -18,7 +18,9 @@ pub(super) enum ExpectedConfig {
 /// Returns how far the nodes are with applying `wanted`. Unreachable nodes are not waited for, because they apply the
 /// newest version when they return. `status_json` is the raw JSON of the status.
 pub(super) fn uptake(status: &ClusterStatus, status_json: &Value, wanted: ExpectedConfig) -> WaitState {
-    let (mut waited_for, mut refusing, mut silent) = (Vec::new(), Vec::new(), Vec::new());
+    let mut waited_for = Vec::new();
+    let mut refusing = Vec::new();
+    let mut silent = Vec::new();
     for (at, node) in status.nodes.iter().enumerate() {
         let name = node.id.short(status.nodes.iter().map(|node| &node.id));
         let report = serde_json::from_value::<ConfigReport>(status_json["nodes"][at]["config"].clone());

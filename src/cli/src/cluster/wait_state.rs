@@ -83,15 +83,16 @@ fn names(partition: &PartitionStatus, node: &NodeName) -> bool {
 /// Returns the progress towards the target placement.
 pub(super) fn rebalance(status: &ClusterStatus) -> WaitState {
     let moving = status.partitions.iter().filter(|partition| partition.moving.is_some());
-    let (in_flight, left) = (moving.clone().count(), status.left);
+    let in_flight = moving.clone().count();
+    let left = status.left;
     let draining = status.drains.iter().filter(|drain| !drain.done).count();
     let leaderless = leaderless(status);
     let down = status.nodes.iter().filter(|node| !node.alive && node.replicas > 0).count();
 
     if in_flight + left.replicas + left.leaders + draining + leaderless + down == 0 {
         let held: Vec<usize> = status.nodes.iter().map(|node| node.replicas).collect();
-        let (fewest, most) =
-            (held.iter().min().copied().unwrap_or_default(), held.iter().max().copied().unwrap_or_default());
+        let fewest = held.iter().min().copied().unwrap_or_default();
+        let most = held.iter().max().copied().unwrap_or_default();
         let each = if fewest == most { format!("{most}") } else { format!("{fewest} to {most}") };
         return WaitState::Done(format!(
             "all is where it should be: {each} replicas on each of {}",

@@ -80,7 +80,8 @@ impl Progress {
     }
 
     pub(super) fn summary(&self) -> String {
-        let (samples, seconds) = (self.samples(), self.began.elapsed().as_secs_f64());
+        let samples = self.samples();
+        let seconds = self.began.elapsed().as_secs_f64();
         format!("imported {samples} samples in {seconds:.1} s")
     }
 }

@@ -103,12 +103,13 @@ impl BlockSource {
 
     async fn download(&self, block: &Block, is_wanted: fn(&str) -> bool) -> Result<Option<Download>, DownloadError> {
         let Self::Bucket { bucket, blocks } = self else { return Ok(None) };
-        let (remote, failed) = (&blocks[&block.path], |error| DownloadError::Disk(block.path.clone(), error));
+        let remote = &blocks[&block.path];
+        let failed = |error| DownloadError::Disk(block.path.clone(), error);
         let download = Download(block.path.clone());
         fs::create_dir_all(block.path.join("chunks")).map_err(failed)?;
         for (name, bytes) in remote.files.iter().filter(|(name, _)| is_wanted(name)) {
-            let (key, mut file) =
-                (format!("{}{name}", remote.prefix), File::create(block.path.join(name)).map_err(failed)?);
+            let key = format!("{}{name}", remote.prefix);
+            let mut file = File::create(block.path.join(name)).map_err(failed)?;
             for from in (0..*bytes).step_by(UPLOAD_PART_BYTES) {
                 let part = bucket.get_range(&key, from..(from + UPLOAD_PART_BYTES as u64).min(*bytes)).await?;
                 file.write_all(&part).map_err(failed)?;

@@ -44,12 +44,14 @@ pub(super) fn command() -> Command {
 
 pub(super) async fn run(client: Client, matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let files: Vec<&PathBuf> = crate::files(matches).collect();
-    let (file, rows) = (files[files.len() - 1], *matches.get_one::<usize>("rows").expect("it has a default"));
+    let file = files[files.len() - 1];
+    let rows = *matches.get_one::<usize>("rows").expect("it has a default");
     let range = request::options(matches, &["since", "start", "end"]);
     let mut data = backtest(&client, file, [request::file_form(matches, file, file)?, range].concat()).await?;
     request::print_warnings(&data);
     let report = Report::deserialize(&data)?;
-    let (mut text, mut code) = (report.tables(rows), ExitCode::SUCCESS);
+    let mut text = report.tables(rows);
+    let mut code = ExitCode::SUCCESS;
     if let [old_file, _] = files[..] {
         // Both versions need the same name and range, so that they have the same slots.
         let range = vec![("start", data["start"].to_string()), ("end", data["end"].to_string())];

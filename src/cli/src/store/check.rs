@@ -26,13 +26,15 @@ pub(super) async fn run(opened: &OpenedStore, matches: &ArgMatches) -> anyhow::R
     let files = opened.files();
     let checks = files.iter().map(|(manifest, file)| async move {
         let found = check_file(&opened.bucket, file, depth).await?;
-        let (tenant, partition) = (manifest.tenant.clone(), manifest.partition);
+        let tenant = manifest.tenant.clone();
+        let partition = manifest.partition;
         anyhow::Ok(found.map(|finding| Problem { tenant, partition, finding }))
     });
     let found: Vec<_> = stream::iter(checks).buffered(FILES_AT_ONCE).try_collect().await?;
     let found: Vec<_> = found.into_iter().flatten().collect();
 
-    let (retired, unnamed) = (OtherObjects::of(opened.contents.retired()), OtherObjects::of(opened.contents.unnamed()));
+    let retired = OtherObjects::of(opened.contents.retired());
+    let unnamed = OtherObjects::of(opened.contents.unnamed());
     let unreadable = &opened.contents.unreadable;
     let holes = other_holes(opened).await?;
 

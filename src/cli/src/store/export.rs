@@ -84,7 +84,8 @@ pub(super) async fn run(mut opened: OpenedStore, matches: &ArgMatches) -> anyhow
     let claim = opened.bucket.get("v1/cluster.json").await?;
 
     let output = Output::of(matches);
-    let (mut samples, mut blocks) = (0, 0);
+    let mut samples = 0;
+    let mut blocks = 0;
     for (at, range) in spans.iter().enumerate() {
         let name = name(&opened, &claim, &export, *range)?;
         let existing = existing_block(folder, &name)?;
@@ -95,7 +96,8 @@ pub(super) async fn run(mut opened: OpenedStore, matches: &ArgMatches) -> anyhow
         }
 
         let written = write_newest(&mut opened, &export, &name, *range).await?;
-        let (from, to) = (time(written.min_ts), time(written.max_ts));
+        let from = time(written.min_ts);
+        let to = time(written.max_ts);
         match written.stats.num_samples {
             0 => output.note(format_args!("{progress}: no samples"))?,
             count => output.note(format_args!("{progress}: {count} samples from {from} to {to}"))?,
@@ -155,7 +157,9 @@ fn spans(opened: &OpenedStore) -> anyhow::Result<Vec<TimeRange>> {
 /// an import skips a ULID that it has seen.
 fn name(opened: &OpenedStore, claim: &[u8], export: &Export<'_>, range: TimeRange) -> anyhow::Result<String> {
     let tenant = opened.manifests().next().map(|manifest| &manifest.tenant);
-    let (mut samples, mut tombstones, mut checksums) = (0, Vec::new(), Vec::new());
+    let mut samples = 0;
+    let mut tombstones = Vec::new();
+    let mut checksums = Vec::new();
     for (manifest, files) in files(opened, range) {
         samples += files.iter().map(|file| file.samples).sum::<u64>();
         checksums.extend(files.iter().map(|file| file.crc));
@@ -214,7 +218,8 @@ async fn write(
     let request = SeriesRequest { matcher_sets: export.matcher_sets.clone(), range };
     let mut series = StoredSeries::open(&opened.bucket, files, request).await?;
 
-    let (folder, name) = (export.folder.to_owned(), name.to_owned());
+    let folder = export.folder.to_owned();
+    let name = name.to_owned();
     let written = tokio::task::spawn_blocking(move || {
         let mut block = BlockWriter::create(&folder, name, series.label_texts())?;
         while let Some(labels) = series.next()? {

@@ -22,7 +22,8 @@ impl OpenedStore {
     pub(super) async fn open(location: &str, tenant: Option<&str>, range: TimeRange) -> anyhow::Result<Self> {
         let tenant = tenant.map(TenantId::new).transpose()?;
         let location = Location::existing(location)?;
-        let (bucket, base) = (location.open()?, location.base);
+        let bucket = location.open()?;
+        let base = location.base;
         let contents = StoreContents::read(&bucket).await?;
         let opened = Self { bucket, base, contents, range, tenant };
         for lost in opened.unreadable() {

@@ -71,7 +71,8 @@ pub(super) async fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
         return Ok(ExitCode::FAILURE);
     }
 
-    let (mut left, mut results) = (0, Vec::new());
+    let mut left = 0;
+    let mut results = Vec::new();
     for problem in problems {
         let mut result = json!(problem);
         let Problem { tenant, partition, finding } = problem;

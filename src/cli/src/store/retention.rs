@@ -73,7 +73,8 @@ pub(crate) async fn report_deletions(client: &Client, text: &str) {
 
 fn table(rules: &[Value]) -> String {
     let mut table = plain(&["tenant", "series", "keep", "size", "to delete", "from", "to"]);
-    let (mut all, mut expired) = (0, 0);
+    let mut all = 0;
+    let mut expired = 0;
     for rule in rules {
         let size = |of: &str| rule[of]["bytes"].as_u64().unwrap_or_default();
         let at = |of: &str| rule[of].as_i64().map_or_else(|| "-".to_owned(), time);

@@ -32,7 +32,8 @@ pub(super) fn paths(opened: &OpenedStore, files: &[Listed<'_>]) -> anyhow::Resul
 /// labels have their own columns.
 pub(super) fn statement(opened: &OpenedStore, files: &[Listed<'_>]) -> anyhow::Result<String> {
     let files = with_samples(files)?;
-    let (from, to) = (files.iter().map(|(_, file)| file.min_ts).min(), files.iter().map(|(_, file)| file.max_ts).max());
+    let from = files.iter().map(|(_, file)| file.min_ts).min();
+    let to = files.iter().map(|(_, file)| file.max_ts).max();
     let mut text = format!(
         "-- Samples of tenant {} from {} to {}. Files are replaced as they are compacted: make the statement anew after a quarter of an hour.\n\
          SELECT COLUMNS('^(name|l_.+|labels_rest)$'), epoch_ms(ts) AS time, coalesce(v, m / 10 ^ scale) AS value\n\

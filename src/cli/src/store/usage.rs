@@ -37,7 +37,8 @@ pub(super) async fn run(opened: &OpenedStore, matches: &ArgMatches) -> anyhow::R
         of_file.into_iter().for_each(|(value, usage)| *values.entry(value).or_default() += usage);
     }
 
-    let (tenants, values) = (largest_first(tenants), largest_first(values));
+    let tenants = largest_first(tenants);
+    let values = largest_first(values);
     if Output::of(matches).is_json() {
         let values = as_json("value", &values[..limit.min(values.len())]);
         let usage = json!({"tenants": as_json("tenant", &tenants), "label": label, "values": values});

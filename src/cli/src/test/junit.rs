@@ -45,7 +45,8 @@ pub(super) fn xml(suites: &[Suite]) -> String {
         let Suite { name, timestamp, cases } = suite;
         let failures: usize = cases.iter().map(|case| case.failures.len()).sum();
         let errors = cases.iter().filter(|case| case.error.is_some()).count();
-        let (name, tests) = (escaped(name), cases.len());
+        let name = escaped(name);
+        let tests = cases.len();
         let _ = write!(
             out,
             "<testsuite name=\"{name}\" tests=\"{tests}\" failures=\"{failures}\" errors=\"{errors}\" skipped=\"0\" timestamp=\"{timestamp}\">"

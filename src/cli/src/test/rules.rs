@@ -75,7 +75,9 @@ pub(super) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
             ..EngineOptions::default()
         },
     });
-    let (runtime, mut suites, mut code) = (runtime()?, Vec::new(), ExitCode::SUCCESS);
+    let runtime = runtime()?;
+    let mut suites = Vec::new();
+    let mut code = ExitCode::SUCCESS;
     for file in files {
         print_line(format_args!("Processing test file: {}", file.display()))?;
         // Run on a runtime thread, because the stack size of the main thread cannot be set.
@@ -196,7 +198,8 @@ impl Settings {
 
 /// Returns the rule files that the patterns match, without duplicates. Patterns are relative to the test file.
 fn rule_files(tests: &Path, file: &TestFile) -> Result<Vec<PathBuf>, String> {
-    let (mut found, mut known) = (Vec::new(), HashSet::new());
+    let mut found = Vec::new();
+    let mut known = HashSet::new();
     for pattern in &file.rule_files {
         let pattern = match Path::new(pattern).is_absolute() {
             true => pattern.clone(),

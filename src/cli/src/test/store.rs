@@ -44,7 +44,8 @@ impl Store for MemoryStore {
 
     fn write(&self, samples: Vec<NewSample>) -> BoxFuture<'_, Result<Vec<RejectedSample>, String>> {
         Box::pin(async move {
-            let (mut rejected, mut newest) = (Vec::new(), self.newest.lock());
+            let mut rejected = Vec::new();
+            let mut newest = self.newest.lock();
             for (index, NewSample { labels, ts, point }) in samples.into_iter().enumerate() {
                 if let Point::Histogram(histogram) = &point
                     && let Err(error) = histogram.validate()

@@ -74,7 +74,8 @@ async fn list<T: Serialize + 'static>(
     let quick: Vec<_> = quick.cloned().collect();
 
     let work = |memory: Arc<Account>| {
-        let (choice, snapshot) = (choice.clone(), instance.snapshot(&quick));
+        let choice = choice.clone();
+        let snapshot = instance.snapshot(&quick);
         async move {
             let json = tokio::task::spawn_blocking(move || {
                 serde_json::to_vec(&see(&snapshot.matching(&choice.matchers), &choice))

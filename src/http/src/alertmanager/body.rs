@@ -43,8 +43,12 @@ pub(super) async fn read<T: DeserializeOwned, U: Send + 'static>(
 
 /// Estimates the memory of a decoded body by counting its values, and fails if there are too many.
 fn decoded_bytes(json: &[u8], name: &str) -> Result<usize, Rejection> {
-    let (mut items, mut values, mut containers, mut depth) = (1, 0, 0, 0usize);
-    let (mut in_string, mut is_escaped) = (false, false);
+    let mut items = 1;
+    let mut values = 0;
+    let mut containers = 0;
+    let mut depth = 0usize;
+    let mut in_string = false;
+    let mut is_escaped = false;
     for byte in json {
         match byte {
             _ if is_escaped => is_escaped = false,

@@ -99,7 +99,8 @@ impl From<WriteError> for Rejection {
             WriteError::Meta(error) => ApiError::from(error).into(),
             WriteError::Contended => ApiError::temporary(error.to_string()).into(),
             WriteError::Id(error) => {
-                let (status, text) = (StatusCode::INTERNAL_SERVER_ERROR, with_causes(&error));
+                let status = StatusCode::INTERNAL_SERVER_ERROR;
+                let text = with_causes(&error);
                 Self::Text { status, text, retry_after: None }
             }
         }

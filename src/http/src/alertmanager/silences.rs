@@ -40,7 +40,8 @@ pub(super) async fn silences(
 ) -> Result<Response, Rejection> {
     let (choice, _patterns) =
         parse_params(&app, &params, |app, params| choice::of_silences(params, app.flags.alertmanager.grammar)).await?;
-    let (silences, now) = (instance.silences.read(Clone::clone), app.clock.now_ms());
+    let silences = instance.silences.read(Clone::clone);
+    let now = app.clock.now_ms();
     Ok(off_thread(move || response::json(&api::silences(&silences, &choice, now))).await)
 }
 
@@ -49,7 +50,8 @@ pub(super) async fn silence(
     Extension(instance): Extension<AlertmanagerInstance>,
     Path(id): Path<String>,
 ) -> Result<Response, Rejection> {
-    let (id, now) = (uuid(id)?, app.clock.now_ms());
+    let id = uuid(id)?;
+    let now = app.clock.now_ms();
     let seen = instance.silences.read(|all| all.get(&id).map(|silence| api::silence(silence, now)));
     Ok(response::json(&seen.ok_or(Rejection::NotFound)?))
 }

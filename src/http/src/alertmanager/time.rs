@@ -43,7 +43,8 @@ fn read(text: &str) -> Option<Time> {
     let zoned = ["%Y-%m-%dT%H:%M:%S%.f%z", "%Y-%m-%dT%H:%M%#z"].into_iter();
     let mut zoned = zoned.filter_map(|form| DateTime::parse_from_str(text, form).ok());
     if let Some(time) = DateTime::parse_from_rfc3339(text).ok().or_else(|| zoned.next()) {
-        let (at, offset_minutes) = (time.timestamp_millis(), (time.offset().local_minus_utc() / 60) as i16);
+        let at = time.timestamp_millis();
+        let offset_minutes = (time.offset().local_minus_utc() / 60) as i16;
         return Some(if at == UNKNOWN { utc(at) } else { Time { at, offset_minutes } });
     }
 

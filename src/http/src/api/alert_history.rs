@@ -39,7 +39,8 @@ pub(super) async fn alert_history(
     params: Params,
 ) -> Result<Response, ApiError> {
     let now_ms = app.clock.now_ms();
-    let (range, limit) = (range(&params, now_ms)?, params.limit()?.unwrap_or(LIMIT_DEFAULT));
+    let range = range(&params, now_ms)?;
+    let limit = params.limit()?.unwrap_or(LIMIT_DEFAULT);
     app.node.limits().check_scoped_query(&scope, CheckedQuery::from_length("", range.end_ms - range.start_ms))?;
     let (matchers, _patterns) = parse_params(&app, &params, matchers).await?;
 
@@ -110,7 +111,8 @@ impl Reader<'_> {
 }
 
 fn render(history: &History, range: TimeRange, read: TimeRange, limit: usize) -> Json {
-    let (timelines, silences) = (history.timelines(range, read), history.silences_in(range));
+    let timelines = history.timelines(range, read);
+    let silences = history.silences_in(range);
     let noisiest = noisiest(&timelines, range).into_iter().take(RANKED_MAX).map(|(name, noise)| {
         json!({
             "alertname": name,

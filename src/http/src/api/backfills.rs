@@ -24,7 +24,8 @@ pub(super) async fn create(
         let reason = "a backfill stores samples, which requires --web.enable-remote-write-receiver";
         return Err(ApiError::new(ErrorType::NotFound, reason));
     }
-    let (tenant, range) = (authorized.tenant()?, past_range(&app, &params, None)?);
+    let tenant = authorized.tenant()?;
+    let range = past_range(&app, &params, None)?;
     let rules = params.get("rules").ok_or_else(|| ApiError::invalid_parameter("rules", "must be a rule file"))?;
     let file = params.get("file").unwrap_or_default();
     let (job, warnings) = backfill::prepare(&app, tenant, file, rules.into(), range).await?;
@@ -70,7 +71,8 @@ fn find<'a>(jobs: &'a Backfills, tenant: &TenantId, id: &str) -> Result<&'a Back
 }
 
 fn status(job: &Backfill, jobs: &Backfills) -> Value {
-    let (progress, seconds) = (&job.progress, |ms: i64| ms as f64 / 1000.0);
+    let progress = &job.progress;
+    let seconds = |ms: i64| ms as f64 / 1000.0;
     let state = if job.is_running() && !jobs.is_current(job) { json!("queued") } else { json!(progress.state) };
     let filled_ms = progress.next_ms.min(job.end_ms);
     let period = |SkippedPeriod { rule, start_ms, end_ms, reason }: &SkippedPeriod| {

@@ -27,7 +27,8 @@ pub(super) async fn run(
     RequestOrigin(origin): RequestOrigin,
     params: Params,
 ) -> Result<Response, ApiError> {
-    let (tenant, range) = (authorized.tenant()?, past_range(&app, &params, Some(SINCE_MS_DEFAULT))?);
+    let tenant = authorized.tenant()?;
+    let range = past_range(&app, &params, Some(SINCE_MS_DEFAULT))?;
     let limit = if params.get("limit").is_some() { params.limit()?.unwrap_or(usize::MAX) } else { LIMIT_DEFAULT };
     let file = params.get("file").unwrap_or_default();
     // An empty file is valid, so that a new file can be compared with nothing.
@@ -74,8 +75,11 @@ fn rule_file(expr: &str, params: &Params) -> Result<String, ApiError> {
         None => Err(ApiError::invalid_parameter("label", "must be NAME=VALUE")),
     };
     let labels = params.all("label").map(label).collect::<Result<Vec<String>, ApiError>>()?.join(", ");
-    let (name, expr) = (quote(params.get("name").unwrap_or("Backtest")), quote(expr));
-    let (interval, hold, keep) = (duration("interval")?, duration("for")?, duration("keep_firing_for")?);
+    let name = quote(params.get("name").unwrap_or("Backtest"));
+    let expr = quote(expr);
+    let interval = duration("interval")?;
+    let hold = duration("for")?;
+    let keep = duration("keep_firing_for")?;
     let rule = format!("{{alert: {name}, expr: {expr}, {hold}, {keep}, labels: {{{labels}}}}}");
     Ok(format!("groups: [{{name: backtest, {interval}, rules: [{rule}]}}]"))
 }

@@ -30,14 +30,16 @@ const ACTIVE_MS: i64 = 20 * 60_000;
 type HandlerResult = Result<Response, ApiError>;
 
 pub(super) async fn label_names(State(app): State<Arc<App>>, Scope(scope): Scope, params: Params) -> HandlerResult {
-    let (limit, range) = (limit(&params)?, counted_range(&app, &params)?);
+    let limit = limit(&params)?;
+    let range = counted_range(&app, &params)?;
     let (matchers, _patterns) = selector(&app, &params).await?;
     let (counts, _memory) = count(&app, &scope, &matchers, range, None).await?;
     Ok(json_response(off_thread(move || names_body(&counts, limit).to_string()).await))
 }
 
 pub(super) async fn label_values(State(app): State<Arc<App>>, Scope(scope): Scope, params: Params) -> HandlerResult {
-    let (limit, range) = (limit(&params)?, counted_range(&app, &params)?);
+    let limit = limit(&params)?;
+    let range = counted_range(&app, &params)?;
     let names: Vec<String> = params.all("label_names[]").map(str::to_owned).collect();
     if !(1..=LABEL_NAMES_MAX).contains(&names.len()) || names.iter().any(String::is_empty) {
         return Err(ApiError::invalid_parameter("label_names[]", format!("give 1 to {LABEL_NAMES_MAX} label names")));
@@ -56,7 +58,8 @@ pub(super) async fn active_series(State(app): State<Arc<App>>, Scope(scope): Sco
         return Err(ApiError::invalid_parameter("selector", "a series selector is required"));
     }
     let (matchers, _patterns) = selector(&app, &params).await?;
-    let (index, range) = (app.node.scoped(&scope), active_range(&app));
+    let index = app.node.scoped(&scope);
+    let range = active_range(&app);
     let found = app.lookups.run(scope.first(), |memory| index.series(request(&scope, &matchers, range, memory))).await;
     let (series, memory) = found.map_err(too_large)?;
     Ok(until_sent(json_response(list_response(series, Vec::new(), Vec::new())), memory))

@@ -80,7 +80,8 @@ pub(crate) async fn put(
     allowed(&app)?;
 
     // The body is the document regardless of its content type, so parameters come only from the URL.
-    let (expected, force) = (expected(&params)?, params.flag("force")?);
+    let expected = expected(&params)?;
+    let force = params.flag("force")?;
     let body = bodies.read(body, DOCUMENT_BYTES_MAX).await.map_err(|error| {
         let retry_after = error.retry_after();
         let kind = if retry_after.is_some() { ErrorType::Unavailable } else { ErrorType::BadData };
@@ -130,7 +131,8 @@ pub(crate) async fn difference(
         version => kept(&name, document, version).map(|kept| kept.content.clone()),
     };
 
-    let (old, new) = (content(from)?, content(to)?);
+    let old = content(from)?;
+    let new = content(to)?;
     let lines =
         tokio::task::spawn_blocking(move || diff(&old, &new).iter().map(ToString::to_string).collect::<Vec<_>>());
     let lines = lines.await.map_err(|error| ApiError::new(ErrorType::Internal, error.to_string()))?;
@@ -153,7 +155,9 @@ async fn checked(
         checked.map_err(|error| ApiError::bad_data(format!("document {name} was not written: {error}")))?;
     }
 
-    let (shared, owned_name, content) = (app.clone(), name.to_owned(), content.to_owned());
+    let shared = app.clone();
+    let owned_name = name.to_owned();
+    let content = content.to_owned();
     let documents = app.node.meta().read_documents().await?;
     let check = move || {
         let mut warnings = shared.check_document(&owned_name, &content)?;

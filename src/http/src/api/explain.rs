@@ -122,7 +122,8 @@ mod tests {
 
     #[test]
     fn an_operator_on_workers_has_the_figures_of_each() {
-        let (estimated, figures) = (PlanEstimate { series: 1, samples: 2, bytes: 3 }, PlanEstimate::default());
+        let estimated = PlanEstimate { series: 1, samples: 2, bytes: 3 };
+        let figures = PlanEstimate::default();
         let measured = Some(OperatorTotals { figures, seconds: 0.5 });
         let on = |name: &str| OnWorker { worker: WorkerId::new(name).unwrap(), estimated, measured };
         let explained = Explained { estimated, measured, workers: vec![on("a"), on("b")], ..Explained::default() };

@@ -29,7 +29,8 @@ pub(crate) async fn features(State(app): State<Arc<App>>) -> Response {
 fn areas(flags: &ServerFlags, parser: ParserOptions) -> BTreeMap<&'static str, Area> {
     let experimental = parser.experimental_functions;
     let functions = Function::all().iter().map(|function| (function.name, !function.experimental || experimental));
-    let (fill, type_and_unit_labels) = (parser.binop_fill_modifiers, flags.feature("type-and-unit-labels"));
+    let fill = parser.binop_fill_modifiers;
+    let type_and_unit_labels = flags.feature("type-and-unit-labels");
     let providers = DiscoveryConfigs::KEYS.iter().map(|key| key.trim_end_matches("_configs").trim_end_matches("_sd"));
 
     BTreeMap::from([
@@ -126,10 +127,8 @@ mod tests {
 
     #[test]
     fn features_follow_the_flags() {
-        let (off, on) = (
-            areas_with(&[]),
-            areas_with(&["--web.enable-admin-api", "--enable-feature=promql-experimental-functions,st-storage"]),
-        );
+        let off = areas_with(&[]);
+        let on = areas_with(&["--web.enable-admin-api", "--enable-feature=promql-experimental-functions,st-storage"]);
         for (area, name) in
             [("api", "admin"), ("promql_functions", "info"), ("promql_operators", "limitk"), ("tsdb", "st_storage")]
         {

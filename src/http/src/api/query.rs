@@ -231,7 +231,8 @@ pub(crate) async fn exemplars(
     collect_selectors(&tree, &mut selectors);
 
     let requested = |memory, outage| {
-        let (tenant, matcher_sets) = (scope.first().clone(), selectors.clone());
+        let tenant = scope.first().clone();
+        let matcher_sets = selectors.clone();
         IndexRequest { tenant, matcher_sets, range, limit: usize::MAX, memory, outage }
     };
     let index = app.node.scoped(&scope);

@@ -50,7 +50,8 @@ fn metric_of(metric: &Metric, kind: MetricType) -> Value {
             let quantiles: Vec<Value> = quantiles
                 .map(|quantile| json!({"quantile": float(quantile.quantile()), "value": float(quantile.value())}))
                 .collect();
-            let (count, sum) = (summary.sample_count().to_string(), float(summary.sample_sum()));
+            let count = summary.sample_count().to_string();
+            let sum = float(summary.sample_sum());
             ("summary", json!({"sampleCount": count, "sampleSum": sum, "quantile": quantiles}))
         }
         MetricType::HISTOGRAM => {
@@ -61,7 +62,8 @@ fn metric_of(metric: &Metric, kind: MetricType) -> Value {
                     json!({"cumulativeCount": bucket.cumulative_count().to_string(), "upperBound": float(bucket.upper_bound())})
                 })
                 .collect();
-            let (count, sum) = (histogram.get_sample_count().to_string(), float(histogram.get_sample_sum()));
+            let count = histogram.get_sample_count().to_string();
+            let sum = float(histogram.get_sample_sum());
             ("histogram", json!({"sampleCount": count, "sampleSum": sum, "bucket": buckets}))
         }
     };

@@ -110,7 +110,8 @@ struct FinishedRead {
 
 impl SeriesRequest {
     async fn of(app: &Arc<App>, scope: ReadScope, params: &Params) -> Result<Self, ApiError> {
-        let (limit, range) = (params.limit()?, params.range()?);
+        let limit = params.limit()?;
+        let range = params.range()?;
         let (matcher_sets, _patterns) =
             parse_params(app, params, |app, params| params.selective_matcher_sets(&app.parser_options)).await?;
         let completeness = completeness(params, app.flags.query_timeout);
@@ -207,7 +208,8 @@ impl SeriesRequest {
     }
 
     fn index_request(&self, memory: Arc<Account>, outage: Option<Arc<Outage>>) -> IndexRequest {
-        let (tenant, matcher_sets) = (self.scope.first().clone(), self.matcher_sets.clone());
+        let tenant = self.scope.first().clone();
+        let matcher_sets = self.matcher_sets.clone();
         // Fetch one more than the limit, to detect truncation.
         let limit = self.limit.map_or(usize::MAX, |limit| limit.saturating_add(1));
         IndexRequest { tenant, matcher_sets, range: self.range, limit, memory, outage }

@@ -29,7 +29,8 @@ struct Partition {
 
 pub(super) async fn status(State(app): State<Arc<App>>) -> Response {
     let reports = app.node.admin().shipping().await;
-    let (mut interval_seconds, mut partitions) = (0.0, Vec::new());
+    let mut interval_seconds = 0.0;
+    let mut partitions = Vec::new();
     for (node, report) in reports.merged {
         if node == app.node.id() {
             interval_seconds = report.interval_seconds;

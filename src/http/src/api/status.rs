@@ -112,7 +112,8 @@ pub(crate) async fn tsdb(
 
     let tenant = authorized.tenant()?;
     let requested = |memory| {
-        let (tenant, matcher_sets) = (tenant.clone(), Vec::new());
+        let tenant = tenant.clone();
+        let matcher_sets = Vec::new();
         IndexRequest { tenant, matcher_sets, range: TimeRange::ALL, limit, memory, outage: None }
     };
     let (stats, _memory) = app.lookups.run(&tenant, |memory| app.node.head_stats(requested(memory))).await?;

@@ -185,7 +185,8 @@ mod tests {
             last: LastScrape::default(),
             node: Some(NodeId(31)),
         };
-        let (error, took) = ("refused".to_owned(), Duration::from_millis(1500));
+        let error = "refused".to_owned();
+        let took = Duration::from_millis(1500);
         let last = LastScrape { health: Health::Down, error, at: Some(1_700_000_000_120), took };
         let active = vec![never.clone(), TargetSnapshot { last, ..never }];
         let pool =

@@ -45,8 +45,8 @@ pub(super) async fn list(State(app): State<Arc<App>>) -> Response {
         names.extend((file_groups > 0).then(|| ANONYMOUS.to_owned()));
 
         let row = |tenant: TenantId| {
-            let (usage, keys) =
-                (all.tenants.remove(tenant.as_str()).unwrap_or_default(), app.node.limits().of(&tenant));
+            let usage = all.tenants.remove(tenant.as_str()).unwrap_or_default();
+            let keys = app.node.limits().of(&tenant);
             let (metric, metric_series) = usage.largest_metric().unwrap_or_default();
             let (groups, groups_limit) = match tenant.as_str() {
                 // Its groups come from the rule files, to which the limit on uploaded groups does not apply.

@@ -62,8 +62,10 @@ impl Budget {
 impl Share {
     /// Charges `bytes` more. On failure, the request holds as much as before.
     pub(super) fn charge(&self, bytes: usize) -> Result<(), BodyError> {
-        let (budget, mut held) = (&self.budget, self.held.lock());
-        let (total, max) = (held.bytes.saturating_add(bytes), budget.memory.request_bytes_max);
+        let budget = &self.budget;
+        let mut held = self.held.lock();
+        let total = held.bytes.saturating_add(bytes);
+        let max = budget.memory.request_bytes_max;
         if total > max {
             return Err(BodyError::TooMuchMemory(NeedsTooMuchMemory { max }));
         }

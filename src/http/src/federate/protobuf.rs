@@ -172,7 +172,8 @@ mod tests {
         let body = exposition(found, &LabelSet::from_pairs([("zone", "z")]), Names::Utf8);
         let forms = HistogramConversion { native: true, classic_as_native: true, always_classic: false };
         let mut parser = Parser::with_histograms(&body, Format::Protobuf, forms);
-        let (mut floats, mut histograms) = (Vec::new(), Vec::new());
+        let mut floats = Vec::new();
+        let mut histograms = Vec::new();
         while let Some(event) = parser.next().unwrap() {
             match event {
                 Event::Sample(sample) => floats.push((sample.value, sample.ts)),

@@ -100,7 +100,9 @@ mod tests {
             select(vec![0, 1_500, -1, i64::MIN, i64::MAX]),
             select(vec![0.0, -0.0, f64::NAN, f64::MIN, -1.234_567_890_123_456_7e-6, -9.999_999_999_999_999e20]),
         ), 0..8), 0..8)) {
-            let (mut writer, mut kept, mut formatted) = (SampleWriter::default(), Vec::new(), Vec::new());
+            let mut writer = SampleWriter::default();
+            let mut kept = Vec::new();
+            let mut formatted = Vec::new();
             for (at, &(ts, value)) in series.iter().flat_map(|samples| samples.iter().enumerate()) {
                 writer.write(&mut kept, at, Sample { ts, value }, true);
                 write_sample(&mut formatted, &Sample { ts, value });

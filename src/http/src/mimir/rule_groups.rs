@@ -48,10 +48,12 @@ pub(super) async fn set(
         tenants.require_mimir_settings(MIMIR_GROUP_KEYS).map_err(ApiError::bad_data)?;
     }
 
-    let (name, interval_ms) = (parsed.name.clone(), parsed.interval_ms.unwrap_or(INTERVAL_MS_DEFAULT));
+    let name = parsed.name.clone();
+    let interval_ms = parsed.interval_ms.unwrap_or(INTERVAL_MS_DEFAULT);
     check_names(&namespace, &name).map_err(ApiError::bad_data)?;
     source_tenants::check(&store, authorized.caller(), &parsed.source_tenants)?;
-    let (limits, tenant) = (store.state.app.node.limits(), &store.tenant);
+    let limits = store.state.app.node.limits();
+    let tenant = &store.tenant;
     limits.check_rule_group(tenant, parsed.rules.len(), interval_ms)?;
     store.state.app.tenants.check_group(tenant, &namespace, &parsed).map_err(ApiError::bad_data)?;
 

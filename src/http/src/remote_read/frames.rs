@@ -42,7 +42,8 @@ fn encode(series: &Series) -> Vec<EncodedChunk> {
 
 /// Takes chunks until they reach `bytes_max`. Takes at least one if any is left.
 fn take(chunks: &mut Peekable<impl Iterator<Item = EncodedChunk>>, bytes_max: usize) -> Vec<Chunk> {
-    let (mut taken, mut bytes) = (Vec::new(), 0);
+    let mut taken = Vec::new();
+    let mut bytes = 0;
     while taken.is_empty() || bytes < bytes_max {
         let Some(EncodedChunk { min_ts, max_ts, encoding, data }) = chunks.next() else { break };
         let chunk = Chunk { min_time_ms: min_ts, max_time_ms: max_ts, r#type: encoding as i32, data };

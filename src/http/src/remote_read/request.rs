@@ -80,7 +80,9 @@ impl Request {
 /// a hundred in memory.
 fn check_counts(message: &[u8]) -> Result<(), RequestError> {
     let check = |count, what, max| if count > max { Err(RequestError::TooMany { what, max }) } else { Ok(()) };
-    let (mut queries, mut matchers, mut type_bytes) = (0, 0, 0);
+    let mut queries = 0;
+    let mut matchers = 0;
+    let mut type_bytes = 0;
     each_field(message, |number, query| match number {
         1 => {
             queries += 1;

@@ -421,7 +421,8 @@ mod tests {
     #[tokio::test]
     async fn only_health_checks_may_be_open_and_only_if_configured() {
         let fs = Arc::new(InMemory::new([(FILE, users("one"))]));
-        let (closed, open) = (access(&fs, None).unwrap(), access(&fs, Some("/prom")).unwrap());
+        let closed = access(&fs, None).unwrap();
+        let open = access(&fs, Some("/prom")).unwrap();
         for (path, expected) in [
             ("/prom/-/ready", 200),
             ("/prom/-/healthy", 200),
@@ -439,7 +440,8 @@ mod tests {
         let headers = |names: &[header::HeaderName]| -> HeaderMap {
             names.iter().map(|name| (name.clone(), HeaderValue::from_static("GET"))).collect()
         };
-        let (origin, requested) = (header::ORIGIN, header::ACCESS_CONTROL_REQUEST_METHOD);
+        let origin = header::ORIGIN;
+        let requested = header::ACCESS_CONTROL_REQUEST_METHOD;
         assert!(is_preflight(&Method::OPTIONS, &headers(&[origin.clone(), requested.clone()])));
         assert!(!is_preflight(&Method::GET, &headers(&[origin.clone(), requested.clone()])));
         assert!(!is_preflight(&Method::OPTIONS, &headers(&[origin])));

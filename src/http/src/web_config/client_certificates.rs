@@ -199,7 +199,8 @@ mod tests {
     #[test]
     fn a_self_signed_certificate_may_be_its_own_authority() {
         for is_ca in [false, true] {
-            let (known, other) = (certificate(&["a"], is_ca), certificate(&["a"], is_ca));
+            let known = certificate(&["a"], is_ca);
+            let other = certificate(&["a"], is_ca);
             for client_auth in [ClientAuth::VerifyClientCertIfGiven, ClientAuth::RequireAndVerifyClientCert] {
                 assert!(verdict(client_auth, &known, None, &known));
                 assert!(!verdict(client_auth, &known, None, &other));

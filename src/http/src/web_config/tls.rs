@@ -217,8 +217,8 @@ impl TlsServerConfig {
     fn versions(&self) -> Result<Vec<&'static SupportedProtocolVersion>, TlsError> {
         let at = |name: &str| VERSIONS.iter().position(|(known, _)| *known == name);
         let unknown = |name: &str| TlsError::Unknown { what: "TLS version", name: name.to_owned() };
-        let (min, max) =
-            (self.min_version.as_deref().unwrap_or("TLS12"), self.max_version.as_deref().unwrap_or("TLS13"));
+        let min = self.min_version.as_deref().unwrap_or("TLS12");
+        let max = self.max_version.as_deref().unwrap_or("TLS13");
         if VERSIONS_OLD.contains(&max) {
             return Err(unsupported("TLS version", max, "TLS12, TLS13".to_owned()));
         }

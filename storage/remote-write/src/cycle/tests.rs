@@ -23,15 +23,18 @@ struct World {
 
 impl World {
     async fn new(partitions: u16) -> Self {
-        let (receiver, failures) = (Arc::<Mutex<Receiver>>::default(), Arc::<Mutex<Vec<u16>>>::default());
-        let (taking, failing) = (receiver.clone(), failures.clone());
+        let receiver = Arc::<Mutex<Receiver>>::default();
+        let failures = Arc::<Mutex<Vec<u16>>>::default();
+        let taking = receiver.clone();
+        let failing = failures.clone();
         let server = TestServer::start_reading(move |_, body| {
             let failure = failing.lock().pop();
             let status = failure.unwrap_or_else(|| taking.lock().take(body));
             respond(status, "text/plain", if failure.is_none() && status == 400 { "out of order sample" } else { "" })
         })
         .await;
-        let (source, clock) = (Memory::new(partitions), Arc::new(ManualClock::at(START_MS)));
+        let source = Memory::new(partitions);
+        let clock = Arc::new(ManualClock::at(START_MS));
         Self { source, clock, receiver, server, failures }
     }
 
@@ -50,7 +53,8 @@ impl World {
     }
 
     fn assert_complete(&self) {
-        let (expected, got) = (self.source.all(), self.receiver.lock());
+        let expected = self.source.all();
+        let got = self.receiver.lock();
         for (labels, samples) in &expected {
             assert_eq!(got.samples.get(labels), Some(samples), "{}", String::from_utf8_lossy(labels));
         }
@@ -190,8 +194,10 @@ async fn version_2_sends_the_metadata_of_a_new_metric_with_its_first_sample() {
         response
     })
     .await;
-    let (known, listings) = (Arc::<Mutex<Vec<_>>>::default(), Arc::new(AtomicUsize::new(0)));
-    let (listed, counted) = (known.clone(), listings.clone());
+    let known = Arc::<Mutex<Vec<_>>>::default();
+    let listings = Arc::new(AtomicUsize::new(0));
+    let listed = known.clone();
+    let counted = listings.clone();
     let metadata = KnownMetadata::new(move || {
         counted.fetch_add(1, Relaxed);
         listed.lock().clone()
@@ -261,7 +267,8 @@ async fn a_store_at_aws_gets_signed_requests() {
         respond(200, "text/plain", "")
     })
     .await;
-    let (source, clock) = (Memory::new(1), Arc::new(ManualClock::at(START_MS)));
+    let source = Memory::new(1);
+    let clock = Arc::new(ManualClock::at(START_MS));
     let sigv4 = "{region: eu-central-1, access_key: AKIDEXAMPLE, secret_key: s}";
     let destination = destinations(&format!("{{url: '{}', sigv4: {sigv4}}}", server.url("/write")), &clock).remove(0);
     let metrics = Metrics::register(&Registry::new()).unwrap().of("a", "b");

@@ -14,7 +14,8 @@ const SAMPLE_BYTES_USUAL: usize = 64;
 
 pub(super) fn encode(batch: &Batch) -> Vec<u8> {
     let mut out = Vec::with_capacity(batch.counts().samples() * SAMPLE_BYTES_USUAL);
-    let (mut series_bytes, mut bytes) = (Vec::new(), Vec::new());
+    let mut series_bytes = Vec::new();
+    let mut bytes = Vec::new();
     for series in batch.series() {
         series_bytes.clear();
         put_labels(&mut series_bytes, series.labels);
@@ -62,7 +63,8 @@ fn put_labels(out: &mut Vec<u8>, labels: &[u8]) {
 
 /// Encodes a request that contains only metadata, given as metric names with their metadata.
 pub(crate) fn encode_metadata(metadata: &[(String, Metadata)]) -> Vec<u8> {
-    let (mut out, mut bytes) = (Vec::new(), Vec::new());
+    let mut out = Vec::new();
+    let mut bytes = Vec::new();
     for (family, Metadata { metric_type, help, unit }) in metadata {
         bytes.clear();
         put_integer(&mut bytes, 1, type_number(*metric_type));

@@ -44,7 +44,9 @@ impl<'a> Symbols<'a> {
 
 pub(super) fn encode<'a>(batch: &'a Batch, metadata: &'a MetadataByName) -> Vec<u8> {
     let mut symbols = Symbols::new();
-    let (mut all, mut series_bytes, mut bytes) = (Vec::new(), Vec::new(), Vec::new());
+    let mut all = Vec::new();
+    let mut series_bytes = Vec::new();
+    let mut bytes = Vec::new();
 
     for series in batch.series() {
         series_bytes.clear();

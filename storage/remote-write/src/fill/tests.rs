@@ -131,7 +131,8 @@ fn histograms_with_custom_buckets_are_sent_as_the_classic_ones_that_they_were() 
     let destination = destinations(options, &Arc::new(ManualClock::at(0))).remove(0);
     let mut filler = Filler::new(&destination);
     filler.begin(1, destination.config.protobuf_message);
-    let (resend, behind) = (Behind::default(), Behind::default());
+    let resend = Behind::default();
+    let behind = Behind::default();
     let position = Position { round: 1, sent_ms: 0, watermark_ms: 99, resend, behind };
     let wanted = RoundSelection { position, behind: Behind::default(), part: Part::Whole };
     assert_eq!(filler.fill(&mut series, 0, &wanted).unwrap(), 1);

@@ -84,7 +84,8 @@ impl Positions {
     }
 
     pub fn decode(bytes: &[u8]) -> Result<Self, Malformed> {
-        let (mut reader, mut positions) = (Reader::new(bytes), BTreeMap::new());
+        let mut reader = Reader::new(bytes);
+        let mut positions = BTreeMap::new();
         while !reader.is_empty() {
             let recipient = Recipient::read(&mut reader)?;
             let position = Position {

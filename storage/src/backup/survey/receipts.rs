@@ -11,7 +11,8 @@ use crate::restore::StateObjects;
 
 /// Is for a store without an [`Inventory`](crate::backup::Inventory), which takes the place of receipts.
 pub async fn check_receipts(bucket: &Bucket) -> Result<Findings, BackupError> {
-    let (mut findings, receipt) = (Findings::default(), StoreReceipt::read(bucket).await?);
+    let mut findings = Findings::default();
+    let receipt = StoreReceipt::read(bucket).await?;
     let mut has_all = receipt.is_some();
     if let Some(StoreReceipt { state, partitions }) = receipt {
         let states = StateObjects::list(bucket).await?;

@@ -126,7 +126,8 @@ impl Index {
             crc: reader.u32("file checksum")?,
             samples: reader.varint("sample count")?,
         };
-        let (min_ts, max_ts) = (reader.signed("first time")?, reader.signed("last time")?);
+        let min_ts = reader.signed("first time")?;
+        let max_ts = reader.signed("last time")?;
         let rows = read_count(&mut reader, "row count")? as u32;
 
         let (mut labels, value_counts) = read_label_tables(&mut reader)?;
@@ -230,7 +231,8 @@ pub(super) fn open_envelope(bytes: &[u8]) -> Result<Envelope<'_>, IndexError> {
         return Err(IndexError::Magic);
     }
 
-    let (expected, found) = (u32::from_le_bytes(*crc), crc32fast::hash(content));
+    let expected = u32::from_le_bytes(*crc);
+    let found = crc32fast::hash(content);
     if expected != found {
         return Err(IndexError::Checksum { expected, found });
     }
@@ -288,7 +290,8 @@ fn read_label_tables(reader: &mut Reader<'_>) -> Result<(Vec<LabelColumn>, Vec<u
 
         values.bytes.shrink_to_fit();
         values.ends.shrink_to_fit();
-        let (values, ids) = (Arc::new(values), Arc::new(Ids::Same));
+        let values = Arc::new(values);
+        let ids = Arc::new(Ids::Same);
         labels.push(LabelColumn {
             name: name.to_owned(),
             name_tag: NameTag::of(name),

@@ -41,7 +41,8 @@ pub(super) fn read(frames: &[u8], rows: &mut [Row], file_bytes: u64) -> Result<V
         return Ok(Vec::new());
     }
     let mut frames = Reader::new(frames);
-    let (kind, content) = (frames.u32(FIELD)?, frames.prefixed32(FIELD)?);
+    let kind = frames.u32(FIELD)?;
+    let content = frames.prefixed32(FIELD)?;
     let content = content.strip_prefix(MAGIC).filter(|_| kind == SKIPPABLE_FRAME);
     // Skip frames of an unknown version, just as older releases skip this version.
     let Some(mut reader) = content.map(Reader::new) else { return Ok(Vec::new()) };

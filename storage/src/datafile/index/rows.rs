@@ -18,7 +18,8 @@ pub(super) struct RowTable {
 impl RowTable {
     pub(super) fn of(rows: Vec<Row>) -> Self {
         let mut numbers: HashMap<Row, u32> = HashMap::new();
-        let (mut distinct, mut ids) = (Vec::new(), Vec::with_capacity(rows.len()));
+        let mut distinct = Vec::new();
+        let mut ids = Vec::with_capacity(rows.len());
         for row in &rows {
             let number = *numbers.entry(*row).or_insert_with(|| {
                 distinct.push(*row);

@@ -119,7 +119,9 @@ mod tests {
     #[test]
     fn equal_tables_take_memory_once_and_as_long_as_any_file_has_them() {
         let mut common = SharedTables::default();
-        let (mut first, mut second, mut other) = (index(0..500), index(0..500), index(1..501));
+        let mut first = index(0..500);
+        let mut second = index(0..500);
+        let mut other = index(1..501);
         let bytes = common.acquire(&mut first);
         assert!(bytes > 500 * 9);
         assert_eq!(common.acquire(&mut second), 0);

@@ -83,7 +83,8 @@ impl Index {
 /// Distributes `bytes` over `of_rows` in proportion to `shares`, without losing any to rounding.
 fn share_out(bytes: u64, shares: Vec<u64>, of_rows: &mut [u64]) {
     let all: u64 = shares.iter().sum();
-    let (mut seen, mut given) = (0, 0);
+    let mut seen = 0;
+    let mut given = 0;
     for (row, share) in of_rows.iter_mut().zip(shares) {
         seen += share;
         let until = (u128::from(bytes) * u128::from(seen) / u128::from(all.max(1))) as u64;

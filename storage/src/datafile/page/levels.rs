@@ -142,7 +142,8 @@ fn definitions(def: EncodedLevels<'_>, present: u8) -> Result<Option<Vec<u8>>> {
         match run {
             RleRun::Same { level, len } => levels.resize(levels.len() + len, level),
             RleRun::Packed { bytes, len } => {
-                let (of_byte, mask) = (8 / def.width, (1_u8 << def.width) - 1);
+                let of_byte = 8 / def.width;
+                let mask = (1_u8 << def.width) - 1;
                 levels.extend((0..len).map(|i| bytes[i / of_byte] >> (i % of_byte * def.width) & mask));
             }
         }
@@ -185,7 +186,9 @@ mod tests {
 
     /// Encodes levels in any form that a writer may choose: runs of equal levels or bit-packed groups of eight.
     fn encode(levels: &[u8], width: usize, packed: &[bool]) -> Vec<u8> {
-        let (mut out, mut at, mut choice) = (Vec::new(), 0, packed.iter().cycle());
+        let mut out = Vec::new();
+        let mut at = 0;
+        let mut choice = packed.iter().cycle();
         while at < levels.len() {
             let same = levels[at..].iter().take_while(|level| **level == levels[at]).count();
             if *choice.next().unwrap() || same < 3 {
@@ -209,7 +212,9 @@ mod tests {
             lists in prop::collection::vec(prop::collection::vec(prop_oneof![9 => Just(3_u8), 1 => Just(2)], 0..40), 1..12),
             packed in prop::collection::vec(any::<bool>(), 1..9),
         ) {
-            let (mut rep, mut def, mut expected) = (Vec::new(), Vec::new(), Vec::new());
+            let mut rep = Vec::new();
+            let mut def = Vec::new();
+            let mut expected = Vec::new();
             for list in &lists {
                 // A null list takes one level.
                 let own: &[u8] = if list.is_empty() { &[0] } else { list };
@@ -217,7 +222,8 @@ mod tests {
                 def.extend_from_slice(own);
                 expected.push((own.iter().filter(|level| **level == 3).count(), own));
             }
-            let (rep_bytes, def_bytes) = (encode(&rep, 1, &packed), encode(&def, 2, &packed));
+            let rep_bytes = encode(&rep, 1, &packed);
+            let def_bytes = encode(&def, 2, &packed);
             let rep = EncodedLevels { bytes: &rep_bytes, width: 1, len: rep.len() };
             let def = EncodedLevels { bytes: &def_bytes, width: 2, len: def.len() };
             let rows = Rows::decode(rep, def, 3, lists.len()).unwrap();

@@ -199,7 +199,8 @@ impl DeltaBinaryPacked {
         let packed = packed.ok_or_else(|| damaged("miniblock"))?;
 
         let count = self.blocks.values.min(self.len - self.at.read);
-        let (mut last, smallest) = (self.at.last, self.at.smallest);
+        let mut last = self.at.last;
+        let smallest = self.at.smallest;
         self.block.clear();
         if width == 0 {
             self.block.extend((0..count).map(|_| {
@@ -313,7 +314,8 @@ impl Values for DeltaBinaryPacked {
     }
 
     fn prepare_seeking(&mut self) -> Result<()> {
-        let (mut walker, distance) = (self.clone(), MARK_VALUES.next_multiple_of(self.blocks.values));
+        let mut walker = self.clone();
+        let distance = MARK_VALUES.next_multiple_of(self.blocks.values);
         walker.rewind();
         // The first value precedes the first miniblock.
         let marks = (1 + distance..self.len).step_by(distance).map(|read| {
@@ -342,7 +344,8 @@ impl Values for DeltaLengthByteArray {
 
     fn open(bytes: Bytes, len: usize) -> Result<Self> {
         let mut lengths = DeltaBinaryPacked::new(bytes.clone(), len)?;
-        let (mut ends, mut end) = (Vec::new(), 0_usize);
+        let mut ends = Vec::new();
+        let mut end = 0_usize;
         let mut all_fit = true;
         lengths.pass(len, |lengths| {
             for length in lengths {
@@ -440,7 +443,8 @@ mod tests {
             deltas.prepare_seeking().unwrap();
             prop_assert_eq!(deltas.marks.len(), (values.len() - 2) / MARK_VALUES);
             for (start, len) in runs {
-                let (range, mut read) = (values.len().min(start)..values.len().min(start + len), Vec::new());
+                let range = values.len().min(start)..values.len().min(start + len);
+                let mut read = Vec::new();
                 deltas.read(range.clone(), &mut read).unwrap();
                 prop_assert_eq!(&read[..], &values[range]);
             }
@@ -455,7 +459,8 @@ mod tests {
             let values: Vec<i64> = steps.scan(0_i64, |at, step| { *at = at.wrapping_add(step); Some(*at) }).collect();
             let mut deltas = DeltaBinaryPacked::open(encode(&values).into(), values.len()).unwrap();
             let start = start.index(values.len());
-            let (end, mut read) = (values.len().min(start + len), Vec::new());
+            let end = values.len().min(start + len);
+            let mut read = Vec::new();
             deltas.read(start..end, &mut read).unwrap();
             deltas.read(end..values.len(), &mut read).unwrap();
             prop_assert_eq!(&read[..], &values[start..]);
@@ -464,7 +469,8 @@ mod tests {
         #[test]
         fn split_bytes_are_put_together(values in prop::collection::vec(any::<i64>(), 1..60), start in any::<prop::sample::Index>()) {
             let bytes: Vec<u8> = (0..8).flat_map(|at| values.iter().map(move |value| value.to_le_bytes()[at])).collect();
-            let (start, mut read) = (start.index(values.len()), Vec::new());
+            let start = start.index(values.len());
+            let mut read = Vec::new();
             ByteStreamSplit::open(bytes.into(), values.len()).unwrap().read(start..values.len(), &mut read).unwrap();
             prop_assert_eq!(&read[..], &values[start..]);
         }

@@ -92,8 +92,10 @@ impl RowReader {
 
         let mut left_out = Vec::with_capacity(kept.kept.len());
         for position in 0..kept.kept.end {
-            let (mantissa, count) = (mantissas.at(position).copied(), counts.at(position).copied());
-            let (distance, double) = (distances.at(position).copied(), doubles.at(position).copied());
+            let mantissa = mantissas.at(position).copied();
+            let count = counts.at(position).copied();
+            let distance = distances.at(position).copied();
+            let double = doubles.at(position).copied();
             if position < kept.kept.start {
                 continue;
             }

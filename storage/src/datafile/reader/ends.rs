@@ -17,7 +17,8 @@ impl RowReader {
         floats: usize,
         out: &mut SampleColumns,
     ) -> Result<(), String> {
-        let (last_ts, last_values) = (out.ts.split_off(floats), out.values.split_off(floats));
+        let last_ts = out.ts.split_off(floats);
+        let last_values = out.values.split_off(floats);
         let mut firsts = SampleColumns { values: last_values.clone(), ..SampleColumns::default() };
         self.read_aggregates(row, Aggregate::Min, kept, 0, &mut firsts)?;
         firsts.left_out.resize(last_ts.len(), 0);
@@ -27,7 +28,9 @@ impl RowReader {
         out.ts.resize(most, 0);
         out.values.resize(most, 0.0);
         out.left_out.resize(most, 0);
-        let (all_ts, values, all_left_out) = (&mut out.ts[..most], &mut out.values[..most], &mut out.left_out[..most]);
+        let all_ts = &mut out.ts[..most];
+        let values = &mut out.values[..most];
+        let all_left_out = &mut out.left_out[..most];
 
         let mut len = floats;
         let mut push = |ts, value, left_out| {
@@ -37,7 +40,8 @@ impl RowReader {
 
         let mut before_ms = TimestampMs::MIN;
         for (at, (ts, value)) in last_ts.into_iter().zip(last_values).enumerate() {
-            let (first_ts, mut left_out) = (ts.saturating_sub(durations_ms[at]), firsts.left_out[at]);
+            let first_ts = ts.saturating_sub(durations_ms[at]);
+            let mut left_out = firsts.left_out[at];
             if first_ts <= before_ms || first_ts > ts || (first_ts < ts) != (left_out > 0) {
                 return Err(format!("durations of row {row} do not match its samples"));
             }

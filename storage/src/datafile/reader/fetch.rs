@@ -65,7 +65,8 @@ impl DataFile {
         let piece = |column, page| self.piece(column, page);
         let pieces: Vec<_> = wanted.iter().map(|(column, page)| piece(*column, *page)).collect();
 
-        let (mut pages, mut missing) = (Vec::with_capacity(wanted.len()), Vec::new());
+        let mut pages = Vec::with_capacity(wanted.len());
+        let mut missing = Vec::new();
         for ((column, page), cached) in wanted.into_iter().zip(disk.get(&pieces).await) {
             match cached {
                 Some(bytes) if is_intact(&bytes, mark(column, page)) => pages.push((column, page, bytes)),

@@ -60,7 +60,9 @@ impl RowReader {
             Ok::<_, String>(floats.values)
         };
 
-        let (sums, mins, maxs) = (of(0, Aggregate::Sum)?, of(1, Aggregate::Min)?, of(2, Aggregate::Max)?);
+        let sums = of(0, Aggregate::Sum)?;
+        let mins = of(1, Aggregate::Min)?;
+        let maxs = of(2, Aggregate::Max)?;
         Ok(Aggregates { counts, sums, mins, maxs, histogram_counts, durations_ms, tail_secs })
     }
 
@@ -70,10 +72,12 @@ impl RowReader {
         let open = self.aggregates.counts.take();
         let page = self.page_with(SampleColumn::Counts, row, open)?;
         let mut counts = ListCursor::new(self.aggregates.counts.insert(page).row(row)?);
-        let (mut of_floats, mut of_histograms) = (Vec::new(), Vec::new());
+        let mut of_floats = Vec::new();
+        let mut of_histograms = Vec::new();
         for position in 0..samples.len() {
             let count = *counts.at(position).ok_or_else(|| format!("row {row} lacks the count of a sample"))?;
-            let (float, histogram) = (samples.ts.get(of_floats.len()), samples.histogram_ts.get(of_histograms.len()));
+            let float = samples.ts.get(of_floats.len());
+            let histogram = samples.histogram_ts.get(of_histograms.len());
             let is_float = float.is_some_and(|float| histogram.is_none_or(|histogram| float < histogram));
             if is_float { &mut of_floats } else { &mut of_histograms }.push(count);
         }

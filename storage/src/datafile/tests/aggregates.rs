@@ -121,7 +121,8 @@ async fn the_ends_of_a_counter_are_its_first_and_last_sample_of_each_window_with
         Rows::from([(labels(&[("__name__", "a_total")]), SampleColumns { ts, values, ..SampleColumns::default() })]);
     let (summary, file) = write_downsampled(&downsampled(&rows));
     for index in [Some(summary.index.clone()), None] {
-        let (bucket, identity) = (bucket_with(file.clone(), index).await, identity(&summary));
+        let bucket = bucket_with(file.clone(), index).await;
+        let identity = identity(&summary);
         let (opened, _) = DataFile::open(&bucket, None, &identity).await.unwrap();
         assert_eq!(opened.index().row_layout(0).tail_secs, Some(20));
         let range = TimeRange::new(RESOLUTION_MS - 20_000 + 1, 3 * RESOLUTION_MS);
@@ -146,13 +147,16 @@ fn value_of(series: usize, round: i64) -> f64 {
 /// Uses a week of samples at 15 s, the longest span of a file at that interval.
 #[test]
 fn copies_take_a_small_part_of_all_samples() {
-    let (mut all, mut fine, mut coarse) = (Rows::new(), Fewer::new(), Fewer::new());
+    let mut all = Rows::new();
+    let mut fine = Fewer::new();
+    let mut coarse = Fewer::new();
     for series in 0..50 {
         let ts: Vec<i64> = (1..=40_320).map(|round| round * 15_000).collect();
         let values = ts.iter().map(|ts| value_of(series, ts / 15_000)).collect();
         let labels = labels(&[("__name__", &format!("metric_{series:04}")), ("instance", "a:9100"), ("job", "node")]);
         let samples = SampleColumns { ts, values, ..SampleColumns::default() };
-        let (mut of_minutes, mut of_hours) = (Downsampled::default(), Downsampled::default());
+        let mut of_minutes = Downsampled::default();
+        let mut of_hours = Downsampled::default();
         of_minutes.take(&labels, &samples, 300_000);
         of_hours.take_from(&of_minutes, 3_600_000);
         all.insert(labels.clone(), samples);
@@ -177,7 +181,8 @@ async fn the_kept_downsampled_files_are_read() {
     let ts: Vec<i64> = (0..40).map(|i| 1_700_000_000_000 + i * 15_000 + i % 3).collect();
     let counter =
         SampleColumns { ts, values: (0..40).map(|i| f64::from(i % 23) / 2.0).collect(), ..SampleColumns::default() };
-    let (first, mut newest) = (downsampled(&kept_rows_with_starts()), kept_rows_with_starts());
+    let first = downsampled(&kept_rows_with_starts());
+    let mut newest = kept_rows_with_starts();
     newest.insert(labels(&[("__name__", "requests_total")]), counter);
     let newest = downsampled(&newest);
     if std::env::var_os("PHAROS_KEEP_FILES").is_some() {
@@ -188,7 +193,9 @@ async fn the_kept_downsampled_files_are_read() {
     assert!(newest.values().any(|row| row.aggregates.durations_ms.iter().any(|duration_ms| *duration_ms > 0)));
     for (name, fewer, has_durations) in [("downsampled", first, false), ("durations", newest, true)] {
         let [file, index] = ["parquet", "idx"].map(|suffix| std::fs::read(path(name, suffix)).unwrap());
-        let (bytes, crc, rows) = (file.len() as u64, crc32fast::hash(&file), fewer.len() as u64);
+        let bytes = file.len() as u64;
+        let crc = crc32fast::hash(&file);
+        let rows = fewer.len() as u64;
         let identity = FileIdentity { key: KEY.to_owned(), index_key: index_key(KEY), bytes, crc, rows };
         for index in [Some(index), None] {
             let bucket = bucket_with(file.clone(), index).await;

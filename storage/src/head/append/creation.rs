@@ -76,7 +76,8 @@ impl Head {
             return Err(RejectReason::SeriesLimit);
         };
 
-        let (chunk, last_chunk) = (OpenChunk::EMPTY, ChunkPtr::NONE);
+        let chunk = OpenChunk::EMPTY;
+        let last_chunk = ChunkPtr::NONE;
         self.register_series(slot, Series { chunk, last_chunk, series, activity: Activity::Unknown });
         appender.counts.series_created += 1;
         appender.resumed_ms = resumed_ms;

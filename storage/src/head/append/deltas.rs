@@ -129,7 +129,8 @@ impl Head {
     fn store_total(&mut self, slot: Slot, total: Option<(TimestampMs, Total)>, appender: &mut RecordAppender<'_, '_>) {
         let Some((ts, total)) = total else { return };
         self.append_in_order(slot, NewSample { ts, value: total.as_value(), start_ts: 0 }, appender.shared.files);
-        let (stored, at) = (&mut appender.counts.delta_totals, TimeRange::new(ts, ts));
+        let stored = &mut appender.counts.delta_totals;
+        let at = TimeRange::new(ts, ts);
         *stored = Some(stored.map_or(at, |range| range.union(at)));
     }
 

@@ -50,14 +50,17 @@ struct PairTable {
 
 impl Head {
     pub(crate) fn capture(&self) -> HeadCapture {
-        let (mut start, mut end, mut series) = (Vec::new(), Vec::new(), Vec::with_capacity(self.index.len()));
+        let mut start = Vec::new();
+        let mut end = Vec::new();
+        let mut series = Vec::with_capacity(self.index.len());
         self.encode_start(&mut start);
         self.encode_end(&mut end);
         series.extend(self.index.live_slots().iter().map(|slot| {
             let Series { chunk, last_chunk, series, .. } = self.series[slot as usize];
             CapturedSeries { chunk, last_chunk, series, slot: Slot(slot) }
         }));
-        let (pin, pairs) = (self.pool.pin(), PairTable::default());
+        let pin = self.pool.pin();
+        let pairs = PairTable::default();
         HeadCapture { start, series, end, pin, is_sorted: false, encoded: 0, series_at: None, pairs }
     }
 }

@@ -38,9 +38,11 @@ impl Head {
         self.start_timestamps.any = reader.u8(FIELD)? != 0;
         for _ in 0..bounded(reader, FIELD)? {
             let slot = self.decode_live(reader, refs, FIELD)?;
-            let (forgotten_until_ms, stored_until_ms) = (reader.signed(FIELD)?, reader.signed(FIELD)?);
+            let forgotten_until_ms = reader.signed(FIELD)?;
+            let stored_until_ms = reader.signed(FIELD)?;
             let count = bounded(reader, FIELD)?;
-            let (mut keys, mut ts) = (Vec::with_capacity(count), 0_i64);
+            let mut keys = Vec::with_capacity(count);
+            let mut ts = 0_i64;
             for _ in 0..count {
                 ts = ts.wrapping_add(reader.signed(FIELD)?);
                 keys.push((ts, reader.u64(FIELD)?));

@@ -39,7 +39,9 @@ impl Head {
             self.releases.chosen.insert(slot.0);
         }
         for _ in 0..bounded(reader, FIELD)? {
-            let (hash, ts, bits) = (reader.u64(FIELD)?, reader.signed(FIELD)?, reader.u64(FIELD)?);
+            let hash = reader.u64(FIELD)?;
+            let ts = reader.signed(FIELD)?;
+            let bits = reader.u64(FIELD)?;
             self.releases.traces.push(Trace { hash, ts, bits, is_total: reader.bool(FIELD)? });
         }
         self.releases.traces.shrink_to_fit();

@@ -8,7 +8,8 @@ use crate::test_node::{TestNode, labels, request, tenant};
 /// Appends samples with start timestamps, and returns how many were rejected. Every third hundred are histograms.
 fn append(node: &TestNode, times: impl IntoIterator<Item = i64>, value: u32, has_version_7_rules: bool) -> usize {
     let limits = AppendLimits { out_of_order_window_ms: 10_000, max_timestamp_ms: i64::MAX, series_max: 1 };
-    let (mut record, series) = (AppendRecordBuilder::new(tenant(), limits), labels(&[("a", "b")]));
+    let mut record = AppendRecordBuilder::new(tenant(), limits);
+    let series = labels(&[("a", "b")]);
     record.use_version_7_rules(has_version_7_rules);
     record.use_start_timestamps(StartTimestampMode { stored: true, zero_samples: false });
     for ts in times {
@@ -29,7 +30,8 @@ fn delete(node: &TestNode, start_ms: i64, end_ms: i64) {
 /// Returns the timestamp, the value or count, and the start timestamp of each sample.
 async fn read(node: &TestNode) -> Vec<(i64, f64, i64)> {
     let mut selection = node.reader().select(&request(Vec::new(), TimeRange::ALL)).await.unwrap();
-    let (batch, mut scratch) = (selection.next_batch().await.unwrap().unwrap(), SampleColumns::default());
+    let batch = selection.next_batch().await.unwrap().unwrap();
+    let mut scratch = SampleColumns::default();
     let read = batch.samples(0, &mut scratch).unwrap();
     let floats = (0..read.ts.len()).map(|i| (read.ts[i], read.values[i], read.start_ts[i]));
     let histograms = (0..read.histogram_ts.len())
@@ -42,7 +44,8 @@ async fn read(node: &TestNode) -> Vec<(i64, f64, i64)> {
 #[tokio::test]
 async fn a_series_reads_as_if_its_deleted_samples_had_never_been_written() {
     for (start_ms, end_ms) in [(0, 2_000), (150, 620), (700, 2_000)] {
-        let (mut node, expected) = (TestNode::new(), TestNode::new());
+        let mut node = TestNode::new();
+        let expected = TestNode::new();
         // The odd timestamps arrive out of order.
         let times = || (2..1_000).step_by(2).chain((3..1_000).step_by(14));
         let is_deleted = |ts: &i64| (start_ms..=end_ms).contains(ts);

@@ -51,7 +51,9 @@ impl HeadCopy {
 impl HeadSelection {
     /// Encodes the series that `keep` accepts and that have samples.
     pub(crate) fn copy(&self, keep: impl Fn(&LabelSet) -> bool, caller: &CancelCheck) -> Result<HeadCopy, ReadError> {
-        let (mut out, mut piece, mut samples) = (Vec::new(), Vec::new(), SampleColumns::default());
+        let mut out = Vec::new();
+        let mut piece = Vec::new();
+        let mut samples = SampleColumns::default();
         put_signed(&mut out, self.min_ts().unwrap_or(TimestampMs::MIN));
         for i in (0..self.len()).filter(|i| keep(&self.labels(*i))) {
             caller.check()?;
@@ -92,7 +94,8 @@ impl HeadSelection {
         reader.signed("oldest timestamp")?;
         self.copied.bytes += copy.0.len();
         while !reader.is_empty() {
-            let (labels, piece) = (reader.prefixed("labels")?, reader.prefixed("samples")?);
+            let labels = reader.prefixed("labels")?;
+            let piece = reader.prefixed("samples")?;
             let number = *numbers.entry(labels).or_insert(self.len());
             if number == self.len() {
                 LabelSet::from_canonical(labels).map_err(|_| Malformed("labels"))?;

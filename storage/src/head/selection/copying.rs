@@ -193,8 +193,8 @@ impl Head {
     }
 
     fn copy_start_timestamps(&self, slot: Slot) -> Option<SelectedStartTimestamps> {
-        let (open, out_of_order) =
-            (self.start_timestamps.open.get(&slot), self.start_timestamps.out_of_order.get(&slot));
+        let open = self.start_timestamps.open.get(&slot);
+        let out_of_order = self.start_timestamps.out_of_order.get(&slot);
         (open.is_some() || out_of_order.is_some()).then(|| SelectedStartTimestamps {
             open: open.map_or_else(Vec::new, |column| column.clone().into_bytes(self.open_count(slot).into())),
             out_of_order: out_of_order.cloned().unwrap_or_default(),

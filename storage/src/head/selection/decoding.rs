@@ -23,7 +23,8 @@ pub(super) struct StoredChunk<'a> {
 
 impl StoredChunk<'_> {
     pub(super) fn decode(self, wanted: HistogramRequest, out: &mut SampleColumns) -> Result<(), &'static str> {
-        let (floats, histograms) = (out.ts.len(), out.histogram_ts.len());
+        let floats = out.ts.len();
+        let histograms = out.histogram_ts.len();
         decode_into(self.stream, self.count, self.kind, wanted, out)?;
         if self.start_timestamps.is_empty() {
             return Ok(());
@@ -72,7 +73,8 @@ pub(super) fn decode_into(
     let decoded = match kind {
         ChunkKind::Float => decode_floats(stream, count, wanted.range, out),
         ChunkKind::Histogram => {
-            let (mut run, mut left) = (HistogramRun::new(wanted, out), count);
+            let mut run = HistogramRun::new(wanted, out);
+            let mut left = count;
             histogram::decode(stream, count, |ts, histogram, before| {
                 left -= 1;
                 run.push(ts, histogram, before, left == 0);

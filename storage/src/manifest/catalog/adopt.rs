@@ -149,7 +149,8 @@ impl Catalog {
         });
         let version = keys.iter().filter_map(|key| version_of(key)).max().unwrap_or_default();
 
-        let (mut older, mut lost) = (None, None);
+        let mut older = None;
+        let mut lost = None;
         for candidate in candidates {
             match self.read(&candidate.pointer).await {
                 Ok(manifest) if lost.is_none() => {

@@ -101,7 +101,8 @@ impl Garbage {
 
     /// Returns the objects to delete: leftovers, and retired objects that are past the grace period and not in use.
     fn due(&self, tenant: &TenantId, manifest: &Manifest, grace_ms: i64, now_ms: TimestampMs) -> Vec<String> {
-        let (deleted, in_use) = (self.deleted(tenant), self.in_use(tenant));
+        let deleted = self.deleted(tenant);
+        let in_use = self.in_use(tenant);
         let retired = manifest.retired.iter().filter(|retired| now_ms.saturating_sub(retired.since_ms) >= grace_ms);
         let retired =
             retired.map(|retired| retired.key.clone()).filter(|key| !deleted.contains(key) && !in_use.contains(key));

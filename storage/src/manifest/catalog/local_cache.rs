@@ -50,7 +50,8 @@ impl LocalCache {
 
     /// Stores the bytes of a manifest. A failure is logged, because the object store still has them.
     pub(super) async fn store(self: &Arc<Self>, tenant: &str, slot: Slot, bytes: Bytes) {
-        let (cache, path) = (Arc::clone(self), self.path(tenant, slot));
+        let cache = Arc::clone(self);
+        let path = self.path(tenant, slot);
         let write = move || {
             let _writing = cache.writing.lock();
             cache.fs.create_dir_all(&cache.dir)?;
@@ -63,7 +64,8 @@ impl LocalCache {
 
     /// Makes the proposed manifest the current one. After a failure, it is still found where it is.
     pub(super) async fn promote(self: &Arc<Self>, tenant: &TenantId) {
-        let (cache, [current, proposed]) = (Arc::clone(self), self.paths(tenant));
+        let cache = Arc::clone(self);
+        let [current, proposed] = self.paths(tenant);
         let rename = move || {
             let _writing = cache.writing.lock();
             cache.fs.rename(&proposed, &current)
@@ -73,7 +75,9 @@ impl LocalCache {
 
     /// Returns the bytes of the manifest that `pointer` refers to, if it is cached.
     pub(super) async fn load(self: &Arc<Self>, tenant: &TenantId, pointer: &ManifestPointer) -> Option<Bytes> {
-        let (cache, paths, checksum) = (Arc::clone(self), self.paths(tenant), pointer.checksum);
+        let cache = Arc::clone(self);
+        let paths = self.paths(tenant);
+        let checksum = pointer.checksum;
         let read = move || {
             let _writing = cache.writing.lock();
             paths.iter().filter_map(|path| cache.fs.read(path).ok()).find(|bytes| crc32fast::hash(bytes) == checksum)

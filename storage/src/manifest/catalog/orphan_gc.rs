@@ -106,7 +106,8 @@ impl Change<'_> {
     /// Records `owner` as the leader in the manifest if necessary, and schedules the orphans of earlier leaders for
     /// deletion. Repeated calls are cheap.
     pub async fn fence_older_leaders(&self, owner: WriterTerm, now_ms: TimestampMs) -> Result<(), CommitError> {
-        let (leadership, tenant) = (&self.catalog.leadership, &self.tenant);
+        let leadership = &self.catalog.leadership;
+        let tenant = &self.tenant;
         let manifest = self.catalog.current(tenant).await;
         if matches!(manifest, Err(CommitError::Lost { .. })) {
             // Nothing is lost if the whole store is absent, like a directory that is not mounted.
@@ -129,7 +130,8 @@ impl Change<'_> {
                 }
                 Err(error) => {
                     if leadership.unlisted.record_failure(tenant.clone(), now_ms) {
-                        let (error, partition) = (&error as &dyn std::error::Error, self.catalog.partition);
+                        let error = &error as &dyn std::error::Error;
+                        let partition = self.catalog.partition;
                         warn!(error, %tenant, %partition, "cannot list objects that earlier leaders left, retrying. No action needed unless this lasts");
                     }
                 }

@@ -47,7 +47,8 @@ impl Catalog {
             Ok(()) => _ = self.published.failing.record_success(tenant),
             Err(error) => {
                 if self.published.failing.record_failure(tenant.clone(), now_ms) {
-                    let (error, partition) = (&error as &dyn std::error::Error, self.partition);
+                    let error = &error as &dyn std::error::Error;
+                    let partition = self.partition;
                     warn!(error, %tenant, %partition, "cannot write the manifest pointer to the object store, retrying. It is only needed to rebuild a cluster from its object store");
                 }
             }

@@ -34,7 +34,8 @@ impl Named {
         let resolution_ms = version.split_once("-r").map_or(Ok(0), |(_, resolution)| resolution.parse()).ok()?;
         // Skip the first character, because the start may be negative.
         let border = times.char_indices().skip(1).find(|(_, char)| *char == '-')?.0;
-        let (start_ms, end_ms) = (times[..border].parse().ok()?, times[border + 1..].parse().ok()?);
+        let start_ms = times[..border].parse().ok()?;
+        let end_ms = times[border + 1..].parse().ok()?;
         let span = (start_ms <= end_ms).then_some(BlockSpan { start_ms, end_ms })?;
         Some(Self { span, level: level.parse().ok()?, resolution_ms, owner: owner_of(key)? })
     }
@@ -67,7 +68,8 @@ fn without_superseded(found: &[FileEntry]) -> Vec<FileEntry> {
 impl Catalog {
     /// Builds a manifest with the given version and without a leader from the tenant's data files.
     pub(super) async fn manifest_of_files(&self, tenant: &TenantId, version: u64) -> Result<Manifest, CommitError> {
-        let (mut found, mut retired) = (Vec::<FileEntry>::new(), Vec::new());
+        let mut found = Vec::<FileEntry>::new();
+        let mut retired = Vec::new();
         for key in self.bucket.list(&format!("{}/data", folder(tenant, self.partition))).await? {
             let Some(named) = Named::parse(&key) else { continue };
             let Some(entry) = self.entry_of(key.clone(), named, version).await? else {

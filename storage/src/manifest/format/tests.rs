@@ -35,7 +35,8 @@ fn kept_manifests_open_and_encode_to_the_same_bytes() {
 
 #[test]
 fn both_formats_give_the_same_manifest_in_which_only_objects_are_retired() {
-    let (old, new) = (decode(IMPORTED_AND_LOST).unwrap(), decode(V2).unwrap());
+    let old = decode(IMPORTED_AND_LOST).unwrap();
+    let new = decode(V2).unwrap();
     assert_eq!(new.import_position(BLOCK), Some(POSITION));
     assert_eq!(new.lost_in(TimeRange::ALL).collect::<Vec<_>>(), [LOST]);
     let folders: Vec<_> = new.retired.iter().map(|retired| retired.key.split('/').nth(3).unwrap()).collect();
@@ -65,9 +66,12 @@ fn a_backup_keeps_import_progress_and_lost_samples() {
 
 /// Returns a catalog whose current manifest has these bytes, and has no copy yet.
 async fn catalog_with(bytes: &[u8]) -> (Catalog, Arc<MemoryPointers>, ManifestPointer) {
-    let (tenant, partition) = (TenantId::anonymous(), PartitionId(0));
-    let (pointers, bucket) = (Arc::new(MemoryPointers::default()), memory_bucket(Arc::new(InMemory::new())));
-    let (version, checksum) = (decode(bytes).unwrap().version, crc32fast::hash(bytes));
+    let tenant = TenantId::anonymous();
+    let partition = PartitionId(0);
+    let pointers = Arc::new(MemoryPointers::default());
+    let bucket = memory_bucket(Arc::new(InMemory::new()));
+    let version = decode(bytes).unwrap().version;
+    let checksum = crc32fast::hash(bytes);
     let key = manifest_key(&tenant, partition, version, checksum, owner(1));
     bucket.put(&key, Bytes::copy_from_slice(bytes)).await.unwrap();
     let pointer = ManifestPointer { version, key, checksum };

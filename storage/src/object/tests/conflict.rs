@@ -8,7 +8,8 @@ use super::*;
 
 /// Reads one request and returns its method and body.
 pub(super) async fn request(stream: &mut BufReader<TcpStream>) -> Option<(String, Vec<u8>)> {
-    let (mut first, mut body) = (String::new(), Vec::new());
+    let mut first = String::new();
+    let mut body = Vec::new();
     stream.read_line(&mut first).await.ok().filter(|read| *read > 0)?;
     loop {
         let mut line = String::new();

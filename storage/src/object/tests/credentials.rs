@@ -56,7 +56,8 @@ impl Cloud {
 
     /// Opens an S3 bucket for which every AWS service, including the instance metadata, is the mock.
     fn s3(&self, variables: &[(&str, &str)]) -> Bucket {
-        let (root, sts) = (self.url("/"), self.url("/sts"));
+        let root = self.url("/");
+        let sts = self.url("/sts");
         let mocks = [
             ("AWS_ENDPOINT_URL", &*root),
             ("AWS_EC2_METADATA_SERVICE_ENDPOINT", &*root),
@@ -76,7 +77,8 @@ impl Cloud {
 #[tokio::test]
 async fn s3_uses_every_source_of_the_aws_chain() {
     let cloud = Cloud::start().await;
-    let (container, token) = (cloud.url("/container"), cloud.file("token", "web"));
+    let container = cloud.url("/container");
+    let token = cloud.file("token", "web");
     let config = cloud.file(
         "config",
         "[default]\naws_access_key_id = PROFILE\naws_secret_access_key = s\n\
@@ -141,7 +143,8 @@ async fn google_accepts_workload_identity_federation() {
             "service_account_impersonation_url": impersonation_url,
             "credential_source": source,
         });
-        let (file, address) = (cloud.file("account.json", &account.to_string()), cloud.server.address);
+        let file = cloud.file("account.json", &account.to_string());
+        let address = cloud.server.address;
         let variables = [
             ("GOOGLE_APPLICATION_CREDENTIALS", &*file),
             ("GOOGLE_BASE_URL", &format!("http://{address}")),

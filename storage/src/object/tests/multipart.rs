@@ -14,7 +14,9 @@ fn upload(key: &str, id: &str, initiated: &str) -> String {
 }
 
 fn page(uploads: &[String], next: Option<(&str, &str)>) -> String {
-    let (is_truncated, (key, id), uploads) = (next.is_some(), next.unwrap_or_default(), uploads.concat());
+    let is_truncated = next.is_some();
+    let (key, id) = next.unwrap_or_default();
+    let uploads = uploads.concat();
     format!(
         r#"<?xml version="1.0" encoding="UTF-8"?>
         <ListMultipartUploadsResult xmlns="http://s3.amazonaws.com/doc/2006-03-01/">

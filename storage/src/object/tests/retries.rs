@@ -39,7 +39,8 @@ async fn reads_and_writes_outlast_an_outage_that_a_health_check_reports() {
 #[tokio::test]
 async fn an_outage_delays_neither_the_start_nor_the_shutdown() {
     let is_down = Arc::new(AtomicBool::new(false));
-    let ((_first, starting), (_second, stopping)) = (service(&is_down).await, service(&is_down).await);
+    let (_first, starting) = service(&is_down).await;
+    let (_second, stopping) = service(&is_down).await;
     stopping.get("a").await.unwrap();
     is_down.store(true, Ordering::SeqCst);
     stopping.begin_shutdown();

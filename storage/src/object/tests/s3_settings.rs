@@ -9,7 +9,8 @@ use super::*;
 
 /// Starts a service with a certificate like that of `openssl req -x509`, and returns it with the certificate in PEM.
 pub(super) async fn self_signed_service() -> (TestServer, String) {
-    let (key, mut params) = (KeyPair::generate().unwrap(), CertificateParams::new(["127.0.0.1".to_owned()]).unwrap());
+    let key = KeyPair::generate().unwrap();
+    let mut params = CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let certificate = params.self_signed(&key).unwrap();
     let tls = rustls::ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))

@@ -16,10 +16,12 @@ fn folders(dir: &Path) -> usize {
 
 #[test]
 fn a_copy_is_of_one_moment_and_comes_in_pieces_no_larger_than_a_chunk_file() {
-    let (from, to) = (TempDir::new().unwrap(), TempDir::new().unwrap());
+    let from = TempDir::new().unwrap();
+    let to = TempDir::new().unwrap();
     let source = open(from.path()).partition;
     append_run(&source, 0, 0, 6_000);
-    let (then, export) = (dump(&source), source.export());
+    let then = dump(&source);
+    let export = source.export();
     let first = pieces(&export);
     append_run(&source, 0, 6_000 * 15_000, 3_000);
     source.apply(&crate::record::drop_covered(&tenant(), 5_000 * 15_000));
@@ -40,7 +42,8 @@ fn a_copy_is_of_one_moment_and_comes_in_pieces_no_larger_than_a_chunk_file() {
 
 #[test]
 fn a_truncated_snapshot_leaves_the_old_state() {
-    let (from, to) = (TempDir::new().unwrap(), TempDir::new().unwrap());
+    let from = TempDir::new().unwrap();
+    let to = TempDir::new().unwrap();
     let source = open(from.path()).partition;
     append_run(&source, 0, 0, 3_000);
     let copy = pieces(&source.export()).concat();
@@ -95,7 +98,8 @@ fn a_snapshot_that_is_read_after_its_replica_was_replaced_has_the_earlier_sample
     let [source, other, target] = [0, 1, 2].map(|at| open(dirs[at].path()).partition);
     append_run(&source, 1, 0, 50);
     append_run(&other, 2, 0, 70);
-    let (then, export) = (dump(&source), source.export());
+    let then = dump(&source);
+    let export = source.export();
     source.install_checkpoint(&other.export_checkpoint(), b"").unwrap();
     target.install_checkpoint(&pieces(&export).concat(), b"").unwrap();
     assert_eq!(dump(&target), then);

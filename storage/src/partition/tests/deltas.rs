@@ -120,7 +120,8 @@ fn a_sum_of_distant_histograms_has_coarser_buckets() {
 
 #[test]
 fn totals_go_on_after_a_restart_and_on_a_copy() {
-    let (dir, copied) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let dir = tempfile::tempdir().unwrap();
+    let copied = tempfile::tempdir().unwrap();
     let partition = open(dir.path()).partition;
     // Append enough samples that chunks are cut along the way.
     let once: Vec<_> = (1..=240).map(|i| (i * 1_000, 1.0)).collect();
@@ -196,7 +197,8 @@ fn the_delta_of_a_standby_is_never_counted_and_is_a_duplicate_only_once_its_time
     let dir = tempfile::tempdir().unwrap();
     let partition = open(dir.path()).partition;
     let check = |ts, value| count_from(DeltaOrigin::STANDBY, &partition, ts, value);
-    let (awaited, duplicate) = ((0, vec![RejectReason::AwaitedDelta]), (1, vec![]));
+    let awaited = (0, vec![RejectReason::AwaitedDelta]);
+    let duplicate = (1, vec![]);
     assert_eq!(check(2_000, 7.0), awaited);
     count_from(1, &partition, 2_000, 1.0);
     assert_eq!(check(2_000, 7.0), duplicate);
@@ -216,7 +218,8 @@ fn the_delta_of_a_standby_is_never_counted_and_is_a_duplicate_only_once_its_time
 
 #[test]
 fn the_ids_of_histograms_survive_a_restart_and_a_copy() {
-    let (dir, copied) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let dir = tempfile::tempdir().unwrap();
+    let copied = tempfile::tempdir().unwrap();
     let partition = open(dir.path()).partition;
     let deltas = [(3_000, histogram_bits(1)), (3_000, histogram_bits(2)), (2_000, histogram_bits(3))];
     count(&partition, &deltas[..2]);

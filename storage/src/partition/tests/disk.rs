@@ -340,7 +340,8 @@ fn a_capture_is_of_its_moment() {
 
 #[test]
 fn an_installed_checkpoint_replaces_files_and_survives_a_restart() {
-    let (from, to) = (TempDir::new().unwrap(), TempDir::new().unwrap());
+    let from = TempDir::new().unwrap();
+    let to = TempDir::new().unwrap();
     let source = open(from.path()).partition;
     append_run(&source, 0, 0, 1_500);
     append(&source, HOUR_MS, &[(0, 1_499 * 15_000 - 7, 4.0)]);

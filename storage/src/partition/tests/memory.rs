@@ -6,7 +6,8 @@ use super::*;
 use crate::record::{delete_and_remove_series, drop_covered};
 
 fn request_series(id: usize) -> LabelSet {
-    let (code, id) = ((200 + id % 3).to_string(), format!("{id:032x}"));
+    let code = (200 + id % 3).to_string();
+    let id = format!("{id:032x}");
     LabelSet::from_pairs([("__name__", "requests_total"), ("code", &code), ("request_id", &id), ("zone", "a")])
 }
 
@@ -71,8 +72,10 @@ fn the_ceiling_stops_new_series_of_all_tenants_but_not_existing_ones() {
 
 #[test]
 fn replicas_with_different_leftovers_create_the_same_series() {
-    let (one, two) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let (running, restored) = (open(one.path()).partition, open(two.path()).partition);
+    let one = tempfile::tempdir().unwrap();
+    let two = tempfile::tempdir().unwrap();
+    let running = open(one.path()).partition;
+    let restored = open(two.path()).partition;
     create(&running, &tenant(), 0..1_000, None);
     // Too few series are removed for a rebuild, so only the running replica keeps their leftovers.
     remove(&running, Matcher::new(pharos_model::MatchOp::Regex, "request_id", ".*0").unwrap(), TimeRange::ALL);
@@ -94,7 +97,9 @@ fn deleting_whole_series_frees_their_memory_at_once() {
     let dir = tempfile::tempdir().unwrap();
     let partition = open(dir.path()).partition;
     append_run(&partition, 0, 0, 300);
-    let (charged, allocated, samples) = (partition.charged_bytes(), allocated_bytes(&partition), dump(&partition));
+    let charged = partition.charged_bytes();
+    let allocated = allocated_bytes(&partition);
+    let samples = dump(&partition);
     let mut record = AppendRecordBuilder::new(tenant(), AppendLimits { series_max: u32::MAX, ..limits(0) });
     (0..5_000).for_each(|id| record.push_fresh(&request_series(id), 300 * 15_000, 1.0));
     partition.apply(&record.finish());
@@ -152,7 +157,8 @@ fn growth_is_attributed_to_its_metric_and_label() {
 
 #[test]
 fn every_copy_of_a_head_is_charged_for_as_long_as_it_exists() {
-    let (dir, used) = (tempfile::tempdir().unwrap(), Arc::new(AtomicUsize::new(0)));
+    let dir = tempfile::tempdir().unwrap();
+    let used = Arc::new(AtomicUsize::new(0));
     let reported = Arc::clone(&used);
     let budget = CopyBudget::new(1_000, move |bytes| reported.store(bytes, Ordering::Relaxed));
     let partition = open(dir.path()).partition.with_copy_budget(budget);

@@ -60,7 +60,8 @@ fn labels_series_and_stats_speak_of_matching_series() {
     for i in 0..6 {
         append_run(&partition, i, i as i64 * 1_000_000, 10);
     }
-    let (all, caller) = (request(Vec::new(), TimeRange::ALL), CancelCheck::default());
+    let all = request(Vec::new(), TimeRange::ALL);
+    let caller = CancelCheck::default();
     assert_eq!(Vec::from_iter(partition.label_names(&all, &caller).unwrap().iter()), ["__name__", "i", "job"]);
     let some = request(vec![Matcher::new(MatchOp::Regex, "__name__", "m[01]").unwrap()], TimeRange::ALL);
     assert_eq!(Vec::from_iter(partition.label_values("i", &some, &caller).unwrap().iter()), ["0", "1", "3", "4"]);

@@ -29,7 +29,8 @@ fn an_idle_tenant_keeps_its_samples_but_not_the_files_of_others() {
     (0..200).for_each(|i| record.push_fresh_histogram(&labels(1), HOUR_MS + i64::from(i), &packed(&counter(i + 1))));
     partition.apply(&record.finish());
     write_busy_tenant(&partition);
-    let (expected, bytes) = (dump(&partition), partition.chunk_file_bytes());
+    let expected = dump(&partition);
+    let bytes = partition.chunk_file_bytes();
     partition.checkpoint(b"").unwrap();
 
     partition.apply(&drop_covered(&busy(), 10 * HOUR_MS));
@@ -76,7 +77,8 @@ fn salvaging_a_moved_series_reads_each_sample_once() {
     let partition =
         Partition::open(dir.path(), Arc::new(Disk), PartitionOptions::default(), &metrics()).unwrap().partition;
     append_run(&partition, 0, 0, 400);
-    let (expected, first_copy) = (dump(&partition), partition.chunk_file_bytes());
+    let expected = dump(&partition);
+    let first_copy = partition.chunk_file_bytes();
     {
         let mut state = partition.state.write();
         let (head, shared) = state.head_at(0);
@@ -85,7 +87,8 @@ fn salvaging_a_moved_series_reads_each_sample_once() {
     }
     partition.flush().unwrap();
     corrupt(dir.path(), first_copy);
-    let (selection, mut samples) = (partition.select(&request(Vec::new(), TimeRange::ALL)), SampleColumns::default());
+    let selection = partition.select(&request(Vec::new(), TimeRange::ALL));
+    let mut samples = SampleColumns::default();
     selection.read_salvaged(0, TimeRange::ALL, &mut samples).unwrap();
     assert!(partition.is_damaged() && samples.ts.is_sorted());
     assert_eq!(bits_of(&samples), expected[0].1);

@@ -43,7 +43,8 @@ pub(super) fn take_decimals(body: &mut Reader<'_>, count: usize) -> Result<Vec<u
     let mut values = Vec::with_capacity(count);
     for _ in 0..count {
         let code = body.varint("value")?;
-        let (is_integer, number) = (code & 1 == 0, code >> 1);
+        let is_integer = code & 1 == 0;
+        let number = code >> 1;
         values.push(match number as u8 & NO_SCALE {
             _ if is_integer => (number as i64 as f64).to_bits(),
             NO_SCALE => body.u64("value")?,
@@ -81,7 +82,8 @@ mod tests {
 
     /// Checks that a value keeps its bits, and returns its size. A zero beside it keeps the mean size low.
     fn round_trip(value: f64) -> usize {
-        let (values, mut out) = ([value.to_bits(), 0], Vec::new());
+        let values = [value.to_bits(), 0];
+        let mut out = Vec::new();
         assert!(put_decimals(&mut out, &values));
         assert_eq!(take_decimals(&mut Reader::new(&out), 2).unwrap(), values, "{value:e}");
         out.len() - 1

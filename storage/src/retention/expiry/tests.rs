@@ -14,7 +14,8 @@ fn series(name: &str) -> LabelSet {
 
 /// Returns a node with three sealed blocks and an open one. The series `debug` has a third of the bytes.
 async fn filled() -> (TestNode, Dump) {
-    let (node, mut expected) = (TestNode::new(), Dump::new());
+    let node = TestNode::new();
+    let mut expected = Dump::new();
     for ts in (0..4 * BLOCK_MS).step_by(1_000) {
         for (at, name) in ["bills", "debug", "more"].into_iter().enumerate() {
             let value = (ts as f64 + at as f64).sin();
@@ -51,7 +52,8 @@ async fn look(node: &TestNode, expiry: &SeriesExpiry, cutoff: &SeriesCutoff) -> 
 #[tokio::test]
 async fn files_are_rewritten_without_expired_series() {
     let (node, mut expected) = filled().await;
-    let (expiry, cutoff) = (SeriesExpiry::default(), cutoff(None));
+    let expiry = SeriesExpiry::default();
+    let cutoff = cutoff(None);
     let rewrite = look(&node, &expiry, &cutoff).await;
     assert_eq!(rewrite.len(), 3);
     assert_eq!(node.dump().await, expected, "until then it is read");
@@ -82,7 +84,8 @@ async fn merged_files_omit_expired_samples() {
 #[tokio::test]
 async fn what_is_reported_as_expired_is_deleted_or_rewritten() {
     let (node, _) = filled().await;
-    let (cutoff, manifest) = (cutoff(Some(2 * BLOCK_MS)), node.manifest().await);
+    let cutoff = cutoff(Some(2 * BLOCK_MS));
+    let manifest = node.manifest().await;
     let expired = SeriesExpiry::expired(&context(&node), &tenant(), &manifest, &cutoff).await.unwrap();
     assert_eq!(Vec::from_iter(manifest.files.iter().map(|file| expired[&file.key].series)), [3, 3, 1]);
     assert_eq!(look(&node, &SeriesExpiry::default(), &cutoff).await, [manifest.files[2].key.clone()]);
@@ -124,7 +127,8 @@ async fn hourly_count(node: &TestNode, name: &str) -> i64 {
     let mut selection = node.reader().select(&SelectRequest { downsampling, ..all }).await.unwrap();
     assert_eq!(selection.resolution().coarsest_ms, RESOLUTIONS_MS[1]);
     let sealed_until_ms = node.partition.extent(&tenant()).unwrap().dropped_until_ms;
-    let (mut count, mut scratch) = (0, SampleColumns::default());
+    let mut count = 0;
+    let mut scratch = SampleColumns::default();
     while let Some(batch) = selection.next_batch().await.unwrap() {
         let samples = batch.samples(0, &mut scratch).unwrap();
         let sealed = (0..samples.ts.len()).filter(|at| samples.ts[*at] < sealed_until_ms);

@@ -93,7 +93,8 @@ impl PartitionReader {
         let entries: Vec<_> = manifest.files_in(range).collect();
         for entry in entries {
             let file = self.cache.open(self.catalog.bucket(), &FileIdentity::from(entry)).await?;
-            let (span, bytes) = (TimeRange::new(entry.min_ts, entry.max_ts), entry.bytes + entry.index_bytes);
+            let span = TimeRange::new(entry.min_ts, entry.max_ts);
+            let bytes = entry.bytes + entry.index_bytes;
             for (name, usage) in run_blocking(move || Ok(file.index().usage_by_label(METRIC_NAME, bytes))).await? {
                 *by_metric.entry(name).or_default() += share_within(range, span, usage.bytes);
             }
@@ -124,7 +125,9 @@ impl PartitionReader {
         quickly: impl Fn(&Partition, &mut QuickBudget) -> Option<H>,
         of_head: impl Fn(&Partition, &SelectRequest, &CancelCheck) -> Result<H, ReadError> + Send + 'static,
     ) -> Result<Vec<H>, ReadError> {
-        let (mut heads, mut left, mut budget) = (Vec::new(), Vec::new(), QuickBudget::default());
+        let mut heads = Vec::new();
+        let mut left = Vec::new();
+        let mut budget = QuickBudget::default();
         for reader in readers {
             match quickly(&reader.partition, &mut budget) {
                 Some(head) => heads.push(head),

@@ -49,7 +49,8 @@ impl PartitionReader {
     ) -> Result<HeadCopy, ReadError> {
         // Merging changes the predecessors of histograms, so resets can only be detected from their buckets.
         let request = SelectRequest { totals_only: false, ..request.clone() };
-        let (partition, filter) = (Arc::clone(&self.partition), filter.cloned());
+        let partition = Arc::clone(&self.partition);
+        let filter = filter.cloned();
         run_blocking_cancellable(move |caller| {
             let keep = |labels: &LabelSet| filter.as_ref().is_none_or(|filter| filter.accepts(&request.tenant, labels));
             partition.select_for(&request, caller)?.copy(keep, caller)
@@ -75,7 +76,8 @@ impl MergedReader {
             OpenedFiles::open(&self.bucket, &self.cache, manifest, &part.request, request.downsampling, with_originals)
         });
         let opened = try_join_all(opens).await?;
-        let (reader, request) = (self.clone(), request.clone());
+        let reader = self.clone();
+        let request = request.clone();
         run_blocking_cancellable(move |caller| {
             let Some(rows) = reader.rows(opened, &request, caller)? else { return Ok(None) };
             let copies: Vec<HeadCopy> = reader.parts.iter().map(|part| part.head.clone()).collect();
@@ -92,7 +94,8 @@ impl MergedReader {
         request: &SelectRequest,
         caller: &CancelCheck,
     ) -> Result<Option<SelectedRows>, ReadError> {
-        let (mut selected, mut files) = (SelectedRows::default(), Vec::new());
+        let mut selected = SelectedRows::default();
+        let mut files = Vec::new();
         for (part, opened) in self.parts.iter().zip(opened) {
             let request = SelectRequest { downsampling: request.downsampling, ..part.request.clone() };
             let Some(mut rows) = rows_of(&opened, part.head.min_ts(), &request, caller)? else { return Ok(None) };
@@ -119,7 +122,8 @@ impl MergedReader {
         caller: &CancelCheck,
     ) -> Result<Vec<u32>, ReadError> {
         let Some(filter) = &self.filter else { return Ok(rows.to_vec()) };
-        let (mut kept, mut bytes) = (Vec::new(), Vec::new());
+        let mut kept = Vec::new();
+        let mut bytes = Vec::new();
         for rows in rows.chunks(ROWS_PER_CHECK) {
             caller.check()?;
             kept.extend(rows.iter().filter(|row| {

@@ -46,7 +46,8 @@ async fn windows(node: &TestNode, aggregate: Aggregate, resolution_ms: i64) -> (
     let requested =
         SelectRequest { downsampling, start_timestamps: false, ..request(Vec::new(), TimeRange::new(1, i64::MAX)) };
     let mut selection = node.reader().select(&requested).await.unwrap();
-    let (mut found, mut scratch) = (Windows::new(), SampleColumns::default());
+    let mut found = Windows::new();
+    let mut scratch = SampleColumns::default();
     while let Some(batch) = selection.next_batch().await.unwrap() {
         for i in 0..batch.len() {
             let samples = batch.samples(i, &mut scratch).unwrap();
@@ -137,7 +138,8 @@ async fn deleted_samples_are_hidden_in_downsampled_files() {
 async fn a_downsampled_file_that_outlives_its_raw_file_is_rewritten_without_deleted_samples() {
     let mut node = TestNode::new();
     node.resolutions_ms = RESOLUTIONS_MS.to_vec();
-    let (secret, native) = (labels(&[("__name__", "secret")]), labels(&[("__name__", "native")]));
+    let secret = labels(&[("__name__", "secret")]);
+    let native = labels(&[("__name__", "native")]);
     for ts in (0..(DAY + 3) * BLOCK_MS).step_by(5_000) {
         node.append(&series(), ts, value(ts));
         node.append(&secret, ts, 1.0);
@@ -162,7 +164,8 @@ async fn a_downsampled_file_that_outlives_its_raw_file_is_rewritten_without_dele
         }
         all
     };
-    let (hidden, before) = (read().await, node.manifest().await);
+    let hidden = read().await;
+    let before = node.manifest().await;
     node.compact(owner(2)).await.unwrap();
     let after = node.manifest().await;
     assert_eq!((after.tombstones.len(), after.files_with_deleted()), (0, 0));

@@ -11,7 +11,8 @@ async fn looked_up(node: &TestNode) -> PartitionReader {
 
 async fn count_samples(reader: &PartitionReader) -> Result<usize, crate::read::ReadError> {
     let mut selection = reader.select(&request(Vec::new(), TimeRange::ALL)).await?;
-    let (mut count, mut samples) = (0, SampleColumns::default());
+    let mut count = 0;
+    let mut samples = SampleColumns::default();
     while let Some(batch) = selection.next_batch().await? {
         for i in 0..batch.len() {
             count += batch.samples(i, &mut samples)?.ts.len();

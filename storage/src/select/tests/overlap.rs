@@ -68,7 +68,8 @@ async fn totals_in(node: &TestNode, aggregate: Aggregate, range: TimeRange) -> T
     let downsampling = Some(Downsampling { aggregate, resolution_ms: 2 * BLOCK_MS });
     let requested = SelectRequest { downsampling, start_timestamps: false, ..request(Vec::new(), range) };
     let mut selection = node.reader().select(&requested).await.unwrap();
-    let (mut found, mut scratch) = (Totals::new(), SampleColumns::default());
+    let mut found = Totals::new();
+    let mut scratch = SampleColumns::default();
     while let Some(batch) = selection.next_batch().await.unwrap() {
         for i in 0..batch.len() {
             let samples = batch.samples(i, &mut scratch).unwrap();

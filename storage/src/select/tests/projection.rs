@@ -8,7 +8,8 @@ use crate::seal::Sealer;
 async fn by_job(node: &TestNode, range: TimeRange) -> Vec<(String, usize)> {
     let request = request(Vec::new(), range);
     let selections = PartitionReader::select_some(vec![node.reader()], &request, Projection::of(["job"]));
-    let (mut selection, mut found) = (selections.await.unwrap().remove(0), Vec::new());
+    let mut selection = selections.await.unwrap().remove(0);
+    let mut found = Vec::new();
     while let Some(batch) = selection.next_batch().await.unwrap() {
         for i in 0..batch.len() {
             let samples = batch.samples(i, &mut SampleColumns::default()).unwrap().ts.len();
@@ -33,7 +34,8 @@ fn two_pods() -> TestNode {
 
 #[tokio::test]
 async fn series_that_look_alike_stay_separate_in_the_head_and_in_files() {
-    let (node, twice) = (two_pods(), |samples| vec![(r#"{job="x"}"#.to_owned(), samples); 2]);
+    let node = two_pods();
+    let twice = |samples| vec![(r#"{job="x"}"#.to_owned(), samples); 2];
     assert_eq!(by_job(&node, TimeRange::ALL).await, twice(30));
     node.sealer().run(&tenant(), owner(1), 0).await.unwrap();
     assert_eq!(by_job(&node, TimeRange::ALL).await, twice(30));

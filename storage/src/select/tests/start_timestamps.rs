@@ -17,7 +17,8 @@ async fn read(node: &TestNode, range: TimeRange) -> StartsBySeries {
 
 async fn read_as(node: &TestNode, request: SelectRequest) -> StartsBySeries {
     let mut selection = node.reader().select(&request).await.unwrap();
-    let (mut found, mut scratch) = (StartsBySeries::new(), SampleColumns::default());
+    let mut found = StartsBySeries::new();
+    let mut scratch = SampleColumns::default();
     while let Some(batch) = selection.next_batch().await.unwrap() {
         for i in 0..batch.len() {
             let samples = batch.samples(i, &mut scratch).unwrap();
@@ -56,7 +57,8 @@ proptest! {
             // Sort coarsely, so that out-of-order samples stay within the window.
             samples.sort_by_key(|(_, second, ..)| second / 8);
             for (i, second, is_histogram, before) in samples {
-                let (ts, start) = (second * 1_000, if before == 0 { 0 } else { (second - before) * 1_000 + 1 });
+                let ts = second * 1_000;
+                let start = if before == 0 { 0 } else { (second - before) * 1_000 + 1 };
                 let histogram = is_histogram.then(|| packed(&counter(second as u32)));
                 let rule = StartTimestampMode { stored: true, zero_samples: false };
                 node.append_started(&series(i), rule, Started { ts, value: 1.0, histogram, start });
@@ -86,7 +88,8 @@ proptest! {
             for (i, second, is_histogram, before) in samples {
                 let histogram = is_histogram.then(|| packed(&counter(second as u32)));
                 let rule = StartTimestampMode { stored: true, zero_samples: false };
-                let (ts, start) = (second * 1_000, (second - before) * 1_000);
+                let ts = second * 1_000;
+                let start = (second - before) * 1_000;
                 node.append_started(&series(i), rule, Started { ts, value: 1.0, histogram, start });
             }
             if is_sealed {

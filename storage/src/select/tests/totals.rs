@@ -87,7 +87,8 @@ proptest! {
             if is_sealed {
                 node.sealer().run(&tenant(), owner(1), 0).await.unwrap();
             }
-            let (whole, totals) = (read(&node, range, false).await, read(&node, range, true).await);
+            let whole = read(&node, range, false).await;
+            let totals = read(&node, range, true).await;
             prop_assert_eq!(missing(&whole, &totals), None);
             Ok(())
         })?;

@@ -62,7 +62,8 @@ pub(super) fn send_all(
 
 /// Sends all late samples, because data files of their time do not imply that they were flushed.
 fn send_late(heads: &Partition, mut writer: RecordWriter<'_>) -> Result<(), ReadError> {
-    let (tenant, mut samples) = (writer.tenant, SampleColumns::default());
+    let tenant = writer.tenant;
+    let mut samples = SampleColumns::default();
     let generations = heads.late_generations(tenant);
 
     // A head from an old disk may not have closed their blocks yet. A sealer before protocol version 9 would drop
@@ -106,9 +107,11 @@ impl<'a> RecordWriter<'a> {
 
     /// Adds the floats and histograms of a series, merged in time order.
     pub(super) fn push_series(&mut self, labels: &LabelSet, samples: &SampleColumns) -> Result<(), ReadError> {
-        let (mut floats, mut histograms) = (0, 0);
+        let mut floats = 0;
+        let mut histograms = 0;
         while floats + histograms < samples.len() {
-            let (float_ts, histogram_ts) = (samples.ts.get(floats), samples.histogram_ts.get(histograms));
+            let float_ts = samples.ts.get(floats);
+            let histogram_ts = samples.histogram_ts.get(histograms);
             let start_ts = if float_ts.is_some_and(|ts| histogram_ts.is_none_or(|other| ts < other)) {
                 self.builder.push_fresh(labels, samples.ts[floats], samples.values[floats]);
                 floats += 1;

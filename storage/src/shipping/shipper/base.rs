@@ -24,7 +24,8 @@ impl Shipper {
         let mut abandoned = predecessors.abandoned_by(self.owner);
         while !abandoned.objects().is_empty() && self.delete_some(&mut abandoned).await.is_ok() {}
 
-        let (started, caught_up_ms) = (self.context.clock.monotonic(), self.context.monotonic_ms());
+        let started = self.context.clock.monotonic();
+        let caught_up_ms = self.context.monotonic_ms();
         let until_ms = self.context.clock.now_ms();
         let newest = predecessors.newest_chain().max(newest_known).max(work.last_started);
         let chain = ChainId::after(newest, self.owner, until_ms);
@@ -59,7 +60,8 @@ impl Shipper {
         mut name: ObjectName,
         versions: Option<ManifestVersions>,
     ) -> Result<(ObjectName, Bytes), ShipError> {
-        let (mut pieces, partition) = (Pieces { export, next: 0, rest: Bytes::new() }, self.id());
+        let mut pieces = Pieces { export, next: 0, rest: Bytes::new() };
+        let partition = self.id();
         loop {
             let versions = versions.clone();
             let encoding = move || {

@@ -59,7 +59,8 @@ impl Shipper {
         }
 
         let mut writes = self.receipt.lock().await;
-        let (bucket, key) = (self.catalog.bucket(), PartitionReceipt::key(self.id()));
+        let bucket = self.catalog.bucket();
+        let key = PartitionReceipt::key(self.id());
         let stored = within(REQUEST_TIMEOUT, &key, ReceiptVersions::read(bucket, self.id())).await?;
         if stored.current.is_none() {
             self.publish_all().await?;

@@ -30,7 +30,8 @@ impl Shipper {
     pub(super) async fn ship_segments(&self, work: &mut Work) -> Result<(), ShipError> {
         let Some(chain) = &mut work.chain else { return Ok(()) };
         let recorder = self.partition.recorder();
-        let (started_ms, end) = (self.context.monotonic_ms(), recorder.end());
+        let started_ms = self.context.monotonic_ms();
+        let end = recorder.end();
 
         while chain.position < end {
             let until = chain.unconfirmed.as_ref().map_or(end, |segment| segment.end);
@@ -49,7 +50,8 @@ impl Shipper {
                 }
             };
 
-            let (key, versions) = (segment.name.key(self.id()), segment.versions.clone());
+            let key = segment.name.key(self.id());
+            let versions = segment.versions.clone();
             let encoding = move || Ok(encode_with(&key, versions.as_ref(), |out| put_commands(out, &commands)));
             let object = run_blocking(encoding).await?;
 

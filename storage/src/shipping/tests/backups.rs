@@ -52,13 +52,15 @@ async fn sync(from: &Bucket, to: &Bucket, folder: &str) {
 }
 
 async fn holes(bucket: &Bucket) -> Vec<Hole> {
-    let (dir, inventory) = (tempfile::tempdir().unwrap(), Inventory::read(bucket).await.unwrap());
+    let dir = tempfile::tempdir().unwrap();
+    let inventory = Inventory::read(bucket).await.unwrap();
     let mut holes = match &inventory {
         Some(inventory) => inventory.holes(bucket).await.unwrap(),
         None => Vec::new(),
     };
-    let (inventory, version_floors, scratch) =
-        (&inventory.unwrap_or_default(), &BTreeMap::new(), &dir.path().join("s"));
+    let inventory = &inventory.unwrap_or_default();
+    let version_floors = &BTreeMap::new();
+    let scratch = &dir.path().join("s");
     let survey = Survey { bucket, inventory, version_floors, is_deep: true, files: Arc::new(Disk), scratch };
     for (partition, tenants) in partitions_in(bucket, inventory).await.unwrap() {
         holes.extend(Box::pin(survey.run(partition, &tenants)).await.unwrap().holes);
@@ -84,7 +86,8 @@ async fn back_up(from: &Bucket, to: &Bucket) -> Result<u64, CopyError> {
 #[tokio::test]
 async fn manifests_that_are_older_than_the_chain_leave_a_hole() {
     for renews in [false, true] {
-        let (leader, mixed) = (leader().await, empty_bucket());
+        let leader = leader().await;
+        let mixed = empty_bucket();
         sync(&leader.node.bucket, &mixed, "v1").await;
         advance(&leader, 2).await;
         if renews {
@@ -99,7 +102,8 @@ async fn manifests_that_are_older_than_the_chain_leave_a_hole() {
 
 #[tokio::test]
 async fn a_chain_that_is_older_than_the_manifests_and_empty_blocks_leave_no_hole() {
-    let (leader, mixed) = (leader().await, empty_bucket());
+    let leader = leader().await;
+    let mixed = empty_bucket();
     sync(&leader.node.bucket, &mixed, "wal-v1").await;
     advance(&leader, 9).await;
     renew(&leader).await;
@@ -150,7 +154,8 @@ async fn only_the_newest_version_of_a_receipt_is_kept() {
 
 #[tokio::test]
 async fn after_the_loss_of_any_object_a_hole_is_found_or_nothing_is_missing() {
-    let (leader, copied) = (leader().await, empty_bucket());
+    let leader = leader().await;
+    let copied = empty_bucket();
     advance(&leader, 2).await;
     back_up(&leader.node.bucket, &copied).await.unwrap();
     for store in [&leader.node.bucket, &copied] {
@@ -168,7 +173,8 @@ async fn after_the_loss_of_any_object_a_hole_is_found_or_nothing_is_missing() {
 #[tokio::test]
 async fn a_copy_that_fails_at_any_request_keeps_the_previous_one_and_can_be_continued() {
     for working in 0.. {
-        let (leader, target) = (leader().await, TestNode::new());
+        let leader = leader().await;
+        let target = TestNode::new();
         back_up(&leader.node.bucket, &target.bucket).await.unwrap();
         let before = leader.node.dump().await.remove(&series("up")).unwrap();
         advance(&leader, 2).await;
@@ -195,7 +201,9 @@ async fn a_copy_that_fails_at_any_request_keeps_the_previous_one_and_can_be_cont
 
 #[tokio::test]
 async fn a_copy_overwrites_neither_a_store_nor_a_newer_copy_nor_the_copy_of_another_store() {
-    let (leader, older, newer) = (leader().await, empty_bucket(), empty_bucket());
+    let leader = leader().await;
+    let older = empty_bucket();
+    let newer = empty_bucket();
     let live = &leader.node.bucket;
     back_up(live, &older).await.unwrap();
     advance(&leader, 2).await;

@@ -14,7 +14,8 @@ async fn delete(leader: &Leader, name: &str) {
 }
 
 async fn delete_at(leader: &Leader, name: &str, range: TimeRange, now_ms: i64) {
-    let (tenant, matchers) = (tenant(), [Matcher::new(MatchOp::Equal, "__name__", name).unwrap()]);
+    let tenant = tenant();
+    let matchers = [Matcher::new(MatchOp::Equal, "__name__", name).unwrap()];
     let partition = &leader.node.partition;
     partition.apply(&record::delete_and_remove_series(&tenant, &matchers, range).unwrap());
     leader.ship().await;

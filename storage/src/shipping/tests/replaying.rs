@@ -72,7 +72,8 @@ async fn all_kinds_of_samples_come_back_and_deleted_ones_do_not() {
     leader.assert_all_is_shipped().await;
     let restored = leader.restored().await;
     let dump = restored.dump().await;
-    let (half, one) = (0.5_f64.to_bits(), 1.0_f64.to_bits());
+    let half = 0.5_f64.to_bits();
+    let one = 1.0_f64.to_bits();
     assert_eq!(dump[&series("up")], [(1005, half), (1020, STALE_BITS), (2005, half), (2010, one), (2020, STALE_BITS)]);
     assert!(!dump.contains_key(&series("deleted")));
     let exemplars = restored.partition.exemplars(&tenant(), &[Vec::new()], TimeRange::ALL);
@@ -83,7 +84,8 @@ async fn all_kinds_of_samples_come_back_and_deleted_ones_do_not() {
 async fn a_replay_that_stopped_halfway_can_be_repeated() {
     let leader = Leader::new();
     ship_all_kinds(&leader).await;
-    let (restored, proposed) = (leader.node.peer(), Cell::new(0));
+    let restored = leader.node.peer();
+    let proposed = Cell::new(0);
     let failing = |command: Bytes| {
         restored.partition.apply(&command);
         proposed.set(proposed.get() + 1);
@@ -141,7 +143,9 @@ async fn a_missing_or_corrupt_object_is_an_error_that_names_it() {
     for at in 0..3 {
         let leader = Leader::new();
         ship_all_kinds(&leader).await;
-        let (keys, bucket, restored) = (leader.keys().await, &leader.node.bucket, leader.node.peer());
+        let keys = leader.keys().await;
+        let bucket = &leader.node.bucket;
+        let restored = leader.node.peer();
         // The contents are intact, but belong to another key.
         bucket.put(&keys[at], bucket.get(&keys[(at + 1) % 3]).await.unwrap()).await.unwrap();
         let error = replay(&restored).await.unwrap_err().to_string();
@@ -172,7 +176,8 @@ fn node_with_kept_chain(dir: &Path) -> TestNode {
 
 #[tokio::test]
 async fn the_kept_chain_of_format_1_is_replayed() {
-    let (dir, leader) = (tempfile::tempdir().unwrap(), Leader::new());
+    let dir = tempfile::tempdir().unwrap();
+    let leader = Leader::new();
     ship_all_kinds(&leader).await;
     let restored = node_with_kept_chain(dir.path());
     assert_eq!(replay(&restored).await.unwrap().samples, 15);

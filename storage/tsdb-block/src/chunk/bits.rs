@@ -31,7 +31,8 @@ impl<'a> BitReader<'a> {
             return Ok(0);
         }
 
-        let (byte, shift) = (self.at / 8, (self.at % 8) as u32);
+        let byte = self.at / 8;
+        let shift = (self.at % 8) as u32;
         self.at += count as usize;
         let word = match self.data[byte..].first_chunk::<8>() {
             Some(word) => u64::from_be_bytes(*word),

@@ -41,18 +41,21 @@ pub struct SeriesSamples<'a> {
 /// Encodes a series into chunks, in time order.
 pub fn encode(mut rest: SeriesSamples<'_>) -> impl Iterator<Item = EncodedChunk> + '_ {
     std::iter::from_fn(move || {
-        let (float, histogram) = (rest.ts.first().copied(), rest.histogram_ts.first().copied());
+        let float = rest.ts.first().copied();
+        let histogram = rest.histogram_ts.first().copied();
         let is_before = |ts: TimestampMs, other: Option<TimestampMs>| other.is_none_or(|other| ts < other);
         if float.is_some_and(|ts| is_before(ts, histogram)) {
             let run = rest.ts.iter().take(SAMPLES_MAX).take_while(|ts| is_before(**ts, histogram)).count();
-            let (ts, values) = (split_off(&mut rest.ts, run), split_off(&mut rest.values, run));
+            let ts = split_off(&mut rest.ts, run);
+            let values = split_off(&mut rest.values, run);
             return Some(EncodedChunk::new(Encoding::Xor, ts, floats::encode(ts, values)));
         }
         histogram?;
         let before = rest.histogram_ts.iter().take(SAMPLES_MAX).take_while(|ts| is_before(**ts, float)).count();
         // Take at least one histogram, because if a float has the same timestamp, neither is before the other.
         let run = histograms::run(&rest.histograms[..before.max(1)]);
-        let (ts, histograms) = (split_off(&mut rest.histogram_ts, run), split_off(&mut rest.histograms, run));
+        let ts = split_off(&mut rest.histogram_ts, run);
+        let histograms = split_off(&mut rest.histograms, run);
         Some(EncodedChunk::new(Encoding::FloatHistogram, ts, histograms::encode(ts, histograms)))
     })
 }

@@ -8,7 +8,9 @@ const STEP_SIZES: [u32; 5] = [0, 14, 17, 20, 64];
 
 pub(super) fn decode(mut bits: BitReader<'_>, mut take: impl FnMut(ChunkSample)) -> Result<(), Damaged> {
     let count = bits.bits(16)?;
-    let (mut ts, mut step, mut value) = (0i64, 0i64, XorFloat::default());
+    let mut ts = 0i64;
+    let mut step = 0i64;
+    let mut value = XorFloat::default();
 
     for i in 0..count {
         match i {

@@ -20,10 +20,12 @@ pub(super) fn decode(
 ) -> Result<(), Damaged> {
     // In encodings with start timestamps, the two counter reset bits are the top bits of the sample count.
     let (count, reset, mut starts) = if has_starts {
-        let (reset, count) = (bits.bits(2)?, bits.bits(14)?);
+        let reset = bits.bits(2)?;
+        let count = bits.bits(14)?;
         (count, reset, StartTimestamps::new(bits.byte()?))
     } else {
-        let (count, reset) = (bits.bits(16)?, bits.bits(2)?);
+        let count = bits.bits(16)?;
+        let reset = bits.bits(2)?;
         bits.bits(6)?;
         (count, reset, StartTimestamps::default())
     };
@@ -38,7 +40,8 @@ pub(super) fn decode(
         return Err(Damaged);
     }
 
-    let (positive, negative) = (buckets.0 as usize, buckets.1 as usize);
+    let positive = buckets.0 as usize;
+    let negative = buckets.1 as usize;
     let mut numbers = if whole_counts {
         Numbers::Whole {
             totals: [DeltaOfDelta::default(); 2],
@@ -187,7 +190,8 @@ fn layout(bits: &mut BitReader<'_>) -> Result<FloatHistogram, Damaged> {
         exponent => 2f64.powi(i32::from(exponent) - 244),
     };
     let schema = i32::try_from(bits.varbit()?).map_err(|_| Damaged)?;
-    let (positive_spans, negative_spans) = (spans(bits)?, spans(bits)?);
+    let positive_spans = spans(bits)?;
+    let negative_spans = spans(bits)?;
     let custom_values = if schema == CUSTOM_BUCKETS_SCHEMA { list(bits, bound)? } else { Vec::new() };
     Ok(FloatHistogram {
         schema,

@@ -11,7 +11,9 @@ pub(super) fn decode(mut bits: BitReader<'_>, mut take: impl FnMut(ChunkSample))
     let mut starts = StartTimestamps::new(bits.byte()?);
 
     // Staleness markers are encoded separately. Each XOR is relative to the last value that was not a staleness marker.
-    let (mut ts, mut step, mut known) = (0i64, 0i64, XorFloat::default());
+    let mut ts = 0i64;
+    let mut step = 0i64;
+    let mut known = XorFloat::default();
     for i in 0..count {
         let before = ts;
         let value = match i {

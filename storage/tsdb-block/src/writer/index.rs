@@ -42,7 +42,9 @@ impl IndexWriter {
         texts.iter().for_each(|text| put_prefixed(&mut table, text.as_bytes()));
         put_part(&mut out, &table)?;
         let numbers = texts.iter().cloned().zip(0..).collect();
-        let (series_at, all, postings) = (out.at, Vec::new(), HashMap::new());
+        let series_at = out.at;
+        let all = Vec::new();
+        let postings = HashMap::new();
         Ok(Self { out, texts, numbers, symbols_at, series_at, all, postings, last: None })
     }
 

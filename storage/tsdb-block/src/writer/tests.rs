@@ -27,7 +27,8 @@ impl Columns {
 /// Reads all series of a block.
 fn read(folder: &Path) -> Vec<(LabelSet, Columns)> {
     let block = Block::open(folder).unwrap();
-    let (files, mut segments) = (block.files().unwrap(), block.segments().unwrap());
+    let files = block.files().unwrap();
+    let mut segments = block.segments().unwrap();
     let series = files.index.series().map(|series| series.unwrap().1);
     let decode = |series: crate::Series| {
         let mut columns = Columns::default();

@@ -14,7 +14,8 @@ fn cluster_command(node: &Node, arguments: &[&str]) -> (bool, String) {
 
 /// Drains, undrains or removes a node.
 fn change(queried: &Node, change: &str, id: &str) {
-    let (path, form) = (format!("/api/v1/admin/cluster/{change}"), [("node", id), ("force", "true")]);
+    let path = format!("/api/v1/admin/cluster/{change}");
+    let form = [("node", id), ("force", "true")];
     eventually(change, || queried.post_form(&path, &form).0 == 200);
 }
 

@@ -70,7 +70,8 @@ fn one_node_of_three_recovers_the_cluster_and_locks_out_the_others() {
         "matchers": [{"name": "job", "value": "api", "isRegex": false}], "startsAt": "2026-01-01T00:00:00Z",
         "endsAt": "2099-01-01T00:00:00Z", "createdBy": "ann", "comment": "kept silence"
     });
-    let (headers, silence) = ([("content-type", "application/json")], silence.to_string());
+    let headers = [("content-type", "application/json")];
+    let silence = silence.to_string();
     eventually("it is silenced", || cluster.nodes[0].post("/api/v2/silences", &headers, silence.as_bytes()).0 == 200);
     assert_eq!(put(&cluster.nodes[0], &format!("{LIMITS}?expected=0"), b"default: {series_limit: 4321}").0, 200);
     let active_at = alert_active_at(&cluster.nodes[0]);
@@ -91,7 +92,8 @@ fn one_node_of_three_recovers_the_cluster_and_locks_out_the_others() {
     assert!(succeeded && plan.contains("4 of 4 partitions") && plan.contains("1 document and 1 silence"), "{plan}");
 
     // A partition that cannot be opened interrupts the recovery halfway.
-    let (head, aside) = (cluster.nodes[2].folder.join("data/head/0002"), cluster.own.path().join("aside"));
+    let head = cluster.nodes[2].folder.join("data/head/0002");
+    let aside = cluster.own.path().join("aside");
     std::fs::rename(&head, &aside).unwrap();
     std::fs::write(&head, "not a directory").unwrap();
     assert_refused(recover(&cluster, 2, &["--yes"]), "run it again");
@@ -165,7 +167,9 @@ fn a_learner_that_lagged_and_lacks_a_partition_keeps_all_that_is_in_the_object_s
 #[test]
 fn a_head_that_missed_a_seal_stores_samples_of_the_sealed_block_as_late_samples() {
     let mut node = Node::start(NO_SCRAPES, &["--cluster.partitions=1", "--storage.seal-interval=1m"]);
-    let (data, copy, start_ms) = (node.folder.join("data"), node.folder.join("copy"), aligned_past_ms(12));
+    let data = node.folder.join("data");
+    let copy = node.folder.join("copy");
+    let start_ms = aligned_past_ms(12);
     node.kill();
     assert!(Command::new("cp").arg("--archive").args([&data, &copy]).status().unwrap().success());
     node.restart();

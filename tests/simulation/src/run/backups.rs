@@ -37,7 +37,8 @@ impl Run {
         self.ship().await?;
         let from = self.operators_bucket(STORE_URL);
         let url = format!("s3://copy-{}", from.read_claim().await.ok().flatten().ok_or("the store has no owner")?.mark);
-        let (to, progress) = (self.operators_bucket(&url), CopyProgress::default());
+        let to = self.operators_bucket(&url);
+        let progress = CopyProgress::default();
         let now_ms = self.cluster.world.clock.now_ms();
         self.cause_seal(sender, self.cluster.world.draw() % SEAL_TIME_MS).await?;
         within("a copy", copy(&from, &to, &progress, now_ms)).await?.map_err(|error| with_causes(&error))?;
@@ -116,7 +117,8 @@ impl Run {
         stores.copy(STORE_URL, MOMENTS[2]);
         (0..self.cluster.machines.len()).for_each(|machine| self.cluster.lose_disk(machine));
 
-        let (mut moments, world) = (BTreeMap::new(), self.cluster.world.clone());
+        let mut moments = BTreeMap::new();
+        let world = self.cluster.world.clone();
         let choose = |key: &object_store::path::Path| {
             let group: Vec<String> = key.as_ref().split('/').take(key_parts).map(str::to_owned).collect();
             *moments.entry(group).or_insert_with(|| MOMENTS[world.draw() as usize % MOMENTS.len()])
@@ -135,7 +137,8 @@ impl Run {
 
     /// Removes a random object or folder. The claim and the receipt beside it stay, which is what D7 needs.
     async fn omit_objects(&self) -> Result<(), ObjectError> {
-        let (bucket, world) = (self.operators_bucket(STORE_URL), &self.cluster.world);
+        let bucket = self.operators_bucket(STORE_URL);
+        let world = &self.cluster.world;
         let mut keys = bucket.list("").await?;
         keys.retain(|key| !["v1/cluster.json", "v1/@receipt.json"].contains(&key.as_str()));
         let Some(chosen) = world.random.lock().choice(&keys) else { return Ok(()) };
@@ -176,7 +179,8 @@ impl Run {
     }
 
     async fn verify(&self, url: &str) -> Result<Report, Violation> {
-        let (bucket, files) = (&self.operators_bucket(url), SimHost::new(&self.cluster.world, &Sim::new()).files());
+        let bucket = &self.operators_bucket(url);
+        let files = SimHost::new(&self.cluster.world, &Sim::new()).files();
         let rehearsal = Rehearsal { bucket, is_deep: false, key_file: None, files, scratch: Path::new("/scratch") };
         within("a rehearsal", rehearsal.run()).await?.map_err(|error| with_causes(&error))
     }

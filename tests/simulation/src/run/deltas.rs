@@ -16,17 +16,20 @@ impl Run {
     /// The series is new, and no other step reads it.
     pub(super) async fn count_deltas(&mut self, sender: Sender, (crash, delay): TimedCrash) -> Result<(), Violation> {
         let Some(server) = self.cluster.any_server()? else { return Ok(()) };
-        let (name, job) = (format!("deltas_{}", self.cluster.world.draw()), sender.job.to_string());
+        let name = format!("deltas_{}", self.cluster.world.draw());
+        let job = sender.job.to_string();
         let labels = LabelSet::from_pairs([("__name__", name.as_str()), ("instance", "0"), ("job", &job)]);
         // This is never next to the start of an era, at which the total would restart.
-        let (tenant, newest_ms) = (tenant_id(sender.tenant), self.senders.newest_ms() - 5_500);
+        let tenant = tenant_id(sender.tenant);
+        let newest_ms = self.senders.newest_ms() - 5_500;
         let batch = |deltas: [(i64, u64); 2]| {
             let sample = |(age_ms, count): (i64, u64)| Sample { ts: newest_ms - age_ms, value: count as f64 };
             let fresh = deltas.map(|delta| FreshSample { labels: labels.clone(), sample: sample(delta) }).into();
             let delta_ids = BatchDeltaIds { known: Vec::new(), fresh: deltas.map(|(_, count)| count).into() };
             Arc::new(SampleBatch { tenant: tenant.clone(), fresh, is_delta: true, delta_ids, ..SampleBatch::default() })
         };
-        let (first, late) = (batch([(0, 1), (0, 20)]), batch([(0, 300), (1, 4_000)]));
+        let first = batch([(0, 1), (0, 20)]);
+        let late = batch([(0, 300), (1, 4_000)]);
         let crashing = async {
             sleep(delay).await;
             self.cluster.crash(crash);
@@ -43,7 +46,8 @@ impl Run {
                 None => {}
             }
         }
-        let (text, at) = (format!("{name}[1m]"), newest_ms + 10);
+        let text = format!("{name}[1m]");
+        let at = newest_ms + 10;
         let query = async || {
             let outcome = server.engine.instant(&tenant, &text, at, QueryOptions::default()).await;
             outcome.map_err(|error| with_causes(&error))

@@ -19,7 +19,8 @@ use crate::plan::{Sender, TENANTS};
 impl Run {
     /// The model never learns of the dropped sample, so a query that returns it is wrong.
     pub(super) async fn write_while_dropping(&mut self, sender: Sender, instance: u8) -> Result<(), Violation> {
-        let (server, tenant) = (self.cluster.heal().await?, tenant_id(sender.tenant));
+        let server = self.cluster.heal().await?;
+        let tenant = tenant_id(sender.tenant);
         let text = format!("drop: [{{tenant: {}, match: '{{instance=\"{instance}\"}}'}}]", TENANTS[sender.tenant]);
         self.push_document(&server, DROP_DOCUMENT, &text).await?;
         let rule = [Matcher::equal("instance", instance.to_string())];
@@ -27,7 +28,8 @@ impl Run {
         until("the drop rules apply", async || Ok(drops().is_some_and(|it| it.rules().eq([&rule[..]])))).await?;
 
         let (ts, new_value) = self.senders.advance();
-        let (mut message, mut kept) = (Vec::new(), Vec::new());
+        let mut message = Vec::new();
+        let mut kept = Vec::new();
         for key in (0..INSTANCES).map(|instance| Key { sender, instance, ts }) {
             let is_kept = !all_match(&rule, &labels(&key));
             let value = if is_kept { self.model.send(key, new_value) } else { new_value };
@@ -35,7 +37,8 @@ impl Run {
             put_field(&mut message, 1, &series(&labels(&key), ts, value as f64));
         }
         let metrics = Metrics::register(&Registry::new()).expect("the registry is empty");
-        let (sink, metadata) = (server.node.router().clone(), Arc::new(MetadataStore::new(0)));
+        let sink = server.node.router().clone();
+        let metadata = Arc::new(MetadataStore::new(0));
         let receiver = Receiver::new(ReceiverConfig::new(1), sink, metadata, server.node.clock().clone(), metrics);
         let write = async || {
             let admission =

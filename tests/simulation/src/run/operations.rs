@@ -24,7 +24,8 @@ const CANCELLATIONS_MAX: usize = 3;
 impl Run {
     pub(super) async fn delete(&mut self, back: usize, is_one_series: bool) -> Result<(), Violation> {
         let Some(Write { sender, range }) = self.senders.earlier(back) else { return Ok(()) };
-        let (server, tenant) = (self.server_with_store().await?, tenant_id(sender.tenant));
+        let server = self.server_with_store().await?;
+        let tenant = tenant_id(sender.tenant);
         let mut matchers = vec![Matcher::equal("job", sender.job.to_string())];
         matchers.extend(is_one_series.then(|| Matcher::equal("instance", "0")));
         let delete = async || server.node.admin().delete_series(&tenant, &matchers, range).await;
@@ -42,7 +43,8 @@ impl Run {
     }
 
     pub(super) async fn begin_tenant_deletion(&mut self) -> Result<Arc<Server>, Violation> {
-        let (server, tenant) = (self.server_with_store().await?, tenant_id(SHOP));
+        let server = self.server_with_store().await?;
+        let tenant = tenant_id(SHOP);
         let delete = async || server.node.admin().delete_tenant(&tenant).await.map_err(|error| with_causes(&error));
         retry("the deletion of a tenant", delete).await?;
         Ok(server)
@@ -66,7 +68,8 @@ impl Run {
     }
 
     pub(super) async fn push_document(&self, server: &Server, name: &str, text: &str) -> Result<(), Violation> {
-        let (meta, now_ms) = (server.node.meta(), self.cluster.world.clock.now_ms());
+        let meta = server.node.meta();
+        let now_ms = self.cluster.world.clock.now_ms();
         let push = async || {
             let documents = meta.read_documents().await.map_err(|error| with_causes(&error))?;
             let version = documents.get(name).map_or(0, |document| document.current().version);

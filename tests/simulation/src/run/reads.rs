@@ -59,7 +59,8 @@ impl Run {
         let mut found = Vec::new();
         for series in matrix {
             let number = |name| series.labels.get(name).and_then(|value| value.parse().ok()).expect("it was written");
-            let (sender, instance) = (Sender { tenant, job: number("job") }, number("instance"));
+            let sender = Sender { tenant, job: number("job") };
+            let instance = number("instance");
             found.extend(series.samples.iter().map(|sample| (Key { sender, instance, ts: sample.ts }, sample.value)));
         }
         Ok(found)

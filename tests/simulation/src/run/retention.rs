@@ -114,7 +114,8 @@ impl Run {
     pub(super) fn allow_expiry(&mut self, server: &Server) {
         self.allow_expiry_by_time();
         // A longer retention is promised from the moment at which the status shows it.
-        let (configured, report) = (self.configured_hours(), server.node.admin().retention_coordinator.report());
+        let configured = self.configured_hours();
+        let report = server.node.admin().retention_coordinator.report();
         let raw_in_force = report.in_force.as_deref().and_then(|text| text.split(" (").next());
         if raw_in_force == Some(&duration::format_ms(i64::from(configured) * HOUR_MS)) {
             self.promise.hours = self.promise.hours.max(configured);
@@ -123,7 +124,8 @@ impl Run {
 
     /// Waits until no data file is past the configured retention.
     pub(super) async fn await_expiry(&mut self) -> Result<(), Violation> {
-        let (server, keep_ms) = (self.cluster.heal().await?, i64::from(self.configured_hours()) * HOUR_MS);
+        let server = self.cluster.heal().await?;
+        let keep_ms = i64::from(self.configured_hours()) * HOUR_MS;
         let must_confirm = self.promise.was_ever_cancelled;
         if must_confirm {
             self.shorten();

@@ -50,7 +50,8 @@ impl Run {
         self.write(at(150 * MINUTE_MS)).await?;
         self.copy_write(at(150 * MINUTE_MS), &other).await?;
         if deletes {
-            let (tenant, matchers) = (tenant_id(sender.tenant), [Matcher::equal("job", sender.job.to_string())]);
+            let tenant = tenant_id(sender.tenant);
+            let matchers = [Matcher::equal("job", sender.job.to_string())];
             let delete = async || other.node.admin().delete_series(&tenant, &matchers, TimeRange::ALL).await;
             retry("a deletion", async || delete().await.map_err(|error| with_causes(&error))).await?;
         }

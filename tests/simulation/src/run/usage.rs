@@ -71,7 +71,8 @@ impl Run {
 
     async fn read_new_metric(&mut self, server: &Server) -> Key {
         self.metrics_read += 1;
-        let (text, now_ms) = (format!("{METRIC_PREFIX}{}", self.metrics_read), server.node.clock().now_ms());
+        let text = format!("{METRIC_PREFIX}{}", self.metrics_read);
+        let now_ms = server.node.clock().now_ms();
         // A query counts as a read even if it fails.
         drop(server.engine.instant(&tenant_id(), &text, now_ms, QueryOptions::default()).await);
         let read = key(self.metrics_read);

@@ -182,7 +182,8 @@ impl Run {
 /// Sends samples with the handles that the node has returned before, and again with their labels if a handle is stale.
 /// Returns the rejected ones.
 async fn append(server: &Server, samples: &BTreeMap<Key, u64>) -> Result<BTreeMap<Key, RejectReason>, AppendError> {
-    let (mut unsent, mut rejected): (Vec<Key>, _) = (samples.keys().copied().collect(), BTreeMap::new());
+    let mut unsent: Vec<Key> = samples.keys().copied().collect();
+    let mut rejected = BTreeMap::new();
     while let Some(first) = unsent.first() {
         let mut batch = SampleBatch { tenant: tenant_id(first.sender.tenant), ..SampleBatch::default() };
         let mut handles = server.handles.lock().clone();
@@ -238,6 +239,7 @@ fn series_of(key: &Key) -> (Sender, u8) {
 }
 
 pub(super) fn labels(key: &Key) -> LabelSet {
-    let (job, instance) = (key.sender.job.to_string(), key.instance.to_string());
+    let job = key.sender.job.to_string();
+    let instance = key.instance.to_string();
     LabelSet::from_pairs([("__name__", METRIC), ("instance", &instance), ("job", &job)])
 }

@@ -56,7 +56,8 @@ impl Check for PagerdutyLink {}
 
 impl Check for Pagerduty {
     fn check(&mut self) -> Result<(), String> {
-        let (routing, service) = (!self.routing_key.is_empty(), !self.service_key.is_empty());
+        let routing = !self.routing_key.is_empty();
+        let service = !self.service_key.is_empty();
         let has_file = !self.routing_key_file.is_empty() || !self.service_key_file.is_empty();
         reject(!routing && !service && !has_file, "missing service or routing key in PagerDuty config")?;
         reject_both(routing, &self.routing_key_file, "routing_key")?;

@@ -58,7 +58,8 @@ impl Cluster {
             return;
         }
         let alive_peers: BTreeSet<_> = self.leases.keys().copied().filter(|other| *other != node).collect();
-        let (now, acquires_leases) = (Duration::from_millis(self.now_ms), !self.ending.contains(&node));
+        let now = Duration::from_millis(self.now_ms);
+        let acquires_leases = !self.ending.contains(&node);
         let ctx = LeaseContext { now, alive_peers: &alive_peers, config_version: 1, acquires_leases };
         for command in self.leases.get_mut(&node).unwrap().handle(event, ctx) {
             match command {

@@ -85,7 +85,8 @@ fn repeats_are_counted_from_the_imported_notification() {
 fn an_end_while_all_nodes_were_down_is_sent() {
     let mut node = heir(of_all());
     let labels = [("alertname", "Down"), ("job", "a")].map(|(name, value)| (name.to_owned(), value.to_owned()));
-    let (starts_at, ends_at) = (Some(50_000), Some(95_000));
+    let starts_at = Some(50_000);
+    let ends_at = Some(95_000);
     let ended = PostedAlert { labels: labels.into(), starts_at, ends_at, ..PostedAlert::default() };
     node.dispatcher.post(vec![ended.clone()], false, &context(101));
     let notified = node.notified_until(1000);

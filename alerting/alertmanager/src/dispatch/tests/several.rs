@@ -96,7 +96,8 @@ impl TestCluster {
 
     /// Makes a node report the rule group's alerts as of `record`.
     fn report(&mut self, node: usize, report: ReportAlerts, record: u64, alerts: &[Arc<Alert>]) {
-        let (as_of, ctx) = (AsOfEvaluation { record, slot: self.now * 1000 }, self.context(node));
+        let as_of = AsOfEvaluation { record, slot: self.now * 1000 };
+        let ctx = self.context(node);
         let commands = report(&mut self.nodes[node], &RULE_GROUP.into(), as_of, alerts.into(), &ctx);
         self.carry_out(node, commands);
     }
@@ -166,7 +167,8 @@ fn an_alert_may_fire_again_when_only_some_nodes_remember_it() {
 #[test]
 fn a_group_that_others_knew_first_goes_by_its_route() {
     for late in 0..NODES {
-        let (posted_to, mut nodes) = (usize::from(late == 0), TestCluster::new());
+        let posted_to = usize::from(late == 0);
+        let mut nodes = TestCluster::new();
         while nodes.now < 1500 {
             match nodes.now {
                 400 => nodes.cut_off = Some(late),
@@ -261,7 +263,8 @@ fn a_resolved_alert_does_not_come_back_where_no_peer_is_alive() {
 
 #[test]
 fn an_alert_that_resolved_while_a_node_was_down_stays_resolved() {
-    let (mut nodes, mut disk) = (TestCluster::new(), Vec::new());
+    let mut nodes = TestCluster::new();
+    let mut disk = Vec::new();
     while nodes.now < 1500 {
         match nodes.now {
             20 => nodes.post(0, 20, 2000),
@@ -301,7 +304,8 @@ fn an_alert_that_one_node_alone_has_accepted_outlives_its_restart() {
                 405 => {
                     nodes.cut_off = None;
                     for restarted in (0..NODES).filter(|other| all_restart || *other == node) {
-                        let (disk, ctx) = (nodes.nodes[restarted].records(), nodes.context(restarted));
+                        let disk = nodes.nodes[restarted].records();
+                        let ctx = nodes.context(restarted);
                         nodes.nodes[restarted] =
                             Dispatcher::new(restarted as u64, options(), active_config(CONFIG), disk, &ctx);
                     }
@@ -316,7 +320,8 @@ fn an_alert_that_one_node_alone_has_accepted_outlives_its_restart() {
 
 #[test]
 fn a_resolution_is_remembered_while_a_node_is_down() {
-    let (mut nodes, mut disk) = (TestCluster::new(), Vec::new());
+    let mut nodes = TestCluster::new();
+    let mut disk = Vec::new();
     while nodes.now < 1500 {
         match nodes.now {
             20 => nodes.post(0, 20, 2000),

@@ -28,7 +28,8 @@ impl Silence {
 
     /// Checks the limit on the patterns of one silence.
     pub fn check_patterns(&self, now: TimestampMs) -> Result<(), SilenceError> {
-        let (bytes, limit) = (self.pattern_bytes_at(now), PATTERN_BYTES_MAX);
+        let bytes = self.pattern_bytes_at(now);
+        let limit = PATTERN_BYTES_MAX;
         if bytes > limit { Err(SilenceError::PatternsTooLarge { bytes, limit }) } else { Ok(()) }
     }
 }
@@ -38,9 +39,11 @@ impl Silences {
     /// always allowed.
     pub fn check_patterns(&self, changed: &[&Silence], now: TimestampMs) -> Result<(), SilenceError> {
         let before = |silence: &Silence| self.get(&silence.id).map_or(0, |known| known.pattern_bytes_at(now));
-        let (mut added, mut freed) = (0, 0);
+        let mut added = 0;
+        let mut freed = 0;
         for silence in changed {
-            let (before, after) = (before(silence), silence.pattern_bytes_at(now));
+            let before = before(silence);
+            let after = silence.pattern_bytes_at(now);
             if after > before {
                 silence.check_patterns(now)?;
             }

@@ -18,8 +18,11 @@ pub(super) fn parse(text: &str) -> Result<Vec<Mailbox>, String> {
 
 /// Splits the list into items, removing comments and group names.
 fn items(text: &str) -> Result<Vec<String>, String> {
-    let (mut items, mut item) = (Vec::new(), String::new());
-    let (mut is_quoted, mut is_address, mut comments) = (false, false, 0_u32);
+    let mut items = Vec::new();
+    let mut item = String::new();
+    let mut is_quoted = false;
+    let mut is_address = false;
+    let mut comments = 0_u32;
     let mut chars = text.chars();
     while let Some(c) = chars.next() {
         match c {

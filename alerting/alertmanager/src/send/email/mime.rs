@@ -32,7 +32,8 @@ pub(super) fn write(config: &Email, renderer: &Renderer<'_>) -> Result<Envelope,
 
 /// Composes a short replacement for an email that the server rejected as too large.
 pub(super) fn write_short(config: &Email, renderer: &Renderer<'_>) -> Result<Envelope, SendResult> {
-    let (firing, resolved) = (renderer.message.firing.len(), renderer.message.resolved.len());
+    let firing = renderer.message.firing.len();
+    let resolved = renderer.message.resolved.len();
     let text = format!(
         "{firing} firing, {resolved} resolved. The mail about these alerts was too long for the mail server: {}",
         renderer.name(ALERTS_PAGE, "")
@@ -159,7 +160,8 @@ mod tests {
     use crate::template::Templates;
 
     fn written(message: &Message, change: impl FnOnce(&mut Email)) -> Envelope {
-        let (from, to) = ("Pharos <am@example.org>".to_owned(), "Jörg <j@example.org>, k@example.org".to_owned());
+        let from = "Pharos <am@example.org>".to_owned();
+        let to = "Jörg <j@example.org>, k@example.org".to_owned();
         let mut config = Email { from, to, html: "<p>Jörg is on call</p>".to_owned(), ..Email::default() };
         config.headers.insert("Subject".to_owned(), "Down".to_owned());
         change(&mut config);

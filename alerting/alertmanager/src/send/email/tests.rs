@@ -43,7 +43,8 @@ const USER: &str = "to: a@example.org, auth_username: u, auth_password: p, auth_
 #[tokio::test]
 async fn the_configured_server_name_is_sent_in_the_tls_handshake() {
     let manners = ServerBehavior { has_implicit_tls: false, extensions: vec!["STARTTLS"], responses: vec![] };
-    let (server, test_context) = (MailServer::start(manners).await, test_context());
+    let server = MailServer::start(manners).await;
+    let test_context = test_context();
     let receiver = format!(
         "email_configs: [{{smarthost: '127.0.0.1:{}', from: a@example.org, to: b@example.org, \
          tls_config: {{server_name: mail.example, insecure_skip_verify: true}}}}]",

@@ -125,7 +125,8 @@ async fn a_status_counts_though_its_body_never_ends() {
         streamed("text/plain", letter.chain(futures::stream::pending()))
     })
     .await;
-    let (test_context, config) = (test_context(), format!("url: '{}'", server.url("/")));
+    let test_context = test_context();
+    let config = format!("url: '{}'", server.url("/"));
     let send_result = tokio::time::timeout(ATTEMPT_MAX, attempt(&test_context, &config)).await;
     assert_eq!(send_result.ok(), Some(SendResult::accepted()), "before the attempt is cut");
 }
@@ -179,7 +180,8 @@ async fn errors_have_neither_addresses_nor_secrets() {
 
 #[tokio::test]
 async fn files_with_secrets_are_read_at_each_attempt() {
-    let (test_context, server) = (test_context(), ok_server().await);
+    let test_context = test_context();
+    let server = ok_server().await;
     let config = "url_file: /url, http_config: {authorization: {credentials_file: /token}}";
     let sender = test_context.sender(&format!("webhook_configs: [{{{config}}}]")).unwrap();
     let missing = sender.send(&message(1)).await;

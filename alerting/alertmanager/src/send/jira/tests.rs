@@ -40,7 +40,8 @@ async fn an_issue_is_written_where_there_is_none() {
 
 #[tokio::test]
 async fn an_issue_follows_its_alerts() {
-    let (update, transitions) = ("PUT issue/OPS-1", ["GET issue/OPS-1/transitions", "POST issue/OPS-1/transitions"]);
+    let update = "PUT issue/OPS-1";
+    let transitions = ["GET issue/OPS-1/transitions", "POST issue/OPS-1/transitions"];
     for (firing, found, requested, id) in [
         (1, OPEN, vec![update], None),
         (1, DONE, vec![update, transitions[0], transitions[1]], Some("11")),

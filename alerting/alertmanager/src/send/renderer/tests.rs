@@ -8,7 +8,8 @@ const BROKEN: &str = "a {{ template \"nowhere\" . }}";
 
 /// Calls `check` with a renderer, and returns the number of templates that failed.
 fn renderer(check: impl FnOnce(&Renderer<'_>)) -> usize {
-    let (message, files) = (message(1), pharos_fs::InMemory::default());
+    let message = message(1);
+    let files = pharos_fs::InMemory::default();
     let renderer = Renderer::new(&message, Arc::new(Templates::default()).texts(&message), &files);
     check(&renderer);
     renderer.problems().len()

@@ -107,7 +107,8 @@ mod tests {
     use super::*;
 
     fn credentials(password: &str, secret: &str) -> Credentials {
-        let (password, secret) = (Secret::new(password), Secret::new(secret));
+        let password = Secret::new(password);
+        let secret = Secret::new(secret);
         Credentials { username: "tim".to_owned(), identity: String::new(), password, secret }
     }
 

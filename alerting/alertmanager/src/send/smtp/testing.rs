@@ -47,7 +47,9 @@ impl MailServer {
         let tls = TlsAcceptor::from(Arc::new(tls.with_single_cert(vec![cert.der().clone()], key).unwrap()));
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
-        let (received, hangs, mut accepting) = (Arc::default(), Arc::default(), JoinSet::new());
+        let received = Arc::default();
+        let hangs = Arc::default();
+        let mut accepting = JoinSet::new();
         let host = Host { manners, received: Arc::clone(&received), hangs: Arc::clone(&hangs) };
         accepting.spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
@@ -86,7 +88,8 @@ impl Host {
         if greets {
             stream.write_all(b"220 mail.test ESMTP\r\n").await.ok()?;
         }
-        let (mut challenges, mut has_letter) = (VecDeque::new(), false);
+        let mut challenges = VecDeque::new();
+        let mut has_letter = false;
         loop {
             let mut line = String::new();
             stream.read_line(&mut line).await.ok().filter(|bytes| *bytes > 0)?;

@@ -42,7 +42,8 @@ impl Credentials {
     pub(super) async fn refresh(&self) -> Result<(), SendResult> {
         let Some(chain) = &self.chain else { return Ok(()) };
         let chain = chain.as_ref().map_err(|error| SendResult::later(FailureReason::Other, error.to_string()))?;
-        let (region, keys) = (chain.region().await.map_err(failure)?, chain.keys().await.map_err(failure)?);
+        let region = chain.region().await.map_err(failure)?;
+        let keys = chain.keys().await.map_err(failure)?;
         *self.current.lock() = Identity { region, keys };
         Ok(())
     }

@@ -87,7 +87,8 @@ async fn long_messages_are_truncated_and_marked() {
 #[tokio::test]
 async fn attributes_count_towards_the_size_limit() {
     for (text_bytes, value_bytes) in [(300_000, 1), (262_140, 10), (200_000, 100_000), (200_000, 300_000)] {
-        let (text, value) = ("x".repeat(text_bytes), "y".repeat(value_bytes));
+        let text = "x".repeat(text_bytes);
+        let value = "y".repeat(value_bytes);
         let receiver = format!(
             "sns_configs: [{{{KEYS}}}, target_arn: a, subject: S, message: {text}, attributes: {{a: {value}}}}}]"
         );
@@ -102,7 +103,8 @@ async fn attributes_count_towards_the_size_limit() {
 #[tokio::test]
 async fn ordered_topics_drop_only_repetitions() {
     let receiver = format!("sns_configs: [{{{KEYS}}}, topic_arn: '{ARN}.fifo'}}]");
-    let (mut ids, mut groups) = (Vec::new(), Vec::new());
+    let mut ids = Vec::new();
+    let mut groups = Vec::new();
     for firing in [1, 1, 0] {
         let form = form(&test_context().send_to(&receiver, &message(firing), &[ACCEPTED]).await, 0);
         ids.push(form["MessageDeduplicationId"].clone());

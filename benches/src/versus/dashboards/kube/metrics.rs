@@ -30,7 +30,8 @@ impl Shape {
     /// Returns the value of the series with the random number `key`, `age` rounds after its first sample.
     pub(super) fn value(self, key: u64, age: usize) -> f64 {
         let fraction = |number: u64| (number >> 11) as f64 / (1_u64 << 53) as f64;
-        let (scale, noise) = (0.75 + fraction(key) / 2.0, fraction(mix(key, age as u64)));
+        let scale = 0.75 + fraction(key) / 2.0;
+        let noise = fraction(mix(key, age as u64));
         let total = scale * ((COUNTER_AGE_MIN + age) as f64 + noise / 2.0);
         let level = scale * (1.0 + noise / 50.0);
         match self {

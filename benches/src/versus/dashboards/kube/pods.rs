@@ -74,7 +74,8 @@ pub(super) fn namespace_name(index: usize) -> String {
 pub(super) fn schedule(count: usize, rounds: usize, seed: u64) -> Vec<Pod> {
     let mut pods = Vec::new();
     for slot in 0..count {
-        let (index, replica) = (slot / REPLICAS, slot % REPLICAS);
+        let index = slot / REPLICAS;
+        let replica = slot % REPLICAS;
         let workload_key = mix(seed, index as u64);
         let owner = OTHER_OWNERS.get(index % OWNER_CYCLE).copied().unwrap_or(DEPLOYMENT);
         let first_rollout = if owner == DEPLOYMENT { 1 + workload_key as usize % ROLLOUT_ROUNDS } else { rounds };

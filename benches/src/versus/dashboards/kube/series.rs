@@ -102,8 +102,11 @@ impl Cluster {
     }
 
     fn add_pod(&mut self, pod: &Pod) {
-        let (rounds, state, node) = (&pod.rounds, state_labels(pod), node_name(pod.machine));
-        let (cgroup, id) = (cadvisor_labels(pod, ""), container_id(pod, 0));
+        let rounds = &pod.rounds;
+        let state = state_labels(pod);
+        let node = node_name(pod.machine);
+        let cgroup = cadvisor_labels(pod, "");
+        let id = container_id(pod, 0);
         self.add(rounds, &cgroup, metrics::CGROUP);
         let sandbox = cadvisor_labels(pod, &format!("/cri-containerd-{id}.scope"));
         let network = format!("{sandbox} name={id} image=registry.k8s.io/pause:3.10 interface=eth0");
@@ -150,7 +153,9 @@ impl Cluster {
     }
 
     fn add_container(&mut self, pod: &Pod, container: &str, number: u64) {
-        let (rounds, id, node) = (&pod.rounds, container_id(pod, number), node_name(pod.machine));
+        let rounds = &pod.rounds;
+        let id = container_id(pod, number);
+        let node = node_name(pod.machine);
         let image = format!("registry.example.com/platform/{container}:v1.{}.0", rounds.start);
         let cgroup = cadvisor_labels(pod, &format!("/cri-containerd-{id}.scope"));
         let usage = format!("{cgroup} container={container} name={id} image={image}");
@@ -169,7 +174,8 @@ impl Cluster {
     }
 
     fn add_machine(&mut self, machine: usize, rounds: &Range<usize>) {
-        let (node, pod) = (node_name(machine), format!("namespace=monitoring pod=node-exporter-{machine:05}"));
+        let node = node_name(machine);
+        let pod = format!("namespace=monitoring pod=node-exporter-{machine:05}");
         self.add(rounds, &format!("{STATE} node={node}"), metrics::MACHINE);
         self.add(rounds, &format!("{pod} node={node}"), &[("node_namespace_pod:kube_pod_info:", ONE)]);
         let exporter = format!("{pod} job=node-exporter instance={node}");
@@ -184,7 +190,8 @@ impl Cluster {
     /// the alerts on overcommitment return something.
     fn add_totals(&mut self, machines: f64, rounds: &Range<usize>) {
         let share = machines / NAMESPACES as f64;
-        let (cores, bytes) = (share * MACHINE_CORES as f64, share * MACHINE_BYTES);
+        let cores = share * MACHINE_CORES as f64;
+        let bytes = share * MACHINE_BYTES;
         let sums = [
             ("namespace_cpu:kube_pod_container_resource_requests:sum", Constant(cores)),
             ("namespace_cpu:kube_pod_container_resource_limits:sum", Constant(2.0 * cores)),

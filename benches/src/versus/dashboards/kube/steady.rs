@@ -254,7 +254,8 @@ impl Workload {
         let megabytes = system.processes().map(Server::anonymous_bytes).sum::<Result<u64>>()? as f64 / 1e6;
         let after = metrics(system).await?;
         let increase = |names: &[&str]| sum(&after, names) - sum(&before, names);
-        let (missed, failed) = (increase(&MISSED), increase(&FAILED));
+        let missed = increase(&MISSED);
+        let failed = increase(&FAILED);
         let mut values =
             vec![millicores.iter().sum(), busiest, megabytes, scraped_percent, missed, failed, failed_queries, slowest];
         values.extend(RATES.map(|(_, name)| increase(&[name]) / seconds));
@@ -266,7 +267,8 @@ impl Workload {
         sleep(PERIOD * viewer as u32 / viewers as u32).await;
         let pod = &self.pods[self.pods.len() - 1 - viewer * self.pods.len() / viewers];
         let mut refreshes = interval(PERIOD);
-        let (mut slowest, mut failed_queries) = (Duration::ZERO, 0);
+        let mut slowest = Duration::ZERO;
+        let mut failed_queries = 0;
         for refresh in 0..self.periods as usize {
             let due = refreshes.tick().await;
             let now_ms = now_ms()?;

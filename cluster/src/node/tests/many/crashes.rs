@@ -27,7 +27,8 @@ fn assert_holds(found: &[Bytes], acked: &[Bytes]) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rolling_power_losses_lose_no_acknowledged_command() {
     let mut cluster = TestCluster::of(&[1, 2, 3].map(NodeId), 1).await;
-    let (mut acked, mut serial) = (Vec::new(), 0);
+    let mut acked = Vec::new();
+    let mut serial = 0;
     for round in 0..6u64 {
         acked.extend(write(&cluster, &[1, 2, 3].map(NodeId), 20, &mut serial).await);
         // Kill the leader as often as each follower.
@@ -49,7 +50,8 @@ async fn rolling_power_losses_lose_no_acknowledged_command() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_power_loss_of_all_nodes_during_writes_loses_no_acknowledged_command() {
     let mut cluster = TestCluster::of(&[1, 2, 3].map(NodeId), 1).await;
-    let (mut acked, mut serial) = (Vec::new(), 0);
+    let mut acked = Vec::new();
+    let mut serial = 0;
     for round in 0..5u64 {
         let mut random = Random(round);
         acked.extend(write(&cluster, &[1, 2, 3].map(NodeId), 10, &mut serial).await);

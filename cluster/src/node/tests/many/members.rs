@@ -159,7 +159,8 @@ async fn a_dropped_replica_writes_nothing_where_its_store_was() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_nobody_takes_in_says_so() {
-    let (web, sim) = (MemoryNetwork::default(), Sim::new());
+    let web = MemoryNetwork::default();
+    let sim = Sim::new();
     let service = Arc::new(GroupService::default());
     let mut options = options(1);
     options.leader_wait_max = Duration::from_millis(50);

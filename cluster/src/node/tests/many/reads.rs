@@ -34,7 +34,8 @@ impl TestCluster {
 async fn a_read_after_a_write_sees_it_on_every_node() {
     let cluster = TestCluster::of(&[1, 2, 3].map(NodeId), 1).await;
     for (at, command) in numbered(30).into_iter().enumerate() {
-        let (writer, reader) = (1 + at as u64 % 3, 1 + at as u64 / 3 % 3);
+        let writer = 1 + at as u64 % 3;
+        let reader = 1 + at as u64 / 3 % 3;
         cluster.propose(NodeId(writer), 0, command.clone()).await.unwrap();
         let points = cluster.node(NodeId(reader)).read_indexes([PartitionId(0)], SOON).await;
         let index = points[&PartitionId(0)].clone().unwrap();
@@ -60,7 +61,8 @@ async fn read_points_of_many_partitions_cost_one_call_for_each_pair_of_nodes() {
     assert!(first.values().all(Result::is_ok) && first.len() == 8, "{first:?}");
     let (points, confirms, _) = sent();
     cluster.node(NodeId(2)).read_indexes(all(), SOON).await;
-    let (points, confirms) = (sent().0 - points, sent().1 - confirms);
+    let points = sent().0 - points;
+    let confirms = sent().1 - confirms;
     assert_eq!(points, 1);
     assert!((1..=2).contains(&confirms), "{confirms} calls to confirm");
     // On the leader, only confirmation calls to the voters are needed, however many reads there are.
@@ -163,7 +165,9 @@ async fn reads_are_never_stale(seed: u64, protocol: u32) {
     let reads = Arc::new(AtomicU64::new(0));
     let mut tasks = Vec::new();
     for node in 1..=3u64 {
-        let (cluster, acked, stop) = (Arc::clone(&cluster), Arc::clone(&acked), Arc::clone(&stop));
+        let cluster = Arc::clone(&cluster);
+        let acked = Arc::clone(&acked);
+        let stop = Arc::clone(&stop);
         tasks.push(tokio::spawn(async move {
             while !stop.load(Ordering::SeqCst) {
                 let sending = patient(Duration::from_millis(700));
@@ -177,8 +181,10 @@ async fn reads_are_never_stale(seed: u64, protocol: u32) {
         }));
     }
     for node in 1..=3u64 {
-        let (cluster, acked, stop, reads) =
-            (Arc::clone(&cluster), Arc::clone(&acked), Arc::clone(&stop), Arc::clone(&reads));
+        let cluster = Arc::clone(&cluster);
+        let acked = Arc::clone(&acked);
+        let stop = Arc::clone(&stop);
+        let reads = Arc::clone(&reads);
         tasks.push(tokio::spawn(async move {
             while !stop.load(Ordering::SeqCst) {
                 let before = acked.load(Ordering::SeqCst);
@@ -202,7 +208,8 @@ async fn reads_are_never_stale(seed: u64, protocol: u32) {
     })));
     let mut random = Random(seed);
     for _ in 0..12 {
-        let (one, other) = (1 + random.below(3), 1 + random.below(3));
+        let one = 1 + random.below(3);
+        let other = 1 + random.below(3);
         match random.below(5) {
             0 => cluster.network.isolate(NodeId(one)),
             1 => cluster.network.cut_one_way(NodeId(one), NodeId(other)),
@@ -244,7 +251,8 @@ async fn followers_learn_of_a_commit_from_a_read_without_waiting_for_a_heartbeat
     let held = || cluster.running(NodeId(1)).metrics.raft.commit_notices_held.get();
     for (protocol, command) in [(6, "through the leader"), (7, "through a pair")] {
         cluster.speak(protocol);
-        let (held_before, applied_before) = (held(), cluster.commands(NodeId(2), 0));
+        let held_before = held();
+        let applied_before = cluster.commands(NodeId(2), 0);
         cluster.propose(NodeId(1), 0, command).await.unwrap();
         eventually(async || held() > held_before).await;
         assert_eq!(cluster.commands(NodeId(2), 0), applied_before);

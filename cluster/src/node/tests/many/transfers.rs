@@ -10,7 +10,8 @@ async fn a_lead_is_handed_over_under_load_and_nothing_is_lost() {
     let writers: Vec<_> = (1..=3u64)
         .flat_map(|node| (0..4).map(move |writer| (node, writer)))
         .map(|(node, writer)| {
-            let (cluster, stop) = (Arc::clone(&cluster), Arc::clone(&stop));
+            let cluster = Arc::clone(&cluster);
+            let stop = Arc::clone(&stop);
             tokio::spawn(async move {
                 let mut acked = Vec::new();
                 while !stop.load(Ordering::SeqCst) {

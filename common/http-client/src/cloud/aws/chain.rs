@@ -111,7 +111,9 @@ impl CredentialChain {
             return Ok(keys);
         }
         let tags = identity.tags.iter().map(|(key, value)| (key.clone(), value.clone())).collect();
-        let (arn, external_id, session_name) = (&*identity.role_arn, &*identity.external_id, &*identity.session_name);
+        let arn = &*identity.role_arn;
+        let external_id = &*identity.external_id;
+        let session_name = &*identity.session_name;
         self.assume(&keys, Role { arn, external_id, session_name, tags }).await
     }
 
@@ -136,7 +138,8 @@ impl CredentialChain {
             if let Some(keys) = self.environment_keys() {
                 return Ok(keys);
             }
-            let (role, file) = (variable("AWS_ROLE_ARN"), variable("AWS_WEB_IDENTITY_TOKEN_FILE"));
+            let role = variable("AWS_ROLE_ARN");
+            let file = variable("AWS_WEB_IDENTITY_TOKEN_FILE");
             if !role.is_empty() && !file.is_empty() {
                 return self.assume_by_token(role, variable("AWS_ROLE_SESSION_NAME"), file).await;
             }
@@ -157,12 +160,14 @@ impl CredentialChain {
         let failed = |problem: &str| CloudError::Credentials(format!("AWS profile {name:?} {problem}"));
         let Some(profile) = Profile::read(name, &self.clouds, &*self.context.fs)? else { return Ok(None) };
         let [id, secret] = ["aws_access_key_id", "aws_secret_access_key"].map(|key| profile.get(key));
-        let (role, source) = (profile.get("role_arn"), profile.get("source_profile"));
+        let role = profile.get("role_arn");
+        let source = profile.get("source_profile");
         let own = || static_keys(id, secret, profile.get("aws_session_token"));
         let has_own = !id.is_empty() && !secret.is_empty();
 
         if !profile.get("web_identity_token_file").is_empty() && !role.is_empty() {
-            let (session, file) = (profile.get("role_session_name"), profile.get("web_identity_token_file"));
+            let session = profile.get("role_session_name");
+            let file = profile.get("web_identity_token_file");
             return self.assume_by_token(role, session, file).await.map(Some);
         }
         if !role.is_empty() && !profile.get("mfa_serial").is_empty() {
@@ -203,7 +208,8 @@ impl CredentialChain {
         if role.is_empty() {
             return Ok(Some(found));
         }
-        let (external_id, session_name) = (profile.get("external_id"), profile.get("role_session_name"));
+        let external_id = profile.get("external_id");
+        let session_name = profile.get("role_session_name");
         self.assume(&found, Role { arn: role, external_id, session_name, tags: Vec::new() }).await.map(Some)
     }
 
@@ -229,8 +235,8 @@ impl CredentialChain {
     /// Returns the credentials of the container, or else those of the instance.
     async fn keys_of_host(&self) -> Result<Keys, CloudError> {
         let variable = |name: &str| self.clouds.variable(name);
-        let (relative, full) =
-            (variable("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"), variable("AWS_CONTAINER_CREDENTIALS_FULL_URI"));
+        let relative = variable("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI");
+        let full = variable("AWS_CONTAINER_CREDENTIALS_FULL_URI");
         if !relative.is_empty() {
             return self.container_keys(&self.clouds.url(&format!("{CONTAINER_METADATA_URL}{relative}"))?).await;
         }

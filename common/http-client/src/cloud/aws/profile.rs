@@ -48,7 +48,8 @@ impl Profile {
     pub(super) fn read(name: &str, clouds: &Clouds, fs: &dyn ConfigFiles) -> Result<Option<Self>, CloudError> {
         let section = if name == DEFAULT { name.to_owned() } else { format!("profile {name}") };
         let [config, credentials] = paths(clouds).map(|path| read_file(&path, name, fs));
-        let (config, credentials) = (section_of(&config?, &section), section_of(&credentials?, name));
+        let config = section_of(&config?, &section);
+        let credentials = section_of(&credentials?, name);
         if config.is_none() && credentials.is_none() {
             return Ok(None);
         }
@@ -89,7 +90,8 @@ fn read_file(path: &Path, profile: &str, fs: &dyn ConfigFiles) -> Result<String,
 }
 
 fn section_of(text: &str, section: &str) -> Option<BTreeMap<String, String>> {
-    let (mut found, mut is_inside) = (None, false);
+    let mut found = None;
+    let mut is_inside = false;
     for line in text.lines().filter(|line| !line.trim_start().starts_with(['#', ';'])) {
         if let Some(name) = line.trim().strip_prefix('[').and_then(|line| line.split(']').next()) {
             is_inside = name.split_whitespace().eq(section.split_whitespace());

@@ -44,7 +44,8 @@ pub fn sign(
     let names = signed.iter().map(|(name, _)| &**name).collect::<Vec<_>>().join(";");
     let lines: String = signed.iter().map(|(name, value)| format!("{name}:{value}\n")).collect();
     // Every service except S3 requires the path to be escaped a second time.
-    let (path, query) = (escape(url.path(), true), canonical_query(url));
+    let path = escape(url.path(), true);
+    let query = canonical_query(url);
     let request = format!("{method}\n{path}\n{query}\n{lines}\n{names}\n{}", sha256(body));
 
     let parts = [&time[..8], scope.region, scope.service, "aws4_request"];

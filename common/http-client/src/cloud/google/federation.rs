@@ -101,7 +101,8 @@ impl GoogleTokens {
     }
 
     async fn impersonate(&self, url: &str, federated: &Secret) -> Result<TokenResponse, CloudError> {
-        let (issuer, url) = ("Google IAM", self.clouds.url(url)?);
+        let issuer = "Google IAM";
+        let url = self.clouds.url(url)?;
         let body = json!({ "scope": [self.scope], "lifetime": format!("{IMPERSONATION_SECONDS}s") });
         let mut request =
             TokenRequest { method: Method::POST, body: body.to_string().into(), ..TokenRequest::get(&url) };

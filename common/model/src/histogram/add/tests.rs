@@ -14,7 +14,8 @@ fn check_sum(a: &FloatHistogram, b: &FloatHistogram, expected: &FloatHistogram, 
     sum.compact();
     assert_eq!(sum, *expected);
 
-    let (mut sum, mut lost) = (a.clone(), None);
+    let mut sum = a.clone();
+    let mut lost = None;
     assert_eq!(sum.kahan_add(b, &mut lost), Ok(settled));
     let lost = lost.unwrap();
     assert_eq!((&lost.positive_spans, &lost.negative_spans), (&sum.positive_spans, &sum.negative_spans));
@@ -173,7 +174,8 @@ fn hints_combine_and_collisions_are_reported() {
 #[test]
 fn errors_are_kept_through_changes_of_layout() {
     let tiny = 2f64.powi(-60);
-    let (mut sum, mut lost) = (exponential(1, &[(1, &[1.0, 1.0])]), None);
+    let mut sum = exponential(1, &[(1, &[1.0, 1.0])]);
+    let mut lost = None;
     sum.kahan_add(&exponential(1, &[(1, &[tiny, tiny])]), &mut lost).unwrap();
     sum.kahan_add(&exponential(0, &[(1, &[tiny])]), &mut lost).unwrap();
     assert_eq!(sum.positive_buckets, [2.0]);
@@ -183,7 +185,8 @@ fn errors_are_kept_through_changes_of_layout() {
     let lost = lost.unwrap();
     assert_eq!((sum.zero_count, lost.zero_count, lost.positive_buckets.len()), (2.0, 3.0 * tiny, 0));
 
-    let (mut sum, mut lost) = (custom(&[1.0, 2.0], &[1.0, 1.0]), None);
+    let mut sum = custom(&[1.0, 2.0], &[1.0, 1.0]);
+    let mut lost = None;
     sum.kahan_add(&custom(&[1.0, 2.0], &[tiny, tiny]), &mut lost).unwrap();
     sum.kahan_add(&custom(&[2.0], &[tiny]), &mut lost).unwrap();
     assert_eq!((sum.positive_buckets, lost.unwrap().positive_buckets), (vec![2.0], vec![3.0 * tiny]));
@@ -251,7 +254,8 @@ prop_compose! {
             let inside = counts.iter().zip(*offset..).filter(|(_, i)| bounds::exponential(*i, schema) <= zero.0).count();
             (offset + inside as i32, floats(&counts[inside..]))
         };
-        let ((at, positive), (negative_at, negative)) = (outside(&positive), outside(&negative));
+        let (at, positive) = outside(&positive);
+        let (negative_at, negative) = outside(&negative);
         exponential(schema, &[(at, &positive)])
             .with_negative(&[(negative_at, &negative)])
             .with_zero(zero.0, f64::from(zero.1))
@@ -261,7 +265,10 @@ prop_compose! {
 proptest! {
     #[test]
     fn plain_and_compensated_sums_agree_and_commute(a in any_histogram(), b in any_histogram()) {
-        let (mut plain, mut other_way, mut compensated, mut lost) = (a.clone(), b.clone(), a.clone(), None);
+        let mut plain = a.clone();
+        let mut other_way = b.clone();
+        let mut compensated = a.clone();
+        let mut lost = None;
         plain.add(&b).unwrap();
         other_way.add(&a).unwrap();
         compensated.kahan_add(&b, &mut lost).unwrap();

@@ -74,7 +74,8 @@ fn resolution_may_go_down_only() {
 
 #[test]
 fn kinds_do_not_change_without_a_reset() {
-    let (native, custom) = (exponential(0, &[(0, &[1.0])]), custom(&[1.0], &[1.0]));
+    let native = exponential(0, &[(0, &[1.0])]);
+    let custom = custom(&[1.0], &[1.0]);
     assert!(native.detect_reset(&custom));
     assert!(custom.detect_reset(&native));
     assert!(!custom.detect_reset(&custom.clone()));

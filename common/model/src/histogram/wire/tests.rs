@@ -101,7 +101,8 @@ proptest! {
         }
         let mut out = bytes_of(&run[0]);
         run.windows(2).for_each(|pair| put_after(&mut out, &pair[1], &pair[0]));
-        let (mut rest, mut before) = (out.as_slice(), None);
+        let mut rest = out.as_slice();
+        let mut before = None;
         for histogram in &run {
             let (back, after) = take(rest, before.as_ref()).unwrap();
             prop_assert_eq!(&back, histogram);

@@ -145,7 +145,8 @@ impl User {
 
     fn basic_auth(&self) -> Option<BasicAuth> {
         let is_used = !self.username.is_empty() && self.token.is_empty() && self.token_file.is_empty();
-        let (username, password) = (self.username.clone(), Secret::new(self.password.clone()));
+        let username = self.username.clone();
+        let password = Secret::new(self.password.clone());
         is_used.then(|| BasicAuth { username, password, ..BasicAuth::default() })
     }
 }

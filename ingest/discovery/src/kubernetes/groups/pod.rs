@@ -11,7 +11,8 @@ use super::{Reader, add, empty};
 pub(super) const POD: &str = "Pod";
 
 pub(super) fn group(pod: &Pod, reader: &Reader<'_>) -> TargetGroup {
-    let (meta, ip) = (&pod.metadata, &pod.status.pod_ip);
+    let meta = &pod.metadata;
+    let ip = &pod.status.pod_ip;
     let mut group = empty("pod", &meta.key());
     // A pod that is starting or was evicted has no IP.
     if ip.is_empty() {
@@ -54,7 +55,8 @@ pub(super) fn containers(pod: &Pod) -> impl Iterator<Item = (&Container, bool)> 
 
 /// Returns the labels that all targets of a pod share, except for the namespace.
 pub(super) fn common_labels(pod: &Pod, reader: &Reader<'_>) -> MetaLabels {
-    let (meta, status) = (&pod.metadata, &pod.status);
+    let meta = &pod.metadata;
+    let status = &pod.status;
     let ready = status.conditions.iter().find(|condition| &*condition.condition_type == "Ready");
 
     let mut labels = MetaLabels::default();

@@ -7,7 +7,8 @@ use super::super::object::Service;
 use super::{Reader, add, empty};
 
 pub(super) fn group(service: &Service, reader: &Reader<'_>) -> TargetGroup {
-    let (meta, spec) = (&service.metadata, &service.spec);
+    let meta = &service.metadata;
+    let spec = &service.spec;
     let mut group = empty("svc", &meta.key());
     let mut labels = common_labels(service);
     reader.attach_namespace(&mut labels, &meta.namespace);

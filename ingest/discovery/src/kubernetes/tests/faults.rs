@@ -155,7 +155,8 @@ async fn the_program_of_a_kubeconfig_is_run_again_when_its_token_is_refused() {
     cluster.put(pod("a", 1));
     cluster.want_token("one");
     let folder = tempfile::tempdir().unwrap();
-    let (token, kubeconfig) = (folder.path().join("token"), folder.path().join("config"));
+    let token = folder.path().join("token");
+    let kubeconfig = folder.path().join("config");
     let print = |text: &str| std::fs::write(&token, format!(r#"{{"status": {{"token": "{text}"}}}}"#)).unwrap();
     print("one");
     let text = format!(

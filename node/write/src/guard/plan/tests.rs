@@ -32,9 +32,11 @@ fn plan_at(percent: u64, is_reserve_spent: bool) -> Plan {
 
 #[test]
 fn the_ceilings_share_the_room_of_the_smallest_replica() {
-    let (large, small) = (report(100_000, &[(0, 300), (1, 100), (2, 700)]), report(1_000, &[(0, 300), (1, 100)]));
+    let large = report(100_000, &[(0, 300), (1, 100), (2, 700)]);
+    let small = report(1_000, &[(0, 300), (1, 100)]);
     let plan = Plan::of(&[&[A, B], &[A, B], &[A], &[NodeId(3)]], &[(A, &large), (B, &small)]);
-    let (of_small, of_large) = ((830 - 400) / 2, (83_000 - 1_100) / 3);
+    let of_small = (830 - 400) / 2;
+    let of_large = (83_000 - 1_100) / 3;
     let bytes = |bytes| Some(Ceiling::Bytes(bytes));
     assert_eq!(ceilings(&plan), [bytes(300 + of_small), bytes(100 + of_small), bytes(700 + of_large), None]);
     assert_eq!(plan.ratio(), 0.4);

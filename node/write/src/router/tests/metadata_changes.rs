@@ -36,7 +36,8 @@ async fn batches_share_a_routing_until_the_layout_epoch_rises() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_new_era_applies_to_the_next_batch_and_outdates_handles() {
-    let (bench, series) = (Bench::open(ProposerOptions::default()).await, LabelSet::from_pairs([("__name__", "m")]));
+    let bench = Bench::open(ProposerOptions::default()).await;
+    let series = LabelSet::from_pairs([("__name__", "m")]);
     let handle = bench.append(vec![sample(&series, NOW_MS)]).await.unwrap().handles[0].unwrap();
 
     let targets: Arc<[_]> = [SpreadTarget { job: "j".to_owned(), instance: None }].into();
@@ -53,7 +54,8 @@ async fn a_new_era_applies_to_the_next_batch_and_outdates_handles() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_shard_size_turns_the_registry_on_although_the_routing_is_cached() {
-    let (bench, series) = (Bench::open(ProposerOptions::default()).await, LabelSet::from_pairs([("__name__", "m")]));
+    let bench = Bench::open(ProposerOptions::default()).await;
+    let series = LabelSet::from_pairs([("__name__", "m")]);
     bench.append(vec![sample(&series, NOW_MS)]).await.unwrap();
     let default_write_limits = WriteLimits { shard_size: 1, ..WriteLimits::default() };
     bench.router.set_series_limits(SeriesLimits { default_write_limits, ..SeriesLimits::default() });
@@ -64,8 +66,10 @@ async fn a_shard_size_turns_the_registry_on_although_the_routing_is_cached() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restart_outdates_the_routing_and_the_handles_of_its_partition() {
-    let (bench, tenant) = (Bench::open(ProposerOptions::default()).await, TenantId::anonymous());
-    let (before, mut after) = (bench.topology(), bench.topology());
+    let bench = Bench::open(ProposerOptions::default()).await;
+    let tenant = TenantId::anonymous();
+    let before = bench.topology();
+    let mut after = bench.topology();
     Arc::make_mut(&mut after).placement[1].generation = Generation(1);
     let build = |topology: &Arc<Topology>| {
         Arc::new(TenantRouting::new(&tenant, &topology.schedule().of_wide_tenant(&tenant), 0, Arc::clone(topology)))

@@ -22,7 +22,9 @@ impl Bench {
         let limits = SeriesLimits { default_write_limits, ..SeriesLimits::default() };
         let mut bench =
             Self::with_rules(ProposerOptions::default(), WriteRules { limits, ..WriteRules::default() }).await;
-        let (cluster, clock, registry) = (&bench.cluster, bench.router.clock.clone(), Registry::new());
+        let cluster = &bench.cluster;
+        let clock = bench.router.clock.clone();
+        let registry = Registry::new();
         let url = format!("file://{}", bench.dir.path().join("objects").display());
         let bucket = Bucket::open(&url, [], Arc::new(Disk), ObjectMetrics::register(&registry).unwrap()).unwrap();
         let metrics = StorageMetrics::register(&registry).unwrap();

@@ -37,7 +37,8 @@ impl Movable {
     /// Restarts the workers `a`, `b` and so on with the given incarnations.
     fn start(&self, incarnations: &[u64]) {
         let start = |(name, incarnation): (&str, &u64)| {
-            let (source, clock) = (Arc::new(self.source.clone()), Arc::clone(&self.clock) as _);
+            let source = Arc::new(self.source.clone());
+            let clock = Arc::clone(&self.clock) as _;
             (worker(name), Worker::new(source, clock, *incarnation))
         };
         *self.workers.lock() = InProcess::new(["a", "b"].into_iter().zip(incarnations).map(start));
@@ -79,8 +80,10 @@ fn options() -> EngineOptions {
 }
 
 fn movable() -> (Fixture, Arc<Movable>) {
-    let (source, clock) = (filled(), Arc::new(ManualClock::at(NOW)));
-    let (owners, workers) = (Mutex::default(), Mutex::default());
+    let source = filled();
+    let clock = Arc::new(ManualClock::at(NOW));
+    let owners = Mutex::default();
+    let workers = Mutex::default();
     let movable = Arc::new(Movable { source: source.clone(), clock: Arc::clone(&clock), owners, workers });
     movable.place(["a", "b"]);
     movable.start(&[1, 2]);
@@ -95,7 +98,8 @@ const END: i64 = NOW - 60 * MINUTE;
 
 #[test]
 fn results_from_workers_are_cached_until_a_worker_reports_a_change() {
-    let (source, clock) = (filled(), Arc::new(ManualClock::at(NOW)));
+    let source = filled();
+    let clock = Arc::new(ManualClock::at(NOW));
     let cluster = Cluster::new(source.clone(), &(Arc::clone(&clock) as _), 3);
     let engine = cluster.engine(options(), Arc::clone(&clock) as _).unwrap();
     let fixture = Fixture { engine, source, clock };
@@ -154,7 +158,8 @@ fn a_worker_that_reports_no_revision_is_replaced() {
 fn results_are_recomputed_when_all_partitions_become_local() {
     let source = filled();
     let clock = Arc::new(ManualClock::at(NOW));
-    let (owners, workers) = (Mutex::default(), Mutex::default());
+    let owners = Mutex::default();
+    let workers = Mutex::default();
     let movable = Arc::new(Movable { source: source.clone(), clock: Arc::clone(&clock), owners, workers });
     movable.place(["a", "b"]);
     movable.start(&[1, 2]);
@@ -223,12 +228,14 @@ impl SeriesSource for Lacking {
 #[test]
 fn a_failed_local_read_is_retried_on_other_replicas() {
     let behind = ReadError::Elsewhere { partition: PartitionId(0), reason: "it catches up".into() };
-    let (series, file) = ("a".into(), "b".into());
+    let series = "a".into();
+    let file = "b".into();
     let damaged = ReadError::DamagedChunk { series, file, offset: 0, reason: "the disk cannot read it" };
     for error in [behind, damaged] {
         let source = filled();
         let clock = Arc::new(ManualClock::at(NOW));
-        let (owners, workers) = (Mutex::default(), Mutex::default());
+        let owners = Mutex::default();
+        let workers = Mutex::default();
         let movable = Arc::new(Movable { source: source.clone(), clock: Arc::clone(&clock), owners, workers });
         movable.place(["a", "a"]);
         movable.start(&[1, 2]);

@@ -54,7 +54,8 @@ impl From<&FloatHistogram> for Histogram {
 
 fn counts(spans: &[Span], buckets: &[f64]) -> Counts {
     let mut counts = Counts::new();
-    let (mut index, mut buckets) = (0, buckets.iter());
+    let mut index = 0;
+    let mut buckets = buckets.iter();
     for span in spans {
         index += span.offset;
         for _ in 0..span.length {
@@ -110,7 +111,8 @@ impl Histogram {
         if self.is_custom() != other.is_custom() {
             return None;
         }
-        let (mut left, mut right) = (self.clone(), other.clone());
+        let mut left = self.clone();
+        let mut right = other.clone();
         if self.is_custom() {
             let shared: Vec<f64> = self.bounds.iter().copied().filter(|bound| other.bounds.contains(bound)).collect();
             left = left.with_bounds(&shared);
@@ -143,7 +145,8 @@ impl Histogram {
     /// Applies `change` to every count and to the sum, and removes the buckets that become empty.
     pub(super) fn map(&self, change: impl Fn(f64) -> f64) -> Self {
         let all = |counts: &Counts| counts.iter().map(|(index, count)| (*index, change(*count))).collect();
-        let (positive, negative) = (all(&self.positive), all(&self.negative));
+        let positive = all(&self.positive);
+        let negative = all(&self.negative);
         let [zero_count, count, sum] = [self.zero_count, self.count, self.sum].map(&change);
         Self { zero_count, count, sum, positive, negative, ..self.clone() }
     }
@@ -264,7 +267,8 @@ impl Histogram {
             buckets.push(Bucket { lower: -outer, upper: -inner, count: *count });
         }
         if self.zero_count > 0.0 {
-            let (lower, upper) = (-self.zero_threshold, self.zero_threshold);
+            let lower = -self.zero_threshold;
+            let upper = self.zero_threshold;
             buckets.push(Bucket { lower, upper, count: self.zero_count });
         }
         for (index, count) in &self.positive {

@@ -115,7 +115,8 @@ impl Seen {
             self.all.iter().filter_map(|(ts, value)| Some((*ts, value.histogram()?))).collect();
         let floats: Vec<Sample> =
             self.all.iter().filter_map(|(ts, value)| Some(Sample { ts: *ts, value: value.float()? })).collect();
-        let (first, last) = (&self.all[0].1, &self.all[self.all.len() - 1].1);
+        let first = &self.all[0].1;
+        let last = &self.all[self.all.len() - 1].1;
         match id {
             F::CountOverTime => return Some(Native::Float(self.all.len() as f64)),
             F::PresentOverTime => return Some(Native::Float(1.0)),
@@ -161,7 +162,8 @@ impl Seen {
             _ => {
                 let is_counter = id != FunctionId::Delta;
                 let increase = increase(&values, is_counter)?;
-                let (first, last) = (histograms[0].0, histograms[histograms.len() - 1].0);
+                let first = histograms[0].0;
+                let last = histograms[histograms.len() - 1].0;
                 let counter = is_counter.then_some((values[0].count, increase.count));
                 let range_secs = (self.edges.end_ms - self.edges.start_ms) as f64 / 1000.0;
                 let factor = self.edges.stretch(first, last, histograms.len(), counter);

@@ -39,7 +39,8 @@ pub(super) async fn run(session: &Session, matches: &ArgMatches) -> anyhow::Resu
         None => WORKERS,
     };
 
-    let (count, is_new) = (silences.len(), matches.get_flag("force"));
+    let count = silences.len();
+    let is_new = matches.get_flag("force");
     let posts = silences.into_iter().map(|mut silence| {
         silence.retain(|key, _| KEYS.contains(&key.as_str()) && !(is_new && key == "id"));
         post(session, silence)
@@ -100,7 +101,9 @@ fn kept(file: Option<&str>, bytes: &[u8]) -> Option<Imported<Silence>> {
 
 /// Imports silences with their ids and times. Silences that the server already has stay unchanged.
 async fn take_over(session: &Session, kept: Imported<Silence>) -> anyhow::Result<()> {
-    let (count, mut written, mut left_out) = (kept.items.len(), 0, kept.left_out);
+    let count = kept.items.len();
+    let mut written = 0;
+    let mut left_out = kept.left_out;
     let now = Utc::now().timestamp_millis();
     let shown: Vec<_> = kept.items.iter().map(|silence| api::silence(silence, now)).collect();
     for some in shown.chunks(SILENCES_OF_REQUEST) {

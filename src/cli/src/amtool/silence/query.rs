@@ -65,7 +65,8 @@ mod tests {
             "createdBy": "ann", "startsAt": "2026-01-01T10:00:00.000Z", "endsAt": "2026-01-01T12:00:00.000Z", "matchers": []});
         let known: KnownSilence = serde_json::from_value(silence).unwrap();
         let at = |text: &str| DateTime::parse_from_rfc3339(text).unwrap().to_utc();
-        let (before, after) = (at("2026-01-01T11:00:00Z"), at("2026-01-01T13:00:00Z"));
+        let before = at("2026-01-01T11:00:00Z");
+        let after = at("2026-01-01T13:00:00Z");
         let takes = |choice: Choice<'_>| (choice.takes(&known, before), choice.takes(&known, after));
         let within = |minutes| Some(TimeDelta::minutes(minutes));
         assert_eq!(takes(Choice::default()), (true, false));

@@ -28,7 +28,8 @@ impl std::fmt::Display for Line<'_> {
 /// Returns all lines of both texts. The lines that are not `Added` form the old text, and the lines that are not
 /// `Removed` form the new one.
 pub(super) fn diff<'a>(old: &'a str, new: &'a str) -> Vec<Line<'a>> {
-    let (old, new): (Vec<&str>, Vec<&str>) = (old.lines().collect(), new.lines().collect());
+    let old: Vec<&str> = old.lines().collect();
+    let new: Vec<&str> = new.lines().collect();
     let operations = capture_diff_slices_deadline(Algorithm::Myers, &old, &new, Some(Instant::now() + SEARCH_TIME_MAX));
     let changes = operations.iter().flat_map(|operation| operation.iter_changes(&old, &new));
     changes
@@ -73,7 +74,8 @@ mod tests {
     #[test]
     fn texts_that_share_nothing_are_exchanged_whole() {
         const LINES: usize = 1000;
-        let (old, new) = ("old\n".repeat(LINES), "new\n".repeat(LINES));
+        let old = "old\n".repeat(LINES);
+        let new = "new\n".repeat(LINES);
         let lines = diff(&old, &new);
         assert_eq!(lines.len(), 2 * LINES);
         assert!(lines[..LINES].iter().all(|line| *line == Line::Removed("old")));

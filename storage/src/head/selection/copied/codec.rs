@@ -53,7 +53,8 @@ pub(super) fn decode(bytes: &[u8], out: &mut SampleColumns) -> Result<(), Malfor
 /// Writes the count, and then the change of the step for each timestamp.
 fn put_times(out: &mut Vec<u8>, times: &[TimestampMs]) {
     put_varint(out, times.len() as u64);
-    let (mut last, mut last_step) = (0_i64, 0_i64);
+    let mut last = 0_i64;
+    let mut last_step = 0_i64;
     for &ts in times {
         let step = ts.wrapping_sub(last);
         put_signed(out, step.wrapping_sub(last_step));
@@ -62,7 +63,8 @@ fn put_times(out: &mut Vec<u8>, times: &[TimestampMs]) {
 }
 
 fn read_times(reader: &mut Reader<'_>, out: &mut Vec<TimestampMs>) -> Result<(), Malformed> {
-    let (mut last, mut step) = (0_i64, 0_i64);
+    let mut last = 0_i64;
+    let mut step = 0_i64;
     for _ in 0..reader.varint("number of timestamps")? {
         step = step.wrapping_add(reader.signed("timestamp")?);
         last = last.wrapping_add(step);
@@ -81,7 +83,9 @@ fn put_difference(out: &mut Vec<u8>, bits: u64) {
 
 fn read_difference(reader: &mut Reader<'_>) -> Result<u64, Malformed> {
     let header = usize::from(reader.u8("value")?);
-    let (start, len, mut bytes) = (header >> 4, header & 15, [0; 8]);
+    let start = header >> 4;
+    let len = header & 15;
+    let mut bytes = [0; 8];
     bytes.get_mut(start..start + len).ok_or(Malformed("value"))?.copy_from_slice(reader.bytes(len, "value")?);
     Ok(u64::from_le_bytes(bytes))
 }
@@ -96,7 +100,8 @@ mod tests {
     fn the_encoding_of_protocol_7_is_pinned() {
         let samples = SampleColumns { ts: vec![10, 20, 31], values: vec![1.0, 1.0, 1.5], ..SampleColumns::default() };
         let kept = [3, 20, 0, 2, 0, 0, 0, 0x62, 0xf0, 0x3f, 0, 0x61, 0x08];
-        let (mut bytes, mut decoded) = (Vec::new(), SampleColumns::default());
+        let mut bytes = Vec::new();
+        let mut decoded = SampleColumns::default();
         encode(&samples, &mut bytes).unwrap();
         decode(&kept, &mut decoded).unwrap();
         assert_eq!((&bytes[..], decoded), (&kept[..], samples));
@@ -111,7 +116,8 @@ mod tests {
                 start_ts: samples.values().map(|sample| sample.1).collect(),
                 ..SampleColumns::default()
             };
-            let (mut bytes, mut decoded) = (Vec::new(), SampleColumns::default());
+            let mut bytes = Vec::new();
+            let mut decoded = SampleColumns::default();
             encode(&columns, &mut bytes).unwrap();
             decode(&bytes, &mut decoded).unwrap();
             prop_assert!(decoded.values.iter().map(|it| it.to_bits()).eq(samples.values().map(|sample| sample.0)));

@@ -61,13 +61,15 @@ impl Selection {
         series: std::ops::Range<usize>,
     ) -> Result<DecodedSeries, ReadError> {
         let plans = self.plan(series_sources, series.clone());
-        let (head, files) = (self.head.clone(), Arc::clone(&self.files));
+        let head = self.head.clone();
+        let files = Arc::clone(&self.files);
         let Self { range, aggregate, projection, .. } = *self;
         let sources: Vec<Vec<Source>> = series.map(|series| series_sources.of(series).to_vec()).collect();
 
         let ascends = |plan: &FilePlan| plan.rows.is_sorted_by_key(|wanted| wanted.member);
         if self.files.len() <= OPEN_FILES_MAX && plans.iter().all(ascends) {
-            let (pages, readers) = (self.fetch(&plans).await?, Arc::clone(&self.readers));
+            let pages = self.fetch(&plans).await?;
+            let readers = Arc::clone(&self.readers);
             let forms: Vec<_> = sources.iter().map(|sources| self.form(sources)).collect();
             let is_quick = pages.iter().all(Vec::is_empty) && self.is_quick(&sources);
 

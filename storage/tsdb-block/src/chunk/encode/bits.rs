@@ -105,7 +105,8 @@ impl XorFloat {
 
         out.put(1, 1);
         // The count of leading zeros is capped, because it is stored in five bits.
-        let (leading, trailing) = (difference.leading_zeros().min(31), difference.trailing_zeros());
+        let leading = difference.leading_zeros().min(31);
+        let trailing = difference.trailing_zeros();
         if let Some((before, behind)) = self.window.filter(|(before, behind)| leading >= *before && trailing >= *behind)
         {
             out.put(0, 1);

@@ -10,7 +10,8 @@ const SIZES: [(u32, u64, u32); 3] = [(14, 0b10, 2), (17, 0b110, 3), (20, 0b1110,
 /// Encodes a chunk. There must be between 1 and 65,535 samples, in time order.
 pub(super) fn encode(ts: &[TimestampMs], values: &[f64]) -> Vec<u8> {
     let mut out = BitWriter::behind(&(ts.len() as u16).to_be_bytes());
-    let (mut before, mut step) = (ts[0], 0);
+    let mut before = ts[0];
+    let mut step = 0;
     let mut written = XorFloat::after(values[0]);
     out.put_varint(before);
     out.put_float(values[0]);

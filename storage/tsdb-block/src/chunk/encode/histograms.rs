@@ -48,7 +48,8 @@ pub(super) fn encode(ts: &[TimestampMs], histograms: &[Arc<FloatHistogram>]) -> 
     out.put_varbit(ts[0]);
     numbers(layout).for_each(|number| out.put_float(number));
     let mut written: Vec<XorFloat> = numbers(layout).map(XorFloat::after).collect();
-    let (mut before, mut step) = (ts[0], 0);
+    let mut before = ts[0];
+    let mut step = 0;
     for (ts, histogram) in ts.iter().zip(histograms).skip(1) {
         let next = ts.wrapping_sub(before);
         out.put_varbit(next.wrapping_sub(step));

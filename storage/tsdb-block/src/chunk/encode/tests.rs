@@ -98,7 +98,8 @@ fn histograms_share_a_chunk_while_their_buckets_are_the_same() {
     };
     let chunks: Vec<_> = encode(samples).collect();
     let times: Vec<_> = chunks.iter().map(|chunk| (chunk.encoding, chunk.min_ts, chunk.max_ts)).collect();
-    let (xor, histogram) = (Encoding::Xor, Encoding::FloatHistogram);
+    let xor = Encoding::Xor;
+    let histogram = Encoding::FloatHistogram;
     let expected = [
         (histogram, 0, 15_000),
         (xor, 20_000, 20_000),

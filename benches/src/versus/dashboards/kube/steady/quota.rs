@@ -20,8 +20,10 @@ impl Quota {
     /// Writes a script that starts `program` in a new cgroup, because a node sizes its thread pools by the quota at its
     /// start. Until [`Self::enforce`], the quota is rounded up to a core, because the warm-up creates all series at once.
     pub(super) fn launcher(&self, folder: &Path, program: &Path) -> Result<PathBuf> {
-        let (cgroup, quota_us) = (parent().join(prefix() + "$$"), microseconds(self.millicores.max(1000)));
-        let (file, processes) = (cgroup.join(quota_file()), cgroup.join("cgroup.procs"));
+        let cgroup = parent().join(prefix() + "$$");
+        let quota_us = microseconds(self.millicores.max(1000));
+        let file = cgroup.join(quota_file());
+        let processes = cgroup.join("cgroup.procs");
         let script = folder.join("launch.sh");
         let enter = format!("mkdir -p {cgroup:?}\necho {quota_us} >{file:?}\necho $$ >{processes:?}");
         fs::write(&script, format!("#!/bin/sh -e\n{enter}\nexec {program:?} \"$@\"\n"))?;

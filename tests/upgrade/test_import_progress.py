@@ -5,7 +5,7 @@ import shlex
 
 import pytest
 from conftest import group, pharos  # noqa: F401
-from samples import HOUR, output, reload, run, series, url, write
+from samples import HOUR, metric, output, reload, run, series, url, write
 from servers import eventually
 from test_import import FLAGS, count, imported, retention
 from test_import_downsampled import at, scraped
@@ -47,11 +47,14 @@ def test_samples_that_a_release_has_removed_are_sent_again(group, pharos, tmp_pa
     assert count(server) == 18 * 60
 
 
-def test_downsampled_blocks_wait_for_the_upgrade(group, pharos, tmp_path):  # noqa: F811
+def test_downsampled_blocks_wait_for_protocol_version_9(group, pharos, tmp_path):  # noqa: F811
     write_block(tmp_path, scraped(18), (at(0), at(18)), {}, HOUR)
     server = group.pharos(os.environ["PHAROS_RELEASED"], *FLAGS).ready()
-    refused = run(pharos, "import", tmp_path, f"--url={url(server)}")
-    assert refused.returncode == 1 and "upgrade all nodes" in refused.stdout
+    done = run(pharos, "import", tmp_path, f"--url={url(server)}")
+    if metric(server, "pharos_cluster_protocol_version") < 9:
+        assert done.returncode == 1 and "upgrade all nodes" in done.stdout
+    else:
+        assert done.returncode == 0, done
     upgrade(server, pharos)
     eventually("the new protocol version is in effect", lambda: imported(pharos, server, tmp_path)[0] == 0, 30)
     assert count(server) == 18 * 60

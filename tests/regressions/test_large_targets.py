@@ -20,9 +20,10 @@ Script = Callable[[int], Iterable[bytes] | None]
 
 
 class Exporter(ThreadingHTTPServer):
-    """Streams each body without declaring its length."""
+    """Streams each body without declaring its length, unless `declared_bytes` is set."""
 
     request_queue_size = 128
+    declared_bytes: int | None = None
 
     def __init__(self, script: Script) -> None:
         super().__init__(("127.0.0.1", 0), Streamer)
@@ -39,6 +40,8 @@ class Streamer(BaseHTTPRequestHandler):
         self.server.scrapes += 1
         self.send_response(500 if pieces is None else 200)
         self.send_header("Content-Type", "text/plain; version=0.0.4")
+        if self.server.declared_bytes is not None:
+            self.send_header("Content-Length", str(self.server.declared_bytes))
         self.end_headers()
         # What the kernel buffers has not reached the node yet.
         self.connection.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 64 << 10)
@@ -150,6 +153,14 @@ def test_stalled_targets_do_not_fail_a_small_one(group, pharos, exporter, sent_m
         assert set(ups(server, "small")) == {1}
     finally:
         ended.set()
+
+
+def test_a_declared_length_beyond_all_memory_only_fails_the_scrape(group, pharos, exporter):
+    target = exporter(lambda _: [b"a 1\n"])
+    target.declared_bytes = 10**15
+    server = group.pharos(pharos, ONE_PARTITION, config=config({**job("huge", 1, target), "body_size_limit": "1PB"})).ready()
+    eventually("the target is scraped", lambda: ups(server, "huge"), 30)
+    assert set(ups(server, "huge")) == {0}
 
 
 def test_the_labels_of_a_target_that_needs_many_measurements_are_sent_once(group, pharos, exporter):

@@ -202,7 +202,9 @@ impl Write for BudgetedBody {
             return Err(io::ErrorKind::FileTooLarge.into());
         }
         if self.bytes.is_empty() {
-            self.bytes.reserve(self.expected_bytes + self.expected_bytes / SPARE_PART);
+            // A target can declare any length. If even this much is not available, the buffer grows as bytes arrive.
+            let bytes = self.expected_bytes.min(self.budget.ceiling(self.expected_bytes));
+            _ = self.bytes.try_reserve(bytes.saturating_add(bytes / SPARE_PART));
         }
         self.bytes.extend_from_slice(piece);
         Ok(piece.len())

@@ -92,7 +92,8 @@ pub struct SampleBatch {
     /// The request that the batch belongs to, if it came from a sender that may be catching up.
     pub request: Option<Arc<WriteRequest>>,
     /// Only returns handles for the fresh samples, and stores none of them. A sample that gets neither a handle nor a
-    /// rejection has to be sent in an ordinary batch. This needs [`Sink::stores_whole_scrapes`].
+    /// rejection has to be sent in an ordinary batch. Known samples are not stored either, and only show that live
+    /// series are waiting. This needs [`Sink::stores_whole_scrapes`].
     pub creates_series_only: bool,
     /// Makes the batch a whole scrape, which has no fresh samples and ends series by these staleness markers. Each
     /// partition stores its share of both in one step, or stores nothing if one of its samples has a stale handle. This

@@ -59,8 +59,6 @@ struct RecordAppender<'a, 'b> {
     has_version_7_rules: bool,
     series_max: usize,
     limits_active_series: bool,
-    /// The newest timestamp that the most recently created series had when it was released.
-    resumed_ms: Option<TimestampMs>,
     /// The charge from which this head creates no more series.
     charged_bytes_max: u64,
     counts: AppendCounts,
@@ -204,7 +202,6 @@ impl Head {
             has_version_7_rules: record.has_version_7_rules,
             series_max,
             limits_active_series: record.limits_active_series,
-            resumed_ms: None,
             charged_bytes_max,
             counts,
             shared,
@@ -382,7 +379,7 @@ impl Head {
         sample: NewSample<'_>,
         appender: &mut RecordAppender<'_, '_>,
     ) {
-        let newest = self.newest_ts(slot).or(appender.resumed_ms);
+        let newest = self.newest_ts(slot).or_else(|| self.resumed_ms(slot, appender));
         let in_order = start < sample.ts && appender.bounds.route(start, newest) == Ok(AppendPath::InOrder);
         // Each delta has its own start timestamp, but only the first one is the start of the total.
         if !in_order || appender.is_delta && newest.is_some() {

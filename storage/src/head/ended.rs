@@ -86,8 +86,12 @@ impl Head {
             Activity::Marker => return,
         };
         let newest_ts = series.chunk.newest_ts();
-        let by_timestamp_s = if newest_ts == TimestampMs::MIN { 0 } else { ts.saturating_sub(newest_ts) / 1_000 };
-        let interval_s = u8::try_from(by_timestamp_s.max(by_arrival_s.into())).unwrap_or(u8::MAX);
+        let by_timestamp_s = ts.saturating_sub(newest_ts) / 1_000;
+        let interval_s = match newest_ts {
+            // The time between the creation of a series and its first sample says nothing about its interval.
+            TimestampMs::MIN => 0,
+            _ => u8::try_from(by_timestamp_s.max(by_arrival_s.into())).unwrap_or(u8::MAX),
+        };
         series.activity = Activity::Seen { at_s: now_s, interval_s };
     }
 

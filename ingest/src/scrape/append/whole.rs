@@ -8,6 +8,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use pharos_append::{AppendError, BatchHistograms, FreshSample, SampleBatch, SamplePosition, SeriesHandle};
 use pharos_model::Sample;
+use pharos_model::sample::is_stale;
 
 use super::super::parse_body::{Creation, ParsedBody};
 use super::super::series_lists::ListLog;
@@ -107,8 +108,11 @@ impl Appender {
             sample: Sample { value: 0.0, ..fresh.sample },
         };
         let histograms = reading.histograms.fresh.iter().map(|(at, histogram)| (lines_from + at, histogram.emptied()));
+        // This sample is not stored. It tells the memory guard that live series wait for the new ones.
+        let waiting = report.known.iter().chain(&reading.known).find(|known| !is_stale(known.value));
         let batch = SampleBatch {
             tenant: self.tenant.clone(),
+            known: waiting.copied().into_iter().collect(),
             fresh: report.fresh.iter().chain(&reading.fresh).map(without_value).collect(),
             histograms: BatchHistograms { known: Vec::new(), fresh: histograms.collect() },
             creates_series_only: true,

@@ -5,6 +5,7 @@ use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 use pharos_append::{KnownSample, SampleBatch};
+use pharos_model::histogram::packed::PackedHistogram;
 use pharos_model::{LabelSet, PartitionId, TimeRange, TimestampMs};
 use pharos_storage::record::{AppendLimits, AppendRecordBuilder, RecordTime, StartTimestampMode};
 
@@ -91,7 +92,7 @@ pub(super) fn split(
     routing: &TenantRouting,
 ) -> Vec<PartitionParts> {
     let mut splitter = Splitter::new(batch, selection, rules, routing);
-    let known = if selection.is_repeat { &[][..] } else { &batch.known[..] };
+    let known = if selection.is_repeat || batch.creates_series_only { &[][..] } else { &batch.known[..] };
     splitter.expect_known(known);
     let times = selection.times.unwrap_or(TimeRange::ALL);
 
@@ -99,28 +100,35 @@ pub(super) fn split(
     let mut start_timestamps = batch.start_timestamps.known.iter().peekable();
     let is_plain = histograms.peek().is_none() && start_timestamps.peek().is_none() && !batch.is_delta;
     let order = is_plain.then(|| order_by_series(known)).flatten();
+    let mut without_zeros = Vec::new();
+    let mut series_without_zeros = HashSet::new();
     for at in 0..known.len() {
         let position = order.as_ref().map_or(at, |order| usize::from(order[at] as u16));
         let sample = &known[position];
-        let histogram = histograms.next_if(|(at, _)| *at == position);
-        let start = start_timestamps.next_if(|(at, _)| *at == position);
+        let histogram = histograms.next_if(|(at, _)| *at == position).map(|(_, histogram)| histogram);
+        let start = start_timestamps.next_if(|(at, _)| *at == position).map(|(_, start)| *start);
         if !times.contains(sample.ts) {
             continue;
         }
 
-        let (partition, series) = open_handle(sample.series);
-        let open = splitter.open(partition);
-        match histogram {
-            Some((_, histogram)) => open.record.push_known_histogram(series, sample.ts, histogram),
-            None => open.record.push_known(series, sample.ts, sample.value),
+        let forbids_zero = start.is_some_and(|start| splitter.may_cause_early_zero(start, sample.ts));
+        if forbids_zero && !rules.start_timestamps.stored {
+            splitter.push_known(position, histogram, None);
+        } else if forbids_zero || (!without_zeros.is_empty() && series_without_zeros.contains(&sample.series)) {
+            series_without_zeros.insert(sample.series);
+            without_zeros.push((position, histogram, start));
+        } else {
+            splitter.push_known(position, histogram, start);
         }
-        if let Some((_, start)) = start {
-            open.record.start_known(*start);
-        }
-        if rules.has_delta_ids {
-            open.record.identify_known(batch.delta_ids.known[position]);
-        }
-        open.positions.known.push(position);
+    }
+
+    // These get records of their own. Otherwise one old counter would cost the series after it their zeros in every scrape.
+    for &(position, histogram, start) in &without_zeros {
+        splitter.prepare_record(open_handle(known[position].series).0, false);
+        splitter.push_known(position, histogram, start);
+    }
+    if !without_zeros.is_empty() && !batch.fresh.is_empty() {
+        splitter.close_records();
     }
 
     let mut histograms = batch.histograms.fresh.iter().peekable();
@@ -219,6 +227,33 @@ impl<'a> Splitter<'a> {
         }
     }
 
+    #[inline(always)]
+    fn push_known(&mut self, position: usize, histogram: Option<&PackedHistogram>, start: Option<TimestampMs>) {
+        let sample = self.batch.known[position];
+        let delta_id = self.rules.has_delta_ids.then(|| self.batch.delta_ids.known[position]);
+        let (partition, series) = open_handle(sample.series);
+
+        let open = self.open(partition);
+        match histogram {
+            Some(histogram) => open.record.push_known_histogram(series, sample.ts, histogram),
+            None => open.record.push_known(series, sample.ts, sample.value),
+        }
+        if let Some(start) = start {
+            open.record.start_known(start);
+        }
+        if let Some(id) = delta_id {
+            open.record.identify_known(id);
+        }
+        open.positions.known.push(position);
+    }
+
+    /// Returns whether the start timestamp of a known sample at `ts` could cause a zero sample in an earlier era. That
+    /// takes a series without a sample in this era. Only a scrape has handles of those, and senders never do.
+    fn may_cause_early_zero(&self, start: TimestampMs, ts: TimestampMs) -> bool {
+        let is_of_sender = self.batch.is_retried || self.batch.is_delta;
+        self.rules.start_timestamps.zero_samples && !is_of_sender && start < self.routing.span_at(ts).from_ms
+    }
+
     /// Returns the start timestamp to send with a fresh sample at `ts`, and makes sure that it causes no zero sample in
     /// an earlier era, where the series may belong to another partition.
     fn prepare_start(&mut self, partition: usize, start: TimestampMs, ts: TimestampMs) -> Option<TimestampMs> {
@@ -233,12 +268,23 @@ impl<'a> Splitter<'a> {
         } else if !mode.stored {
             is_in_era.then_some(start)
         } else {
-            // A record without zeros stays open, because alternating between the two kinds could take a record per sample.
-            let cannot_take = |open: &OpenRecord| open.inserts_zeros && !is_in_era || open.record.is_full();
-            if self.open[partition].as_ref().is_none_or(cannot_take) {
-                self.start_record(partition, is_in_era);
-            }
+            self.prepare_record(partition, is_in_era);
             Some(start)
+        }
+    }
+
+    /// Makes sure that the open record has room for a sample, and that it inserts no zeros unless they are allowed.
+    fn prepare_record(&mut self, partition: usize, allows_zeros: bool) {
+        // A record without zeros stays open, because alternating between the two kinds could take a record per sample.
+        let cannot_take = |open: &OpenRecord| open.inserts_zeros && !allows_zeros || open.record.is_full();
+        if self.open[partition].as_ref().is_none_or(cannot_take) {
+            self.start_record(partition, allows_zeros);
+        }
+    }
+
+    fn close_records(&mut self) {
+        for (full, open) in self.full.iter_mut().zip(&mut self.open) {
+            full.extend(open.take().map(OpenRecord::finish));
         }
     }
 
@@ -281,12 +327,10 @@ impl<'a> Splitter<'a> {
         self.open[partition] = Some(OpenRecord { record, positions, inserts_zeros });
     }
 
-    fn finish(self) -> Vec<PartitionParts> {
-        let parts = self.full.into_iter().zip(self.open).map(|(mut parts, open)| {
-            parts.extend(open.map(OpenRecord::finish));
-            parts
-        });
-        let by_partition = parts.enumerate().map(|(partition, parts)| PartitionParts { partition, parts });
+    fn finish(mut self) -> Vec<PartitionParts> {
+        self.close_records();
+        let by_partition =
+            self.full.into_iter().enumerate().map(|(partition, parts)| PartitionParts { partition, parts });
         by_partition.filter(|of| !of.parts.is_empty()).collect()
     }
 }

@@ -9,6 +9,7 @@ use crate::chunk::chunk_file::ChunkPtr;
 use crate::chunk::codec::OpenChunk;
 use crate::head::ended::Activity;
 use crate::head::lookup::SampleValue;
+use crate::head::release::Trace;
 use crate::head::{Head, Series};
 use crate::index::Slot;
 use crate::record::{AppendRecord, AppendResponse, RejectedSample};
@@ -52,9 +53,7 @@ impl Head {
         }
 
         let trace = self.releases.trace(labels);
-        // Deletions leave the traces of totals in place, so those say nothing about what is stored.
-        let resumed_ms = trace.filter(|trace| !appender.is_delta && !trace.is_total).map(|trace| trace.ts);
-        match appender.bounds.route(ts, resumed_ms)? {
+        match appender.bounds.route(ts, newest_stored_ms(trace, appender))? {
             AppendPath::Newest => return Err(RejectReason::DuplicateTimestamp),
             AppendPath::Known => return Err(RejectReason::OutOfOrder),
             AppendPath::InOrder | AppendPath::OutOfOrder => {}
@@ -80,7 +79,6 @@ impl Head {
         let last_chunk = ChunkPtr::NONE;
         self.register_series(slot, Series { chunk, last_chunk, series, activity: Activity::Unknown });
         appender.counts.series_created += 1;
-        appender.resumed_ms = resumed_ms;
 
         if let Some(total) = trace.filter(|_| appender.is_delta) {
             // Deltas are added to the newest sample. This copy of it is hidden, because it may have been deleted since.
@@ -91,8 +89,26 @@ impl Head {
         Ok(slot)
     }
 
+    /// Returns the newest timestamp that a series without samples had when it was released. An earlier record may have
+    /// created the series.
+    pub(super) fn resumed_ms(&self, slot: Slot, appender: &RecordAppender<'_, '_>) -> Option<TimestampMs> {
+        if self.releases.traces.is_empty() {
+            return None;
+        }
+
+        let mut labels = Vec::new();
+        self.index.copy_labels(slot, &mut labels);
+        newest_stored_ms(self.releases.trace(&labels), appender)
+    }
+
     /// Returns whether `value` was the newest of a series when it was released.
     pub(super) fn was_released_with(&self, labels: &LabelSet, value: SampleValue<'_>) -> bool {
         self.releases.trace(labels.as_bytes()).is_some_and(|trace| trace.bits == value.bits())
     }
+}
+
+/// Returns the timestamp by which the samples of a released series are judged.
+fn newest_stored_ms(trace: Option<Trace>, appender: &RecordAppender<'_, '_>) -> Option<TimestampMs> {
+    // Deletions leave the traces of totals in place, so those say nothing about what is stored.
+    trace.filter(|trace| !appender.is_delta && !trace.is_total).map(|trace| trace.ts)
 }

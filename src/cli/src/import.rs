@@ -5,6 +5,7 @@
 //! the cluster records the progress. The import can therefore be interrupted at any time, and resumes when it is run again.
 
 mod account;
+mod basis;
 mod choice;
 mod destination;
 mod duplicates;

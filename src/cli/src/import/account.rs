@@ -36,6 +36,8 @@ pub(super) enum Flaw {
     DownsampledHistograms,
     #[error("it would become one series with {0}: import its blocks into another tenant")]
     Collision(String),
+    #[error("it is no replica of {0}, which has other values: import its blocks without that --replica-label")]
+    NoReplica(String),
     #[error("a hole is left {0}, because a counter would fall or jump in a switch to this replica")]
     Hole(Spans),
     #[error("an earlier release has imported it with other labels, or from other replicas: delete that first")]
@@ -132,7 +134,7 @@ impl Flaw {
         match self {
             Self::Damaged(_) => "damaged series",
             Self::DownsampledHistograms => "series of downsampled native histograms",
-            Self::Collision(_) => "series with the labels of another",
+            Self::Collision(_) | Self::NoReplica(_) => "series with the labels of another",
             Self::Hole(_) => "series whose replicas disagree",
             Self::EarlierImport => "series that must be deleted first",
         }

@@ -1,9 +1,10 @@
 //! Decides what is sent of each series that the blocks of a slice have of one family. It reads no file.
 
-use pharos_model::{BlockSpan, LabelSet};
-use pharos_tsdb_block::SeriesRef;
+use pharos_model::{BlockSpan, LabelSet, Sample};
+use pharos_tsdb_block::{SeriesRef, crc32c};
 
 use super::account::{Fate, Flaw};
+use super::basis::Basis;
 use super::choice::{self, Choice, Member, Replica, Track};
 use super::ledger::{Claims, Tails};
 use super::naming::{has_counter_name, labels_of_earlier_releases};
@@ -60,6 +61,31 @@ impl Candidate {
         self.kept == Spans::from(choice::ALWAYS) || self.content.track.times().all(|ts| self.kept.contains(ts))
     }
 
+    /// Adds what it leaves to other replicas to the basis of its block. `same` are all candidates with its labels.
+    pub(super) fn add_to_basis(&self, same: &[Self], blocks: &[OpenBlock<'_>], basis: &mut Basis) {
+        let taken = || same.iter().filter(|other| !other.kept.is_empty());
+        let stands_in = |other: &Self| blocks[other.block].planned.is_raw() && other.key(blocks) > self.key(blocks);
+        if matches!(self.flaw, Some(Flaw::Damaged(_))) && taken().any(stands_in) {
+            basis.add(crc32c(&self.series.0.to_le_bytes()));
+        }
+
+        // A sample that another replica has too is stored once, whichever of them sends it.
+        let is_stored = |sample: Sample| {
+            self.kept.contains(sample.ts)
+                || taken().any(|other| other.kept.contains(sample.ts) && other.content.track.has(sample))
+        };
+        for sample in self.content.track.samples.iter().filter(|sample| !is_stored(**sample)) {
+            basis.add_yielded(self.series, sample.ts);
+        }
+    }
+
+    /// Returns those of its replica labels that a target may have exposed.
+    fn doubtful(&self, blocks: &[OpenBlock<'_>]) -> LabelSet {
+        let doubtful = &blocks[self.block].doubtful;
+        let is_doubtful = |name: &str, value: &str| doubtful.contains(&(name.to_owned(), value.to_owned()));
+        self.replica.filter(|name| self.replica.get(name).is_some_and(|value| is_doubtful(name, value)))
+    }
+
     fn key<'a>(&'a self, blocks: &'a [OpenBlock<'_>]) -> ReplicaKey<'a> {
         let OpenBlock { planned, rank, .. } = &blocks[self.block];
         (planned.resolution_ms(), &self.replica, *rank, &planned.replica)
@@ -108,20 +134,34 @@ pub(super) fn decide(candidates: &mut [Candidate], context: &mut Context<'_>, ne
     }
 }
 
-/// Refuses the later of two different series of one replica that would get the same labels.
+/// Refuses the later of two different series that would get the same labels. They are of one replica, or only seem to
+/// be replicas of each other.
 fn refuse_collisions(same: &mut [Candidate], blocks: &[OpenBlock<'_>]) {
     for at in 1..same.len() {
         let (earlier, [candidate, ..]) = same.split_at_mut(at) else { unreachable!("`at` is within the list") };
-        let collides = |other: &&Candidate| {
+        let is_concurrent = |other: &Candidate| {
             let lives = other.wanted_life(blocks).zip(candidate.wanted_life(blocks));
+            lives.is_some_and(|(a, b)| a.start_ms < b.end_ms && b.start_ms < a.end_ms)
+        };
+        let collides = |other: &&Candidate| {
             let is_distinct = || other.block == candidate.block && other.own != candidate.own;
             other.key(blocks) == candidate.key(blocks)
-                && lives.is_some_and(|(a, b)| a.start_ms < b.end_ms && b.start_ms < a.end_ms)
+                && is_concurrent(other)
                 && (is_distinct() || other.content.track.contradicts(&candidate.content.track))
         };
+        let is_no_replica = |other: &&Candidate| {
+            other.replica != candidate.replica
+                && other.doubtful(blocks) != candidate.doubtful(blocks)
+                && is_concurrent(other)
+                && other.content.track.differs_from(&candidate.content.track)
+        };
+
+        let name =
+            |other: &Candidate| format!("{} of block {}", other.own, blocks[other.block].planned.block.meta.ulid);
         if let Some(other) = earlier.iter().find(collides) {
-            let ulid = &blocks[other.block].planned.block.meta.ulid;
-            candidate.refuse(Flaw::Collision(format!("{} of block {ulid}, which has other values", other.own)));
+            candidate.refuse(Flaw::Collision(format!("{}, which has other values", name(other))));
+        } else if let Some(other) = earlier.iter().find(is_no_replica) {
+            candidate.refuse(Flaw::NoReplica(name(other)));
         }
     }
 }

@@ -32,7 +32,8 @@ pub(super) struct Ledger {
 #[derive(Debug, Default)]
 pub(super) struct Claims {
     sources: Vec<LabelSet>,
-    series: HashMap<u64, (usize, BlockSpan)>,
+    /// The claims that have not ended. That of a long block must outlast those of the short blocks of another source.
+    series: HashMap<u64, Vec<(usize, BlockSpan)>>,
     now_ms: Option<TimestampMs>,
 }
 
@@ -40,7 +41,10 @@ impl Claims {
     /// Forgets the series that have ended, and returns the number of the source.
     pub(super) fn begin_slice(&mut self, source: &LabelSet, start_ms: TimestampMs) -> usize {
         if self.now_ms.replace(start_ms) != Some(start_ms) {
-            self.series.retain(|_, (_, life)| life.end_ms > start_ms);
+            self.series.retain(|_, claims| {
+                claims.retain(|(_, life)| life.end_ms > start_ms);
+                !claims.is_empty()
+            });
         }
         self.sources.iter().position(|known| known == source).unwrap_or_else(|| {
             self.sources.push(source.clone());
@@ -50,12 +54,14 @@ impl Claims {
 
     /// Fails with the source that has the series at the same time.
     pub(super) fn claim(&mut self, labels: &LabelSet, source: usize, life: BlockSpan) -> Result<(), &LabelSet> {
-        let claim = self.series.entry(labels.hash64()).or_insert((source, life));
-        let (owner, owned) = *claim;
-        if owner != source && owned.start_ms < life.end_ms && life.start_ms < owned.end_ms {
-            return Err(&self.sources[owner]);
+        let claims = self.series.entry(labels.hash64()).or_insert_with(|| Vec::with_capacity(1));
+        let is_rival = |(owner, owned): &&(usize, BlockSpan)| {
+            *owner != source && owned.start_ms < life.end_ms && life.start_ms < owned.end_ms
+        };
+        if let Some((owner, _)) = claims.iter().find(is_rival) {
+            return Err(&self.sources[*owner]);
         }
-        *claim = (source, life);
+        claims.push((source, life));
         Ok(())
     }
 }
@@ -114,6 +120,7 @@ mod tests {
         let second = claims.begin_slice(&us, 0);
         assert_eq!(claims.claim(&series, second, BlockSpan::new(9, 20)), Err(&eu));
         assert_eq!(claims.claim(&series, second, BlockSpan::new(10, 20)), Ok(()));
+        assert_eq!(claims.claim(&series, second, BlockSpan::new(5, 8)), Err(&eu));
         claims.begin_slice(&eu, 20);
         assert!(claims.series.is_empty());
     }

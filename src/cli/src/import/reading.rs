@@ -1,5 +1,6 @@
 //! Reads the series of one block within a slice. Every chunk is decoded here, so that the cluster rejects none.
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::sync::Arc;
 
@@ -12,6 +13,7 @@ use pharos_tsdb_block::chunk::{self, ChunkSample, Value};
 use pharos_tsdb_block::{BlockError, BlockFiles, ChunkMeta, RawChunk, Segments, Series, SeriesReader, SeriesRef};
 
 use super::account::Flaw;
+use super::basis::Basis;
 use super::choice::{Track, Window, summarize};
 use super::naming::Naming;
 use super::plan::PlannedBlock;
@@ -25,6 +27,10 @@ pub(super) struct OpenBlock<'a> {
     pub planned: &'a PlannedBlock,
     pub files: Arc<BlockFiles>,
     pub naming: Naming,
+    /// The result of [`doubtful_replicas`].
+    pub doubtful: BTreeSet<(String, String)>,
+    /// An empty basis with the cuts that the block needs.
+    pub basis: Basis,
     /// The place of its replica in the order of preference.
     pub rank: usize,
     /// The times that are to be stored.
@@ -69,6 +75,35 @@ pub(super) fn naming(planned: &PlannedBlock, files: &BlockFiles, replica_labels:
             || files.index.series().flatten().all(|(_, series)| series.labels.get(name).is_some())
     };
     Naming { external: planned.labels.clone(), removed: replica_labels.iter().filter(is_removed).cloned().collect() }
+}
+
+/// Returns the names and values of the removed labels that a target may have exposed, so that they name no replica.
+///
+/// A sender adds its label to all that it sends. That shows if all series of the block have the name, if a series `up`
+/// has the value, or if only the results of rules have it, as those of a Ruler.
+pub(super) fn doubtful_replicas(files: &BlockFiles, naming: &Naming) -> BTreeSet<(String, String)> {
+    let mut doubtful = BTreeSet::new();
+    for name in &naming.removed {
+        let mut is_on_all = true;
+        let mut of_up = BTreeSet::new();
+        let mut exposed = BTreeSet::new();
+        for (_, series) in files.index.series().flatten() {
+            let Some(value) = series.labels.get(name) else {
+                is_on_all = false;
+                continue;
+            };
+            let values = match series.labels.metric_name().unwrap_or_default() {
+                "up" => &mut of_up,
+                metric if metric.contains(':') || metric.starts_with("ALERTS") => continue,
+                _ => &mut exposed,
+            };
+            values.insert(value.to_owned());
+        }
+        if !is_on_all {
+            doubtful.extend(exposed.difference(&of_up).map(|value| (name.clone(), value.clone())));
+        }
+    }
+    doubtful
 }
 
 impl<'a> BlockReader<'a> {

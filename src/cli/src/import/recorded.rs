@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use pharos_maintenance::import::ImportState;
 use pharos_maintenance::import_part::{ResumePosition, block_name};
-use pharos_model::{BlockSpan, LabelSet};
+use pharos_model::{BlockSpan, LabelSet, TimestampMs};
 use pharos_storage::manifest::{ImportPosition, ProgressKind, ProgressName};
 
+use super::basis::Basis;
 use super::naming::external_of_earlier_releases;
 use super::plan::PlannedBlock;
 use crate::spans::Spans;
@@ -25,11 +26,11 @@ const RANK_MAX: usize = 31;
 
 /// What was chosen of a block. It is part of the name of the progress, so that another choice is sent anew.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Variant {
+pub(super) struct Variant<'a> {
     /// The place of the block's replica in the order of preference.
     pub rank: usize,
-    /// A digest of what would make samples count twice if it changed.
-    pub basis: u32,
+    /// What would make samples count twice if it changed.
+    pub basis: &'a Basis,
     /// A digest of the layer, and of what is left out.
     pub content: u32,
     /// Whether nothing is left out, as in an import by a release up to 0.2.0.
@@ -65,13 +66,19 @@ impl<'a> Recorded<'a> {
     }
 
     /// Returns the pieces of `wanted` that a partition is not known to have as `kind` or at a finer resolution.
-    pub(super) fn missing(&self, variant: Variant, partition: u16, kind: ProgressKind, wanted: &Spans) -> Vec<Piece> {
-        let block = self.name_of(variant);
+    pub(super) fn missing(
+        &self,
+        variant: Variant<'_>,
+        partition: u16,
+        kind: ProgressKind,
+        wanted: &Spans,
+    ) -> Vec<Piece> {
+        let is_same = |name: &ProgressName<'_>| name.block == self.name_of(variant, name.span);
         let entries = self.partitions.get(usize::from(partition)).into_iter().flatten();
         let mut begun: Vec<(ProgressName<'_>, ImportPosition)> =
             entries.filter_map(|(name, position)| Some((ProgressName::decode(name)?, (*position).into()))).collect();
         begun.retain(|(name, _)| {
-            (name.block == block || (variant.is_whole && name.block == self.earlier_name))
+            (is_same(name) || (variant.is_whole && name.block == self.earlier_name))
                 && name.kind != ProgressKind::Provisional
                 && name.kind.resolution_ms() <= kind.resolution_ms()
         });
@@ -80,12 +87,10 @@ impl<'a> Recorded<'a> {
             begun.iter().map(|(name, position)| BlockSpan { end_ms: position.until_ms, ..name.span }).collect();
         let piece = |rest: BlockSpan| {
             let resumed = begun.iter().find(|(name, position)| {
-                name.block == block
-                    && name.kind == kind
-                    && BlockSpan { start_ms: position.until_ms, ..name.span } == rest
+                is_same(name) && name.kind == kind && BlockSpan { start_ms: position.until_ms, ..name.span } == rest
             });
             let span = resumed.map_or(rest, |(name, _)| name.span);
-            let name = ProgressName { block: &block, kind, span }.encode();
+            let name = ProgressName { block: &self.name_of(variant, span), kind, span }.encode();
             Piece { name, kind, span, position: resumed.map(|(_, position)| *position) }
         };
         wanted.without(&stored).iter().map(piece).collect()
@@ -103,10 +108,23 @@ impl<'a> Recorded<'a> {
         self.variants(&slice.into()).into_iter().filter_map(rank).collect()
     }
 
-    /// Returns whether some of these times were sent on another basis.
-    pub(super) fn has_other_basis(&self, basis: u32, times: &Spans) -> bool {
-        let basis = digits(basis.into(), BASIS_DIGITS);
-        self.variants(times).iter().any(|(variant, _)| variant.get(1..=basis.len()) != Some(basis.as_str()))
+    /// Returns the spans that overlap these times and were sent on another basis.
+    pub(super) fn on_other_basis(&self, basis: &Basis, times: &Spans) -> Spans {
+        let differs = |(variant, span): &(&str, BlockSpan)| {
+            let basis = digits(basis.of(*span).into(), BASIS_DIGITS);
+            variant.get(1..=basis.len()) != Some(basis.as_str())
+        };
+        self.variants(times).into_iter().filter(differs).map(|(_, span)| span).collect()
+    }
+
+    /// Returns the times at which a recorded span begins, ends or is resumed.
+    pub(super) fn cuts(&self) -> impl Iterator<Item = TimestampMs> {
+        let cuts = |(name, position): (&String, &ResumePosition)| {
+            let span = ProgressName::decode(name)?.span;
+            let position: ImportPosition = (*position).into();
+            Some([span.start_ms, position.until_ms, span.end_ms])
+        };
+        self.partitions.iter().flatten().filter_map(cuts).flatten()
     }
 
     /// Returns the times of which the cluster may have samples with these external labels.
@@ -158,7 +176,8 @@ impl<'a> Recorded<'a> {
         names.filter_map(|name| Some((name.block.strip_prefix(&self.prefix)?, name.span))).collect()
     }
 
-    fn name_of(&self, Variant { rank, basis, content, .. }: Variant) -> String {
+    fn name_of(&self, Variant { rank, basis, content, .. }: Variant<'_>, span: BlockSpan) -> String {
+        let basis = basis.of(span);
         let rank = digits(rank.min(RANK_MAX) as u64, 1);
         format!("{}{rank}{}{}", self.prefix, digits(basis.into(), BASIS_DIGITS), digits(content.into(), CONTENT_DIGITS))
     }
@@ -215,8 +234,13 @@ mod tests {
         let state = json!({"places": [], "retention": "", "progress": [progress]});
         let state: ImportState = serde_json::from_value(state).unwrap();
         let recorded = Recorded::new(&plan.blocks[0], &state);
+        let bases = [2, 3].map(|digest| {
+            let mut basis = Basis::default();
+            basis.add(digest);
+            basis
+        });
         let missing = |content, is_whole, end_ms| {
-            let variant = Variant { rank: 1, basis: 2, content, is_whole };
+            let variant = Variant { rank: 1, basis: &bases[0], content, is_whole };
             let pieces = recorded.missing(variant, 0, ProgressKind::Raw, &BlockSpan::new(0, end_ms).into());
             Vec::from_iter(pieces.iter().map(|it| (it.span.start_ms, it.span.end_ms, it.position.is_some())))
         };
@@ -225,6 +249,7 @@ mod tests {
         assert_eq!(missing(4, false, 60), [(0, 60, false)]);
         assert_eq!(missing(4, true, 60), [(10, 60, false)]);
         assert_eq!(recorded.ranks(BlockSpan::new(30, 90)), BTreeSet::from([(1, BlockSpan::new(20, 60))]));
-        assert_eq!([2, 3].map(|basis| recorded.has_other_basis(basis, &BlockSpan::new(0, 90).into())), [false, true]);
+        let others = bases.each_ref().map(|basis| recorded.on_other_basis(basis, &BlockSpan::new(0, 90).into()));
+        assert_eq!(others, [Spans::default(), Spans::from(BlockSpan::new(0, 60))]);
     }
 }

@@ -11,6 +11,7 @@ use pharos_storage::manifest::ProgressKind;
 use pharos_tsdb_block::crc32c;
 
 use super::account::Account;
+use super::basis::Basis;
 use super::destination::Destination;
 use super::ledger::{Claims, Ledger};
 use super::outcome::{Outcome, failure};
@@ -18,14 +19,14 @@ use super::parts::PartSource;
 use super::plan::{GAP_MIN_MS, Plan, PlannedBlock};
 use super::progress::Progress;
 use super::ranks::{Ranked, ranks};
-use super::reading::{OpenBlock, naming};
+use super::reading::{OpenBlock, doubtful_replicas, naming};
 use super::recorded::{Recorded, Records, Variant};
 use super::report::Report;
 use super::retained::Retained;
 use super::slices::{Slice, slices};
 use super::source::{BlockSource, Download};
 use super::survey::{Selection, survey};
-use super::transfer::{Sent, Transfer, TransferError};
+use super::transfer::{Sent, Transfer, TransferError, spans_by_layout};
 use crate::client::ClientError;
 use crate::output::Output;
 use crate::spans::Spans;
@@ -144,17 +145,12 @@ impl<'a> Session<'a> {
             }
         };
 
-        let bases = Vec::from_iter((0..blocks.len()).map(|at| basis(at, &blocks, &selections)));
-        let has_other_basis = |(block, basis): (&OpenBlock<'_>, &u32)| {
-            Recorded::new(block.planned, &states[&block.at]).has_other_basis(*basis, &block.wanted)
-        };
-        if blocks.iter().zip(&bases).any(has_other_basis) {
-            self.ledger.deletions.add(&blocks[0].planned.labels, None, &slice.span.into());
-            self.fail(&blocks, OTHER_CHOICE);
+        if let Err(reason) = self.check_bases(slice, &states, &blocks, &selections) {
+            self.fail(&blocks, &reason);
             return Ok(states);
         }
-        for ((block, selection), basis) in blocks.iter().zip(selections).zip(bases) {
-            if let Err(error) = self.send(block, selection, basis, &states[&block.at]).await {
+        for (block, selection) in blocks.iter().zip(selections) {
+            if let Err(error) = self.send(block, selection, &states[&block.at]).await {
                 self.runs[block.at].failure = Some(failure(error)?);
             }
         }
@@ -205,7 +201,45 @@ impl<'a> Session<'a> {
         let read =
             if planned.is_raw() { Spans::from(planned.span()).within(&slice.span.into()) } else { wanted.clone() };
         let earlier = recorded.begun_by_earlier_releases(&planned.labels);
-        Ok(Some(OpenBlock { at, planned, files: Arc::new(files), naming, rank: 0, wanted, read, earlier }))
+        let doubtful = doubtful_replicas(&files, &naming);
+
+        let layouts = state.layouts(&self.destination.tenant);
+        let eras = layouts.iter().flat_map(|layouts| spans_by_layout(layouts, planned.span())).map(|(span, _)| span);
+        let ends = wanted.iter().chain(eras).flat_map(|span| [span.start_ms, span.end_ms]);
+        let basis = Basis::new(ends.chain(recorded.cuts()));
+        let files = Arc::new(files);
+        Ok(Some(OpenBlock { at, planned, files, naming, doubtful, basis, rank: 0, wanted, read, earlier }))
+    }
+
+    /// Fails with the reason if an earlier run has made a choice with which samples of this one would count twice.
+    fn check_bases(
+        &mut self,
+        slice: &Slice,
+        states: &States,
+        blocks: &[OpenBlock<'_>],
+        selections: &[Selection],
+    ) -> Result<(), String> {
+        let mut changed = Spans::default();
+        let mut is_selected = true;
+        for (block, selection) in blocks.iter().zip(selections) {
+            let spans =
+                Recorded::new(block.planned, &states[&block.at]).on_other_basis(&selection.basis, &block.wanted);
+            is_selected &= spans.without(&block.planned.selected.into()).is_empty();
+            changed = changed.with(&spans);
+        }
+        if changed.is_empty() {
+            return Ok(());
+        }
+
+        // The difference may only be that this run does not read the blocks of the other times.
+        if !is_selected {
+            return Err(format!(
+                "not imported: an earlier run has chosen other replicas {changed}, so samples could count twice: \
+                 include that time in --since and --until"
+            ));
+        }
+        self.ledger.deletions.add(&blocks[0].planned.labels, None, &slice.span.into());
+        Err(OTHER_CHOICE.to_owned())
     }
 
     /// Sets the rank of each block, or returns why none of them may be sent.
@@ -239,7 +273,6 @@ impl<'a> Session<'a> {
         &self,
         block: &OpenBlock<'_>,
         selection: Selection,
-        basis: u32,
         state: &ImportState,
     ) -> Result<(), TransferError> {
         let planned = block.planned;
@@ -253,7 +286,7 @@ impl<'a> Session<'a> {
                 [replica.as_bytes(), &(*copies as u64).to_le_bytes()[..], &selection.omissions.to_le_bytes()[..]];
             let variant = Variant {
                 rank: block.rank,
-                basis,
+                basis: &selection.basis,
                 content: crc32c(&layer.concat()),
                 is_whole: selection.omissions == 0,
             };
@@ -321,14 +354,6 @@ impl<'a> Session<'a> {
         }
         Ok(Retained { plan: self.plan, state: &state }.shortfall(planned))
     }
-}
-
-/// Returns a digest of what must stay the same for a block to be sent again: the labels that its series lose, and the
-/// damage of preferred replicas that it makes up for.
-fn basis(at: usize, blocks: &[OpenBlock<'_>], selections: &[Selection]) -> u32 {
-    let labels = selections[at].removed_labels.iter().map(|name| crc32c(name.as_bytes()));
-    let preferred = blocks.iter().zip(selections).filter(|(block, _)| block.rank < blocks[at].rank);
-    labels.chain(preferred.map(|(_, selection)| selection.damage)).fold(0, u32::wrapping_add)
 }
 
 /// Returns what each of the `wanted` times of a block is stored as.

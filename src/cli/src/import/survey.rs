@@ -8,6 +8,7 @@ use pharos_model::{BlockSpan, LabelSet};
 use pharos_tsdb_block::{BlockError, SeriesRef, crc32c};
 
 use super::account::{Account, Fate, Flaw};
+use super::basis::Basis;
 use super::family::{self, Candidate, Context};
 use super::ledger::{Deletions, Ledger, Tails};
 use super::naming::{external_of_earlier_releases, family_hash};
@@ -23,9 +24,10 @@ pub(super) struct Selection {
     /// A digest of all that is read and not sent, or 0 if there is nothing.
     pub omissions: u32,
     /// A digest of the damaged series.
-    pub damage: u32,
+    damage: u32,
     /// The replica labels that are removed from its series.
-    pub removed_labels: BTreeSet<String>,
+    removed_labels: BTreeSet<String>,
+    pub basis: Basis,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -43,10 +45,15 @@ pub(super) fn survey(
     accounts: &mut [Account],
     ledger: &mut Ledger,
 ) -> Result<Vec<Selection>, BlockError> {
-    let mut selections = Vec::from_iter(blocks.iter().map(|_| Selection::default()));
+    let empty = |block: &OpenBlock<'_>| Selection { basis: block.basis.clone(), ..Selection::default() };
+    let mut selections = Vec::from_iter(blocks.iter().map(empty));
     let mut entries = Vec::new();
     for (at, (block, selection)) in blocks.iter().zip(&mut selections).enumerate() {
         list(at, block, selection, &mut accounts[block.at], ledger, &mut entries);
+        // An entry of the index that cannot be read has no labels, so any replica may stand in for it.
+        if !selection.removed_labels.is_empty() || blocks.iter().any(|other| other.rank > block.rank) {
+            selection.basis.add(selection.damage);
+        }
     }
     entries.sort_unstable();
     // In the order of the files, most reads hit their buffers.
@@ -70,6 +77,9 @@ pub(super) fn survey(
             next_tails.clear();
         }
 
+        for same in candidates.chunk_by(|a, b| a.labels == b.labels) {
+            same.iter().for_each(|it| it.add_to_basis(same, blocks, &mut selections[it.block].basis));
+        }
         for same in candidates.chunk_by(|a, b| a.labels == b.labels && a.block == b.block) {
             let block = &blocks[same[0].block];
             for (at, candidate) in same.iter().enumerate() {
@@ -84,7 +94,18 @@ pub(super) fn survey(
     if let Some(tails) = &mut ledger.tails {
         tails.insert(source.clone(), next_tails);
     }
+    complete_bases(blocks, &mut selections);
     Ok(selections)
+}
+
+/// Adds the labels that the series of each block lose, and the damage of preferred replicas that it makes up for.
+fn complete_bases(blocks: &[OpenBlock<'_>], selections: &mut [Selection]) {
+    let damages = Vec::from_iter(selections.iter().map(|selection| selection.damage));
+    for (block, Selection { removed_labels, basis, .. }) in blocks.iter().zip(selections) {
+        let labels = removed_labels.iter().map(|name| crc32c(name.as_bytes()));
+        let preferred = blocks.iter().zip(&damages).filter(|(other, _)| other.rank < block.rank);
+        labels.chain(preferred.map(|(_, damage)| *damage)).for_each(|digest| basis.add(digest));
+    }
 }
 
 /// Adds the series of a block that have chunks in the slice to `entries`.

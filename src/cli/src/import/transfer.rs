@@ -51,7 +51,7 @@ pub(super) struct Transfer<'a> {
     pub planned: &'a PlannedBlock,
     pub source: &'a Arc<PartSource>,
     pub series: &'a [Selected],
-    pub variant: Variant,
+    pub variant: Variant<'a>,
     pub destination: &'a Destination,
     pub progress: &'a Progress,
     pub sent: &'a Sent,
@@ -142,7 +142,7 @@ impl Transfer<'_> {
 }
 
 /// Cuts a time span where the layout changes, because each layout divides the series differently.
-fn spans_by_layout(layouts: &Layouts, whole: BlockSpan) -> Vec<(BlockSpan, Layout)> {
+pub(super) fn spans_by_layout(layouts: &Layouts, whole: BlockSpan) -> Vec<(BlockSpan, Layout)> {
     let mut end_ms = whole.end_ms;
     let mut spans = Vec::new();
     for (era, layout) in layouts.changes().into_iter().rev() {

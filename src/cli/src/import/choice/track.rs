@@ -90,6 +90,24 @@ impl Track {
         both.windows(2).any(differs) || (is_counter && 3 * falls(&both) > both.len() && both.len() >= 10)
     }
 
+    /// Returns whether the tracks have different values at one timestamp, or in one window.
+    pub(crate) fn differs_from(&self, other: &Self) -> bool {
+        let sample_differs = |ours: &Sample| other.sample_at(ours.ts).is_some_and(|it| !is_same(it.value, ours.value));
+        let window_differs = |ours: &Window| {
+            let theirs = other.windows.binary_search_by_key(&ours.span, |it| it.span).map(|at| other.windows[at]);
+            theirs.is_ok_and(|it| !is_same(it.min, ours.min) || !is_same(it.max, ours.max))
+        };
+        self.samples.iter().any(sample_differs) || self.windows.iter().any(window_differs)
+    }
+
+    pub(crate) fn has(&self, sample: Sample) -> bool {
+        self.sample_at(sample.ts).is_some_and(|ours| is_same(ours.value, sample.value))
+    }
+
+    fn sample_at(&self, ts: TimestampMs) -> Option<Sample> {
+        self.samples.binary_search_by_key(&ts, |sample| sample.ts).ok().map(|at| self.samples[at])
+    }
+
     /// Returns the time from the first to the last sample or window.
     pub(crate) fn life(&self) -> Option<BlockSpan> {
         let samples = self.samples.first().zip(self.samples.last()).map(|(first, last)| (first.ts, last.ts + 1));
@@ -154,6 +172,10 @@ pub(crate) fn summarize(finer: impl Iterator<Item = Window>, resolution_ms: i64)
         }
     }
     windows
+}
+
+fn is_same(a: f64, b: f64) -> bool {
+    a.to_bits() == b.to_bits()
 }
 
 pub(super) fn within(samples: &[Sample], span: BlockSpan) -> &[Sample] {

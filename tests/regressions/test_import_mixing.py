@@ -1,0 +1,104 @@
+"""`pharos import` neither drops a series as a false duplicate, nor stores a time from two replicas or sources."""
+
+import shlex
+import shutil
+from pathlib import Path
+
+import pytest
+from samples import ADMIN, HOUR, ONE_PARTITION, output, url
+from servers import Server
+from test_import_series import BEGIN, REPLICAS, counter, minutes, report, stored, write_hours
+from thanos_blocks import write_block
+
+SPAN = (BEGIN, BEGIN + 2 * HOUR)
+FIRST = counter(minutes(0, 120))
+SECOND = counter(minutes(0, 120, 30))
+
+
+@pytest.fixture
+def server(group, pharos):
+    return group.pharos(pharos, ONE_PARTITION, ADMIN).ready()
+
+
+def import_after_deletion(pharos: str, server: Server, folder: Path) -> None:
+    """Expects that nothing is sent until the printed deletion has run."""
+    code, result = report(pharos, server, folder, REPLICAS)
+    assert (code, result["samples"]) == (1, 0)
+    output(pharos, *shlex.split(result["delete_first"][0])[1:], f"--url={url(server)}", "--yes")
+    assert report(pharos, server, folder, REPLICAS)[0] == 0
+
+
+@pytest.mark.parametrize("resolution", [0, HOUR])
+def test_a_label_that_a_target_exposes_names_no_replica(server, pharos, tmp_path, resolution):
+    other = counter(minutes(0, 120), 500)
+    write_block(tmp_path, {"up": FIRST, "lag replica=db1": FIRST, "lag replica=db2": other}, SPAN, {"site": "single"}, resolution)
+    write_hours(tmp_path, {"up": FIRST}, site="pair", replica="a")
+    # A receiver has a single sender, an HA pair and two Rulers, whose values differ at the same timestamps.
+    received = {"up job=single": FIRST}
+    for name, first, second in [("up", "a", "b"), ("load", "a", "b"), ("job:load:sum", "ruler-0", "ruler-1")]:
+        received |= {f"{name} replica={first}": FIRST, f"{name} replica={second}": other}
+    write_block(tmp_path, received, SPAN, {"site": "received"}, resolution)
+    code, result = report(pharos, server, tmp_path, REPLICAS)
+    assert (code, [refusal["series"] for refusal in result["refused"]]) == (1, ['{__name__="lag", replica="db2"}'])
+
+
+@pytest.mark.parametrize("missing", ["index", ""])
+def test_a_block_that_another_replica_stood_in_for_does_not_count_twice(server, pharos, tmp_path, missing):
+    bucket = tmp_path / "bucket"
+    samples = counter(minutes(0, 240))
+    write_hours(bucket, {"load": samples}, replica="a")
+    late = write_hours(bucket, {"load": samples}, 2, 4, replica="a") / missing
+    write_hours(bucket, {"load": counter(minutes(0, 240, 30))}, 0, 4, replica="b")
+    late.rename(tmp_path / "away")
+    report(pharos, server, bucket, REPLICAS)
+    (tmp_path / "away").rename(late)
+    code, result = report(pharos, server, bucket, REPLICAS, f"--since={BEGIN // 1000 + 2 * 3600}")
+    assert (code, result["samples"], result["delete_first"]) == (1, 0, [])
+    import_after_deletion(pharos, server, bucket)
+    assert stored(server, "load") == {"load": samples}
+
+
+def test_a_late_block_with_the_same_samples_needs_no_deletion(server, pharos, tmp_path):
+    samples = counter(minutes(0, 240))
+    write_hours(tmp_path, {"load": samples}, 0, 4, replica="b")
+    for first in (0, 2):
+        write_hours(tmp_path, {"load": samples}, first, first + 2, replica="a")
+        assert report(pharos, server, tmp_path, REPLICAS)[0] == 0
+        assert stored(server, "load") == {"load": samples}
+
+
+def test_each_short_block_is_compared_with_the_long_block_of_another_source(server, pharos, tmp_path):
+    late = counter(minutes(120, 240))
+    write_hours(tmp_path, {"load site=x": late}, 0, 4, site="eu")
+    for first in (0, 2):
+        write_hours(tmp_path, {"load site=x": counter(minutes(0, 240, 30), 500)}, first, first + 2, site="us")
+    code, result = report(pharos, server, tmp_path)
+    assert stored(server, "load") == {"load site=x": counter(minutes(0, 120, 30), 500) + late}
+    assert (code, len(result["refused"])) == (1, 1)
+
+
+def test_a_repaired_series_does_not_add_to_its_replica_in_the_same_block(server, pharos, tmp_path):
+    series = {"load replica=a": FIRST, "load replica=b": SECOND}
+    damaged = write_block(tmp_path / "damaged", series, SPAN, {}, flaws={"load replica=a": "checksum"})
+    assert report(pharos, server, damaged, REPLICAS)[0] == 1
+    shutil.copy(write_block(tmp_path / "whole", series, SPAN, {}) / "chunks/000001", damaged / "chunks")
+    import_after_deletion(pharos, server, damaged)
+    assert stored(server, "load") == {"load": FIRST}
+
+
+def test_no_replica_stands_in_for_a_series_that_is_damaged_after_its_import(server, pharos, tmp_path):
+    bucket = tmp_path / "bucket"
+    block = write_hours(bucket, {"load": FIRST}, replica="a")
+    write_hours(bucket, {"load": SECOND}, replica="b")
+    assert report(pharos, server, bucket, REPLICAS)[0] == 0
+    shutil.copy(write_block(tmp_path, {"load": FIRST}, SPAN, {}, flaws={"load": "checksum"}) / "chunks/000001", block / "chunks")
+    assert report(pharos, server, bucket, REPLICAS)[0] == 1
+    assert stored(server, "load") == {"load": FIRST}
+
+
+def test_a_family_that_switches_to_a_late_replica_does_not_count_twice(server, pharos, tmp_path):
+    write_hours(tmp_path, {"time_count": FIRST, "time_bucket le=1": FIRST}, replica="a")
+    assert report(pharos, server, tmp_path, REPLICAS)[0] == 0
+    write_hours(tmp_path, {"time_count": SECOND, "time_bucket le=1.0": SECOND}, replica="b")
+    import_after_deletion(pharos, server, tmp_path)
+    assert stored(server, "time_count") == {"time_count": SECOND}

@@ -9,6 +9,7 @@ use pharos_http_client::check_clients;
 use pharos_maintenance::state_backup::check_key_file;
 use pharos_model::causes::with_causes;
 use pharos_watch::Latest;
+use tracing::warn;
 
 use crate::peers::membership::gossip_secrets;
 use crate::write::scraping::client_context;
@@ -21,7 +22,7 @@ impl App {
             return Some(format!("cannot use the object store: {error}"));
         }
         let checked =
-            tokio::task::spawn_blocking(move || self.check_files().err().map(|error| with_causes(&error))).await;
+            tokio::task::spawn_blocking(move || self.check_files().err().map(|error| first_line(&error))).await;
         checked.unwrap_or_else(|panicked| Some(panicked.to_string()))
     }
 
@@ -31,10 +32,19 @@ impl App {
         let loaded = config::of_document(&self.flags, &documents, &self.clock).unwrap_or(files.loaded);
         let clients = check_clients(&loaded, &client_context(self.clock.clone()));
         clients.map_err(|error| StartError::Scrape(error.to_string()))?;
+        self.remote_write.check(&loaded.config)?;
+        self.remote_read_clients.stores.open(&loaded.config)?;
         self.query_logs.open(&loaded.config.global.query_log_file).map_err(StartError::QueryLog)?;
         self.alertmanager.check_first(&documents)?;
 
         self.flags.node.cluster.as_ref().map(gossip_secrets).transpose()?;
         Ok(check_key_file(&self.flags.node)?)
     }
+}
+
+/// Logs an error and returns its first line. The others quote the file, in which a secret under a misspelled key is not masked.
+fn first_line(error: &StartError) -> String {
+    let text = with_causes(error);
+    warn!(error = text, "this node could not start again");
+    text.lines().next().unwrap_or_default().to_owned()
 }

@@ -48,3 +48,19 @@ def test_a_node_cannot_stop_while_a_file_that_it_needs_to_start_is_invalid(group
     assert refusals(pharos, node) == [True, True]
     file.write_text(valid)
     assert can_stop(pharos, node)
+
+
+@pytest.mark.parametrize("section", ["remote_write", "remote_read"])
+def test_a_node_cannot_stop_while_the_client_of_another_store_lacks_a_file(group, pharos, section):
+    node = group.pharos(pharos, ONE_PARTITION).ready()
+    (node.folder / "config").write_text(f"{section}: [{{url: 'http://127.0.0.1:1/', tls_config: {{ca_file: missing}}}}]")
+    assert refusals(pharos, node) == [True, True]
+    node.kill()
+    assert not starts(start_with(node))
+
+
+def test_the_refusal_does_not_quote_the_configuration(group, pharos):
+    node = group.pharos(pharos, ONE_PARTITION).ready()
+    (node.folder / "config").write_text("remote_write:\n- url: http://127.0.0.1:1/\n  basic_auth:\n    pasword: planted\n")
+    obstacle = node.data("/api/v1/status/cluster", check_start="true")["start_obstacle"]
+    assert "could not start again" in obstacle and "planted" not in obstacle

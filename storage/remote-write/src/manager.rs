@@ -88,6 +88,11 @@ impl RemoteWrite {
         Self { shared, running: Mutex::default(), _forgetting: AbortOnDropHandle::new(tokio::spawn(forgetting)) }
     }
 
+    /// Returns the error with which [`Self::apply`] would fail, and changes nothing.
+    pub fn check(&self, config: &Config) -> Result<(), DestinationError> {
+        Destination::all(config, &self.shared.clients).map(drop)
+    }
+
     /// Applies a new configuration completely, or returns an error and changes nothing. Unchanged destinations keep
     /// running.
     pub fn apply(&self, config: &Config) -> Result<(), DestinationError> {

@@ -22,9 +22,9 @@ use self::credentials::VerifiedToken;
 pub use self::tenant_header::TENANT_HEADER;
 use self::tenant_header::TenantHeader;
 use super::HttpState;
+use super::connections::ClientAddress;
 use super::error::ApiError;
 use super::refusals::Refused;
-use super::request_origin::ClientAddress;
 use super::route_table::Permissions;
 
 /// Refuses a request, or attaches [`Authorized`] to it.

@@ -6,6 +6,7 @@ mod alertmanager;
 mod api;
 mod authorization;
 mod body;
+mod connections;
 mod cross_origin;
 mod error;
 mod federate;

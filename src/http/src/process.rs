@@ -16,6 +16,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
+use crate::connections::Connections;
 use crate::manual::Manual;
 use crate::startup_service::StartupService;
 use crate::unread::SendTimeout;
@@ -66,7 +67,7 @@ async fn serve(mut flags: ServerFlags, manual: &'static Manual) -> Result<(), Se
     let registry = Registry::new();
     let connections_max = connection_limit::establish(&flags);
     flags.texts.insert("web.max-connections".to_owned(), connections_max.to_string());
-    let connections = server::Connections::register(connections_max, &registry)?;
+    let connections = Connections::register(connections_max, &registry)?;
     let limits = server::ConnectionLimits {
         connections: connections.clone(),
         read_timeout: flags.web_read_timeout,

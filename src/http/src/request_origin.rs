@@ -1,7 +1,6 @@
 //! Identifies the origin of a request, for the list of active queries and for the query log.
 
 use std::convert::Infallible;
-use std::net::SocketAddr;
 use std::sync::Arc;
 
 use axum::extract::{FromRequestParts, MatchedPath};
@@ -11,13 +10,10 @@ use pharos_query::engine::{Caller, QueryOrigin};
 
 use crate::authorization::Authorized;
 use crate::authorization::credentials::VerifiedUser;
+use crate::connections::ClientAddress;
 
 /// Maximum length of a header's value that is recorded.
 const HEADER_BYTES_MAX: usize = 128;
-
-/// The remote address of a request's connection.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct ClientAddress(pub SocketAddr);
 
 /// An extractor for the origin of a query.
 #[derive(Clone, Debug)]

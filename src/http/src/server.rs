@@ -1,9 +1,6 @@
 //! The HTTP server. It accepts connections, with TLS if `--web.config.file` configures it, serves HTTP/1 and HTTP/2, and
 //! shuts down gracefully. At the limit on connections, a new one takes the place of one that waits for its client.
 
-mod connections;
-mod table;
-
 use std::io;
 use std::net::SocketAddr;
 use std::pin::pin;
@@ -27,13 +24,11 @@ use tokio_util::sync::CancellationToken;
 use tower::Service;
 use tracing::{debug, warn};
 
-pub(crate) use self::connections::{Connection, Connections, Ongoing};
-use self::connections::{RECHECK_INTERVAL, Upload};
 use super::authorization::credentials::VerifiedNames;
+use super::connections::{ClientAddress, Connection, Connections, RECHECK_INTERVAL, Upload};
 use super::guarded_body::until_sent;
 use super::long_query::{self, HEAD_BYTES_MAX};
 use super::request_line::Escaping;
-use super::request_origin::ClientAddress;
 use super::timed_writes::TimedWrites;
 use super::unread::{SendTimeout, Watch, watched};
 use super::web_config::access::ProtectedService;

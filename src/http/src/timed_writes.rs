@@ -8,7 +8,7 @@ use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Sleep, sleep};
 
-use super::server::{Connection, Ongoing};
+use super::connections::{Connection, Ongoing};
 use super::unread::Watch;
 
 /// A stream whose writes fail if the peer reads nothing for too long.
@@ -86,7 +86,7 @@ mod tests {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, duplex};
     use tokio::time::Instant;
 
-    use super::super::server::Connections;
+    use super::super::connections::Connections;
     use super::super::unread::SendTimeout;
     use super::*;
 

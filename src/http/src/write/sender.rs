@@ -10,8 +10,9 @@ use pharos_node::App;
 use pharos_write::refusals::{Client, Example, Refusal};
 
 use crate::body::BodyError;
+use crate::connections::ClientAddress;
 use crate::error::ApiError;
-use crate::request_origin::{ClientAddress, header_text, identity};
+use crate::request_origin::{header_text, identity};
 
 /// The reason for a request that its sender repeats, so that nothing is lost yet.
 const RETRY_LATER: &str = "retry_later";

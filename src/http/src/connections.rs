@@ -1,6 +1,9 @@
 //! Keeps the connections of all listeners within their limit, by closing those that only wait for their clients.
-//! [`super::table`] decides which.
+//! [`table`] decides which.
 
+mod table;
+
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -14,10 +17,14 @@ use prometheus::{IntCounterVec, Registry};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
-use super::table::{Activity, ConnectionId, Table, Wait};
+use self::table::{Activity, ConnectionId, Table, Wait};
 
 /// The interval at which connections beyond the limit are checked again, because they may be closed only after a while.
-pub(super) const RECHECK_INTERVAL: Duration = Duration::from_millis(25);
+pub(crate) const RECHECK_INTERVAL: Duration = Duration::from_millis(25);
+
+/// The remote address of a request's connection.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ClientAddress(pub SocketAddr);
 
 /// The open connections of the HTTP server.
 #[derive(Debug)]
@@ -57,7 +64,7 @@ impl Connections {
     }
 
     /// Closes connections beyond the limit, and waits until another one may be accepted.
-    pub(super) async fn make_room(&self) {
+    pub(crate) async fn make_room(&self) {
         loop {
             let ended = self.ended.notified();
             let has_room = {
@@ -72,18 +79,18 @@ impl Connections {
         }
     }
 
-    pub(super) fn exceeds_limit(&self) -> bool {
+    pub(crate) fn exceeds_limit(&self) -> bool {
         self.table.lock().exceeds_limit()
     }
 
     /// Closes some connections although the limit may not be reached, because the process has no descriptors left.
-    pub(super) fn free_descriptors(&self) {
+    pub(crate) fn free_descriptors(&self) {
         let mut table = self.table.lock();
         let target = table.open_count().saturating_sub(SPARE_CONNECTIONS);
         table.shrink_to(target, Instant::now());
     }
 
-    pub(super) async fn all_ended(&self) {
+    pub(crate) async fn all_ended(&self) {
         loop {
             let ended = self.ended.notified();
             if self.table.lock().open_count() == 0 {
@@ -107,7 +114,7 @@ impl Slot {
     }
 
     /// Returns when the connection has to be closed.
-    pub(super) async fn evicted(&self) {
+    pub(crate) async fn evicted(&self) {
         let Connection { all, id } = &self.connection;
         loop {
             self.chosen.notified().await;
@@ -136,7 +143,7 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    pub(super) fn begin_request(&self) -> Ongoing {
+    pub(crate) fn begin_request(&self) -> Ongoing {
         self.begin(Activity::Request)
     }
 
@@ -145,7 +152,7 @@ impl Connection {
     }
 
     /// Returns whether the client should be told to close the connection after the current response.
-    pub(super) fn is_surplus(&self) -> bool {
+    pub(crate) fn is_surplus(&self) -> bool {
         self.all.table.lock().has_too_many_clients()
     }
 
@@ -169,14 +176,14 @@ impl Drop for Ongoing {
 }
 
 /// A request body that reports a stall while it waits for the client.
-pub(super) struct Upload<B> {
+pub(crate) struct Upload<B> {
     body: B,
     connection: Connection,
     stall: Option<Ongoing>,
 }
 
 impl<B> Upload<B> {
-    pub(super) fn new(body: B, connection: Connection) -> Self {
+    pub(crate) fn new(body: B, connection: Connection) -> Self {
         Self { body, connection, stall: None }
     }
 }

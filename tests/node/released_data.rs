@@ -27,6 +27,11 @@ fn a_data_folder_of_protocol_version_8_opens_whole() {
 }
 
 #[test]
+fn a_data_folder_of_protocol_version_9_opens_whole() {
+    check("a561847f", |_| {});
+}
+
+#[test]
 fn recovering_a_data_folder_of_a_release_keeps_it_whole() {
     let recover = |data: &Path| {
         let output = binary().args(["cluster", "recover", "--yes", "--storage.path"]).arg(data).output().unwrap();

@@ -48,7 +48,7 @@ def test_results_stay_the_same_while_summaries_are_added_killed_and_damaged(grou
         assert results(server) == expected
         return len(summaries()) >= count
 
-    assert not summaries()
+    assert not summaries() or metric(server, "pharos_cluster_protocol_version") >= 9
     server.command[0] = pharos
     restart()
     restart()

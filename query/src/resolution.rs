@@ -16,8 +16,9 @@ use crate::plan::{Read, Scan};
 /// Minimum number of downsampled samples per step, and per range, for [`Resolution::Step`] to use a resolution.
 const SAMPLES_PER_STEP_MIN: i64 = 2;
 const SAMPLES_PER_RANGE_MIN: i64 = 5;
+const COARSEST_MS: i64 = RESOLUTIONS_MS[RESOLUTIONS_MS.len() - 1];
 /// The shortest range for which [`Resolution::RawFirst`] reads downsampled data, whose resolution is not known in advance.
-const RAW_FIRST_RANGE_MS_MIN: i64 = SAMPLES_PER_RANGE_MIN * RESOLUTIONS_MS[RESOLUTIONS_MS.len() - 1];
+const RAW_FIRST_RANGE_MS_MIN: i64 = SAMPLES_PER_RANGE_MIN * COARSEST_MS;
 /// Maximum amount by which a range may exceed a whole number of downsampled windows when their ends are read. It allows
 /// for Grafana's `$__rate_interval`, which is a step plus a scrape interval.
 const TAIL_MS_MAX: i64 = 60_000;
@@ -93,9 +94,12 @@ pub(crate) fn downsampling(
 ) -> Option<Downsampling> {
     let (accuracy, aggregate) = accuracy_of(&scan.read)?;
     let range_ms = if let Read::Range { range_ms, .. } = scan.read { range_ms } else { 0 };
+    let repeats_samples = range_ms == 0 && grid.n > 1 && grid.step_ms < COARSEST_MS;
     let near_ms = match (wanted, accuracy) {
         (Resolution::Raw, _) => return None,
         (Resolution::RawFirst, _) if (1..RAW_FIRST_RANGE_MS_MIN).contains(&range_ms) => return None,
+        // The steps of a subquery would see one value for a whole window, so a counter would seem to stand still.
+        (Resolution::RawFirst, _) if repeats_samples => return None,
         (Resolution::RawFirst, _) => Some(0),
         (Resolution::UpTo(resolution_ms), _) => Some(resolution_ms),
         (Resolution::Step, Accuracy::Near | Accuracy::ExactByEnds) => {

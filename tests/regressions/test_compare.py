@@ -7,6 +7,7 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
+from urllib.parse import urlencode
 
 import alerts
 import pytest
@@ -365,3 +366,49 @@ def test_the_labels_of_a_store_that_rules_would_lose_are_named(group, pharos, mo
     assert lost_labels(global_rules + local_rules, of_ruler) == [lost[0], lost[2]]
     rewritten = [{"alert": "Few", "expr": "sum by (cluster) (up) < 1"}, {"alert": "Gone", "expr": 'absent(up{cluster="eu"})'}]
     assert lost_labels([*labelled[:2], local_rules[0], *rewritten], {}) == []
+
+
+def two_nodes(group: Servers, pharos: str, tmp_path: Path, header_values: tuple[str, str] = ("a", "a")) -> list[Server]:
+    """Returns an old and a new system with the recording rule `ratio`, and a receiver that sends a header."""
+    (tmp_path / "rules.yml").write_text(json.dumps({"groups": [{"name": "g", "interval": "1h", "rules": [{"record": "ratio", "expr": "up"}]}]}))
+    config = json.dumps({"storage": {"tsdb": {"out_of_order_time_window": "30d"}}, "rule_files": [f"{tmp_path}/rules.yml"]})
+    nodes = []
+    for number, value in enumerate(header_values):
+        webhook = {"url": "http://127.0.0.1:1/", "http_config": {"http_headers": {"X-Api-Key": {"values": [value]}}}}
+        (tmp_path / f"{number}.yml").write_text(alerts.config("webhook", webhook))
+        nodes.append(group.pharos(pharos, ONE_PARTITION, f"--alertmanager.config.file={tmp_path}/{number}.yml", config=config))
+    return [node.ready() for node in nodes]
+
+
+@pytest.mark.parametrize(("values", "status"), [((0.5, "nan"), 3), (("nan", 0.5), 3), ((0.5, "inf"), 3), (("nan", "nan"), 0)])
+def test_recorded_values_that_are_not_finite_equal_only_themselves(group, pharos, tmp_path, values, status):
+    old, new = two_nodes(group, pharos, tmp_path)
+    times = range(END - 3 * HOUR, END, MINUTE)
+    for node, value in zip((old, new), values):
+        write(node, series("up", times), series("ratio", times, float(value)))
+    done = run(pharos, "compare", url(old), f"--url={url(new)}", ONLY_SAMPLES, f"--until={END // 1000 - 120}")
+    assert (done.returncode, "ratio differs" in done.stdout) == (status, status == 3), done
+
+
+def test_an_empty_list_of_metrics_is_no_approval(group, pharos, mock, tmp_path):
+    old, new = two_nodes(group, pharos, tmp_path)
+    times = range(END - HOUR, END, MINUTE)
+    write(old, series("up", times), series("only_old", times))
+    write(new, series("up", times))
+
+    def without_names(request: Request) -> Response:
+        if "/label/" in request.path:
+            return as_json({"status": "success", "data": []})
+        target = f"{request.path}?{urlencode(request.query)}"
+        status, body = old.ask(request.method, target, request.body, {"Content-Type": "application/x-www-form-urlencoded"})
+        return Response(status, body.decode())
+
+    done = run(pharos, "compare", mock(without_names).url, f"--url={url(new)}", ONLY_SAMPLES, f"--until={END // 1000 - 120}")
+    assert done.returncode == 1 and "lists no metrics" in done.stdout + done.stderr, done
+
+
+def test_the_values_of_headers_are_not_printed(group, pharos, tmp_path):
+    old, new = two_nodes(group, pharos, tmp_path, ("planted-old", "planted-new"))
+    skipped = "--skip=settings,targets,rules,selectors,alerts,history,results"
+    done = run(pharos, "compare", url(old), f"--url={url(new)}", skipped, f"--alertmanager.url={url(old)}")
+    assert done.returncode == 3 and "X-Api-Key" in done.stdout and "planted" not in done.stdout + done.stderr, done

@@ -112,6 +112,11 @@ fn first_difference(old: &Settings, new: &Settings) -> Option<String> {
         _ => true,
     };
     let path = old.keys().chain(new.keys()).find(differs)?;
+    // A header can be a credential, and the report often ends up in a log.
+    if path.contains("http_headers") {
+        return Some(format!("{path} is different"));
+    }
+
     let [old, new] = [old, new].map(|all| all.get(path).map_or_else(|| "the default".to_owned(), Value::to_string));
     Some(format!("{path} is {new} in Pharos, but {old} in the old system"))
 }

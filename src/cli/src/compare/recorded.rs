@@ -152,8 +152,11 @@ impl Metric<'_> {
             let sum = |length_ms| format!("sum({} >= -Inf)", means(length_ms));
             let [old, new] = read(sum(windows.old_length_ms()), sum(windows.length_ms)).await?;
             let tolerance = if self.scope.has_replicas { REPLICA_NOISE } else { ROUNDING };
-            if differing(&old, &new, tolerance).is_empty() {
-                return Ok(!old.is_empty() && !new.is_empty());
+            // An infinite sum hides its other series, and a missing one may stand for series that are all NaN.
+            let is_finite = |(at, labels)| number_at(&old, at, labels).is_some_and(f64::is_finite);
+            let are_comparable = points(&old).eq(points(&new)) && points(&old).all(is_finite);
+            if are_comparable && !old.is_empty() && differing(&old, &new, tolerance).is_empty() {
+                return Ok(true);
             }
         }
 
@@ -222,15 +225,21 @@ impl Metric<'_> {
 fn differing(old: &Matrix, new: &Matrix, tolerance: f64) -> BTreeSet<(TimestampMs, LabelSet)> {
     let differs = |(at, labels): &(TimestampMs, &LabelSet)| {
         let values = number_at(old, *at, labels).zip(number_at(new, *at, labels));
-        values.is_some_and(|(old, new)| (old - new).abs() > tolerance * old.abs().max(new.abs()))
+        values.is_some_and(|(old, new)| match old.is_finite() && new.is_finite() {
+            true => (old - new).abs() > tolerance * old.abs().max(new.abs()),
+            false => old != new && !(old.is_nan() && new.is_nan()),
+        })
     };
     points(old).filter(differs).map(|(at, labels)| (at, labels.clone())).collect()
 }
 
+/// The band of a series that is NaN throughout is empty, and so infinitely far from any other.
 fn deviates(old: Band, new: Band, new_mean: f64) -> bool {
-    let scale = [old.low, old.high, new.low, new.high].map(f64::abs).into_iter().fold(0.0, f64::max);
+    let bounds = [old.low, old.high, new.low, new.high].into_iter().filter(|bound| bound.is_finite());
+    let scale = bounds.map(f64::abs).fold(0.0, f64::max);
     let distance = |low: f64, high: f64| (old.low - high).max(low - old.high);
-    distance(new.low, new.high) > TOLERANCE * scale || distance(new_mean, new_mean) > MEAN_TOLERANCE * scale
+    distance(new.low, new.high) > TOLERANCE * scale
+        || (new_mean.is_finite() && distance(new_mean, new_mean) > MEAN_TOLERANCE * scale)
 }
 
 #[cfg(test)]

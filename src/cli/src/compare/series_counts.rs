@@ -128,6 +128,13 @@ impl Comparison<'_> {
     async fn plan(&mut self, windows: Windows) -> Result<Vec<Slice>, Unanswered> {
         let old = &self.sides.old;
         let listed = old.metric_names(windows.span()).await?;
+        if listed.is_empty() {
+            let up = count_query(&["up".to_owned()], windows.old_length_ms());
+            if points(&old.over(&up, windows, reading(windows)).await?).next().is_some() {
+                return Err(Unanswered::Failed("the old system lists no metrics, although it has samples".to_owned()));
+            }
+        }
+
         let (ignored, mut names): (Vec<_>, Vec<_>) = listed.into_iter().partition(|name| self.scope.ignores(name));
         self.ignored.extend(ignored);
         names.retain(|name| !self.oversized.contains(name));

@@ -41,7 +41,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("alerting/template", &["model"]),
     ("alerting", &["config", "discovery", "fs", "http-client", "model", "watch"]),
     ("alerting/rules", &["alerting", "model", "promql", "template", "yaml"]),
-    ("alerting/alertmanager", &["alerting", "config", "fs", "http-client", "model", "template", "yaml"]),
+    ("alerting/alertmanager", &["alerting", "blocking", "config", "fs", "http-client", "model", "template", "yaml"]),
     (
         "alerting/emergency",
         &[
@@ -67,6 +67,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "blocking",
             "cluster",
             "fs",
+            "http-client",
             "ingest",
             "memory",
             "model",

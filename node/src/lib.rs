@@ -56,6 +56,7 @@ use pharos_alerting::remote_alertmanagers::Alertmanagers;
 use pharos_auth::Authenticator;
 use pharos_cluster::member::Member;
 use pharos_cluster::node as cluster;
+use pharos_http_client::ClientContext;
 use pharos_ingest::ha::Tracker;
 use pharos_ingest::otlp::Settings as OtlpSettings;
 use pharos_ingest::receive::{Receiver, TenantRules};
@@ -73,6 +74,7 @@ use pharos_query::source::SeriesSource;
 use pharos_query::{Engine, QueryError};
 use pharos_remote_write::manager::RemoteWrite;
 use pharos_replica::applied_version::AppliedVersion;
+use pharos_replica::host::Host;
 use pharos_replica::local_partitions::LocalPartitions;
 use pharos_replica::ownership::OwnedPartitions;
 use pharos_replica::peers::Handlers;
@@ -113,7 +115,7 @@ pub use read::remote_read::RemoteReadClients;
 pub use read::sql::SqlCaller;
 use read::workers::WorkerPlacement;
 pub use shutdown_deadline::enforce_shutdown_deadline;
-pub use signals::Signals;
+pub use signals::{Request, Signals};
 pub use start::{ConfigFiles, ProcessContext, open};
 pub use start_error::StartError;
 use write::scraping::Scraping;
@@ -123,6 +125,7 @@ use write::targets::LocalScrapes;
 /// A running node.
 #[derive(Debug)]
 pub struct Node {
+    host: Arc<dyn Host>,
     cluster: Arc<cluster::RaftNode>,
     /// `None` on a standalone node.
     member: Option<Member>,
@@ -241,6 +244,11 @@ impl Node {
     /// Returns the clock that follows the cluster's agreed time.
     pub fn clock(&self) -> &Arc<dyn Clock> {
         &self.clock
+    }
+
+    /// Returns the context of this node's HTTP clients.
+    fn client_context(&self) -> ClientContext {
+        ClientContext { servers: self.host.http_servers(), ..client_context(self.clock.clone()) }
     }
 
     /// Returns the supervisor of this process's tasks, which tracks the tasks that keep failing.

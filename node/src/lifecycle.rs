@@ -6,12 +6,12 @@ use pharos_watch::Latest;
 use tokio::time::MissedTickBehavior;
 use tracing::{info, warn};
 
-use crate::signals::{Request, Signals};
+use crate::signals::Request;
 use crate::{App, StartError, cluster_move};
 
 /// Handles signals and document changes until a signal, an HTTP request, a WAL failure or the node's removal stops the
 /// node.
-pub async fn run_until_stopped(app: &App, signals: &mut Signals) -> Result<(), StartError> {
+pub async fn run_until_stopped(app: &App, mut next_signal: impl AsyncFnMut() -> Request) -> Result<(), StartError> {
     let mut documents = app.node.meta().documents();
     let mut looks = tokio::time::interval(app.flags.config_auto_reload.unwrap_or(Duration::MAX));
     looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -27,7 +27,7 @@ pub async fn run_until_stopped(app: &App, signals: &mut Signals) -> Result<(), S
         tokio::select! {
             Ok(()) = documents.changed() => {}
             _ = looks.tick(), if app.flags.config_auto_reload.is_some() => app.reload_if_changed().await,
-            request = signals.next() => match request {
+            request = next_signal() => match request {
                 Request::Shutdown => return Ok(()),
                 // A failed reload has been logged; the old configuration stays.
                 Request::Reload => { let _ = app.reload().await; }

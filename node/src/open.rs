@@ -225,9 +225,15 @@ impl Node {
             retention,
             retention_coordinator,
             seal_interval: config.seal_interval,
-            snapshots: SnapshotDir::new(host, config.storage_path.join(SNAPSHOTS_DIR), object_metrics, state_backup),
+            snapshots: SnapshotDir::new(
+                host.clone(),
+                config.storage_path.join(SNAPSHOTS_DIR),
+                object_metrics,
+                state_backup,
+            ),
         };
         Ok(Arc::new(Self {
+            host,
             eras,
             admin,
             guard,

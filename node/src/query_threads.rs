@@ -9,6 +9,7 @@ use std::io;
 use std::sync::Once;
 
 use pharos_query::QueryRuntimes;
+use pharos_replica::host::Host;
 use tokio::runtime::{Builder, Handle};
 use tracing::warn;
 
@@ -43,9 +44,9 @@ pub(crate) struct QueryThreads {
 }
 
 impl QueryThreads {
-    pub(crate) fn start() -> io::Result<Self> {
+    pub(crate) fn start(host: &dyn Host) -> io::Result<Self> {
         let start = |name: &str, on_start: fn()| {
-            OwnedRuntime::start(Builder::new_multi_thread().thread_name(name).on_thread_start(on_start))
+            OwnedRuntime::start_on(host, Builder::new_multi_thread().thread_name(name).on_thread_start(on_start))
         };
         Ok(Self {
             requests: start("query", || CLASS.set(ThreadClass::Requests))?,
@@ -102,7 +103,7 @@ mod tests {
             (ThreadClass::current(), policy.parse::<i32>().unwrap())
         };
         let normal = priority().1;
-        let threads = QueryThreads::start().unwrap();
+        let threads = QueryThreads::start(&pharos_replica::host::RealHost).unwrap();
         let on = async |runtime: Handle| runtime.spawn(async move { priority() }).await.unwrap();
         assert_eq!(on(threads.runtimes().background).await, (ThreadClass::Background, libc::SCHED_IDLE));
         assert_eq!(on(threads.runtimes().rules).await, (ThreadClass::Rules, normal));

@@ -22,6 +22,7 @@ use pharos_ingest::scrape::target::ExternalAddress;
 use pharos_model::supervisor::Need;
 use pharos_model::{Clock, TenantId};
 use pharos_replica::applied_version::AppliedVersion;
+use pharos_replica::host::Host;
 use pharos_replica::leader_costs::CostReporter;
 use pharos_replica::tasks::Tasks;
 use pharos_watch::Latest;
@@ -50,6 +51,7 @@ use crate::{App, Node, Services, config, kubernetes, log, notices, parser_option
 /// The process state that exists before the node is open.
 #[derive(Debug)]
 pub struct ProcessContext {
+    pub host: Arc<dyn Host>,
     pub started_ms: i64,
     pub registry: Registry,
     pub web: SocketAddr,
@@ -129,7 +131,7 @@ async fn start_app(
         node.meta().documents(),
         flags.auth_required,
         files.operator_token,
-        scraping::client_context(clock.clone()),
+        node.client_context(),
         registry,
     )?;
     let sweeper = ingestion.scraping.sweeper();
@@ -181,7 +183,9 @@ async fn start_app(
     backfill::start(&app, ingestion.led)?;
     emergency::start(&app, rule_store, scrape_setup)?;
     crate::inputs::start(&app)?;
-    MemoryWatch::start(&app)?;
+    if app.node.host.has_own_process() {
+        MemoryWatch::start(&app)?;
+    }
     app.reads.start_recording(&app.tasks);
     Box::pin(readiness::start(&app)).await;
     Ok(app)

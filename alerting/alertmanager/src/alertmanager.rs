@@ -24,6 +24,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::select_ok;
 use parking_lot::{Mutex, RwLock};
+use pharos_fs::FileSystem;
 use pharos_model::Clock;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{sleep, timeout};
@@ -120,6 +121,8 @@ pub struct View<'a> {
 #[derive(Clone, Debug)]
 pub struct Settings {
     pub options: Options,
+    /// The file system that has the journal.
+    pub files: Arc<dyn FileSystem>,
     pub metrics: Metrics,
     /// The value of `--alerts.gc-interval`.
     pub gc_interval: Duration,
@@ -139,7 +142,7 @@ impl Alertmanager {
         peers: Arc<dyn Peers>,
         clock: Arc<dyn Clock>,
     ) -> io::Result<Self> {
-        let (journal, records) = Journal::open(dir)?;
+        let (journal, records) = Journal::open(settings.files, dir)?;
         let ctx = context(&*peers, &*clock, false);
         let dispatcher = Dispatcher::new(me, settings.options, active_config, records, &ctx);
 

@@ -146,6 +146,7 @@ mod tests {
             clock: clock.clone(),
             proxies: EnvironmentProxies::default(),
             user_agent: HeaderValue::from_static("Pharos/test"),
+            servers: None,
         };
         let metrics = DiscoveryMetrics::new(&registry).unwrap().of_alertmanagers();
         let supervisor = Supervisor::register(&registry, clock, tokio::time::sleep).unwrap();

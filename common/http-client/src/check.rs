@@ -60,6 +60,7 @@ mod tests {
             clock: std::sync::Arc::new(SystemClock::default()),
             proxies: Default::default(),
             user_agent: http::HeaderValue::from_static("Pharos/test"),
+            servers: None,
         };
         let client = "tls_config: {ca_file: /nowhere}";
         for (text, owner) in [

@@ -26,6 +26,7 @@ mod tls;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
+use std::{fmt, io};
 
 use bytes::Bytes;
 use http::header::{AUTHORIZATION, USER_AGENT};
@@ -72,6 +73,14 @@ pub struct ClientContext {
     pub proxies: EnvironmentProxies,
     /// The `User-Agent` of every request.
     pub user_agent: HeaderValue,
+    /// If it is set, it gets all requests, and no connection is opened.
+    pub servers: Option<Arc<dyn SimulatedServers>>,
+}
+
+/// Takes the place of the network and all servers behind it, in the simulation of whole nodes.
+pub trait SimulatedServers: fmt::Debug + Send + Sync {
+    /// Returns the response to a request, or the reason why the server cannot be reached.
+    fn respond(&self, url: &str, body: &[u8]) -> io::Result<http::Response<String>>;
 }
 
 /// A client for one HTTP client configuration. It is cheap to clone, and clones share connections and tokens.
@@ -203,6 +212,7 @@ struct Transport {
     proxies: EnvironmentProxies,
     enable_http2: bool,
     firewall: Option<Firewall>,
+    servers: Option<Arc<dyn SimulatedServers>>,
     /// The current pools, with the fingerprint of the certificates that they were built with.
     current: Mutex<Option<(u128, Connections)>>,
 }
@@ -215,6 +225,7 @@ struct Connections {
     routes: Arc<[Route]>,
     firewall: Option<Firewall>,
     proxy_secrets: SentSecrets,
+    servers: Option<Arc<dyn SimulatedServers>>,
 }
 
 impl Connections {
@@ -223,6 +234,10 @@ impl Connections {
         let request = request.build()?;
         if let Some(firewall) = &self.firewall {
             firewall.check_literal(request.url()).map_err(SendError::Blocked)?;
+        }
+        if let Some(servers) = &self.servers {
+            let body = request.body().and_then(reqwest::Body::as_bytes).unwrap_or_default();
+            return servers.respond(request.url().as_str(), body).map(Response::from).map_err(SendError::Blocked);
         }
         match self.routes.iter().find(|route| route.takes(&request)) {
             Some(route) => route.send(request).await,
@@ -243,6 +258,7 @@ impl Transport {
             proxies,
             enable_http2: config.enable_http2,
             firewall: firewall.cloned(),
+            servers: context.servers.clone(),
             current: Mutex::new(None),
         }
     }
@@ -327,6 +343,7 @@ impl Transport {
         }
 
         let client = builder.build().map_err(|_| ClientError::Build)?;
-        Ok(Connections { client, routes: routes.into(), firewall: self.firewall.clone(), proxy_secrets })
+        let servers = self.servers.clone();
+        Ok(Connections { client, routes: routes.into(), firewall: self.firewall.clone(), proxy_secrets, servers })
     }
 }

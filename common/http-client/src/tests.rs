@@ -41,6 +41,7 @@ fn world() -> World {
         clock: clock.clone(),
         proxies: EnvironmentProxies::default(),
         user_agent: HeaderValue::from_static("Pharos/test"),
+        servers: None,
     };
     World { fs, clock, context }
 }

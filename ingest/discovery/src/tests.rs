@@ -42,6 +42,7 @@ pub(crate) fn options() -> (DiscoveryOptions, Registry) {
             clock: Arc::new(SystemClock::default()),
             proxies: EnvironmentProxies::default(),
             user_agent: HeaderValue::from_static("Pharos/test"),
+            servers: None,
         },
         resolver: None,
         service_account: ServiceAccount::default(),

@@ -264,6 +264,7 @@ impl World {
                 clock,
                 proxies: EnvironmentProxies::default(),
                 user_agent: HeaderValue::from_static("Pharos/test"),
+                servers: None,
             },
             sink: sink.clone(),
             ownership,

@@ -223,7 +223,7 @@ mod tests {
     pub(crate) fn client_context(clock: Arc<dyn Clock>) -> ClientContext {
         let proxies = EnvironmentProxies::from_lookup(|_: &str| None);
         let user_agent = "test".parse().unwrap();
-        ClientContext { fs: Arc::new(Disk), clock, proxies, user_agent }
+        ClientContext { fs: Arc::new(Disk), clock, proxies, user_agent, servers: None }
     }
 
     fn authenticator(operator: Option<TokenHash>) -> Authenticator {

@@ -1,15 +1,16 @@
-//! The machine that a node runs on, as far as its storage uses it.
+//! The machine that a node runs on.
 
 use std::sync::Arc;
 use std::{fmt, io};
 
 use pharos_fs::{Disk, FileSystem};
+use pharos_http_client::SimulatedServers;
 use pharos_rpc::transport::{Tcp, Transport};
 use pharos_storage::object::{Bucket, ObjectMetrics, UrlError};
 use pharos_wal::LogOptions;
 use tokio::net::UdpSocket;
 
-/// Everything outside the process that a node's storage touches, other than the clock. It is either [`RealHost`] or a
+/// Everything outside the process that a node touches, other than the clock and the operator's files. It is either [`RealHost`] or a
 /// machine of the simulation in `tests/simulation`.
 pub trait Host: fmt::Debug + Send + Sync {
     /// Returns the file system of the storage path.
@@ -22,6 +23,17 @@ pub trait Host: fmt::Debug + Send + Sync {
     /// Binds the socket for gossip. Returns `None` if the host has no UDP.
     fn bind_gossip(&self, address: &str) -> io::Result<Option<UdpSocket>>;
     fn random_u64(&self) -> Result<u64, getrandom::Error>;
+
+    /// Returns what answers the node's HTTP requests in place of the network.
+    fn http_servers(&self) -> Option<Arc<dyn SimulatedServers>> {
+        None
+    }
+
+    /// Returns whether the node has a process of its own. Otherwise it runs all tasks on the current runtime, and does
+    /// not measure the memory of the process.
+    fn has_own_process(&self) -> bool {
+        true
+    }
 
     /// Returns whether a restore, a catch-up or a recovery closes the heads for the time of the data files that it
     /// takes over. The simulation turns that off to show that no sample depends on it.

@@ -98,7 +98,8 @@ impl Host for NodeHost {
         let mut threads = self.threads.lock();
         let threads = match &mut *threads {
             Some(threads) => threads,
-            none => none.insert(OwnedRuntime::start(
+            none => none.insert(OwnedRuntime::start_on(
+                &*self.store.node.host,
                 Builder::new_multi_thread().worker_threads(THREADS).thread_name("emergency"),
             )?),
         };

@@ -24,7 +24,7 @@ use super::instance::AlertmanagerInstance;
 use super::silences::ClusterSilences;
 use crate::Node;
 use crate::flags::{AlertmanagerFlags, ServerFlags};
-use crate::write::scraping::{client_context, clouds};
+use crate::write::scraping::clouds;
 
 /// What all Alertmanagers of a node share.
 #[derive(Debug)]
@@ -56,7 +56,7 @@ impl HostContext {
         registry: &Registry,
     ) -> prometheus::Result<Self> {
         let sending = SenderOptions {
-            http: client_context(node.clock().clone()),
+            http: node.client_context(),
             metrics: send::metrics::Metrics::register(registry)?,
             clouds: clouds(),
             firewall: None,
@@ -138,7 +138,7 @@ impl Host {
     }
 
     fn settings(&self) -> Settings {
-        let HostContext { flags, external_url, sending, .. } = &*self.context;
+        let HostContext { node, flags, external_url, sending, .. } = &*self.context;
         Settings {
             options: Options {
                 settle_timeout: flags.settle_timeout,
@@ -146,6 +146,7 @@ impl Host {
                 alerts: flags.alerts,
                 external_url: external_url.clone(),
             },
+            files: node.host.files(),
             metrics: sending.metrics.clone(),
             gc_interval: flags.alerts_gc_interval,
             // A node that takes no lease also logs no notification, which would suppress the first real one.

@@ -133,7 +133,7 @@ impl Alerting {
 }
 
 fn start_remote_write(store: &OpenStore, ingestion: &Ingestion, loaded: &Loaded) -> Result<RemoteWrite, StartError> {
-    let OpenStore { node, clock, registry, .. } = store;
+    let OpenStore { node, registry, .. } = store;
     let scrapes = ingestion.scrapes.clone();
     let metadata = KnownMetadata::new(move || {
         let families = scrapes.families(&TenantId::anonymous(), None).into_iter();
@@ -143,7 +143,7 @@ fn start_remote_write(store: &OpenStore, ingestion: &Ingestion, loaded: &Loaded)
 
     let remote_write = RemoteWrite::start(
         Arc::new(LedPartitions::new(node.local.clone())),
-        Clients { context: scraping::client_context(clock.clone()), clouds: scraping::clouds() },
+        Clients { context: node.client_context(), clouds: scraping::clouds() },
         node.supervisor().clone(),
         RemoteWriteMetrics::register(registry)?,
         Origin { cluster, tenant: TenantId::anonymous(), metadata },

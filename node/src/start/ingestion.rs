@@ -49,7 +49,7 @@ impl Ingestion {
 
         let led = node.led(TenantId::anonymous());
         let context = scraping_context(store, flags, &led)?;
-        let scraping = Scraping::start(node.router().clone(), clock.clone(), context, registry)?;
+        let scraping = Scraping::start(node.router().clone(), node.client_context(), context, registry)?;
         scraping.apply(loaded, &[]).await.map_err(StartError::Scrape)?;
 
         let metadata = receiver.metadata().clone();
@@ -92,6 +92,6 @@ fn scraping_context(
         drop_rules: node.drop_rules().clone(),
         bodies_bytes_max: store.shares.scrape_bodies,
         query_memory: store.memory.clone(),
-        threads: ScrapeThreads::start().map_err(|error| StartError::Scrape(error.to_string()))?,
+        threads: ScrapeThreads::start(&*node.host).map_err(|error| StartError::Scrape(error.to_string()))?,
     })
 }

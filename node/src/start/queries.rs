@@ -15,7 +15,6 @@ use crate::read::query_log::QueryLogs;
 use crate::start_error::StartError;
 use crate::usage::Reads;
 use crate::views::ClusterViews;
-use crate::write::scraping::client_context;
 use crate::{RemoteReadClients, parser_options};
 
 /// Maximum number of waiting queries on an overloaded node, unless `--web.max-connections` is set.
@@ -38,11 +37,11 @@ impl Queries {
         let reads = Arc::new(Reads::new(node.clone(), lookups.clone(), flags, registry)?);
 
         let config_dir = flags.config_file.parent().map(PathBuf::from).unwrap_or_default();
-        let views = ClusterViews::new(node.clone(), config_dir, client_context(clock.clone()), registry)?;
+        let views = ClusterViews::new(node.clone(), config_dir, node.client_context(), registry)?;
         views.follow();
         let views = Arc::new(views);
 
-        let stores = RemoteRead::new(client_context(clock.clone()), RemoteReadMetrics::register(registry)?);
+        let stores = RemoteRead::new(node.client_context(), RemoteReadMetrics::register(registry)?);
         stores.set(stores.open(&loaded.config)?);
         let remote_read_clients = Arc::new(RemoteReadClients { stores, node: node.clone(), clock: clock.clone() });
 

@@ -7,7 +7,6 @@ use pharos_maintenance::retention::Retention;
 use pharos_memory::MemoryBudget;
 use pharos_model::fixed_bound::FixedBound;
 use pharos_model::{Clock, Supervisor};
-use pharos_replica::host::RealHost;
 use prometheus::Registry;
 
 use super::ProcessContext;
@@ -44,14 +43,14 @@ impl OpenStore {
         let retention = Retention::new(&flags.node);
         retention.register(&registry)?;
 
-        let query_threads = QueryThreads::start().map_err(StartError::Threads)?;
+        let query_threads = QueryThreads::start(&*process.host).map_err(StartError::Threads)?;
         let shares = MemoryShares::of(flags);
         shares.publish(&registry)?;
         let memory = MemoryBudget::new(shares.queries);
         registry.register(Box::new(memory.metrics().clone()))?;
 
         let context = NodeContext {
-            host: Arc::new(RealHost),
+            host: process.host.clone(),
             clock: agreed_clock,
             registry: registry.clone(),
             supervisor: Supervisor::register(&registry, clock.clone(), tokio::time::sleep)?,

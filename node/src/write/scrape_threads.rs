@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::{io, thread};
 
+use pharos_replica::host::Host;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 
@@ -22,7 +23,11 @@ pub(crate) struct ScrapeThreads {
 }
 
 impl ScrapeThreads {
-    pub(crate) fn start() -> io::Result<Self> {
+    pub(crate) fn start(host: &dyn Host) -> io::Result<Self> {
+        if !host.has_own_process() {
+            return Ok(Self { runtimes: Arc::from([Handle::current()]), _running: Vec::new() });
+        }
+
         let count = thread::available_parallelism().map_or(1, |cores| (cores.get() / CORES_PER_THREAD).max(1));
         let mut runtimes = Vec::new();
         let mut running = Vec::new();

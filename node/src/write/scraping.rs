@@ -70,6 +70,7 @@ pub fn client_context(clock: Arc<dyn Clock>) -> ClientContext {
         clock,
         proxies: EnvironmentProxies::from_lookup(|name: &str| std::env::var(name).ok()),
         user_agent: HeaderValue::from_static(build_info::USER_AGENT),
+        servers: None,
     }
 }
 
@@ -135,11 +136,10 @@ impl Scraping {
     /// Starts scraping without any jobs.
     pub(crate) fn start(
         sink: Arc<dyn Sink>,
-        clock: Arc<dyn Clock>,
+        client: ClientContext,
         context: ScrapingContext,
         registry: &Registry,
     ) -> Result<Self, prometheus::Error> {
-        let client = client_context(clock);
         let metrics = DiscoveryMetrics::new(registry)?;
         let discovery_options = discovery_options(client.clone(), metrics);
         let discovery = Discovery::start(discovery_options.clone());

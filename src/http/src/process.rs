@@ -10,6 +10,7 @@ use pharos_model::Clock;
 use pharos_model::clock::SystemClock;
 use pharos_node::flags::ServerFlags;
 use pharos_node::{ConfigFiles, ProcessContext, Signals, StartError, connection_limit};
+use pharos_replica::host::RealHost;
 use prometheus::Registry;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -84,8 +85,16 @@ async fn serve(mut flags: ServerFlags, manual: &'static Manual) -> Result<(), Se
     let node_config = flags.node.clone();
     let outcome = async {
         let uses_tls = access.as_ref().is_some_and(|access| access.uses_tls());
-        let process =
-            ProcessContext { started_ms, registry, web, uses_tls, connections: connections.usage(), phase, stop };
+        let process = ProcessContext {
+            host: Arc::new(RealHost),
+            started_ms,
+            registry,
+            web,
+            uses_tls,
+            connections: connections.usage(),
+            phase,
+            stop,
+        };
         let app = tokio::select! {
             opened = pharos_node::open(flags, clock, files, process) => opened?,
             // A half-open node is left in the same state as after a crash, and the next start recovers from there.
@@ -104,7 +113,7 @@ async fn serve(mut flags: ServerFlags, manual: &'static Manual) -> Result<(), Se
         }
         gate.open(crate::router(HttpState::new(app.clone(), manual)?));
         info!("Server is ready to receive web requests.");
-        let ended = pharos_node::run_until_stopped(&app, &mut signals).await;
+        let ended = pharos_node::run_until_stopped(&app, async || signals.next().await).await;
         let signalled = Instant::now();
         pharos_node::stop_accepting(&app).await;
         // The shutdown delay applies to a requested shutdown, but not to one caused by an error.

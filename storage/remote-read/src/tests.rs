@@ -44,6 +44,7 @@ fn stores(config: &str) -> Result<Arc<[Store]>, String> {
         clock: Arc::new(SystemClock::default()),
         proxies: EnvironmentProxies::default(),
         user_agent: HeaderValue::from_static("Pharos/test"),
+        servers: None,
     };
     let config: Config = parse(config).unwrap().unwrap();
     let metrics = Metrics::register(&Registry::new()).unwrap();

@@ -185,6 +185,7 @@ pub(crate) fn clients(clock: &Arc<ManualClock>) -> Clients {
         clock: clock.clone(),
         proxies: EnvironmentProxies::default(),
         user_agent: HeaderValue::from_static("Pharos/test"),
+        servers: None,
     };
     Clients { context, clouds: Clouds::default() }
 }

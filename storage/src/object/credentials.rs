@@ -31,6 +31,7 @@ pub(super) fn context(environment: &Environment) -> ClientContext {
         clock: Arc::new(SystemClock::default()),
         proxies: EnvironmentProxies::from_lookup(|name| environment.get(name).cloned()),
         user_agent: HeaderValue::from_static("Pharos"),
+        servers: None,
     }
 }
 

@@ -1,11 +1,12 @@
 //! The journal: an append-only file that stores the notification log and posted alerts. It is rewritten when most of it
 //! is outdated. `docs/format/notification-log.md` describes the format.
 
-use std::fs::{self, File, OpenOptions};
 use std::io::{self, BufWriter, Write as _};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
-use tokio::task::{JoinHandle, spawn_blocking};
+use pharos_fs::{File, FileSystem, write_synced};
+use tokio::task::JoinHandle;
 use tracing::warn;
 
 use crate::dispatch::Record;
@@ -25,9 +26,10 @@ const GROWTH_MAX: u64 = 4;
 
 #[derive(Debug)]
 pub(super) struct Journal {
+    files: Arc<dyn FileSystem>,
     dir: PathBuf,
     /// The open file. It is `None` before the first write and after an error, which forces a rewrite.
-    file: Option<File>,
+    file: Option<Appender>,
     bytes: u64,
     /// The number of alerts in the file, including outdated ones.
     alerts: usize,
@@ -40,9 +42,28 @@ pub(super) struct Journal {
 
 #[derive(Debug)]
 struct Written {
-    file: File,
+    file: Appender,
     bytes: u64,
     is_rewrite: bool,
+}
+
+/// Writes to the end of a file.
+#[derive(Debug)]
+struct Appender {
+    file: Arc<dyn File>,
+    end: u64,
+}
+
+impl io::Write for Appender {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.file.write_all_at(bytes, self.end)?;
+        self.end += bytes.len() as u64;
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -54,10 +75,10 @@ struct Damage {
 impl Journal {
     /// Reads the journal in `dir`. Corrupt rows are skipped, and a copy of the damaged file is preserved next to the
     /// new file.
-    pub(super) fn open(dir: &Path) -> io::Result<(Self, Vec<Record>)> {
-        fs::create_dir_all(dir)?;
+    pub(super) fn open(files: Arc<dyn FileSystem>, dir: &Path) -> io::Result<(Self, Vec<Record>)> {
+        files.create_dir_all(dir)?;
         let path = dir.join(NAME);
-        let bytes = match fs::read(&path) {
+        let bytes = match files.read(&path) {
             Ok(bytes) => bytes,
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
             Err(error) => return Err(error),
@@ -66,10 +87,11 @@ impl Journal {
             .map_err(|reason| io::Error::new(io::ErrorKind::InvalidData, format!("{}: {reason}", path.display())))?;
         if let Some(Damage { at, lost }) = damage {
             let copy_path = dir.join(DAMAGED);
-            fs::copy(&path, &copy_path)?;
+            write_synced(&*files, &copy_path, &bytes)?;
             warn!(path = %path.display(), at, rows = lost, copy_path = %copy_path.display(), "the notification log has corrupt rows; the notifications that they recorded may be sent again");
         }
-        let journal = Self { dir: dir.to_owned(), file: None, bytes: 0, alerts: 0, first_bytes: 0, in_flight: None };
+        let journal =
+            Self { files, dir: dir.to_owned(), file: None, bytes: 0, alerts: 0, first_bytes: 0, in_flight: None };
         Ok((journal, records))
     }
 
@@ -94,23 +116,24 @@ impl Journal {
         }
 
         let count = alerts(all.as_ref().unwrap_or(&fresh));
+        let files = self.files.clone();
         let dir = self.dir.clone();
         let file = self.file.take();
         let work = move || match (file, all) {
             (Some(file), None) => {
-                let (file, bytes) = write_rows(file, &fresh)?;
-                file.sync_data()?;
-                Ok(Written { file, bytes, is_rewrite: false })
+                let (appender, bytes) = write_rows(file, &fresh)?;
+                appender.file.sync_data()?;
+                Ok(Written { file: appender, bytes, is_rewrite: false })
             }
             (_, all) => {
                 // An unfinished draft would take up the space that the next attempt needs.
-                let remove_draft = |_: &io::Error| _ = fs::remove_file(dir.join(DRAFT));
-                let (file, bytes) = replace(&dir, &all.unwrap_or(fresh)).inspect_err(remove_draft)?;
+                let remove_draft = |_: &io::Error| _ = files.remove_file(&dir.join(DRAFT));
+                let (file, bytes) = replace(&*files, &dir, &all.unwrap_or(fresh)).inspect_err(remove_draft)?;
                 Ok(Written { file, bytes, is_rewrite: true })
             }
         };
 
-        let written = self.in_flight.insert(spawn_blocking(work)).await;
+        let written = self.in_flight.insert(pharos_blocking::spawn(work)).await;
         self.in_flight = None;
         let Written { file, bytes, is_rewrite } = written.map_err(io::Error::other)??;
 
@@ -122,15 +145,15 @@ impl Journal {
     }
 }
 
-fn replace(dir: &Path, records: &[Record]) -> io::Result<(File, u64)> {
+fn replace(files: &dyn FileSystem, dir: &Path, records: &[Record]) -> io::Result<(Appender, u64)> {
     let draft = dir.join(DRAFT);
-    let mut file = OpenOptions::new().write(true).create(true).truncate(true).open(&draft)?;
-    file.write_all(&header())?;
-    let (file, bytes) = write_rows(file, records)?;
-    file.sync_all()?;
-    fs::rename(&draft, dir.join(NAME))?;
-    File::open(dir)?.sync_all()?;
-    Ok((file, HEADER_BYTES as u64 + bytes))
+    let mut appender = Appender { file: files.create(&draft)?, end: 0 };
+    appender.write_all(&header())?;
+    let (appender, bytes) = write_rows(appender, records)?;
+    appender.file.sync_data()?;
+    files.rename(&draft, &dir.join(NAME))?;
+    files.sync_dir(dir)?;
+    Ok((appender, HEADER_BYTES as u64 + bytes))
 }
 
 /// Counts the alerts in the records, plus one for each log entry. Alerts account for most of the records' size.
@@ -195,9 +218,8 @@ fn read(bytes: &[u8]) -> Result<(Vec<Record>, Option<Damage>), String> {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use futures::FutureExt;
+    use pharos_fs::Disk;
 
     use super::*;
     use crate::alerts::store::VersionedAlert;
@@ -231,11 +253,11 @@ mod tests {
     #[tokio::test]
     async fn written_alerts_survive_a_restart() {
         let dir = tempfile::tempdir().unwrap();
-        let (mut journal, none) = Journal::open(dir.path()).unwrap();
+        let (mut journal, none) = Journal::open(Arc::new(Disk), dir.path()).unwrap();
         assert_eq!(none.len(), 0);
         journal.write(Vec::new(), Some(vec![alert("a")])).await.unwrap();
         journal.write(vec![alert("b"), alert("c")], None).await.unwrap();
-        let (_, records) = Journal::open(dir.path()).unwrap();
+        let (_, records) = Journal::open(Arc::new(Disk), dir.path()).unwrap();
         assert_eq!(shown(&records), shown(&[alert("a"), alert("b"), alert("c")]));
     }
 
@@ -245,27 +267,27 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
         runtime.block_on(async {
-            let (mut journal, _) = Journal::open(dir.path()).unwrap();
+            let (mut journal, _) = Journal::open(Arc::new(Disk), dir.path()).unwrap();
             let many = vec![alert("long ago"); 20_000];
             assert!(journal.write(Vec::new(), Some(many)).now_or_never().is_none());
             journal.write(Vec::new(), Some(vec![alert("now")])).await.unwrap();
         });
         // Dropping the runtime waits for the writes in flight.
         drop(runtime);
-        assert_eq!(shown(&Journal::open(dir.path()).unwrap().1), shown(&[alert("now")]));
+        assert_eq!(shown(&Journal::open(Arc::new(Disk), dir.path()).unwrap().1), shown(&[alert("now")]));
     }
 
     #[tokio::test]
     async fn the_journal_is_rewritten_once_most_of_it_is_outdated() {
         let dir = tempfile::tempdir().unwrap();
-        let (mut journal, _) = Journal::open(dir.path()).unwrap();
+        let (mut journal, _) = Journal::open(Arc::new(Disk), dir.path()).unwrap();
         let long = |name: char| alert(&name.to_string().repeat(1 << 20));
         journal.write(Vec::new(), Some(vec![long('a')])).await.unwrap();
         let mut rows = Vec::new();
         for (fresh, all) in [("bcde", "abcde"), ("f", "abcdef"), ("gh", "gh"), ("gggg", "gh"), ("h", "gh")] {
             let [fresh, all] = [fresh, all].map(|names| names.chars().map(long).collect());
             journal.write(fresh, Some(all).filter(|_| journal.is_outgrown())).await.unwrap();
-            rows.push(Journal::open(dir.path()).unwrap().1.len());
+            rows.push(Journal::open(Arc::new(Disk), dir.path()).unwrap().1.len());
         }
         assert_eq!(rows, [5, 6, 8, 12, 2]);
     }

@@ -112,7 +112,14 @@ fn start_delayed(
         external_url: "http://localhost".into(),
     };
     let metrics = Metrics::register(&Registry::new()).unwrap();
-    let settings = Settings { options, metrics, gc_interval: Duration::from_secs(1800), start_delay, observer: None };
+    let settings = Settings {
+        options,
+        files: Arc::new(pharos_fs::Disk),
+        metrics,
+        gc_interval: Duration::from_secs(1800),
+        start_delay,
+        observer: None,
+    };
     let config = Config::parse(CONFIG, Path::new(""), Grammar::Either).unwrap();
     let senders = Senders::from([("team".to_owned(), vec![Arc::new(inbox.clone()) as Arc<dyn Sender>])]);
     let peers = Arc::new(PeersOf(id, members, network.clone()));
@@ -262,7 +269,7 @@ fn fill_disk(dir: &Path) {
 }
 
 fn alerts_on_disk(dir: &Path) -> usize {
-    let (_, records) = super::Journal::open(dir).unwrap();
+    let (_, records) = super::Journal::open(Arc::new(pharos_fs::Disk), dir).unwrap();
     records.iter().filter(|record| matches!(record, crate::dispatch::Record::Alert(_))).count()
 }
 

@@ -44,6 +44,7 @@ pub(crate) fn test_context() -> TestContext {
         clock: Arc::new(ManualClock::at(1_000_000)),
         proxies: Default::default(),
         user_agent: HeaderValue::from_static("Pharos/test"),
+        servers: None,
     };
     let registry = Registry::new();
     let metrics = Metrics::register(&registry).unwrap();

@@ -67,6 +67,7 @@ impl Case {
             clock: clock.clone(),
             proxies: Default::default(),
             user_agent: HeaderValue::from_static("Pharos/test"),
+            servers: None,
         };
         Self { server, clock, context }
     }

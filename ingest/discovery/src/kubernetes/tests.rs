@@ -33,6 +33,7 @@ pub(super) fn options(service_account: ServiceAccount) -> (DiscoveryOptions, Reg
         clock: Arc::new(SystemClock::default()),
         proxies: EnvironmentProxies::default(),
         user_agent: HeaderValue::from_static("Pharos/test"),
+        servers: None,
     };
     let metrics = DiscoveryMetrics::new(&registry).unwrap();
     (DiscoveryOptions { context, resolver: None, service_account, clouds: Default::default(), metrics }, registry)

@@ -33,6 +33,7 @@ fn merged(fragment: &Fragment, name: &str) -> (Loaded, Result<Vec<String>, Rejec
         clock: Arc::new(ManualClock::at(0)),
         proxies: Default::default(),
         user_agent: http::HeaderValue::from_static("test"),
+        servers: None,
     };
     let metrics = Metrics::register(&prometheus::Registry::new()).unwrap();
     let options = SenderOptions { http, metrics, clouds: Default::default(), firewall: None };

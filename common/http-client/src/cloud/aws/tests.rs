@@ -89,6 +89,7 @@ impl Case {
             clock: self.clock.clone(),
             proxies: Default::default(),
             user_agent: http::HeaderValue::from_static("Pharos/test"),
+            servers: None,
         };
         let variable =
             |name: &str| variables.iter().find(|(key, _)| *key == name).map(|(_, value)| (*value).to_owned());

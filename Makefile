@@ -44,6 +44,8 @@
 #   make simulate-alerts  Simulates alerts and notifications, with the same variables. FROM=1000 SEEDS=500 starts at seed 1000.
 #   make simulate-nodes   Simulates whole nodes through writes, growth, restores and faults, with the same variables. A failure prints
 #                         the shortest history that still fails. OPTIMIZED=1 needs another build, which pays from about 2,000 seeds on.
+#   make simulate-rules   Simulates scraping, rules and notifications under faults, with the same variables, and compares the pages with
+#                         those of a node without faults. A failure prints its timeline.
 #   make simulate-scale   Counts the calls per write and per query in a simulated cluster of NODES (100) nodes.
 #   make differential     Compares random PromQL queries with a simple evaluator and with Prometheus, for one minute.
 #   make fuzz             Runs each fuzz target for one minute.
@@ -86,7 +88,7 @@ export MALLOC_CONF ?= thp:always,metadata_thp:always
 # All debug builds share their compiled crates. That needs the same features, which depend on the selected packages and on whether
 # dev-dependencies are active. Commands therefore select `--workspace`, or `-p pharos`, whose dev-dependencies enable the same features.
 
-.PHONY: run demo debug release packages image dist check-deploy test test-long test-all test-unit test-features test-rest test-build test-node test-upgrade test-kubernetes test-regressions verify t quick fix reference peers peers-all peers-long bench versus fuzz differential simulate simulate-nodes simulate-scale simulate-alerts jepsen jepsen-short jepsen-disasters jepsen-bugs
+.PHONY: run demo debug release packages image dist check-deploy test test-long test-all test-unit test-features test-rest test-build test-node test-upgrade test-kubernetes test-regressions verify t quick fix reference peers peers-all peers-long bench versus fuzz differential simulate simulate-nodes simulate-rules simulate-scale simulate-alerts jepsen jepsen-short jepsen-disasters jepsen-bugs
 .PHONY: lint-crates test-features-node test-features-regressions test-rest-unit test-rest-integration test-rest-regressions
 
 DEBUG_NOTICE = This is the debug build, which is several times slower. Deploy the binary that `make release` builds.
@@ -261,10 +263,11 @@ simulate:
 	PHAROS_SIM_SEEDS=$(or $(SEEDS),300) $(if $(SEED),PHAROS_SIM_SEED=$(SEED)) $(CARGO) test -p pharos -p pharos-cluster --lib -- --nocapture \
 		simulation $(if $(SEED),,controller::model)
 
-simulate-nodes:
+simulate-nodes simulate-rules:
 	PHAROS_SIM_SEEDS=$(or $(SEEDS),300) PHAROS_SIM_FIRST=$(or $(FROM),1) $(if $(SEED),PHAROS_SIM_SEED=$(SEED)) \
 		$(CARGO) $(if $(OPTIMIZED),--config tests/simulation/optimized.toml) \
-		test -p pharos -p pharos-simulation --lib -- --nocapture nodes_keep_their_promises
+		test -p pharos -p pharos-simulation --lib -- --nocapture \
+		$(if $(filter simulate-rules,$@),alerts_match_an_undisturbed_node,nodes_keep_their_promises)
 
 simulate-scale:
 	PHAROS_SIM_NODES=$(or $(NODES),100) $(CARGO) test -p pharos -p pharos-cluster --lib -- --nocapture simulation::scale

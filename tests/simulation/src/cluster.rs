@@ -191,15 +191,7 @@ impl Cluster {
 
     fn flags(&self, machine: usize) -> ServerFlags {
         let mut line = self.command_line(self.machines[machine].settings);
-        if self.machines.len() > 1 {
-            let address = |machine| format!("node-{machine}:9094");
-            let own = address(machine);
-            let all = Vec::from_iter((0..self.machines.len()).map(address)).join(",");
-            line += &format!(
-                " --cluster.listen-address={own} --cluster.advertise-address={own} --cluster.initial-nodes={all} \
-                 --cluster.name=simulated --cluster.allow-plaintext"
-            );
-        }
+        line += &member_flags(machine, self.machines.len());
         line.extend(self.records_usage.then_some(" --query.record-usage --query.usage-interval=20s"));
         line.extend(self.restore_from.iter().map(|id| format!(" --object-store.restore-from={id}")));
         let mut flags = parse_flags(&line);
@@ -214,7 +206,21 @@ impl Cluster {
     }
 }
 
-fn parse_flags(line: &str) -> ServerFlags {
+/// Returns the flags that make a machine a member of the cluster. A single machine needs none.
+pub(crate) fn member_flags(machine: usize, machines: usize) -> String {
+    if machines == 1 {
+        return String::new();
+    }
+    let address = |machine| format!("node-{machine}:9094");
+    let own = address(machine);
+    let all = Vec::from_iter((0..machines).map(address)).join(",");
+    format!(
+        " --cluster.listen-address={own} --cluster.advertise-address={own} --cluster.initial-nodes={all} \
+         --cluster.name=simulated --cluster.allow-plaintext"
+    )
+}
+
+pub(crate) fn parse_flags(line: &str) -> ServerFlags {
     let matches = flags::command().try_get_matches_from(line.split(' ')).expect("the flags exist");
     let mut flags = ServerFlags::from_matches(&matches).expect("the flags are valid");
     flags.node.object_delete_delay = DELETE_DELAY;

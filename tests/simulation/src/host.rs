@@ -7,6 +7,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use pharos_fs::FileSystem;
 use pharos_fs::sim::Sim;
+use pharos_http_client::SimulatedServers;
 use pharos_model::{Clock, TimestampMs};
 use pharos_replica::host::Host;
 use pharos_rpc::transport::Transport;
@@ -31,13 +32,21 @@ pub(crate) struct World {
     pub stores: Arc<Stores>,
     pub random: Arc<Mutex<fastrand::Rng>>,
     pub lacks_safeguards: bool,
+    pub servers: Option<Arc<dyn SimulatedServers>>,
 }
 
 impl World {
     pub(crate) fn new(seed: u64) -> Self {
         let clock = Arc::new(SimClock { began: Instant::now(), ahead: Mutex::default(), runtime: Handle::current() });
         let random = Arc::new(Mutex::new(fastrand::Rng::with_seed(seed)));
-        Self { clock, network: Network::default(), stores: Arc::default(), random, lacks_safeguards: false }
+        Self {
+            clock,
+            network: Network::default(),
+            stores: Arc::default(),
+            random,
+            lacks_safeguards: false,
+            servers: None,
+        }
     }
 
     pub(crate) fn draw(&self) -> u64 {
@@ -113,7 +122,8 @@ impl Host for SimHost {
     }
 
     fn transport(&self) -> Arc<dyn Transport> {
-        Arc::new(Interface { network: self.world.network.clone(), link: self.link.subscribe() })
+        let runtime = self.world.clock.runtime.clone();
+        Arc::new(Interface { network: self.world.network.clone(), link: self.link.subscribe(), runtime })
     }
 
     fn bind_gossip(&self, _: &str) -> io::Result<Option<UdpSocket>> {
@@ -122,6 +132,14 @@ impl Host for SimHost {
 
     fn random_u64(&self) -> Result<u64, getrandom::Error> {
         Ok(self.world.draw())
+    }
+
+    fn http_servers(&self) -> Option<Arc<dyn SimulatedServers>> {
+        self.world.servers.clone()
+    }
+
+    fn has_own_process(&self) -> bool {
+        false
     }
 
     fn closes_adopted_blocks(&self) -> bool {

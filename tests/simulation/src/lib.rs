@@ -6,9 +6,12 @@
 //! ```
 //!
 //! The router, the fences, Raft, the WAL, sealing, compaction, retention, shipping, restore and recovery are the real
-//! code. HTTP, scraping, rules and gossip are not included. `tests` says how to run and repeat seeds.
+//! code. `alerting` has histories of its own, with scraping, rules and notifications. The HTTP server and gossip are not
+//! included. `harness` says how to run and repeat seeds.
 
 #![cfg(test)]
+
+mod alerting;
 
 mod plan;
 mod run;
@@ -22,4 +25,5 @@ mod host;
 mod network;
 mod store;
 
+mod harness;
 mod tests;

@@ -9,6 +9,7 @@ use async_trait::async_trait;
 use parking_lot::Mutex;
 use pharos_rpc::transport::{Io, Listener, Transport};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream, duplex, split};
+use tokio::runtime::Handle;
 use tokio::sync::{mpsc, watch};
 use tokio::time::sleep;
 
@@ -40,6 +41,8 @@ struct Port {
 pub(crate) struct Interface {
     pub network: Network,
     pub link: watch::Receiver<Link>,
+    /// Runs the relays, which must go on when a process hangs or dies.
+    pub runtime: Handle,
 }
 
 #[async_trait]
@@ -51,7 +54,7 @@ impl Transport for Interface {
         let (client, near) = duplex(BUFFER_BYTES);
         let (server, far) = duplex(BUFFER_BYTES);
         port.accepted.send(server).map_err(|_| io::ErrorKind::ConnectionRefused)?;
-        tokio::spawn(relay(near, far, ends));
+        self.runtime.spawn(relay(near, far, ends));
         Ok(Box::new(client))
     }
 

@@ -17,7 +17,6 @@ mod writes;
 
 use std::time::Duration;
 
-use pharos_cluster::determinism::Running;
 use pharos_maintenance::retention::Verdict;
 use pharos_model::{Clock, TenantId};
 use tokio::runtime::{Builder, RngSeed};
@@ -30,8 +29,8 @@ use self::discards::StoreReader;
 use self::old_disks::DiskCopies;
 use self::retention::Promise;
 use self::writes::Senders;
-use crate::c_library;
 use crate::cluster::{Cluster, Violation};
+use crate::harness;
 use crate::host::BEGAN_MS;
 use crate::model::Model;
 use crate::network::Link;
@@ -40,8 +39,6 @@ use crate::plan::{Crash, Plan, Step, TENANTS};
 /// Time for the background work that the last step has caused.
 const FINAL_WAIT: Duration = Duration::from_secs(5);
 const CLOCK_JUMP: Duration = Duration::from_secs(30 * 24 * 3600);
-/// The cores of each simulated machine.
-const CORES: usize = 2;
 
 /// The summary of a run without a violation.
 #[derive(Debug)]
@@ -73,10 +70,7 @@ struct Run {
 }
 
 pub(crate) fn run(plan: &Plan) -> Result<Summary, Violation> {
-    let _running = Running::with_seed(plan.seed);
-    fastrand::seed(plan.seed);
-    c_library::stop_real_time();
-    c_library::set_cores(CORES);
+    let _running = harness::make_deterministic(plan.seed);
     let mut builder = Builder::new_current_thread();
     builder.enable_time().start_paused(true).rng_seed(RngSeed::from_bytes(&plan.seed.to_le_bytes()));
     let runtime = builder.build().expect("a runtime without I/O can be built");

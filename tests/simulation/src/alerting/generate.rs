@@ -1,0 +1,112 @@
+//! Chooses the history of a seed: a few rules, one or two incidents of the cluster, and symptoms around them.
+
+use fastrand::Rng;
+
+use super::check::HOLD_SECONDS;
+use super::plan::{Fault, FaultKind, Plan, State, Symptom, WARM_UP_SECONDS};
+use super::rule::{INSTANCES, Rule};
+
+/// Time after the last fault, in which late pages and resolutions would come.
+const TAIL_SECONDS: u64 = 300;
+/// No evaluation can see a symptom of this length for the whole `for` of [`Rule::TargetStaysDown`].
+const BLIP_SECONDS: u64 = 60;
+
+pub(super) fn generate(seed: u64) -> Plan {
+    let mut random = Rng::with_seed(seed);
+    let machines = pick(&mut random, [3, 3, 3, 3, 4, 5]);
+    let mut rules = Rule::ALL.to_vec();
+    random.shuffle(&mut rules);
+    rules.truncate(3);
+
+    let began = WARM_UP_SECONDS + random.u64(30..60);
+    let mut ended = began + random.u64(10..220);
+    let mut faults = incident(&mut random, machines, began, ended);
+    if random.u8(..16) == 0 {
+        // The sender's last samples leave the lookback.
+        ended = began + random.u64(310..420);
+        faults = vec![Fault { kind: FaultKind::LateSender, from: began, until: ended }];
+        rules.retain(|rule| *rule != Rule::DiskFull);
+        rules[0] = Rule::DiskFull;
+    }
+    if random.u8(..4) == 0 {
+        let from = ended + random.u64(5..90);
+        ended = from + random.u64(10..120);
+        faults.extend(incident(&mut random, machines, from, ended));
+    }
+    if random.u8(..3) == 0 {
+        let from = random.u64(began..ended);
+        faults.push(Fault { kind: FaultKind::Reload, from, until: from + random.u64(5..120) });
+    }
+
+    let mut plan = Plan {
+        seed,
+        machines,
+        partitions: if machines == 3 { 2 } else { 4 },
+        scrape_seconds: pick(&mut random, [10, 15, 30]),
+        seconds: ended + TAIL_SECONDS,
+        rules,
+        symptoms: Vec::new(),
+        faults,
+    };
+    for rule in plan.rules.clone() {
+        for instance in 0..INSTANCES {
+            let period = symptom_period(&mut random, &plan, rule, began, ended);
+            plan.symptoms.extend(period.map(|(from, until)| Symptom { rule, instance, from, until }));
+        }
+    }
+    plan
+}
+
+fn incident(random: &mut Rng, machines: usize, from: u64, until: u64) -> Vec<Fault> {
+    let mut order = Vec::from_iter(0..machines);
+    random.shuffle(&mut order);
+    let throughout = |kind| Fault { kind, from, until };
+    let lasting = |machine, state| throughout(FaultKind::Lasting { machine, state });
+    let recurring = |state, broken_ms, running_ms| {
+        throughout(FaultKind::Recurring { machine: order[1], state, broken_ms, running_ms })
+    };
+
+    let states = [State::Killed, State::Killed, State::PoweredOff, State::Hung, State::Stopped, State::Isolated];
+    let first = lasting(order[0], pick(random, states));
+    let second = lasting(order[1], pick(random, states));
+    let midway = random.u64(from..until);
+
+    match random.u8(..16) {
+        0 => vec![first],
+        1 => vec![lasting(order[0], State::CutOff)],
+        2..=4 => vec![first, second],
+        5 => vec![first, Fault { from: midway, ..second }],
+        6 => vec![first, Fault { until: midway, ..second }],
+        7..=8 => vec![first, recurring(State::Killed, pick(random, [5_000, 10_000]), random.u64(500..3_000))],
+        9..=10 => {
+            let state = pick(random, [State::Isolated, State::Hung]);
+            vec![first, recurring(state, random.u64(5_000..30_000), random.u64(1_000..15_000))]
+        }
+        11..=12 => {
+            let restart = lasting(order[2], pick(random, [State::Killed, State::Stopped]));
+            vec![first, second, Fault { from: midway, until: midway + 5, ..restart }]
+        }
+        13 => vec![first, second, throughout(FaultKind::StoreOutage)],
+        14 => order.iter().map(|machine| lasting(*machine, State::PoweredOff)).collect(),
+        _ => vec![throughout(FaultKind::LateSender)],
+    }
+}
+
+/// A condition stays constant for longer than its window, its `for` and the hold together, or is too short to fire.
+fn symptom_period(random: &mut Rng, plan: &Plan, rule: Rule, began: u64, ended: u64) -> Option<(u64, u64)> {
+    let steady_seconds = rule.window_seconds(plan.scrape_seconds) + rule.for_seconds() + HOLD_SECONDS;
+    let change = random.u64(began - 20..ended + 20);
+    match random.u8(..6) {
+        0 | 1 if rule == Rule::TargetStaysDown => Some((began - BLIP_SECONDS, began)),
+        0 => None,
+        // An alert that starts together with the one that inhibits it may or may not be notified.
+        _ if rule == Rule::Degraded => Some((change, plan.seconds)),
+        1 | 2 => Some((0, plan.seconds)),
+        3 => Some((0, change.max(steady_seconds))),
+        _ => Some((change, plan.seconds)),
+    }
+}
+
+fn pick<T: Copy, const N: usize>(random: &mut Rng, choices: [T; N]) -> T {
+    choices[random.usize(..N)]
+}

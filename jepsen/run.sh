@@ -84,6 +84,8 @@ members=replace,resize
 # Changes take effect at the next block boundary, so blocks are short.
 growth=("--faults=grow,kill-leader,pause-leader,partition" --flag=--storage.seal-interval=6s --flag=--cluster.partitions=3)
 growth+=(--remote-write --pending-alerts)
+# Its samples take more than a Raft entry holds.
+large=("--faults=kill-leader,pause-leader,kill-all" --large-target-series=150000 --scrape-interval=4)
 sick="lasting-full-disk,lasting-hung-disk"
 lasting=$sick,lasting-crawling-disk,lasting-starved-link,lasting-store-down,lasting-no-quorum
 accidents=clock-all,damaged-checkpoints,damaged-log,undeletable,expired-certificate
@@ -106,6 +108,7 @@ short_run() {
 	growth) cluster growth --seed=7 --seconds=50 --quiet-ms=500 "${growth[@]}" "${often[@]}" ;;
 	accidents) cluster accidents --seed=4 --seconds=70 --quiet-ms=500 --faults="$accidents" "${often[@]}" "${listing[@]}" "${few[@]}" ;;
 	sick) cluster sick --seed=6 --seconds=60 --quiet-ms=1000 --faults="$sick" "${few[@]}" ;;
+	large-target) cluster large-target --seed=10 --seconds=60 --quiet-ms=6000 "${large[@]}" "${few[@]}" ;;
 	split-of-three | split-of-six) splitting "$1" ;;
 	upgrade) upgrade upgrade --seed=5 --seconds=40 --faults=upgrade,kill-leader "${few[@]}" ;;
 	alone) run alone --seed=1 --seconds=40 --quiet-ms=1000 "${often[@]}" ;;
@@ -120,7 +123,7 @@ short_runs() {
 	if [ "${#isolated[@]}" -gt 0 ]; then at_once="${AT_ONCE:-2}"; fi
 	# shellcheck disable=SC2016 # The inner shell expands the variables.
 	xargs -n1 -P"$at_once" bash -c 'output="$(bash "$0" short "$1" 2>&1)" && echo "$output" && exit
-		printf "%s\n== %s FAILED\n" "$output" "$1" && exit 1' "$0" <<<"${SHORT_RUNS:-split-of-three split-of-six deaths links accidents sick growth alone members old-disk sealing upgrade}"
+		printf "%s\n== %s FAILED\n" "$output" "$1" && exit 1' "$0" <<<"${SHORT_RUNS:-split-of-three split-of-six deaths links accidents sick growth alone members old-disk large-target sealing upgrade}"
 }
 
 disasters() {

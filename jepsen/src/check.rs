@@ -17,6 +17,7 @@ pub mod register;
 pub mod resumption;
 pub mod scrape;
 pub mod set;
+pub mod whole_scrapes;
 
 mod elements;
 #[cfg(test)]

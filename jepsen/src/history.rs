@@ -65,6 +65,8 @@ pub enum Action {
     Claims(Vec<Claim>),
     /// S-scrape: a target was scraped by the event's node.
     Scrape(Scrape),
+    /// S-whole: what one query on the event's node saw of a target.
+    ScrapeView(ScrapeView),
     /// W-forward: the samples of one W-set writer that the remote write destination has at the end of the run.
     Forwarded(Read),
     /// A-pending: the event's node reports for the first time that an alert has been pending since this time.
@@ -104,6 +106,7 @@ impl Action {
             Self::Register(_) => "register",
             Self::Claims(_) => "claims",
             Self::Scrape(_) => "scrape",
+            Self::ScrapeView(_) => "scrape-view",
             Self::Ask(_) => "ask",
             Self::Forwarded(_) => "forwarded",
             Self::Pending { .. } => "pending",
@@ -209,6 +212,18 @@ pub struct Claim {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Scrape {
     pub target: String,
+}
+
+/// The numbers of the scrapes that the series of a target show. A series without a current sample has none.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ScrapeView {
+    pub target: String,
+    pub first: Option<i64>,
+    pub last: Option<i64>,
+    /// The highest number among the series that each scrape creates.
+    pub newest_series: Option<i64>,
+    /// How much newer the sample of `up` is than that of the first series, if `up` is 1.
+    pub up_ahead_ms: Option<i64>,
 }
 
 /// The numbers of the alerts that newly fire or are newly resolved.

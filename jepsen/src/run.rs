@@ -113,6 +113,9 @@ pub fn judge(events: &[Event], facts: &Facts) -> Vec<Verdict> {
     if has(|action| matches!(action, Action::Scrape(_))) {
         verdicts.push(check::scrape::check(events, &scrape_bounds(events, facts)));
     }
+    if has(|action| matches!(action, Action::ScrapeView(_))) {
+        verdicts.push(check::whole_scrapes::check(events));
+    }
     if has(|action| matches!(action, Action::Alerts(_))) {
         verdicts.push(check::alerts::check(events));
     }
@@ -257,9 +260,10 @@ struct Run<'a> {
 
 impl Run<'_> {
     async fn phases(&self, environment: &mut Environment, faults: Vec<Fault>, outcome: &mut Outcome) -> Result<()> {
+        let control = targets::Control::default();
+        control.lock().large_target_series = self.options.large_target_series;
         let (targets, _serving) =
-            targets::serve(environment.host(), self.options.targets(), &targets::Control::default(), self.recorder)
-                .await?;
+            targets::serve(environment.host(), self.options.targets(), &control, self.recorder).await?;
         let start = || Destination::start(&self.options.pharos, &self.options.out, environment.host());
         let destination = self.options.remote_write.then(start).transpose()?;
         environment
@@ -285,6 +289,10 @@ impl Run<'_> {
             for at in 0..environment.nodes.len() {
                 workers.spawn(workload::read_status_until_stopped(self.options.pharos.clone(), at, shared.clone()));
             }
+        }
+        // W10 excepts nodes of older releases, and the start of an era.
+        if !targets.is_empty() && self.options.released.is_none() && !faults.contains(&Fault::Grow) {
+            workers.spawn(workload::view_scrapes_until_stopped(self.options.read_rate, self.rng(6), shared.clone()));
         }
         let mut watching = JoinSet::new();
         watching.spawn(workload::note_lost_contacts(shared.clone()));

@@ -23,6 +23,12 @@ use crate::receiver::NUMBER;
 
 /// The metric that has a series for each fault of a target, with its number in the label `number`.
 pub const FAULT_METRIC: &str = "jepsen_fault";
+/// The metrics on the first and on the last line of a target, and one that has a new series in each scrape. The value of
+/// all three is the number of the scrape.
+pub const FIRST_METRIC: &str = "jepsen_scrapes_total";
+pub const LAST_METRIC: &str = "jepsen_last";
+pub const NEW_METRIC: &str = "jepsen_new";
+pub const JOB: &str = "jepsen-targets";
 
 /// Controls the responses of the targets. Clones share their state.
 #[derive(Clone, Debug, Default)]
@@ -34,6 +40,8 @@ pub struct Conditions {
     pub faults: BTreeSet<u32>,
     /// The nodes whose scrapes fail, as if they were cut off from the targets.
     pub refused_nodes: Vec<String>,
+    /// The number of further series of the first target.
+    pub large_target_series: u64,
 }
 
 impl Control {
@@ -47,7 +55,7 @@ pub fn scrape_config(addresses: &[SocketAddr], interval_seconds: u64) -> String 
     let targets = addresses.iter().map(|address| format!("'{address}'")).collect::<Vec<_>>().join(", ");
     let sends_name = caller::setting();
     format!(
-        "scrape_configs:\n- job_name: jepsen-targets\n  scrape_interval: {interval_seconds}s\n  scrape_timeout: \
+        "scrape_configs:\n- job_name: {JOB}\n  scrape_interval: {interval_seconds}s\n  scrape_timeout: \
          {interval_seconds}s\n  {sends_name}\n  static_configs: [{{targets: [{targets}]}}]\n"
     )
 }
@@ -114,9 +122,17 @@ impl Target {
         let action = Action::Scrape(Scrape { target: format!("t{}", self.number) });
         self.recorder.record(0, Kind::Ok, action, EventDetails::node(node));
         let scrapes = self.scrapes.fetch_add(1, Ordering::Relaxed) + 1;
-        let mut text = format!("# TYPE jepsen_scrapes counter\njepsen_scrapes_total {scrapes}\n");
+        let mut text = format!("# TYPE jepsen_scrapes counter\n{FIRST_METRIC} {scrapes}\n");
+        if self.number == 0 {
+            // The values compress badly, so that a scrape fills several Raft entries.
+            let line =
+                |series: u64| format!("jepsen_ballast{{series=\"{series}\"}} {}\n", ((series + scrapes) as f64).sin());
+            text.extend((0..conditions.large_target_series).map(line));
+        }
         let own = conditions.faults.iter().filter(|fault| **fault as usize % self.count == self.number);
         text.extend(own.map(|fault| format!("{FAULT_METRIC}{{{NUMBER}=\"{fault}\"}} 1\n")));
+        text += &format!("{NEW_METRIC}{{scrape=\"{scrapes}\"}} {scrapes}\n{LAST_METRIC} {scrapes}\n");
+
         let response = Response::builder().header("content-type", "text/plain; version=0.0.4");
         response.body(Full::new(text.into())).expect("a well-formed response")
     }

@@ -9,6 +9,7 @@ mod pending;
 mod query;
 mod readers;
 mod registers;
+mod scrapes;
 mod writers;
 
 pub use alerts::{Source, fire_until_stopped, rules};
@@ -20,6 +21,7 @@ pub use query::{count_query, read_query};
 pub(crate) use readers::{AHEAD_MS, in_order};
 pub use readers::{count_balanced_until_stopped, count_until_stopped, read_everything, read_until_stopped};
 pub use registers::swap_until_stopped;
+pub use scrapes::view_scrapes_until_stopped;
 pub use writers::{Writer, write_until_stopped};
 
 use std::sync::Arc;

@@ -38,6 +38,12 @@ impl Reading {
         Ok((samples, self.flagged))
     }
 
+    /// Returns the labels and the value of each element of a vector result. The value is `None` unless it is an integer.
+    pub fn vector(&self) -> impl Iterator<Item = (&Value, Option<i64>)> {
+        let elements = self.result.as_array().into_iter().flatten();
+        elements.map(|element| (&element["metric"], element["value"][1].as_str().and_then(|text| text.parse().ok())))
+    }
+
     /// Returns the single value of a vector result, or 0 if it is empty, and whether the response is flagged.
     pub fn into_count(self) -> Result<(u64, bool), String> {
         let vector = self.result.as_array().ok_or("no vector")?;

@@ -75,6 +75,9 @@ pub struct RunOptions {
     /// Number of scrape targets. The default is 4, or 0 with --hours-of-samples.
     #[arg(long)]
     pub targets: Option<usize>,
+    /// Number of further series of the first target.
+    #[arg(long, default_value_t = 0)]
+    pub large_target_series: u64,
     /// Seconds between two scrapes.
     #[arg(long, default_value_t = 2)]
     pub scrape_interval: u64,

@@ -105,6 +105,7 @@ pub use kubernetes::KubernetesStatus;
 pub use lifecycle::{run_until_stopped, stop_accepting};
 pub use memory_budget::MemoryShares;
 pub use open::NodeContext;
+pub use peers::load::process_cpu_seconds;
 use query_threads::QueryThreads;
 pub use read::index::{IndexRequest, Newest, NewestValue};
 pub use read::label_counts::LabelCounts;

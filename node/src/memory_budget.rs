@@ -4,7 +4,7 @@
 //! excess from the queries. What is not assigned is the reserve for compaction, rules and the process itself.
 
 mod available;
-mod resident;
+pub(crate) mod resident;
 mod watch;
 
 use pharos_ingest::scrape::BODIES_BYTES_MAX as SCRAPE_BODIES_BYTES_MAX;

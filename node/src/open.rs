@@ -303,7 +303,7 @@ async fn open_groups(
         dir,
         stores: &stores,
         application: handlers.clone(),
-        read_load: load::read_load(head_metrics, config.storage_path.clone()),
+        read_load: load::read_load(head_metrics, config.storage_path.clone(), context.shares.limit),
         wal_cache_bytes: context.shares.wal_cache,
         // No checkpoint is written before the WAL has been replayed, so the two can use the same share.
         replay_bytes: context.shares.head_copies,

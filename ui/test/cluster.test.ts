@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { RequestError } from "../src/api/client";
 import type { Cluster, Node, PartitionState } from "../src/cluster/api";
 import { healthBanner } from "../src/cluster/health";
-import { memoryOf } from "../src/cluster/memory";
+import { memoryOf, withGossip } from "../src/cluster/memory";
 import { nodeNames, withNodeNames } from "../src/cluster/names";
 import { allWell, problems } from "../src/cluster/problems";
 import { sorted, type ActiveQuery } from "../src/cluster/queries";
@@ -121,6 +121,12 @@ test("the memory of a node is unknown without its metrics", () => {
     sample("pharos_memory_budget_bytes", 40, { use: "heads" }), sample("pharos_memory_budget_bytes", 25, { use: "queries" }),
   ];
   assert.deepEqual([memoryOf(samples), memoryOf([])], [{ residentBytes: 30, limitBytes: 100, headShare: 0.25 }, undefined]);
+});
+
+test("the memory of a node that is not scraped comes from gossip", () => {
+  const load = { cpu: 0, samples: 0, series: 0, memory: { resident_bytes: 20, limit_bytes: 90 } };
+  assert.deepEqual(withGossip({ ...NODE, gossip: { heard_ms: 0, load } }, undefined), { residentBytes: 20, limitBytes: 90 });
+  assert.equal(withGossip(NODE, undefined), undefined);
 });
 
 test("slow queries are sorted by their end, duration or samples", () => {

@@ -54,6 +54,17 @@ pub struct Load {
     /// Free space on the disk that holds the storage path. Older releases do not publish it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub free_bytes: Option<u64>,
+    /// Older releases do not publish it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub memory: Option<Memory>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Memory {
+    /// The resident memory of the process, without mapped files.
+    pub resident_bytes: u64,
+    /// The memory that the node divides among its uses.
+    pub limit_bytes: u64,
 }
 
 /// The raw counters from which a node's load is computed.
@@ -63,6 +74,7 @@ pub struct LoadCounters {
     pub samples: u64,
     pub series: u64,
     pub free_bytes: Option<u64>,
+    pub memory: Option<Memory>,
 }
 
 /// The readings of the counters that cover the last [`RATE_WINDOW`], oldest first.
@@ -84,15 +96,15 @@ impl LoadWindow {
 impl Load {
     /// Computes the load from two readings of the counters. Without an earlier reading, the rates are zero.
     fn between(before: Option<(LoadCounters, Duration)>, now: (LoadCounters, Duration), leads: u64) -> Self {
-        let LoadCounters { series, free_bytes, .. } = now.0;
+        let LoadCounters { series, free_bytes, memory, .. } = now.0;
         let Some((counters, at)) = before.filter(|(_, at)| *at < now.1) else {
-            return Self { series, leads, free_bytes, ..Self::default() };
+            return Self { series, leads, free_bytes, memory, ..Self::default() };
         };
         let seconds = (now.1 - at).as_secs_f64();
         let cpu = (now.0.cpu_seconds - counters.cpu_seconds).max(0.0) / seconds;
         let samples = now.0.samples.saturating_sub(counters.samples) as f64 / seconds;
         // Rounded, because insignificant digits would enlarge every datagram.
-        Self { cpu: (cpu * 1000.0).round() / 1000.0, samples: samples.round(), series, leads, free_bytes }
+        Self { cpu: (cpu * 1000.0).round() / 1000.0, samples: samples.round(), series, leads, free_bytes, memory }
     }
 }
 
@@ -129,9 +141,17 @@ mod tests {
 
     #[test]
     fn the_state_round_trips_and_unreadable_values_are_skipped() {
+        let memory = Memory { resident_bytes: 5, limit_bytes: 6 };
         let published = GossipState {
             info: Some(NodeInfo { address: "a:1".into(), version: "0.1.0".into(), ..NodeInfo::default() }),
-            load: Some(Load { cpu: 0.25, samples: 1e6, series: 7, leads: 8, free_bytes: Some(9) }),
+            load: Some(Load {
+                cpu: 0.25,
+                samples: 1e6,
+                series: 7,
+                leads: 8,
+                free_bytes: Some(9),
+                memory: Some(memory),
+            }),
             config: Some("f00d".into()),
         };
         let mut keys: BTreeMap<&str, String> = published.keys().into_iter().collect();
@@ -156,11 +176,12 @@ mod tests {
 
     #[test]
     fn the_load_is_the_rate_between_two_readings() {
-        let counters = |cpu_seconds, samples, series| LoadCounters { cpu_seconds, samples, series, free_bytes: None };
+        let counters =
+            |cpu_seconds, samples, series| LoadCounters { cpu_seconds, samples, series, ..LoadCounters::default() };
         let at = Duration::from_secs;
         let now = (counters(3.5, 1500, 9), at(10));
         let load = Load::between(Some((counters(1.0, 500, 4), at(5))), now, 2);
-        assert_eq!(load, Load { cpu: 0.5, samples: 200.0, series: 9, leads: 2, free_bytes: None });
+        assert_eq!(load, Load { cpu: 0.5, samples: 200.0, series: 9, leads: 2, ..Load::default() });
         let first = Load { series: 9, leads: 2, ..Load::default() };
         assert_eq!(Load::between(None, now, 2), first);
         assert_eq!(Load::between(Some(now), now, 2), first);

@@ -40,7 +40,7 @@ use socket::SealedTransport;
 
 pub use datagram_filter::{DatagramFilter, OpenedDatagram};
 use gossip_state::LoadWindow;
-pub use gossip_state::{GossipState, Load, LoadCounters, NodeInfo};
+pub use gossip_state::{GossipState, Load, LoadCounters, Memory, NodeInfo};
 pub use keys::{Keys, SECRET_BYTES_MIN, SECRETS_MAX, SecretError, Secrets};
 pub use peer_state::PeerState;
 pub use renewal::ReadSecrets;

@@ -12,7 +12,7 @@ pub(super) fn children() -> Vec<String> {
 }
 
 /// Returns 0 if the system does not report it.
-pub(super) fn bytes(children: &[String]) -> usize {
+pub(crate) fn bytes(children: &[String]) -> usize {
     let of_process = |id: &str| field_bytes(&fs::read_to_string(format!("/proc/{id}/status")).ok()?, "RssAnon:");
     let sum: u64 = children.iter().map(String::as_str).chain(["self"]).filter_map(of_process).sum();
     usize::try_from(sum).unwrap_or(usize::MAX)

@@ -3,21 +3,29 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use pharos_gossip::{LoadCounters, ReadLoad};
+use pharos_gossip::{LoadCounters, Memory, ReadLoad};
 use pharos_replica::disk_space::DiskSpace;
 use pharos_storage::partition;
+
+use crate::memory_budget::resident;
 
 /// The unit in which Linux reports CPU time, regardless of the kernel's own tick rate.
 const TICKS_PER_SECOND: f64 = 100.0;
 
 /// Returns a function that reads the resource usage of the process and the ingestion counters of its heads.
-pub(crate) fn read_load(heads: partition::Metrics, storage_path: PathBuf) -> ReadLoad {
+pub(crate) fn read_load(heads: partition::Metrics, storage_path: PathBuf, memory_limit_bytes: usize) -> ReadLoad {
     Arc::new(move || LoadCounters {
-        cpu_seconds: std::fs::read_to_string("/proc/self/stat").ok().and_then(|stat| cpu_seconds(&stat)).unwrap_or(0.0),
+        cpu_seconds: process_cpu_seconds(),
         samples: heads.samples_appended(),
         series: heads.series(),
         free_bytes: DiskSpace::of(&storage_path).map(|disk| disk.free_bytes),
+        memory: Some(Memory { resident_bytes: resident::bytes(&[]) as u64, limit_bytes: memory_limit_bytes as u64 }),
     })
+}
+
+/// Returns the CPU time that this process has used, or 0 if the system does not tell.
+pub fn process_cpu_seconds() -> f64 {
+    std::fs::read_to_string("/proc/self/stat").ok().and_then(|stat| cpu_seconds(&stat)).unwrap_or(0.0)
 }
 
 /// Returns the user and system CPU time of all threads. Fields are counted from the end of the program name, which may

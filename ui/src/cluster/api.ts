@@ -46,7 +46,7 @@ export interface Node {
   certificate_error?: string | null;
   object_store_error?: string | null;
   config?: Config | null;
-  gossip?: { heard_ms: number | null; refused?: string | null; version?: string; config?: string; load?: { cpu: number; samples: number; series: number; free_bytes?: number } };
+  gossip?: { heard_ms: number | null; refused?: string | null; version?: string; config?: string; load?: { cpu: number; samples: number; series: number; free_bytes?: number; memory?: { resident_bytes: number; limit_bytes: number } } };
 }
 
 export interface Partition {

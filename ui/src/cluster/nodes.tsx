@@ -6,7 +6,7 @@ import { Wide } from "../parts/wide";
 import { ownMetrics, sumOf } from "../store/own_metrics";
 import type { Cluster, Node } from "./api";
 import { hasSlowDisk } from "./health";
-import { ownMemory, scrapedMemory, type Memory } from "./memory";
+import { ownMemory, scrapedMemory, withGossip, type Memory } from "./memory";
 import { nodeNames, shortId } from "./names";
 import { configText } from "./problems";
 
@@ -75,14 +75,14 @@ const COLUMNS: Column[] = [
 ];
 
 function MemoryUse({ residentBytes, limitBytes, headShare }: Memory) {
-  return <>{bytes(residentBytes)} of {bytes(limitBytes)}<div class="soft">{Math.round(100 * headShare)}% of series budget</div></>;
+  return <>{bytes(residentBytes)} of {bytes(limitBytes)}{headShare !== undefined && <div class="soft">{Math.round(100 * headShare)}% of series budget</div>}</>;
 }
 
 export function Nodes({ status: { nodes, node: serving } }: { status: Cluster }) {
   const own = usePolled(ownMemory, OWN_EVERY_MS);
   const scraped = usePolled(scrapedMemory, SCRAPED_EVERY_MS);
   const memoryOf = ({ id, http }: Node) => (id === serving ? own.data : scraped.error ? undefined : scraped.data?.get(http));
-  const rows = nodes.map((node): Row => ({ ...node, load: node.alive ? node.gossip?.load : undefined, memory: node.alive ? memoryOf(node) : undefined }));
+  const rows = nodes.map((node): Row => ({ ...node, load: node.alive ? node.gossip?.load : undefined, memory: node.alive ? withGossip(node, memoryOf(node)) : undefined }));
   const isAlone = nodes.length === 1;
   const columns = COLUMNS.filter(({ cell }) => rows.some((row) => cell(row, isAlone)));
   const nameOf = nodeNames(nodes);

@@ -339,7 +339,7 @@ mod tests {
     fn gossip_has_a_line_for_each_node() {
         let mut status = status();
         assert!(!show(&status, &[], false).contains("gossip"), "none gossips");
-        let load = Load { cpu: 0.1234, samples: 1200.4, series: 98_765, leads: 8, free_bytes: None };
+        let load = Load { cpu: 0.1234, samples: 1200.4, series: 98_765, leads: 8, ..Load::default() };
         for node in &mut status.nodes {
             let heard = GossipStatus { alive: true, heard_ms: Some(400), load: Some(load), ..GossipStatus::default() };
             node.gossip = Some(heard);

@@ -25,6 +25,7 @@ mod params;
 mod paths;
 mod patterns;
 pub mod process;
+mod profiles;
 mod pushgateway;
 mod read_scope;
 mod refusals;

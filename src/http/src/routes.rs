@@ -8,7 +8,7 @@ use pharos_auth::Role::{Admin, Read, Write};
 use crate::api::{ha_tracker, sql, status, tenant_deletion};
 use crate::lifecycle::{self, only_post};
 use crate::route_table::{Mount, RouteTable, during_deletion};
-use crate::{HttpState, alertmanager, api, federate, metrics, mimir, otlp, pages, pushgateway, trace};
+use crate::{HttpState, alertmanager, api, federate, metrics, mimir, otlp, pages, profiles, pushgateway, trace};
 
 /// Returns all routes of a node.
 pub(crate) fn all(state: &HttpState) -> RouteTable {
@@ -47,6 +47,9 @@ fn below_prefix(state: &HttpState) -> RouteTable {
         .route("/-/ready", Nothing, get(lifecycle::ready))
         .route("/-/reload", Operator, get(only_post).post(lifecycle::reload).put(lifecycle::reload))
         .route("/-/quit", Operator, get(only_post).post(lifecycle::quit).put(lifecycle::quit))
+        .route("/debug/pprof/", Operator, get(profiles::INDEX))
+        .route("/debug/pprof/profile", Operator, get(profiles::cpu))
+        .route("/debug/pprof/heap", Operator, get(profiles::heap))
         .nest(pushgateway::PREFIX, pushgateway::routes())
         .layered(|router| router.route_layer(middleware::from_fn_with_state(state.clone(), metrics::count)))
         .nest("/api/v1", api::routes(state, Mount::Root))

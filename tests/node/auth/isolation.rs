@@ -73,7 +73,7 @@ fn served(send_route: impl Fn(&str) -> (u16, String)) -> (Routes, String) {
     let all = "%7B__name__%3D~%22marker.*%22%7D";
     // A deletion of series without `match[]`, and of a tenant with it, fails only after it has been authorized.
     let parameters = format!("query={all}&start={}&end={now}&step=60&analyze=true", now - 3600);
-    let parameters = format!("{parameters}&selector={all}&label_names[]=__name__");
+    let parameters = format!("{parameters}&selector={all}&label_names[]=__name__&seconds=1");
     // Deletions come last, so that the other routes have something to show.
     let (reads, changes): (Vec<_>, Vec<_>) = all_routes().into_iter().partition(|route| route.starts_with("GET"));
     for route in reads.into_iter().chain(changes) {

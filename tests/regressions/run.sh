@@ -18,6 +18,7 @@ ignore_without() {
 	if [[ "$2" = *::* ]]; then ignored+=("--deselect=$2"); else ignored+=("--ignore=$2"); fi
 }
 ignore_without faketime tests/regressions/test_clocks.py
+ignore_without go tests/regressions/test_debug.py::test_profiles_name_the_functions_that_use_cpu_and_memory
 ignore_without helm tests/regressions/test_chart.py
 ignore_without node tests/regressions/test_consul.py
 ignore_without openssl tests/regressions/test_connections.py::test_unfinished_tls_handshakes_do_not_keep_a_probe_out

@@ -11,8 +11,9 @@ from urllib.parse import urlencode
 
 from mocks import Certificate, Response, Store, environment, mock_fixture  # noqa: F401
 from nodes import log_of, start_with, wait_until_shipped
-from samples import ADMIN, LIFECYCLE, ONE_PARTITION, now, push_document, run, series, write
+from samples import ADMIN, LIFECYCLE, ONE_PARTITION, now, push_document, run, series, url, write
 from servers import eventually, free_port
+from test_debug import files_of
 from test_oidc import encoded
 
 ROOT = Path(__file__).parents[2]
@@ -182,6 +183,9 @@ def output_of_a_node(group, pharos, addresses, variables):
     for path in [*statuses, "/metrics", "/api/v1/rules", "/api/v1/alertmanagers", "/api/v1/notifications", "/api/v2/alerts", "/api/v2/status"]:
         yield path, get(path)
     assert f"/metrics?p={SECRET}" in "".join(it["lastError"] for it in server.data("/api/v1/targets")["activeTargets"])
+    collected = run(pharos, "debug", f"--url={url(server)}", f"--file={folder}/debug.tar.gz")
+    assert collected.returncode == 0, collected.stderr
+    yield from ((f"{name} of pharos debug", content.decode()) for name, content in files_of(folder / "debug.tar.gz").items())
     (server.folder / "config").write_text(f"remote_write: [{{url: '{secret_url(addresses[0])}', headers: {{X-Api-Key: {SECRET}}}, typo: 1}}]")
     yield "reload", server.ask("POST", "/-/reload")[1].decode()
     server.kill()

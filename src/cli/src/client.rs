@@ -143,6 +143,33 @@ impl Client {
         }
     }
 
+    /// Returns the body of a successful response for a path outside of `/api/v1`.
+    pub(crate) async fn get_plain_bytes(&self, path: &str) -> Result<Bytes, ClientError> {
+        let url = format!("{}/{path}", self.base.trim_end_matches("/api/v1"));
+        let exchange = async {
+            let response = self.http.send(Method::GET, &url, self.headers(None), Bytes::new()).await?;
+            match response.status() {
+                StatusCode::OK => Ok(Ok(response.bytes().await?)),
+                status => Ok(Err((status, transport::text_of(response).await?))),
+            }
+        };
+
+        let response =
+            self.within_timeout(exchange).await.map_err(|source| ClientError::Unreachable { url, source })?;
+        response.map_err(|(status, text)| ClientError::Refused {
+            status,
+            kind: status.to_string(),
+            text: text.trim().to_owned(),
+        })
+    }
+
+    async fn within_timeout<T>(&self, exchange: impl Future<Output = Result<T, NoResponse>>) -> Result<T, NoResponse> {
+        match self.timeout {
+            Some(limit) => tokio::time::timeout(limit, exchange).await.unwrap_or(Err(NoResponse::Late(limit))),
+            None => exchange.await,
+        }
+    }
+
     async fn send(
         &self,
         method: Method,
@@ -169,11 +196,7 @@ impl Client {
         content_type: Option<&'static str>,
         body: Bytes,
     ) -> Result<(StatusCode, String), ClientError> {
-        let response = self.http.exchange(method, url, self.headers(content_type), body);
-        let response = match self.timeout {
-            Some(limit) => tokio::time::timeout(limit, response).await.unwrap_or(Err(NoResponse::Late(limit))),
-            None => response.await,
-        };
+        let response = self.within_timeout(self.http.exchange(method, url, self.headers(content_type), body)).await;
         let (status, text) = response.map_err(|source| ClientError::Unreachable { url: url.to_owned(), source })?;
         if status == StatusCode::UNAUTHORIZED {
             return Err(ClientError::Unauthorized { url: url.to_owned() });

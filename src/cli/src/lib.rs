@@ -22,6 +22,7 @@ mod check;
 mod cluster;
 mod compare;
 mod convert;
+mod debug;
 mod fields;
 mod import;
 mod inventory;
@@ -131,6 +132,7 @@ fn dispatch(matches: &ArgMatches, manual: &'static Manual) -> anyhow::Result<Exi
         Some(("cluster", matches)) => cluster::run(matches),
         Some(("compare", matches)) => compare::run(matches),
         Some(("convert", matches)) => convert::run(matches),
+        Some(("debug", matches)) => debug::run(matches),
         Some(("import", matches)) => import::run(matches),
         Some(("kubernetes", matches)) => kubernetes::run(matches),
         Some(("series", matches)) => series::run(matches),
@@ -254,6 +256,7 @@ fn command() -> Command {
         .subcommand(backup::command())
         .subcommand(tenant::command())
         .subcommand(usage::command())
+        .subcommand(debug::command())
         .subcommands(amtool::COMMANDS_OF_PHAROS.map(|command| command()))
         .subcommand(test::command())
         .subcommands(pages::commands())

@@ -5,28 +5,41 @@
 
 use http::StatusCode;
 
-/// Messages with which Prometheus, Thanos, Mimir, Cortex and VictoriaMetrics refuse to read so much.
-const TOO_LARGE: [&str; 11] = [
+/// Messages with which a server refuses to read so much.
+const TOO_LARGE: [&str; 18] = [
+    // Prometheus, and the systems that use its engine.
     "would load too many samples",
     "exceeded maximum resolution",
+    // The stores of Thanos and Cortex.
     "exceeded series limit",
     "exceeded chunks limit",
     "exceeded bytes limit",
     "failed to send series: limit",
     "failed to send samples: limit",
-    "err-mimir-max-",
+    // Cortex, and the query frontend of Thanos.
     "the query time range exceeds the limit",
-    "the query hit the",
-    "-search.max",
+    "query hit the max number of",
+    "query hit the aggregated",
+    // Mimir.
+    "err-mimir-max-",
+    // VictoriaMetrics. Its messages about timeouts and overload name other flags that begin with `-search.max`.
+    "-search.maxSamplesPer",
+    "-search.maxUniqueTimeseries",
+    "timeseries exceeds",
+    "-search.maxPoints",
+    "-search.maxResponseSeries",
+    "-search.maxQueryLen",
+    "not enough memory for processing",
 ];
 /// Messages that say that an expression is invalid, or cannot be evaluated on the series that it selects.
-const INVALID_EXPRESSION: [&str; 9] = [
+const INVALID_EXPRESSION: [&str; 10] = [
     "parse error",
     "cannot parse",
     "invalid parameter \"query\"",
     "invalid expression type",
     "same labelset",
     "duplicate output timeseries",
+    "duplicate time series on the",
     "many-to-many matching not allowed",
     "found duplicate series for the match group",
     "multiple matches for labels",
@@ -93,6 +106,11 @@ mod tests {
             (Route::Required, 422, "expanding series: rpc error: code = Unavailable", true),
             (Route::Required, 422, "query processing would load too many samples into memory", false),
             (Route::Required, 400, "1:5: parse error: unknown function", false),
+            (Route::Required, 422, "cannot select more than -search.maxSamplesPerQuery=1000 samples", false),
+            (Route::Required, 422, "not enough memory for processing up, which returns 9 data points", false),
+            (Route::Required, 422, "since -search.maxConcurrentRequests=8 concurrent requests are executed", true),
+            (Route::Required, 422, "timeout exceeded: increase `-search.maxQueryDuration`", true),
+            (Route::Required, 422, "failed to fetch some blocks (err-mimir-store-consistency-check-failed)", true),
             (Route::Required, 400, "Bad Request", true),
             (Route::Required, 503, "exceeded series limit", true),
             (Route::Required, 404, "not found", true),

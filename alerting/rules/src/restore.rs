@@ -1,6 +1,8 @@
 //! Restoring a group's state from the series that it wrote. This is used after a node failure or restart, and after
 //! migrating from a Prometheus whose samples were imported.
 
+pub(crate) mod takeover;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 

@@ -18,7 +18,7 @@ use super::super::moved::AlertingRules;
 use super::super::notify::BatchTime;
 use super::super::order::{Batches, concurrent, only_alerting, sequential};
 use super::super::record::ReplicatedGroup;
-use super::super::restore::{restore, restore_added_rules, series_of_removed_rules};
+use super::super::restore::{restore, restore_added_rules, series_of_removed_rules, takeover};
 use super::super::resume::{AHEAD_MAX_MS, resume};
 use super::super::slot::{Due, Slots};
 use super::super::state::GroupState;
@@ -306,11 +306,19 @@ impl GroupRunner {
     async fn take_over_moved_rules(&self, state: &mut GroupState) {
         self.all_rules.release_series(&self.configured.key(), state);
         let before = Mutex::new(NotifiedState::of(state));
+        let new_rules = takeover::new_rules(state);
         let restoring =
             restore_added_rules(&self.configured, &*self.ports.store, self.now(), self.settings.outage, state);
         // This is not retried, because it must not hold up the other rules.
         if let Err(error) = self.while_notifying(&before, restoring).await {
             warn!(group = self.configured.group.name, err = error, "Earlier alerts of added rules cannot be restored");
+        }
+
+        // An emergency evaluation has no log, and must not wait for old samples.
+        if self.ports.log.is_some() {
+            let store = &*self.ports.store;
+            let checking = takeover::check(&self.configured, store, self.now(), &new_rules, state);
+            self.while_notifying(&before, Box::pin(checking)).await;
         }
     }
 

@@ -5,7 +5,7 @@ import shutil
 from pathlib import Path
 
 import pytest
-from samples import ADMIN, HOUR, ONE_PARTITION, output, url
+from samples import ADMIN, HOUR, ONE_PARTITION, output, total, url
 from servers import Server
 from test_import_series import BEGIN, REPLICAS, counter, minutes, report, stored, write_hours
 from thanos_blocks import write_block
@@ -13,6 +13,8 @@ from thanos_blocks import write_block
 SPAN = (BEGIN, BEGIN + 2 * HOUR)
 FIRST = counter(minutes(0, 120))
 SECOND = counter(minutes(0, 120, 30))
+OTHER = counter(minutes(0, 120), 500)
+LAGS = {"lag replica=db1": FIRST, "lag replica=db2": FIRST}
 
 
 @pytest.fixture
@@ -28,18 +30,66 @@ def import_after_deletion(pharos: str, server: Server, folder: Path) -> None:
     assert report(pharos, server, folder, REPLICAS)[0] == 0
 
 
+def refused(result) -> set[str]:
+    return {refusal["series"] for refusal in result["refused"]}
+
+
 @pytest.mark.parametrize("resolution", [0, HOUR])
 def test_a_label_that_a_target_exposes_names_no_replica(server, pharos, tmp_path, resolution):
-    other = counter(minutes(0, 120), 500)
-    write_block(tmp_path, {"up": FIRST, "lag replica=db1": FIRST, "lag replica=db2": other}, SPAN, {"site": "single"}, resolution)
-    write_hours(tmp_path, {"up": FIRST}, site="pair", replica="a")
-    # A receiver has a single sender, an HA pair and two Rulers, whose values differ at the same timestamps.
-    received = {"up job=single": FIRST}
-    for name, first, second in [("up", "a", "b"), ("load", "a", "b"), ("job:load:sum", "ruler-0", "ruler-1")]:
-        received |= {f"{name} replica={first}": FIRST, f"{name} replica={second}": other}
-    write_block(tmp_path, received, SPAN, {"site": "received"}, resolution)
+    exposed = {
+        "equal": (LAGS | {"up": FIRST}, {}),
+        "all": (LAGS, {}),
+        "all-beside-external": (LAGS, {"replica": "a"}),
+        "on-up": (LAGS | {"up replica=db1": FIRST, "up replica=db2": SECOND, "up": FIRST}, {}),
+        "rules": ({"job:lag:max replica=db1": FIRST, "job:lag:max replica=db2": OTHER, "job:up:sum": FIRST}, {}),
+        "received": (LAGS | {"up replica=a": FIRST, "up replica=b": SECOND}, {}),
+    }
+    for site, (series, labels) in exposed.items():
+        write_block(tmp_path, series, SPAN, {"site": site, **labels}, resolution)
+    write_hours(tmp_path, {"up": FIRST}, site="pair", replica="b")
     code, result = report(pharos, server, tmp_path, REPLICAS)
-    assert (code, [refusal["series"] for refusal in result["refused"]]) == (1, ['{__name__="lag", replica="db2"}'])
+    assert (code, len(result["refused"])) == (1, 14)
+    assert all('replica="db' in refusal["series"] and "--replica-label='replica=~" in refusal["reason"] for refusal in result["refused"])
+
+    code, result = report(pharos, server, tmp_path, f"{REPLICAS}=~a|b")
+    assert (code, result["series"]["duplicate"]) == (0, 1)
+    for selector, count in [('lag{replica=~"db."}', 10), ('lag{replica=""}', 0), ('job:lag:max{replica=~"db."}', 2), ('up{replica=""}', 4)]:
+        assert total(server, f"count_over_time({selector}[2h])", SPAN[1]) == 120 * count, selector
+
+
+def test_series_of_one_scrape_are_no_replicas_but_those_of_two_rule_evaluators_are(server, pharos, tmp_path):
+    pair = {"up replica=a": FIRST, "up replica=b": SECOND, "job:load:sum replica=a": FIRST, "job:load:sum replica=b": OTHER}
+    write_hours(tmp_path, pair | {"load replica=a": FIRST, "load replica=b": OTHER}, site="one")
+    write_hours(tmp_path, {"job:lag:max replica=db1": FIRST, "job:lag:max replica=db2": OTHER}, site="two")
+    code, result = report(pharos, server, tmp_path, REPLICAS)
+    names = [("load", "a"), ("load", "b"), ("job:lag:max", "db1"), ("job:lag:max", "db2")]
+    assert (code, refused(result)) == (1, {f'{{__name__="{name}", replica="{value}"}}' for name, value in names})
+    assert stored(server, "job:load:sum") == {"job:load:sum site=one": FIRST}
+
+
+@pytest.mark.parametrize(("first", "second"), [(0, 0), (0, HOUR), (HOUR, 0), (HOUR, HOUR)])
+@pytest.mark.parametrize("sites", [({}, {}), ({"site": "eu"}, {"site": "us"})])
+def test_separate_runs_do_not_merge_the_series_of_two_sources(server, pharos, tmp_path, sites, first, second):
+    ours = {"load site=x": FIRST, "own of=first": FIRST}
+    write_block(tmp_path / "first", ours, SPAN, sites[0], first)
+    write_block(tmp_path / "second", {"load site=x": counter(minutes(0, 120, 30), 50_000), "own of=second": SECOND}, SPAN, sites[1], second)
+    assert report(pharos, server, tmp_path / "first")[0] == 0
+    for _ in range(2):
+        code, result = report(pharos, server, tmp_path / "second")
+        assert (code, refused(result)) == (1, {'{__name__="load", site="x"}'})
+    assert [total(server, f"count_over_time({name}[2h])", SPAN[1]) for name in ["load", "own"]] == [120, 240]
+
+    # A compactor has replaced the first block.
+    write_block(tmp_path / "compacted", ours, SPAN, sites[0], second)
+    assert report(pharos, server, tmp_path / "compacted")[0] == 0
+
+
+def test_a_series_that_fills_the_holes_of_an_earlier_run_is_no_collision(server, pharos, tmp_path):
+    write_hours(tmp_path / "first", {"up": counter(minutes(30, 80)), "both": FIRST})
+    write_hours(tmp_path / "second", {"up": counter(minutes(0, 30, 30) + minutes(80, 120, 30)), "both": SECOND})
+    assert report(pharos, server, tmp_path / "first")[0] == 0
+    assert refused(report(pharos, server, tmp_path / "second")[1]) == {'{__name__="both"}'}
+    assert stored(server, "up") == {"up": counter(minutes(0, 30, 30) + minutes(30, 80) + minutes(80, 120, 30))}
 
 
 @pytest.mark.parametrize("missing", ["index", ""])

@@ -13,6 +13,7 @@ mod family;
 mod ledger;
 mod listing;
 mod naming;
+mod other_imports;
 mod outcome;
 mod parts;
 mod plan;
@@ -21,6 +22,7 @@ mod progress;
 mod ranks;
 mod reading;
 mod recorded;
+mod replica_labels;
 mod report;
 mod retained;
 mod session;
@@ -42,7 +44,9 @@ use super::output::{self, Output};
 use super::table::time;
 use super::{eprint_line, time_flag};
 use destination::Destination;
+use other_imports::{ANY_BLOCK, OtherImports};
 use plan::Plan;
+use replica_labels::ReplicaLabel;
 use session::Session;
 use source::BlockSource;
 
@@ -66,8 +70,8 @@ pub(crate) fn command() -> Command {
         .arg(Arg::new("tenant").long("tenant").value_name("ID").help("Tenant to import the samples into."))
         .arg(time_flag::since_arg("Import only the samples from this time on."))
         .arg(time_flag::arg("until", "Import only the samples before this time, such as when Pharos began to scrape the same targets."))
-        .arg(Arg::new("replica-label").long("replica-label").value_name("NAME").action(ArgAction::Append).help(
-            "Label of blocks or of series in which replicas differ. It is removed, each series is taken from one replica, and the others fill its holes. May be repeated.",
+        .arg(Arg::new("replica-label").long("replica-label").value_name("NAME").value_parser(ReplicaLabel::parse).action(ArgAction::Append).help(
+            "Label of blocks or of series in which replicas differ. It is removed, each series is taken from one replica, and the others fill its holes. With NAME=~REGEX, series lose only these values, and keep the others. May be repeated.",
         ))
         .arg(
             Arg::new("dry-run")
@@ -100,7 +104,7 @@ pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
         );
     }
     let failed = found.iter().filter_map(|block| block.as_ref().err()).inspect(|error| eprint_line(error)).count();
-    let replica_labels: Vec<String> = matches.get_many("replica-label").into_iter().flatten().cloned().collect();
+    let replica_labels: Vec<ReplicaLabel> = matches.get_many("replica-label").into_iter().flatten().cloned().collect();
     let since_ms = matches.get_one("since").copied().unwrap_or(TimestampMs::MIN);
     let until_ms = matches.get_one::<String>("until").and_then(|text| time_flag::absolute_ms(text));
     let selected = BlockSpan { start_ms: since_ms, end_ms: until_ms.unwrap_or(TimestampMs::MAX) };
@@ -109,7 +113,7 @@ pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     ensure!(
         failed > 0 || replica_labels.is_empty() || runtime.block_on(preflight::has_replica_label(&plan, &source)),
         "--replica-label: no block has the external label {}, and no series has it: --dry-run without this flag lists the labels of the blocks",
-        replica_labels.join(" or ")
+        Vec::from_iter(replica_labels.iter().map(|label| label.name.as_str())).join(" or ")
     );
     for name in plan.possible_replica_labels() {
         eprint_line(format_args!(
@@ -138,7 +142,8 @@ pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     }
     runtime.block_on(preflight::warn_of_retention(&plan, &destination))?;
     runtime.block_on(preflight::refuse_other_labels(&plan, &source, &destination))?;
-    let code = runtime.block_on(Session::new(&plan, source, destination).run(failed, output))?;
+    let others = OtherImports::new(&plan, &runtime.block_on(destination.state(ANY_BLOCK, 0))?);
+    let code = runtime.block_on(Session::new(&plan, source, destination, others).run(failed, output))?;
     ensure!(
         !ends_in_wal || until_ms.is_none(),
         "the samples from {} up to --until are not in a block yet",

@@ -36,8 +36,14 @@ pub(super) enum Flaw {
     DownsampledHistograms,
     #[error("it would become one series with {0}: import its blocks into another tenant")]
     Collision(String),
-    #[error("it is no replica of {0}, which has other values: import its blocks without that --replica-label")]
-    NoReplica(String),
+    #[error(
+        "an import of other blocks has stored a series with its labels and other samples at {0}: import these blocks into another tenant, or delete that series"
+    )]
+    OtherImport(String),
+    #[error(
+        "its label {0} may name a replica, or tell series apart: list the values that name replicas, as in --replica-label='{0}=~a|b'"
+    )]
+    UnclearLabel(String),
     #[error("a hole is left {0}, because a counter would fall or jump in a switch to this replica")]
     Hole(Spans),
     #[error("an earlier release has imported it with other labels, or from other replicas: delete that first")]
@@ -134,7 +140,8 @@ impl Flaw {
         match self {
             Self::Damaged(_) => "damaged series",
             Self::DownsampledHistograms => "series of downsampled native histograms",
-            Self::Collision(_) | Self::NoReplica(_) => "series with the labels of another",
+            Self::Collision(_) | Self::OtherImport(_) => "series with the labels of another",
+            Self::UnclearLabel(_) => "series with an unclear replica label",
             Self::Hole(_) => "series whose replicas disagree",
             Self::EarlierImport => "series that must be deleted first",
         }

@@ -1,11 +1,12 @@
 //! The requests of an import, and their retries.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use pharos_maintenance::import::ImportState;
 use pharos_model::causes::with_causes;
-use pharos_model::{BlockSpan, LabelSet, TenantId, TimestampMs};
+use pharos_model::{BlockSpan, LabelSet, TenantId, TimeRange, TimestampMs};
 use serde_json::Value;
 
 use super::progress::clear_bar;
@@ -64,11 +65,36 @@ impl Destination {
     pub(super) async fn series_with(&self, labels: &LabelSet, span: BlockSpan) -> Result<Vec<LabelSet>, ClientError> {
         let query = format!("last_over_time({labels}[{}ms])", span.end_ms - span.start_ms);
         let response = self.client.post("query", &[("query", query), ("time", seconds(span.end_ms - 1))]).await?;
-        let labels_of = |series: &Value| {
-            let pairs = series["metric"].as_object().into_iter().flatten();
-            LabelSet::from_pairs(pairs.map(|(name, value)| (name, text(value))))
-        };
         Ok(items(&response["data"]["result"]).iter().map(labels_of).collect())
+    }
+
+    /// Returns the values of each series by their times. A native histogram is represented by its count.
+    pub(super) async fn range(
+        &self,
+        query: &str,
+        times: TimeRange,
+        step_ms: i64,
+        resolution: &str,
+    ) -> Result<BTreeMap<LabelSet, BTreeMap<TimestampMs, f64>>, ClientError> {
+        let form = [
+            ("query", query.to_owned()),
+            ("start", seconds(times.start_ms)),
+            ("end", seconds(times.end_ms)),
+            ("step", format!("{step_ms}ms")),
+            ("resolution", resolution.to_owned()),
+        ];
+        let response = retried(async || self.client.post("query_range", &form).await).await?;
+
+        let point = |point: &Value| -> Option<(TimestampMs, f64)> {
+            let value = point[1].as_str().or_else(|| point[1]["count"].as_str())?;
+            Some(((point[0].as_f64()? * 1000.0).round() as i64, value.parse().ok()?))
+        };
+        let mut matrix = BTreeMap::new();
+        for series in items(&response["data"]["result"]) {
+            let points = items(&series["values"]).iter().chain(items(&series["histograms"]));
+            matrix.insert(labels_of(series), points.filter_map(point).collect());
+        }
+        Ok(matrix)
     }
 
     /// Sends a part and returns the number of samples that it added. Sending a part is idempotent.
@@ -76,6 +102,11 @@ impl Destination {
         let response: Value = retried(async || self.client.post_bytes("import", part.clone()).await).await?;
         Ok(response["data"]["samples"].as_u64().unwrap_or_default())
     }
+}
+
+fn labels_of(series: &Value) -> LabelSet {
+    let pairs = series["metric"].as_object().into_iter().flatten();
+    LabelSet::from_pairs(pairs.map(|(name, value)| (name, text(value))))
 }
 
 fn seconds(ms: TimestampMs) -> String {

@@ -9,9 +9,10 @@ use pharos_model::{BlockSpan, LabelSet};
 use pharos_tsdb_block::{BlockFiles, ChunkMeta};
 
 use super::destination::Destination;
-use super::naming::with_external;
+use super::naming::{Naming, with_external};
 use super::plan::PlannedBlock;
-use super::reading::naming;
+use super::reading::usages;
+use super::replica_labels::{ReplicaLabel, roles};
 use super::source::BlockSource;
 use super::transfer::TransferError;
 use crate::spans::Spans;
@@ -24,7 +25,7 @@ pub(super) async fn other_labels(
     source: &BlockSource,
     destination: &Destination,
     planned: &PlannedBlock,
-    replica_labels: &[String],
+    replica_labels: &[ReplicaLabel],
 ) -> Result<Option<LabelSet>, TransferError> {
     // This saves a first import the download of each index.
     if !destination.may_have_samples(planned.selected).await? {
@@ -32,7 +33,8 @@ pub(super) async fn other_labels(
     }
     let _index = source.fetch_index(&planned.block).await?;
     let files = planned.block.files()?;
-    let naming = naming(planned, &files, replica_labels);
+    let roles = roles(replica_labels, &[usages(planned, &files, replica_labels)]).remove(0);
+    let naming = Naming { external: planned.labels.clone(), roles };
     let probes = probes(planned, &files);
     let external = LabelSet::from_pairs(planned.block.meta.external_labels());
     let mut found = Vec::new();

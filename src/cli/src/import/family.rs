@@ -7,9 +7,12 @@ use super::account::{Fate, Flaw};
 use super::basis::Basis;
 use super::choice::{self, Choice, Member, Replica, Track};
 use super::ledger::{Claims, Tails};
-use super::naming::{has_counter_name, labels_of_earlier_releases};
+use super::naming::{has_counter_name, has_rule_name, labels_of_earlier_releases};
+use super::other_imports::Probes;
 use super::reading::{Content, OpenBlock};
+use super::replica_labels::Role;
 use crate::spans::Spans;
+use crate::table::time;
 
 /// One series of one block.
 #[derive(Debug)]
@@ -33,6 +36,7 @@ pub(super) struct Candidate {
 pub(super) struct Context<'a> {
     pub blocks: &'a [OpenBlock<'a>],
     pub raw_retained: &'a Spans,
+    pub probes: &'a Probes,
     pub tails: &'a Tails,
     /// With the number of this source.
     pub claims: Option<(&'a mut Claims, usize)>,
@@ -79,11 +83,16 @@ impl Candidate {
         }
     }
 
-    /// Returns those of its replica labels that a target may have exposed.
-    fn doubtful(&self, blocks: &[OpenBlock<'_>]) -> LabelSet {
-        let doubtful = &blocks[self.block].doubtful;
-        let is_doubtful = |name: &str, value: &str| doubtful.contains(&(name.to_owned(), value.to_owned()));
-        self.replica.filter(|name| self.replica.get(name).is_some_and(|value| is_doubtful(name, value)))
+    /// Returns those of its replica labels that its samples can disprove. Replicas scrape at different times, but
+    /// evaluate rules at the same ones.
+    fn presumed(&self, blocks: &[OpenBlock<'_>]) -> LabelSet {
+        let is_presumed = |role: Role| role == Role::Sender || (role == Role::Scraper && !has_rule_name(&self.own));
+        blocks[self.block].naming.with_role(&self.own, is_presumed)
+    }
+
+    fn is_concurrent(&self, other: &Self, blocks: &[OpenBlock<'_>]) -> bool {
+        let lives = self.wanted_life(blocks).zip(other.wanted_life(blocks));
+        lives.is_some_and(|(a, b)| a.start_ms < b.end_ms && b.start_ms < a.end_ms)
     }
 
     fn key<'a>(&'a self, blocks: &'a [OpenBlock<'_>]) -> ReplicaKey<'a> {
@@ -108,7 +117,9 @@ pub(super) fn decide(candidates: &mut [Candidate], context: &mut Context<'_>, ne
     let blocks = context.blocks;
     candidates.sort_by(|a, b| (&a.labels, a.block, &a.own).cmp(&(&b.labels, b.block, &b.own)));
     for same in candidates.chunk_by_mut(|a, b| a.labels == b.labels) {
+        refuse_unclear(same, blocks);
         refuse_collisions(same, blocks);
+        refuse_stored(same, context.probes);
         if let Some((claims, source)) = &mut context.claims {
             refuse_claimed(same, blocks, claims, *source);
         }
@@ -134,35 +145,50 @@ pub(super) fn decide(candidates: &mut [Candidate], context: &mut Context<'_>, ne
     }
 }
 
-/// Refuses the later of two different series that would get the same labels. They are of one replica, or only seem to
-/// be replicas of each other.
+/// Refuses the series with a label that may be either a replica's or their own.
+fn refuse_unclear(same: &mut [Candidate], blocks: &[OpenBlock<'_>]) {
+    let presumed = Vec::from_iter(same.iter().map(|candidate| candidate.presumed(blocks)));
+    let disprove = |a: usize, b: usize| {
+        presumed[a] != presumed[b]
+            && same[a].is_concurrent(&same[b], blocks)
+            && same[a].content.track.differs_from(&same[b].content.track)
+    };
+    let is_disproved = (0..same.len()).any(|a| (0..a).any(|b| disprove(a, b)));
+
+    for (candidate, presumed) in same.iter_mut().zip(presumed) {
+        let unclear = blocks[candidate.block].naming.with_role(&candidate.own, |role| role == Role::Unclear);
+        let label = unclear.iter().chain(presumed.iter().filter(|_| is_disproved)).next();
+        if let Some(label) = label
+            && candidate.wanted_life(blocks).is_some()
+        {
+            candidate.refuse(Flaw::UnclearLabel(label.name.to_owned()));
+        }
+    }
+}
+
+/// Refuses the later of two different series of one replica that would get the same labels.
 fn refuse_collisions(same: &mut [Candidate], blocks: &[OpenBlock<'_>]) {
     for at in 1..same.len() {
         let (earlier, [candidate, ..]) = same.split_at_mut(at) else { unreachable!("`at` is within the list") };
-        let is_concurrent = |other: &Candidate| {
-            let lives = other.wanted_life(blocks).zip(candidate.wanted_life(blocks));
-            lives.is_some_and(|(a, b)| a.start_ms < b.end_ms && b.start_ms < a.end_ms)
-        };
         let collides = |other: &&Candidate| {
             let is_distinct = || other.block == candidate.block && other.own != candidate.own;
             other.key(blocks) == candidate.key(blocks)
-                && is_concurrent(other)
+                && other.is_concurrent(candidate, blocks)
                 && (is_distinct() || other.content.track.contradicts(&candidate.content.track))
         };
-        let is_no_replica = |other: &&Candidate| {
-            other.replica != candidate.replica
-                && other.doubtful(blocks) != candidate.doubtful(blocks)
-                && is_concurrent(other)
-                && other.content.track.differs_from(&candidate.content.track)
-        };
 
-        let name =
-            |other: &Candidate| format!("{} of block {}", other.own, blocks[other.block].planned.block.meta.ulid);
         if let Some(other) = earlier.iter().find(collides) {
-            candidate.refuse(Flaw::Collision(format!("{}, which has other values", name(other))));
-        } else if let Some(other) = earlier.iter().find(is_no_replica) {
-            candidate.refuse(Flaw::NoReplica(name(other)));
+            let ulid = &blocks[other.block].planned.block.meta.ulid;
+            candidate.refuse(Flaw::Collision(format!("{} of block {ulid}, which has other values", other.own)));
         }
+    }
+}
+
+/// Refuses a series of which an import of other blocks has stored other samples.
+fn refuse_stored(same: &mut [Candidate], probes: &Probes) {
+    let tracks = Vec::from_iter(same.iter().map(|candidate| &candidate.content.track));
+    if let Some(ts) = probes.contradiction(&same[0].labels, &tracks) {
+        same.iter_mut().for_each(|candidate| candidate.refuse(Flaw::OtherImport(time(ts))));
     }
 }
 

@@ -7,6 +7,8 @@ use pharos_model::time::rfc3339_millis;
 use pharos_model::{BlockSpan, LabelSet, TimestampMs};
 
 use super::choice::Tail;
+use super::naming::Naming;
+use super::replica_labels::Role;
 use crate::spans::Spans;
 
 /// A command to delete more metrics than this names only their source.
@@ -22,9 +24,24 @@ pub(super) struct Ledger {
     /// It is `None` if there is only one source.
     pub claims: Option<Claims>,
     pub deletions: Deletions,
-    /// The replica labels that series have, and those of them that have been kept.
-    pub removed_labels: BTreeSet<String>,
+    /// The replica labels that series have, and those of them that some series keep.
+    pub series_labels: BTreeSet<String>,
     pub kept_labels: BTreeSet<String>,
+    /// The labels of series that were taken for replicas although the user has not listed them, with their values.
+    pub presumed_replicas: BTreeSet<String>,
+}
+
+impl Ledger {
+    pub(super) fn note_labels(&mut self, naming: &Naming) {
+        self.series_labels.extend(naming.roles.keys().cloned());
+        for (name, value, role) in naming.values() {
+            match role {
+                Role::Own => drop(self.kept_labels.insert(name.to_owned())),
+                Role::Scraper | Role::Sender => drop(self.presumed_replicas.insert(format!("{name}={}", quote(value)))),
+                Role::Listed | Role::Unclear => {}
+            }
+        }
+    }
 }
 
 /// The source that each series of the current time comes from. Two sources yield the same series if it has a label of

@@ -6,6 +6,8 @@
 use pharos_model::LabelSet;
 use pharos_model::labels::{BUCKET_LABEL, METRIC_NAME};
 
+use super::replica_labels::{Role, Roles};
+
 const FAMILY_SUFFIXES: [&str; 3] = ["_bucket", "_sum", "_count"];
 
 /// How the series of one block are named.
@@ -13,25 +15,33 @@ const FAMILY_SUFFIXES: [&str; 3] = ["_bucket", "_sum", "_count"];
 pub(super) struct Naming {
     /// The external labels other than replica labels.
     pub external: LabelSet,
-    /// The replica labels that are removed from a series which has them.
-    pub removed: Vec<String>,
+    pub roles: Roles,
 }
 
 impl Naming {
     pub(super) fn labels(&self, own: &LabelSet) -> LabelSet {
-        with_external(&self.without_replica(own), &self.external)
+        if self.roles.is_empty() {
+            return with_external(own, &self.external);
+        }
+        with_external(&own.filter(|name| !self.role(own, name).is_some_and(Role::names_replica)), &self.external)
     }
 
-    pub(super) fn without_replica(&self, own: &LabelSet) -> LabelSet {
-        if self.removed.is_empty() { own.clone() } else { own.filter(|name| !self.removes(name)) }
+    /// Returns those labels of a series that have one of some roles.
+    pub(super) fn with_role(&self, own: &LabelSet, is_wanted: impl Fn(Role) -> bool) -> LabelSet {
+        if self.roles.is_empty() {
+            return LabelSet::empty();
+        }
+        own.filter(|name| self.role(own, name).is_some_and(&is_wanted))
     }
 
-    pub(super) fn replica(&self, own: &LabelSet) -> LabelSet {
-        if self.removed.is_empty() { LabelSet::empty() } else { own.filter(|name| self.removes(name)) }
+    /// Returns the name, the value and the role of each replica label that some series has.
+    pub(super) fn values(&self) -> impl Iterator<Item = (&str, &str, Role)> {
+        let labels = self.roles.iter();
+        labels.flat_map(|(name, values)| values.iter().map(move |(value, role)| (name.as_str(), value.as_str(), *role)))
     }
 
-    fn removes(&self, name: &str) -> bool {
-        self.removed.iter().any(|removed| removed == name)
+    fn role(&self, own: &LabelSet, name: &str) -> Option<Role> {
+        self.roles.get(name)?.get(own.get(name)?).copied()
     }
 }
 
@@ -63,6 +73,11 @@ pub(super) fn has_counter_name(labels: &LabelSet) -> bool {
     name.ends_with("_total") || FAMILY_SUFFIXES.iter().any(|suffix| name.ends_with(suffix))
 }
 
+/// Returns whether a series is named as the results of rules are.
+pub(super) fn has_rule_name(labels: &LabelSet) -> bool {
+    labels.metric_name().is_some_and(|name| name.contains(':') || name.starts_with("ALERTS"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -73,10 +88,11 @@ mod tests {
 
     #[test]
     fn a_series_keeps_its_own_labels_except_those_of_its_replica() {
-        let naming = Naming { external: labels("cluster=eu site=a"), removed: vec!["replica".to_owned()] };
+        let roles = Roles::from([("replica".to_owned(), [("0".to_owned(), Role::Listed)].into())]);
+        let naming = Naming { external: labels("cluster=eu site=a"), roles };
         let own = labels("cluster=orders replica=0");
         assert_eq!(naming.labels(&own), labels("cluster=orders site=a"));
-        assert_eq!(naming.replica(&own), labels("replica=0"));
+        assert_eq!(naming.with_role(&own, Role::names_replica), labels("replica=0"));
         assert_eq!(
             labels_of_earlier_releases(&own, &labels("cluster=eu __replica__=a")),
             labels("cluster=eu replica=0")

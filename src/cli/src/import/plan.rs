@@ -7,6 +7,7 @@ use pharos_model::{BlockSpan, LabelSet, TimestampMs};
 use pharos_storage::downsample::RESOLUTIONS_MS;
 use pharos_tsdb_block::Block;
 
+use super::replica_labels::ReplicaLabel;
 use crate::spans::Spans;
 
 /// Anything shorter is the time between two scrapes, because a block may end with its last sample.
@@ -17,7 +18,7 @@ const DAY_MS: i64 = 24 * 3600 * 1000;
 #[derive(Debug)]
 pub(super) struct Plan {
     pub blocks: Vec<PlannedBlock>,
-    pub replica_labels: Vec<String>,
+    pub replica_labels: Vec<ReplicaLabel>,
 }
 
 #[derive(Debug)]
@@ -61,8 +62,8 @@ impl PlannedBlock {
 }
 
 impl Plan {
-    pub(super) fn new(blocks: Vec<Block>, replica_labels: &[String], times: BlockSpan) -> Self {
-        let is_replica = |name: &str| replica_labels.iter().any(|label| label == name);
+    pub(super) fn new(blocks: Vec<Block>, replica_labels: &[ReplicaLabel], times: BlockSpan) -> Self {
+        let is_replica = |name: &str| replica_labels.iter().any(|label| label.name == name);
         let planned = |block: Block| {
             let external = LabelSet::from_pairs(block.meta.external_labels());
             PlannedBlock {
@@ -76,14 +77,15 @@ impl Plan {
             }
         };
         let mut blocks: Vec<_> = blocks.into_iter().map(planned).collect();
+
+        let mut replica_labels = replica_labels.to_vec();
+        for ReplicaLabel { name, of_blocks, .. } in &mut replica_labels {
+            of_blocks.extend(blocks.iter().filter_map(|planned| planned.replica.get(name)).map(str::to_owned));
+        }
+
         blocks.retain(|planned| planned.selected.start_ms < planned.selected.end_ms);
         blocks.sort_by_cached_key(|planned| (planned.resolution_ms(), planned.replica.clone(), planned.span()));
-        Self { blocks, replica_labels: replica_labels.to_vec() }
-    }
-
-    /// Returns whether a replica label is an external label of some block.
-    pub(super) fn has_external_label(&self, name: &str) -> bool {
-        self.blocks.iter().any(|planned| planned.replica.get(name).is_some())
+        Self { blocks, replica_labels }
     }
 
     pub(super) fn label_sets(&self) -> BTreeSet<&LabelSet> {

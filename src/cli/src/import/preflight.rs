@@ -16,14 +16,14 @@ use crate::eprint_line;
 
 /// Returns whether a block or a series has one of the replica labels. An unreadable block may have one.
 pub(super) async fn has_replica_label(plan: &Plan, source: &BlockSource) -> bool {
-    if plan.replica_labels.iter().any(|name| plan.has_external_label(name)) {
+    if plan.replica_labels.iter().any(|label| !label.of_blocks.is_empty()) {
         return true;
     }
     for planned in &plan.blocks {
         let Ok(_index) = source.fetch_index(&planned.block).await else { return true };
         let Ok(files) = planned.block.files() else { return true };
         let mut series = files.index.series().flatten();
-        if series.any(|(_, series)| plan.replica_labels.iter().any(|name| series.labels.get(name).is_some())) {
+        if series.any(|(_, series)| plan.replica_labels.iter().any(|label| series.labels.get(&label.name).is_some())) {
             return true;
         }
     }

@@ -1,6 +1,5 @@
 //! Reads the series of one block within a slice. Every chunk is decoded here, so that the cluster rejects none.
 
-use std::collections::BTreeSet;
 use std::fs::File;
 use std::sync::Arc;
 
@@ -17,6 +16,7 @@ use super::basis::Basis;
 use super::choice::{Track, Window, summarize};
 use super::naming::Naming;
 use super::plan::PlannedBlock;
+use super::replica_labels::{self, ReplicaLabel, Usage};
 use crate::spans::Spans;
 
 /// A block that is open for one slice.
@@ -27,8 +27,6 @@ pub(super) struct OpenBlock<'a> {
     pub planned: &'a PlannedBlock,
     pub files: Arc<BlockFiles>,
     pub naming: Naming,
-    /// The result of [`doubtful_replicas`].
-    pub doubtful: BTreeSet<(String, String)>,
     /// An empty basis with the cuts that the block needs.
     pub basis: Basis,
     /// The place of its replica in the order of preference.
@@ -65,45 +63,17 @@ impl OpenBlock<'_> {
     }
 }
 
-/// Returns how the series of a block are named.
-///
-/// A series may have a label of its own with the name of the block's replica label, as for the replicas of a database.
-/// That label is kept, unless all series have it, because a sender has then added it.
-pub(super) fn naming(planned: &PlannedBlock, files: &BlockFiles, replica_labels: &[String]) -> Naming {
-    let is_removed = |name: &&String| {
-        planned.replica.get(name).is_none()
-            || files.index.series().flatten().all(|(_, series)| series.labels.get(name).is_some())
-    };
-    Naming { external: planned.labels.clone(), removed: replica_labels.iter().filter(is_removed).cloned().collect() }
+/// Returns how the series of a block use each of the replica labels.
+pub(super) fn usages(planned: &PlannedBlock, files: &BlockFiles, labels: &[ReplicaLabel]) -> Vec<Usage> {
+    replica_labels::usages(labels, &planned.replica, files.index.series().flatten().map(|(_, series)| series.labels))
 }
 
-/// Returns the names and values of the removed labels that a target may have exposed, so that they name no replica.
-///
-/// A sender adds its label to all that it sends. That shows if all series of the block have the name, if a series `up`
-/// has the value, or if only the results of rules have it, as those of a Ruler.
-pub(super) fn doubtful_replicas(files: &BlockFiles, naming: &Naming) -> BTreeSet<(String, String)> {
-    let mut doubtful = BTreeSet::new();
-    for name in &naming.removed {
-        let mut is_on_all = true;
-        let mut of_up = BTreeSet::new();
-        let mut exposed = BTreeSet::new();
-        for (_, series) in files.index.series().flatten() {
-            let Some(value) = series.labels.get(name) else {
-                is_on_all = false;
-                continue;
-            };
-            let values = match series.labels.metric_name().unwrap_or_default() {
-                "up" => &mut of_up,
-                metric if metric.contains(':') || metric.starts_with("ALERTS") => continue,
-                _ => &mut exposed,
-            };
-            values.insert(value.to_owned());
-        }
-        if !is_on_all {
-            doubtful.extend(exposed.difference(&of_up).map(|value| (name.clone(), value.clone())));
-        }
+/// Decides which replica labels the series of the blocks of a slice lose.
+pub(super) fn assign_roles(blocks: &mut [OpenBlock<'_>], labels: &[ReplicaLabel]) {
+    let usages = Vec::from_iter(blocks.iter().map(|block| usages(block.planned, &block.files, labels)));
+    for (block, roles) in blocks.iter_mut().zip(replica_labels::roles(labels, &usages)) {
+        block.naming.roles = roles;
     }
-    doubtful
 }
 
 impl<'a> BlockReader<'a> {

@@ -10,6 +10,7 @@ use super::ledger::Ledger;
 use super::outcome::Outcome;
 use super::plan::Plan;
 use super::progress::{Progress, clear_bar};
+use super::replica_labels::ReplicaLabel;
 use crate::eprint_line;
 use crate::output::Output;
 
@@ -93,11 +94,17 @@ impl<'a> Report<'a> {
     fn warn_of_labels(&self, ledger: &Ledger) {
         for name in &ledger.kept_labels {
             eprint_line(format_args!(
-                "warning: some series have a label {name} of their own besides that of their block. They keep it, because it tells them apart"
+                "warning: some series have a label {name} of their own. They keep it, because it tells them apart"
             ));
         }
-        for name in &self.plan.replica_labels {
-            if !self.plan.has_external_label(name) && !ledger.removed_labels.contains(name) {
+        if !ledger.presumed_replicas.is_empty() {
+            eprint_line(format_args!(
+                "note: these labels of series were taken for replicas, and removed: {}",
+                Vec::from_iter(ledger.presumed_replicas.iter().map(String::as_str)).join(", ")
+            ));
+        }
+        for ReplicaLabel { name, of_blocks, .. } in &self.plan.replica_labels {
+            if of_blocks.is_empty() && !ledger.series_labels.contains(name) {
                 eprint_line(format_args!("warning: --replica-label: no block and no series has the label {name}"));
             }
         }

@@ -14,13 +14,16 @@ use super::account::Account;
 use super::basis::Basis;
 use super::destination::Destination;
 use super::ledger::{Claims, Ledger};
+use super::naming::Naming;
+use super::other_imports::OtherImports;
 use super::outcome::{Outcome, failure};
 use super::parts::PartSource;
 use super::plan::{GAP_MIN_MS, Plan, PlannedBlock};
 use super::progress::Progress;
 use super::ranks::{Ranked, ranks};
-use super::reading::{OpenBlock, doubtful_replicas, naming};
+use super::reading::{OpenBlock, assign_roles};
 use super::recorded::{Recorded, Records, Variant};
+use super::replica_labels::Roles;
 use super::report::Report;
 use super::retained::Retained;
 use super::slices::{Slice, slices};
@@ -42,6 +45,7 @@ pub(super) struct Session<'a> {
     plan: &'a Plan,
     source: BlockSource,
     destination: Destination,
+    other_imports: OtherImports,
     progress: Progress,
     ledger: Ledger,
     /// These two are by the position of the block in the plan.
@@ -60,7 +64,12 @@ struct BlockRun {
 }
 
 impl<'a> Session<'a> {
-    pub(super) fn new(plan: &'a Plan, source: BlockSource, destination: Destination) -> Self {
+    pub(super) fn new(
+        plan: &'a Plan,
+        source: BlockSource,
+        destination: Destination,
+        other_imports: OtherImports,
+    ) -> Self {
         let progress = Progress::new(plan.blocks.iter().map(|planned| expected_bytes(plan, planned)).sum());
         let ledger = Ledger {
             tails: (!plan.replica_labels.is_empty()).then(BTreeMap::new),
@@ -69,7 +78,7 @@ impl<'a> Session<'a> {
         };
         let runs = plan.blocks.iter().map(|_| BlockRun::default()).collect();
         let accounts = plan.blocks.iter().map(|_| Account::default()).collect();
-        Self { plan, source, destination, progress, ledger, runs, accounts }
+        Self { plan, source, destination, other_imports, progress, ledger, runs, accounts }
     }
 
     /// `unlisted` is the number of blocks that could not even be listed.
@@ -137,10 +146,11 @@ impl<'a> Session<'a> {
             self.fail(&blocks, &reason);
             return Ok(states);
         }
-        let selections = match survey(slice.span, &blocks, &raw_retained, &mut self.accounts, &mut self.ledger) {
+        assign_roles(&mut blocks, &self.plan.replica_labels);
+        let selections = match self.select(slice, &blocks, &raw_retained).await {
             Ok(selections) => selections,
             Err(error) => {
-                self.fail(&blocks, &failure(error.into())?);
+                self.fail(&blocks, &failure(error)?);
                 return Ok(states);
             }
         };
@@ -155,6 +165,16 @@ impl<'a> Session<'a> {
             }
         }
         Ok(states)
+    }
+
+    async fn select(
+        &mut self,
+        slice: &Slice,
+        blocks: &[OpenBlock<'_>],
+        raw_retained: &Spans,
+    ) -> Result<Vec<Selection>, TransferError> {
+        let probes = Box::pin(self.other_imports.probe(&self.destination, blocks)).await?;
+        Ok(survey(slice.span, blocks, raw_retained, &probes, &mut self.accounts, &mut self.ledger)?)
     }
 
     async fn states(&self, slice: &Slice) -> Result<States, ClientError> {
@@ -197,18 +217,17 @@ impl<'a> Session<'a> {
 
         let recorded = Recorded::new(planned, state);
         run.sent.records.get_mut().extend(recorded.records(&wanted));
-        let naming = naming(planned, &files, &plan.replica_labels);
+        let naming = Naming { external: planned.labels.clone(), roles: Roles::new() };
         let read =
             if planned.is_raw() { Spans::from(planned.span()).within(&slice.span.into()) } else { wanted.clone() };
         let earlier = recorded.begun_by_earlier_releases(&planned.labels);
-        let doubtful = doubtful_replicas(&files, &naming);
 
         let layouts = state.layouts(&self.destination.tenant);
         let eras = layouts.iter().flat_map(|layouts| spans_by_layout(layouts, planned.span())).map(|(span, _)| span);
         let ends = wanted.iter().chain(eras).flat_map(|span| [span.start_ms, span.end_ms]);
         let basis = Basis::new(ends.chain(recorded.cuts()));
         let files = Arc::new(files);
-        Ok(Some(OpenBlock { at, planned, files, naming, doubtful, basis, rank: 0, wanted, read, earlier }))
+        Ok(Some(OpenBlock { at, planned, files, naming, basis, rank: 0, wanted, read, earlier }))
     }
 
     /// Fails with the reason if an earlier run has made a choice with which samples of this one would count twice.

@@ -2,7 +2,7 @@
 //!
 //! It keeps a reference to each series of the slice, and the samples of one family.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use pharos_model::{BlockSpan, LabelSet};
 use pharos_tsdb_block::{BlockError, SeriesRef, crc32c};
@@ -12,8 +12,10 @@ use super::basis::Basis;
 use super::family::{self, Candidate, Context};
 use super::ledger::{Deletions, Ledger, Tails};
 use super::naming::{external_of_earlier_releases, family_hash};
+use super::other_imports::Probes;
 use super::parts::Selected;
 use super::reading::{BlockReader, Content, OpenBlock};
+use super::replica_labels::Role;
 use crate::spans::Spans;
 
 /// What is sent of one block. A part has each label set once, so series that get the same labels are in separate layers.
@@ -25,8 +27,6 @@ pub(super) struct Selection {
     pub omissions: u32,
     /// A digest of the damaged series.
     damage: u32,
-    /// The replica labels that are removed from its series.
-    removed_labels: BTreeSet<String>,
     pub basis: Basis,
 }
 
@@ -42,6 +42,7 @@ pub(super) fn survey(
     span: BlockSpan,
     blocks: &[OpenBlock<'_>],
     raw_retained: &Spans,
+    probes: &Probes,
     accounts: &mut [Account],
     ledger: &mut Ledger,
 ) -> Result<Vec<Selection>, BlockError> {
@@ -49,9 +50,11 @@ pub(super) fn survey(
     let mut selections = Vec::from_iter(blocks.iter().map(empty));
     let mut entries = Vec::new();
     for (at, (block, selection)) in blocks.iter().zip(&mut selections).enumerate() {
-        list(at, block, selection, &mut accounts[block.at], ledger, &mut entries);
+        list(at, block, selection, &mut accounts[block.at], &mut entries);
+        ledger.note_labels(&block.naming);
         // An entry of the index that cannot be read has no labels, so any replica may stand in for it.
-        if !selection.removed_labels.is_empty() || blocks.iter().any(|other| other.rank > block.rank) {
+        let has_replicas = block.naming.values().any(|(_, _, role)| role.names_replica());
+        if has_replicas || blocks.iter().any(|other| other.rank > block.rank) {
             selection.basis.add(selection.damage);
         }
     }
@@ -66,7 +69,7 @@ pub(super) fn survey(
         let number = claims.begin_slice(source, span.start_ms);
         (claims, number)
     });
-    let mut context = Context { blocks, raw_retained, tails: &tails, claims };
+    let mut context = Context { blocks, raw_retained, probes, tails: &tails, claims };
     let mut readers = blocks.iter().map(BlockReader::new).collect::<Result<Vec<_>, _>>()?;
     let mut next_tails = Tails::new();
     for family in families {
@@ -101,22 +104,16 @@ pub(super) fn survey(
 /// Adds the labels that the series of each block lose, and the damage of preferred replicas that it makes up for.
 fn complete_bases(blocks: &[OpenBlock<'_>], selections: &mut [Selection]) {
     let damages = Vec::from_iter(selections.iter().map(|selection| selection.damage));
-    for (block, Selection { removed_labels, basis, .. }) in blocks.iter().zip(selections) {
-        let labels = removed_labels.iter().map(|name| crc32c(name.as_bytes()));
+    for (block, Selection { basis, .. }) in blocks.iter().zip(selections) {
+        let removed = block.naming.values().filter(|(_, _, role)| role.names_replica());
+        let labels = removed.map(|(name, value, _)| crc32c(format!("{name}={value}").as_bytes()));
         let preferred = blocks.iter().zip(&damages).filter(|(other, _)| other.rank < block.rank);
         labels.chain(preferred.map(|(_, damage)| *damage)).for_each(|digest| basis.add(digest));
     }
 }
 
 /// Adds the series of a block that have chunks in the slice to `entries`.
-fn list(
-    at: usize,
-    block: &OpenBlock<'_>,
-    selection: &mut Selection,
-    account: &mut Account,
-    ledger: &mut Ledger,
-    entries: &mut Vec<Entry>,
-) {
+fn list(at: usize, block: &OpenBlock<'_>, selection: &mut Selection, account: &mut Account, entries: &mut Vec<Entry>) {
     for found in block.files.index.series() {
         let (position, series) = match found {
             Ok(found) => found,
@@ -129,15 +126,6 @@ fn list(
             }
         };
 
-        let replica_names = block.planned.replica.iter().map(|label| label.name);
-        for name in block.naming.removed.iter().map(String::as_str).chain(replica_names) {
-            let is_removed = block.naming.removed.iter().any(|removed| removed == name);
-            let names = if is_removed { &mut selection.removed_labels } else { &mut ledger.kept_labels };
-            if !names.contains(name) && series.labels.get(name).is_some() {
-                names.insert(name.to_owned());
-            }
-        }
-
         if series.chunks.iter().any(|chunk| block.reads(chunk)) {
             entries.push(Entry {
                 family: family_hash(&block.naming.labels(&series.labels)),
@@ -148,7 +136,6 @@ fn list(
             account.record(position, Fate::Excluded);
         }
     }
-    ledger.removed_labels.extend(selection.removed_labels.iter().cloned());
 }
 
 fn candidate(entry: &Entry, reader: &mut BlockReader<'_>) -> Result<Candidate, BlockError> {
@@ -159,7 +146,7 @@ fn candidate(entry: &Entry, reader: &mut BlockReader<'_>) -> Result<Candidate, B
         Ok(content) => (content, None),
         Err(flaw) => (Content::default(), Some(flaw)),
     };
-    let replica = reader.block.naming.replica(&series.labels);
+    let replica = reader.block.naming.with_role(&series.labels, Role::names_replica);
     let Entry { block, series: position, .. } = *entry;
     Ok(Candidate {
         block,

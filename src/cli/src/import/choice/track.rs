@@ -6,6 +6,9 @@ use crate::spans::Spans;
 
 pub(crate) const ALWAYS: BlockSpan = BlockSpan { start_ms: TimestampMs::MIN, end_ms: TimestampMs::MAX };
 
+/// A shorter time between two samples is no hole that another import could have filled.
+const HOLE_MIN_MS: i64 = 600_000;
+
 /// One replica at one resolution.
 #[derive(Clone, Debug)]
 pub(crate) struct Replica {
@@ -90,14 +93,17 @@ impl Track {
         both.windows(2).any(differs) || (is_counter && 3 * falls(&both) > both.len() && both.len() >= 10)
     }
 
-    /// Returns whether the tracks have different values at one timestamp, or in one window.
+    /// Returns whether the tracks have different values at one timestamp.
     pub(crate) fn differs_from(&self, other: &Self) -> bool {
-        let sample_differs = |ours: &Sample| other.sample_at(ours.ts).is_some_and(|it| !is_same(it.value, ours.value));
-        let window_differs = |ours: &Window| {
-            let theirs = other.windows.binary_search_by_key(&ours.span, |it| it.span).map(|at| other.windows[at]);
-            theirs.is_ok_and(|it| !is_same(it.min, ours.min) || !is_same(it.max, ours.max))
-        };
-        self.samples.iter().any(sample_differs) || self.windows.iter().any(window_differs)
+        self.samples.iter().any(|ours| other.sample_at(ours.ts).is_some_and(|it| !is_same(it.value, ours.value)))
+    }
+
+    /// Returns whether a time is between two of its samples, and not in a hole.
+    pub(crate) fn covers(&self, ts: TimestampMs) -> bool {
+        let next = self.samples.partition_point(|sample| sample.ts < ts);
+        let (Some(after), Some(life)) = (self.samples.get(next), self.life()) else { return false };
+        let usual_ms = (life.end_ms - life.start_ms) / self.samples.len() as i64;
+        after.ts == ts || (next > 0 && after.ts - self.samples[next - 1].ts <= HOLE_MIN_MS.max(2 * usual_ms))
     }
 
     pub(crate) fn has(&self, sample: Sample) -> bool {
@@ -122,7 +128,7 @@ impl Track {
     }
 
     /// Returns the track as windows of this resolution, which must be no finer than its own.
-    pub(super) fn windows_at(&self, resolution_ms: i64) -> Vec<Window> {
+    pub(crate) fn windows_at(&self, resolution_ms: i64) -> Vec<Window> {
         summarize(self.samples.iter().map(Window::from).chain(self.windows.iter().copied()), resolution_ms)
     }
 }

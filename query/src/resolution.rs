@@ -1,7 +1,9 @@
 //! The choice between raw and downsampled data files for a query. See [`accuracy`] for the effect on each function.
 
 pub mod accuracy;
+pub(crate) mod estimate;
 pub(crate) mod lookback;
+pub(crate) mod widening;
 
 use std::str::FromStr;
 
@@ -16,9 +18,6 @@ use crate::plan::{Read, Scan};
 /// Minimum number of downsampled samples per step, and per range, for [`Resolution::Step`] to use a resolution.
 const SAMPLES_PER_STEP_MIN: i64 = 2;
 const SAMPLES_PER_RANGE_MIN: i64 = 5;
-const COARSEST_MS: i64 = RESOLUTIONS_MS[RESOLUTIONS_MS.len() - 1];
-/// The shortest range for which [`Resolution::RawFirst`] reads downsampled data, whose resolution is not known in advance.
-const RAW_FIRST_RANGE_MS_MIN: i64 = SAMPLES_PER_RANGE_MIN * COARSEST_MS;
 /// Maximum amount by which a range may exceed a whole number of downsampled windows when their ends are read. It allows
 /// for Grafana's `$__rate_interval`, which is a step plus a scrape interval.
 const TAIL_MS_MAX: i64 = 60_000;
@@ -29,8 +28,7 @@ pub enum Resolution {
     /// Raw samples only.
     #[default]
     Raw,
-    /// Raw samples wherever they exist, and downsampled data where they are past retention. A range of few windows reads
-    /// only raw samples, because it would find just some of the series. Rules use this, since nobody reviews their results.
+    /// Raw samples wherever they exist, and downsampled data where they are past retention. Rules use this.
     RawFirst,
     /// Downsampled data where the result equals the raw result, and where the raw samples are past retention.
     Auto,
@@ -94,13 +92,9 @@ pub(crate) fn downsampling(
 ) -> Option<Downsampling> {
     let (accuracy, aggregate) = accuracy_of(&scan.read)?;
     let range_ms = if let Read::Range { range_ms, .. } = scan.read { range_ms } else { 0 };
-    let repeats_samples = range_ms == 0 && grid.n > 1 && grid.step_ms < COARSEST_MS;
     let near_ms = match (wanted, accuracy) {
         (Resolution::Raw, _) => return None,
-        (Resolution::RawFirst, _) if (1..RAW_FIRST_RANGE_MS_MIN).contains(&range_ms) => return None,
-        // The steps of a subquery would see one value for a whole window, so a counter would seem to stand still.
-        (Resolution::RawFirst, _) if repeats_samples => return None,
-        (Resolution::RawFirst, _) => Some(0),
+        (Resolution::RawFirst, _) | (_, Accuracy::Rough) => Some(0),
         (Resolution::UpTo(resolution_ms), _) => Some(resolution_ms),
         (Resolution::Step, Accuracy::Near | Accuracy::ExactByEnds) => {
             let of_step_ms = if grid.n == 1 { i64::MAX } else { grid.step_ms / SAMPLES_PER_STEP_MIN };
@@ -109,7 +103,7 @@ pub(crate) fn downsampling(
         (Resolution::Auto | Resolution::Step, _) => None,
     };
 
-    let at = |resolution_ms| Downsampling { aggregate, resolution_ms };
+    let at = |resolution_ms| Downsampling { aggregate, resolution_ms, for_estimates: false };
     let exact = |resolution_ms: i64| match accuracy {
         Accuracy::Exact => Some(at(resolution_ms)),
         Accuracy::ExactForWholeWindows => (range_ms % resolution_ms == 0).then(|| at(resolution_ms)),
@@ -117,9 +111,9 @@ pub(crate) fn downsampling(
             let tail_ms = range_ms % resolution_ms;
             let fits = range_ms >= resolution_ms && tail_ms <= TAIL_MS_MAX && !start_timestamps;
             let aggregate = Aggregate::Ends { tail_secs: tail_ms.unsigned_abs().div_ceil(1_000) as u8 };
-            fits.then_some(Downsampling { aggregate, resolution_ms })
+            fits.then_some(Downsampling { aggregate, resolution_ms, for_estimates: false })
         }
-        Accuracy::Near => None,
+        Accuracy::Near | Accuracy::Rough => None,
     };
 
     Some(near_ms.map(at).or_else(|| aligned(scan, grid).find_map(exact)).unwrap_or(at(0)))

@@ -3,6 +3,7 @@
 mod across_eras;
 mod gathered;
 mod in_memory;
+mod joined;
 mod local;
 mod overlay;
 mod reader_cache;
@@ -21,7 +22,7 @@ use pharos_storage::change_log;
 pub use pharos_storage::manifest::LostSamples;
 use pharos_storage::select::PartitionVersion;
 pub use pharos_storage::select::{
-    Condensing, Estimate, Omissions, PastRawSpan, Preserved, Projection, ReadError, Readers, ResolutionRead,
+    Condensing, DownsampledSpan, Estimate, Omissions, Preserved, Projection, ReadError, Readers, ResolutionRead,
     SampleColumns, SelectRequest,
 };
 
@@ -60,8 +61,8 @@ pub trait SeriesBatch: fmt::Debug + Send + Sync {
         Omissions::default()
     }
 
-    /// Returns the time ranges in which only downsampled samples of series `i` are left.
-    fn past_raw(&self, _i: usize) -> &[PastRawSpan] {
+    /// Returns the time ranges in which series `i` has downsampled samples.
+    fn downsampled(&self, _i: usize) -> &[DownsampledSpan] {
         &[]
     }
 }
@@ -270,12 +271,26 @@ pub async fn estimate(
 
 impl<'a> From<&'a SampleColumns> for SeriesSamples<'a> {
     fn from(columns: &'a SampleColumns) -> Self {
-        let SampleColumns { ts, values, start_ts, left_out, histogram_ts, histograms, histogram_start_ts } = columns;
+        let SampleColumns {
+            ts,
+            values,
+            start_ts,
+            left_out,
+            histogram_ts,
+            histograms,
+            histogram_start_ts,
+            histogram_left_out,
+        } = columns;
         Self {
             floats: Samples { ts, values },
             float_start_ts: start_ts,
             left_out,
-            histograms: HistogramSamples { ts: histogram_ts, list: histograms, start_ts: histogram_start_ts },
+            histograms: HistogramSamples {
+                ts: histogram_ts,
+                list: histograms,
+                start_ts: histogram_start_ts,
+                left_out: histogram_left_out,
+            },
         }
     }
 }

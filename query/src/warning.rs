@@ -104,6 +104,10 @@ impl Warning {
         Self::new(WarningKind::Downsampled, format!("{DOWNSAMPLED} at a resolution of {resolution}"))
     }
 
+    pub(crate) fn estimated() -> Self {
+        Self::new(WarningKind::Downsampled, format!("{DOWNSAMPLED}, and the values within its windows are estimates"))
+    }
+
     pub(crate) fn undercount() -> Self {
         let reason = "some samples arrived after the raw samples of their time had expired, and cannot be told from \
                       duplicates";

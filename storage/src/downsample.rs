@@ -13,8 +13,8 @@
 
 mod series;
 
-pub use series::may_be_counter;
-pub(crate) use series::{Downsampled, window_end};
+pub(crate) use series::Downsampled;
+pub use series::{has_counter_name, may_be_counter, window_end};
 
 pub use crate::read::RESOLUTIONS_MS;
 

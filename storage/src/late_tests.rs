@@ -157,10 +157,10 @@ async fn read(node: &TestNode, name: &str) -> SampleColumns {
         ts: samples.ts.to_vec(),
         values: samples.values.to_vec(),
         start_ts: samples.start_ts.to_vec(),
-        left_out: Vec::new(),
         histogram_ts: samples.histogram_ts.to_vec(),
         histograms: samples.histograms.to_vec(),
         histogram_start_ts: samples.histogram_start_ts.to_vec(),
+        ..SampleColumns::default()
     }
 }
 

@@ -53,13 +53,16 @@ impl SelectRequest {
 }
 
 /// The requirements of a reader that can use downsampled data.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Downsampling {
     /// The aggregate to read in place of each downsampled float.
     pub aggregate: Aggregate,
     /// The coarsest resolution to read while raw samples also exist, or 0 to read the raw samples. Where raw samples
     /// have expired, the finest remaining resolution is read.
     pub resolution_ms: i64,
+    /// Whether the reader estimates the omitted samples. It then also gets the counts of last values and of histograms,
+    /// and the first sample of each window of a counter.
+    pub for_estimates: bool,
 }
 
 /// The resolutions at which each raw file is downsampled, ascending. Each divides the next.
@@ -118,6 +121,8 @@ pub struct SampleColumns {
     pub histograms: Vec<Arc<FloatHistogram>>,
     /// The equivalent of `start_ts` for the histograms.
     pub histogram_start_ts: Vec<i64>,
+    /// The equivalent of `left_out` for the histograms.
+    pub histogram_left_out: Vec<i64>,
 }
 
 impl SampleColumns {
@@ -129,11 +134,22 @@ impl SampleColumns {
         self.histogram_ts.clear();
         self.histograms.clear();
         self.histogram_start_ts.clear();
+        self.histogram_left_out.clear();
     }
 
     pub fn slices(&self) -> SampleSlices<'_> {
-        let Self { ts, values, start_ts, left_out, histogram_ts, histograms, histogram_start_ts } = self;
-        SampleSlices { ts, values, start_ts, left_out, histogram_ts, histograms, histogram_start_ts }
+        let Self { ts, values, start_ts, left_out, histogram_ts, histograms, histogram_start_ts, histogram_left_out } =
+            self;
+        SampleSlices {
+            ts,
+            values,
+            start_ts,
+            left_out,
+            histogram_ts,
+            histograms,
+            histogram_start_ts,
+            histogram_left_out,
+        }
     }
 
     /// Returns a range of the floats and a range of the histograms.
@@ -145,7 +161,8 @@ impl SampleColumns {
             left_out: start_timestamps::of(&self.left_out, floats),
             histogram_ts: &self.histogram_ts[of_histograms.clone()],
             histograms: &self.histograms[of_histograms.clone()],
-            histogram_start_ts: start_timestamps::of(&self.histogram_start_ts, of_histograms),
+            histogram_start_ts: start_timestamps::of(&self.histogram_start_ts, of_histograms.clone()),
+            histogram_left_out: start_timestamps::of(&self.histogram_left_out, of_histograms),
         }
     }
 
@@ -154,6 +171,7 @@ impl SampleColumns {
         start_timestamps::complete(&mut self.left_out, self.ts.len());
         start_timestamps::complete(&mut self.start_ts, self.ts.len());
         start_timestamps::complete(&mut self.histogram_start_ts, self.histogram_ts.len());
+        start_timestamps::complete(&mut self.histogram_left_out, self.histogram_ts.len());
     }
 
     /// Returns the total number of floats and histograms.
@@ -176,6 +194,20 @@ pub struct SampleSlices<'a> {
     pub histogram_ts: &'a [i64],
     pub histograms: &'a [Arc<FloatHistogram>],
     pub histogram_start_ts: &'a [i64],
+    pub histogram_left_out: &'a [i64],
+}
+
+impl SampleSlices<'_> {
+    /// Returns a copy of the histograms, without the floats.
+    pub(crate) fn copy_histograms(&self) -> SampleColumns {
+        SampleColumns {
+            histogram_ts: self.histogram_ts.to_vec(),
+            histograms: self.histograms.to_vec(),
+            histogram_start_ts: self.histogram_start_ts.to_vec(),
+            histogram_left_out: self.histogram_left_out.to_vec(),
+            ..SampleColumns::default()
+        }
+    }
 }
 
 /// The reason why a read failed. A read never returns incomplete results instead of an error.

@@ -35,4 +35,4 @@ pub use reader::{
     PartitionReader, PartitionVersion, Selection,
 };
 pub use readers::Readers;
-pub use resolution::{PastRawSpan, ResolutionRead};
+pub use resolution::{DownsampledSpan, ResolutionRead};

@@ -109,7 +109,8 @@ def test_a_native_histogram_that_ends_is_downsampled(group, pharos):
 
     assert total(server, "histogram_count(m)", times[-1]) == len(times)
     assert total(server, "histogram_count(m)", START + 10 * MINUTE) == 0
-    assert total(server, "timestamp(m)", START + 4 * MINUTE + 30_000) < (START + 4 * MINUTE + 30_000) / 1000
+    # Only samples that were omitted are estimated.
+    assert b"are estimates" in server.ask("GET", f"/api/v1/query?query=m&time={START // 1000 + 270}")[1]
 
 
 def test_a_damaged_file_is_a_problem_and_holds_up_no_other(group, pharos):

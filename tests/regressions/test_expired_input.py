@@ -3,6 +3,7 @@
 import json
 from collections.abc import Iterable
 
+import pytest
 from nodes import log_of
 from outages import rules_of
 from samples import (
@@ -138,7 +139,7 @@ def test_a_rule_records_the_value_of_a_panel_or_says_what_it_lacks(group, pharos
         "shares_the_scan": increase,
         "recent": "sum(increase(errors_total[30m]))",
         "needs_all_samples": "changes(errors_total[5d])",
-        "too_short": f"count_over_time(errors_total[70m] offset {offset})",
+        "short": f"count_over_time(errors_total[70m] offset {offset})",
         "fine_steps": f"rate(sum(errors_total)[10m:1m] offset {offset})",
     }
     (tmp_path / "rules.yml").write_text(rule_file("g", *({"record": name, "expr": it} for name, it in rules.items())))
@@ -149,8 +150,9 @@ def test_a_rule_records_the_value_of_a_panel_or_says_what_it_lacks(group, pharos
     at = recorded_times(server, "budget")[0]
     assert total(server, "budget", at) == total(server, increase, at) > 4 * DAY / 1000 - 120
     states = rules_of(server)
-    assert [it.get("inputHealth") for it in states.values()] == ["estimated", "estimated", None, *["incomplete"] * 3]
+    assert [it.get("inputHealth") for it in states.values()] == ["estimated", "estimated", None, "incomplete", "estimated", "estimated"]
     assert "downsampled data was read" in states["budget"]["warnings"][0] and "lastError" not in states["budget"]
-    assert "cannot serve this query" in states["too_short"]["lastError"]
-    assert not query(server, "too_short or fine_steps")
-    assert log_of(server).count("Rule has incomplete input") == 3
+    assert "cannot serve this query" in states["needs_all_samples"]["lastError"]
+    eventually("the estimates are stored", lambda: query(server, "short and on () fine_steps"))
+    assert [total(server, "short"), total(server, "fine_steps")] == [70, pytest.approx(1)]
+    assert log_of(server).count("Rule has incomplete input") == 1

@@ -180,6 +180,8 @@ features! {
     SkippedBackfillPeriods = 10,
     /// The fragments of rules read downsampled data where raw samples have expired.
     RawFirstResolution = 10,
+    /// Queries estimate the samples that downsampled files omit.
+    Estimates = 10,
     /// Workers report an outdated layout, an unreadable replica and a request that can never fit as typed failures.
     TypedFailures = 10,
 }

@@ -18,7 +18,7 @@ use datafusion::physical_plan::stream::{RecordBatchReceiverStream, RecordBatchSt
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, PlanProperties};
 use futures::{StreamExt, TryFutureExt, TryStreamExt};
 use pharos_memory::{MemoryBudget, MemoryKind};
-use pharos_model::{Clock, ReadScope, TenantId};
+use pharos_model::{Clock, Feature, ReadScope, TenantId};
 
 use super::trailer::{Failure, StreamTrailer};
 use crate::batch::{steps_of, trailer_row};
@@ -105,6 +105,7 @@ impl Settings {
         let mut query = QueryContext::new(source, tenant, limits, clock, memory);
         query.type_and_unit_labels = self.type_and_unit_labels;
         query.use_start_timestamps = self.use_start_timestamps;
+        query.estimates = Feature::Estimates.is_in((worker_context.protocol)());
         if let Some(grid) = self.counted_grid {
             query.count_per_step(grid);
         }

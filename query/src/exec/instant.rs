@@ -287,6 +287,7 @@ pub(super) fn without_stale<'a>(samples: SeriesSamples<'a>, live: &'a mut Sample
         live.histogram_ts.push(histograms.ts[at]);
         live.histograms.push(Arc::clone(&histograms.list[at]));
         live.histogram_start_ts.extend(histograms.start_ts.get(at));
+        live.histogram_left_out.extend(histograms.left_out.get(at));
     }
 
     (&*live).into()

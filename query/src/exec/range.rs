@@ -22,7 +22,9 @@ use crate::functions::{
     SeriesSamples, annotations,
 };
 use crate::plan::{NameRule, Op, RangeCall};
-use crate::source::SampleColumns;
+use crate::resolution::estimate::span_at;
+use crate::source::{DownsampledSpan, SampleColumns};
+use crate::warning::Warning;
 
 /// A range kernel, together with the annotations and statistics for each series.
 #[derive(Debug)]
@@ -41,10 +43,11 @@ impl RangeEval {
     }
 
     /// Evaluates one series. `labels` are its labels before the function is applied. `samples` must not contain
-    /// staleness markers.
+    /// staleness markers, and are downsampled within `spans`.
     pub(super) fn eval(
         &mut self,
         samples: SeriesSamples<'_>,
+        spans: &[DownsampledSpan],
         labels: &[u8],
         out: PointsOut<'_>,
         call: &OperatorContext,
@@ -52,12 +55,19 @@ impl RangeEval {
         let query = &*call.query;
         let mut annotations = FunctionAnnotations::default();
         let PointsOut { present, values, histograms } = out;
-        let points = PointsOut { present: &mut *present, values, histograms: &mut *histograms };
+        let points = PointsOut { present: &mut *present, values: &mut *values, histograms: &mut *histograms };
         let go_on =
             || query.check_deadline().map_err(|e| QueryError::from_datafusion(&e, query.limits.memory_bytes_max));
         let metric_name = metric_name(labels);
         let around = SeriesContext { metric_name, go_on: &go_on };
         self.kernel.eval_series(samples, around, points, &mut annotations)?;
+        if self.function == RangeFunction::Irate && !spans.is_empty() {
+            let points = PointsOut { present: &mut *present, values: &mut *values, histograms: &mut *histograms };
+            let around = SeriesContext { metric_name, go_on: &go_on };
+            if self.kernel.replace_by_rate(samples, around, |ts| span_at(spans, ts).is_some(), points)? {
+                query.annotations.warn(Warning::estimated().in_promql(), call.span);
+            }
+        }
 
         let has_floats = (0..present.len()).any(|at| present[at] & !histograms.word(at) != 0);
         if self.function.wants_counter() && has_floats {
@@ -178,7 +188,7 @@ impl RowsEval {
             let range = &mut self.range;
             let evaluated = output
                 .builder()?
-                .push_points(labels, marked, |out: PointsOut<'_>| range.eval(samples, row.labels, out, call));
+                .push_points(labels, marked, |out: PointsOut<'_>| range.eval(samples, &[], row.labels, out, call));
             evaluated.map_err(fail)?;
         }
         output.finish()

@@ -20,8 +20,8 @@ use super::{raw_request, request_of};
 use crate::error::QueryError;
 use crate::error::fail;
 use crate::functions::Grid;
-use crate::plan::{Op, Read};
-use crate::resolution::lookback::with_neighbors;
+use crate::plan::Op;
+use crate::resolution::widening::Widening;
 use crate::source::{Estimate, ReadUnit, ResolutionRead, SelectRequest, Selection, SeriesBatch, partitions_of};
 use crate::warning::Warning;
 
@@ -55,7 +55,10 @@ pub(super) fn selections(
     let counters = counters.expect("a leaf counts what it reads");
     let query = Arc::clone(&call.query);
     let span = call.span;
-    let is_instant = matches!(&*call.op, Op::Scan(scan) if !matches!(scan.read, Read::Range { .. }));
+    let widening = match &*call.op {
+        Op::Scan(scan) => Widening::for_scan(scan, &call.grid, query.resolution, query.estimates),
+        _ => None,
+    };
     let projection = call.projection;
 
     // Whether a query exceeds its limit on fetched bytes must not depend on the rows that earlier queries have left.
@@ -86,11 +89,9 @@ pub(super) fn selections(
                 return Err(fail(QueryError::OutdatedLayout { worker: None }));
             }
 
-            // Only a selection shows whether raw samples have expired. Selecting again reads no samples, and leaves
-            // the queries over raw samples as cheap as they can be.
             let resolutions = selections.iter().map(|selection| selection.resolution());
             let resolution = resolutions.fold(ResolutionRead::default(), ResolutionRead::and);
-            if is_instant && let Some(wider) = with_neighbors(&request, resolution) {
+            if let Some(wider) = widening.and_then(|widening| widening.apply(&request, resolution)) {
                 let units = &left[..selections.len()];
                 selections.clear();
                 selections = read.waiting(&*clock, source.select(units, &wider, projection)).await.map_err(fail)?;

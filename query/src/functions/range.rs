@@ -3,6 +3,7 @@
 //! `windows` slides a window over the samples, and each of the other submodules implements one family of functions.
 //! [`RangeKernel`] selects the family once per series, so there is no dispatch per step.
 
+mod as_rate;
 mod counts;
 mod extended;
 mod extremes;

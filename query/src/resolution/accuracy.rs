@@ -22,7 +22,8 @@ pub(crate) fn accuracy_of(read: &Read) -> Option<(Accuracy, Aggregate)> {
 
 /// Returns the rows of the manual's table: the range functions, grouped by accuracy and sorted by name.
 pub fn table() -> Vec<(Option<Accuracy>, Vec<&'static str>)> {
-    let kinds = [Accuracy::Exact, Accuracy::ExactForWholeWindows, Accuracy::ExactByEnds, Accuracy::Near];
+    let kinds =
+        [Accuracy::Exact, Accuracy::ExactForWholeWindows, Accuracy::ExactByEnds, Accuracy::Near, Accuracy::Rough];
     let of_kind = |kind: Option<Accuracy>| {
         let functions =
             Function::all().iter().filter_map(|function| Some((function.name, RangeFunction::of(function.id)?)));

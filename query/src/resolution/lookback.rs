@@ -7,14 +7,14 @@
 //! The decision depends only on two neighboring samples of one file. A step therefore has the same result whichever
 //! node evaluates it, and whichever other steps are evaluated with it.
 
-use pharos_model::{TimeRange, TimestampMs};
+use pharos_model::TimestampMs;
 
-use crate::source::{PastRawSpan, ResolutionRead, SelectRequest};
+use crate::source::DownsampledSpan;
 
 /// The parts of one series in which the lookback may widen.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct WideLookback<'a> {
-    pub spans: &'a [PastRawSpan],
+    pub spans: &'a [DownsampledSpan],
     /// The lookback delta of the query, without the window that an explicit resolution adds to it.
     pub lookback_ms: i64,
 }
@@ -31,24 +31,23 @@ impl WideLookback<'_> {
     }
 }
 
-/// Returns the request that also reads the neighbors of the first and the last step, or `None` if the selection that
-/// `request` gave has raw samples throughout.
-pub(crate) fn with_neighbors(request: &SelectRequest, read: ResolutionRead) -> Option<SelectRequest> {
-    let TimeRange { start_ms, end_ms } = request.range;
-    let range = TimeRange::new(start_ms.saturating_sub(read.coarsest_ms), end_ms.saturating_add(read.coarsest_ms));
-    let reads_past_raw = read.is_past_raw && request.downsampling.is_some();
-    reads_past_raw.then(|| SelectRequest { range, newest_only: false, ..request.clone() })
-}
-
 #[cfg(test)]
 mod tests {
+    use pharos_model::TimeRange;
+
     use super::*;
 
     const MINUTE_MS: i64 = 60_000;
 
     #[test]
     fn a_sample_reaches_the_next_only_within_a_file_and_if_the_series_was_alive_when_its_window_began() {
-        let spans = [PastRawSpan { times: TimeRange::new(0, 600 * MINUTE_MS), resolution_ms: 60 * MINUTE_MS }];
+        let spans = [DownsampledSpan {
+            times: TimeRange::new(0, 600 * MINUTE_MS),
+            resolution_ms: 60 * MINUTE_MS,
+            tail_secs: None,
+            is_imported: false,
+            is_past_raw: true,
+        }];
         let wide = WideLookback { spans: &spans, lookback_ms: 5 * MINUTE_MS };
         for (previous, next, reaches) in [
             (60, 120, true),

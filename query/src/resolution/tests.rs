@@ -498,7 +498,8 @@ fn a_resolution_is_named_as_in_thanos_too() {
 #[test]
 fn the_manual_has_the_table() {
     let page = include_str!("../../../docs/manual/storage.md");
-    let beginnings = ["| exact |", "| exact where", "| exact for counters", "| near", "| needs all samples |"];
+    let beginnings =
+        ["| exact |", "| exact where", "| exact for counters", "| near", "| rough", "| needs all samples |"];
     let all: Vec<_> = table().into_iter().flat_map(|(_, functions)| functions).collect();
     for ((accuracy, functions), beginning) in table().into_iter().zip(beginnings) {
         let row = page.lines().find(|line| line.starts_with(beginning)).expect("a row");

@@ -11,9 +11,9 @@ use super::across_eras::{AllPartitions, current_layouts, select_merged};
 use super::reader_cache::ReaderCache;
 use super::rehashed::RehashedSeries;
 use super::{
-    ChangesSince, Condensing, Estimate, HistogramSamples, LostSamples, Omissions, PastRawSpan, Projection, ReadError,
-    ReadUnit, ResolutionRead, Revision, SampleColumns, Samples, SelectRequest, Selection, SeriesBatch, SeriesSamples,
-    SeriesSource, TrackedRange,
+    ChangesSince, Condensing, DownsampledSpan, Estimate, HistogramSamples, LostSamples, Omissions, Projection,
+    ReadError, ReadUnit, ResolutionRead, Revision, SampleColumns, Samples, SelectRequest, Selection, SeriesBatch,
+    SeriesSamples, SeriesSource, TrackedRange,
 };
 
 /// A source that reads the partitions that this node holds, and others if it has [`AllPartitions`].
@@ -341,14 +341,27 @@ impl SeriesBatch for select::SeriesBatch {
         self.omissions(i)
     }
 
-    fn past_raw(&self, i: usize) -> &[PastRawSpan] {
-        self.past_raw(i)
+    fn downsampled(&self, i: usize) -> &[DownsampledSpan] {
+        self.downsampled(i)
     }
 
     fn samples<'a>(&'a self, i: usize, scratch: &'a mut SampleColumns) -> Result<SeriesSamples<'a>, ReadError> {
-        let SampleSlices { ts, values, start_ts, left_out, histogram_ts, histograms, histogram_start_ts } =
-            self.samples(i, scratch)?;
-        let histograms = HistogramSamples { ts: histogram_ts, list: histograms, start_ts: histogram_start_ts };
+        let SampleSlices {
+            ts,
+            values,
+            start_ts,
+            left_out,
+            histogram_ts,
+            histograms,
+            histogram_start_ts,
+            histogram_left_out,
+        } = self.samples(i, scratch)?;
+        let histograms = HistogramSamples {
+            ts: histogram_ts,
+            list: histograms,
+            start_ts: histogram_start_ts,
+            left_out: histogram_left_out,
+        };
         Ok(SeriesSamples { floats: Samples { ts, values }, float_start_ts: start_ts, left_out, histograms })
     }
 }

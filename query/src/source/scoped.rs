@@ -3,8 +3,6 @@
 //! The scope applies here, below the plan. Operators such as `absent` therefore never see an enforced matcher, and the
 //! series of several tenants are aggregated on the nodes that hold them.
 
-mod selection;
-
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -12,7 +10,7 @@ use async_trait::async_trait;
 use futures::future::try_join_all;
 use pharos_model::{Layout, PartitionId, ReadScope, TenantId, TimestampMs};
 
-use self::selection::TenantSelections;
+use super::joined::JoinedSelections;
 use super::{
     ChangesSince, Projection, ReadError, ReadUnit, Revision, SelectRequest, Selection, SeriesSource, TrackedRange,
     units_in_era,
@@ -144,9 +142,9 @@ impl SeriesSource for ScopedSource {
         for requests in requests.chunks(TENANTS_AT_ONCE) {
             let selects: Vec<_> = requests.iter().map(|(at, request)| self.select_first(*at, units, request)).collect();
             let selected = try_join_all(selects).await?;
-            parts.extend(selected.into_iter().flatten());
+            parts.extend(selected.into_iter().flatten().map(|(tenant, selection)| (Some(tenant), selection)));
         }
-        Ok(vec![Box::new(TenantSelections::new(parts)) as Box<dyn Selection>])
+        Ok(vec![Box::new(JoinedSelections::new(parts)) as Box<dyn Selection>])
     }
 
     async fn track_changes(&self, tracked: &TrackedRange, since: Option<&Revision>) -> Result<ChangesSince, ReadError> {

@@ -64,6 +64,7 @@ mod tests {
             Warning::expired().in_promql(),
             Warning::expired_in_table(),
             Warning::downsampled(300_000).in_promql(),
+            Warning::estimated().in_promql(),
             Warning::undercount().in_promql(),
             Warning::truncated(),
             about_lookback(&scope, [(everything, 0)]).remove(0),

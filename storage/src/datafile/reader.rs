@@ -43,6 +43,8 @@ pub(crate) struct RowReader {
     with_start_timestamps: bool,
     /// The aggregate to read if the file is downsampled.
     aggregate: Aggregate,
+    /// See [`Self::read_for_estimates`].
+    for_estimates: bool,
     /// Verified pages, by column and page number.
     fetched: [BTreeMap<usize, HeldPage>; SampleColumn::ALL.len()],
     /// The cache to which decompressed pages are offered.
@@ -72,6 +74,7 @@ impl RowReader {
             file,
             with_start_timestamps,
             aggregate,
+            for_estimates: false,
             fetched: Default::default(),
             cache: None,
             excerpt: ExcerptUse::None,
@@ -83,6 +86,15 @@ impl RowReader {
             aggregates: AggregatePages::default(),
             durations: None,
             all_aggregates: None,
+        }
+    }
+
+    /// Makes the reader add all that a downsampled file knows of the times of the omitted samples. It must not have read
+    /// anything yet.
+    pub(crate) fn read_for_estimates(&mut self) {
+        self.for_estimates = true;
+        if self.aggregate == Aggregate::Last {
+            self.aggregate = Aggregate::Ends { tail_secs: 0 };
         }
     }
 
@@ -232,6 +244,9 @@ impl RowReader {
 
         match self.aggregate {
             _ if self.aggregate_columns(row).is_empty() => {}
+            _ if self.aggregate_columns(row) == [SampleColumn::Counts] => {
+                self.read_counts(row, &kept, floats_before, histograms_before, out)?;
+            }
             Aggregate::Ends { .. } => self.read_ends(row, &kept, range.start_ms, floats_before, out)?,
             aggregate => self.read_aggregates(row, aggregate, &kept, floats_before, out)?,
         }

@@ -11,6 +11,8 @@ use crate::read::{SampleColumns, histograms};
 const COUNTER_SUFFIXES: [&str; 4] = ["_total", "_count", "_sum", "_bucket"];
 /// A series without a counter suffix is treated as a counter if it decreases at most once per this many windows.
 const WINDOWS_PER_RESET_MIN: usize = 12;
+/// A series without a sample for this long is absent. It is the default lookback delta.
+const ABSENT_AFTER_MS: i64 = 5 * 60_000;
 
 /// The kept samples of one series and their aggregates. Reused from series to series.
 #[derive(Debug, Default)]
@@ -136,8 +138,8 @@ fn fill_durations(
     out.tail_secs = (tail_ms / 1_000) as u8;
 }
 
-/// Returns the positions of the samples to keep, ascending: the first sample, the last of each window, a staleness
-/// marker that ends a window, and both sides of each break.
+/// Returns the positions of the samples to keep, ascending: the first sample, the last of each window, the first of a
+/// window at whose start the series was absent, a staleness marker that ends a window, and both sides of each break.
 fn kept(
     ts: &[TimestampMs],
     resolution_ms: i64,
@@ -161,6 +163,7 @@ fn kept(
                     }
                     kept.push(at);
                 }
+                Some(before) if end_ms.saturating_sub(ts[before]) >= resolution_ms + ABSENT_AFTER_MS => kept.push(at),
                 Some(_) => {}
             }
         }
@@ -174,7 +177,7 @@ fn kept(
 }
 
 /// Returns the inclusive end of the window that contains `ts`.
-pub(crate) fn window_end(ts: TimestampMs, resolution_ms: i64) -> TimestampMs {
+pub fn window_end(ts: TimestampMs, resolution_ms: i64) -> TimestampMs {
     let over_ms = ts.rem_euclid(resolution_ms);
     if over_ms == 0 { ts } else { ts.saturating_add(resolution_ms - over_ms) }
 }
@@ -189,7 +192,11 @@ fn is_counter(labels: &LabelSet, samples: &SampleColumns, resolution_ms: i64) ->
 /// Guesses the type of a series from its name, or else from how often it falls in this many windows.
 pub fn may_be_counter(labels: &LabelSet, falls: impl FnOnce() -> usize, windows: usize) -> bool {
     let name = labels.get(METRIC_NAME).unwrap_or_default();
-    COUNTER_SUFFIXES.iter().any(|suffix| name.ends_with(suffix)) || falls() <= windows / WINDOWS_PER_RESET_MIN
+    has_counter_name(name) || falls() <= windows / WINDOWS_PER_RESET_MIN
+}
+
+pub fn has_counter_name(metric_name: &str) -> bool {
+    COUNTER_SUFFIXES.iter().any(|suffix| metric_name.ends_with(suffix))
 }
 
 fn is_reset(before: &FloatHistogram, histogram: &FloatHistogram) -> bool {

@@ -145,6 +145,13 @@ fn a_gauge_leaves_one_sample_in_a_window_and_a_counter_its_resets_too() {
 }
 
 #[test]
+fn the_first_sample_after_an_absence_is_kept() {
+    let ts = vec![100, 200, 300, 200_100, 200_200, 900_100, 900_200, 900_300];
+    let samples = SampleColumns { values: vec![1.0; ts.len()], ts, ..SampleColumns::default() };
+    assert_eq!(take("a", &samples, FINE_MS).samples.ts, [100, 300, 200_200, 900_100, 900_300]);
+}
+
+#[test]
 fn histograms_leave_the_newest_and_those_around_resets() {
     let mut samples = SampleColumns::default();
     for i in 1..=60_u32 {

@@ -65,7 +65,11 @@ async fn read(node: &TestNode, downsampling: Option<Downsampling>, mut each: imp
 
 /// Reads the raw samples, or with a resolution the samples that selectors see at that resolution.
 pub(super) async fn samples(node: &TestNode, resolution_ms: Option<i64>) -> RawSamples {
-    let downsampling = resolution_ms.map(|resolution_ms| Downsampling { aggregate: Aggregate::Last, resolution_ms });
+    let downsampling = resolution_ms.map(|resolution_ms| Downsampling {
+        aggregate: Aggregate::Last,
+        resolution_ms,
+        for_estimates: false,
+    });
     let mut found = RawSamples::new();
     read(node, downsampling, |series, ts, value, _| {
         assert_eq!(found.insert((series, ts), value), None, "series {series} appears twice");
@@ -77,14 +81,18 @@ pub(super) async fn samples(node: &TestNode, resolution_ms: Option<i64>) -> RawS
 pub(super) async fn totals(node: &TestNode, resolution_ms: i64) -> WindowTotals {
     let mut found = WindowTotals::new();
     for aggregate in [Aggregate::Sum, Aggregate::Min, Aggregate::Max] {
-        read(node, Some(Downsampling { aggregate, resolution_ms }), |series, ts, value, count| {
-            let totals = found.entry((series, window_end(ts, HOUR_MS))).or_insert(Totals::EMPTY);
-            match aggregate {
-                Aggregate::Min => totals.min = totals.min.min(value),
-                Aggregate::Max => totals.max = totals.max.max(value),
-                _ => (totals.count, totals.sum) = (totals.count + count, totals.sum + value),
-            }
-        })
+        read(
+            node,
+            Some(Downsampling { aggregate, resolution_ms, for_estimates: false }),
+            |series, ts, value, count| {
+                let totals = found.entry((series, window_end(ts, HOUR_MS))).or_insert(Totals::EMPTY);
+                match aggregate {
+                    Aggregate::Min => totals.min = totals.min.min(value),
+                    Aggregate::Max => totals.max = totals.max.max(value),
+                    _ => (totals.count, totals.sum) = (totals.count + count, totals.sum + value),
+                }
+            },
+        )
         .await;
     }
     found

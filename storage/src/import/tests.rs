@@ -287,7 +287,8 @@ async fn downsampled_imports_neither_hide_nor_duplicate_overlapping_head_samples
     node.clock.advance(Duration::from_millis(BLOCK_MS as u64));
     node.compact(owner(1)).await.unwrap();
     let counts = async || {
-        let downsampling = Some(Downsampling { aggregate: Aggregate::Sum, resolution_ms: BLOCK_MS });
+        let downsampling =
+            Some(Downsampling { aggregate: Aggregate::Sum, resolution_ms: BLOCK_MS, for_estimates: false });
         let requested = SelectRequest { downsampling, ..request(Vec::new(), TimeRange::ALL) };
         let mut selection = node.reader().select(&requested).await.unwrap();
         let mut counts = Vec::new();

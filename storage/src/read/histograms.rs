@@ -101,6 +101,7 @@ pub(crate) fn retain(out: &mut SampleColumns, keep: impl Fn(TimestampMs) -> bool
     let mut ts = Vec::new();
     let mut histograms = Vec::new();
     let mut start_timestamps = Vec::new();
+    let mut left_out = Vec::new();
     let samples = out.histogram_ts.drain(..).zip(out.histograms.drain(..));
     for (i, (at, mut histogram)) in samples.enumerate() {
         if !keep(at) {
@@ -113,6 +114,8 @@ pub(crate) fn retain(out: &mut SampleColumns, keep: impl Fn(TimestampMs) -> bool
         ts.push(at);
         histograms.push(histogram);
         start_timestamps.extend(out.histogram_start_ts.get(i));
+        left_out.extend(out.histogram_left_out.get(i));
     }
     (out.histogram_ts, out.histograms, out.histogram_start_ts) = (ts, histograms, start_timestamps);
+    out.histogram_left_out = left_out;
 }

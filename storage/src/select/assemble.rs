@@ -6,12 +6,12 @@ use super::batch::DecodedSeries;
 use super::file_samples::{FileSamples, merge_visible, rows_by_series};
 use super::files::SelectedFile;
 use super::overlap::{Layer, merge_layers};
-use super::resolution::PastRawSpan;
+use super::resolution::DownsampledSpan;
 use super::series_sources::{HEAD, Source, fill_label_bytes};
 use crate::datafile::RowReader;
 use crate::head::HeadSelection;
 use crate::read::histograms::{HistogramDetail, HistogramRequest};
-use crate::read::{Aggregate, Projection, ReadError, SampleColumns};
+use crate::read::{Aggregate, Downsampling, Projection, ReadError, SampleColumns};
 
 /// The series of one batch and their sources.
 pub(super) struct Assembly<'a> {
@@ -19,8 +19,8 @@ pub(super) struct Assembly<'a> {
     pub files: &'a [SelectedFile],
     pub sources: &'a [Vec<Source>],
     pub range: TimeRange,
-    /// The aggregate that the request reads from downsampled files.
-    pub aggregate: Aggregate,
+    /// What the request reads from downsampled files.
+    pub downsampling: Downsampling,
     pub projection: Projection,
 }
 
@@ -85,7 +85,7 @@ impl Assembly<'_> {
         mut batch: DecodedSeries,
         mut from_file: impl FnMut(usize, usize, &[u8], &mut DecodedSeries) -> Result<(), ReadError>,
     ) -> Result<DecodedSeries, ReadError> {
-        let Self { head, files, sources, range, aggregate, projection } = *self;
+        let Self { head, files, sources, range, downsampling, projection } = *self;
         // A tombstone may match any label.
         let projection = if files.iter().all(|file| file.hidden.is_empty()) { projection } else { Projection::ALL };
 
@@ -103,11 +103,11 @@ impl Assembly<'_> {
             };
 
             if self.has_overlapping_aggregates(sources) {
-                merge_layers(&self.layers(sources, read)?, aggregate, range, &mut batch);
+                merge_layers(&self.layers(sources, read)?, downsampling.aggregate, range, &mut batch);
             } else {
                 (0..sources.len()).try_for_each(|at| read(at, &mut batch))?;
             }
-            batch.end_series(&labels, sources.iter().filter_map(|source| self.past_raw_span(source)));
+            batch.end_series(&labels, sources.iter().filter_map(|source| self.downsampled_span(source)));
         }
         Ok(batch)
     }
@@ -120,7 +120,8 @@ impl Assembly<'_> {
             sources.iter().any(|other| other.origin != source.origin && times(other).overlaps(own))
         };
         // The last sample of a window is deduplicated by its timestamp, unless that is only an estimate.
-        let needs_layer = |copy: &SelectedFile| self.aggregate != Aggregate::Last || copy.has_imported_windows;
+        let needs_layer =
+            |copy: &SelectedFile| self.downsampling.aggregate != Aggregate::Last || copy.has_imported_windows;
         sources.iter().any(|source| self.past_raw(source).is_some_and(needs_layer) && overlaps_another(source))
     }
 
@@ -150,9 +151,17 @@ impl Assembly<'_> {
         Ok(layers)
     }
 
-    fn past_raw_span(&self, source: &Source) -> Option<PastRawSpan> {
-        let copy = self.past_raw(source)?;
-        Some(PastRawSpan { times: copy.file.index().row_range(source.row), resolution_ms: copy.resolution_ms })
+    fn downsampled_span(&self, source: &Source) -> Option<DownsampledSpan> {
+        let is_listed = |file: &&SelectedFile| file.is_past_raw() || file.is_copy() && self.downsampling.for_estimates;
+        let copy = self.files.get(source.origin as usize).filter(is_listed)?;
+        let index = copy.file.index();
+        Some(DownsampledSpan {
+            times: index.row_range(source.row),
+            resolution_ms: copy.resolution_ms,
+            tail_secs: index.row_layout(source.row).tail_secs,
+            is_imported: copy.has_imported_windows,
+            is_past_raw: copy.is_past_raw(),
+        })
     }
 
     fn past_raw(&self, source: &Source) -> Option<&SelectedFile> {

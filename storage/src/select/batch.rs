@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use pharos_model::TimeRange;
 
-use super::resolution::PastRawSpan;
+use super::resolution::DownsampledSpan;
 use crate::head::HeadSelection;
 use crate::read::histograms::forget_before;
 use crate::read::{ReadError, SampleColumns, SampleSlices};
@@ -73,10 +73,11 @@ impl SeriesBatch {
         }
     }
 
-    /// Returns the time ranges in which series `i` was read from downsampled files whose raw files have expired.
-    pub fn past_raw(&self, i: usize) -> &[PastRawSpan] {
+    /// Returns the time ranges in which series `i` was read from downsampled files. Files whose raw files still exist are
+    /// listed only [for estimates](crate::select::Downsampling::for_estimates).
+    pub fn downsampled(&self, i: usize) -> &[DownsampledSpan] {
         match self {
-            Self::Decoded(series) => &series.past_raw[series.start(i).past_raw..series.ends[i].past_raw],
+            Self::Decoded(series) => &series.downsampled[series.start(i).downsampled..series.ends[i].downsampled],
             Self::Head(_) => &[],
         }
     }
@@ -111,7 +112,7 @@ pub struct DecodedSeries {
     labels: Vec<u8>,
     ends: Vec<SeriesEnd>,
     samples: SampleColumns,
-    past_raw: Vec<PastRawSpan>,
+    downsampled: Vec<DownsampledSpan>,
     /// The omissions of the series being built.
     pub(super) open_omissions: Omissions,
 }
@@ -122,7 +123,7 @@ struct SeriesEnd {
     labels: usize,
     floats: usize,
     histograms: usize,
-    past_raw: usize,
+    downsampled: usize,
     omissions: Omissions,
 }
 
@@ -147,13 +148,13 @@ impl DecodedSeries {
 
     fn memory_bytes(&self) -> usize {
         let histograms = self.samples.histograms.iter().map(|histogram| histogram.size_bytes() + 24).sum::<usize>();
-        let start_timestamps =
-            self.samples.start_ts.len() + self.samples.left_out.len() + self.samples.histogram_start_ts.len();
+        let SampleColumns { start_ts, left_out, histogram_start_ts, histogram_left_out, .. } = &self.samples;
+        let optional = start_ts.len() + left_out.len() + histogram_start_ts.len() + histogram_left_out.len();
         self.samples.ts.len() * 16
-            + start_timestamps * 8
+            + optional * 8
             + histograms
             + self.labels.len()
-            + size_of_val(self.past_raw.as_slice())
+            + size_of_val(self.downsampled.as_slice())
             + self.ends.len() * size_of::<SeriesEnd>()
     }
 
@@ -162,7 +163,7 @@ impl DecodedSeries {
         self.labels.clear();
         self.ends.clear();
         self.samples.clear();
-        self.past_raw.clear();
+        self.downsampled.clear();
     }
 
     /// Returns the samples of the series being built, which must be the first series.
@@ -186,16 +187,24 @@ impl DecodedSeries {
             return self.merge(rest.slices());
         }
 
-        let SampleColumns { ts, values, start_ts, left_out, histogram_ts, histograms, histogram_start_ts } =
-            &mut self.samples;
-        // A reader that needs `left_out` never uses start timestamps, so only one of the two columns is merged.
-        let (beside, more_beside) = if left_out.is_empty() && more.left_out.is_empty() {
-            (start_ts, more.start_ts)
-        } else {
-            (left_out, more.left_out)
-        };
-        Column { start: start.floats, ts, values, start_timestamps: beside }.merge(more.ts, more.values, more_beside);
+        let SampleColumns {
+            ts,
+            values,
+            start_ts,
+            left_out,
+            histogram_ts,
+            histograms,
+            histogram_start_ts,
+            histogram_left_out,
+        } = &mut self.samples;
+        merge_left_out(start.floats, ts, left_out, more.ts, more.left_out);
+        Column { start: start.floats, ts, values, start_timestamps: start_ts }.merge(
+            more.ts,
+            more.values,
+            more.start_ts,
+        );
 
+        merge_left_out(start.histograms, histogram_ts, histogram_left_out, more.histogram_ts, more.histogram_left_out);
         let appended = Column {
             start: start.histograms,
             ts: histogram_ts,
@@ -224,14 +233,19 @@ impl DecodedSeries {
     }
 
     /// Finishes the series being built. A series without samples is omitted.
-    pub(super) fn end_series(&mut self, labels: &[u8], past_raw: impl Iterator<Item = PastRawSpan>) {
+    pub(super) fn end_series(&mut self, labels: &[u8], downsampled: impl Iterator<Item = DownsampledSpan>) {
         let start = self.open_start();
         let end = SeriesEnd { floats: self.samples.ts.len(), histograms: self.samples.histogram_ts.len(), ..start };
         let omissions = std::mem::take(&mut self.open_omissions);
         if end.floats > start.floats || end.histograms > start.histograms {
             self.labels.extend_from_slice(labels);
-            self.past_raw.extend(past_raw);
-            self.ends.push(SeriesEnd { labels: self.labels.len(), past_raw: self.past_raw.len(), omissions, ..end });
+            self.downsampled.extend(downsampled);
+            self.ends.push(SeriesEnd {
+                labels: self.labels.len(),
+                downsampled: self.downsampled.len(),
+                omissions,
+                ..end
+            });
         }
     }
 }
@@ -255,6 +269,7 @@ fn without_other_type(more: SampleSlices<'_>, floats: &[i64], histograms: &[i64]
         histogram_ts: kept(more.histogram_ts, more.histogram_ts, floats),
         histograms: kept(more.histograms, more.histogram_ts, floats),
         histogram_start_ts: kept(more.histogram_start_ts, more.histogram_ts, floats),
+        histogram_left_out: kept(more.histogram_left_out, more.histogram_ts, floats),
     };
     rest.histograms.iter_mut().for_each(forget_before);
     rest
@@ -297,6 +312,26 @@ impl<V: Clone> Column<'_, V> {
         start_timestamps.append(&mut own_start_timestamps);
         appended
     }
+}
+
+/// Merges the counts of omitted samples, before the samples themselves are merged into `ts` from `start` onwards.
+fn merge_left_out(start: usize, ts: &[i64], left_out: &mut Vec<i64>, more_ts: &[i64], more_left_out: &[i64]) {
+    if left_out.is_empty() && more_left_out.is_empty() {
+        return;
+    }
+
+    left_out.resize(ts.len(), 0);
+    if ts[start..].last() < more_ts.first() {
+        left_out.extend_from_slice(more_left_out);
+        left_out.resize(ts.len() + more_ts.len(), 0);
+        return;
+    }
+
+    let mut more = more_left_out.to_vec();
+    more.resize(more_ts.len(), 0);
+    let mut own = left_out.split_off(start);
+    merge_column(0, &mut ts[start..].to_vec(), &mut own, more_ts, &more);
+    left_out.append(&mut own);
 }
 
 /// Merges samples into the part of a column from `start` onwards. Returns whether all of them were appended at the end.

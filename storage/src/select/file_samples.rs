@@ -56,12 +56,7 @@ pub(super) fn merge_visible(batch: &mut DecodedSeries, samples: SampleSlices<'_>
     }
 
     let is_visible = |ts: i64| !hidden.iter().any(|range| range.contains(ts));
-    let mut visible = SampleColumns {
-        histogram_ts: samples.histogram_ts.to_vec(),
-        histograms: samples.histograms.to_vec(),
-        histogram_start_ts: samples.histogram_start_ts.to_vec(),
-        ..SampleColumns::default()
-    };
+    let mut visible = samples.copy_histograms();
     histograms::retain(&mut visible, is_visible);
 
     let floats = samples.ts.iter().zip(samples.values).filter(|(ts, _)| is_visible(**ts));

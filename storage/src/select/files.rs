@@ -67,7 +67,7 @@ impl SelectedFile {
     /// because a range that starts within a window would give wrong results.
     pub(super) fn aggregate(&self, requested: Option<Downsampling>) -> Aggregate {
         match requested {
-            Some(Downsampling { aggregate: Aggregate::Ends { .. }, resolution_ms })
+            Some(Downsampling { aggregate: Aggregate::Ends { .. }, resolution_ms, .. })
                 if self.resolution_ms > resolution_ms =>
             {
                 Aggregate::Last

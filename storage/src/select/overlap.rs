@@ -11,7 +11,7 @@ use pharos_model::{TimeRange, TimestampMs};
 
 use super::batch::DecodedSeries;
 use crate::downsample::window_end;
-use crate::read::{Aggregate, SampleColumns, SampleSlices};
+use crate::read::{Aggregate, SampleColumns, histograms};
 
 /// A source whose next sample is overdue by this long has ended. It is the default lookback delta.
 const OVERDUE_MS: i64 = 5 * 60_000;
@@ -30,13 +30,14 @@ pub(super) struct Layer {
     pub imported_from_ms: Option<TimestampMs>,
 }
 
-/// One float of a layer and the time that it represents.
+/// One sample of a layer and the time that it represents.
 #[derive(Clone, Copy, Debug)]
 struct Interval {
     layer: usize,
     /// The inclusive start. The interval ends at `ts`.
     from_ms: TimestampMs,
     ts: TimestampMs,
+    /// The value of a float, or 0 for a histogram.
     value: f64,
     start_ts: TimestampMs,
     left_out: i64,
@@ -46,42 +47,73 @@ struct Interval {
 
 /// Merges `layers`, which were read for `range`, into the series being built. On a tie, the earlier layer wins.
 pub(super) fn merge_layers(layers: &[Layer], aggregate: Aggregate, range: TimeRange, batch: &mut DecodedSeries) {
-    let mut all: Vec<_> = layers.iter().enumerate().flat_map(|(at, layer)| intervals(at, layer, range)).collect();
+    let mut floats = SampleColumns::default();
+    for group in groups(&sorted_intervals(layers, range, Column::floats)) {
+        append_fullest(group, layers, aggregate, &mut floats);
+        batch.open_omissions.may_undercount |= aggregate == Aggregate::Sum && sums_differ(group, layers);
+    }
+    for optional in [&mut floats.start_ts, &mut floats.left_out] {
+        if optional.iter().all(|value| *value == 0) {
+            optional.clear();
+        }
+    }
+    batch.merge(floats.slices());
+
+    let mut chosen_ts = vec![Vec::new(); layers.len()];
+    for group in groups(&sorted_intervals(layers, range, Column::histograms)) {
+        let fullest = fullest_layer(group, layers, aggregate);
+        chosen_ts[fullest].extend(group.iter().filter(|it| it.layer == fullest).map(|it| it.ts));
+        batch.open_omissions.may_undercount |= aggregate == Aggregate::Sum && sums_differ(group, layers);
+    }
+    for (layer, chosen_ts) in layers.iter().zip(chosen_ts) {
+        let mut chosen = layer.series.first_open().slices().copy_histograms();
+        histograms::retain(&mut chosen, |ts| chosen_ts.binary_search(&ts).is_ok());
+        batch.merge(chosen.slices());
+    }
+}
+
+/// The floats or the histograms of a layer. All lists but `ts` may be empty.
+#[derive(Clone, Copy, Debug)]
+struct Column<'a> {
+    ts: &'a [TimestampMs],
+    values: &'a [f64],
+    start_ts: &'a [TimestampMs],
+    left_out: &'a [i64],
+}
+
+impl<'a> Column<'a> {
+    fn floats(samples: &'a SampleColumns) -> Self {
+        Self { ts: &samples.ts, values: &samples.values, start_ts: &samples.start_ts, left_out: &samples.left_out }
+    }
+
+    fn histograms(samples: &'a SampleColumns) -> Self {
+        Self { ts: &samples.histogram_ts, values: &[], start_ts: &[], left_out: &samples.histogram_left_out }
+    }
+}
+
+/// Returns the intervals of one column of all layers, sorted by their starts.
+fn sorted_intervals<'a>(
+    layers: &'a [Layer],
+    range: TimeRange,
+    column_of: fn(&'a SampleColumns) -> Column<'a>,
+) -> Vec<Interval> {
+    let mut all = Vec::new();
+    for (at, layer) in layers.iter().enumerate() {
+        all.extend(intervals(at, layer, column_of(layer.series.first_open()), range));
+    }
+
     // An imported window has the raw sample at its start. Beside our own windows, that would join all into one group.
     if layers.iter().all(|layer| layer.resolution_ms == 0 || layer.imported_from_ms.is_some()) {
         all.iter_mut().filter(|it| layers[it.layer].imported_from_ms.is_some()).for_each(|it| it.from_ms -= 1);
     }
     all.sort_by_key(|interval| interval.from_ms);
-
-    let mut floats = SampleColumns::default();
-    let mut rest = &all[..];
-    while !rest.is_empty() {
-        let (group, later) = rest.split_at(count_overlapping(rest));
-        append_fullest(group, layers, aggregate, &mut floats);
-        batch.open_omissions.may_undercount |= aggregate == Aggregate::Sum && sums_differ(group, layers);
-        rest = later;
-    }
-
-    // A batch takes only one of these two columns.
-    if aggregate == Aggregate::Last {
-        floats.left_out.clear();
-    }
-    if aggregate != Aggregate::Last || floats.start_ts.iter().all(|start_ts| *start_ts == 0) {
-        floats.start_ts.clear();
-    }
-    batch.merge(floats.slices());
-
-    // Downsampled histograms have no aggregates, so their timestamps are enough to deduplicate them.
-    for layer in layers {
-        let samples = layer.series.first_open().slices();
-        batch.merge(SampleSlices { ts: &[], values: &[], start_ts: &[], left_out: &[], ..samples });
-    }
+    all
 }
 
-fn intervals(at: usize, layer: &Layer, range: TimeRange) -> impl Iterator<Item = Interval> {
-    let samples = layer.series.first_open();
+fn intervals(at: usize, layer: &Layer, samples: Column<'_>, range: TimeRange) -> impl Iterator<Item = Interval> {
     let resolution_ms = layer.resolution_ms;
-    samples.ts.iter().zip(&samples.values).enumerate().map(move |(i, (&ts, &value))| {
+    samples.ts.iter().enumerate().map(move |(i, &ts)| {
+        let value = samples.values.get(i).copied().unwrap_or(0.0);
         let left_out = samples.left_out.get(i).copied().unwrap_or(0);
         let start_ts = samples.start_ts.get(i).copied().unwrap_or(0);
         let point = Interval { layer: at, from_ms: ts, ts, value, start_ts, left_out, weight: 1 + left_out };
@@ -98,6 +130,16 @@ fn intervals(at: usize, layer: &Layer, range: TimeRange) -> impl Iterator<Item =
     })
 }
 
+/// Divides sorted intervals into groups that overlap each other.
+fn groups(mut rest: &[Interval]) -> impl Iterator<Item = &[Interval]> {
+    std::iter::from_fn(move || {
+        rest.first()?;
+        let (group, later) = rest.split_at(count_overlapping(rest));
+        rest = later;
+        Some(group)
+    })
+}
+
 /// Returns how many leading intervals overlap each other, directly or transitively. They must be sorted by start.
 fn count_overlapping(intervals: &[Interval]) -> usize {
     let mut end_ms = intervals[0].ts;
@@ -109,20 +151,24 @@ fn count_overlapping(intervals: &[Interval]) -> usize {
     intervals.iter().take_while(overlaps).count()
 }
 
-/// Appends the floats of the layer that has the most samples in `group`.
-fn append_fullest(group: &[Interval], layers: &[Layer], aggregate: Aggregate, out: &mut SampleColumns) {
+/// Returns the layer that has the most samples in `group`.
+fn fullest_layer(group: &[Interval], layers: &[Layer], aggregate: Aggregate) -> usize {
     let of = |layer: usize| group.iter().filter(move |interval| interval.layer == layer);
     let weight = |layer: &usize| of(*layer).map(|interval| interval.weight).reduce(i64::saturating_add);
 
-    // Last values come without counts, so a few raw samples before an outage would outweigh a whole imported window.
+    // Last values may lack counts, so a few raw samples before an outage would outweigh a whole imported window.
     let lacks_counts = matches!(aggregate, Aggregate::Last | Aggregate::Ends { .. });
     let imported = group.iter().filter(|it| lacks_counts && layers[it.layer].imported_from_ms.is_some());
     let end_ms = imported.map(|it| it.ts).max();
     let rank = |layer: &usize| (end_ms.is_some_and(|end_ms| lasts_until(of(*layer), end_ms)), weight(layer));
-    let fullest = (0..layers.len()).rev().max_by_key(rank).expect("a series has a layer");
+    (0..layers.len()).rev().max_by_key(rank).expect("a series has a layer")
+}
 
+/// Appends the floats of the fullest layer of `group`.
+fn append_fullest(group: &[Interval], layers: &[Layer], aggregate: Aggregate, out: &mut SampleColumns) {
+    let fullest = fullest_layer(group, layers, aggregate);
     let start = out.ts.len();
-    for interval in of(fullest) {
+    for interval in group.iter().filter(|interval| interval.layer == fullest) {
         out.ts.push(interval.ts);
         out.values.push(interval.value);
         out.start_ts.push(interval.start_ts);

@@ -32,12 +32,18 @@ impl ResolutionRead {
     }
 }
 
-/// A time range in which only downsampled samples of a series are left, all from one file.
+/// A time range in which a series was read from one downsampled file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct PastRawSpan {
+pub struct DownsampledSpan {
     /// The times of the series' first and last sample in the file.
     pub times: TimeRange,
     pub resolution_ms: i64,
+    /// Set if the series is stored as a counter. No sample was omitted from this many seconds at the end of any window.
+    pub tail_secs: Option<u8>,
+    /// Whether another system has downsampled the series, so that the times within a window are estimates.
+    pub is_imported: bool,
+    /// Whether the raw file has expired.
+    pub is_past_raw: bool,
 }
 
 /// Returns the files to read for a time range, oldest first, and whether part of the range has only downsampled files.
@@ -88,7 +94,7 @@ fn stand_in<'a>(
     manifest: &'a Manifest,
     file: &FileEntry,
     copies: &[&'a FileEntry],
-    Downsampling { aggregate, resolution_ms }: Downsampling,
+    Downsampling { aggregate, resolution_ms, .. }: Downsampling,
     is_usable: &impl Fn(&FileEntry) -> bool,
 ) -> Option<&'a FileEntry> {
     let is_own = |copy: &&FileEntry| copy.is_copy_of(file) && copy.rows == file.rows;

@@ -6,7 +6,7 @@
 use pharos_model::TimestampMs;
 
 use super::files::{OpenedFiles, SelectedFile};
-use crate::read::{Aggregate, CancelCheck, ReadError, SelectRequest};
+use crate::read::{Aggregate, CancelCheck, Downsampling, ReadError, SelectRequest};
 
 /// Returns the matching rows of each file, or `None` if raw files are needed but not open. `head_min_ts` is the oldest
 /// timestamp of the head, if the head has matching series.
@@ -16,7 +16,7 @@ pub(super) fn rows_of(
     request: &SelectRequest,
     caller: &CancelCheck,
 ) -> Result<Option<Vec<Vec<u32>>>, ReadError> {
-    let aggregate = request.downsampling.map(|downsampling| downsampling.aggregate).unwrap_or_default();
+    let Downsampling { aggregate, for_estimates, .. } = request.downsampling.unwrap_or_default();
     // Samples that are also in the head must be deduplicated, which is impossible for aggregated samples.
     let serves = |copy: &SelectedFile, row: u32| {
         head_min_ts.is_none_or(|min_ts| copy.file.index().max_ts < min_ts) && has(copy, row, aggregate)
@@ -33,7 +33,7 @@ pub(super) fn rows_of(
             if rows.len() < matching && !opened.with_originals {
                 return Ok(None);
             }
-        } else if selected.is_copy() && aggregate == Aggregate::Sum {
+        } else if selected.is_copy() && aggregate == Aggregate::Sum && !for_estimates {
             // Skip rows without sums. For the other aggregates, the last sample is better than nothing.
             rows.retain(|row| has(selected, *row, aggregate));
         }

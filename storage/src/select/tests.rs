@@ -265,6 +265,7 @@ const NOTHING: SampleSlices<'_> = SampleSlices {
     histogram_ts: &[],
     histograms: &[],
     histogram_start_ts: &[],
+    histogram_left_out: &[],
 };
 
 #[test]

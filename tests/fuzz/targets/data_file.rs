@@ -73,7 +73,7 @@ struct Row {
 
 impl Row {
     fn new(samples: SampleSlices<'_>) -> Self {
-        let SampleSlices { ts, values, start_ts, histogram_ts, histograms, histogram_start_ts, left_out } = samples;
+        let SampleSlices { ts, values, start_ts, histogram_ts, histograms, histogram_start_ts, left_out, .. } = samples;
         assert!(left_out.is_empty(), "only samples of downsampled files stand for others");
         let printed = histograms.iter().map(|histogram| format!("{histogram:?}"));
         Self {
@@ -169,7 +169,7 @@ fn samples(i: usize) -> SampleColumns {
         histograms: histograms.clone().map(|n| Arc::new(histogram(n))).collect(),
         start_ts: starts(i, floats),
         histogram_start_ts: starts(i, histograms),
-        left_out: Vec::new(),
+        ..SampleColumns::default()
     }
 }
 

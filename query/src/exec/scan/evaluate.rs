@@ -15,8 +15,9 @@ use crate::exec::operator_context::OperatorContext;
 use crate::exec::operator_metrics::Counters;
 use crate::exec::range::{RangeEval, metric_name};
 use crate::functions::histogram::stats::reduce_to_totals;
-use crate::functions::{FunctionAnnotations, HistogramSamples, PointsOut};
+use crate::functions::{FunctionAnnotations, HistogramSamples, PointsOut, SeriesSamples};
 use crate::plan::{NameRule, Op, Read, Scan, TimeShift};
+use crate::resolution::estimate::{Caveats, Estimator};
 use crate::resolution::lookback::WideLookback;
 use crate::source::{SampleColumns, SeriesBatch};
 use crate::warning::Warning;
@@ -30,8 +31,13 @@ pub(super) struct Evaluator {
     /// Whether the buckets of native histograms are dropped.
     totals_only: bool,
     builder: BatchBuilder,
+    estimator: Option<Estimator>,
+    /// The caveats that the query has been warned of.
+    warned: Caveats,
     /// The buffer that the source decodes a series into.
     decoded: SampleColumns,
+    /// The current series with the estimates of omitted samples.
+    estimated: SampleColumns,
     /// The current series without its staleness markers.
     live: SampleColumns,
     /// The current series' native histograms without their buckets.
@@ -53,7 +59,10 @@ impl Evaluator {
             names: scan.names,
             totals_only: scan.totals_only,
             builder: BatchBuilder::new(call.grid.n),
+            estimator: call.query.estimates.then(|| Estimator::for_scan(scan, &call.grid)),
+            warned: Caveats::default(),
             decoded: SampleColumns::default(),
+            estimated: SampleColumns::default(),
             live: SampleColumns::default(),
             totals: Vec::new(),
             labels: Vec::new(),
@@ -93,7 +102,7 @@ impl Evaluator {
         let mut samples = series.samples(i, &mut self.decoded).map_err(fail)?;
         let query = &self.call.query;
         let grid = &self.call.grid;
-        let held = samples.weight();
+        let mut held = samples.weight();
         query.reserve_samples(held)?;
         self.read.add_samples(held);
 
@@ -105,12 +114,23 @@ impl Evaluator {
             samples.histograms = HistogramSamples { list: &self.totals, ..samples.histograms };
         }
 
+        let spans = series.downsampled(i);
+        let has_omitted = !(samples.left_out.is_empty() && samples.histograms.left_out.is_empty());
+        if let Some(estimator) = self.estimator.as_ref().filter(|_| has_omitted && !spans.is_empty()) {
+            let caveats = estimator.fill(samples, spans, metric_name(labels), &mut self.estimated);
+            warn_once(&self.call, caveats, &mut self.warned);
+            samples = SeriesSamples::from(&self.estimated);
+            let added = samples.weight().saturating_sub(held);
+            query.reserve_samples(added)?;
+            held += added;
+        }
+
         let (sent, marked) = self.names.apply(labels, false, &mut self.labels);
         let evaluated = match &mut self.kernel {
             Kernel::Instant { read, shift } => self.builder.push_points(sent, marked, |mut out: PointsOut<'_>| {
                 let mut annotations = FunctionAnnotations::default();
                 let lookback_ms = read.lookback_ms().saturating_sub(query.resolution.window_ms());
-                let wide_lookback = WideLookback { spans: series.past_raw(i), lookback_ms };
+                let wide_lookback = WideLookback { spans, lookback_ms };
                 let series = InstantSeries { samples, metric_name: metric_name(labels), wide_lookback };
                 instant::eval(*read, series, ReferenceTimes { grid, shift }, &mut out, &mut annotations);
                 self.call.add_annotations(annotations);
@@ -128,7 +148,8 @@ impl Evaluator {
                 }
 
                 let live = instant::without_stale(samples, &mut self.live);
-                self.builder.push_points(sent, marked, |out: PointsOut<'_>| range.eval(live, labels, out, &self.call))
+                self.builder
+                    .push_points(sent, marked, |out: PointsOut<'_>| range.eval(live, spans, labels, out, &self.call))
             }
         };
 
@@ -147,6 +168,15 @@ impl Kernel {
             (SampleWindow::Instant(read), _) => Self::Instant { read, shift: scan.selector.shift },
             (SampleWindow::Range(_), _) => unreachable!("only a range is looked at as one"),
         })
+    }
+}
+
+fn warn_once(call: &OperatorContext, caveats: Caveats, warned: &mut Caveats) {
+    if caveats.is_estimated && !std::mem::replace(&mut warned.is_estimated, true) {
+        call.query.annotations.warn(Warning::estimated().in_promql(), call.span);
+    }
+    if caveats.lacks_histograms && !std::mem::replace(&mut warned.lacks_histograms, true) {
+        call.query.annotations.warn(Warning::expired().in_promql(), call.span);
     }
 }
 

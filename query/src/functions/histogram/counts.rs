@@ -105,7 +105,7 @@ mod tests {
             floats: Samples { ts: &ts, values: &values },
             float_start_ts: &[],
             left_out: &[],
-            histograms: HistogramSamples { ts: &histogram_ts, list: &list, start_ts: &[] },
+            histograms: HistogramSamples { ts: &histogram_ts, list: &list, start_ts: &[], left_out: &[] },
         });
     }
 

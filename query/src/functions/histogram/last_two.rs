@@ -120,7 +120,7 @@ mod tests {
             floats: Samples { ts: &ts, values: &values },
             float_start_ts: &[],
             left_out: &[],
-            histograms: HistogramSamples { ts: &histogram_ts, list: &list, start_ts: &[] },
+            histograms: HistogramSamples { ts: &histogram_ts, list: &list, start_ts: &[], left_out: &[] },
         };
         let mut annotations = FunctionAnnotations::default();
         let found = between_last_two(true, seen, &mut Report { annotations: &mut annotations, metric_name: "m" });

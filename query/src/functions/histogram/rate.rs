@@ -53,7 +53,7 @@ pub(in crate::functions) fn rate(
         to_start: (seen.ts[0] - bounds.start_ms) as f64 / 1000.0,
         to_end: (bounds.end_ms - seen.ts[last]) as f64 / 1000.0,
         sampled: (seen.ts[last] - seen.ts[0]) as f64 / 1000.0,
-        gaps: last as f64,
+        gaps: last as f64 + seen.left_out.iter().skip(1).sum::<i64>() as f64,
     };
 
     let first = &seen.list[0];
@@ -175,7 +175,7 @@ mod tests {
     fn check(counter: bool, list: &[FloatHistogram], start_ts: &[i64]) -> (Option<f64>, Vec<String>) {
         let list: Vec<_> = list.iter().cloned().map(Arc::new).collect();
         let ts: Vec<i64> = (0..list.len() as i64).rev().map(|back| BOUNDS.end_ms - back * 60_000).collect();
-        let series = HistogramSamples { ts: &ts, list: &list, start_ts };
+        let series = HistogramSamples { ts: &ts, list: &list, start_ts, left_out: &[] };
         let mut known = Vec::new();
         resets(series, &mut known);
         let mut annotations = FunctionAnnotations::default();

@@ -15,6 +15,8 @@ pub struct HistogramSamples<'a> {
     pub list: &'a [Arc<FloatHistogram>],
     /// The start timestamp of each histogram, or 0 if it is unknown. Empty if none is known.
     pub start_ts: &'a [TimestampMs],
+    /// The equivalent of [`SeriesSamples::left_out`].
+    pub left_out: &'a [i64],
 }
 
 /// All samples of one series. A float and a histogram never have the same timestamp.
@@ -35,7 +37,8 @@ impl HistogramSamples<'_> {
 
     pub fn slice(&self, range: Range<usize>) -> Self {
         let start_ts = if self.start_ts.is_empty() { &[] } else { &self.start_ts[range.clone()] };
-        Self { ts: &self.ts[range.clone()], list: &self.list[range], start_ts }
+        let left_out = if self.left_out.is_empty() { &[] } else { &self.left_out[range.clone()] };
+        Self { ts: &self.ts[range.clone()], list: &self.list[range], start_ts, left_out }
     }
 
     /// Returns whether a histogram is a staleness marker.

@@ -46,12 +46,12 @@ impl RangeKernel {
         let ended = Cell::new(None);
         let is_over = || (around.go_on)().map_err(|error| ended.set(Some(error))).is_err();
 
-        if !series.left_out.is_empty() && left_out::counts(self.function) {
-            self.eval_left_out(&is_over, series.floats, series.left_out, &mut out.floats());
-        } else if series.float_start_ts.is_empty() || !self.function.knows_start_timestamps() {
-            self.eval_until(&is_over, series.floats, out.floats(), report.annotations)?;
-        } else {
+        if !series.float_start_ts.is_empty() && self.function.knows_start_timestamps() {
             self.eval_started(&is_over, series, &mut out, &mut report)?;
+        } else if !series.left_out.is_empty() && left_out::counts(self.function) {
+            self.eval_left_out(&is_over, series.floats, series.left_out, &mut out.floats());
+        } else {
+            self.eval_until(&is_over, series.floats, out.floats(), report.annotations)?;
         }
         ended.take().map_or(Ok(()), Err)?;
 
@@ -77,7 +77,7 @@ impl RangeKernel {
         match (self.function, self.window.selection) {
             (function @ (RangeFunction::Rate | RangeFunction::Increase), Selection::Plain) => {
                 let per_secs = (function == RangeFunction::Rate).then_some(range_secs);
-                start_timestamps::extrapolated(windows, started, per_secs, report, &mut floats);
+                start_timestamps::extrapolated(windows, started, series.left_out, per_secs, report, &mut floats);
             }
             (function @ (RangeFunction::Rate | RangeFunction::Increase), selection) => {
                 let per_secs = (function == RangeFunction::Rate).then_some(range_secs);
@@ -160,7 +160,7 @@ impl RangeKernel {
             F::Resets => self.decide_count(window, seen, histogram::counts::resets),
             F::Changes => self.decide_count(window, seen, histogram::counts::changes),
             F::CountOverTime => {
-                let left_out: i64 = seen.left_out.iter().sum();
+                let left_out: i64 = seen.left_out.iter().chain(seen.histograms.left_out).sum();
                 StepOutcome::of(Some((seen.floats.ts.len() + ts.len()) as f64 + left_out as f64))
             }
             F::PresentOverTime => StepOutcome::of(Some(1.0)),
@@ -270,7 +270,7 @@ mod tests {
             floats: Samples::default(),
             float_start_ts: &[],
             left_out: &[],
-            histograms: HistogramSamples { ts: &[0], list: &list, start_ts: &[] },
+            histograms: HistogramSamples { ts: &[0], list: &list, start_ts: &[], left_out: &[] },
         };
         let calls = Cell::new(0);
         let go_on = || {
@@ -307,7 +307,7 @@ mod tests {
                 floats: Samples { ts: &ts, values: &floats },
                 float_start_ts,
                 left_out: &[],
-                histograms: HistogramSamples { ts: &[], list: &[], start_ts: &[] },
+                histograms: HistogramSamples { ts: &[], list: &[], start_ts: &[], left_out: &[] },
             };
             let mut present = [0];
             let mut values = [0.0; 64];

@@ -41,12 +41,13 @@ impl SamplesWithStart<'_> {
 pub(super) fn extrapolated(
     windows: Windows<'_>,
     series: SamplesWithStart<'_>,
+    left_out: &[i64],
     per_secs: Option<f64>,
     report: &mut Report<'_>,
     out: &mut StepWriter<'_>,
 ) {
     for window in windows.filter(|window| !window.is_empty()) {
-        if let Some(increase) = increase(&window, series) {
+        if let Some(increase) = increase(&window, series, left_out) {
             out.set(window.step, per_secs.map_or(increase, |secs| increase / secs));
         }
         if (window.first + 1..window.end).any(|at| is_start_overlap(series.at(at - 1), series.start_ts[at])) {
@@ -55,18 +56,19 @@ pub(super) fn extrapolated(
     }
 }
 
-fn increase(window: &Window, series: SamplesWithStart<'_>) -> Option<f64> {
+fn increase(window: &Window, series: SamplesWithStart<'_>, left_out: &[i64]) -> Option<f64> {
     let first = window.first;
     let last = window.end - 1;
     let Samples { ts, values } = series.samples;
     let lost: f64 = (first + 1..=last).filter(|at| series.is_reset(*at)).fold(0.0, |sum, at| sum + values[at - 1]);
     let increase = values[last] - values[first] + lost;
+    let omitted: i64 = left_out.get(first + 1..window.end).unwrap_or_default().iter().sum();
 
     let extrapolation = Extrapolation {
         to_start: (ts[first] - window.start_ms) as f64 / 1000.0,
         to_end: (window.end_ms - ts[last]) as f64 / 1000.0,
         sampled: (ts[last] - ts[first]) as f64 / 1000.0,
-        gaps: (last - first) as f64,
+        gaps: (last - first) as f64 + omitted as f64,
     };
 
     let start = series.start_ts[first];

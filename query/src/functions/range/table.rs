@@ -17,6 +17,8 @@ pub enum Accuracy {
     /// Approximate. The error is limited to the downsampled windows at both ends of the range, or to the last digits of
     /// a sum.
     Near,
+    /// Only a rough estimate, for which downsampled data is read only where the raw samples have expired.
+    Rough,
 }
 
 macro_rules! range_functions {
@@ -62,7 +64,7 @@ range_functions! {
     0 = Rate(ExactByEnds, Last),
     1 = Increase(ExactByEnds, Last),
     2 = Delta(ExactByEnds, Last),
-    3 = Irate,
+    3 = Irate(Rough, Last),
     4 = Idelta,
     5 = Resets,
     6 = Changes,
@@ -75,7 +77,7 @@ range_functions! {
     12 = SumOverTime(Near, Sum),
     13 = CountOverTime(ExactForWholeWindows, Sum),
     14 = LastOverTime(Exact, Last),
-    15 = FirstOverTime,
+    15 = FirstOverTime(Rough, Last),
     16 = PresentOverTime(Exact, Last),
     17 = StddevOverTime,
     18 = StdvarOverTime,
@@ -85,7 +87,7 @@ range_functions! {
     21 = TsOfMinOverTime,
     22 = TsOfMaxOverTime,
     23 = TsOfLastOverTime(Exact, Last),
-    24 = TsOfFirstOverTime,
+    24 = TsOfFirstOverTime(Rough, Last),
     /// `double_exponential_smoothing`, whose parameters are the smoothing factor and the trend factor.
     25 = DoubleExponentialSmoothing,
     /// `integral`, whose parameter selects the rule of integration, from 0 to 2.

@@ -1,4 +1,4 @@
-//! Tests of instant selectors where only downsampled data is left.
+//! Tests of queries where only downsampled data is left.
 
 use std::time::Duration;
 
@@ -69,22 +69,69 @@ async fn a_series_is_present_at_the_same_steps_as_with_raw_samples() {
         keep_only(&store, resolution_ms).await;
         for (query, steps, expected) in &raw {
             let found = presence(&range(&store.engine, query, *steps).await);
-            // The series that returns has no kept sample before the end of its first window.
-            let mut expected = expected.clone();
-            let offset_ms = if *query == "up" { 0 } else { 7 * MINUTE_MS };
-            let returns_ms = BEGAN_MS + 8 * HOUR_MS + offset_ms;
-            for (_, times) in expected.iter_mut().filter(|(labels, _)| labels.contains("vanishes")) {
-                times.retain(|ts| !(returns_ms..returns_ms + resolution_ms).contains(ts));
-            }
-            assert_eq!(found, expected, "{query} at {steps:?} with a resolution of {resolution_ms} ms");
+            assert_eq!(&found, expected, "{query} at {steps:?} with a resolution of {resolution_ms} ms");
         }
     }
     let minutes = range(&store.engine, r#"up{instance="steady"}"#, [150, 270, 60]).await;
-    assert_eq!(numbers(&minutes).into_iter().map(|(_, value)| value[0]).collect::<Vec<_>>(), [119.0, 179.0, 239.0]);
+    assert_eq!(numbers(&minutes).into_iter().map(|(_, value)| value[0]).collect::<Vec<_>>(), [149.0, 209.0, 269.0]);
 }
 
 #[tokio::test]
-async fn cached_and_distributed_queries_widen_the_lookback_in_the_same_way() {
+async fn steady_series_that_begin_end_and_return_give_the_raw_results_over_short_ranges() {
+    let store = Store::filled(fill_up, u64::MAX).await;
+    let steps = [0, 26 * 60, 7];
+    let mut raw = Vec::new();
+    for function in ["rate", "increase", "delta", "count_over_time", "ts_of_first_over_time"] {
+        for length in ["5m", "30m15s", "90m"] {
+            let query = format!("sum({function}(up[{length}]))");
+            raw.push((numbers(&range(&store.engine, &query, steps).await), query));
+        }
+    }
+
+    for resolution_ms in RESOLUTIONS_MS {
+        keep_only(&store, resolution_ms).await;
+        for (expected, query) in &raw {
+            let found = numbers(&range(&store.engine, query, steps).await);
+            assert_eq!(found.len(), expected.len(), "{query} with a resolution of {resolution_ms} ms");
+            for ((ts, found), (_, expected)) in found.iter().zip(expected) {
+                let is_near = (found[0] - expected[0]).abs() <= expected[0] * 1e-12;
+                assert!(is_near, "{query} at {ts} with a resolution of {resolution_ms} ms: {found:?} and {expected:?}");
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn an_estimate_does_not_depend_on_the_other_steps() {
+    let store = Store::new().await;
+    keep_only(&store, HOUR_MS).await;
+    let functions = ["rate", "irate", "delta", "count_over_time", "max_over_time", "first_over_time"];
+    let calls = functions.iter().flat_map(|function| [call(function, "10m"), call(function, "100m")]);
+    for query in calls.chain(["{job=\"x\"}".to_owned()]) {
+        let points = |value: Value| -> Vec<String> {
+            let Value::Matrix(series) = value else { panic!("{value:?}") };
+            let of_series = |series: &Series| {
+                let floats = series.samples.iter().map(|one| (one.ts, one.value));
+                let all = floats.chain(series.histograms.iter().map(|one| (one.ts, one.histogram.count)));
+                all.map(|point| format!("{} {point:?}", series.labels)).collect::<Vec<_>>()
+            };
+            series.iter().flat_map(of_series).collect()
+        };
+        let mut together = points(range(&store.engine, &query, [0, 26 * 60, 26]).await);
+        let mut apart = Vec::new();
+        for minute in (0..=26 * 60).step_by(26) {
+            apart.extend(points(range(&store.engine, &query, [minute, minute, 1]).await));
+        }
+
+        together.sort();
+        apart.sort();
+        assert!(together.len() > 100, "{query}");
+        assert_eq!(together, apart, "{query}");
+    }
+}
+
+#[tokio::test]
+async fn cached_and_distributed_queries_estimate_in_the_same_way() {
     let store = Store::filled(fill_up, u64::MAX).await;
     let clock = Arc::new(ManualClock::at(BEGAN_MS + 100 * HOUR_MS));
     let engine = |results_cache_bytes| {
@@ -98,7 +145,7 @@ async fn cached_and_distributed_queries_widen_the_lookback_in_the_same_way() {
     let plain = engine(0);
     let cached = engine(1 << 20);
 
-    let query = "sum(up)";
+    let query = "sum(up) + sum(avg_over_time(up[5m]))";
     let steps = [20 * 60, 26 * 60, 2];
     // This fills the caches with results from raw samples.
     let raw = range(&cached, query, steps).await;

@@ -59,7 +59,7 @@ async fn aggregates(node: &TestNode) -> Vec<String> {
     let mut scratch = SampleColumns::default();
     for aggregate in [Aggregate::Last, Aggregate::Sum, Aggregate::Min, Aggregate::Max, Aggregate::Ends { tail_secs: 0 }]
     {
-        let downsampling = Some(Downsampling { aggregate, resolution_ms: RESOLUTIONS_MS[1] });
+        let downsampling = Some(Downsampling { aggregate, resolution_ms: RESOLUTIONS_MS[1], for_estimates: false });
         let all = SelectRequest { downsampling, ..request(Vec::new(), TimeRange::ALL) };
         let mut selection = node.reader().select(&all).await.unwrap();
         while let Some(batch) = selection.next_batch().await.unwrap() {

@@ -86,7 +86,8 @@ async fn expire(node: &TestNode, keep: Keep) -> [usize; 3] {
 
 /// Returns how many samples of `m` are represented at any resolution.
 async fn count(node: &TestNode) -> i64 {
-    let downsampling = Some(Downsampling { aggregate: Aggregate::Sum, resolution_ms: RESOLUTIONS_MS[1] });
+    let downsampling =
+        Some(Downsampling { aggregate: Aggregate::Sum, resolution_ms: RESOLUTIONS_MS[1], for_estimates: false });
     let all = request(vec![Matcher::equal("__name__", "m")], TimeRange::ALL);
     let mut selection = node.reader().select(&SelectRequest { downsampling, ..all }).await.unwrap();
     let batch = selection.next_batch().await.unwrap().unwrap();
@@ -306,7 +307,7 @@ async fn samples_that_arrive_after_their_raw_file_has_expired_are_reported_unles
         compact(&node, RULE).await;
         assert_eq!(expire(&node, KEEP).await, [0, 0, 1]);
         import(&node, late.clone()).await;
-        let downsampling = Some(Downsampling { aggregate: Aggregate::Sum, resolution_ms: 0 });
+        let downsampling = Some(Downsampling { aggregate: Aggregate::Sum, resolution_ms: 0, for_estimates: false });
         let all = SelectRequest { downsampling, ..request(vec![Matcher::equal("__name__", "m")], TimeRange::ALL) };
         let batch = node.reader().select(&all).await.unwrap().next_batch().await.unwrap().unwrap();
         assert_eq!(batch.omissions(0).may_undercount, may_undercount, "{late:?}");

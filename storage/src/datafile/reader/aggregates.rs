@@ -36,22 +36,47 @@ fn position_of(aggregate: Aggregate) -> Option<usize> {
 }
 
 impl RowReader {
-    /// Returns the aggregate columns to read for a row. A row with histograms needs none, because it retains all of its
-    /// floats.
+    /// Returns the aggregate columns to read for a row. A row with histograms needs at most the counts, because it
+    /// retains all of its floats.
     pub(super) fn aggregate_columns(&self, row: u32) -> &'static [SampleColumn] {
         use SampleColumn as C;
         let index = self.file.index();
         let layout = index.row_layout(row);
+        // The start timestamps of a row have no entries for the first samples of its windows.
+        let has_ends = layout.tail_secs.is_some() && !(layout.start_timestamps && self.with_start_timestamps);
         match self.aggregate {
-            _ if !index.is_downsampled() || layout.histograms => &[],
+            _ if !index.is_downsampled() => &[],
+            Aggregate::Sum | Aggregate::Ends { .. } if layout.histograms && self.for_estimates => &[C::Counts],
+            _ if layout.histograms => &[],
             Aggregate::Sum => &[C::Counts, C::SumMantissas, C::Sums],
             Aggregate::Min => &[C::Counts, C::MinMantissas, C::Mins],
             Aggregate::Max => &[C::Counts, C::MaxMantissas, C::Maxs],
-            Aggregate::Ends { .. } if layout.tail_secs.is_some() => {
-                &[C::Counts, C::MinMantissas, C::Mins, C::Durations]
-            }
+            Aggregate::Ends { .. } if has_ends => &[C::Counts, C::MinMantissas, C::Mins, C::Durations],
+            Aggregate::Ends { .. } if self.for_estimates => &[C::Counts],
             Aggregate::Last | Aggregate::Ends { .. } => &[],
         }
+    }
+
+    /// Adds the number of omitted samples to each sample of a row. Its samples begin at offsets `floats` and
+    /// `histograms` in `out`.
+    pub(super) fn read_counts(
+        &mut self,
+        row: u32,
+        kept: &WantedSamples,
+        floats: usize,
+        histograms: usize,
+        out: &mut SampleColumns,
+    ) -> Result<(), String> {
+        let open = self.aggregates.counts.take();
+        let page = self.page_with(SampleColumn::Counts, row, open)?;
+        let counts = self.aggregates.counts.insert(page).row(row)?.values;
+        kept.check(counts.len())?;
+        let left_out: Vec<_> = counts[kept.kept.clone()].iter().map(|count| (*count).max(1) - 1).collect();
+
+        let (of_floats, of_histograms) = self.by_type(row, kept, left_out)?;
+        start_timestamps::append(&mut out.left_out, floats, &of_floats);
+        start_timestamps::append(&mut out.histogram_left_out, histograms, &of_histograms);
+        Ok(())
     }
 
     /// Replaces each float of a row with its aggregate. The floats of the row begin at offset `floats` in `out`.

@@ -101,7 +101,7 @@ impl RowReader {
             Aggregate::Sum => 1,
             Aggregate::Min => 2,
             Aggregate::Max => 3,
-            Aggregate::Ends { .. } => 4,
+            Aggregate::Ends { .. } => 4 + i64::from(self.for_estimates),
         };
         // The first window of a downsampled file begins before the first sample that the file stores.
         let first_ms = index.min_ts.saturating_sub(RESOLUTIONS_MS[RESOLUTIONS_MS.len() - 1]);

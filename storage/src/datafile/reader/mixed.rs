@@ -89,6 +89,25 @@ impl RowReader {
         }
         Ok(())
     }
+
+    /// Divides one number for each wanted sample into those of the floats and those of the histograms.
+    pub(super) fn by_type(
+        &mut self,
+        row: u32,
+        kept: &WantedSamples,
+        numbers: Vec<i64>,
+    ) -> Result<(Vec<i64>, Vec<i64>), String> {
+        if !self.file.index().row_layout(row).histograms {
+            return Ok((numbers, Vec::new()));
+        }
+
+        let list = self.histogram_page(row)?.row(row)?;
+        let of = |wanted: bool| -> Vec<_> {
+            let samples = numbers.iter().zip(kept.kept.clone());
+            samples.filter(|(_, position)| list.has(*position) == wanted).map(|(number, _)| *number).collect()
+        };
+        Ok((of(false), of(true)))
+    }
 }
 
 /// A decoder for the histograms of a row, each of which is encoded relative to the previous one.

@@ -18,20 +18,10 @@ impl RowReader {
         let mut cells = ListCursor::new(self.start_page(row)?.row(row)?);
         cells.check_len(kept)?;
         let all: Vec<_> = (0..kept.len).map(|position| cells.at(position).copied().unwrap_or(0)).collect();
-        let all = &all[kept.kept.clone()];
 
-        if !self.file.index().row_layout(row).histograms {
-            start_timestamps::append(&mut out.start_ts, floats, all);
-            return Ok(());
-        }
-
-        let list = self.histogram_page(row)?.row(row)?;
-        let of = |wanted: bool| -> Vec<_> {
-            let samples = all.iter().zip(kept.kept.clone());
-            samples.filter(|(_, position)| list.has(*position) == wanted).map(|(start, _)| *start).collect()
-        };
-        start_timestamps::append(&mut out.start_ts, floats, &of(false));
-        start_timestamps::append(&mut out.histogram_start_ts, histograms, &of(true));
+        let (of_floats, of_histograms) = self.by_type(row, kept, all[kept.kept.clone()].to_vec())?;
+        start_timestamps::append(&mut out.start_ts, floats, &of_floats);
+        start_timestamps::append(&mut out.histogram_start_ts, histograms, &of_histograms);
         Ok(())
     }
 }

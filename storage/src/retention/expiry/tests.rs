@@ -122,7 +122,8 @@ async fn maintain(node: &TestNode, cutoff: SeriesCutoff, closed_until_ms: Timest
 
 /// Returns how many sealed samples the hourly data of a series represents.
 async fn hourly_count(node: &TestNode, name: &str) -> i64 {
-    let downsampling = Some(Downsampling { aggregate: Aggregate::Sum, resolution_ms: RESOLUTIONS_MS[1] });
+    let downsampling =
+        Some(Downsampling { aggregate: Aggregate::Sum, resolution_ms: RESOLUTIONS_MS[1], for_estimates: false });
     let all = request(vec![Matcher::equal("__name__", name)], TimeRange::new(0, RESOLUTIONS_MS[1]));
     let mut selection = node.reader().select(&SelectRequest { downsampling, ..all }).await.unwrap();
     assert_eq!(selection.resolution().coarsest_ms, RESOLUTIONS_MS[1]);

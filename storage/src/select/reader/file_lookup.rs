@@ -20,7 +20,8 @@ use crate::select::pruning::{prune, summary_for};
 use crate::select::resolution::files_of;
 
 /// Series whose raw samples have expired may still exist in downsampled files.
-const ANY_RESOLUTION: Downsampling = Downsampling { aggregate: Aggregate::Last, resolution_ms: 0 };
+const ANY_RESOLUTION: Downsampling =
+    Downsampling { aggregate: Aggregate::Last, resolution_ms: 0, for_estimates: false };
 /// The indexes that are loaded together take at most this much memory, and one part in so many of the request's limit.
 /// A larger index is loaded alone.
 const BATCH_BYTES_MAX: usize = 4 << 20;

@@ -16,7 +16,7 @@ use crate::datafile::{FileCache, PageCache, RowReader};
 use crate::head::HeadSelection;
 use crate::manifest::LostSamples;
 use crate::object::Bucket;
-use crate::read::{Aggregate, CancelCheck, Downsampling, Estimate, Projection, ReadError, SelectRequest};
+use crate::read::{CancelCheck, Downsampling, Estimate, Projection, ReadError, SelectRequest};
 use crate::select::batch::HeadSeries;
 use crate::select::files::{OpenedFiles, SelectedFile, record_unreadable};
 use crate::select::rows::rows_of;
@@ -48,7 +48,7 @@ const BATCH_FETCH_BYTES_MAX: u64 = 16 << 20;
 pub struct Selection {
     bucket: Bucket,
     range: TimeRange,
-    aggregate: Aggregate,
+    downsampling: Downsampling,
     projection: Projection,
     /// Whether histogram buckets may be omitted.
     totals_only: bool,
@@ -160,7 +160,7 @@ impl Selection {
         Ok(Self {
             bucket,
             range: request.range,
-            aggregate: request.downsampling.map(|downsampling| downsampling.aggregate).unwrap_or_default(),
+            downsampling: request.downsampling.unwrap_or_default(),
             projection: Projection::ALL,
             totals_only: request.totals_only,
             head: head.map(Arc::new),
@@ -316,6 +316,9 @@ impl Selection {
 fn reader_of(selected: &SelectedFile, rows: &[u32], request: &SelectRequest, cache: &FileCache) -> RowReader {
     let SelectRequest { range, start_timestamps, downsampling, .. } = *request;
     let mut reader = RowReader::new(Arc::clone(&selected.file), start_timestamps, selected.aggregate(downsampling));
+    if downsampling.is_some_and(|downsampling| downsampling.for_estimates) {
+        reader.read_for_estimates();
+    }
     if let Some(cache) = cache.pages().filter(|_| range.end_ms.saturating_sub(range.start_ms) > EXCERPT_RANGE_MS_MIN) {
         reader.use_excerpt(cache, rows, range);
     }

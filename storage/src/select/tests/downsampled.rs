@@ -42,7 +42,7 @@ async fn compacted_node() -> TestNode {
 
 /// Reads at a resolution and aggregates the result into windows of the coarsest resolution.
 async fn windows(node: &TestNode, aggregate: Aggregate, resolution_ms: i64) -> (Windows, i64) {
-    let downsampling = Some(Downsampling { aggregate, resolution_ms });
+    let downsampling = Some(Downsampling { aggregate, resolution_ms, for_estimates: false });
     let requested =
         SelectRequest { downsampling, start_timestamps: false, ..request(Vec::new(), TimeRange::new(1, i64::MAX)) };
     let mut selection = node.reader().select(&requested).await.unwrap();
@@ -185,7 +185,7 @@ async fn a_downsampled_file_that_outlives_its_raw_file_is_rewritten_without_dele
     let mut narrowed = Manifest::clone(&after);
     narrowed.downsampled.iter_mut().for_each(|file| (file.start_ms, file.end_ms) = (file.min_ts, file.max_ts + 1));
     assert_ne!(narrowed.downsampled[0].end_ms, narrowed.downsampled[1].end_ms);
-    let any = Some(Downsampling { aggregate: Aggregate::Sum, resolution_ms: 0 });
+    let any = Some(Downsampling { aggregate: Aggregate::Sum, resolution_ms: 0, for_estimates: false });
     let (files, _) = files_of(&narrowed, TimeRange::new(0, BLOCK_MS), any, |_| true);
     assert_eq!(files.iter().map(|file| file.resolution_ms).collect::<Vec<_>>(), RESOLUTIONS_MS[..1]);
 }

@@ -65,7 +65,7 @@ async fn past_raw_node() -> TestNode {
 }
 
 async fn totals_in(node: &TestNode, aggregate: Aggregate, range: TimeRange) -> Totals {
-    let downsampling = Some(Downsampling { aggregate, resolution_ms: 2 * BLOCK_MS });
+    let downsampling = Some(Downsampling { aggregate, resolution_ms: 2 * BLOCK_MS, for_estimates: false });
     let requested = SelectRequest { downsampling, start_timestamps: false, ..request(Vec::new(), range) };
     let mut selection = node.reader().select(&requested).await.unwrap();
     let mut found = Totals::new();

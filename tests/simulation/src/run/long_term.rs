@@ -27,9 +27,11 @@ impl Run {
     }
 
     async fn hourly_totals(&self, server: &Server, tenant: usize) -> Result<BTreeMap<Key, Totals>, String> {
-        let (counts, may_undercount) = self.hourly(server, tenant, "count").await?;
-        let (mins, _) = self.hourly(server, tenant, "min").await?;
-        let (maxs, _) = self.hourly(server, tenant, "max").await?;
+        // The estimates for the parts of a window must add up to its count.
+        let in_thirds = format!("sum_over_time(count_over_time({METRIC}[20m])[1h:20m])");
+        let (counts, may_undercount) = self.hourly(server, tenant, &in_thirds).await?;
+        let (mins, _) = self.hourly(server, tenant, &format!("min_over_time({METRIC}[1h])")).await?;
+        let (maxs, _) = self.hourly(server, tenant, &format!("max_over_time({METRIC}[1h])")).await?;
         let totals = |(hour, count): (Key, f64)| {
             Some((hour, Totals { count, may_undercount, min: *mins.get(&hour)?, max: *maxs.get(&hour)? }))
         };
@@ -37,17 +39,11 @@ impl Run {
     }
 
     /// Returns the values, and whether the query has warned that they may be too low.
-    async fn hourly(
-        &self,
-        server: &Server,
-        tenant: usize,
-        function: &str,
-    ) -> Result<(BTreeMap<Key, f64>, bool), String> {
-        let text = format!("{function}_over_time({METRIC}[1h])");
+    async fn hourly(&self, server: &Server, tenant: usize, text: &str) -> Result<(BTreeMap<Key, f64>, bool), String> {
         let end_ms = hour_end_ms(self.senders.newest_ms()) + HOUR_MS;
         let range = QueryRange { start_ms: hour_end_ms(FIRST_MS), end_ms, step: Duration::from_hours(1) };
         let options = QueryOptions { resolution: Resolution::Auto, ..QueryOptions::default() };
-        let outcome = server.engine.range(&tenant_id(tenant), &text, range, options).await;
+        let outcome = server.engine.range(&tenant_id(tenant), text, range, options).await;
         let outcome = outcome.map_err(|error| with_causes(&error))?;
         let Value::Matrix(matrix) = outcome.value else { panic!("a range query returns {:?}", outcome.value) };
         let mut found = BTreeMap::new();

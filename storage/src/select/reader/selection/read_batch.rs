@@ -63,7 +63,7 @@ impl Selection {
         let plans = self.plan(series_sources, series.clone());
         let head = self.head.clone();
         let files = Arc::clone(&self.files);
-        let Self { range, aggregate, projection, .. } = *self;
+        let Self { range, downsampling, projection, .. } = *self;
         let sources: Vec<Vec<Source>> = series.map(|series| series_sources.of(series).to_vec()).collect();
 
         let ascends = |plan: &FilePlan| plan.rows.is_sorted_by_key(|wanted| wanted.member);
@@ -76,7 +76,7 @@ impl Selection {
             let assemble = move || {
                 let mut readers = readers.lock();
                 plans.iter().zip(pages).for_each(|(plan, pages)| readers[plan.file].fetch_pages(pages));
-                Assembly { head: head.as_deref(), files: &files, sources: &sources, range, aggregate, projection }
+                Assembly { head: head.as_deref(), files: &files, sources: &sources, range, downsampling, projection }
                     .of_readers(&mut readers, &forms)
             };
             return if is_quick { assemble() } else { run_blocking(assemble).await };
@@ -84,7 +84,7 @@ impl Selection {
 
         let parts = self.read_parts(plans).await?;
         run_blocking(move || {
-            Assembly { head: head.as_deref(), files: &files, sources: &sources, range, aggregate, projection }
+            Assembly { head: head.as_deref(), files: &files, sources: &sources, range, downsampling, projection }
                 .of_parts(&parts)
         })
         .await

@@ -106,10 +106,10 @@ impl Selection {
         let head = self.head.clone();
         let files = Arc::clone(&self.files);
         let cache = Arc::clone(&condenser.cache);
-        let Self { range, aggregate, projection, .. } = *self;
+        let Self { range, downsampling, projection, .. } = *self;
         let batch = run_blocking(move || {
             let assembly =
-                Assembly { head: head.as_deref(), files: &files, sources: &sources, range, aggregate, projection };
+                Assembly { head: head.as_deref(), files: &files, sources: &sources, range, downsampling, projection };
             assemble(&assembly, &supplies, &parts, &cache)
         });
         Ok((batch.await?, series.end))

@@ -1,4 +1,4 @@
-//! The selections of several tenants in one partition, as one selection whose series name their tenant.
+//! Several selections as one, such as those of several tenants in one partition.
 
 use std::collections::VecDeque;
 
@@ -7,14 +7,14 @@ use pharos_model::scope::with_tenant;
 use pharos_model::{LabelSet, TenantId};
 
 use crate::source::{
-    Condensing, Estimate, LostSamples, Omissions, PastRawSpan, ReadError, ResolutionRead, SampleColumns, Selection,
+    Condensing, DownsampledSpan, Estimate, LostSamples, Omissions, ReadError, ResolutionRead, SampleColumns, Selection,
     SeriesBatch, SeriesSamples,
 };
 
 #[derive(Debug, Default)]
-pub(super) struct TenantSelections {
-    /// The selections that have not been read to their end.
-    unread: VecDeque<(TenantId, Box<dyn Selection>)>,
+pub(super) struct JoinedSelections {
+    /// The selections that have not been read to their end, each with the tenant that its series are to name.
+    unread: VecDeque<(Option<TenantId>, Box<dyn Selection>)>,
     series_count: usize,
     resolution: ResolutionRead,
     lost: Vec<LostSamples>,
@@ -28,8 +28,8 @@ struct TenantBatch {
     labels: Vec<LabelSet>,
 }
 
-impl TenantSelections {
-    pub(super) fn new(parts: Vec<(TenantId, Box<dyn Selection>)>) -> Self {
+impl JoinedSelections {
+    pub(super) fn new(parts: Vec<(Option<TenantId>, Box<dyn Selection>)>) -> Self {
         let mut all = Self::default();
         for (_, part) in &parts {
             all.series_count += part.series_count();
@@ -41,7 +41,7 @@ impl TenantSelections {
 }
 
 #[async_trait]
-impl Selection for TenantSelections {
+impl Selection for JoinedSelections {
     fn series_count(&self) -> usize {
         self.series_count
     }
@@ -77,6 +77,7 @@ impl Selection for TenantSelections {
     async fn next_batch(&mut self) -> Result<Option<Box<dyn SeriesBatch>>, ReadError> {
         while let Some((tenant, part)) = self.unread.front_mut() {
             if let Some(stored) = part.next_batch().await? {
+                let Some(tenant) = tenant else { return Ok(Some(stored)) };
                 let labels = (0..stored.len()).map(|i| with_tenant(stored.label_bytes(i), tenant)).collect();
                 return Ok(Some(Box::new(TenantBatch { stored, labels }) as Box<dyn SeriesBatch>));
             }
@@ -113,7 +114,7 @@ impl SeriesBatch for TenantBatch {
         self.stored.omissions(i)
     }
 
-    fn past_raw(&self, i: usize) -> &[PastRawSpan] {
-        self.stored.past_raw(i)
+    fn downsampled(&self, i: usize) -> &[DownsampledSpan] {
+        self.stored.downsampled(i)
     }
 }

@@ -69,7 +69,12 @@ impl Backtest {
         if scope.oldest_ms.values().any(|oldest_ms| self.range.start_ms < *oldest_ms) {
             return Err(ReplayRefused::Invalid("the range begins before the tenant's max_query_lookback".to_owned()));
         }
-        let options = QueryOptions { scope: Some(scope), origin: Some(self.origin.clone()), ..QueryOptions::default() };
+        let options = QueryOptions {
+            scope: Some(scope),
+            origin: Some(self.origin.clone()),
+            resolution: app.node.rule_resolution(),
+            ..QueryOptions::default()
+        };
         let history = ClusterHistory::new(app, self.tenant.clone(), options);
         let mut other_groups = loaded_groups(app, &self.tenant).await?;
         other_groups.retain(|other| !self.has_file_of(other) && other.group.source_tenants.is_empty());

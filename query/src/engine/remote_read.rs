@@ -10,16 +10,19 @@ use pharos_promql::{Expr, Span};
 
 use super::run::{Evaluated, QueryRun};
 use super::{QueryOptions, Times};
+use crate::annotation::Annotation;
 use crate::error::QueryError;
 use crate::exec::QueryContext;
+use crate::functions::Severity;
 use crate::lower::Lowered;
 use crate::memory::ResultMemory;
 use crate::plan::{Query, RawRange, Selector, TimeShift};
+use crate::resolution::Resolution;
 use crate::source::{
     GatheredSource, InMemorySeries, RemoteMemory, RemoteSelector, RemoteSeries, SelectRequest, merged, read_in_scope,
 };
 use crate::value::{Series, Value};
-use crate::warning::Warning;
+use crate::warning::{Warning, WarningKind};
 
 /// The outcome of querying the remote stores.
 #[derive(Default)]
@@ -44,8 +47,8 @@ impl QueryRun<'_> {
             return Ok(RemoteOutcome::default());
         }
 
-        let source = Arc::new(GatheredSource::default());
         let mut context = self.context(None);
+        let source = Arc::new(GatheredSource::new(Arc::clone(&context.source)));
         (context.source, context.shared_scans, context.keeps_matchers) = (source.clone(), None, true);
         let context = Arc::new(context);
         lowered.annotations.iter().for_each(|annotation| context.annotations.add(annotation.clone()));
@@ -71,7 +74,15 @@ impl QueryRun<'_> {
         let mut gathered = Vec::with_capacity(selectors.len());
         let mut paid = Vec::new();
         for (selector, mut parts) in selectors.into_iter().zip(series) {
-            let (own, own_memory) = self.own_samples(tree, &selector, &context).await?;
+            let (own, own_memory, annotations) = self.own_samples(tree, &selector).await?;
+            let has_expired = annotations.iter().any(|it| it.note.severity == Severity::Warning(WarningKind::Expired));
+            let is_alone = parts.iter().all(Vec::is_empty) && overlay.is_none_or(|it| !it.may_affect(&selector));
+            if has_expired && is_alone && self.options.resolution != Resolution::Raw {
+                gathered.push((selector, None));
+                continue;
+            }
+
+            annotations.into_iter().for_each(|annotation| context.annotations.add(annotation));
             paid.push(own_memory);
             parts.insert(0, own);
             if let Some(overlay) = overlay {
@@ -79,7 +90,7 @@ impl QueryRun<'_> {
                 parts.insert(0, overlay.select(&selector, &memory)?);
             }
             let series: InMemorySeries = merged(parts);
-            gathered.push((selector, series));
+            gathered.push((selector, Some(series)));
         }
         source.fill(gathered);
 
@@ -89,13 +100,13 @@ impl QueryRun<'_> {
         Ok(RemoteOutcome { warnings, evaluated: Some((context, evaluated)) })
     }
 
-    /// Returns the cluster's own samples for a selector, including staleness markers, and their memory reservation.
+    /// Returns the cluster's own samples for a selector, including staleness markers, with their memory reservation
+    /// and the annotations of reading them.
     async fn own_samples(
         &self,
         tree: &Expr,
         selector: &RemoteSelector,
-        outer: &QueryContext,
-    ) -> Result<(Vec<Series>, ResultMemory), QueryError> {
+    ) -> Result<(Vec<Series>, ResultMemory, Vec<Annotation>), QueryError> {
         let TimeRange { start_ms, end_ms } = selector.range;
         let range = RawRange {
             // Add 1 ms, because the window of a range selector is left-open.
@@ -125,8 +136,7 @@ impl QueryRun<'_> {
 
         let (context, evaluated) = Box::pin(run.run_with_retries(tree, &lowered)).await?;
         let (Value::Matrix(series), _) = evaluated? else { unreachable!("samples are a matrix") };
-        context.annotations.list().into_iter().for_each(|annotation| outer.annotations.add(annotation));
-        Ok((series, context.take_result_memory()))
+        Ok((series, context.take_result_memory(), context.annotations.list()))
     }
 }
 

@@ -7,20 +7,30 @@ use async_trait::async_trait;
 use hashbrown::HashMap;
 use pharos_model::{CounterResetHint, FloatHistogram, LabelSet, PartitionId, TimestampMs};
 
+use super::joined::JoinedSelections;
 use super::{
     ChangesSince, InMemorySelection, InMemorySeries, Projection, ReadError, ReadUnit, RemoteSelector, Revision,
-    SampleColumns, SelectRequest, Selection, SeriesSource, TrackedRange,
+    SampleColumns, SelectRequest, Selection, SeriesSource, TrackedRange, partitions_of,
 };
 use crate::value::{Point, Series};
 
 /// A source that holds everything that a query reads. It is filled once the query has been planned.
-#[derive(Debug, Default)]
-pub(crate) struct GatheredSource(OnceLock<Vec<(RemoteSelector, InMemorySeries)>>);
+#[derive(Debug)]
+pub(crate) struct GatheredSource {
+    /// The series of each selector, or `None` if it is read from `stored`.
+    gathered: OnceLock<Vec<(RemoteSelector, Option<InMemorySeries>)>>,
+    /// The cluster's own series. Only they have downsampled data, which cannot be merged with other samples.
+    stored: Arc<dyn SeriesSource>,
+}
 
 impl GatheredSource {
+    pub(crate) fn new(stored: Arc<dyn SeriesSource>) -> Self {
+        Self { gathered: OnceLock::new(), stored }
+    }
+
     /// Sets the series that the source returns.
-    pub(crate) fn fill(&self, series: Vec<(RemoteSelector, InMemorySeries)>) {
-        self.0.set(series).expect("a query is gathered once");
+    pub(crate) fn fill(&self, series: Vec<(RemoteSelector, Option<InMemorySeries>)>) {
+        self.gathered.set(series).expect("a query is gathered once");
     }
 
     fn find(&self, request: &SelectRequest) -> Option<&InMemorySeries> {
@@ -29,7 +39,23 @@ impl GatheredSource {
             let requested = request.range;
             of.matchers == request.matchers && (requested.is_empty() || own.union(requested) == own)
         };
-        self.0.get()?.iter().find_map(|(selector, series)| has(selector).then_some(series))
+        self.gathered.get()?.iter().find_map(|(selector, series)| series.as_ref().filter(|_| has(selector)))
+    }
+
+    /// The range is not compared, because a scan widens it for downsampled data.
+    fn reads_stored(&self, request: &SelectRequest) -> bool {
+        let mut all = self.gathered.get().into_iter().flatten();
+        all.any(|(selector, series)| series.is_none() && selector.matchers == request.matchers)
+    }
+
+    async fn select_stored(&self, request: &SelectRequest) -> Result<JoinedSelections, ReadError> {
+        let units: Vec<_> = partitions_of(&*self.stored, request).collect();
+        let mut parts = Vec::new();
+        while parts.len() < units.len() {
+            let selections = self.stored.select(&units[parts.len()..], request, Projection::ALL).await?;
+            parts.extend(selections.into_iter().map(|selection| (None, selection)));
+        }
+        Ok(JoinedSelections::new(parts))
     }
 }
 
@@ -49,9 +75,12 @@ impl SeriesSource for GatheredSource {
         request: &SelectRequest,
         _: Projection,
     ) -> Result<Vec<Box<dyn Selection>>, ReadError> {
-        let unknown = || ReadError::Stopped("a selector was not gathered before the query ran".into());
-        let series = self.find(request).ok_or_else(unknown)?.clone();
-        Ok(vec![Box::new(InMemorySelection::new(series, request.clone()))])
+        let selection: Box<dyn Selection> = match self.find(request) {
+            Some(series) => Box::new(InMemorySelection::new(series.clone(), request.clone())),
+            None if self.reads_stored(request) => Box::new(self.select_stored(request).await?),
+            None => return Err(ReadError::Stopped("a selector was not gathered before the query ran".into())),
+        };
+        Ok(vec![selection])
     }
 
     async fn track_changes(&self, _: &TrackedRange, _: Option<&Revision>) -> Result<ChangesSince, ReadError> {

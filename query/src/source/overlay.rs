@@ -14,4 +14,9 @@ pub trait SeriesOverlay: fmt::Debug + Send + Sync {
 
     /// Changes a stored series before the two are merged, for example to hide it. The overlay wins at equal timestamps.
     fn adjust(&self, stored: &mut Series);
+
+    /// Returns `false` if it is certain that the overlay neither adds nor changes a series of the selector.
+    fn may_affect(&self, _selector: &RemoteSelector) -> bool {
+        true
+    }
 }

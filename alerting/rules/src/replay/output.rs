@@ -70,6 +70,12 @@ impl Overlay {
         self.0.iter().filter(writes).map(|layer| layer.range).reduce(TimeRange::union)
     }
 
+    /// Returns whether any of the rules may write a series that satisfies the matchers.
+    pub fn may_match(&self, matchers: &[Matcher]) -> bool {
+        let accepts = |name: &str, value: &str| matchers.iter().all(|it| it.name != name || it.matches(value));
+        self.0.iter().any(|layer| may_write(&layer.group.group.rules[layer.position], accepts))
+    }
+
     /// Returns whether a stored sample lies between a computed one and the next slot, so that both stand for one period.
     pub fn replaces(&self, labels: &LabelSet, ts: TimestampMs) -> bool {
         self.0.iter().any(|layer| {

@@ -31,6 +31,10 @@ impl SeriesOverlay for RuleOverlay {
         Ok(parts.into_iter().map(|(labels, samples)| as_stored(labels, samples)).collect())
     }
 
+    fn may_affect(&self, selector: &RemoteSelector) -> bool {
+        self.outputs.may_match(&selector.matchers)
+    }
+
     fn adjust(&self, stored: &mut Series) {
         let Some(range) = self.outputs.range_of(&stored.labels) else { return };
         let Some(hidden) = &self.hidden else {

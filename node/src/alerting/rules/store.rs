@@ -12,12 +12,10 @@ use pharos_memory::{MemoryBudget, MemoryKind};
 use pharos_model::histogram::packed::PackedHistogram;
 use pharos_model::tenant::ANONYMOUS;
 use pharos_model::vector::{Element, Point};
-use pharos_model::{
-    Feature, LabelSet, Layout, Matcher, ReadScope, Sample, TenantId, TimeRange, TimestampMs, partition,
-};
+use pharos_model::{LabelSet, Layout, Matcher, ReadScope, Sample, TenantId, TimeRange, TimestampMs, partition};
 use pharos_promql::{Expr, parse_expr};
 use pharos_query::engine::{QueryOrigin, Reader};
-use pharos_query::{Engine, QueryOptions, Resolution, SharedScans, Value, VectorElement, Warning, WarningKind};
+use pharos_query::{Engine, QueryOptions, SharedScans, Value, VectorElement, Warning, WarningKind};
 use pharos_replica::leader_costs::{RuleCosts, RuleGroupCost};
 use pharos_replica::outage::Outage;
 use pharos_rules::configured_group::ConfiguredGroup;
@@ -76,7 +74,7 @@ impl Store for ClusterStore {
                 shared_scans,
                 origin,
                 reader: Reader::Rule,
-                resolution: self.resolution(),
+                resolution: self.node.rule_resolution(),
                 scope: self.scope(),
                 requires_recent_remote: true,
                 ..QueryOptions::default()
@@ -240,10 +238,6 @@ impl ClusterStore {
     async fn outage(&self) -> Result<Option<Arc<Outage>>, String> {
         let Some(reads) = &self.outage_reads else { return Ok(None) };
         reads.survey(&self.node).await.map(Some)
-    }
-
-    fn resolution(&self) -> Resolution {
-        if self.node.cluster.supports(Feature::RawFirstResolution) { Resolution::RawFirst } else { Resolution::Raw }
     }
 
     fn has_uploaded_rules(&self) -> bool {

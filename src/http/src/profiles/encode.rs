@@ -44,7 +44,9 @@ pub(super) fn encode(
     let mut tables = Tables::new(mappings, resolve);
 
     for sample in &profile.samples {
-        let stack = if sample.stack.is_empty() { &[0][..] } else { &sample.stack };
+        // An unwinder ends a complete stack with the address 0.
+        let stack = sample.stack.strip_suffix(&[0]).unwrap_or(&sample.stack);
+        let stack = if stack.is_empty() { &[0][..] } else { stack };
         let locations = stack.iter().map(|&address| tables.location(address)).collect();
         let thread =
             sample.thread.iter().map(|name| wire::Pair { first: tables.string("thread"), second: tables.string(name) });

@@ -11,7 +11,7 @@ use std::time::Duration;
 use pharos_model::NodeId;
 use pharos_wal::entry::{LogId, Vote};
 
-use crate::majority::is_majority;
+use crate::majority::has_quorum;
 use crate::raft::{RaftTimes, ReplicaState};
 
 /// The number of maximum election timeouts for which a group stays without a leader for the sake of one peer. That is 30
@@ -25,6 +25,8 @@ pub(crate) struct PeerView {
     pub now: Duration,
     /// Each peer, and whether its node is in contact with this one.
     pub reachable: BTreeMap<NodeId, bool>,
+    /// The voter sets of this replica's configuration. The other peers, such as the target of a move, cannot elect anyone.
+    pub voters: Vec<BTreeSet<NodeId>>,
 }
 
 #[derive(Debug)]
@@ -106,9 +108,8 @@ impl RollbackGuard {
     /// Tracks for how long the group has been able to elect a leader without doing so. Returns whether that is too long,
     /// as it is if the peer with the longest Raft log cannot lead.
     pub(crate) fn has_waited_too_long(&mut self, node: NodeId, has_leader: bool, view: &PeerView) -> bool {
-        let replicas = view.reachable.keys().chain([&node]);
-        let has_quorum = is_majority(replicas, |replica| replica == node || view.is_reachable(replica));
-        if has_leader || !has_quorum || view.reachable.is_empty() {
+        let can_elect = has_quorum(&view.voters, |voter| voter == node || view.is_reachable(voter));
+        if has_leader || !can_elect || view.reachable.is_empty() {
             self.leaderless_since = None;
             return false;
         }
@@ -150,7 +151,7 @@ mod tests {
 
     fn view(seconds: u64, reachable: &[NodeId]) -> PeerView {
         let reachable = [LAGGING, AHEAD].map(|peer| (peer, reachable.contains(&peer))).into();
-        PeerView { now: Duration::from_secs(seconds), reachable }
+        PeerView { now: Duration::from_secs(seconds), reachable, voters: vec![[OWN, LAGGING, AHEAD].into()] }
     }
 
     fn state(term: u64, leader: NodeId, index: u64) -> ReplicaState {
@@ -213,5 +214,20 @@ mod tests {
         assert!(!guard.has_waited_too_long(OWN, false, &view(100, &[AHEAD])));
         assert!(!guard.has_waited_too_long(OWN, false, &view(129, &[AHEAD])));
         assert!(guard.has_waited_too_long(OWN, false, &view(130, &[AHEAD])));
+    }
+
+    #[test]
+    fn the_target_of_a_move_does_not_count_towards_the_quorum() {
+        let has_expired = |voters: &[NodeId], is_target_reachable: bool| {
+            let mut guard = guard();
+            let [_, later] = [0, 30].map(|seconds| {
+                let mut view = view(seconds, voters);
+                view.reachable.insert(NodeId(4), is_target_reachable);
+                guard.has_waited_too_long(OWN, false, &view)
+            });
+            later
+        };
+        assert!(has_expired(&[AHEAD], false), "two of three voters could elect a leader");
+        assert!(!has_expired(&[], true));
     }
 }

@@ -82,7 +82,7 @@ impl Group {
         peers.remove(&self.node_id);
 
         let reachable = peers.into_iter().map(|peer| (peer, self.peers.is_reachable(peer, self.lease))).collect();
-        PeerView { now: self.clock.monotonic(), reachable }
+        PeerView { now: self.clock.monotonic(), reachable, voters: status.voters }
     }
 
     async fn ask_for_state(self: Arc<Self>, peer: NodeId) {

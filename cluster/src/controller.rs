@@ -50,16 +50,17 @@
 //!
 //! # Dead nodes
 //!
-//! **Dead nodes keep their replicas.** The data is safe on the other replicas, and the node catches up from the Raft
-//! log when it returns. Replacing it would copy hours of samples through a cluster that has already lost a machine. An
-//! operator who knows that the node will not return removes it, or a new node takes its address.
-//! [`ControllerLimits::dead_after`] optionally moves the replicas after a timeout.
+//! **A node that stays away for long loses its replicas, but remains a member.** The target placement then leaves it out,
+//! and ordinary moves do the rest. When it returns, its old replicas are dropped and it gets its share again. [`repairs`]
+//! returns the state of this, and [`RepairObstacle`] lists the reasons to wait.
 
 mod limits;
 mod observed;
 mod step;
 
+mod cell_swaps;
 mod configure;
+mod goal;
 mod imbalance;
 mod leader_costs;
 mod leaders;
@@ -67,6 +68,7 @@ mod meta_voters;
 mod moves;
 mod progress;
 mod protocol;
+mod repair;
 mod swaps;
 
 #[cfg(test)]
@@ -78,15 +80,17 @@ use std::collections::BTreeSet;
 
 use pharos_model::{NodeId, PartitionId};
 
+pub use goal::{Repair, repairs};
 pub use imbalance::{Imbalance, imbalance};
 pub(crate) use leader_costs::KnownCosts;
 pub use limits::ControllerLimits;
 pub use observed::{NodeReport, Observed};
+pub use repair::RepairObstacle;
 pub use step::{GroupKey, Guard, Step};
 
 pub use crate::group::GroupReport;
 use crate::meta::{MemberState, PartitionPlacement, Topology};
-use crate::placement::replication_factor;
+use goal::Goal;
 
 /// The inputs from which the controller plans one round of steps.
 #[derive(Clone, Copy)]
@@ -98,8 +102,8 @@ struct View<'a> {
     in_flight: &'a [Step],
 }
 
-/// Plans one round: at most one step per group, plus replica drops. The result is empty if the cluster is at its target
-/// or no progress is possible.
+/// Plans one round: at most one step per group, plus replica drops and a change of the cells. The result is empty if the
+/// cluster is at its target or no progress is possible.
 pub fn plan_steps(
     topology: &Topology,
     observed: &Observed,
@@ -108,11 +112,16 @@ pub fn plan_steps(
 ) -> Vec<Step> {
     let observed = &observed.without_damaged();
     let view = View { topology, observed, limits, in_flight };
-    let mut steps = if view.is_busy(GroupKey::Meta) { Vec::new() } else { meta_voters::next(view) };
-    if steps.is_empty() && !view.is_busy(GroupKey::Meta) {
-        steps.extend(
-            view.silent_query_node().map(|node| Step::RemoveQueryNode { node }).or_else(|| protocol::next(view)),
-        );
+    let goal = Goal::of(view);
+    let mut steps = Vec::new();
+    if !view.is_busy(GroupKey::Meta) {
+        steps = meta_voters::next(view, &goal);
+        if steps.is_empty() {
+            steps.extend(
+                view.silent_query_node().map(|node| Step::RemoveQueryNode { node }).or_else(|| protocol::next(view)),
+            );
+        }
+        steps.extend(goal.record_cells(view));
     }
 
     let mut at_rest = BTreeSet::new();
@@ -133,7 +142,7 @@ pub fn plan_steps(
         steps.push(step);
     }
 
-    steps.extend(moves::next(view, &at_rest));
+    steps.extend(moves::next(view, &goal, &at_rest));
     steps
 }
 
@@ -183,16 +192,5 @@ impl<'a> View<'a> {
     fn silent_query_node(self) -> Option<NodeId> {
         let mut nodes = self.topology.query_nodes().map(|member| member.spec.id);
         nodes.find(|node| self.is_silent_for(*node, self.limits.query_node_silence_max))
-    }
-
-    /// Returns the active members that count as dead under `dead_after`. The set is empty if too few nodes would remain
-    /// for the replication factor, or if so many are silent that a network outage is more likely.
-    fn presumed_dead(self) -> BTreeSet<NodeId> {
-        let Some(dead_after) = self.limits.dead_after else { return BTreeSet::new() };
-        let active: Vec<NodeId> = self.topology.active().map(|member| member.spec.id).collect();
-        let silent: BTreeSet<NodeId> =
-            active.iter().copied().filter(|node| self.is_silent_for(*node, dead_after)).collect();
-        let enough_left = active.len() - silent.len() >= replication_factor(active.len());
-        if enough_left && silent.len() <= self.limits.dead_at_a_time_max { silent } else { BTreeSet::new() }
     }
 }

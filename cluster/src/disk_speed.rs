@@ -91,6 +91,8 @@ pub(crate) struct DiskHealth {
     pub speed: DiskSpeed,
     /// Set while the disk has no room for another WAL segment.
     pub low_space: Option<String>,
+    /// `None` while it cannot be measured.
+    pub free_bytes: Option<u64>,
     /// The nodes that should lead in place of this one. Empty unless the disk is slow.
     pub faster_nodes: BTreeSet<NodeId>,
 }

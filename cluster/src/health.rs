@@ -1,4 +1,4 @@
-//! The faults of a node. It detects most of them in itself and reports them to the others.
+//! The faults and the remaining room of a node. It detects most of them in itself and reports them to the others.
 
 use serde::{Deserialize, Serialize};
 
@@ -53,6 +53,15 @@ pub struct NodeHealth {
     /// Whether the node runs with `--alerts.dry-run`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub alerts_dry_run: bool,
+    /// The node's `--cluster.repair-after`, which is 0 if it turns repairs off.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub repair_after_ms: Option<u64>,
+    /// The memory that further replicas may take before the node is near its budget for heads.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub head_room_bytes: Option<u64>,
+    /// The free space on the node's disk. A file system that does not report it counts as unlimited.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub disk_free_bytes: Option<u64>,
     /// Why the next era is not active yet. Only the leader of the metadata group knows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub era_obstacle: Option<String>,

@@ -17,6 +17,7 @@
 //! `peer_service` handles the requests of other nodes. `step_executor` executes or rejects the controller's steps. A
 //! standalone node without a listener needs none of this and opens its [`RaftNode`] directly.
 
+mod absences;
 mod address_book;
 mod announce;
 mod certificate_check;
@@ -133,6 +134,7 @@ impl Member {
     ) -> Result<Self, MemberError> {
         let started = start::start(fs, dir, open, &options).await?;
         let start::Started { node, network, book, random } = started;
+        node.set_repair_after(options.limits.repair_after);
 
         let gossip = options.gossip.clone().map(|gossip| {
             let local_node = LocalNode {
@@ -154,12 +156,7 @@ impl Member {
         // Compare the clock with the other nodes' before anything uses it.
         ClockPoller { node: Arc::clone(&node), peers: Arc::clone(&peers), clock: Arc::clone(&clock) }.round().await;
 
-        let gatherer = Arc::new(ReportCollector {
-            node: Arc::clone(&node),
-            peers,
-            began: clock.monotonic(),
-            clock: Arc::clone(&clock),
-        });
+        let gatherer = Arc::new(ReportCollector { node: Arc::clone(&node), peers, clock: Arc::clone(&clock) });
         let stop_leases = Arc::new(StopLeases {
             reports: Arc::clone(&gatherer),
             limits: options.limits.clone(),

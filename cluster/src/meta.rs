@@ -6,6 +6,7 @@
 //! [`Silences`] and [`TenantConfigs`]. Every command is safe to retry: it either succeeds again or returns the current
 //! state. The exception is a change of a tenant's configuration, where the last write wins.
 
+mod cell;
 mod member;
 mod topology;
 
@@ -35,6 +36,7 @@ mod tests;
 pub use backfills::{
     Backfill, BackfillChange, BackfillProgress, BackfillState, Backfills, GroupSchedule, SkippedPeriod,
 };
+pub use cell::{Cell, Cells};
 pub use client::{
     DocumentError, MemberChange, MetaClient, MetaError, PlacementChange, PlacementError, SilenceError, SwapError,
 };

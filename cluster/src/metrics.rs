@@ -287,6 +287,7 @@ pub struct ControllerMetrics {
     pub rounds: IntCounter,
     pub steps_deferred: IntCounter,
     pub diverged_groups: IntGauge,
+    pub blocked_repairs: IntGauge,
     steps: IntCounterVec,
 }
 
@@ -309,6 +310,11 @@ impl ControllerMetrics {
                 registry,
                 "pharos_controller_diverged_groups",
                 "Groups whose replicas have applied different entries. Only the node that runs the controller counts them.",
+            )?,
+            blocked_repairs: gauge(
+                registry,
+                "pharos_controller_blocked_repairs",
+                "Nodes that are down and whose replicas cannot be rebuilt. Only the node that runs the controller counts them.",
             )?,
             steps: counters(registry, "pharos_controller_steps_total", help, &["kind", "outcome"])?,
         })

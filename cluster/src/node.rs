@@ -235,6 +235,8 @@ pub struct RaftNode {
     /// Set to the reason when a store can no longer be trusted.
     store_lost: watch::Receiver<Option<String>>,
     drain_max: Duration,
+    /// The monotonic time at which the node was opened.
+    opened_at: Duration,
     /// The locked directory. It is declared last, so that the lock is released last.
     dir: Mutex<NodeDir>,
 }
@@ -439,6 +441,7 @@ impl RaftNode {
         let disk = self.context.disk.lock().clone();
         NodeHealth {
             disk_error: self.context.log.space().shortage().or(disk.low_space),
+            disk_free_bytes: disk.free_bytes,
             disk_slow: disk.speed.is_slow(),
             disk_latency_ms: u64::try_from(disk.speed.peak().as_millis()).unwrap_or(u64::MAX),
             // Only the other nodes can tell.
@@ -453,6 +456,14 @@ impl RaftNode {
     /// Returns the time to add to a timeout while this node is short of CPU. It is zero otherwise, and a few seconds at most.
     pub fn grace(&self) -> Duration {
         self.router.grace()
+    }
+
+    pub(crate) fn uptime(&self) -> Duration {
+        self.context.clock.monotonic().saturating_sub(self.opened_at)
+    }
+
+    pub(crate) fn since_last_message(&self, node: NodeId) -> Option<Duration> {
+        self.context.peers.since_last_message(node)
     }
 
     pub(crate) fn links(&self) -> &SharedLinks {
@@ -493,6 +504,15 @@ impl RaftNode {
 
     pub fn set_alerts_dry_run(&self, is_dry_run: bool) {
         self.reported_health.lock().alerts_dry_run = is_dry_run;
+    }
+
+    pub(crate) fn set_repair_after(&self, delay: Option<Duration>) {
+        self.reported_health.lock().repair_after_ms = Some(delay.map_or(0, |delay| delay.as_millis() as u64));
+    }
+
+    /// Records how much memory further replicas may take.
+    pub fn set_head_room(&self, bytes: u64) {
+        self.reported_health.lock().head_room_bytes = Some(bytes);
     }
 
     pub fn set_era_obstacle(&self, obstacle: Option<String>) {

@@ -14,17 +14,21 @@
 //!   satisfy the zones. When a node leaves, its replicas move, along with at most one in [`LEAVE_EXTRA_SHARE`] of the
 //!   others.
 //!
-//! This module knows nothing about moves in progress. [`crate::controller`] moves the cluster towards the target one
-//! step at a time.
+//! In a cluster with cells, [`Target`] first divides the nodes and the partitions among the cells, and the guarantees then
+//! hold within each. [`crate::controller`] moves the cluster towards the target one step at a time.
 
 mod assignment;
 mod augmenting_path;
+mod cells;
 #[cfg(test)]
 mod tests;
 
 use crate::meta::{Member, MemberState, Topology};
 use assignment::Assignment;
 use pharos_model::NodeId;
+
+pub(crate) use cells::fullest_shares;
+pub use cells::{CellPreview, Target};
 
 /// The number of replicas per partition, if there are enough nodes.
 pub const REPLICATION_FACTOR_MAX: usize = 3;

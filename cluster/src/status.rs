@@ -3,6 +3,7 @@
 //! size lose precision.
 
 mod problems;
+mod repairs;
 mod stopping;
 #[cfg(test)]
 mod tests;
@@ -16,13 +17,14 @@ use pharos_model::schedule::PARTITIONS_MAX;
 use pharos_model::{Era, NodeId, PartitionId};
 use serde::{Deserialize, Serialize};
 
-use crate::controller::{ControllerLimits, GroupReport, Imbalance, Observed, imbalance};
+use crate::controller::{self, ControllerLimits, GroupReport, Imbalance, Observed, imbalance};
 use crate::group::Backlog;
 use crate::health::NodeHealth;
 use crate::majority::is_majority;
-use crate::meta::{Cluster, Member, MemberState, NextEra, PartitionPlacement, Topology};
+use crate::meta::{Cell, Cluster, Member, MemberState, NextEra, PartitionPlacement, Topology};
 use crate::placement::{REPLICATION_FACTOR_MAX, replication_factor};
 
+pub use repairs::{RepairState, RepairStatus};
 pub use zones::CriticalZone;
 
 /// Minimum number of digits in an abbreviated node id. More are used if the prefix is not unique.
@@ -41,7 +43,7 @@ pub struct NodeName(String);
 pub struct ClusterStatus {
     /// The cluster's identity. Missing before the cluster is bootstrapped.
     pub cluster: Option<Cluster>,
-    /// The topology revision, incremented by each change of members, placement or stop leases.
+    /// The topology revision, incremented by each change of members, placement, cells or stop leases.
     pub revision: u64,
     /// The protocol version in effect, which is the newest that all members support.
     #[serde(default)]
@@ -53,6 +55,12 @@ pub struct ClusterStatus {
     pub nodes_removed: usize,
     pub partitions: Vec<PartitionStatus>,
     pub drains: Vec<DrainStatus>,
+    /// What happens to the replicas of the nodes that are down.
+    #[serde(default)]
+    pub repairs: Vec<RepairStatus>,
+    /// The nodes of each cell. Missing if the cluster does not use cells.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cells: Option<Vec<Vec<NodeName>>>,
     /// The remaining difference between the current placement and the target.
     pub left: Imbalance,
     /// The changes of the partitions so far, oldest first. The newest may start in the future, and one that starts
@@ -238,6 +246,8 @@ impl ClusterStatus {
         });
         let planned = topology.next_era.as_ref().map_or(topology.newest_era().partitions, |next| next.era.partitions);
         let draining = present.iter().filter(|member| member.state == MemberState::Draining);
+        let repairs = controller::repairs(topology, observed, limits).into_iter();
+        let names = |cell: &Cell| cell.nodes.iter().copied().map(NodeName::from).collect();
 
         Self {
             cluster: topology.cluster.clone(),
@@ -248,6 +258,10 @@ impl ClusterStatus {
             nodes_removed: topology.members.len() - present.len(),
             partitions: view.partitions(),
             drains: draining.map(|member| view.drain(member)).collect(),
+            repairs: repairs
+                .map(|(node, repair)| RepairStatus::new(node, repair, topology.replicas_on(node)))
+                .collect(),
+            cells: topology.cells.as_ref().map(|cells| cells.list.iter().map(names).collect()),
             left: imbalance(topology, observed, limits),
             eras: topology.schedule().later().to_vec(),
             next_era: topology.next_era.clone(),
@@ -402,7 +416,7 @@ impl View<'_> {
     fn drain(self, member: &Member) -> DrainStatus {
         let id = member.spec.id;
         let leaders_left = self.leads(id);
-        let replicas_left = self.count(|placed| placed.includes(id));
+        let replicas_left = self.topology.replicas_on(id);
         let moving = |placed: &PartitionPlacement| placed.replica_move.is_some_and(|moving| moving.remove == Some(id));
         // While the voters are unknown, assume that this node is one of them.
         let votes_in_metadata = self.observed.meta.as_ref().is_none_or(|report| {

@@ -70,7 +70,7 @@ impl Node {
         };
 
         let nodes = BTreeMap::from([(self.cluster.node_id(), own)]);
-        let observed = Observed { meta: self.cluster.meta_group().report(), partitions, nodes };
+        let observed = Observed { meta: self.cluster.meta_group().report(), partitions, nodes, ..Observed::default() };
         ClusterStatus::of(&topology, &observed, &ControllerLimits::default())
     }
 

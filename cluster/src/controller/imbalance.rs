@@ -2,7 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{ControllerLimits, Observed, View, moves};
+use super::goal::Goal;
+use super::{ControllerLimits, Observed, View};
 use crate::meta::Topology;
 
 /// The difference between the current placement and the target.
@@ -18,7 +19,7 @@ pub struct Imbalance {
 pub fn imbalance(topology: &Topology, observed: &Observed, limits: &ControllerLimits) -> Imbalance {
     let view = View { topology, observed, limits, in_flight: &[] };
     let mut imbalance = Imbalance::default();
-    for ((partition, placed), wanted) in view.placement().zip(moves::target_placement(view)) {
+    for ((partition, placed), wanted) in view.placement().zip(Goal::of(view).target.replicas) {
         let missing = wanted.iter().filter(|node| !placed.replicas.contains(node)).count();
         let superfluous = placed.replicas.iter().filter(|node| !wanted.contains(node)).count();
         imbalance.replicas += missing.max(superfluous);

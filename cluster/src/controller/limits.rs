@@ -21,19 +21,22 @@ pub struct ControllerLimits {
     /// A voter of the metadata group that has been silent for this long is replaced. This is cheap because all nodes
     /// have the metadata, and it lets the group tolerate another failure. Default 1 min.
     pub meta_voter_silence_max: Duration,
-    /// A node that has been silent for this long loses its replicas as if it were drained, but remains a member.
-    /// Disabled by default, because most nodes return and copying replicas is expensive. Half an hour or more is
-    /// reasonable if no operator is on call.
-    pub dead_after: Option<Duration>,
-    /// If more nodes than this are dead under `dead_after`, none loses its replicas, because that indicates an outage
-    /// that should be waited out. Default 1.
-    pub dead_at_a_time_max: usize,
+    /// The time after which a node that is down loses its replicas, or `None` if it never should. Each node reports this
+    /// setting, and the controller follows the most cautious. Default 30 min.
+    pub repair_after: Option<Duration>,
     /// A query node that has been silent for this long is removed. Default 10 min.
     pub query_node_silence_max: Duration,
     /// Two nodes swap replicas if their memory differs by more than this percentage of the mean. Default 15.
     pub memory_gap_percent_max: u64,
     /// A smaller difference in bytes is never worth a swap. Default 32 MiB.
     pub memory_gap_bytes_min: u64,
+}
+
+impl ControllerLimits {
+    /// Returns the difference in memory that is tolerated between nodes that have `mean` bytes on average.
+    pub(super) fn memory_gap_max(&self, mean: u64) -> u64 {
+        (mean / 100 * self.memory_gap_percent_max).max(self.memory_gap_bytes_min)
+    }
 }
 
 impl Default for ControllerLimits {
@@ -45,8 +48,7 @@ impl Default for ControllerLimits {
             lag_entries_max: 1000,
             move_silence_max: Duration::from_secs(120),
             meta_voter_silence_max: Duration::from_secs(60),
-            dead_after: None,
-            dead_at_a_time_max: 1,
+            repair_after: Some(Duration::from_secs(30 * 60)),
             query_node_silence_max: Duration::from_secs(600),
             memory_gap_percent_max: 15,
             memory_gap_bytes_min: 32 << 20,

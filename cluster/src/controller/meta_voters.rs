@@ -4,23 +4,25 @@
 //! Voters are kept while they are suitable. A voter is replaced if it is removed or silent, if it is draining and an
 //! active node can take its place, or if it shares a zone with another voter and a node in another zone is available. A
 //! draining node without a replacement keeps its vote, because two voters cannot tolerate a failure. It leads only if
-//! no other node can.
+//! no other node can. A dead node no longer counts, so five nodes of which one is dead have three voters.
 
 use std::collections::BTreeMap;
 
 use pharos_model::NodeId;
 
 use super::configure::{self, TargetConfig};
+use super::goal::Goal;
 use super::step::{GroupKey, Guard, Step};
 use super::{View, leaders};
 use crate::group::GroupReport;
 use crate::meta::Member;
+use crate::placement::REPLICATION_FACTOR_MAX;
 
-pub(super) fn next(view: View<'_>) -> Vec<Step> {
+pub(super) fn next(view: View<'_>, placement: &Goal) -> Vec<Step> {
     let Some(report) = view.observed.meta.as_ref().filter(|_| view.topology.active().next().is_some()) else {
         return Vec::new();
     };
-    let voters = voters(view, report);
+    let voters = voters(view, placement, report);
     let others = view.topology.current_members().map(|member| member.spec.id).filter(|node| !voters.contains(node));
     let goal = TargetConfig { learners: others.collect(), voters };
     let GroupReport { leader, term, config_index, .. } = *report;
@@ -43,7 +45,7 @@ fn voter_count(nodes: usize) -> usize {
 }
 
 /// Chooses among the current voters and the nodes that could vote immediately. A new node becomes a learner first.
-fn voters(view: View<'_>, report: &GroupReport) -> Vec<NodeId> {
+fn voters(view: View<'_>, placement: &Goal, report: &GroupReport) -> Vec<NodeId> {
     let ready = |node| view.is_alive(node) && report.has_caught_up(node, view.limits.lag_entries_max);
     let may_vote = |member: &&Member| {
         let node = member.spec.id;
@@ -51,6 +53,11 @@ fn voters(view: View<'_>, report: &GroupReport) -> Vec<NodeId> {
     };
     let mut left: BTreeMap<NodeId, &Member> =
         view.topology.current_members().filter(may_vote).map(|member| (member.spec.id, member)).collect();
+    for node in &placement.hosts.dead {
+        if placement.obstacle.is_none() && left.len() > REPLICATION_FACTOR_MAX {
+            left.remove(node);
+        }
+    }
 
     let count = voter_count(left.len());
     let mut chosen: Vec<&Member> = Vec::new();

@@ -6,11 +6,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use pharos_model::{NodeId, PartitionId};
 
+use super::goal::Goal;
 use super::step::Step;
-use super::{ControllerLimits, View, leader_costs, swaps};
+use super::{ControllerLimits, View, cell_swaps, swaps};
 use crate::group::GroupReport;
 use crate::meta::{MemberState, PartitionPlacement, ReplicaMove};
-use crate::placement::{Candidate, Replicas, replication_factor, target};
+use crate::placement::Replicas;
 
 /// The reason for a move, most urgent first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -25,22 +26,24 @@ enum Reason {
     Balance,
 }
 
-pub(super) fn next(view: View<'_>, at_rest: &BTreeSet<PartitionId>) -> Vec<Step> {
-    let given_up = view.presumed_dead();
-    let wanted = target_placement(view);
+pub(super) fn next(view: View<'_>, goal: &Goal, at_rest: &BTreeSet<PartitionId>) -> Vec<Step> {
+    let wanted = &goal.target.replicas;
 
     let mut moves: Vec<(Reason, PartitionId, ReplicaMove)> = Vec::new();
-    for ((partition, placed), wanted) in view.placement().zip(&wanted) {
+    for ((partition, placed), wanted) in view.placement().zip(wanted) {
         if at_rest.contains(&partition)
-            && let Some((reason, moving)) = remove_damaged(view, partition, placed)
-                .or_else(|| first_move(view, &given_up, &placed.replicas, wanted))
+            && let Some((reason, moving)) =
+                remove_damaged(view, partition, placed).or_else(|| first_move(view, goal, &placed.replicas, wanted))
         {
             moves.push((reason, partition, moving));
         }
     }
-    moves.sort_by_key(|(reason, partition, _)| (*reason, *partition));
+    // Moves from full nodes to empty ones go first, so that no node holds much more on the way than at the end.
+    let load = |node: Option<NodeId>| node.map_or(0, |node| view.topology.replicas_on(node) as isize);
+    moves.sort_by_cached_key(|(reason, partition, it)| (*reason, load(it.add) - load(it.remove), *partition));
 
-    let is_at_target = moves.is_empty() && at_rest.len() == view.topology.placement.len() && view.in_flight.is_empty();
+    let is_quiet = at_rest.len() == view.topology.placement.len() && view.in_flight.is_empty();
+    let is_at_target = moves.is_empty() && is_quiet && !goal.is_paused && goal.record_cells(view).is_none();
     let mut budget = MoveBudget::left(view);
     let mut steps = Vec::new();
     for (reason, partition, replica_move) in moves {
@@ -55,9 +58,9 @@ pub(super) fn next(view: View<'_>, at_rest: &BTreeSet<PartitionId>) -> Vec<Step>
     let moves = starting_moves(view).next().is_some()
         || view.topology.placement.iter().any(|placed| placed.replica_move.is_some());
     if steps.is_empty() && !moves {
-        steps = prefer(view, at_rest, &wanted);
+        steps = prefer(view, at_rest, wanted);
         if steps.is_empty() && is_at_target {
-            steps = begin_swap(view);
+            steps = cell_swaps::best(view, &goal.hosts.remaining).map_or_else(|| begin_swap(view), |swap| vec![swap]);
         }
     }
     steps
@@ -91,20 +94,6 @@ fn starting_moves(view: View<'_>) -> impl Iterator<Item = (PartitionId, ReplicaM
     })
 }
 
-/// Returns the target replicas of each partition, indexed by partition.
-pub(super) fn target_placement(view: View<'_>) -> Vec<Replicas> {
-    let given_up = view.presumed_dead();
-    let mut hosts = Candidate::of(view.topology.members.values());
-    hosts.retain(|host| !given_up.contains(&host.node));
-    let current: Vec<Replicas> = view.topology.placement.iter().map(PartitionPlacement::after_move).collect();
-    let mut wanted = target(&hosts, current.len() as u16, replication_factor(hosts.len()), &current);
-    for (replicas, leader) in wanted.iter_mut().zip(leader_costs::preferred_leaders(view, &current).unwrap_or_default())
-    {
-        replicas.sort_by_key(|node| *node != leader);
-    }
-    wanted
-}
-
 /// Plans a move that removes a damaged replica. The replacement is chosen after the removal, because a node must drop
 /// its old replica before it receives a new one.
 ///
@@ -121,33 +110,38 @@ fn remove_damaged(
     Some((Reason::Damaged, ReplicaMove { add, remove: Some(damaged) }))
 }
 
-/// Returns the first move on the way from `now` to `wanted`. Permanently lost replicas are removed first.
-fn first_move(
-    view: View<'_>,
-    given_up: &BTreeSet<NodeId>,
-    now: &Replicas,
-    wanted: &Replicas,
-) -> Option<(Reason, ReplicaMove)> {
+/// Returns the first move on the way from `now` to `wanted`. Permanently lost replicas are removed first, and the
+/// preferred leader last.
+fn first_move(view: View<'_>, goal: &Goal, now: &Replicas, wanted: &Replicas) -> Option<(Reason, ReplicaMove)> {
+    let is_short = now.len() < wanted.len();
+    let waits = |node: NodeId| match removal_reason(view, goal, node) {
+        Reason::Balance => goal.is_paused || is_short,
+        _ => goal.is_paused && goal.hosts.dead.contains(&node),
+    };
+    let goes = now.iter().copied().filter(|node| !wanted.contains(node) && !waits(*node));
+    let remove = goes.min_by_key(|node| (removal_reason(view, goal, *node), now.first() == Some(node)));
+    if remove.is_none() && !is_short {
+        return None;
+    }
+
     // A partition that is short of replicas must not wait for a node that is down while another could have one.
-    let must_wait = |node: &NodeId| now.len() < wanted.len() && !view.is_alive(*node);
-    let add = wanted.iter().copied().filter(|node| !now.contains(node)).min_by_key(must_wait);
-    let goes = now.iter().copied().filter(|node| !wanted.contains(node));
-    let remove = goes.min_by_key(|node| removal_reason(view, given_up, *node));
-    let moving = ReplicaMove { add, remove };
-    (add.is_some() || remove.is_some()).then(|| (reason(view, given_up, moving), moving))
+    // Otherwise the zones come first, so that they stay spread between the moves of a partition.
+    let order = |node: &NodeId| {
+        let is_down = !view.is_alive(*node);
+        let staying = now.iter().filter(|other| Some(**other) != remove);
+        (is_short && is_down, staying.filter(|other| view.topology.share_zone(*node, **other)).count(), is_down)
+    };
+    let add = wanted.iter().copied().filter(|node| !now.contains(node)).min_by_key(order);
+    Some((remove.map_or(Reason::Missing, |node| removal_reason(view, goal, node)), ReplicaMove { add, remove }))
 }
 
-fn removal_reason(view: View<'_>, given_up: &BTreeSet<NodeId>, node: NodeId) -> Reason {
+fn removal_reason(view: View<'_>, goal: &Goal, node: NodeId) -> Reason {
     match view.topology.state(node) {
         None | Some(MemberState::Removed | MemberState::Query) => Reason::Lost,
-        Some(_) if given_up.contains(&node) => Reason::Lost,
+        Some(_) if goal.hosts.dead.contains(&node) => Reason::Lost,
         Some(MemberState::Draining) => Reason::Drained,
         Some(MemberState::Active) => Reason::Balance,
     }
-}
-
-fn reason(view: View<'_>, given_up: &BTreeSet<NodeId>, moving: ReplicaMove) -> Reason {
-    moving.remove.map_or(Reason::Missing, |node| removal_reason(view, given_up, node))
 }
 
 /// Returns whether the move could complete in the current state without reducing the partition's fault tolerance.

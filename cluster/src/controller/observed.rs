@@ -17,6 +17,8 @@ pub struct Observed {
     /// For each partition, the report with the highest term. Missing while no leader has reported.
     pub partitions: BTreeMap<PartitionId, GroupReport>,
     pub nodes: BTreeMap<NodeId, NodeReport>,
+    /// The storage members that no member hears from, and for how long that has been so.
+    pub absences: BTreeMap<NodeId, Duration>,
 }
 
 /// The last known state of a node.

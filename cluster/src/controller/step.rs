@@ -6,7 +6,7 @@ use std::fmt;
 use pharos_model::{NodeId, PartitionId};
 
 use crate::group::GroupReport;
-use crate::meta::{PartitionPlacement, ReplicaMove};
+use crate::meta::{Cells, PartitionPlacement, ReplicaMove};
 
 /// A Raft group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -74,6 +74,8 @@ pub enum Step {
         epoch: u64,
         leader: NodeId,
     },
+    /// Records the next version of the cells.
+    SetCells(Cells),
     /// Starts replicating the Raft log to a node without a vote.
     AddLearner {
         guard: Guard,
@@ -120,6 +122,7 @@ impl Step {
             Self::FinishMove { .. } => "finish_move",
             Self::CancelMove { .. } => "cancel_move",
             Self::PreferLeader { .. } => "prefer_leader",
+            Self::SetCells(_) => "set_cells",
             Self::AddLearner { .. } => "add_learner",
             Self::RemoveLearner { .. } => "remove_learner",
             Self::ChangeVoters { .. } => "change_voters",
@@ -138,6 +141,7 @@ impl Step {
             Self::FinishMove { replica_move, .. } => format!("finish: {replica_move}"),
             Self::CancelMove { replica_move, .. } => format!("cancel: {replica_move}"),
             Self::PreferLeader { leader, .. } => format!("prefer node {leader} as leader"),
+            Self::SetCells(cells) => format!("record version {} of the cells", cells.version),
             Self::AddLearner { node, .. } => format!("add node {node} as learner"),
             Self::RemoveLearner { node, .. } => format!("remove learner node {node}"),
             Self::ChangeVoters { voters, .. } => format!("make these nodes the voters: {}", all(voters)),
@@ -160,7 +164,7 @@ impl Step {
             | Self::RemoveLearner { guard, .. }
             | Self::ChangeVoters { guard, .. }
             | Self::TransferLeader { guard, .. } => guard.group,
-            Self::RaiseProtocol { .. } | Self::RemoveQueryNode { .. } => GroupKey::Meta,
+            Self::SetCells(_) | Self::RaiseProtocol { .. } | Self::RemoveQueryNode { .. } => GroupKey::Meta,
         }
     }
 }

@@ -1,8 +1,8 @@
 //! Balances the measured memory of the nodes. [`crate::placement`] gives every node the same number of replicas, but
 //! partitions differ in size, so a full node swaps a large replica for a small one of an emptier node.
 //!
-//! A swap keeps the numbers of replicas and the spread over zones. Each one narrows the gap between its two nodes, so
-//! swapping ends while the sizes stay the same.
+//! A swap keeps the numbers of replicas, the cells and the spread over zones. Each one narrows the gap between its two
+//! nodes, so swapping ends while the sizes stay the same.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -14,9 +14,9 @@ use crate::meta::ReplicaMove;
 
 /// Number of the fullest nodes that are considered. More than one, because the fullest may have a partition that is
 /// too large for any swap to help.
-const FULLEST_NODES: usize = 8;
+pub(super) const FULLEST_NODES: usize = 8;
 /// A swap must narrow the gap by at least this fraction of the tolerated gap, so that it is worth copying two replicas.
-const GAIN_PARTS: u64 = 8;
+pub(super) const GAIN_PARTS: u64 = 8;
 
 /// The replicas of a node, and the memory of each.
 type Held = Vec<(PartitionId, u64)>;
@@ -30,14 +30,15 @@ pub(super) fn best(view: View<'_>) -> Option<[(PartitionId, ReplicaMove); 2]> {
     }
     let total = |held: &Held| held.iter().map(|(_, bytes)| bytes).sum::<u64>();
     let mean = held.values().map(total).sum::<u64>().checked_div(held.len() as u64)?;
-    let gap_max = (mean / 100 * view.limits.memory_gap_percent_max).max(view.limits.memory_gap_bytes_min);
+    let gap_max = view.limits.memory_gap_max(mean);
     let mut nodes: Vec<(NodeId, u64)> = held.iter().map(|(node, held)| (*node, total(held))).collect();
     nodes.retain(|(node, _)| view.accepts_work(*node));
     nodes.sort_by_key(|(_, bytes)| Reverse(*bytes));
+    let cell = |node: NodeId| view.topology.cells.as_ref().and_then(|cells| cells.cell_of(node));
     nodes.iter().take(FULLEST_NODES).find_map(|&(full, most)| {
         let emptier = nodes.iter().rev().take_while(|(_, bytes)| bytes + gap_max < most);
         emptier
-            .into_iter()
+            .filter(|(empty, _)| cell(*empty) == cell(full))
             .find_map(|&(empty, least)| between(view, &held, full, empty, most - least, gap_max / GAIN_PARTS))
     })
 }

@@ -1,5 +1,8 @@
 //! Tests of single decisions. [`super::model`] tests their combined effect.
 
+mod cells;
+mod repairs;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -280,32 +283,11 @@ fn a_leader_that_goes_hands_over_before() {
 }
 
 #[test]
-fn dead_nodes_keep_their_replicas() {
+fn a_node_that_only_the_controller_cannot_reach_keeps_its_replicas() {
     let mut scene = four();
     assert_ne!(begun(&scene.next()), []);
     scene.silent(NodeId(3), 1_000_000);
     assert_eq!(begun(&scene.next()), [], "nor does anything else move where it is waited for");
-}
-
-#[test]
-fn dead_nodes_lose_their_replicas_if_that_is_configured() {
-    let mut scene = four();
-    scene.limits.dead_after = Some(Duration::from_secs(1800));
-    scene.silent(NodeId(3), 1799);
-    assert_eq!(begun(&scene.next()), [], "balance waits for who is not there");
-    scene.silent(NodeId(3), 1800);
-    let moves = begun(&scene.next());
-    assert!(
-        !moves.is_empty()
-            && moves.iter().all(|(_, moving)| *moving == ReplicaMove { add: Some(NodeId(4)), remove: Some(NodeId(3)) })
-    );
-
-    scene.silent(NodeId(2), 1800);
-    assert_eq!(begun(&scene.next()), [], "two at a time: that is an outage");
-    let mut scene = three();
-    scene.limits.dead_after = Some(Duration::from_secs(1800));
-    scene.silent(NodeId(3), 1800);
-    assert_eq!(begun(&scene.next()), [], "there is nobody to replace it");
 }
 
 #[test]

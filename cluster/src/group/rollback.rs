@@ -79,10 +79,11 @@ impl Group {
         if self.id != META_GROUP {
             peers.extend((self.placement)(self.id));
         }
+        let voters = if status.all_voters().is_empty() { vec![peers.clone()] } else { status.voters };
         peers.remove(&self.node_id);
 
         let reachable = peers.into_iter().map(|peer| (peer, self.peers.is_reachable(peer, self.lease))).collect();
-        PeerView { now: self.clock.monotonic(), reachable, voters: status.voters }
+        PeerView { now: self.clock.monotonic(), reachable, voters }
     }
 
     async fn ask_for_state(self: Arc<Self>, peer: NodeId) {

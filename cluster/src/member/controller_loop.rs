@@ -12,12 +12,12 @@ use futures::stream::FuturesUnordered;
 use pharos_model::{Clock as _, NodeId};
 use pharos_wal::entry::partition_of;
 use tokio::time::{Instant, sleep_until, timeout};
-use tracing::{debug, info};
+use tracing::{debug, info, warn};
 
 use super::messages::{self, StepRequest};
 use super::report_collector::ReportCollector;
 use super::step_executor;
-use crate::controller::{self, ControllerLimits, KnownCosts, Step};
+use crate::controller::{self, ControllerLimits, KnownCosts, Repair, Step};
 use crate::log_hash::Divergence;
 use crate::meta::{MemberChange, PlacementChange};
 use crate::method;
@@ -129,13 +129,14 @@ impl ControllerLoop {
     pub(super) async fn run(self: Arc<Self>, pause: Duration) {
         let mut in_flight = InFlightSteps::default();
         let mut costs = KnownCosts::default();
+        let mut repairs = BTreeMap::new();
         let mut stepped = false;
 
         loop {
             in_flight.pause(pause, stepped).await;
             stepped = false;
             if self.gatherer.node().meta_group().status().is_leader {
-                let (steps, done) = self.round(&mut in_flight, &mut costs).await;
+                let (steps, done) = self.round(&mut in_flight, &mut costs, &mut repairs).await;
                 stepped = done;
                 for step in steps {
                     let carry_out = self.carry_out(step.clone());
@@ -145,12 +146,18 @@ impl ControllerLoop {
                 // They would be stale by the time that this node leads again.
                 costs = KnownCosts::default();
                 self.metrics.diverged_groups.set(0);
+                self.metrics.blocked_repairs.set(0);
             }
         }
     }
 
     /// Plans one round. Returns the steps to start, and whether a step in flight succeeded in the meantime.
-    async fn round(&self, in_flight: &mut InFlightSteps<'_>, costs: &mut KnownCosts) -> (Vec<Step>, bool) {
+    async fn round(
+        &self,
+        in_flight: &mut InFlightSteps<'_>,
+        costs: &mut KnownCosts,
+        repairs: &mut BTreeMap<NodeId, Repair>,
+    ) -> (Vec<Step>, bool) {
         let observe = async {
             let topology = self.gatherer.node().meta().read_topology().await?;
             let (observed, divergences) = self.gatherer.collect_and_compare(&topology).await;
@@ -174,11 +181,28 @@ impl ControllerLoop {
         costs.complete(&mut observed);
         let steps = controller::plan_steps(&topology, &observed, &self.limits, &before);
         self.metrics.rounds.inc();
+        self.note_repairs(controller::repairs(&topology, &observed, &self.limits), repairs);
 
         let decided = steps.len();
         let steps = admitted(steps, in_flight.steps.values().cloned());
         self.metrics.steps_deferred.inc_by((decided - steps.len()) as u64);
         (steps, stepped)
+    }
+
+    /// Logs the repairs whose state differs from the `known` one.
+    fn note_repairs(&self, repairs: Vec<(NodeId, Repair)>, known: &mut BTreeMap<NodeId, Repair>) {
+        for (node, repair) in repairs.iter().filter(|(node, repair)| known.get(node) != Some(repair)) {
+            match repair {
+                Repair::Waiting(_) => {}
+                Repair::Blocked(reason) => warn!(%node, %reason, "not rebuilding the replicas of a node that is down"),
+                Repair::Rebuilding => warn!(%node, "rebuilding the replicas of a dead node on the others"),
+                Repair::Done => info!(%node, "a dead node has no replicas left, and gets some again if it returns"),
+            }
+        }
+
+        let blocked = repairs.iter().filter(|(_, repair)| matches!(repair, Repair::Blocked(_)));
+        self.metrics.blocked_repairs.set(blocked.count() as i64);
+        *known = repairs.into_iter().collect();
     }
 
     /// Tells each outvoted replica of a partition, which then reports itself as damaged. A replica of the metadata cannot be
@@ -233,6 +257,7 @@ impl ControllerLoop {
             Step::RaiseProtocol { to, speakers } => {
                 return meta.raise_protocol(*to, speakers.clone()).await.map_err(|error| error.to_string());
             }
+            Step::SetCells(cells) => return meta.set_cells(cells.clone()).await.map_err(|error| error.to_string()),
             Step::RemoveQueryNode { node } => {
                 let removal = MemberChange::Remove { node: *node, force: false };
                 let now_ms = self.gatherer.clock.now_ms();

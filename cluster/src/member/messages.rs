@@ -9,6 +9,7 @@ use pharos_rpc::peers::CallError;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::absences::Silences;
 use crate::controller::{GroupKey, GroupReport, Guard, Step};
 use crate::group::MembershipChange;
 use crate::health::NodeHealth;
@@ -45,6 +46,9 @@ pub(super) struct Report {
     /// The recent hashes of each replica, by group number.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub hashes: BTreeMap<u32, Vec<HashMark>>,
+    /// The storage members that the node has not heard from recently. Older releases do not report them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub silences: Option<Silences>,
 }
 
 fn first_protocol() -> u32 {
@@ -115,6 +119,7 @@ impl StepRequest {
             | Step::FinishMove { .. }
             | Step::CancelMove { .. }
             | Step::PreferLeader { .. }
+            | Step::SetCells(_)
             | Step::RaiseProtocol { .. }
             | Step::RemoveQueryNode { .. } => None,
             Step::AddLearner { guard, node } => change(guard, MembershipChange::AddLearner(*node)),

@@ -12,6 +12,7 @@ use pharos_rpc::peers::Peers;
 use pharos_wal::entry::{GroupId, META_GROUP, partition_of};
 use pharos_watch::Latest;
 
+use super::absences::{Silence, Silences, absence};
 use super::log_hashes::find_divergences;
 use super::messages::{self, Report};
 use crate::agreed_clock::AgreedClock;
@@ -32,8 +33,6 @@ const CONCURRENT_REQUESTS_MAX: usize = 64;
 pub(super) struct ReportCollector {
     pub(super) node: Arc<RaftNode>,
     pub(super) peers: Arc<dyn Peers>,
-    /// Monotonic time at which this collector started.
-    pub(super) began: Duration,
     pub(super) clock: Arc<AgreedClock>,
 }
 
@@ -53,7 +52,14 @@ pub(super) fn report(node: &RaftNode, clock: &AgreedClock) -> Report {
     let excluded = excluded.into_iter().collect();
     let hashes = node.groups().into_iter().map(|group| (group.id().0, group.hash_marks()));
     let hashes = hashes.filter(|(_, marks)| !marks.is_empty()).collect();
-    Report { revision, replicas, damaged, leads, leaving, protocol, clock_ahead_ms, health, excluded, hashes }
+    let silences = Some(silences(node));
+    Report { revision, replicas, damaged, leads, leaving, protocol, clock_ahead_ms, health, excluded, hashes, silences }
+}
+
+fn silences(node: &RaftNode) -> Silences {
+    let topology = node.meta().topology().latest();
+    let others = topology.storage_members().map(|member| member.spec.id).filter(|other| *other != node.node_id());
+    others.filter_map(|other| Some((other, Silence::new(node.since_last_message(other), node.uptime())?))).collect()
 }
 
 impl ReportCollector {
@@ -70,7 +76,10 @@ impl ReportCollector {
         let excluded: BTreeSet<NodeId> =
             reports.iter().flat_map(|(_, report)| report).flat_map(|report| &report.excluded).copied().collect();
         let divergences = find_divergences(topology, &reports);
-        let mut observed = Observed::default();
+        let silences: Vec<&Silences> = reports.iter().filter_map(|(_, it)| it.as_ref()?.silences.as_ref()).collect();
+        let unresponsive = reports.iter().filter(|(_, report)| report.is_none());
+        let absences = unresponsive.filter_map(|(node, _)| Some((*node, absence(*node, &silences)?))).collect();
+        let mut observed = Observed { absences, ..Observed::default() };
         for (node, report) in reports {
             let protocol = report.as_ref().map(|report| report.protocol);
             let report = report.unwrap_or_default();
@@ -118,7 +127,7 @@ impl ReportCollector {
         if node == self.node.node_id() {
             return Duration::ZERO;
         }
-        let uptime = self.clock.monotonic().saturating_sub(self.began);
+        let uptime = self.node.uptime();
         let never_heard = || silence_without_contact(topology.members.get(&node), uptime, self.clock.now_ms());
         self.peers.since_last_message(node).unwrap_or_else(never_heard)
     }

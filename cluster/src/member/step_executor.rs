@@ -81,7 +81,10 @@ fn check_drop(
         return Err(format!("the step for partition {partition} is outdated: its members have changed since"));
     }
     let lately = group.since_leader_contact().is_some_and(|silence| silence < lead_silence);
-    if lately || group.status().is_leader {
+    // A leader that lacks the step's configuration has been deposed. If its followers have dropped their replicas, none
+    // is left to tell it so.
+    let leads = group.status().is_leader && group.config() == config;
+    if lately || leads {
         return Err(format!("partition {partition} has a leader that still uses this replica"));
     }
     Ok(())

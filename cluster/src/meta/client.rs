@@ -17,6 +17,7 @@ use pharos_model::{Feature, NodeId, PartitionId, TenantId};
 use pharos_watch::Latest;
 use tokio::sync::watch;
 
+use super::cell::Cells;
 use super::command::{Bootstrap, Command, CommandResult, FirstMember, ManifestPointer, ManifestRow, PartitionMove};
 use super::documents::{DocumentVersion, Documents};
 use super::member::NodeSpec;
@@ -212,6 +213,12 @@ impl MetaClient {
     pub(crate) async fn change_stop_lease(&self, change: LeaseChange) -> Result<(), MetaError> {
         self.require(Feature::StopLeases)?;
         self.change(Command::ChangeStopLease(change)).await.map(drop)
+    }
+
+    /// Replaces the cells if `cells` is their next version. With the first version, the cluster starts to use cells.
+    pub async fn set_cells(&self, cells: Cells) -> Result<(), MetaError> {
+        self.require(Feature::Cells)?;
+        self.change(Command::SetCells(cells)).await.map(drop)
     }
 
     /// Fails unless all nodes know the metadata commands of the feature.

@@ -7,6 +7,7 @@ use pharos_model::NodeId;
 use serde::{Deserialize, Serialize};
 
 use super::backfills::BackfillChange;
+use super::cell::Cells;
 use super::deletions::TenantDeletion;
 use super::documents::DocumentVersion;
 use super::eras::EraChange;
@@ -105,6 +106,7 @@ pub(super) enum Command {
         epoch: u64,
         leader: NodeId,
     },
+    SetCells(Cells),
     /// Restarts a partition that has lost its quorum, with `node` as its only replica.
     RestartPartition {
         partition: u16,

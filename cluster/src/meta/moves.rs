@@ -1,8 +1,9 @@
-//! Placement changes of a partition. Each is a compare-and-swap on the epoch and takes effect at most once, however
-//! often it is retried.
+//! Placement changes. Each is a compare-and-swap, on the partition's epoch or the version of the cells, and takes effect
+//! at most once, however often it is retried.
 
 use pharos_model::NodeId;
 
+use super::cell::Cells;
 use super::topology::{PartitionPlacement, ReplicaMove, Topology};
 
 /// The reason why a placement change is rejected.
@@ -119,6 +120,21 @@ impl Topology {
         Ok(())
     }
 
+    /// Replaces the cells with their next version.
+    pub(crate) fn set_cells(&mut self, cells: Cells) -> Result<(), String> {
+        if self.cells.as_ref() == Some(&cells) {
+            return Ok(());
+        }
+        let current = self.cells.as_ref().map_or(0, |cells| cells.version);
+        if current.checked_add(1) != Some(cells.version) {
+            return Err("the cells have changed meanwhile".to_owned());
+        }
+
+        self.cells = Some(cells);
+        self.next_revision();
+        Ok(())
+    }
+
     pub(super) fn placed(&self, partition: u16) -> Result<&PartitionPlacement, PlacementRejection> {
         let reason = || {
             PlacementRejection::Refused(format!(
@@ -141,4 +157,29 @@ impl Topology {
 fn ended(placed: &PartitionPlacement, moving: ReplicaMove, finish: bool) -> bool {
     let has = |node: NodeId| placed.replicas.contains(&node);
     moving.add.is_none_or(|node| has(node) == finish) && moving.remove.is_none_or(|node| has(node) != finish)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use crate::meta::recovery_test_topology;
+    use crate::meta::state::State;
+
+    /// Commands, and on the last line the cells that they lead to in a checkpoint.
+    const FIXTURE: &str = include_str!("../../testdata/cells-protocol-10.jsonl");
+
+    #[test]
+    fn only_the_next_version_of_the_cells_is_accepted() {
+        let (commands, cells) = FIXTURE.trim_end().rsplit_once('\n').unwrap();
+        let topology = Arc::new(recovery_test_topology(&[&[1, 2, 3], &[3, 4, 5]], &[]));
+        let mut state = State { topology, ..State::default() };
+        for command in commands.lines().chain(commands.lines()) {
+            state.apply_command(serde_json::from_str(command).unwrap());
+        }
+
+        let checkpoint = state.to_json();
+        assert!(String::from_utf8_lossy(&checkpoint).contains(&cells[1..cells.len() - 1]), "{checkpoint:?}");
+        assert_eq!(State::from_json(&checkpoint).unwrap().topology, state.topology);
+    }
 }

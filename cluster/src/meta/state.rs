@@ -8,6 +8,7 @@ use pharos_model::{Era, NodeId};
 use serde::{Deserialize, Serialize};
 
 use super::backfills::{BackfillChange, Backfills};
+use super::cell::Cells;
 use super::command::{
     Bootstrap, Command, CommandResult, ManifestPointer, ManifestRow, OBJECT_NAME_BYTES_MAX, STORE_MARK_BYTES_MAX,
 };
@@ -81,6 +82,8 @@ struct CheckpointDocument {
     eras: Arc<[Era]>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     next_era: Option<NextEra>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    cells: Option<Cells>,
 }
 
 fn first_version() -> u32 {
@@ -113,6 +116,7 @@ impl State {
             Command::UndrainNode { node, at_ms } => self.member(|topology| topology.undrain(node, at_ms)),
             Command::RemoveNode { node, force, at_ms } => self.member(|topology| topology.remove(node, force, at_ms)),
             Command::ChangeStopLease(change) => self.member(|topology| topology.change_stop_lease(change)),
+            Command::SetCells(cells) => self.member(|topology| topology.set_cells(cells)),
             Command::BeginMove(at) => {
                 self.change_placement(at.partition, |topology| topology.begin_move(at.partition, at.epoch, at.moving))
             }
@@ -318,6 +322,7 @@ impl State {
             tenant_layouts: self.layouts.clone(),
             eras: Arc::clone(&self.topology.eras),
             next_era: self.topology.next_era.clone(),
+            cells: self.topology.cells.clone(),
         })
     }
 
@@ -339,6 +344,7 @@ impl State {
             raised_to: document.protocol,
             eras: document.eras,
             next_era: document.next_era,
+            cells: document.cells,
         };
         if let Some(reason) =
             topology.check().or_else(|| document.documents.invalid()).or_else(|| document.silences.invalid())

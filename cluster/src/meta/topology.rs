@@ -16,6 +16,7 @@ use pharos_watch::Latest;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
+use super::cell::Cells;
 use super::member::{Member, MemberState};
 use crate::generation::Generation;
 
@@ -96,7 +97,7 @@ pub struct StopLease {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Topology {
     pub cluster: Option<Cluster>,
-    /// Incremented by each change of members, placement or stop leases.
+    /// Incremented by each change of members, placement, cells or stop leases.
     pub revision: u64,
     /// All past and present members, including tombstones.
     pub members: BTreeMap<NodeId, Member>,
@@ -108,6 +109,8 @@ pub struct Topology {
     pub eras: Arc<[Era]>,
     pub next_era: Option<NextEra>,
     pub stop_leases: BTreeMap<NodeId, StopLease>,
+    /// `None` in a cluster that scatters its replicas over all nodes.
+    pub cells: Option<Cells>,
 }
 
 /// A handle to a node's local topology, available as soon as that has been read from disk. This is before the node is
@@ -212,6 +215,11 @@ impl Topology {
 
     pub fn is_active(&self, node: NodeId) -> bool {
         self.state(node) == Some(MemberState::Active)
+    }
+
+    /// Counts the replicas that a node has or is receiving.
+    pub fn replicas_on(&self, node: NodeId) -> usize {
+        self.placement.iter().filter(|placed| placed.includes(node)).count()
     }
 
     /// Increments the revision and returns it.

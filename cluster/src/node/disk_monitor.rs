@@ -70,8 +70,10 @@ impl DiskMonitor {
         loop {
             pharos_tick::tick(SPACE_INTERVAL).await;
             let check = self.log.free_space_check();
-            if let Ok(low_space) = pharos_blocking::spawn(check).await {
-                self.health.lock().low_space = low_space;
+            if let Ok((free_bytes, low_space)) = pharos_blocking::spawn(check).await {
+                let mut health = self.health.lock();
+                health.free_bytes = free_bytes;
+                health.low_space = low_space;
             }
         }
     }

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use futures::future::join_all;
 use parking_lot::Mutex;
 use pharos_model::supervisor::Need;
-use pharos_model::{NodeId, PartitionId, Supervisor};
+use pharos_model::{Feature, NodeId, PartitionId, Supervisor};
 use pharos_rpc::protocol::PROTOCOL_OLDEST;
 use pharos_wal::entry::{META_GROUP, group_of, partition_of};
 use pharos_wal::payload::commands_record_len;
@@ -27,7 +27,7 @@ use crate::groups::Groups;
 use crate::heartbeats::SharedHeartbeats;
 use crate::leader_router::{LeaderRouter, Routes};
 use crate::links::Links;
-use crate::meta::{Cluster, FirstMember, MetaClient, MetaError, MetaStateMachine};
+use crate::meta::{Cells, Cluster, FirstMember, MetaClient, MetaError, MetaStateMachine};
 use crate::raft::{SendWindows, TickGrid};
 use crate::read_index::ReadIndexer;
 
@@ -129,6 +129,7 @@ impl RaftNode {
             spoken: options.cluster.spoken,
             store_lost,
             drain_max: options.drain_max,
+            opened_at: options.clock.monotonic(),
             dir: Mutex::new(dir),
         })
     }
@@ -295,7 +296,7 @@ impl NodeOpener<'_> {
     async fn bootstrap_or_check_cluster(&self, meta: &MetaClient) -> Result<Cluster, NodeError> {
         let requested = self.options.partitions;
         let id = format!("{:032x}", self.options.fresh.cluster);
-        let fresh = Cluster { id, name: self.options.cluster.name.clone(), partitions: requested };
+        let fresh = Cluster { id: id.clone(), name: self.options.cluster.name.clone(), partitions: requested };
         let node = self.options.cluster.addresses.spec(self.context.node_id);
         let first = FirstMember { node, at_ms: self.options.clock.now_ms() };
 
@@ -311,9 +312,15 @@ impl NodeOpener<'_> {
         match meta.raise_protocol(newest, BTreeSet::from([self.context.node_id])).await {
             // Raising the protocol version is rejected if there are other members. The controller then raises it from
             // their reports.
-            Ok(()) | Err(MetaError::Refused { .. }) => Ok(cluster),
-            Err(error) => Err(error.into()),
+            Ok(()) | Err(MetaError::Refused { .. }) => {}
+            Err(error) => return Err(error.into()),
         }
+
+        // Only a new cluster gets cells without being asked, because an existing one would have to move replicas.
+        if cluster.id == id && Feature::Cells.is_in(meta.topology().latest().protocol()) {
+            meta.set_cells(Cells::first(Vec::new())).await?;
+        }
+        Ok(cluster)
     }
 
     /// Waits until the local metadata replica contains the cluster. Returns immediately for an existing member.

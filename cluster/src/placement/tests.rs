@@ -9,7 +9,7 @@ const NODES_MAX: usize = 20;
 
 /// How zones are assigned to nodes.
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Zones {
+pub(super) enum Zones {
     None,
     /// This many zones, assigned round-robin.
     Even(usize),
@@ -17,7 +17,7 @@ enum Zones {
     Random,
 }
 
-const ZONES: [Zones; 5] = [Zones::None, Zones::Even(2), Zones::Even(3), Zones::Even(5), Zones::Random];
+pub(super) const ZONES: [Zones; 5] = [Zones::None, Zones::Even(2), Zones::Even(3), Zones::Even(5), Zones::Random];
 
 fn host(seed: u64, at: usize, zones: Zones) -> Candidate {
     let node = mix(seed.wrapping_mul(1_000_003) + at as u64 + 1);
@@ -29,7 +29,7 @@ fn host(seed: u64, at: usize, zones: Zones) -> Candidate {
     Candidate { node: NodeId(node), zone }
 }
 
-fn hosts(seed: u64, count: usize, zones: Zones) -> Vec<Candidate> {
+pub(super) fn hosts(seed: u64, count: usize, zones: Zones) -> Vec<Candidate> {
     (0..count).map(|at| host(seed, at, zones)).collect()
 }
 
@@ -40,7 +40,7 @@ fn place(hosts: &[Candidate], partitions: u16, current: &[Replicas]) -> Vec<Repl
 }
 
 /// Asserts that every partition has its replicas on different nodes, spread over the zones as evenly as possible.
-fn check_rules(hosts: &[Candidate], partitions: u16, placed: &[Replicas]) {
+pub(super) fn check_rules(hosts: &[Candidate], partitions: u16, placed: &[Replicas]) {
     let zone_of: BTreeMap<NodeId, &str> = hosts.iter().map(|host| (host.node, host.zone.as_str())).collect();
     let mut sizes: BTreeMap<&str, usize> = BTreeMap::new();
     hosts.iter().for_each(|host| *sizes.entry(&host.zone).or_default() += 1);
@@ -63,7 +63,7 @@ fn loads(hosts: &[Candidate], placed: &[Replicas], counted: fn(&Replicas) -> &[N
     hosts.iter().map(|host| has(&host)).collect()
 }
 
-fn replica_loads(hosts: &[Candidate], placed: &[Replicas]) -> Vec<usize> {
+pub(super) fn replica_loads(hosts: &[Candidate], placed: &[Replicas]) -> Vec<usize> {
     loads(hosts, placed, |replicas| replicas)
 }
 
@@ -72,7 +72,7 @@ fn leader_loads(hosts: &[Candidate], placed: &[Replicas]) -> Vec<usize> {
 }
 
 /// Counts the replicas that are on a node that did not have them before.
-fn copies(before: &[Replicas], after: &[Replicas]) -> usize {
+pub(super) fn copies(before: &[Replicas], after: &[Replicas]) -> usize {
     let new = |(before, after): (&Replicas, &Replicas)| after.iter().filter(|node| !before.contains(node)).count();
     before.iter().zip(after).map(new).sum()
 }

@@ -289,6 +289,7 @@ impl SimHost {
             limits: ControllerLimits {
                 lag_entries_max: 20,
                 move_silence_max: Duration::from_secs(20),
+                repair_after: Some(Duration::from_secs(5)),
                 ..ControllerLimits::default()
             },
             times: MemberTimes {

@@ -11,7 +11,7 @@ use super::host::SimHost;
 use crate::group::{Group, GroupStatus};
 use crate::member::Member;
 use crate::meta::Topology;
-use crate::placement::{Candidate, replication_factor, target};
+use crate::placement::{Candidate, Target};
 use pharos_wal::entry::group_of;
 
 /// Returns the reason why the cluster has not converged, or `None` if it has. `hosts` are the hosts that should be in
@@ -55,8 +55,7 @@ fn metadata(members: &[Arc<Member>], topology: &Topology) -> Option<String> {
 fn placement(topology: &Topology) -> Option<String> {
     let hosts = Candidate::of(topology.members.values());
     let current: Vec<Vec<NodeId>> = topology.placement.iter().map(|placed| placed.replicas.clone()).collect();
-    let partitions = u16::try_from(current.len()).expect("few partitions");
-    let wanted = target(&hosts, partitions, replication_factor(hosts.len()), &current);
+    let wanted = Target::of(topology, &hosts).replicas;
     let moving = topology.placement.iter().any(|placed| placed.replica_move.is_some());
     let sets = |all: &[Vec<NodeId>]| {
         all.iter().map(|nodes| nodes.iter().copied().collect::<BTreeSet<_>>()).collect::<Vec<_>>()

@@ -55,6 +55,7 @@ fn observed() -> Observed {
         meta: Some(report(NodeId(1))),
         partitions: BTreeMap::from([(PartitionId(0), report(NodeId(1))), (PartitionId(1), report(NodeId(1)))]),
         nodes: BTreeMap::from([(NodeId(1), node(0)), (NodeId(2), node(100)), (NodeId(3), node(60_000))]),
+        absences: BTreeMap::new(),
     }
 }
 
@@ -83,6 +84,20 @@ pub(super) fn of_placement(zones: &[&str], placement: &[[u64; 3]]) -> ClusterSta
     observed.partitions = (0..).map(PartitionId).zip(reports).collect();
     observed.meta = Some(led((1..=if zones.len() < 5 { 3 } else { 5 }).map(NodeId).collect()));
     ClusterStatus { left: Imbalance::default(), ..status(&topology, &observed) }
+}
+
+#[test]
+fn a_repair_is_described_with_its_time_or_its_obstacle() {
+    use crate::controller::{Repair, RepairObstacle};
+    let message = |repair| RepairStatus::new(NodeId(3), repair, 2).message;
+    assert_eq!(
+        message(Repair::Waiting(Duration::from_millis(89_500))),
+        "The replicas of node 0000000000000003 will be rebuilt on other nodes unless it returns within 1m30s."
+    );
+    assert_eq!(
+        message(Repair::Blocked(RepairObstacle::StopLease(NodeId(1)))),
+        "The replicas of node 0000000000000003 are not rebuilt, because node 0000000000000001 has permission to stop."
+    );
 }
 
 #[test]

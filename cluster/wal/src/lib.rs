@@ -349,15 +349,16 @@ impl Log {
         }
     }
 
-    /// Returns a blocking function that returns a message if the disk has less free space than one segment. It warns
-    /// earlier than [`LogSpace::shortage`], which appears only once the pre-written segments are in use.
-    pub fn free_space_check(&self) -> impl FnOnce() -> Option<String> + Send + use<> {
+    /// Returns a blocking function that returns the free bytes of the disk, and a message if they are less than one
+    /// segment. It warns earlier than [`LogSpace::shortage`], which appears only once the pre-written segments are in use.
+    pub fn free_space_check(&self) -> impl FnOnce() -> (Option<u64>, Option<String>) + Send + use<> {
         let fs = Arc::clone(&self.shared.fs);
         let dir = self.shared.dir.clone();
         let needed = self.shared.options.segment_bytes;
         move || {
-            let free = fs.free_bytes(&dir).ok().flatten().filter(|free| *free < needed)?;
-            Some(format!("{free} bytes are free, a log segment takes {needed}"))
+            let free = fs.free_bytes(&dir).ok().map(|free| free.unwrap_or(u64::MAX));
+            let too_little = free.filter(|free| *free < needed);
+            (free, too_little.map(|free| format!("{free} bytes are free, a log segment takes {needed}")))
         }
     }
 

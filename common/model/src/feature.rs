@@ -184,4 +184,6 @@ features! {
     Estimates = 10,
     /// Workers report an outdated layout, an unreadable replica and a request that can never fit as typed failures.
     TypedFailures = 10,
+    /// The metadata stores cells, and the controller keeps the replicas of a partition in one.
+    Cells = 10,
 }

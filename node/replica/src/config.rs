@@ -118,6 +118,8 @@ pub struct ClusterConfig {
     pub gossip_secret: Option<PathBuf>,
     /// The total rate, in bytes per second, at which the node may send Raft snapshots. `None` means no limit.
     pub snapshot_rate: Option<NonZeroU64>,
+    /// The time after which the replicas of a node that is down are rebuilt on the others. `None` means never.
+    pub repair_after: Option<Duration>,
 }
 
 /// The paths of the PEM files for TLS between nodes.

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::num::NonZeroU64;
 use std::path::PathBuf;
+use std::time::Duration;
 
-use pharos_model::byte_size;
+use pharos_model::{byte_size, duration};
 use pharos_replica::config::{ClusterConfig, TlsFiles};
 
 use super::FlagError;
@@ -12,6 +13,9 @@ use super::FlagError;
 const LISTEN: &str = "cluster.listen-address";
 const ROLE: &str = "cluster.role";
 const SNAPSHOT_RATE: &str = "cluster.snapshot-rate";
+const REPAIR_AFTER: &str = "cluster.repair-after";
+/// With less time, an election or a pause of the process could start a repair.
+const REPAIR_AFTER_MIN_MS: i64 = 5000;
 const TLS: [&str; 3] = ["cluster.tls-cert-file", "cluster.tls-key-file", "cluster.tls-ca-file"];
 const GOSSIP_SECRET: &str = "cluster.gossip-secret-file";
 /// The flags that require `--cluster.listen-address`.
@@ -96,6 +100,7 @@ pub(super) fn read_cluster(texts: &BTreeMap<String, String>) -> Result<Option<Cl
         tls,
         gossip_secret,
         snapshot_rate: flags.snapshot_rate()?,
+        repair_after: flags.repair_after()?,
     }))
 }
 
@@ -133,6 +138,15 @@ impl<'a> Texts<'a> {
         Ok(NonZeroU64::new(bytes))
     }
 
+    fn repair_after(&self) -> Result<Option<Duration>, FlagError> {
+        match duration::parse_ms(self.text(REPAIR_AFTER)) {
+            Ok(0) => Ok(None),
+            Ok(ms @ REPAIR_AFTER_MIN_MS..) => Ok(Some(Duration::from_millis(ms.unsigned_abs()))),
+            Ok(_) => Err(self.error(REPAIR_AFTER, "must be at least 5s, or 0 to turn repairs off")),
+            Err(error) => Err(self.error(REPAIR_AFTER, error.to_string())),
+        }
+    }
+
     fn list(&self, flag: &str) -> Vec<String> {
         let entries = self.text(flag).split(',').map(str::trim).filter(|entry| !entry.is_empty());
         entries.map(str::to_owned).collect()
@@ -162,6 +176,7 @@ mod tests {
             OF_MEMBERS.iter().map(|flag| ((*flag).to_owned(), String::new())).collect();
         texts.extend([LISTEN, "object-store"].map(|flag| (flag.to_owned(), String::new())));
         texts.insert(SNAPSHOT_RATE.to_owned(), "100MB".to_owned());
+        texts.insert(REPAIR_AFTER.to_owned(), "30m".to_owned());
         texts.extend(given.iter().map(|(flag, value)| ((*flag).to_owned(), (*value).to_owned())));
         read_cluster(&texts).map_err(|error| error.to_string())
     }
@@ -187,6 +202,15 @@ mod tests {
         let unlimited =
             read(&[(LISTEN, "a:9095"), ("cluster.name", "a"), store, (SNAPSHOT_RATE, "0")]).unwrap().unwrap();
         assert_eq!(unlimited.snapshot_rate, None);
+    }
+
+    #[test]
+    fn repairs_can_be_turned_off_but_not_made_immediate() {
+        let seconds = |text| {
+            let given = [(LISTEN, "a:1"), ("cluster.name", "a"), ("object-store", "s3://b"), (REPAIR_AFTER, text)];
+            read(&given).ok().map(|member| member.unwrap().repair_after.map(|delay| delay.as_secs()))
+        };
+        assert_eq!(["30m", "0", "30ms", "soon"].map(seconds), [Some(Some(1800)), Some(None), None, None]);
     }
 
     #[test]

@@ -442,6 +442,12 @@ pub(super) const FLAGS: &[Flag] = &[
         "File with keys that encrypt gossip between nodes, one per line, each at least 32 characters long. The first key encrypts, and all keys decrypt. The file must be the same on all nodes and is required with TLS. It is reloaded with the configuration.",
     ),
     text(
+        "cluster.repair-after",
+        "DURATION",
+        "30m",
+        "Rebuild the replicas of a node on the others once it has been down for this long. 0 turns this off. If nodes differ, the most cautious value applies.",
+    ),
+    text(
         "cluster.snapshot-rate",
         "BYTES",
         "100MB",

@@ -145,7 +145,7 @@ impl ClusterOpener<'_> {
             is_query_node: of_cluster.is_query_node,
             node: self.node_options()?,
             clock: Arc::clone(&self.clock),
-            limits: ControllerLimits::default(),
+            limits: ControllerLimits { repair_after: of_cluster.repair_after, ..ControllerLimits::default() },
             times: MemberTimes { alone_after: self.config.alone_after, ..MemberTimes::default() },
             security: security(of_cluster)?,
             certificates: of_cluster.tls.clone().map(reader),

@@ -207,7 +207,9 @@ impl MemoryGuard {
         if !self.local.cluster.supports(Feature::MemoryGuard) {
             plan.count_series(&self.plan(), stores.iter().map(|(id, store)| (id.0, store.series_by_tenant())));
         }
-        self.metrics.head_bytes.set((own.partitions.values().sum::<u64>() + own.uncharged_bytes) as i64);
+        let head_bytes = own.partitions.values().sum::<u64>() + own.uncharged_bytes;
+        self.metrics.head_bytes.set(head_bytes as i64);
+        self.local.cluster.set_head_room(((own.limit_bytes as f64 * METRICS_UNTIL) as u64).saturating_sub(head_bytes));
         self.publish(plan);
         own
     }

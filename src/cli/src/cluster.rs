@@ -4,6 +4,7 @@
 //! The cluster carries out every change by itself, except `recover`. A command only requests the change and then polls
 //! until it is complete, so it can be interrupted at any time and run again.
 
+mod cells;
 mod config;
 mod eras;
 mod progress;
@@ -125,6 +126,7 @@ pub(crate) fn command() -> Command {
         )
         .subcommands(eras::commands().map(|command| command.arg(timeout())))
         .subcommand(eras::cancel_command().arg(timeout()))
+        .subcommand(cells::command().arg(timeout()))
         .subcommand(restart::command().arg(timeout()))
         .subcommand(recover::command())
         .subcommand(retention::command())
@@ -154,6 +156,7 @@ pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
             "can-shrink" => safety::can_shrink(&client, matches).await,
             "grow" | "spread" | "unspread" => eras::run(&client, command, matches).await,
             "cancel-change" => eras::cancel(&client, matches).await,
+            "use-cells" => cells::run(&client, matches).await,
             "restart-partitions" => restart::run(&client, matches).await,
             "recover" => recover::run(matches).await,
             "retention" => retention::run(&client, matches).await,

@@ -7,6 +7,7 @@ mod backfills;
 mod backtest;
 pub(crate) mod blocks;
 mod cardinality;
+mod cells;
 pub(crate) mod cluster;
 pub(crate) mod documents;
 mod eras;
@@ -132,6 +133,7 @@ pub(crate) fn routes(state: &HttpState, mount: Mount) -> RouteTable {
         .route("/admin/cluster/drain", Operator, post(cluster::drain).put(cluster::drain))
         .route("/admin/cluster/undrain", Operator, post(cluster::undrain).put(cluster::undrain))
         .route("/admin/cluster/remove", Operator, post(cluster::remove).put(cluster::remove))
+        .route("/admin/cluster/use_cells", Operator, post(cells::use_cells).put(cells::use_cells))
         .route("/admin/cluster/grow", Operator, post(eras::grow).put(eras::grow))
         .route("/admin/cluster/spread", Operator, post(eras::spread).put(eras::spread))
         .route("/admin/cluster/unspread", Operator, post(eras::unspread).put(eras::unspread))

@@ -38,6 +38,7 @@ pub(crate) struct Cluster {
     pub restore_from: Option<String>,
     pub records_usage: bool,
     pub long_term: Option<LongTerm>,
+    pub repair_seconds: Option<u16>,
     small_merges: Option<SmallMerges>,
     partitions: u16,
     window: Duration,
@@ -58,6 +59,7 @@ impl Cluster {
             restore_from: None,
             records_usage: plan.steps.iter().any(|step| matches!(step, Step::ReadMetric { .. })),
             long_term: plan.long_term,
+            repair_seconds: plan.repair_seconds,
             small_merges: plan.small_merges,
             partitions: plan.partitions,
             window: if plan.has_window { WINDOW } else { Duration::ZERO },
@@ -193,6 +195,7 @@ impl Cluster {
         let mut line = self.command_line(self.machines[machine].settings);
         line += &member_flags(machine, self.machines.len());
         line.extend(self.records_usage.then_some(" --query.record-usage --query.usage-interval=20s"));
+        line.extend(self.repair_seconds.map(|seconds| format!(" --cluster.repair-after={seconds}s")));
         line.extend(self.restore_from.iter().map(|id| format!(" --object-store.restore-from={id}")));
         let mut flags = parse_flags(&line);
         flags.node.merge_limits =

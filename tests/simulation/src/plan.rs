@@ -33,6 +33,9 @@ pub(crate) struct Plan {
     /// Limits of compaction that the few files and series of a history reach.
     #[serde(default)]
     pub small_merges: Option<SmallMerges>,
+    /// The value of `--cluster.repair-after`, if it is not the default.
+    #[serde(default)]
+    pub repair_seconds: Option<u16>,
     pub settings: Settings,
     pub steps: Vec<Step>,
 }
@@ -204,6 +207,11 @@ pub(crate) enum Step {
     Replace {
         machine: usize,
     },
+    /// A machine stays down until the cluster has rebuilt its replicas on the others.
+    Abandon {
+        machine: usize,
+        loses_disk: bool,
+    },
 
     /// All disks are lost, and a new cluster restores from the store. All its nodes may crash once on the way.
     Restore {
@@ -346,6 +354,7 @@ impl Plan {
         if long_term.is_some() {
             add_imports(seed, &mut steps);
         }
+        let repair_seconds = (machines > 3).then(|| add_abandonment(seed, machines, &mut steps));
         let lacks_safeguards = seed.is_multiple_of(3);
         Self {
             seed,
@@ -357,6 +366,7 @@ impl Plan {
             writes_as_scrapes: seed.is_multiple_of(3),
             long_term,
             small_merges,
+            repair_seconds,
             settings,
             steps,
         }
@@ -518,6 +528,14 @@ fn add_store_faults(seed: u64, steps: &mut Vec<Step>) {
         steps.insert(at + 1, Step::Wait { seconds: 10 });
         steps.insert(at, Step::UnreliableStore);
     }
+}
+
+/// Lets a machine stay down. Returns a delay of repairs that other faults may outlast too.
+fn add_abandonment(seed: u64, machines: usize, steps: &mut Vec<Step>) -> u16 {
+    let mut random = Rng::with_seed(seed.rotate_left(32));
+    let step = Step::Abandon { machine: random.usize(..machines), loses_disk: random.bool() };
+    steps.insert(random.usize(..=steps.len()), step);
+    pick(&mut random, &[5, 20])
 }
 
 /// Imports a downsampled block up to twice.

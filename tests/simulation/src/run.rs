@@ -10,6 +10,7 @@ mod long_term;
 mod old_disks;
 mod operations;
 mod reads;
+mod repairs;
 mod retention;
 mod takeovers;
 mod usage;
@@ -185,6 +186,7 @@ impl Run {
             Step::ConfirmRetention => self.resolve_retention(Verdict::Confirm).await?,
             Step::CancelRetention => self.resolve_retention(Verdict::Cancel).await?,
             Step::Replace { machine } => self.replace(machine).await?,
+            Step::Abandon { machine, loses_disk } => Box::pin(self.abandon(machine, loses_disk)).await?,
             Step::Restore { crash_after_ms } => self.restore(crash_after_ms.map(Duration::from_millis)).await?,
             Step::Recover { survivor } => self.recover(survivor).await?,
             Step::TakeSnapshot => self.take_snapshot().await?,

@@ -43,6 +43,14 @@ fn histories_that_once_failed_pass() {
 }
 
 #[test]
+fn five_nodes_lose_two_an_hour_apart_with_the_default_delay_of_repairs() {
+    let history = include_str!("../histories/five-nodes-lose-two-for-good.json");
+    let history = history.replace(r#"{"seconds": 10}"#, r#"{"seconds": 1800}"#);
+    let plan = Plan { repair_seconds: None, ..serde_json::from_str(&history).unwrap() };
+    println!("{}", run_alone(&plan).unwrap());
+}
+
+#[test]
 fn a_seed_determines_its_run_and_runs_verify_samples() {
     let summaries = || [3, 4].map(|seed| run_alone(&Plan::of(seed)).unwrap());
     let first = summaries();

@@ -90,6 +90,8 @@ export interface Cluster {
   recommended_partitions?: number | null;
   retention_problems?: string[];
   input_problems?: string[];
+  /** What happens to the replicas of the nodes that are down. */
+  repairs?: { message: string }[];
   /** The zones whose loss would cost a quorum. */
   critical_zones?: { zone: string }[];
   config_differences?: (Config & { nodes: string[] })[];

@@ -29,6 +29,7 @@ export function problems(status: Cluster): Problem[] {
     ...(status.partitions.some(({ state }) => state === "lost") ? [error("Restart the lost partitions: pharos cluster restart-partitions")] : []),
     ...status.nodes.filter((node) => node.disk_error).map((node) => error(`Disk error on node ${nameOf(node.id)}: ${node.disk_error}`)),
     ...downNodes(status, nameOf).map(warning).map(ofOutage),
+    ...(status.repairs ?? []).map(({ message }) => ofOutage(warning(`\n${message}`))),
     ...status.nodes.filter(hasSlowDisk).map((node) => warning(`Slow disk on node ${nameOf(node.id)}: recent writes took up to ${node.disk_latency_ms} ms.`)),
     ...status.nodes.filter((node) => node.alive && node.network_slow).map((node) =>
       warning(`Node ${nameOf(node.id)} has a slow or lossy network, and leads nothing until it has recovered.`)),

@@ -9,11 +9,13 @@ use pharos_fs::sim::Random;
 use pharos_model::{NodeId, PartitionId};
 
 use super::group::Group;
+use crate::controller::goal::Goal;
 use crate::controller::{
-    ControllerLimits, GroupKey, Guard, Imbalance, NodeReport, Observed, Step, imbalance, plan_steps,
+    ControllerLimits, GroupKey, Guard, Imbalance, NodeReport, Observed, Step, View, imbalance, plan_steps,
 };
-use crate::meta::{Cluster, MemberState, NodeSpec, Topology};
-use crate::placement::{Candidate, Replicas, replication_factor, target};
+use crate::health::NodeHealth;
+use crate::meta::{Cell, Cells, Cluster, MemberState, NodeSpec, Topology};
+use crate::placement::{Candidate, Replicas, Target};
 
 /// Maximum number of rounds by which observations and steps are delayed.
 const LATE_MAX: u64 = 8;
@@ -40,6 +42,10 @@ pub(super) struct World {
     /// The number of times that a replica may have been copied to a node, given the membership changes so far.
     copies_allowed: usize,
     cancelled: usize,
+    /// The setting of all nodes. 0 turns repairs off.
+    repair_after_ms: u64,
+    /// The dead nodes and the cells for which the controller last planned.
+    planned_for: (BTreeSet<NodeId>, Vec<Cell>),
 }
 
 impl World {
@@ -74,7 +80,17 @@ impl World {
             steps: Vec::new(),
             copies_allowed: 0,
             cancelled: 0,
+            repair_after_ms: 0,
+            planned_for: Default::default(),
         }
+    }
+
+    pub(super) fn use_cells(&mut self) {
+        Arc::make_mut(&mut self.topology).set_cells(Cells::first(Vec::new())).unwrap();
+    }
+
+    pub(super) fn repair_after(&mut self, rounds: u64) {
+        self.repair_after_ms = rounds * 1000;
     }
 
     fn chance(&mut self, one_in: u64) -> bool {
@@ -104,12 +120,24 @@ impl World {
     fn members(&mut self, change: impl FnOnce(&mut Topology) -> bool) -> bool {
         let changed = self.metadata(change);
         if changed {
-            let current = self.current();
-            let target = self.target();
-            let new = |(now, then): (&Replicas, &Replicas)| then.iter().filter(|node| !now.contains(node)).count();
-            self.copies_allowed += current.iter().zip(&target).map(new).sum::<usize>();
+            self.allow_copies(&self.target());
         }
         changed
+    }
+
+    fn allow_copies(&mut self, target: &[Replicas]) {
+        let new = |(now, then): (&Replicas, &Replicas)| then.iter().filter(|node| !now.contains(node)).count();
+        self.copies_allowed += self.current().iter().zip(target).map(new).sum::<usize>();
+    }
+
+    /// A death, a return and a change of the cells each justify copies, as a change of the members does.
+    fn allow_copies_for(&mut self, observed: &Observed) {
+        let goal = Goal::of(View { topology: &self.topology, observed, limits: &self.limits, in_flight: &[] });
+        let planned_for = (goal.hosts.dead, goal.target.cells);
+        if planned_for != self.planned_for {
+            self.allow_copies(&goal.target.replicas);
+            self.planned_for = planned_for;
+        }
     }
 
     fn current(&self) -> Vec<Replicas> {
@@ -117,9 +145,7 @@ impl World {
     }
 
     fn target(&self) -> Vec<Replicas> {
-        let hosts = Candidate::of(self.topology.members.values());
-        let partitions = self.topology.placement.len() as u16;
-        target(&hosts, partitions, replication_factor(hosts.len()), &self.current())
+        Target::of(&self.topology, &Candidate::of(self.topology.members.values())).replicas
     }
 
     pub(super) fn join(&mut self) {
@@ -159,7 +185,7 @@ impl World {
         }
     }
 
-    fn kill(&mut self, alive: &[NodeId]) {
+    pub(super) fn kill(&mut self, alive: &[NodeId]) {
         if let Some(node) = self.pick(alive) {
             let now = self.now;
             let node = self.nodes.get_mut(&node).expect("it is one of them");
@@ -241,6 +267,7 @@ impl World {
 
         let observed = self.observe(faulty);
         if self.groups[&GroupKey::Meta].leader.is_some() {
+            self.allow_copies_for(&observed);
             let mut steps = plan_steps(&self.topology, &observed, &self.limits, &[]);
             if faulty && self.chance(4) {
                 // The controller crashes after issuing some of the steps.
@@ -288,6 +315,8 @@ impl World {
     fn observe(&mut self, faulty: bool) -> Observed {
         let report = |group: &GroupKey| self.groups[group].report();
         let partitions = (0..self.topology.placement.len() as u16).map(PartitionId);
+        let health = NodeHealth { repair_after_ms: Some(self.repair_after_ms), ..Default::default() };
+        let absence = |(id, node): (&NodeId, &Node)| (*id, Duration::from_secs(self.now - node.silent_since));
         let node = |(id, node): (&NodeId, &Node)| {
             let held = |(group, state): (&GroupKey, &Group)| match group {
                 GroupKey::Partition(partition) if state.replicas.contains_key(id) => Some(*partition),
@@ -305,7 +334,7 @@ impl World {
                     replicas,
                     damaged,
                     leaving: false,
-                    health: Default::default(),
+                    health: health.clone(),
                     protocol: Some(1),
                     clock_ahead_ms: None,
                 },
@@ -316,6 +345,7 @@ impl World {
             meta: report(&GroupKey::Meta),
             partitions: partitions.filter_map(|at| Some((at, report(&GroupKey::Partition(at))?))).collect(),
             nodes: self.nodes.iter().map(node).collect(),
+            absences: self.nodes.iter().map(absence).filter(|(_, it)| *it > self.limits.alive_silence_max).collect(),
         };
         self.seen.push_front(fresh.clone());
         self.seen.truncate(LATE_MAX as usize);
@@ -360,6 +390,9 @@ impl World {
             }
             Step::PreferLeader { partition, epoch, leader } => {
                 self.metadata(|topology| topology.set_preferred_leader(partition.0, epoch, leader).is_ok());
+            }
+            Step::SetCells(ref cells) => {
+                self.metadata(|topology| topology.set_cells(cells.clone()).is_ok());
             }
             Step::RemoveQueryNode { node } => {
                 self.metadata(|topology| topology.remove(node, false, 0).is_ok());
@@ -424,6 +457,19 @@ impl World {
                 && group.leader == wanted.first().copied()
         });
         placed && self.meta_is_settled()
+    }
+
+    /// Returns whether every group has a leader and at least three voters, which are all alive.
+    pub(super) fn is_whole(&self) -> bool {
+        let alive = self.alive();
+        let is_whole = |group: &Group| {
+            let config = group.config();
+            group.leader.is_some()
+                && config.old.is_none()
+                && config.voters.len() >= 3
+                && config.voters.is_subset(&alive)
+        };
+        self.groups.values().all(is_whole)
     }
 
     /// Returns the imbalance that the controller reports.

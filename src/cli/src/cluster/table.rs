@@ -9,8 +9,8 @@ use pharos_cluster::status::{
 use pharos_model::duration;
 use pharos_node::config::{Difference, Origin};
 
-use super::eras;
 use super::wait_state::count;
+use super::{cells, eras};
 
 const NODE_COLUMNS: [&str; 9] = ["node", "state", "zone", "address", "heard", "leads", "holds", "coming", "alive"];
 const GOSSIP_COLUMNS: [&str; 7] = ["node", "gossip", "alive", "cpu", "samples/s", "series", "version"];
@@ -26,11 +26,14 @@ pub(super) fn show(status: &ClusterStatus, differences: &[Difference], all_parti
     let mut parts = vec![headline(status), summary(status)];
     let problems = status.problems();
     parts.extend((!problems.is_empty()).then(|| problems.join("\n")));
+    let repairs: Vec<&str> = status.repairs.iter().map(|repair| repair.message.as_str()).collect();
+    parts.extend((!repairs.is_empty()).then(|| repairs.join("\n")));
     parts.extend(lost_quorum_advice(status).map(str::to_owned));
     parts.extend(dry_run_line(status));
     parts.extend(eras::status_lines(status));
 
     parts.push(nodes(status));
+    parts.extend(cells::status_lines(status));
     parts.extend(gossip(status));
 
     let differences: Vec<String> = differences.iter().map(|one| difference_line(status, one)).collect();

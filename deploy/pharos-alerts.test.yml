@@ -128,6 +128,32 @@ tests:
             exp_annotations:
               summary: "Replica moves have been in progress for six hours."
               runbook_url: /runbooks#pharosreplicasstuck
+  - name: PharosReplicasDiffer
+    interval: 1m
+    input_series:
+      - {series: 'pharos_controller_diverged_groups{job="pharos", instance="a"}', values: '0x9 1x9 0x180'}
+      - {series: 'pharos_raft_diverged_replicas_saved_total{job="pharos", instance="b"}', values: '0x59 1x140'}
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: PharosReplicasDiffer
+        exp_alerts:
+          - exp_labels: {job: "pharos", severity: "critical"}
+            exp_annotations:
+              summary: "Replicas have applied different writes, so samples may be lost."
+              runbook_url: /runbooks#pharosreplicasdiffer
+      - eval_time: 40m
+        alertname: PharosReplicasDiffer
+        exp_alerts: []
+      - eval_time: 90m
+        alertname: PharosReplicasDiffer
+        exp_alerts:
+          - exp_labels: {job: "pharos", severity: "critical"}
+            exp_annotations:
+              summary: "Replicas have applied different writes, so samples may be lost."
+              runbook_url: /runbooks#pharosreplicasdiffer
+      - eval_time: 3h
+        alertname: PharosReplicasDiffer
+        exp_alerts: []
   - name: PharosCertificateExpires
     interval: 1m
     input_series:

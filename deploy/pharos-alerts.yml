@@ -77,6 +77,15 @@ groups:
         annotations:
           summary: "Replica moves have been in progress for six hours."
           runbook_url: "{{ $externalURL }}/runbooks#pharosreplicasstuck"
+      - alert: PharosReplicasDiffer
+        # A replica that can be rebuilt differs only for seconds, so the second condition reports it afterwards.
+        expr: >
+          max by (job) (max_over_time(pharos_controller_diverged_groups{job="pharos"}[5m])) > 0
+          or max by (job) (increase(pharos_raft_diverged_replicas_saved_total{job="pharos"}[1h])) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "Replicas have applied different writes, so samples may be lost."
+          runbook_url: "{{ $externalURL }}/runbooks#pharosreplicasdiffer"
       - alert: PharosCertificateExpires
         expr: |
           (

@@ -37,8 +37,8 @@ fn main() {
         let settings = Arc::new(Settings::new(OtlpConfig::default(), Duration::from_secs(300)));
         let write = || {
             let headers = ExportHeaders { content_type: Some("application/x-protobuf"), content_encoding: None };
-            let admission =
-                Admission::new(&receiver, &tenant, headers, Arc::clone(&settings)).expect("one request at a time");
+            let admission = Admission::in_turn(&receiver, &tenant, headers, Arc::clone(&settings));
+            let admission = runtime.block_on(admission).expect("one request at a time");
             runtime.block_on(admission.write(request.clone())).expect("a request that we encoded")
         };
         assert_eq!(write().samples as u64, samples);

@@ -109,17 +109,7 @@ pub struct Admission {
 
 impl Admission {
     /// Admits or rejects a request before its body is read, based on the headers and the number of requests in flight.
-    pub fn new(
-        receiver: &Arc<Receiver>,
-        tenant: &TenantId,
-        headers: ExportHeaders<'_>,
-        settings: Arc<Settings>,
-    ) -> Result<Self, ExportError> {
-        let (format, encoding) = headers.check()?;
-        Ok(Self { permit: receiver.permit(tenant)?, format, encoding, settings })
-    }
-
-    /// Like [`Self::new`], but waits a few seconds if too many requests are in flight.
+    /// It waits a few seconds if there are too many.
     pub async fn in_turn(
         receiver: &Arc<Receiver>,
         tenant: &TenantId,
@@ -127,7 +117,7 @@ impl Admission {
         settings: Arc<Settings>,
     ) -> Result<Self, ExportError> {
         let (format, encoding) = headers.check()?;
-        Ok(Self { permit: receiver.permit_in_turn(tenant).await?, format, encoding, settings })
+        Ok(Self { permit: receiver.permit(tenant).await?, format, encoding, settings })
     }
 
     /// Charges the decompressed and decoded request to `memory`.

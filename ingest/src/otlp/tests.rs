@@ -112,7 +112,8 @@ impl Bench {
     async fn send(&self, headers: (&str, &str), body: impl Into<Vec<u8>>) -> Result<WriteSummary, ExportError> {
         let headers = ExportHeaders { content_type: Some(headers.0), content_encoding: Some(headers.1) };
         let admission =
-            Admission::new(&self.receiver, &TenantId::anonymous(), headers, Arc::new(self.settings.clone()))?;
+            Admission::in_turn(&self.receiver, &TenantId::anonymous(), headers, Arc::new(self.settings.clone()))
+                .await?;
         admission.write(Bytes::from(body.into())).await
     }
 

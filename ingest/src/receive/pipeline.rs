@@ -92,7 +92,6 @@ pub struct Receiver {
     clock: Arc<dyn Clock>,
     metrics: Metrics,
     gate: Arc<Gate>,
-    in_flight_max: usize,
     decoders: Arc<Semaphore>,
     ahead_ms: TimestampMs,
     senders: Senders,
@@ -123,7 +122,6 @@ impl Receiver {
             clock,
             gate: Gate::new(config.requests_in_flight_max, config.requests_waiting_max, metrics.waiting.clone()),
             metrics,
-            in_flight_max: config.requests_in_flight_max,
             decoders: Arc::new(Semaphore::new(DECODERS_PER_CORE * cores)),
             ahead_ms: config.ahead_max.as_millis() as TimestampMs,
             senders: Senders::default(),
@@ -156,22 +154,9 @@ impl Receiver {
         self.decoder.body_limits()
     }
 
-    /// Admits a request, unless too many are in flight.
-    pub(crate) fn permit(self: &Arc<Self>, tenant: &TenantId) -> Result<RequestPermit, WriteError> {
-        self.permit_for(tenant, self.gate.try_enter(tenant))
-    }
-
-    /// Like [`Self::permit`], but waits a few seconds for other requests to finish.
-    pub(crate) async fn permit_in_turn(self: &Arc<Self>, tenant: &TenantId) -> Result<RequestPermit, WriteError> {
-        self.permit_for(tenant, self.gate.enter(tenant).await)
-    }
-
-    fn permit_for(self: &Arc<Self>, tenant: &TenantId, place: Option<Place>) -> Result<RequestPermit, WriteError> {
-        let Some(place) = place else {
-            let error = WriteError::Busy { max: self.in_flight_max };
-            self.count_refused(&error);
-            return Err(error);
-        };
+    /// Admits a request. If too many are in flight, it waits a few seconds for others to finish.
+    pub(crate) async fn permit(self: &Arc<Self>, tenant: &TenantId) -> Result<RequestPermit, WriteError> {
+        let place = self.place(tenant).await?;
         self.metrics.in_flight.inc();
         Ok(RequestPermit {
             receiver: self.clone(),
@@ -182,6 +167,10 @@ impl Receiver {
             tenant: tenant.clone(),
             _place: place,
         })
+    }
+
+    async fn place(&self, tenant: &TenantId) -> Result<Place, WriteError> {
+        self.gate.enter(tenant).await.inspect_err(|error| self.count_refused(error))
     }
 
     /// Counts a request that was rejected as a whole.

@@ -19,19 +19,14 @@ pub struct Admission {
 
 impl Admission {
     /// Admits or rejects a request before its body is read, based on the headers and the number of requests in flight.
-    pub fn new(receiver: &Arc<Receiver>, tenant: &TenantId, headers: RequestHeaders<'_>) -> Result<Self, WriteError> {
-        let version = headers.check().inspect_err(|error| receiver.count_refused(error))?;
-        Ok(Self { permit: receiver.permit(tenant)?, version })
-    }
-
-    /// Like [`Self::new`], but waits a few seconds if too many requests are in flight.
+    /// It waits a few seconds if there are too many.
     pub async fn in_turn(
         receiver: &Arc<Receiver>,
         tenant: &TenantId,
         headers: RequestHeaders<'_>,
     ) -> Result<Self, WriteError> {
         let version = headers.check().inspect_err(|error| receiver.count_refused(error))?;
-        Ok(Self { permit: receiver.permit_in_turn(tenant).await?, version })
+        Ok(Self { permit: receiver.permit(tenant).await?, version })
     }
 
     /// Charges the decompressed and decoded request to `memory`.

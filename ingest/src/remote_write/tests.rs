@@ -153,7 +153,7 @@ impl Bench {
         body: Vec<u8>,
     ) -> Result<WriteSummary, WriteError> {
         let tenant = TenantId::new(tenant).unwrap();
-        Admission::new(&self.receiver, &tenant, headers)?.write(Bytes::from(body)).await
+        Admission::in_turn(&self.receiver, &tenant, headers).await?.write(Bytes::from(body)).await
     }
 
     /// Returns all stored samples, one per line.

@@ -54,7 +54,8 @@ fuzz_target!(|input: &[u8]| {
     // The request is sent twice: first its labels are parsed, and then its series are found by their bytes.
     let send = || {
         let headers = ExportHeaders { content_type: Some(content_type), content_encoding: None };
-        let admission = Admission::new(&receiver, &TenantId::anonymous(), headers, Arc::clone(&settings))
+        let admission = RUNTIME
+            .block_on(Admission::in_turn(&receiver, &TenantId::anonymous(), headers, Arc::clone(&settings)))
             .expect("one request at a time");
         let written = RUNTIME.block_on(admission.write(Bytes::copy_from_slice(body)));
         written.map_or_else(|error| error.to_string(), |summary| format!("{summary:?}"))

@@ -44,7 +44,8 @@ fuzz_target!(|input: &[u8]| {
     let receiver = receiver(Arc::clone(&store) as Arc<dyn Sink>);
     let write = || {
         let tenant = TenantId::anonymous();
-        let admitted = Admission::new(&receiver, &tenant, headers).expect("one request at a time");
+        let admitted =
+            RUNTIME.block_on(Admission::in_turn(&receiver, &tenant, headers)).expect("one request at a time");
         let written = admitted.write(body.clone());
         outcome(RUNTIME.block_on(written))
     };

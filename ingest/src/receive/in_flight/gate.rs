@@ -11,6 +11,7 @@ use prometheus::IntGauge;
 use tokio::sync::oneshot;
 
 use super::InFlight;
+use crate::receive::WriteError;
 
 /// Maximum time that a request waits. With the time that the store may take, it is within the 30 s of most senders.
 const WAIT_MAX: Duration = Duration::from_secs(5);
@@ -42,28 +43,24 @@ impl Gate {
         Arc::new(Self { state: Mutex::new(state), waiting_max, waiting })
     }
 
-    pub(in crate::receive) fn try_enter(self: &Arc<Self>, tenant: &TenantId) -> Option<Place> {
-        let is_admitted = self.state.lock().in_flight.admit(tenant);
-        is_admitted.then(|| self.place(tenant.clone()))
-    }
-
-    /// Returns `None` if too many requests are waiting, or if no place becomes free in time.
-    pub(in crate::receive) async fn enter(self: &Arc<Self>, tenant: &TenantId) -> Option<Place> {
+    /// Fails if too many requests are waiting, or if no place becomes free in time.
+    pub(in crate::receive) async fn enter(self: &Arc<Self>, tenant: &TenantId) -> Result<Place, WriteError> {
         let turn = {
             let mut state = self.state.lock();
             if state.in_flight.admit(tenant) {
-                return Some(self.place(tenant.clone()));
+                return Ok(self.place(tenant.clone()));
             }
             state.drop_abandoned();
             if state.queue.len() >= self.waiting_max {
-                return None;
+                return Err(state.refuse());
             }
             let (grant, turn) = oneshot::channel();
             state.queue.push_back((tenant.clone(), grant));
             self.waiting.set(state.queue.len() as i64);
             turn
         };
-        tokio::time::timeout(WAIT_MAX, turn).await.ok()?.ok()
+        let place = tokio::time::timeout(WAIT_MAX, turn).await.ok().and_then(Result::ok);
+        place.ok_or_else(|| self.state.lock().refuse())
     }
 
     fn place(self: &Arc<Self>, tenant: TenantId) -> Place {
@@ -72,6 +69,10 @@ impl Gate {
 }
 
 impl State {
+    fn refuse(&mut self) -> WriteError {
+        WriteError::Busy { max: self.in_flight.limit }
+    }
+
     fn drop_abandoned(&mut self) {
         while self.queue.pop_front_if(|(_, grant)| grant.is_closed()).is_some() {}
     }
@@ -111,13 +112,13 @@ mod tests {
         let mut first = pin!(gate.enter(&tenant));
         let mut second = pin!(gate.enter(&tenant));
         assert!(poll!(&mut canceled).is_pending() && poll!(&mut first).is_pending() && poll!(&mut second).is_pending());
-        assert!(gate.enter(&tenant).await.is_none(), "the queue is full");
+        assert!(gate.enter(&tenant).await.is_err(), "the queue is full");
 
         drop(canceled);
         drop(running);
         let running = first.await;
-        assert!(running.is_some());
-        assert!(second.await.is_none(), "no place became free in time");
+        assert!(running.is_ok());
+        assert!(second.await.is_err(), "no place became free in time");
 
         drop(running);
         assert_eq!((gate.state.lock().in_flight.total, gate.waiting.get()), (0, 0));

@@ -16,7 +16,7 @@ impl Bench {
     async fn send_under(&self, rules: &TenantRules, timeseries: Vec<TimeSeries>) -> Result<WriteSummary, WriteError> {
         let request = WriteRequest { timeseries, metadata: Vec::new() };
         let body = snap::raw::Encoder::new().compress_vec(&request.encode_to_vec()).unwrap();
-        let admission = Admission::new(&self.receiver, &TenantId::anonymous(), RequestHeaders::default())?;
+        let admission = Admission::in_turn(&self.receiver, &TenantId::anonymous(), RequestHeaders::default()).await?;
         admission.with_rules(rules.clone()).write(body.into()).await
     }
 

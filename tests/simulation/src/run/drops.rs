@@ -42,7 +42,7 @@ impl Run {
         let receiver = Receiver::new(ReceiverConfig::new(1), sink, metadata, server.node.clock().clone(), metrics);
         let write = async || {
             let admission =
-                Admission::new(&receiver, &tenant, RequestHeaders::default()).map_err(|it| it.to_string())?;
+                Admission::in_turn(&receiver, &tenant, RequestHeaders::default()).await.map_err(|it| it.to_string())?;
             let admission = admission.with_rules(TenantRules { drops: drops(), ..TenantRules::default() });
             match Box::pin(admission.write(snappy(&message).into())).await {
                 Ok(_) => Ok(None),

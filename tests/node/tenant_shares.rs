@@ -26,7 +26,7 @@ fn samples_of_a_failed_request_count_against_the_rate_but_cause_no_429() {
 }
 
 #[test]
-fn stalled_uploads_of_one_tenant_do_not_block_the_writes_of_another() {
+fn stalled_uploads_of_one_tenant_block_neither_its_other_writes_nor_those_of_another() {
     let node = Node::start(NO_SCRAPES, &[]);
     let head = "POST /api/v1/write HTTP/1.1\r\nhost: node\r\nx-scope-orgid: noisy\r\ncontent-length: 1\r\n\r\n";
     let stalled = [(); 256].map(|()| {
@@ -38,7 +38,7 @@ fn stalled_uploads_of_one_tenant_do_not_block_the_writes_of_another() {
     let body = write_request(&[(&[("__name__", "a")], &[(now_ms(), 1.0)])]);
     let write =
         |tenant| node.post("/api/v1/write", &[&WRITE_HEADERS[..], &[("x-scope-orgid", tenant)]].concat(), &body).0;
-    assert_eq!((write("noisy"), write("quiet")), (503, 204));
+    assert_eq!(write("quiet"), 204);
+    eventually("the stalled uploads give up their permits", || write("noisy") == 204);
     drop(stalled);
-    eventually("the permits are released", || write("noisy") == 204);
 }

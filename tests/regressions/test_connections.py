@@ -74,16 +74,14 @@ def test_senders_beyond_the_open_files_are_served_and_leave_descriptors_for_stor
     assert metric(server, "process_open_fds") < 300
 
 
-def test_a_push_waits_for_its_turn_while_too_many_are_in_flight(group, pharos, kept):
-    """The release answered 503 at once, so that a burst of senders became a storm of retries."""
-    server = group.pharos(pharos, ONE_PARTITION).ready()
-    with ExitStack() as uploads, ThreadPoolExecutor(1) as pool:
-        stall(uploads, server, 256, b"POST /api/v1/write HTTP/1.1\r\nHost: h\r\nContent-Length: 9\r\n\r\n")
-        eventually("all are in flight", lambda: metric(server, "pharos_remote_write_in_flight_requests") == 256, 30)
-        status = pool.submit(send, sender(kept, server), 0, now())
-        eventually("the push waits", lambda: status.done() or metric(server, "pharos_remote_write_waiting_requests") == 1, 30)
-        uploads.close()
-        assert status.result() == 204
+@pytest.mark.parametrize("path", ["/api/v1/write", "/api/v1/otlp/v1/metrics"])
+def test_a_push_waits_for_its_turn_and_stalled_uploads_give_up_theirs(group, pharos, kept, path):
+    """The release responded with 503 at once, and for as long as the uploads stalled."""
+    server = group.pharos(pharos, ONE_PARTITION, "--web.enable-otlp-receiver").ready()
+    stall(kept, server, 256, f"POST {path} HTTP/1.1\r\nHost: h\r\nContent-Type: application/x-protobuf\r\nContent-Length: 9\r\n\r\n".encode())
+    eventually("all are in flight", lambda: metric(server, "pharos_remote_write_in_flight_requests") == 256, 30)
+
+    assert send(sender(kept, server), 0, now()) == 204
 
 
 def test_the_longest_idle_connection_makes_room_and_the_status_says_so(group, pharos, kept):

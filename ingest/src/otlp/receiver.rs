@@ -120,6 +120,11 @@ impl Admission {
         Ok(Self { permit: receiver.permit(tenant).await?, format, encoding, settings })
     }
 
+    /// Waits for the body. Fails if that is slow, and too many requests are in flight by then.
+    pub async fn upload<T>(&mut self, body: impl Future<Output = T>) -> Result<T, ExportError> {
+        Ok(self.permit.upload(body).await?)
+    }
+
     /// Charges the decompressed and decoded request to `memory`.
     pub fn with_memory(mut self, memory: RequestMemory) -> Self {
         self.permit.memory = memory;

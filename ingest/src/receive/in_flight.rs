@@ -1,7 +1,7 @@
 //! Shares the limit on concurrent write requests among tenants.
 //!
 //! Below the limit, every request is admitted. At the limit, a tenant with less than an equal share is still admitted,
-//! from a reserve. It does not wait for a free permit, because a slow upload can hold one for minutes. The tenants
+//! from a reserve. It does not wait for a free permit, because a slow write can hold one for seconds. The tenants
 //! above their share wait in a [`Gate`] until the total is below the limit again, and are refused if that takes long.
 
 mod gate;

@@ -7,6 +7,7 @@ mod ha;
 mod labelled;
 
 use std::fmt;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -35,6 +36,8 @@ const SCRATCH_BYTES_MAX: usize = 4 << 20;
 /// The number of long requests per core that are decoded at once. It bounds the temporary memory of decoding, which is
 /// not charged to the budget.
 const DECODERS_PER_CORE: usize = 2;
+/// An upload that takes longer gives up its place among the requests in flight until its body has arrived.
+const UPLOAD_IN_PLACE_MAX: Duration = Duration::from_secs(1);
 /// The length of a cache generation. A series that is not written for one to two generations is evicted, and its next
 /// sample is appended by labels.
 const CACHE_GENERATION: Duration = Duration::from_secs(15 * 60);
@@ -165,7 +168,7 @@ impl Receiver {
             rules: TenantRules::default(),
             refusals: RefusalObserver::default(),
             tenant: tenant.clone(),
-            _place: place,
+            place: Some(place),
         })
     }
 
@@ -429,12 +432,26 @@ pub(crate) struct RequestPermit {
     pub(crate) rules: TenantRules,
     pub(crate) refusals: RefusalObserver,
     pub(crate) tenant: TenantId,
-    _place: Place,
+    /// `None` during a slow upload.
+    place: Option<Place>,
 }
 
 impl RequestPermit {
     pub(crate) fn receiver(&self) -> &Receiver {
         &self.receiver
+    }
+
+    /// Waits for the body. A slow client keeps no other request waiting, and needs a second turn instead.
+    pub(crate) async fn upload<T>(&mut self, body: impl Future<Output = T>) -> Result<T, WriteError> {
+        let mut body = pin!(body);
+        if let Ok(body) = tokio::time::timeout(UPLOAD_IN_PLACE_MAX, &mut body).await {
+            return Ok(body);
+        }
+
+        drop(self.place.take());
+        let body = body.await;
+        self.place = Some(self.receiver.place(&self.tenant).await?);
+        Ok(body)
     }
 
     /// Counts samples that were rejected permanently, and tells the observer.

@@ -649,3 +649,22 @@ async fn histograms_without_end_are_refused() {
     assert_eq!(error.to_string(), "request has more than 100 counts in histograms, the limit of one request");
     assert_eq!(error.status().as_u16(), 413);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_upload_lets_others_pass_and_then_needs_a_place_again() {
+    let bench = Bench::with(|config| {
+        config.requests_in_flight_max = 1;
+        config.requests_waiting_max = 1;
+    });
+    let tenant = TenantId::anonymous();
+    let admit = || Admission::in_turn(&bench.receiver, &tenant, RequestHeaders::default());
+    let slow_body = || tokio::time::sleep(Duration::from_secs(60));
+
+    let mut slow = admit().await.unwrap();
+    let (uploaded, ()) = tokio::join!(slow.upload(slow_body()), async { drop(admit().await.unwrap()) });
+    uploaded.unwrap();
+    assert!(admit().await.is_err(), "the upload has the only place again");
+
+    let (uploaded, other) = tokio::join!(slow.upload(slow_body()), admit());
+    assert!(other.is_ok() && matches!(uploaded, Err(WriteError::Busy { max: 1 })));
+}

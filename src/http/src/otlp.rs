@@ -70,10 +70,11 @@ async fn store(
     let admission =
         Admission::in_turn(&app.receiver, tenant, about, app.otlp_settings(tenant)).await.map_err(Rejection::Export)?;
     app.node.limits().admit_write(tenant).map_err(|error| Rejection::Tenant(error.into()))?;
-    let admission = admission.with_rules(app.tenant_rules(tenant)).with_refusal_observer(sender.observer());
+    let mut admission = admission.with_rules(app.tenant_rules(tenant)).with_refusal_observer(sender.observer());
     let format = admission.format();
 
-    let body = bodies.read(body, app.receiver.body_bytes_max()).await.map_err(Rejection::Body)?;
+    let body = admission.upload(bodies.read(body, app.receiver.body_bytes_max())).await;
+    let body = body.map_err(Rejection::Export)?.map_err(Rejection::Body)?;
     let charge = RateCharge::new(&app.node, tenant, admission.submitted());
     let written = admission.with_memory(body.memory()).write(body.bytes.clone()).await;
     charge.finish(stored_samples(&written));

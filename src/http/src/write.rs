@@ -124,10 +124,11 @@ async fn admit(app: &App, sender: &Arc<Sender>) -> Result<Admission, WriteReject
 
 async fn receive(
     HttpState { app, bodies, .. }: &HttpState,
-    admission: Admission,
+    mut admission: Admission,
     body: Body,
 ) -> Result<WriteSummary, WriteRejection> {
-    let body = bodies.read(body, app.receiver.body_bytes_max()).await.map_err(WriteRejection::Body)?;
+    let body = admission.upload(bodies.read(body, app.receiver.body_bytes_max())).await;
+    let body = body.map_err(WriteRejection::Write)?.map_err(WriteRejection::Body)?;
     admission.with_memory(body.memory()).write(body.bytes.clone()).await.map_err(WriteRejection::Write)
 }
 

@@ -15,6 +15,9 @@ from servers import COMMON_FLAGS, WRITE_HEADERS, Server, Servers, eventually
 
 EVICTED = 'pharos_http_connections_evicted_total{{state="{}"}}'
 STALLED_UPLOAD = b"POST /api/v1/query HTTP/1.1\r\nHost: h\r\nContent-Type: application/x-www-form-urlencoded\r\nContent-Length: 9\r\n\r\nq"
+# The frames of HTTP/2, and their flags.
+DATA, HEADERS, SETTINGS, PING, GOAWAY = 0, 1, 4, 6, 7
+ACK, END_STREAM, END_HEADERS = 1, 1, 4
 
 
 @pytest.fixture
@@ -98,6 +101,33 @@ def test_the_longest_idle_connection_makes_room_and_the_status_says_so(group, ph
 
     kept.close()
     eventually("the problem ends", lambda: b"near its limit" not in server.ask("GET", "/api/v1/status/cluster")[1], 30)
+
+
+def frame(kind: int, flags: int, stream: int, payload: bytes = b"") -> bytes:
+    return len(payload).to_bytes(3) + bytes([kind, flags]) + stream.to_bytes(4) + payload
+
+
+def frames(connection: socket.socket) -> Iterator[tuple[int, int, bytes]]:
+    """Yields the kind, the flags and the payload of each HTTP/2 frame."""
+    with connection.makefile("rb") as file:
+        while head := file.read(9):
+            yield head[3], head[4], file.read(int.from_bytes(head[:3]))
+
+
+def test_an_idle_http2_connection_stays_open_until_its_client_has_read_everything(group, pharos, kept):
+    """An earlier build closed the socket at once, so that the client's next frame caused a reset."""
+    server = group.pharos(pharos, ONE_PARTITION, "--web.max-connections=5").ready()
+    client = kept.enter_context(socket.create_connection(("127.0.0.1", server.port), timeout=30))
+    # In HPACK, these bytes are GET, http, the authority `h` and the path.
+    request = b"\x82\x86\x01\x01h\x04\x0a/-/healthy"
+    client.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + frame(SETTINGS, 0, 0) + frame(HEADERS, END_STREAM | END_HEADERS, 1, request))
+    received = frames(client)
+    assert any(kind == DATA and flags & END_STREAM for kind, flags, _ in received)
+
+    assert {send(sender(kept, server), number, now()) for number in range(10)} == {204}
+    assert any(kind == GOAWAY for kind, _, _ in received)
+    client.sendall(frame(PING, ACK, 0, next(payload for kind, _, payload in received if kind == PING)))
+    assert [kind for kind, _, _ in received] == [GOAWAY]
 
 
 @pytest.mark.parametrize("sent", [b"", b"GET / HTT", b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0"], ids=["nothing", "half a line", "HTTP/2"])

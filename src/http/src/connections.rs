@@ -15,12 +15,15 @@ use pharos_model::metrics;
 use pharos_node::connection_limit::{ConnectionUsage, SPARE_CONNECTIONS};
 use prometheus::{IntCounterVec, Registry};
 use tokio::sync::Notify;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
+use tokio_util::sync::CancellationToken;
 
 use self::table::{Activity, ConnectionId, Table, Wait};
 
 /// The interval at which connections beyond the limit are checked again, because they may be closed only after a while.
 pub(crate) const RECHECK_INTERVAL: Duration = Duration::from_millis(25);
+/// The time that a client gets to confirm the close of its idle connection, while enough spare connections are left.
+const CLOSE_MAX: Duration = Duration::from_secs(10);
 
 /// The remote address of a request's connection.
 #[derive(Clone, Copy, Debug)]
@@ -113,14 +116,39 @@ impl Slot {
         self.connection.clone()
     }
 
-    /// Returns when the connection has to be closed.
-    pub(crate) async fn evicted(&self) {
+    /// Returns when the connection has to be cut off. An idle one is first asked to close through `closing`.
+    pub(crate) async fn evicted(&self, closing: &CancellationToken) {
         let Connection { all, id } = &self.connection;
         loop {
             self.chosen.notified().await;
-            let reason = all.table.lock().reason_to_close(*id);
-            if let Some(wait) = reason {
-                return all.evicted.with_label_values(&[wait.as_str()]).inc();
+            let Some(wait) = all.table.lock().reason_to_close(*id) else { continue };
+            if !closing.is_cancelled() {
+                all.evicted.with_label_values(&[wait.as_str()]).inc();
+            }
+            if wait != Wait::Idle {
+                return;
+            }
+
+            closing.cancel();
+            if self.outstays_close().await {
+                return;
+            }
+        }
+    }
+
+    /// Gives an HTTP/2 client time to read its last response, which a reset would discard, and to confirm the close.
+    /// Returns `false` if a request has crossed the close, and must be served first.
+    async fn outstays_close(&self) -> bool {
+        let Connection { all, id } = &self.connection;
+        let until = Instant::now() + CLOSE_MAX;
+        loop {
+            sleep(RECHECK_INTERVAL).await;
+            let table = all.table.lock();
+            if table.reason_to_close(*id).is_none() {
+                return false;
+            }
+            if Instant::now() >= until || table.is_short_of_spares() {
+                return true;
             }
         }
     }
@@ -212,5 +240,30 @@ impl<B: Body + Unpin> Body for Upload<B> {
 
     fn size_hint(&self) -> SizeHint {
         self.body.size_hint()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Lets `count` idle connections exceed the limit. Returns how long the first one gets to close.
+    async fn time_to_close(count: usize) -> Duration {
+        let all = Connections::register(0, &Registry::new()).unwrap();
+        let slots: Vec<_> = (0..count).map(|_| all.open()).collect();
+        slots.iter().for_each(|slot| drop(slot.connection().begin_request()));
+        all.make_room().await;
+
+        let closing = CancellationToken::new();
+        let began = Instant::now();
+        slots[0].evicted(&closing).await;
+        assert!(closing.is_cancelled());
+        began.elapsed()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_idle_connection_gets_time_to_close_unless_newcomers_need_its_place() {
+        assert!(time_to_close(1).await >= CLOSE_MAX);
+        assert!(time_to_close(SPARE_CONNECTIONS - 1).await < 2 * RECHECK_INTERVAL);
     }
 }

@@ -111,7 +111,8 @@ impl Acceptor {
     fn spawn(&self, stream: TcpStream, address: SocketAddr) {
         let slot = self.limits.connections.open();
         let peer = Peer { address, names: None, connection: slot.connection() };
-        let serving = Box::pin(connection(stream, peer, self.guarded.clone(), self.limits.clone(), self.stop.clone()));
+        let closing = self.stop.child_token();
+        let serving = Box::pin(connection(stream, peer, self.guarded.clone(), self.limits.clone(), closing.clone()));
         tokio::spawn(async move {
             tokio::select! {
                 // A request that has just arrived saves its connection.
@@ -119,7 +120,7 @@ impl Acceptor {
                 ended = serving => if let Err(error) = ended {
                     debug!(peer = %address, error, "connection ended");
                 },
-                () = slot.evicted() => debug!(peer = %address, "closed a connection to make room for another"),
+                () = slot.evicted(&closing) => debug!(peer = %address, "closed a connection to make room for another"),
             }
         });
     }
@@ -160,7 +161,7 @@ struct Peer {
     connection: Connection,
 }
 
-/// Serves one connection until the client disconnects, the connection is idle for too long, or the node shuts down. In
+/// Serves one connection until the client disconnects, the connection is idle for too long, or `stop` is cancelled. In
 /// the last two cases, requests in flight are completed.
 async fn serve_one(
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,

@@ -99,6 +99,10 @@ impl Table {
         self.open.len() < self.limit.saturating_add(SPARE_CONNECTIONS)
     }
 
+    pub(super) fn is_short_of_spares(&self) -> bool {
+        self.open.len() > self.limit.saturating_add(SPARE_CONNECTIONS / 2)
+    }
+
     pub(super) fn exceeds_limit(&self) -> bool {
         self.open.len() > self.limit
     }

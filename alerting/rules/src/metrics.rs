@@ -31,7 +31,7 @@ pub struct RuleMetrics {
     last_restore: GaugeVec,
 }
 
-/// The metrics of one group on the node that evaluates it. Dropping this value removes their series.
+/// The metrics of one group on the node that evaluates it. Dropping this value removes its gauges.
 #[derive(Debug)]
 pub(crate) struct GroupMetrics {
     all: RuleMetrics,
@@ -45,6 +45,14 @@ pub(crate) struct GroupMetrics {
     last_rule_durations: Gauge,
     last_samples: Gauge,
     last_restore: Gauge,
+}
+
+/// Removes the counters of a group when it is dropped. They stay while another node evaluates the group, because a
+/// failure shortly before a move would otherwise never be scraped.
+#[derive(Debug)]
+pub(crate) struct GroupCounters {
+    all: RuleMetrics,
+    group: String,
 }
 
 impl RuleMetrics {
@@ -93,6 +101,10 @@ impl RuleMetrics {
                 "The duration of the last restore of a rule group's state.",
             )?,
         })
+    }
+
+    pub(crate) fn counters_of(&self, group: String) -> GroupCounters {
+        GroupCounters { all: self.clone(), group }
     }
 
     pub(crate) fn of(&self, group: String, interval_ms: i64, rules: usize) -> GroupMetrics {
@@ -144,13 +156,19 @@ fn seconds(at: TimestampMs) -> f64 {
     at as f64 / 1000.0
 }
 
-impl Drop for GroupMetrics {
+impl Drop for GroupCounters {
     fn drop(&mut self) {
         let all = &self.all;
         // Removal fails only if the series is already gone.
         for counter in [&all.evaluations, &all.failures, &all.iterations, &all.missed] {
             let _ = counter.remove_label_values(&[&self.group]);
         }
+    }
+}
+
+impl Drop for GroupMetrics {
+    fn drop(&mut self) {
+        let all = &self.all;
         let own = [&all.interval, &all.rules, &all.last_evaluation, &all.last_duration];
         for gauge in own.into_iter().chain([&all.last_rule_durations, &all.last_samples, &all.last_restore]) {
             let _ = gauge.remove_label_values(&[&self.group]);

@@ -158,6 +158,7 @@ impl GroupRunner {
     }
 
     pub(super) async fn run(self) {
+        let _counters = self.ports.metrics.counters_of(self.configured.shown_key());
         let mut changes = self.ports.leadership.changes();
         while !self.stop.is_cancelled() {
             changes.mark_unchanged();

@@ -177,7 +177,12 @@ async fn a_group_is_evaluated_at_each_slot_of_its_leader() {
     let written = bench.samples("r");
     assert!(written <= 4 && !bench.has_ended("r"), "another node goes on with the series");
     assert!(bench.manager.evaluated_here().is_empty());
-    assert_eq!(bench.metric("prometheus_rule_group_iterations_total"), None);
+    assert_eq!(bench.metric("prometheus_rule_group_last_duration_seconds"), None);
+    assert_eq!(bench.metric("prometheus_rule_group_iterations_total"), Some(written as f64), "counters stay");
+    assert_eq!(bench.metric("prometheus_rule_evaluation_failures_total"), Some(0.0));
+
+    bench.apply("").await;
+    assert_eq!(bench.metric("prometheus_rule_group_iterations_total"), None, "until the group is removed");
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,5 +1,7 @@
 //! The faults and the remaining room of a node. It detects most of them in itself and reports them to the others.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 /// The faults of a node that is running. Nodes of older releases report none.
@@ -32,21 +34,19 @@ pub struct NodeHealth {
     /// Whether the node holds back queries, because its process is near the memory limit.
     #[serde(default)]
     pub sheds_queries: bool,
-    /// The scrapes that fail because of the node's own memory or limits, each cause as the predicate of a sentence.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub failed_scrapes: Vec<String>,
     /// Why the node's last check of the object store failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub object_store_error: Option<String>,
     /// Why the node could not connect to the others if it restarted with its current certificate files.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificate_error: Option<String>,
-    /// The background work on stored data that cannot proceed, each kind as the predicate of a sentence.
+    /// What the parts of the application report, by their [`ProblemSource`] and each as the predicate of a sentence. The
+    /// keys are strings, so that a node can show the problems of a newer release.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub problems: BTreeMap<String, Vec<String>>,
+    /// The problems of [`ProblemSource::StalledWork`], which release 0.2.0 reports and expects here.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub stalled_work: Vec<String>,
-    /// The ways in which the node is too small for its senders, each as the predicate of a sentence.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub sender_problems: Vec<String>,
     /// Whether the node ships the WAL of the partitions that it leads. Missing on a node that never leads one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ships_wal: Option<bool>,
@@ -65,4 +65,54 @@ pub struct NodeHealth {
     /// Why the next era is not active yet. Only the leader of the metadata group knows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub era_obstacle: Option<String>,
+}
+
+/// A part of the application that reports its problems in words.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ProblemSource {
+    /// Scrapes that fail because of the node itself.
+    Scrapes,
+    /// The ways in which the node is too small for its senders.
+    Senders,
+    /// Background work on stored data that cannot proceed.
+    StalledWork,
+}
+
+impl NodeHealth {
+    /// Replaces the problems of one source.
+    pub(crate) fn set_problems(&mut self, source: ProblemSource, problems: Vec<String>) {
+        let key = match source {
+            ProblemSource::Scrapes => "scrapes",
+            ProblemSource::Senders => "senders",
+            ProblemSource::StalledWork => {
+                self.stalled_work = problems;
+                return;
+            }
+        };
+        if problems.is_empty() {
+            self.problems.remove(key);
+        } else {
+            self.problems.insert(key.to_owned(), problems);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn each_source_replaces_its_own_problems_and_stalled_work_keeps_its_released_field() {
+        let mut health = NodeHealth::default();
+        health.set_problems(ProblemSource::Scrapes, vec!["fails".into()]);
+        health.set_problems(ProblemSource::Senders, vec!["is small".into()]);
+        health.set_problems(ProblemSource::StalledWork, vec!["cannot seal".into()]);
+        health.set_problems(ProblemSource::Senders, Vec::new());
+
+        let json = serde_json::to_value(health).unwrap();
+        assert_eq!(json["problems"], json!({"scrapes": ["fails"]}));
+        assert_eq!(json["stalled_work"], json!(["cannot seal"]));
+    }
 }

@@ -47,7 +47,7 @@ use crate::generation::Generation;
 use crate::group::{Group, GroupContext, GroupError, RestoredStateMachine, StartMode, stop};
 use crate::group_monitor::GroupStatuses;
 use crate::groups::Groups;
-use crate::health::NodeHealth;
+use crate::health::{NodeHealth, ProblemSource};
 use crate::leader_router::{LeaderRouter, Outbox, Replicas, SendOptions};
 use crate::links::SharedLinks;
 use crate::majority::has_quorum;
@@ -490,12 +490,9 @@ impl RaftNode {
         self.reported_health.lock().certificate_error = error;
     }
 
-    pub fn set_stalled_work(&self, work: Vec<String>) {
-        self.reported_health.lock().stalled_work = work;
-    }
-
-    pub fn set_sender_problems(&self, problems: Vec<String>) {
-        self.reported_health.lock().sender_problems = problems;
+    /// Replaces the problems that a part of the application reports, each as the predicate of a sentence.
+    pub fn set_problems(&self, source: ProblemSource, problems: Vec<String>) {
+        self.reported_health.lock().set_problems(source, problems);
     }
 
     pub fn set_ships_wal(&self, ships: bool) {
@@ -522,10 +519,6 @@ impl RaftNode {
     /// Records whether the application refuses new series for lack of memory.
     pub fn set_refuses_new_series(&self, refuses: bool) {
         self.refuses_new_series.store(refuses, Ordering::Relaxed);
-    }
-
-    pub fn set_failed_scrapes(&self, causes: Vec<String>) {
-        self.reported_health.lock().failed_scrapes = causes;
     }
 
     /// Records whether the application holds back queries for lack of memory.

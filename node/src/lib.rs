@@ -20,6 +20,7 @@ mod cluster_status;
 pub mod config;
 mod inputs;
 mod lifecycle;
+mod load_monitor;
 pub mod notices;
 mod open;
 mod readiness;

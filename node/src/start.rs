@@ -42,9 +42,9 @@ use crate::alerting::{backfill, emergency};
 use crate::connection_limit::ConnectionUsage;
 use crate::deleted_tenants::DeletionTasks;
 use crate::flags::ServerFlags;
+use crate::load_monitor::LoadMonitor;
 use crate::memory_budget::MemoryWatch;
 use crate::start_error::StartError;
-use crate::write::sender_health::SenderHealth;
 use crate::write::{otlp, scraping};
 use crate::{App, Node, Services, config, kubernetes, log, notices, parser_options, readiness};
 
@@ -121,7 +121,7 @@ async fn start_app(
         rule_store: &rule_store,
     };
     let alerting = Box::pin(Alerting::start(inputs, &mut config.loaded, rule_files)).await?;
-    let tasks = start_tasks(&store, &flags, &queries, &ingestion, &rule_store, process.connections)?;
+    let tasks = start_tasks(&store, &flags, &queries, &ingestion, &rule_store)?;
 
     let config_metrics = config::Metrics::register(registry)?;
     config_metrics.show(&config);
@@ -178,7 +178,7 @@ async fn start_app(
     });
 
     kubernetes::start(&app);
-    scraping::start_reporting_hindrances(&app, sweeper.options.metrics.clone());
+    LoadMonitor::start(&app, process.connections, sweeper.options.metrics.clone());
     scraping::start_sweeping(&app, sweeper);
     backfill::start(&app, ingestion.led)?;
     emergency::start(&app, rule_store, scrape_setup)?;
@@ -233,14 +233,13 @@ fn rule_store(store: &OpenStore, queries: &Queries, ingestion: &Ingestion) -> Cl
     }
 }
 
-/// Starts the tasks that forget deleted tenants, and those that report on partitions, senders and tenants.
+/// Starts the tasks that forget deleted tenants, and those that report on partitions and tenants.
 fn start_tasks(
     store: &OpenStore,
     flags: &ServerFlags,
     queries: &Queries,
     ingestion: &Ingestion,
     rule_store: &ClusterStore,
-    connections: ConnectionUsage,
 ) -> Result<Tasks, StartError> {
     let OpenStore { node, registry, .. } = store;
     let tasks = Tasks::new(node.supervisor().clone());
@@ -262,15 +261,6 @@ fn start_tasks(
     };
     registry.register(Box::new(costs.gauge.clone()))?;
     tasks.spawn("leader-costs", Need::Optional, costs, CostReporter::run);
-
-    let sender_health = SenderHealth {
-        cluster: node.cluster.clone(),
-        connections,
-        receiver: ingestion.receiver.clone(),
-        queries: store.memory.clone(),
-        cache_share_bytes: store.shares.series_cache,
-    };
-    tasks.spawn("sender-health", Need::Optional, sender_health, SenderHealth::run);
 
     node.usage.rates.metrics.register(registry)?;
     tasks.spawn("tenant-metrics", Need::Optional, node.usage.clone(), UsageSource::export);

@@ -101,6 +101,6 @@ fn node_problems(node: &NodeStatus) -> Vec<String> {
 
     // A failing object store stalls all work, and is the only cause that needs to be named.
     let stalled = health.stalled_work.iter().filter(|_| health.object_store_error.is_none());
-    let others = health.failed_scrapes.iter().chain(stalled).chain(&health.sender_problems);
+    let others = health.problems.values().flatten().chain(stalled);
     problems.into_iter().flatten().chain(others.cloned()).collect()
 }

@@ -14,6 +14,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use pharos_cluster::agreed_clock::ClockFile;
+use pharos_cluster::health::ProblemSource;
 use pharos_cluster::leader_router::{OnUnknownOutcome, SendOptions};
 use pharos_cluster::liveness::Liveness;
 use pharos_cluster::node as cluster;
@@ -105,7 +106,7 @@ async fn abort_uploads_loop(maintenance: Arc<Maintenance>) {
 async fn report_stalls_loop(maintenance: Arc<Maintenance>) {
     loop {
         pharos_tick::tick(STALL_REPORT_PAUSE).await;
-        maintenance.local.cluster.set_stalled_work(maintenance.metrics.stalls.problems());
+        maintenance.local.cluster.set_problems(ProblemSource::StalledWork, maintenance.metrics.stalls.problems());
     }
 }
 

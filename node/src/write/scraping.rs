@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use http::HeaderValue;
 use pharos_append::Sink;
-use pharos_cluster::node::RaftNode;
 use pharos_config::{Loaded, ScrapeConfig};
 use pharos_discovery::{Discovery, DiscoveryMetrics, DiscoveryOptions, ServiceAccount, TargetSets, system_resolver};
 use pharos_emergency::ScrapeSetup;
@@ -31,9 +30,6 @@ use crate::{App, build_info};
 
 /// Maximum time to wait for scrapes in progress on shutdown. Slower scrapes are lost, as if the target had timed out.
 const FINISH_MAX: Duration = Duration::from_secs(3);
-
-/// Interval at which the health of the node learns of the scrapes that the node itself fails.
-const HINDRANCES_EVERY: Duration = Duration::from_secs(1);
 
 /// The running discovery and scrape loops. Dropping this stops all of them.
 #[derive(Debug)]
@@ -90,20 +86,6 @@ pub(crate) fn start_sweeping(app: &Arc<App>, sweeper: OrphanSweeper) {
     app.tasks.spawn("orphaned-series", Need::Optional, (Arc::clone(app), sweeper), |(app, sweeper)| {
         sweeper.run(move |job: &str| is_unloaded(&app, job))
     });
-}
-
-/// Starts reporting the scrapes that fail because of this node in the cluster status.
-pub(crate) fn start_reporting_hindrances(app: &App, metrics: ScrapeMetrics) {
-    let state = (Arc::clone(&app.node.cluster), metrics);
-    app.tasks
-        .spawn("hindered-scrapes", Need::Optional, state, |(cluster, metrics)| report_hindrances(cluster, metrics));
-}
-
-async fn report_hindrances(cluster: Arc<RaftNode>, metrics: ScrapeMetrics) {
-    loop {
-        cluster.set_failed_scrapes(metrics.hindrances());
-        pharos_tick::tick(HINDRANCES_EVERY).await;
-    }
 }
 
 fn is_unloaded(app: &App, job: &str) -> bool {

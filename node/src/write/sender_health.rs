@@ -1,18 +1,15 @@
-//! Reports in the log and in the cluster status when the node is too small for its senders, and takes what the series
+//! Finds out and logs when the node is too small for its senders, and takes what the series
 //! cache needs beyond its share from the queries.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use pharos_cluster::node::RaftNode;
-use pharos_ingest::receive::{CacheUsage, Receiver};
-use pharos_memory::MemoryBudget;
+use pharos_ingest::receive::CacheUsage;
+use pharos_memory::{Loan, MemoryBudget};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
 use crate::connection_limit::ConnectionUsage;
 
-const INTERVAL: Duration = Duration::from_secs(2);
 /// The connections are a problem from the first percentage of their limit on, until they fall below the second.
 const CROWDED_FROM_PERCENT: usize = 90;
 const CROWDED_UNTIL_PERCENT: usize = 80;
@@ -23,31 +20,28 @@ const UNCACHED_PERCENT_MIN: u64 = 1;
 const MISSES_LAST_MIN: Duration = Duration::from_secs(60);
 const MISSES_REMEMBERED_FOR: Duration = Duration::from_secs(150);
 
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub(crate) struct SenderHealth {
-    pub cluster: Arc<RaftNode>,
-    pub connections: ConnectionUsage,
-    pub receiver: Arc<Receiver>,
-    pub queries: MemoryBudget,
-    pub cache_share_bytes: usize,
+    connections: ConnectionUsage,
+    is_crowded: bool,
+    misses: CacheMisses,
+    cache_share_bytes: usize,
+    loan: Loan,
 }
 
 impl SenderHealth {
-    pub(crate) async fn run(self) {
-        let mut is_crowded = false;
-        let mut misses = CacheMisses::default();
-        let mut loan = self.queries.loan();
-        loop {
-            let cache = self.receiver.check_cache();
-            loan.resize(cache.bytes.saturating_sub(self.cache_share_bytes));
-
-            let problems = [self.check_connections(&mut is_crowded), check_misses(&mut misses, cache)];
-            self.cluster.set_sender_problems(problems.into_iter().flatten().collect());
-            pharos_tick::tick(INTERVAL).await;
-        }
+    pub(crate) fn new(connections: ConnectionUsage, cache_share_bytes: usize, queries: &MemoryBudget) -> Self {
+        Self { connections, is_crowded: false, misses: CacheMisses::default(), cache_share_bytes, loan: queries.loan() }
     }
 
-    fn check_connections(&self, is_crowded: &mut bool) -> Option<String> {
+    /// Returns the current problems, each as the predicate of a sentence.
+    pub(crate) fn check(&mut self, cache: CacheUsage) -> Vec<String> {
+        self.loan.resize(cache.bytes.saturating_sub(self.cache_share_bytes));
+        [self.check_connections(), check_misses(&mut self.misses, cache)].into_iter().flatten().collect()
+    }
+
+    fn check_connections(&mut self) -> Option<String> {
+        let is_crowded = &mut self.is_crowded;
         let open = usize::try_from(self.connections.open.get()).unwrap_or(0);
         let limit = self.connections.limit;
         let percent = if *is_crowded { CROWDED_UNTIL_PERCENT } else { CROWDED_FROM_PERCENT };

@@ -40,8 +40,8 @@ export interface Node {
   replicas_catching_up?: number;
   replicas_stalled?: number;
   replicas_damaged?: number;
-  /** The ways in which the node is too small for its senders, each as the predicate of a sentence. */
-  sender_problems?: string[];
+  /** What the parts of the node report, by their source and each as the predicate of a sentence. */
+  problems?: Record<string, string[] | undefined>;
   /** Set while the node cannot reach the object store. */
   certificate_error?: string | null;
   object_store_error?: string | null;

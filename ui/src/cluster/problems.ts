@@ -37,7 +37,7 @@ export function problems(status: Cluster): Problem[] {
       warning(`Node ${nameOf(node.id)} makes no progress in ${many(node.replicas_stalled ?? 0, "replica")}. Check its disk and its network link.`)),
     ...status.nodes.filter((node) => node.object_store_error).map((node) => warning(`Object store error on node ${nameOf(node.id)}: ${node.object_store_error}`)),
     ...status.nodes.filter((node) => node.certificate_error).map((node) => warning(`Certificate error on node ${nameOf(node.id)}: ${node.certificate_error}`)),
-    ...status.nodes.filter((node) => node.alive).flatMap((node) => (node.sender_problems ?? []).map((text) => warning(`Node ${nameOf(node.id)} ${text}.`))),
+    ...status.nodes.filter((node) => node.alive).flatMap((node) => Object.values(node.problems ?? {}).flatMap((texts) => texts ?? []).map((text) => warning(`Node ${nameOf(node.id)} ${text}.`))),
     ...status.nodes.filter((node) => node.starting).map((node) => warning(`Node ${nameOf(node.id)} is starting.`)),
     ...status.nodes.filter((node) => node.stopping).map((node) => warning(`Node ${nameOf(node.id)} is shutting down.`)),
     ...status.nodes.filter((node) => node.stop_lease_ms).map((node) => warning(`Node ${nameOf(node.id)} has permission to stop.`)),

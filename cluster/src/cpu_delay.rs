@@ -1,11 +1,13 @@
 //! Measures how long the tasks of this node wait for a CPU, and derives the grace that it adds to the timeouts by which it
-//! judges other nodes and replicas. These are pure decisions; [`crate::member`] supplies the samples.
+//! judges other nodes and replicas. These are pure decisions; the caller supplies the samples.
 //!
 //! To a node that is short of CPU, everything looks slow. Elections and retries would then only add to the shortage.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
+/// The interval of the timer. It is no multiple of the 100 ms after which a CPU quota is renewed.
+pub const TIMER_INTERVAL: Duration = crate::links::SAMPLE_INTERVAL;
 /// The number of samples that count. They cover at least 30 s, because scrapes and rules come in bursts that far apart.
 const WINDOW: usize = 120;
 /// This many of the longest delays are ignored, because a paused process or virtual machine is not short of CPU.
@@ -19,19 +21,19 @@ const GRACE_MAX: Duration = Duration::from_secs(4);
 
 /// The recent delays of a periodic timer.
 #[derive(Debug, Default)]
-pub(crate) struct CpuDelay {
+pub struct CpuDelay {
     samples: VecDeque<Duration>,
 }
 
 impl CpuDelay {
     /// Records how late the timer was.
-    pub(crate) fn record(&mut self, delay: Duration) {
+    pub fn record(&mut self, delay: Duration) {
         self.samples.truncate(WINDOW - 1);
         self.samples.push_front(delay);
     }
 
     /// Returns the longest delay that keeps recurring.
-    pub(crate) fn recurring(&self) -> Duration {
+    pub fn recurring(&self) -> Duration {
         let mut samples = Vec::from_iter(self.samples.iter().copied());
         samples.sort_unstable();
         samples.into_iter().nth_back(OUTLIERS).unwrap_or_default()
@@ -39,7 +41,7 @@ impl CpuDelay {
 }
 
 /// Returns the time that a node with this recurring delay adds to its timeouts.
-pub(crate) fn grace(delay: Duration) -> Duration {
+pub fn grace(delay: Duration) -> Duration {
     (delay.saturating_sub(NORMAL_DELAY) * TASKS_PER_CALL).min(GRACE_MAX)
 }
 

@@ -70,6 +70,8 @@ pub struct NodeHealth {
 /// A part of the application that reports its problems in words.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ProblemSource {
+    /// Requests that are shed.
+    Overload,
     /// Scrapes that fail because of the node itself.
     Scrapes,
     /// The ways in which the node is too small for its senders.
@@ -82,6 +84,7 @@ impl NodeHealth {
     /// Replaces the problems of one source.
     pub(crate) fn set_problems(&mut self, source: ProblemSource, problems: Vec<String>) {
         let key = match source {
+            ProblemSource::Overload => "overload",
             ProblemSource::Scrapes => "scrapes",
             ProblemSource::Senders => "senders",
             ProblemSource::StalledWork => {

@@ -17,7 +17,7 @@ pub mod meta;
 pub mod node;
 pub mod proposer;
 
-mod cpu_delay;
+pub mod cpu_delay;
 mod disk_speed;
 mod election_gate;
 mod group_monitor;

@@ -31,6 +31,7 @@ mod body_budget;
 mod failure_log;
 mod fallback;
 mod fetch;
+mod fetch_timer;
 mod hindrance;
 mod histogram_limits;
 mod parse_body;
@@ -48,6 +49,7 @@ use pharos_config::label_limits::LabelLimitError;
 use pharos_http_client::{ClientContext, RequestError};
 use pharos_memory::MemoryBudget;
 use pharos_model::histogram::packed::PackError;
+use pharos_overload::Deadlines;
 use tokio::runtime::Handle;
 
 pub use body_budget::BODIES_BYTES_MAX;
@@ -97,6 +99,8 @@ pub struct ScrapeOptions {
     pub bodies_bytes_max: usize,
     /// The budget from which bodies borrow what exceeds their share.
     pub query_memory: MemoryBudget,
+    /// Learns how late the scrapes are, and has the grace of their timeouts.
+    pub deadlines: Deadlines,
 }
 
 /// Optional scrape features, which are off unless enabled.
@@ -125,6 +129,8 @@ pub enum ScrapeError {
     BodyTimeout,
     #[error("context deadline exceeded, after waiting for the memory that the bodies of other targets use")]
     BodyMemory,
+    #[error("context deadline exceeded, because this node had too little CPU to read the response")]
+    BodyCpu,
     #[error("{0}")]
     Body(String),
     #[error(transparent)]

@@ -69,6 +69,7 @@ use pharos_maintenance::retention::Retention;
 use pharos_maintenance::store_monitor::StoreMonitor;
 use pharos_memory::MemoryBudget;
 use pharos_model::{Clock, LabelSet, NodeId, Opaque, Supervisor, TenantId, TimestampMs};
+use pharos_overload::Deadlines;
 use pharos_promql::ParserOptions;
 use pharos_query::distributed::{Channels, Placement, Worker};
 use pharos_query::source::SeriesSource;
@@ -142,6 +143,8 @@ pub struct Node {
     source: Arc<dyn SeriesSource>,
     partial_reads: read::partial::PartialReads,
     worker: Worker,
+    /// The scrapes and rule evaluations in progress.
+    deadlines: Deadlines,
     stall: parking_lot::Mutex<alerting::health::Stall>,
     input_differences: parking_lot::Mutex<inputs::Differences>,
     alert_budget: pharos_alerting::budget::AlertBudget,

@@ -243,6 +243,7 @@ impl Node {
             store_monitor,
             is_restored,
             dropping: crate::dropping::Dropping::default(),
+            deadlines: pharos_overload::Deadlines::default(),
             stall: Mutex::default(),
             emergency: crate::alerting::emergency::open_exchange(local.clone(), clock.clone(), &handlers),
             input_differences: Mutex::default(),

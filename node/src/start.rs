@@ -178,7 +178,7 @@ async fn start_app(
     });
 
     kubernetes::start(&app);
-    LoadMonitor::start(&app, process.connections, sweeper.options.metrics.clone());
+    LoadMonitor::start(&app, process.connections, sweeper.options.metrics.clone())?;
     scraping::start_sweeping(&app, sweeper);
     backfill::start(&app, ingestion.led)?;
     emergency::start(&app, rule_store, scrape_setup)?;

@@ -34,6 +34,7 @@ mod trailer;
 mod transport;
 mod worker;
 mod worker_request;
+mod worker_throttle;
 
 pub use crate::placement::{
     FixedPlacement, Placement, PlacementSnapshot, WorkerId, WorkerIdError, WorkerPartitions, WorkerUnits,

@@ -32,8 +32,8 @@ pub enum QueryError {
     Canceled { phase: &'static str },
     #[error("this tenant already has {limit} queries waiting on this node (--query.max-queued-per-tenant)")]
     QueueFull { limit: usize },
-    #[error("this node is overloaded: {waiting} queries are waiting, and more would use up --web.max-connections")]
-    Overloaded { waiting: usize },
+    #[error("this node is overloaded: {0}")]
+    Overloaded(Shed),
     #[error("query processing would load too many samples into memory in {phase}")]
     TooManySamples { phase: &'static str },
     #[error("the query needs more than its memory limit of {limit_bytes} bytes (--query.max-memory)")]
@@ -67,6 +67,19 @@ pub enum QueryError {
     /// A bug in the engine, not a problem with the query or the data. API error type `internal`.
     #[error("unexpected error: {0}")]
     Internal(String),
+}
+
+/// The way in which an overloaded node has shed a query.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Shed {
+    #[error("{waiting} queries are waiting, and more would use up --web.max-connections")]
+    Backlog { waiting: usize },
+    #[error("the request has waited too long for its turn")]
+    Waited,
+    #[error("the query was canceled, because scrapes or rules need its CPU time")]
+    Canceled,
+    #[error("it takes no further queries from other nodes, because scrapes or rules need its CPU time")]
+    OnWorker,
 }
 
 impl QueryError {

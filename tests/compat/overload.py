@@ -3,7 +3,7 @@
 
 A few clients that wait for each response first show what the cluster sustains. Requests then arrive at twice that rate,
 whether or not earlier ones have finished. The script passes if some are refused, each with `Retry-After`, no leader changes,
-a new alert is notified meanwhile, no acknowledged sample is missing, and the earlier load succeeds again afterwards.
+a new alert is notified meanwhile, no acknowledged sample is missing, the queues drain at once, and the earlier load succeeds again.
 
 It takes about six minutes, uses all cores, and needs a release build and `pip install cramjam`.
 """
@@ -33,6 +33,8 @@ CLIENTS = 4
 CALM_SECONDS = 15
 # The controller has learned the cost of the rule by then, and has moved leaderships because of it.
 BALANCING_SECONDS = 120
+# A query waits for at most ten seconds, and may then still have to run.
+DRAIN_SECONDS_MAX = 15
 QUERY = "sum by (id) (load)"
 
 Request = Callable[[], Coroutine[None, None, None]]
@@ -164,11 +166,13 @@ async def overload(nodes: list[Server], receiver: Receiver, seconds: int) -> Non
         arrive(load.query, 2 * sustained["query ok"] / CALM_SECONDS, seconds),
     )
     outcomes = load.report("overload")
-    print(f"the last response came {time.time() - fires_at - seconds / 2:.1f} s after the overload")
+    drain_seconds = time.time() - fires_at - seconds / 2
+    print(f"the last response came {drain_seconds:.1f} s after the overload")
     await sustain(load, "after")
     check_samples(nodes[0], load.acknowledged)
     assert leaders(nodes[0]) == leaders_before, "a leader has changed"
     assert {outcome.split()[1] for outcome in outcomes} == {"ok", "refused"}
+    assert drain_seconds < DRAIN_SECONDS_MAX, "the queues drained too slowly"
     assert delay.done(), "the alert was never notified"
     assert delay.result() < seconds / 2, "the alert was not notified during the overload"
 

@@ -36,6 +36,11 @@ for program in curl prometheus prometheus-alertmanager promtool; do
 	ignore_without "$program" tests/regressions/test_migration.py
 done
 ignore_without weed tests/regressions/test_store_move.py
+if [[ ! -w /sys/fs/cgroup/cpu/cgroup.procs ]] && ! { [[ -w /sys/fs/cgroup ]] && grep -qsw cpu /sys/fs/cgroup/cgroup.subtree_control; }; then
+	# It has only long tests, so other runs miss nothing.
+	[ -z "${PHAROS_LONG_TESTS:-}" ] || record_skip tests/regressions/test_overload.py "it needs to create a cgroup with a CPU quota"
+	ignored+=(--ignore=tests/regressions/test_overload.py)
+fi
 if [[ -z "${PHAROS_KUBE_PROMETHEUS:-}" || -z "${PHAROS_SCRAPES:-}" ]]; then
 	# It has only long tests, so other runs miss nothing.
 	[ -z "${PHAROS_LONG_TESTS:-}" ] ||

@@ -37,6 +37,7 @@ test("the banner names each problem, and the cluster page lists it too", () => {
     [status([{}], ["no_leader", "no_leader"]), "error: 2 partitions have no quorum and cannot accept writes."],
     [status([{}], ["ok"], NO_LEADER), "error: The metadata group has no quorum."],
     [status([{}, { disk_error: "no space left" }]), "error: 1 node has a full or unwritable disk."],
+    [status([{ problems: { overload: ["sheds queries"] } }]), "warning: 1 node is overloaded."],
     [status([{ problems: { scrapes: ["fails the scrapes of 1 target"] } }]), "warning: 1 node causes failed scrapes."],
     [status([{ problems: { senders: ["is near its limit of 9 connections"] } }]), "warning: 1 node is too small for its senders."],
     [status([{}], ["ok"], { retention_problems: ["The retention changes."] }), "warning: The retention changes."],

@@ -8,6 +8,7 @@ use pharos_alerting::budget::Account;
 use pharos_model::sample::stale_nan;
 use pharos_model::vector::{Element, Point};
 use pharos_model::{LabelSet, Matcher, TimeRange, TimestampMs};
+use pharos_overload::Deadlines;
 
 use super::configured_group::ConfiguredGroup;
 use super::emergency_alerts::EmergencyAlerts;
@@ -73,6 +74,11 @@ pub trait Store: fmt::Debug + Send + Sync {
     /// Returns the alerts that an emergency evaluation has raised for the group with this key, which it must adopt.
     fn emergency_alerts(&self, _group: Arc<str>) -> BoxFuture<'_, Option<Arc<EmergencyAlerts>>> {
         Box::pin(async { None })
+    }
+
+    /// Returns where evaluations record how late they are, so that other work can make way for them.
+    fn deadlines(&self) -> Option<&Deadlines> {
+        None
     }
 
     /// Returns the account to which a group's alerts are charged, if this is the view of a group and there is a budget.

@@ -15,6 +15,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use pharos_append::{AppendError, AppendOutcome, RejectReason, SampleBatch, Sink, WriteRequest};
 use pharos_model::{Clock, TenantId, TimestampMs};
+use pharos_overload::Permits;
 use tokio::sync::Semaphore;
 
 use super::decoder::{Decoded, Decoder, SampleOrigins, Scratch};
@@ -146,6 +147,11 @@ impl Receiver {
             samples: self.metrics.samples.get(),
             uncached_samples: self.metrics.uncached.get(),
         }
+    }
+
+    /// Holds back requests, and returns how many found no place since the last call. It must be called regularly.
+    pub fn throttle(&self, permits: Permits) -> u64 {
+        self.gate.throttle(permits)
     }
 
     /// Returns the maximum accepted body size on the wire, in bytes.

@@ -132,6 +132,8 @@ pub enum WriteError {
     /// The limit on concurrent requests has been reached.
     #[error("too many write requests at once ({max})")]
     Busy { max: usize },
+    #[error("this node is overloaded, and scrapes or rules need its CPU time: retry later")]
+    Shed,
     /// The memory budget for request bodies has no room for the decompressed or decoded request.
     #[error("the memory for request bodies is in use: retry later")]
     NoMemory,
@@ -172,6 +174,7 @@ impl WriteError {
             // A 5xx keeps the samples queued at the sender until an operator fixes the configuration.
             Self::OwnSender => StatusCode::LOOP_DETECTED,
             Self::Busy { .. }
+            | Self::Shed
             | Self::NoMemory
             | Self::Ahead { .. }
             | Self::AwaitsElection { .. }
@@ -185,6 +188,7 @@ impl WriteError {
     pub fn retry_after(&self) -> Option<Duration> {
         let wait = match self {
             Self::Busy { .. }
+            | Self::Shed
             | Self::NoMemory
             | Self::AwaitsElection { .. }
             | Self::AwaitsDelta

@@ -4,6 +4,7 @@
 //! endless body therefore uses no more memory than the limit, and all bodies together no more than their budget.
 
 use std::io::{self, Write};
+use std::pin::pin;
 use std::time::Duration;
 
 use flate2::write::MultiGzDecoder;
@@ -11,11 +12,12 @@ use http::header::{ACCEPT, ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_TYPE};
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use pharos_config::ScrapeConfig;
 use pharos_http_client::{HttpClient, RequestError, body_problem};
+use pharos_overload::{Deadlines, ThreadTimes};
 use reqwest::{Response, Url};
-use tokio::time::{Instant, timeout_at};
 
 use super::ScrapeError;
 use super::body_budget::{BodyBudget, BudgetedBody};
+use super::fetch_timer::{FetchTimer, TimeoutCause};
 use crate::exposition::negotiation::accept_header;
 
 const TIMEOUT_HEADER: HeaderName = HeaderName::from_static("x-prometheus-scrape-timeout-seconds");
@@ -60,11 +62,16 @@ impl Request {
         &self,
         client: &HttpClient,
         url: &Url,
+        deadlines: &Deadlines,
         expected_bytes: &mut usize,
     ) -> Result<Fetched, ScrapeError> {
-        let deadline = Instant::now() + self.timeout;
-        let response = timeout_at(deadline, client.get(url, &self.headers)).await;
-        let response = response.map_err(|_| RequestError::timeout(url))??;
+        let timer = FetchTimer::new(deadlines, self.timeout);
+        let mut expired = pin!(timer.expired(ThreadTimes::of_current_thread));
+        let response = tokio::select! {
+            biased;
+            response = client.get(url, &self.headers) => response?,
+            _ = &mut expired => return Err(RequestError::timeout(url).into()),
+        };
         if response.status() != StatusCode::OK {
             return Err(ScrapeError::Status(response.status()));
         }
@@ -78,31 +85,42 @@ impl Request {
         let mut body = self.budget.body(declared_bytes.max(*expected_bytes), self.body_bytes_max);
         let read = async {
             match is_gzip {
-                true => read_gzip(response, &mut body).await,
-                false => read_plain(response, &mut body).await,
+                true => read_gzip(response, &mut body, &timer).await,
+                false => read_plain(response, &mut body, &timer).await,
             }
         };
-        let read = timeout_at(deadline, read).await;
+        // The timer comes first, because a body that is always ready would use up the task's budget before it.
+        let read = tokio::select! {
+            biased;
+            cause = expired => Err(cause),
+            read = read => Ok(read),
+        };
 
         let is_complete = matches!(read, Ok(Ok(()))) && !body.is_empty();
         *expected_bytes = if is_complete { body.len() } else { body.len().max(*expected_bytes) };
         match read {
             Ok(read) => read.map(|()| Fetched { body, content_type }),
             Err(_) if body.waited() >= self.timeout / BLAMED_WAIT_PART => Err(ScrapeError::BodyMemory),
-            Err(_) => Err(ScrapeError::BodyTimeout),
+            Err(TimeoutCause::OwnCpu) => Err(ScrapeError::BodyCpu),
+            Err(TimeoutCause::Unknown) => Err(ScrapeError::BodyTimeout),
         }
     }
 }
 
-async fn read_plain(mut response: Response, body: &mut BudgetedBody) -> Result<(), ScrapeError> {
+async fn read_plain(
+    mut response: Response,
+    body: &mut BudgetedBody,
+    timer: &FetchTimer<'_>,
+) -> Result<(), ScrapeError> {
     while let Some(chunk) = response.chunk().await.map_err(|e| ScrapeError::Body(body_problem(&e)))? {
+        timer.count_received(chunk.len());
         body.write_all(&chunk).map_err(|_| ScrapeError::BodySizeLimit)?;
         body.charge_written().await;
     }
     Ok(())
 }
 
-async fn read_gzip(mut response: Response, body: &mut BudgetedBody) -> Result<(), ScrapeError> {
+async fn read_gzip(mut response: Response, body: &mut BudgetedBody, timer: &FetchTimer<'_>) -> Result<(), ScrapeError> {
     let mut decoder = MultiGzDecoder::new(body);
     let problem = |error: io::Error| match error.kind() {
         io::ErrorKind::FileTooLarge => ScrapeError::BodySizeLimit,
@@ -114,6 +132,7 @@ async fn read_gzip(mut response: Response, body: &mut BudgetedBody) -> Result<()
     while let Some(chunk) = response.chunk().await.map_err(|e| ScrapeError::Body(body_problem(&e)))? {
         is_empty &= chunk.is_empty();
         for step in chunk.chunks(UNPACK_STEP_BYTES) {
+            timer.count_received(step.len());
             decoder.write_all(step).map_err(problem)?;
             decoder.get_mut().charge_written().await;
             if chunk.len() > UNPACK_STEP_BYTES {

@@ -11,17 +11,19 @@ use super::{ScrapeError, ScrapeMetrics};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Hindrance {
     BodyMemory,
+    Cpu,
     /// A limit that the job does not set, and that Prometheus does not have.
     DefaultLimit,
     Overload,
 }
 
 impl Hindrance {
-    pub(super) const ALL: [Self; 3] = [Self::BodyMemory, Self::DefaultLimit, Self::Overload];
+    pub(super) const ALL: [Self; 4] = [Self::BodyMemory, Self::Cpu, Self::DefaultLimit, Self::Overload];
 
     pub(super) fn from_scrape(error: &ScrapeError, config: &ScrapeConfig) -> Option<Self> {
         match error {
             ScrapeError::BodyMemory => Some(Self::BodyMemory),
+            ScrapeError::BodyCpu => Some(Self::Cpu),
             ScrapeError::BodySizeLimit if config.body_size_limit.0 == 0 => Some(Self::DefaultLimit),
             ScrapeError::SampleLimit if config.sample_limit == 0 => Some(Self::DefaultLimit),
             _ => None,
@@ -36,6 +38,7 @@ impl Hindrance {
     pub(super) fn gauge(self, metrics: &ScrapeMetrics) -> IntGauge {
         let cause = match self {
             Self::BodyMemory => "body_memory",
+            Self::Cpu => "cpu",
             Self::DefaultLimit => "default_limit",
             Self::Overload => "overload",
         };
@@ -45,6 +48,7 @@ impl Hindrance {
     fn explanation(self) -> &'static str {
         match self {
             Self::BodyMemory => "its memory for scraped bodies is used up",
+            Self::Cpu => "it has too little CPU to read their responses in time",
             Self::DefaultLimit => "of its default limits, which body_size_limit and sample_limit can raise",
             Self::Overload => "too many samples are waiting to be stored",
         }

@@ -201,7 +201,7 @@ impl ScrapeMetrics {
             hindered_targets: metrics::gauges(
                 registry,
                 "pharos_target_scrape_hindered_targets",
-                "Targets whose last scrape failed because of this node's memory or limits.",
+                "Targets whose last scrape failed because of this node's memory, CPU or limits.",
                 &["cause"],
             )?,
             metadata_entries: gauge(

@@ -347,8 +347,11 @@ impl ScrapeLoop {
         let fetched = match refusal.map(|error| ScrapeError::Tenant(error.to_string())).or_else(|| spec.forced.clone())
         {
             Some(error) => Err(error),
-            None => spec.request.send(&spec.client, &spec.target.url, &mut self.body_bytes).await,
+            None => {
+                spec.request.send(&spec.client, &spec.target.url, &self.options.deadlines, &mut self.body_bytes).await
+            }
         };
+        let _urgent = self.options.deadlines.begin(spec.target.interval);
         let bytes = match &fetched {
             Ok(fetched) => fetched.body.len() as f64,
             Err(ScrapeError::BodySizeLimit) => -1.0,

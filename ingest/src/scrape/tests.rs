@@ -271,6 +271,7 @@ impl World {
             offset_seed: 0,
             bodies_bytes_max: BODIES_BYTES_MAX,
             query_memory: MemoryBudget::unlimited(),
+            deadlines: Deadlines::default(),
             hasher: SeriesHasher::new(7),
             metrics: ScrapeMetrics::new(&registry).unwrap(),
             sync_pause,

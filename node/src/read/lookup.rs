@@ -7,8 +7,9 @@ use std::time::Duration;
 use pharos_memory::{Account, MemoryBudget, MemoryKind};
 use pharos_model::regex::{self, OverBudget};
 use pharos_model::{TenantId, metrics};
+use pharos_overload::Permits;
 use pharos_query::QueryError;
-use pharos_query::engine::RequestGate;
+use pharos_query::engine::{Permit, RequestGate};
 use pharos_query::exec::context::{PHASE_EVALUATION, PHASE_QUEUE};
 use pharos_query::memory::{MEMORY_WAIT_MAX, MemoryWaits};
 use pharos_replica::off_thread;
@@ -49,12 +50,38 @@ impl LookupGate {
         tenant: &TenantId,
         work: impl Fn(Arc<Account>) -> W,
     ) -> Result<(T, Arc<Account>), QueryError> {
+        self.run_in_turn(|| self.turns.enter(tenant), work).await
+    }
+
+    /// Like [`Self::run`], for the state of rules, alerts or targets, which an overloaded node does not hold back.
+    pub async fn run_for_status<T, W: Future<Output = Result<T, QueryError>>>(
+        &self,
+        tenant: &TenantId,
+        work: impl Fn(Arc<Account>) -> W,
+    ) -> Result<(T, Arc<Account>), QueryError> {
+        self.run_in_turn(|| self.turns.enter_for_status(tenant), work).await
+    }
+
+    pub(crate) fn throttle(&self, permits: Permits) -> u64 {
+        self.turns.throttle(permits)
+    }
+
+    async fn run_in_turn<
+        T,
+        E: Future<Output = Result<Permit, QueryError>>,
+        W: Future<Output = Result<T, QueryError>>,
+    >(
+        &self,
+        enter: impl Fn() -> E,
+        work: impl Fn(Arc<Account>) -> W,
+    ) -> Result<(T, Arc<Account>), QueryError> {
         let _counted = self.turns.count();
         let ends = Instant::now() + self.timeout;
         let timed_out = |phase| move |_| QueryError::Timeout { phase };
+        let enter = &enter;
         let work = &work;
         let attempt = |memory: Arc<Account>| async move {
-            let _permit = timeout_at(ends, self.turns.enter(tenant)).await.map_err(timed_out(PHASE_QUEUE))?;
+            let _permit = timeout_at(ends, enter()).await.map_err(timed_out(PHASE_QUEUE))??;
             let found = timeout_at(ends, work(Arc::clone(&memory))).await.map_err(timed_out(PHASE_EVALUATION))??;
             Ok((found, memory))
         };

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures::{StreamExt, stream};
 use pharos_memory::{Account, MemoryBudget, MemoryKind};
 use pharos_query::QueryRuntimes;
-use pharos_query::distributed::Worker;
+use pharos_query::distributed::{self, Worker};
 use pharos_replica::local_partitions::LocalPartitions;
 use pharos_replica::peers::{Handlers, Message, Raw, rejected, to_stream};
 use pharos_rpc::peers::ByteStream;
@@ -36,13 +36,13 @@ pub(crate) fn serve_worker(handlers: &Handlers, worker: &Worker, runtimes: Query
     });
 
     handlers.serve_stream(&foreground, |(worker, threads), FragmentRequest(request)| async move {
-        Ok(run_fragment(worker, request, &threads).await)
+        Ok(run_fragment(async move { worker.serve_unless_overloaded(&request).await }, &threads).await)
     });
     handlers.serve_stream(&rules, |(worker, threads), RuleFragmentRequest(request)| async move {
-        Ok(run_fragment(worker, request, &threads).await)
+        Ok(run_fragment(async move { worker.serve(&request).await }, &threads).await)
     });
     handlers.serve_stream(&background, |(worker, threads), BackgroundFragmentRequest(request)| async move {
-        Ok(run_fragment(worker, request, &threads).await)
+        Ok(run_fragment(async move { worker.serve_unless_overloaded(&request).await }, &threads).await)
     });
 }
 
@@ -68,10 +68,13 @@ fn charged_stream(response: Bytes, memory: Arc<Account>) -> ByteStream {
 }
 
 /// Runs a query fragment on `threads`. Dropping the stream cancels it.
-async fn run_fragment(worker: Worker, request: Bytes, threads: &Handle) -> ByteStream {
+async fn run_fragment(
+    started: impl Future<Output = Result<distributed::ByteStream, String>> + Send + 'static,
+    threads: &Handle,
+) -> ByteStream {
     let (sender, mut receiver) = mpsc::channel(PIECES_AHEAD);
     let work = threads.spawn(async move {
-        let mut pieces = match worker.serve(&request).await {
+        let mut pieces = match started.await {
             Ok(pieces) => pieces,
             Err(reason) => return drop(sender.send(Err(rejected(reason))).await),
         };

@@ -92,6 +92,7 @@ fn scraping_context(
         drop_rules: node.drop_rules().clone(),
         bodies_bytes_max: store.shares.scrape_bodies,
         query_memory: store.memory.clone(),
+        deadlines: node.deadlines.clone(),
         threads: ScrapeThreads::start(&*node.host).map_err(|error| StartError::Scrape(error.to_string()))?,
     })
 }

@@ -21,6 +21,7 @@ use pharos_ingest::series_hash::SeriesHasher;
 use pharos_memory::MemoryBudget;
 use pharos_model::Clock;
 use pharos_model::supervisor::Need;
+use pharos_overload::Deadlines;
 use pharos_watch::Latest;
 use prometheus::Registry;
 use tokio::sync::watch;
@@ -111,6 +112,7 @@ pub(crate) struct ScrapingContext {
     /// The memory for the bodies of all targets.
     pub bodies_bytes_max: usize,
     pub query_memory: MemoryBudget,
+    pub deadlines: Deadlines,
     pub threads: ScrapeThreads,
 }
 
@@ -140,6 +142,7 @@ impl Scraping {
             drop_rules: context.drop_rules,
             bodies_bytes_max: context.bodies_bytes_max,
             query_memory: context.query_memory,
+            deadlines: context.deadlines,
         };
 
         let manager = ScrapeManager::start(options.clone(), discovery.targets());

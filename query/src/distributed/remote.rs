@@ -28,6 +28,7 @@ pub(crate) use self::table::scan_on_worker;
 use super::channel::{Channels, FragmentBatches, PlannedFragment};
 use super::transport::{ByteStream, Transport, transport_error};
 use super::worker::Worker;
+use crate::error::{QueryError, Shed};
 use crate::placement::WorkerId;
 use crate::wire::WireFormat;
 
@@ -59,7 +60,21 @@ impl Worker {
     /// Handles a streaming request that a [`Transport`] has delivered. Dropping the returned stream cancels the
     /// request.
     pub async fn serve(&self, request: &[u8]) -> Result<ByteStream, String> {
-        let served = match Request::from_bytes(request).map_err(|error| error.to_string())? {
+        self.start(Request::from_bytes(request).map_err(|error| error.to_string())?).await
+    }
+
+    /// Like [`Self::serve`], for a request that is not of a rule. The requests of protocol versions before 9 are always
+    /// served, because they do not say that.
+    pub async fn serve_unless_overloaded(&self, request: &[u8]) -> Result<ByteStream, String> {
+        let request = Request::from_bytes(request).map_err(|error| error.to_string())?;
+        let Request::Run(run) = &request else { return self.start(request).await };
+        let running =
+            self.throttle.admit(run.read).ok_or_else(|| QueryError::Overloaded(Shed::OnWorker).to_string())?;
+        Ok(self.start(request).await?.map(move |piece| (piece, &running).0).boxed())
+    }
+
+    async fn start(&self, request: Request) -> Result<ByteStream, String> {
+        let served = match request {
             Request::Run(request) => {
                 self.run(&request).map(|batches| rows::write(batches, Framing::Compressed).boxed())
             }

@@ -9,6 +9,7 @@ use datafusion_proto::bytes::physical_plan_from_bytes_with_extension_codec;
 use futures::future::try_join_all;
 use pharos_memory::MemoryBudget;
 use pharos_model::{Clock, Opaque, TimeRange};
+use pharos_overload::Permits;
 use prometheus::core::Collector;
 
 use super::channel::RunRequest;
@@ -19,6 +20,7 @@ use super::trailer::Failure;
 use super::worker_request::{
     Changes, PREPARE_PREFIX, Tracking, WorkerRequest, WorkerResponse, WorkerRevision, decode, encode,
 };
+use super::worker_throttle::WorkerThrottle;
 use crate::error::QueryError;
 use crate::exec::check_units;
 use crate::source::{ChangesSince, ReadUnit, SeriesSource, estimate};
@@ -32,6 +34,7 @@ pub struct Worker {
     /// The context from which each fragment derives its own.
     task: Opaque<Arc<TaskContext>>,
     reads: Arc<RecentReads>,
+    pub(super) throttle: WorkerThrottle,
     incarnation: u64,
 }
 
@@ -73,6 +76,7 @@ impl Worker {
             worker_context,
             task: Opaque::new(Arc::new(task)),
             reads: Arc::default(),
+            throttle: WorkerThrottle::new(),
             incarnation,
         }
     }
@@ -80,6 +84,11 @@ impl Worker {
     /// Returns the collector for the node's metrics registry.
     pub fn collector(&self) -> Box<dyn Collector> {
         Box::new(self.reads.evictions.clone())
+    }
+
+    /// Holds back what [`Self::serve_unless_overloaded`] serves. Returns the number of refusals since the last call.
+    pub fn throttle(&self, permits: Permits) -> u64 {
+        self.throttle.adjust(permits)
     }
 
     /// Starts a fragment. Dropping the stream cancels it.

@@ -11,8 +11,9 @@ use pharos_model::{Clock, TenantId, TimestampMs};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
+use super::gate::Class;
 use super::{QueryOrigin, Times};
-use crate::error::QueryError;
+use crate::error::{QueryError, Shed};
 use crate::exec::QueryContext;
 use crate::exec::context::{PHASE_EVALUATION, PHASE_QUEUE};
 
@@ -76,6 +77,8 @@ struct Entry {
     runs: AtomicBool,
     context: Mutex<Weak<QueryContext>>,
     end: Notify,
+    /// Whether an overload is the reason for the end.
+    is_shed: AtomicBool,
 }
 
 /// A guard that keeps a query in the list of active queries until it is dropped.
@@ -105,6 +108,7 @@ impl ActiveQueries {
             runs: AtomicBool::new(false),
             context: Mutex::default(),
             end: Notify::new(),
+            is_shed: AtomicBool::new(false),
         });
 
         let mut entries = self.0.lock();
@@ -133,6 +137,23 @@ impl ActiveQueries {
     pub(super) fn cancel(&self, number: u64) -> bool {
         let entry = self.0.lock().by_number.get(&number).cloned();
         entry.inspect(|entry| entry.end.notify_one()).is_some()
+    }
+
+    /// Cancels the running queries other than rules, except for the oldest. Returns their number.
+    pub(super) fn shed_surplus(&self) -> u64 {
+        let entries = self.0.lock();
+        let running = entries.by_number.values().filter(|entry| {
+            let is_running = entry.runs.load(Ordering::Relaxed) && !entry.is_shed.load(Ordering::Relaxed);
+            is_running && Class::of(entry.origin.as_deref()) != Class::Rule
+        });
+
+        let mut shed = 0;
+        for entry in running.skip(1) {
+            entry.is_shed.store(true, Ordering::Relaxed);
+            entry.end.notify_one();
+            shed += 1;
+        }
+        shed
     }
 }
 
@@ -197,12 +218,15 @@ impl Listed {
     ) -> Result<T, QueryError> {
         let canceled = async {
             self.entry.end.notified().await;
-            if self.runs() { PHASE_EVALUATION } else { PHASE_QUEUE }
+            if self.entry.is_shed.load(Ordering::Relaxed) {
+                return QueryError::Overloaded(Shed::Canceled);
+            }
+            QueryError::Canceled { phase: if self.runs() { PHASE_EVALUATION } else { PHASE_QUEUE } }
         };
         tokio::select! {
             biased;
             done = query => done,
-            phase = canceled => Err(QueryError::Canceled { phase }),
+            error = canceled => Err(error),
         }
     }
 }

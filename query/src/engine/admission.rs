@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use parking_lot::Once;
 use pharos_model::TenantId;
+use pharos_overload::Decision;
 
 use super::active::Listed;
 use super::gate::{Class, Permit};
@@ -49,6 +50,13 @@ impl Engine {
             _counted: self.metrics.begin(),
         };
         (registered, QueryOptions { resolution: options.resolution.at_step(times.step_ms), ..options })
+    }
+
+    /// Holds back all queries but those of rules, and returns how many were shed since the last call. It must be called
+    /// regularly.
+    pub fn throttle(&self, decision: &Decision) -> u64 {
+        let refused = self.gate.throttle(decision.queries);
+        refused + if decision.cancels_queries { self.active.shed_surplus() } else { 0 }
     }
 
     /// Waits for a concurrency slot.

@@ -4,7 +4,11 @@
 //! always run a quarter of the limit, even while the others hold all permits. No permit therefore stands idle, and no
 //! class can lock out another.
 //!
-//! Invariants: at most the limit plus two such quarters run at once, and a class has waiters only while it has no room.
+//! The gate is overloaded while its [`Throttle`] holds requests back, and for a while after it has shed one. A request
+//! then waits for at most [`WAIT_MAX`]. If not all can be served in time, the newest goes first, because its client is
+//! the most likely to be still there. None of this applies to rules.
+//!
+//! Invariant: at most the limit plus two such quarters run at once.
 
 mod queue;
 mod requests;
@@ -16,18 +20,25 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use pharos_model::TenantId;
+use pharos_overload::{Permits, Throttle};
 use prometheus::IntCounter;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
-use self::queue::{FairQueue, Ticket};
+use self::queue::{FairQueue, Order, Ticket};
 pub use self::requests::{GatedRequest, RequestGate};
 use super::{Metrics, QueryOrigin};
-use crate::error::QueryError;
+use crate::error::{QueryError, Shed};
 
 /// The limit divided by this number is guaranteed to each class.
 const GUARANTEE_DIVISOR: usize = 4;
 /// A queue that empties within this time was only a burst, whatever its length.
 const BURST_MAX: Duration = Duration::from_secs(5);
+/// The longest wait of a request at an overloaded gate.
+const WAIT_MAX: Duration = Duration::from_secs(10);
+/// A request that has waited longer checks at this interval whether an overload has begun.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// An overload lasts for this long after a request was shed, which covers the wait of all that arrived before it.
+const OVERLOAD_LASTS: Duration = Duration::from_secs(15);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Class {
@@ -63,6 +74,11 @@ struct State {
     background: FairQueue,
     /// The last time at which a request found no other waiting.
     backlog_since: Instant,
+    /// Counts the running requests of all classes but rules.
+    throttle: Throttle,
+    last_shed: Option<Instant>,
+    /// About how many waiting requests have started within [`BURST_MAX`], and when that was last updated.
+    recent_starts: (f64, Instant),
 }
 
 /// A place in the queue that becomes a permit. Dropping it gives up whichever it is.
@@ -77,12 +93,16 @@ pub struct Permit {
 impl Gate {
     pub(super) fn new(permits: usize, queued_max: Option<usize>, metrics: Option<&Metrics>) -> Self {
         let queue = |class| FairQueue::new(metrics.map(|metrics| metrics.queued.with_label_values(&[class])));
+        let now = Instant::now();
         let state = State {
             permits: permits.max(1),
             rules: queue("rule"),
             requests: queue("request"),
             background: queue("background"),
-            backlog_since: Instant::now(),
+            backlog_since: now,
+            throttle: Throttle::new(now),
+            last_shed: None,
+            recent_starts: (0.0, now),
         };
         let refused = metrics.map(|metrics| metrics.queue_refusals.clone());
         Self { state: Arc::new(Mutex::new(state)), queued_max, backlog_max: usize::MAX, refused }
@@ -92,32 +112,62 @@ impl Gate {
         Self { backlog_max, ..self }
     }
 
+    /// Holds back all classes but rules. Returns the number of requests that were shed since the last call. It must be
+    /// called regularly, because nothing else starts a request after the rest of a permit.
+    pub(super) fn throttle(&self, permits: Permits) -> u64 {
+        let now = Instant::now();
+        let mut state = self.state.lock();
+        let shed = state.throttle.adjust(permits, now);
+        state.start_waiting(now);
+        shed
+    }
+
     /// Waits for a permit. Dropping the permit releases it, and dropping the future leaves the queue.
     pub(super) async fn enter(&self, tenant: &TenantId, class: Class) -> Result<Permit, QueryError> {
         let permit = |ticket| Permit { state: Arc::clone(&self.state), tenant: tenant.clone(), class, ticket };
-        let (ticket, started) = {
+        let (ticket, mut started) = {
+            let now = Instant::now();
             let mut state = self.state.lock();
-            if state.is_below_limit() || state.is_below_guarantee(class) {
+            state.start_waiting(now);
+            if (state.is_below_limit() || state.is_below_guarantee(class)) && state.may_start(class, now) {
                 state.queue(class).start(tenant);
+                if class != Class::Rule {
+                    state.throttle.start(now);
+                }
                 return Ok(permit(None));
             }
 
             if state.backlog() == 0 {
-                state.backlog_since = Instant::now();
+                state.backlog_since = now;
             }
             if matches!(class, Class::Request | Class::Background)
                 && let Some(error) = self.refusal(&state, tenant)
             {
-                self.refused.iter().for_each(IntCounter::inc);
-                return Err(error);
+                return Err(self.refuse(&mut state, error));
             }
 
             state.queue(class).push(tenant)
         };
 
         let permit = permit(Some(ticket));
-        started.await.expect("a waiter stays in the queue until it starts or its permit is dropped");
+        let mut patience = WAIT_MAX;
+        while timeout(patience, &mut started).await.is_err() {
+            let mut state = self.state.lock();
+            if class != Class::Rule && state.is_overloaded(Instant::now()) {
+                return Err(self.refuse(&mut state, QueryError::Overloaded(Shed::Waited)));
+            }
+            patience = RECHECK_INTERVAL;
+        }
         Ok(permit)
+    }
+
+    fn refuse(&self, state: &mut State, error: QueryError) -> QueryError {
+        self.refused.iter().for_each(IntCounter::inc);
+        if matches!(error, QueryError::Overloaded(_)) {
+            state.throttle.count_shed();
+            state.last_shed = Some(Instant::now());
+        }
+        error
     }
 
     fn refusal(&self, state: &State, tenant: &TenantId) -> Option<QueryError> {
@@ -129,7 +179,8 @@ impl Gate {
         let is_overloaded = waiting >= self.backlog_max && state.backlog_since.elapsed() > BURST_MAX;
         // A tenant below its share of the backlog does not pay for the others.
         let tenants = state.requests.waiting_tenants() + state.background.waiting_tenants();
-        (is_overloaded && own * tenants >= self.backlog_max).then_some(QueryError::Overloaded { waiting })
+        (is_overloaded && own * tenants >= self.backlog_max)
+            .then_some(QueryError::Overloaded(Shed::Backlog { waiting }))
     }
 }
 
@@ -154,14 +205,45 @@ impl State {
         self.queue(class).running() < self.permits.div_ceil(GUARANTEE_DIVISOR)
     }
 
-    /// Passes on the permit that a query of this class has released.
-    fn pass_on(&mut self, class: Class) {
-        if self.is_below_guarantee(class) {
-            self.queue(class).start_next();
+    fn may_start(&mut self, class: Class, now: Instant) -> bool {
+        class == Class::Rule || self.throttle.has_room(now)
+    }
+
+    fn is_overloaded(&self, now: Instant) -> bool {
+        self.throttle.holds_back() || self.last_shed.is_some_and(|shed| now < shed + OVERLOAD_LASTS)
+    }
+
+    /// Starts the waiting queries for which there is room.
+    fn start_waiting(&mut self, now: Instant) {
+        while let Some(class) = self.next_class(now) {
+            let order = if class == Class::Rule { Order::OldestFirst } else { self.count_request_start(now) };
+            self.queue(class).start_next(order);
         }
-        if self.is_below_limit() && !self.rules.start_next() && !self.requests.start_next() {
-            self.background.start_next();
+    }
+
+    fn next_class(&mut self, now: Instant) -> Option<Class> {
+        let mut first = None;
+        for class in [Class::Rule, Class::Request, Class::Background] {
+            if self.queue(class).all_waiting() > 0 && self.may_start(class, now) {
+                if self.is_below_guarantee(class) {
+                    return Some(class);
+                }
+                first = first.or(Some(class));
+            }
         }
+        first.filter(|_| self.is_below_limit())
+    }
+
+    /// Counts the start of a waiting request, and returns which one it should be. A queue that moves quickly stays in
+    /// order, because the same clients would otherwise be passed over again and again.
+    fn count_request_start(&mut self, now: Instant) -> Order {
+        self.throttle.start(now);
+        let (starts, updated) = self.recent_starts;
+        let starts = 1.0 + starts * (-now.saturating_duration_since(updated).div_duration_f64(BURST_MAX)).exp();
+        self.recent_starts = (starts, now);
+
+        let is_too_long = self.backlog() as f64 > starts;
+        if is_too_long && self.is_overloaded(now) { Order::NewestFirst } else { Order::OldestFirst }
     }
 }
 
@@ -171,7 +253,11 @@ impl Drop for Permit {
         let queue = state.queue(self.class);
         if !self.ticket.is_some_and(|ticket| queue.cancel(&self.tenant, ticket)) {
             queue.finish(&self.tenant);
-            state.pass_on(self.class);
+            let now = Instant::now();
+            if self.class != Class::Rule {
+                state.throttle.finish(now);
+            }
+            state.start_waiting(now);
         }
     }
 }

@@ -340,7 +340,9 @@ mod tests {
     #[test]
     fn every_sign_of_overload_says_when_to_retry() {
         let timeout = QueryError::Timeout { phase: "query queue" };
-        for error in [timeout, QueryError::QueueFull { limit: 1 }, QueryError::Overloaded { waiting: 1 }] {
+        for error in
+            [timeout, QueryError::QueueFull { limit: 1 }, QueryError::Overloaded(pharos_query::error::Shed::Waited)]
+        {
             assert_eq!(ApiError::from(error).retry_after, Some(RETRY_AFTER));
         }
     }

@@ -72,7 +72,11 @@ pub(crate) async fn read(
         Ok(Scope(scope)) => scope,
         Err(error) => return error.into_plain(),
     };
-    let turn = (state.reads.count(), state.reads.enter(scope.first()).await);
+    let counted = state.reads.count();
+    let turn = match state.reads.enter(scope.first()).await {
+        Ok(permit) => (counted, permit),
+        Err(error) => return ApiError::from(error).into_plain(),
+    };
     match respond(&state, scope, &headers, body).await {
         Ok(response) => until_sent(response, turn),
         Err(rejection) => rejection.into_response(),

@@ -33,6 +33,7 @@ export function healthProblems({ cluster, metadata, nodes, partitions, retention
     ...sentence("warning", liveNodesWhere((node) => node.replicas_catching_up), "node", "is catching up", "are catching up"),
     ...sentence("warning", nodesWhere((node) => node.object_store_error), "node", "cannot reach the object store"),
     ...sentence("warning", nodesWhere((node) => node.certificate_error), "node", "has unusable certificate files", "have unusable certificate files"),
+    ...sentence("warning", liveNodesWhere((node) => node.problems?.overload), "node", "is overloaded", "are overloaded"),
     ...sentence("warning", liveNodesWhere((node) => node.problems?.scrapes), "node", "causes failed scrapes", "cause failed scrapes"),
     ...sentence("warning", liveNodesWhere((node) => node.problems?.senders), "node", "is too small for its senders", "are too small for their senders"),
     ...sentence("warning", inState("degraded"), "partition", "is degraded", "are degraded").map(ofOutage),

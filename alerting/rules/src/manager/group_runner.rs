@@ -394,6 +394,8 @@ impl GroupRunner {
     /// Evaluates a slot, and sends the alerts once they are committed. Returns false if another node has evaluated the
     /// group in the meantime.
     async fn evaluate(&self, state: &mut GroupState, slot: TimestampMs, metrics: &GroupMetrics) -> bool {
+        let interval = Duration::from_millis(self.configured.interval_ms.unsigned_abs());
+        let _urgent = self.ports.store.deadlines().map(|deadlines| deadlines.begin(interval));
         self.adopt_emergency_alerts(state).await;
         let newest = Mutex::new(NotifiedState { slot: None, ..NotifiedState::of(state) });
         let notify = |state: &GroupState, is_newest| {

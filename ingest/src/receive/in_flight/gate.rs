@@ -1,14 +1,16 @@
 //! Lets requests wait for their turn. Thousands of senders arrive together after a restart. Waiting costs nothing, but
 //! each refusal costs a retry, and enough of those keep the node from the requests that it has admitted.
 
-use std::collections::VecDeque;
+use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use pharos_model::TenantId;
+use pharos_overload::{Permits, Throttle};
 use prometheus::IntGauge;
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 
 use super::InFlight;
 use crate::receive::WriteError;
@@ -26,6 +28,7 @@ pub(in crate::receive) struct Gate {
 #[derive(Debug)]
 struct State {
     in_flight: InFlight,
+    throttle: Throttle,
     /// The oldest first. A request that has given up stays until it is first.
     queue: VecDeque<(TenantId, oneshot::Sender<Place>)>,
 }
@@ -39,7 +42,8 @@ pub(in crate::receive) struct Place {
 
 impl Gate {
     pub(in crate::receive) fn new(limit: usize, waiting_max: usize, waiting: IntGauge) -> Arc<Self> {
-        let state = State { in_flight: InFlight::new(limit), queue: VecDeque::new() };
+        let state =
+            State { in_flight: InFlight::new(limit), throttle: Throttle::new(Instant::now()), queue: VecDeque::new() };
         Arc::new(Self { state: Mutex::new(state), waiting_max, waiting })
     }
 
@@ -47,7 +51,9 @@ impl Gate {
     pub(in crate::receive) async fn enter(self: &Arc<Self>, tenant: &TenantId) -> Result<Place, WriteError> {
         let turn = {
             let mut state = self.state.lock();
-            if state.in_flight.admit(tenant) {
+            // A permit that has rested belongs to those who have waited for it.
+            let would_overtake = state.throttle.holds_back() && !state.queue.is_empty();
+            if !would_overtake && state.admit(tenant) {
                 return Ok(self.place(tenant.clone()));
             }
             state.drop_abandoned();
@@ -63,6 +69,26 @@ impl Gate {
         place.ok_or_else(|| self.state.lock().refuse())
     }
 
+    /// Holds back requests, and returns how many were refused since the last call. It must be called regularly, because
+    /// nothing else starts a request after the rest of a permit.
+    pub(in crate::receive) fn throttle(self: &Arc<Self>, permits: Permits) -> u64 {
+        let refused = self.state.lock().throttle.adjust(permits, Instant::now());
+        self.admit_waiting();
+        refused
+    }
+
+    fn admit_waiting(self: &Arc<Self>) {
+        let mut state = self.state.lock();
+        let admitted: Vec<_> = std::iter::from_fn(|| state.admit_next()).collect();
+        self.waiting.set(state.queue.len() as i64);
+        drop(state);
+
+        for (tenant, grant) in admitted {
+            // If the request has just given up, the place is dropped and so goes to the next one.
+            let _ = grant.send(self.place(tenant));
+        }
+    }
+
     fn place(self: &Arc<Self>, tenant: TenantId) -> Place {
         Place { gate: self.clone(), tenant }
     }
@@ -70,7 +96,38 @@ impl Gate {
 
 impl State {
     fn refuse(&mut self) -> WriteError {
-        WriteError::Busy { max: self.in_flight.limit }
+        self.throttle.count_shed();
+        if self.throttle.holds_back() { WriteError::Shed } else { WriteError::Busy { max: self.in_flight.limit } }
+    }
+
+    fn admit(&mut self, tenant: &TenantId) -> bool {
+        let now = Instant::now();
+        let is_admitted = self.throttle.has_room(now) && self.in_flight.admit(tenant);
+        if is_admitted {
+            self.throttle.start(now);
+        }
+        is_admitted
+    }
+
+    fn admit_next(&mut self) -> Option<(TenantId, oneshot::Sender<Place>)> {
+        self.drop_abandoned();
+        let position = if self.throttle.holds_back() { self.next_under_overload()? } else { 0 };
+        let tenant = self.queue.get(position)?.0.clone();
+        if self.admit(&tenant) { self.queue.remove(position) } else { None }
+    }
+
+    /// Returns the position of the newest request of the tenant with the fewest, so that a flood sheds only itself.
+    fn next_under_overload(&mut self) -> Option<usize> {
+        if !self.throttle.has_room(Instant::now()) {
+            return None;
+        }
+        self.queue.retain(|(_, grant)| !grant.is_closed());
+
+        let mut counts = HashMap::<&TenantId, usize>::new();
+        for (tenant, _) in &self.queue {
+            *counts.entry(tenant).or_default() += 1;
+        }
+        (0..self.queue.len()).rev().min_by_key(|position| counts[&self.queue[*position].0])
     }
 
     fn drop_abandoned(&mut self) {
@@ -82,16 +139,9 @@ impl Drop for Place {
     fn drop(&mut self) {
         let mut state = self.gate.state.lock();
         state.in_flight.release(&self.tenant);
-        state.drop_abandoned();
-        let State { in_flight, queue } = &mut *state;
-        let next = queue.pop_front_if(|(tenant, _)| in_flight.admit(tenant));
-        self.gate.waiting.set(queue.len() as i64);
+        state.throttle.finish(Instant::now());
         drop(state);
-
-        if let Some((tenant, grant)) = next {
-            // If the request has just given up, the place is dropped and so goes to the next one.
-            let _ = grant.send(self.gate.place(tenant));
-        }
+        self.gate.admit_waiting();
     }
 }
 
@@ -122,5 +172,26 @@ mod tests {
 
         drop(running);
         assert_eq!((gate.state.lock().in_flight.total, gate.waiting.get()), (0, 0));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_throttle_serves_the_quiet_tenant_first_and_then_the_newest_request() {
+        let gate = Gate::new(256, 10, IntGauge::new("waiting", "help").unwrap());
+        let [busy, quiet] = ["busy", "quiet"].map(|name| TenantId::new(name).unwrap());
+        gate.throttle(Some(1.0));
+        let running = gate.enter(&busy).await.unwrap();
+        let mut waiting = [&busy, &quiet, &busy].map(|tenant| Box::pin(gate.enter(tenant)));
+        for request in &mut waiting {
+            assert!(poll!(request).is_pending());
+        }
+
+        let [oldest, of_quiet, newest] = waiting;
+        drop(running);
+        drop(of_quiet.await.unwrap());
+        let _running = newest.await.unwrap();
+        assert!(matches!(oldest.await, Err(WriteError::Shed)));
+
+        assert_eq!(gate.throttle(None), 1);
+        assert!(gate.enter(&busy).await.is_ok());
     }
 }

@@ -13,6 +13,7 @@ use pharos_model::histogram::packed::PackedHistogram;
 use pharos_model::tenant::ANONYMOUS;
 use pharos_model::vector::{Element, Point};
 use pharos_model::{LabelSet, Layout, Matcher, ReadScope, Sample, TenantId, TimeRange, TimestampMs, partition};
+use pharos_overload::Deadlines;
 use pharos_promql::{Expr, parse_expr};
 use pharos_query::engine::{QueryOrigin, Reader};
 use pharos_query::{Engine, QueryOptions, SharedScans, Value, VectorElement, Warning, WarningKind};
@@ -152,6 +153,10 @@ impl Store for ClusterStore {
 
     fn emergency_alerts(&self, group: Arc<str>) -> BoxFuture<'_, Option<Arc<EmergencyAlerts>>> {
         Box::pin(async move { self.node.emergency.alerts_to_adopt(&self.tenant, &group).await })
+    }
+
+    fn deadlines(&self) -> Option<&Deadlines> {
+        Some(&self.node.deadlines)
     }
 
     fn alert_account(&self) -> Option<&Account> {

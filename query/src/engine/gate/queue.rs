@@ -1,5 +1,5 @@
-//! Decides which waiting query starts next: the oldest one of the tenant that runs the fewest. Tenants that run equally
-//! many take turns.
+//! Decides which waiting query starts next: one of the tenant that runs the fewest. Tenants that run equally many take
+//! turns.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -10,6 +10,13 @@ use tokio::sync::oneshot;
 /// A position in the order of arrival.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Ticket(u64);
+
+/// Which of a tenant's waiting queries starts.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Order {
+    OldestFirst,
+    NewestFirst,
+}
 
 /// The number of a tenant's running queries, and its turn. The lowest rank is served first.
 type Rank = (usize, Ticket);
@@ -100,20 +107,22 @@ impl FairQueue {
         was_waiting
     }
 
-    /// Starts the next query. Returns `false` if none is waiting.
-    pub(super) fn start_next(&mut self) -> bool {
-        let Some(tenant) = self.by_rank.values().next().cloned() else { return false };
+    pub(super) fn start_next(&mut self, order: Order) {
+        let tenant = self.by_rank.values().next().cloned().expect("a query is waiting");
         let turn = self.next_ticket();
         let (_, start) = self.update(&tenant, |queries| {
             queries.running += 1;
             queries.turn = turn;
-            queries.waiting.pop_first().expect("only a tenant with waiting queries has a rank")
+            let next = match order {
+                Order::OldestFirst => queries.waiting.pop_first(),
+                Order::NewestFirst => queries.waiting.pop_last(),
+            };
+            next.expect("only a tenant with waiting queries has a rank")
         });
         self.running += 1;
         self.count_queued(-1);
         // If the query is just being canceled, it finds that it has started and releases the permit.
         let _ = start.send(());
-        true
     }
 
     fn count_queued(&mut self, change: i64) {

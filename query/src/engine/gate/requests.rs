@@ -1,9 +1,11 @@
-//! The gate for requests other than queries. They have one class, so its limit is never exceeded.
+//! The gate for requests other than queries. Only requests for the status can exceed its limit.
 
 use pharos_model::TenantId;
+use pharos_overload::Permits;
 use prometheus::IntGauge;
 
 use super::{Class, Gate, Permit};
+use crate::error::QueryError;
 
 /// Limits the number of concurrent requests. A free permit goes to the waiting tenant that runs the fewest.
 #[derive(Debug)]
@@ -29,8 +31,20 @@ impl RequestGate {
     }
 
     /// Waits for a permit. Dropping the permit releases it, and dropping the future leaves the queue.
-    pub async fn enter(&self, tenant: &TenantId) -> Permit {
-        self.gate.enter(tenant, Class::Request).await.expect("the queue has no limit")
+    /// It fails only under overload.
+    pub async fn enter(&self, tenant: &TenantId) -> Result<Permit, QueryError> {
+        self.gate.enter(tenant, Class::Request).await
+    }
+
+    /// Like [`Self::enter`], for a request that shows the state of rules, alerts or targets. It is never held back,
+    /// because people need it to understand an overload.
+    pub async fn enter_for_status(&self, tenant: &TenantId) -> Result<Permit, QueryError> {
+        self.gate.enter(tenant, Class::Rule).await
+    }
+
+    /// Holds back requests, and returns how many were shed since the last call. It must be called regularly.
+    pub fn throttle(&self, permits: Permits) -> u64 {
+        self.gate.throttle(permits)
     }
 }
 
@@ -46,8 +60,8 @@ mod tests {
 
     use super::*;
 
-    #[test]
-    fn a_backlog_of_one_tenant_does_not_delay_the_lookups_of_another() {
+    #[tokio::test]
+    async fn a_backlog_of_one_tenant_does_not_delay_the_lookups_of_another() {
         let gate = RequestGate::new(4, IntGauge::new("requests", "Requests.").unwrap());
         let [busy, quiet] = ["busy", "quiet"].map(|name| TenantId::new(name).unwrap());
         let mut running: Vec<_> = (0..4).map(|_| gate.enter(&busy).now_or_never().unwrap()).collect();

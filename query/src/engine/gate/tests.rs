@@ -1,5 +1,6 @@
 use futures::FutureExt as _;
-use futures::future::maybe_done;
+use futures::future::{join_all, maybe_done};
+use tokio::time::sleep;
 
 use super::*;
 
@@ -29,36 +30,36 @@ fn steps(permits: usize, arrivals: &str) -> String {
     }
 }
 
-#[test]
-fn the_tenant_with_the_fewest_running_queries_goes_next() {
+#[tokio::test]
+async fn the_tenant_with_the_fewest_running_queries_goes_next() {
     assert_eq!(steps(4, "aaaaaabb"), "aaaa aaab aabb abba bbaa");
 }
 
-#[test]
-fn tenants_with_equally_many_take_turns() {
+#[tokio::test]
+async fn tenants_with_equally_many_take_turns() {
     assert_eq!(steps(1, "aaaabbc"), "a a b c a b a");
 }
 
-#[test]
-fn rules_start_while_requests_hold_all_permits_and_get_free_permits_first() {
+#[tokio::test]
+async fn rules_start_while_requests_hold_all_permits_and_get_free_permits_first() {
     assert_eq!(steps(1, "aR"), "aR");
     assert_eq!(steps(4, "aaaaaRR"), "aaaaR aaaR aaRR aRRa");
 }
 
-#[test]
-fn a_busy_tenant_neither_delays_others_nor_is_locked_out() {
+#[tokio::test]
+async fn a_busy_tenant_neither_delays_others_nor_is_locked_out() {
     assert_eq!(steps(4, "1111aR"), "1111aR");
     assert_eq!(steps(4, "11111aa"), "1111a 111a 11aa 1aa1");
     assert_eq!(steps(4, "aaaa1"), "aaaa1");
 }
 
-#[test]
-fn rules_do_not_lock_out_requests() {
+#[tokio::test]
+async fn rules_do_not_lock_out_requests() {
     assert_eq!(steps(2, "RRRRaa"), "RRa Ra aR Ra aR");
 }
 
-#[test]
-fn a_canceled_query_keeps_no_permit_even_if_it_has_just_got_one() {
+#[tokio::test]
+async fn a_canceled_query_keeps_no_permit_even_if_it_has_just_got_one() {
     let metrics = Metrics::new(1);
     let tenant = TenantId::anonymous();
     let gate = Gate::new(1, None, Some(&metrics));
@@ -76,8 +77,8 @@ fn a_canceled_query_keeps_no_permit_even_if_it_has_just_got_one() {
     assert_eq!((queued(), gate.state.lock().requests.running()), (0, 0));
 }
 
-#[test]
-fn a_full_queue_refuses_only_the_requests_of_its_tenant() {
+#[tokio::test]
+async fn a_full_queue_refuses_only_the_requests_of_its_tenant() {
     let gate = Gate::new(1, Some(1), Some(&Metrics::new(1)));
     let [a, b] = ["a", "b"].map(|it| TenantId::new(it).unwrap());
     let mut present = [Class::Request, Class::Request, Class::Rule, Class::Rule].map(|it| Box::pin(gate.enter(&a, it)));
@@ -99,8 +100,68 @@ async fn a_lasting_backlog_refuses_its_tenant_but_neither_others_nor_rules_nor_t
         assert!(burst.iter_mut().all(|query| query.now_or_never().is_none()));
         tokio::time::advance(2 * BURST_MAX).await;
         let refused = gate.enter(&busy, Class::Request).now_or_never();
-        assert!(matches!(refused, Some(Err(QueryError::Overloaded { waiting: 6 }))));
+        assert!(matches!(refused, Some(Err(QueryError::Overloaded(Shed::Backlog { waiting: 6 })))));
         assert!(gate.enter(&other, Class::Request).now_or_never().is_none());
         assert!(gate.enter(&busy, Class::Rule).now_or_never().is_none());
     }
+}
+
+/// Lets a query arrive after `delay` and run for `length`. Returns its wait, as an error if it was refused.
+async fn query(gate: &Gate, class: Class, delay: Duration, length: Duration) -> Result<Duration, Duration> {
+    sleep(delay).await;
+    let arrived = Instant::now();
+    let _permit = gate.enter(&TenantId::anonymous(), class).await.map_err(|_| arrived.elapsed())?;
+    let waited = arrived.elapsed();
+    sleep(length).await;
+    Ok(waited)
+}
+
+const SECOND: Duration = Duration::from_secs(1);
+
+#[tokio::test(start_paused = true)]
+async fn a_burst_is_served_in_order_however_long_it_takes() {
+    let gate = Gate::new(1, None, None).with_backlog_max(4);
+    let waits = join_all((0..100).map(|at| query(&gate, Class::Request, SECOND / 1000 * at, SECOND))).await;
+    assert!(waits.iter().all(Result::is_ok) && waits.is_sorted(), "{waits:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lasting_overload_serves_new_queries_and_ends_within_the_longest_wait() {
+    let gate = Gate::new(1, None, None).with_backlog_max(16);
+    let began = Instant::now();
+    let waits = join_all((0..600).map(|at| query(&gate, Class::Request, SECOND / 10 * at, SECOND))).await;
+    assert!(began.elapsed() <= 60 * SECOND + WAIT_MAX + SECOND, "{:?}", began.elapsed());
+    assert!(waits.iter().all(|(Ok(waited) | Err(waited))| *waited <= WAIT_MAX), "{waits:?}");
+
+    let mut served: Vec<_> = waits.iter().flatten().copied().collect();
+    served.sort();
+    assert!(served.len() >= 60 && served[served.len() / 2] < 2 * SECOND, "{served:?}");
+    assert_eq!(gate.throttle(None), (waits.len() - served.len()) as u64);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_throttle_paces_requests_and_leaves_rules_alone() {
+    let gate = Gate::new(40, None, None);
+    let flood = |class| join_all((0..20).map(|_| query(&gate, class, SECOND / 10, SECOND)).collect::<Vec<_>>());
+    let control = async {
+        for _ in 0..30 {
+            gate.throttle(Some(0.25));
+            sleep(SECOND / 2).await;
+        }
+    };
+    let ((), requests, rules) = tokio::join!(control, flood(Class::Request), flood(Class::Rule));
+    assert_eq!(rules, [Ok(Duration::ZERO); 20]);
+    assert_eq!(requests.iter().flatten().count(), 3, "{requests:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn clients_that_a_throttled_gate_can_serve_in_time_all_get_their_turn() {
+    let gate = Gate::new(20, None, None);
+    gate.throttle(Some(1.0));
+    let client = async || {
+        for _ in 0..200 {
+            query(&gate, Class::Request, Duration::ZERO, SECOND / 10).await.expect("no query is shed");
+        }
+    };
+    join_all((0..10).map(|_| client())).await;
 }

@@ -88,7 +88,7 @@ async fn list<T: Serialize + 'static>(
     };
 
     let (json, memory) =
-        app.lookups.run(&tenant.unwrap_or_else(TenantId::anonymous), work).await.map_err(ApiError::from)?;
+        app.lookups.run_for_status(&tenant.unwrap_or_else(TenantId::anonymous), work).await.map_err(ApiError::from)?;
     Ok(until_sent(json_response(json), memory))
 }
 

@@ -83,7 +83,7 @@ async fn groups(
     completeness: Completeness,
 ) -> Result<(ClusterResponse<Vec<GroupStatus>>, Arc<Account>), ApiError> {
     let look = |memory: Arc<Account>| async move { Ok(gather(app, scope, lists, completeness, &memory).await) };
-    let (gathered, memory) = app.lookups.run(scope.first(), look).await?;
+    let (gathered, memory) = app.lookups.run_for_status(scope.first(), look).await?;
     Ok((gathered.map_err(ApiError::temporary)?, memory))
 }
 

@@ -35,7 +35,8 @@ pub(crate) async fn targets(
         _ => (false, false),
     };
     let choice = TargetFilter { pool: params.get("scrapePool").map(str::to_owned), active, dropped };
-    let (gathered, _) = app.lookups.run(&tenant, |_| async { Ok(app.targets(&tenant, &choice).await) }).await?;
+    let (gathered, _) =
+        app.lookups.run_for_status(&tenant, |_| async { Ok(app.targets(&tenant, &choice).await) }).await?;
     Ok(warned(&targets_data(&gathered.merged, &choice), &gathered.warnings))
 }
 

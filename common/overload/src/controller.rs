@@ -1,0 +1,103 @@
+//! Decides how far queries and pushes are held back. It is pure, and counts time in its own steps.
+//!
+//! It holds back nothing unless scrapes or rules are late *and* threads wait for a CPU. The first alone is a slow target
+//! or an election, and the second alone is a busy node.
+
+#[cfg(test)]
+mod tests;
+
+use std::time::Duration;
+
+use crate::Permits;
+
+/// The time between two steps.
+pub const STEP: Duration = Duration::from_millis(500);
+/// The lateness from which queries are held back.
+pub const LATE: f64 = 0.5;
+/// The lateness from which pushes are held back too.
+const NEARLY_OVERDUE: f64 = 0.8;
+const OVERDUE: f64 = 1.0;
+
+/// The permits of queries at the first levels. They keep the last value while the further levels hold back pushes.
+const QUERY_PERMITS: [f64; 6] = [4.0, 1.0, 0.5, 0.25, 0.125, 0.0625];
+const PUSH_PERMITS: [f64; 5] = [32.0, 8.0, 2.0, 1.0, 0.25];
+/// From this level on, running queries are canceled, because fewer new ones have not been enough.
+const CANCELING_LEVEL_MIN: usize = 4;
+/// The level rises by one in each step, and falls by one after this many steps that do not need it.
+const CALM_STEPS: u32 = 10;
+
+/// If work has been overdue in this many steps although pushes were held back, they are not its problem. A rule group
+/// that can never be on time must not cost the senders their samples.
+const FUTILE_STEPS_MAX: u32 = 60;
+/// Pushes are then spared for this many steps. Futile steps are also forgotten after this many without another.
+const SPARED_STEPS: u32 = 1_200;
+
+/// What has happened since the last step.
+#[derive(Clone, Copy, Debug)]
+pub struct Observation {
+    /// See [`Deadlines::take_lateness`](crate::Deadlines::take_lateness).
+    pub lateness: f64,
+    pub lacks_cpu: bool,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub struct Decision {
+    /// 0 if nothing is held back.
+    pub level: usize,
+    pub queries: Permits,
+    pub pushes: Permits,
+    /// Whether all running queries but one should be canceled.
+    pub cancels_queries: bool,
+}
+
+#[derive(Debug, Default)]
+pub struct Controller {
+    level: usize,
+    calm_steps: u32,
+    futile_steps: u32,
+    steps_since_futile: u32,
+}
+
+impl Controller {
+    pub fn step(&mut self, observed: Observation) -> Decision {
+        let lateness = if observed.lacks_cpu { observed.lateness } else { 0.0 };
+        self.count_futile_step(lateness);
+
+        let needed = if lateness >= NEARLY_OVERDUE && self.futile_steps < FUTILE_STEPS_MAX {
+            QUERY_PERMITS.len() + PUSH_PERMITS.len()
+        } else if lateness >= LATE {
+            QUERY_PERMITS.len()
+        } else {
+            0
+        };
+        self.approach(needed);
+
+        let permits = |levels: &[f64], level: usize| levels.iter().take(level).next_back().copied();
+        Decision {
+            level: self.level,
+            queries: permits(&QUERY_PERMITS, self.level),
+            pushes: permits(&PUSH_PERMITS, self.level.saturating_sub(QUERY_PERMITS.len())),
+            cancels_queries: needed > 0 && self.level >= CANCELING_LEVEL_MIN,
+        }
+    }
+
+    fn count_futile_step(&mut self, lateness: f64) {
+        self.steps_since_futile = self.steps_since_futile.saturating_add(1);
+        if lateness >= OVERDUE && self.level > QUERY_PERMITS.len() {
+            self.futile_steps += 1;
+            self.steps_since_futile = 0;
+        } else if self.steps_since_futile >= SPARED_STEPS {
+            self.futile_steps = 0;
+        }
+    }
+
+    fn approach(&mut self, needed: usize) {
+        self.calm_steps = if self.level > needed { self.calm_steps + 1 } else { 0 };
+        if self.level < needed {
+            self.level += 1;
+        } else if self.calm_steps >= CALM_STEPS {
+            self.level -= 1;
+            self.calm_steps = 0;
+        }
+    }
+}

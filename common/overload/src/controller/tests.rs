@@ -1,0 +1,124 @@
+//! Runs the controller on a model of a node whose runnable threads share its CPU equally.
+
+use super::*;
+
+const INTERVAL_STEPS: u32 = 60;
+const INTERVALS: u32 = 120;
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Model {
+    /// The part of the node's CPU that one rule group needs.
+    rules: f64,
+    /// The threads that queries and pushes keep runnable while they have a permit.
+    query_threads: f64,
+    push_threads: f64,
+    /// The threads of other processes.
+    other_threads: f64,
+}
+
+#[derive(Debug, Default)]
+struct Outcome {
+    missed: u32,
+    /// The parts of the time in which queries and pushes were held back.
+    queries_held: f64,
+    pushes_held: f64,
+}
+
+impl Model {
+    /// Like a real group, the model's evaluates the newest slot that is due, and misses those before it.
+    fn run(self, mut decide: impl FnMut(Observation) -> Decision) -> Outcome {
+        let mut outcome = Outcome::default();
+        let mut decision = Decision::default();
+        let mut next_slot = 0;
+        let mut began = 0;
+        let mut work_left = 0.0;
+
+        let steps = INTERVAL_STEPS * INTERVALS;
+        for step in 0..steps {
+            let slot = step / INTERVAL_STEPS;
+            if work_left <= 0.0 && slot >= next_slot {
+                outcome.missed += slot - next_slot;
+                next_slot = slot + 1;
+                began = step;
+                work_left = self.rules * f64::from(INTERVAL_STEPS);
+            }
+
+            let active = |permits: Permits| permits.unwrap_or(1.0).min(1.0);
+            let requests = self.query_threads * active(decision.queries) + self.push_threads * active(decision.pushes);
+            let lateness = if work_left > 0.0 { f64::from(step + 1 - began) / f64::from(INTERVAL_STEPS) } else { 0.0 };
+            work_left -= 1.0 / (1.0 + requests + self.other_threads);
+
+            // Under a quota, even a single thread waits.
+            decision = decide(Observation { lateness, lacks_cpu: true });
+            outcome.queries_held += decision.queries.map_or(0.0, |_| 1.0 / f64::from(steps));
+            outcome.pushes_held += decision.pushes.map_or(0.0, |_| 1.0 / f64::from(steps));
+        }
+        outcome
+    }
+
+    fn controlled(self) -> Outcome {
+        let mut controller = Controller::default();
+        self.run(|observed| controller.step(observed))
+    }
+
+    fn uncontrolled(self) -> Outcome {
+        self.run(|_| Decision::default())
+    }
+}
+
+#[test]
+fn a_busy_node_or_machine_holds_back_nothing_while_rules_are_on_time() {
+    let model = Model { rules: 0.02, query_threads: 4.0, push_threads: 4.0, other_threads: 10.0 };
+    let outcome = model.controlled();
+    assert_eq!((outcome.missed, outcome.queries_held, outcome.pushes_held), (0, 0.0, 0.0));
+}
+
+#[test]
+fn work_that_is_late_for_another_reason_than_cpu_holds_back_nothing() {
+    let mut controller = Controller::default();
+    assert!((0..100).all(|_| controller.step(Observation { lateness: 5.0, lacks_cpu: false }) == Decision::default()));
+}
+
+#[test]
+fn rules_miss_nothing_beside_a_flood_of_queries() {
+    for rules in [0.3, 0.5, 0.7, 0.8] {
+        let model = Model { rules, query_threads: 3.0, ..Model::default() };
+        assert!(model.uncontrolled().missed > 10, "{model:?}");
+        assert_eq!(model.controlled().missed, 0, "{model:?}");
+    }
+}
+
+#[test]
+fn pushes_are_held_back_only_if_holding_back_queries_is_not_enough() {
+    let beside_few = Model { rules: 0.25, query_threads: 4.0, push_threads: 0.2, ..Model::default() };
+    let outcome = beside_few.controlled();
+    assert!(beside_few.uncontrolled().missed > 10);
+    assert_eq!((outcome.missed, outcome.pushes_held), (0, 0.0));
+
+    let beside_many = Model { push_threads: 4.0, ..beside_few };
+    let outcome = beside_many.controlled();
+    assert!(outcome.missed == 0 && outcome.pushes_held > 0.0, "{outcome:?}");
+}
+
+#[test]
+fn a_group_that_can_never_be_on_time_does_not_keep_pushes_held_back() {
+    for rules in [1.2, 2.0, 10.0] {
+        let outcome = Model { rules, push_threads: 0.2, ..Model::default() }.controlled();
+        assert!(outcome.pushes_held < 0.25, "{rules}: {outcome:?}");
+    }
+}
+
+#[test]
+fn queries_keep_a_permit_and_everything_is_released_within_a_minute() {
+    let mut controller = Controller::default();
+    let mut after = |steps, lateness| {
+        (0..steps).fold(Decision::default(), |_, _| controller.step(Observation { lateness, lacks_cpu: true }))
+    };
+    assert_eq!(after(1, 0.9), Decision { level: 1, queries: Some(4.0), pushes: None, cancels_queries: false });
+    assert_eq!(
+        after(99, 0.9),
+        Decision { level: 11, queries: Some(0.0625), pushes: Some(0.25), cancels_queries: true }
+    );
+    assert_eq!(after(50, 0.0), Decision { level: 6, queries: Some(0.0625), pushes: None, cancels_queries: false });
+    assert_eq!(after(60, 0.0), Decision::default());
+}

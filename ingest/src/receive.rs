@@ -41,4 +41,4 @@ pub use rejections::{RefusalObserver, RefusedSamples};
 pub use request::{Exemplar, RequestField, RequestMetadata, RequestReader, Series};
 pub use response::{NeedsTooMuchMemory, Skipped, WriteError, WriteSummary};
 pub use submitted::SubmittedSamples;
-pub use tenant_rules::{HaRules, TenantLabelLimits, TenantRules};
+pub use tenant_rules::{HaRules, SourceRules, TenantLabelLimits, TenantRules};

@@ -10,6 +10,7 @@ pub(crate) mod health;
 mod history;
 mod host;
 pub(crate) mod instance;
+pub(crate) mod late_sources;
 pub(crate) mod objects;
 pub(crate) mod peer_handlers;
 pub(crate) mod replay;

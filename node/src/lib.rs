@@ -87,6 +87,7 @@ use pharos_watch::Latest;
 use pharos_write::guard::MemoryGuard;
 use pharos_write::pushgateway::Pushgateway;
 use pharos_write::router::WriteRouter;
+use pharos_write::sources::SourceMonitor;
 use pharos_write::tenant_limits::{self, TenantLimits};
 use pharos_write::tenant_usage::UsageSource;
 use prometheus::Registry;
@@ -138,6 +139,7 @@ pub struct Node {
     router: Arc<WriteRouter>,
     guard: Arc<MemoryGuard>,
     limits: Arc<TenantLimits>,
+    sources: SourceMonitor,
     dropping: dropping::Dropping,
     usage: UsageSource,
     source: Arc<dyn SeriesSource>,
@@ -200,6 +202,11 @@ impl Node {
 
     pub fn limits(&self) -> &TenantLimits {
         &self.limits
+    }
+
+    /// Returns the progress of the senders of the tenants that have a `source_label`.
+    pub fn sources(&self) -> &SourceMonitor {
+        &self.sources
     }
 
     pub fn source(&self) -> &Arc<dyn SeriesSource> {
@@ -406,7 +413,8 @@ impl App {
     /// Returns the rules for a remote write or OTLP request.
     pub fn tenant_rules(&self, tenant: &TenantId) -> TenantRules {
         let drops = self.node.drop_rules().of(tenant);
-        TenantRules { drops, ..self.node.limits.receiver_rules(tenant, &self.ha_tracker) }
+        let sources = self.node.sources.rules(tenant);
+        TenantRules { drops, sources, ..self.node.limits.receiver_rules(tenant, &self.ha_tracker) }
     }
 
     /// Applies the newest version of the limits, unless it has already been tried.

@@ -47,6 +47,7 @@ use pharos_storage::shipping::ShippingContext;
 use pharos_write::guard::MemoryGuard;
 use pharos_write::pushgateway;
 use pharos_write::router::{SeriesLimits, WriteRouter, WriteRules};
+use pharos_write::sources::SourceMonitor;
 use pharos_write::tenant_limits::TenantLimits;
 use pharos_write::tenant_usage::UsageSource;
 use prometheus::Registry;
@@ -179,6 +180,8 @@ impl Node {
             rates: usage.rates.clone(),
         };
         let router = Arc::new(WriteRouter::new(cluster.clone(), stores, clock.clone(), write_rules));
+        let sources = SourceMonitor::new(local.clone(), limits.clone(), router.clone(), clock.clone(), &registry)?;
+        tasks.spawn("sources", Need::Optional, sources.clone(), SourceMonitor::run);
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let merges_at_once = merges_at_once(cores, shares.limit as u64);
         let maintenance = Maintenance {
@@ -238,6 +241,7 @@ impl Node {
             admin,
             guard,
             limits,
+            sources,
             usage,
             tasks,
             store_monitor,

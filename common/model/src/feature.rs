@@ -174,6 +174,8 @@ features! {
     QuorumVoteChecks = 9,
     /// Series can be created without samples, and replicas apply all records of a scrape together.
     WholeScrapes = 10,
+    /// The Raft log of a tenant's home partition follows the progress of its sources.
+    SourceProgress = 10,
     /// Replicas compare a running hash of the entries that they have applied.
     LogHashes = 10,
     /// The progress of a backfill lists the periods that it has skipped.

@@ -71,7 +71,7 @@ kinds! {
         RemoteWritePosition = 129,
         /// A change of the Pushgateway's groups (`docs/format/pushed-metrics.md`).
         PushedMetrics = 130,
-        /// The election of a Prometheus HA pair (`docs/format/ha-elections.md`).
+        /// The election of a Prometheus HA pair, or the progress of sources (`docs/format/ha-elections.md`).
         HaElection = 131,
         /// A change of the live series of a scrape target (`docs/format/series-lists.md`).
         SeriesList = 132,

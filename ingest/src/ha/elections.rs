@@ -1,23 +1,41 @@
-//! The replicated state of the pairs whose home is one partition. `docs/format/ha-elections.md` describes its encoding.
+//! The replicated state of the pairs and the sources whose home is one partition. `docs/format/ha-elections.md` describes
+//! its encoding.
 
 use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
-use pharos_model::{RecordKind, TenantId};
+use pharos_model::{RecordKind, TenantId, TimestampMs};
 use prost::Message;
 
 use super::pair::{Claim, Pair};
+use super::sources::{SourceReport, Sources};
 
 /// Maximum number of pairs of all tenants in one partition.
 const PAIRS_MAX: usize = 20_000;
+/// The same for sources.
+const SOURCES_MAX: usize = 50_000;
 
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Record {
     #[prost(string, tag = "1")]
     pub tenant: String,
-    /// Without a claim, the record only reads all pairs of the tenant.
+    /// Without a claim or a command, the record only reads all pairs of the tenant.
     #[prost(message, optional, tag = "2")]
     pub claim: Option<Claim>,
+    #[prost(message, optional, tag = "3")]
+    pub sources: Option<SourceCommand>,
+}
+
+/// An empty command only reads the sources of the tenant.
+#[derive(Clone, PartialEq, Message)]
+pub(super) struct SourceCommand {
+    #[prost(message, optional, tag = "1")]
+    pub report: Option<SourceReport>,
+    #[prost(string, optional, tag = "2")]
+    pub forgotten: Option<String>,
+    /// The time at which a repair began that has ended now.
+    #[prost(int64, optional, tag = "3")]
+    pub repaired: Option<TimestampMs>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -29,6 +47,8 @@ pub(super) struct Response {
     /// The reason why there is no room for a new pair.
     #[prost(string, optional, tag = "3")]
     pub refusal: Option<String>,
+    #[prost(message, optional, tag = "4")]
+    pub sources: Option<Sources>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -41,6 +61,8 @@ struct State {
 struct Tenant {
     #[prost(btree_map = "string, message", tag = "1")]
     pairs: BTreeMap<String, Pair>,
+    #[prost(message, optional, tag = "2")]
+    sources: Option<Sources>,
 }
 
 /// The elections in one replica of a partition.
@@ -56,11 +78,14 @@ impl Record {
 impl Elections {
     /// Applies a record and returns the response. A malformed record changes nothing and gets an empty response.
     pub fn apply(&self, command: &[u8]) -> Vec<u8> {
-        let Some(Ok(Record { tenant, claim })) = command.get(1..).map(Record::decode) else { return Vec::new() };
+        let Some(Ok(Record { tenant, claim, sources })) = command.get(1..).map(Record::decode) else {
+            return Vec::new();
+        };
         let mut state = self.0.lock();
-        let response = match claim {
-            Some(claim) => state.claim(tenant, claim),
-            None => {
+        let response = match (claim, sources) {
+            (Some(claim), _) => state.claim(tenant, claim),
+            (None, Some(command)) => Response { sources: state.change_sources(tenant, command), ..Response::default() },
+            (None, None) => {
                 let pairs = state.tenants.get(&tenant).map(|tenant| tenant.pairs.clone()).unwrap_or_default();
                 Response { pairs, ..Response::default() }
             }
@@ -68,12 +93,18 @@ impl Elections {
         response.encode_to_vec()
     }
 
-    /// Removes the pairs of a deleted tenant. All replicas must call it at the same position of the log.
+    /// Returns the sources of all tenants that have any, as applied on this replica.
+    pub fn sources(&self) -> Vec<(TenantId, Sources)> {
+        let of_tenant = |(name, tenant): (&String, &Tenant)| Some((TenantId::new(name).ok()?, tenant.sources.clone()?));
+        self.0.lock().tenants.iter().filter_map(of_tenant).collect()
+    }
+
+    /// Removes the pairs and the sources of a deleted tenant. All replicas must call it at the same position of the log.
     pub fn drop_tenant(&self, tenant: &TenantId) {
         self.0.lock().tenants.remove(tenant.as_str());
     }
 
-    /// Encodes the state. The result is empty if there are no pairs.
+    /// Encodes the state. The result is empty if there are no pairs and no sources.
     pub fn encode(&self) -> Vec<u8> {
         self.0.lock().encode_to_vec()
     }
@@ -91,7 +122,7 @@ impl State {
     fn claim(&mut self, tenant: String, claim: Claim) -> Response {
         if let Some(pair) = self.tenants.get_mut(&tenant).and_then(|tenant| tenant.pairs.get_mut(&claim.cluster)) {
             let is_failover = pair.apply(&claim);
-            return Response { pairs: [(claim.cluster, pair.clone())].into(), is_failover, refusal: None };
+            return Response { pairs: [(claim.cluster, pair.clone())].into(), is_failover, ..Response::default() };
         }
         if let Err(refusal) = self.make_room(&tenant, &claim) {
             return Response { refusal: Some(refusal), ..Response::default() };
@@ -119,13 +150,37 @@ impl State {
 
         if self.is_full() {
             self.tenants.values_mut().for_each(expire);
-            self.tenants.retain(|_, tenant| !tenant.pairs.is_empty());
+            self.tenants.retain(|_, tenant| !tenant.pairs.is_empty() || tenant.sources.is_some());
             if self.is_full() {
                 return Err(format!("the partition of tenant {name} has reached its limit of {PAIRS_MAX} HA clusters"));
             }
         }
 
         Ok(())
+    }
+
+    /// Returns the sources of the tenant after the command.
+    fn change_sources(&mut self, tenant: String, command: SourceCommand) -> Option<Sources> {
+        let all = self.tenants.values().filter_map(|tenant| tenant.sources.as_ref());
+        let room = SOURCES_MAX.saturating_sub(all.map(|sources| sources.by_name.len()).sum());
+
+        // Only samples create the state, so that it does not return after the deletion of its tenant.
+        let sources = if command.report.as_ref().is_some_and(|report| !report.arrivals.is_empty()) {
+            self.tenants.entry(tenant).or_default().sources.get_or_insert_default()
+        } else {
+            self.tenants.get_mut(&tenant)?.sources.as_mut()?
+        };
+
+        if let Some(report) = command.report {
+            sources.apply(report, room);
+        }
+        if let Some(name) = command.forgotten {
+            sources.by_name.remove(&name);
+        }
+        if let Some(began_ms) = command.repaired {
+            sources.end_repair(began_ms);
+        }
+        Some(sources.clone())
     }
 
     fn is_full(&self) -> bool {

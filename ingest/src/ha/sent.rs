@@ -65,7 +65,7 @@ impl Sent {
     }
 
     /// Returns how far the server has come. A timestamp in the future tells only about the clock of an exporter.
-    pub(super) fn reached_ms(&self) -> TimestampMs {
+    pub(crate) fn reached_ms(&self) -> TimestampMs {
         self.current_ms.unwrap_or(self.newest_ms.min(self.now_ms))
     }
 }

@@ -19,9 +19,9 @@ use super::{ElectionLog, Elections, Sent, Settings, Tracker, Treatment, Verdict}
 /// A log that restarts from a checkpoint before each record.
 #[derive(Debug, Default)]
 pub(crate) struct MemoryLog {
-    elections: Elections,
+    pub(super) elections: Elections,
     records: AtomicUsize,
-    is_down: AtomicBool,
+    pub(super) is_down: AtomicBool,
     loses_responses: AtomicBool,
     has_old_nodes: bool,
 }

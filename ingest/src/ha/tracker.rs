@@ -23,10 +23,10 @@ use super::settings::Settings;
 
 /// How long a cached pair is used. It is far below the time after which a pair expires and can be elected afresh.
 const CACHE_LIFETIME: Duration = Duration::from_secs(60);
-/// Maximum length of the name of a cluster or a replica.
-const NAME_BYTES_MAX: usize = 256;
+/// Maximum length of the name of a cluster, a replica or a source.
+pub(super) const NAME_BYTES_MAX: usize = 256;
 /// Maximum time to wait for the log. A Raft election takes 1 to 3 s.
-const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The same for an early renewal, without which the request can proceed.
 const RENEWAL_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -208,8 +208,7 @@ impl Tracker {
         claim: Option<Claim>,
         timeout: Duration,
     ) -> Result<Response, AppendError> {
-        let command = Record { tenant: tenant.to_string(), claim }.to_command();
-        Response::decode(self.log.commit(tenant, command.into(), timeout).await?).map_err(|_| invalid_response())
+        commit(&*self.log, tenant, &Record { tenant: tenant.to_string(), claim, sources: None }, timeout).await
     }
 
     /// Caches the response to a claim.
@@ -238,6 +237,15 @@ impl Tracker {
         let now = self.clock.monotonic();
         self.cache.lock().pairs.get(&key).filter(|cached| now < cached.expires).map(|cached| Arc::clone(&cached.pair))
     }
+}
+
+pub(super) async fn commit(
+    log: &dyn ElectionLog,
+    tenant: &TenantId,
+    record: &Record,
+    timeout: Duration,
+) -> Result<Response, AppendError> {
+    Response::decode(log.commit(tenant, record.to_command().into(), timeout).await?).map_err(|_| invalid_response())
 }
 
 fn report(sent: &Sent, settings: &Settings) -> Report {

@@ -5,6 +5,7 @@
 //! malformed anywhere yields no batch.
 
 mod build_batch;
+mod sources;
 
 use std::sync::Arc;
 
@@ -109,6 +110,10 @@ pub struct Decoded {
 }
 
 impl SampleOrigins {
+    pub(super) fn len(&self) -> usize {
+        self.known.len() + self.fresh.len()
+    }
+
     fn origin(&self, position: SamplePosition) -> Origin {
         match position {
             SamplePosition::Known(at) => self.known[at],

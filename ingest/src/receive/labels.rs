@@ -57,6 +57,15 @@ pub(crate) fn of_exemplar(fields: &[u8]) -> Result<LabelSet, LabelsError> {
 
 /// Returns the value of a label without building the set. It is empty if the label is absent or malformed.
 pub(crate) fn value_of<'a>(fields: &'a [u8], name: &str) -> &'a str {
+    // Short labels in the usual encoding are skipped without being decoded.
+    let mut fields = fields;
+    while let [0x0a, label_len @ 2..0x80, 0x0a, _, rest @ ..] = fields
+        && let Some((label, next)) = rest.split_at_checked(usize::from(*label_len) - 2)
+        && (label.first() != name.as_bytes().first() || !label.starts_with(name.as_bytes()))
+    {
+        fields = next;
+    }
+
     let mut reader = Reader::new(fields);
     while let Ok(Some(label)) = reader.next_message(1) {
         if let Ok((found, value)) = label_pair(label)

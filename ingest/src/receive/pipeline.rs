@@ -24,13 +24,17 @@ use super::limits::RequestLimits;
 use super::rejections::{INVALID_LABELS, RefusalObserver, RefusedSamples, Rejections};
 use super::response::Total;
 use super::senders::{SampleTimes, Senders};
-use super::{Decode, MetadataStore, Metrics, RequestMemory, SubmittedSamples, TenantRules, WriteError, WriteSummary};
+use super::{
+    Decode, MetadataStore, Metrics, RequestMemory, SourceRules, SubmittedSamples, TenantRules, WriteError, WriteSummary,
+};
 use crate::compression::BodyLimits;
 use crate::series_cache::SeriesCache;
 use crate::series_hash::SeriesHasher;
 
 /// An append outcome with up to this many samples is processed inline. Larger ones are processed on a blocking thread.
 const INLINE_SAMPLES_MAX: usize = 3_000;
+/// The same for samples of which only the source has to be found.
+const INLINE_SOURCE_SAMPLES_MAX: usize = 10_000;
 /// Maximum number of pooled buffer sets, and the maximum size of a set that is returned to the pool.
 const SCRATCHES_MAX: usize = 16;
 const SCRATCH_BYTES_MAX: usize = 4 << 20;
@@ -272,17 +276,18 @@ impl Receiver {
         decoded: Decoded,
         scratch: Scratch,
     ) -> Result<WriteSummary, WriteError> {
-        let (summary, rejections) = self.append(&permit.tenant, decoded, scratch).await?;
+        let (summary, rejections) = self.append(permit, decoded, scratch).await?;
         self.write_result(permit, summary, rejections)
     }
 
     /// Appends a batch. The summary still includes the rejected samples.
     async fn append(
         self: &Arc<Self>,
-        tenant: &TenantId,
+        permit: &RequestPermit,
         decoded: Decoded,
         scratch: Scratch,
     ) -> Result<(WriteSummary, Rejections), WriteError> {
+        let tenant = &permit.tenant;
         let Decoded { mut batch, metadata, samples, histograms, fresh_series, dropped, rejections, sent } = decoded;
         let is_delta = batch.is_delta;
         let in_order_only = batch.in_order_only;
@@ -296,7 +301,7 @@ impl Receiver {
         let ahead = RejectReason::TooFarAhead.reason();
         let brought = SampleTimes { current: self.is_current(&batch), ahead: rejections.count(ahead) > 0 };
         let must_wait = self.senders.must_wait(brought, &*self.clock);
-        let mut waiting = PendingAppend { sent, rejections, scratch };
+        let mut waiting = PendingAppend { sent, rejections, scratch, sources: permit.rules.sources.clone() };
 
         // The loop repeats only for samples with stale handles. They are resent by labels, which cannot be stale.
         while !(batch.known.is_empty() && batch.fresh.is_empty() && batch.exemplars.is_empty()) {
@@ -339,10 +344,14 @@ impl Receiver {
         mut waiting: PendingAppend,
     ) -> Result<(SampleBatch, PendingAppend), WriteError> {
         let receiver = self.clone();
-        let is_long =
-            outcome.handles.len() + outcome.unknown_handles.len() + outcome.rejected.len() > INLINE_SAMPLES_MAX;
+        let is_long = outcome.handles.len() + outcome.unknown_handles.len() + outcome.rejected.len()
+            > INLINE_SAMPLES_MAX
+            || (waiting.sources.is_some() && waiting.sent.len() > INLINE_SOURCE_SAMPLES_MAX);
         let settle = move || {
-            let PendingAppend { sent, rejections, scratch } = &mut waiting;
+            let PendingAppend { sent, rejections, scratch, sources } = &mut waiting;
+            if let Some(sources) = sources {
+                sources.note(scratch.stored_by_source(&sources.settings.label, sent, &outcome));
+            }
             let (batch, again) = receiver.decoder.map_results(sent, &outcome, rejections, scratch)?;
             *sent = again;
             Ok((batch, waiting))
@@ -408,6 +417,7 @@ struct PendingAppend {
     sent: SampleOrigins,
     rejections: Rejections,
     scratch: Scratch,
+    sources: Option<Arc<SourceRules>>,
 }
 
 /// Runs long CPU-bound work off the async threads.

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use pharos_model::LabelSet;
+use pharos_model::{LabelSet, TenantId, TimeRange};
 
 use crate::drop_rules::TenantDrops;
-use crate::ha::{Settings, Tracker};
+use crate::ha::{Settings, SourceSettings, SourceTracker, Tracker};
 use crate::series_hash::SeriesHasher;
 
 /// The rules for one request. The default changes and refuses nothing.
@@ -14,6 +14,8 @@ pub struct TenantRules {
     pub labels: TenantLabelLimits,
     /// `None` unless the tenant's HA pairs are deduplicated.
     pub ha: Option<Arc<HaRules>>,
+    /// `None` unless the tenant has a `source_label`.
+    pub sources: Option<Arc<SourceRules>>,
     /// The tenant's own out-of-order window, which errors name. The store enforces it.
     pub out_of_order_window_ms: Option<i64>,
     pub drops: Option<Arc<TenantDrops>>,
@@ -23,6 +25,19 @@ pub struct TenantRules {
 pub struct HaRules {
     pub settings: Settings,
     pub tracker: Arc<Tracker>,
+}
+
+#[derive(Debug)]
+pub struct SourceRules {
+    pub tenant: TenantId,
+    pub settings: SourceSettings,
+    pub tracker: Arc<SourceTracker>,
+}
+
+impl SourceRules {
+    pub(super) fn note<'a>(&self, stored: impl IntoIterator<Item = (&'a str, TimeRange)>) {
+        self.tracker.note(&self.tenant, &self.settings, stored);
+    }
 }
 
 /// A tenant's limits on the labels of a series, including the metric name. 0 means no limit.

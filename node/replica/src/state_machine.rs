@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use pharos_cluster::{CheckpointError, Export, FinishCheckpoint, Import, StateMachine};
+use pharos_ingest::ha::Elections;
 use pharos_ingest::scrape::series_lists::SeriesLists;
 use pharos_model::{RecordKind, TimestampMs};
 use pharos_pushgateway::Groups;
@@ -55,6 +56,10 @@ impl PartitionStateMachine {
     /// Returns a live handle to the pushed metrics.
     pub(crate) fn pushed(&self) -> &Arc<Groups> {
         &self.auxiliary.pushed
+    }
+
+    pub(crate) fn elections(&self) -> &Arc<Elections> {
+        &self.auxiliary.elections
     }
 
     pub(crate) fn fence(&self) -> &Arc<Fence> {

@@ -9,6 +9,7 @@ use parking_lot::RwLock;
 use pharos_cluster::group::RestoredStateMachine;
 use pharos_cluster::node::{OpenPartition, RemovePartition};
 use pharos_fs::FileSystem;
+use pharos_ingest::ha::Elections;
 use pharos_ingest::scrape::series_lists::SeriesLists;
 use pharos_model::{PartitionId, TimestampMs};
 use pharos_pushgateway::Groups;
@@ -50,6 +51,7 @@ struct Replica {
     rules: Arc<ReplicatedGroups>,
     sent: Arc<Positions>,
     pushed: Arc<Groups>,
+    elections: Arc<Elections>,
     fence: Arc<Fence>,
     ledger: Arc<ChainLedger>,
     series_lists: Arc<SeriesLists>,
@@ -85,6 +87,11 @@ impl Stores {
     /// Returns the pushed metrics that this partition holds.
     pub fn pushed(&self, partition: PartitionId) -> Option<Arc<Groups>> {
         self.open.read().get(&partition).map(|replica| Arc::clone(&replica.pushed))
+    }
+
+    /// Returns the HA pairs and the sources whose home is a partition on this node, as applied here.
+    pub fn elections(&self) -> Vec<(PartitionId, Arc<Elections>)> {
+        self.open.read().iter().map(|(id, replica)| (*id, Arc::clone(&replica.elections))).collect()
     }
 
     /// Returns the shipped objects that a partition's replica on this node knows.
@@ -126,10 +133,14 @@ impl Stores {
             let rules = Arc::clone(machine.rules());
             let sent = Arc::clone(machine.sent());
             let pushed = Arc::clone(machine.pushed());
+            let elections = Arc::clone(machine.elections());
             let fence = Arc::clone(machine.fence());
             let ledger = Arc::clone(machine.ledger());
             let series_lists = Arc::clone(machine.series_lists());
-            stores.open.write().insert(id, Replica { store, rules, sent, pushed, fence, ledger, series_lists });
+            stores
+                .open
+                .write()
+                .insert(id, Replica { store, rules, sent, pushed, elections, fence, ledger, series_lists });
             Ok(RestoredStateMachine { machine: Arc::new(machine), raft_state })
         })
     }

@@ -25,6 +25,7 @@ use tracing::{info, warn};
 
 use crate::Node;
 use crate::alerting::alertmanager::OwnAlertmanager;
+use crate::alerting::late_sources;
 use crate::alerting::peer_handlers::serve_alerting;
 use crate::alerting::tenants::Tenants;
 use crate::alerting::transport::AlertingRequest;
@@ -146,6 +147,7 @@ impl HealthMonitor {
         alerts.extend(built_in::sources_failing(self.views.failing_sources()));
         alerts.extend(built_in::store_mismatch(node.store_monitor.mismatch()));
         alerts.extend(undone_work::alert(&node.input_differences.lock().overdue()));
+        alerts.extend(late_sources::alert::of_node(node));
         self.raise(alerts, previous);
     }
 
@@ -185,6 +187,7 @@ impl HealthMonitor {
         let batch =
             Arc::new(AlertBatch { group: GROUP.into(), record: 0, slot: now, interval_ms, is_newest: true, alerts });
 
+        late_sources::alert::tell_tenants(&self.tenants, &batch);
         self.external_alertmanagers.notify(batch.clone());
         if let Some(alertmanager) = self.alertmanager.get()
             && previous.raising.as_ref().is_none_or(AbortOnDropHandle::is_finished)

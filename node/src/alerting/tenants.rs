@@ -9,8 +9,10 @@ mod stale_rules;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
+use pharos_alerting::notifier::AlertBatch;
 use pharos_alertmanager::alertmanager::Alertmanager;
 use pharos_alertmanager::dispatch::StaleRules;
 use pharos_alertmanager::untrusted;
@@ -215,6 +217,13 @@ impl Tenants {
     /// Writes a tenant's posted alerts to disk for a peer.
     pub(crate) async fn save(&self, tenant: &str) -> Result<(), CallError> {
         self.running(tenant)?.0.save().await.map_err(rejected)
+    }
+
+    /// Raises built-in alerts in a tenant's Alertmanager, if it has one. The caller repeats them.
+    pub(super) fn raise(&self, tenant: &str, batch: AlertBatch) {
+        let Ok((alertmanager, runtime)) = self.running(tenant) else { return };
+        let until_repeated = Duration::from_millis(batch.interval_ms.unsigned_abs());
+        runtime.spawn(async move { tokio::time::timeout(until_repeated, alertmanager.raise(&batch)).await });
     }
 
     fn running(&self, tenant: &str) -> Result<(Alertmanager, Handle), CallError> {

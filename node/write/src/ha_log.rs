@@ -1,4 +1,4 @@
-//! Commits the elections of a tenant's HA pairs to the Raft log of its home partition.
+//! Commits the elections of a tenant's HA pairs, and the progress of its sources, to the Raft log of its home partition.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,7 +27,7 @@ impl ElectionLog for HomePartitions {
             // A retry is safe, because a repeated claim reports nothing new.
             let sending = SendOptions { linger: Duration::ZERO, timeout, repeat: OnUnknownOutcome::Retry };
             let response = self.0.propose(home, record, sending).await;
-            response.map_err(|error| unavailable(format!("the HA elections in partition {home}: {error}")))
+            response.map_err(|error| unavailable(format!("the HA pairs and sources in partition {home}: {error}")))
         })
     }
 

@@ -11,6 +11,7 @@ pub mod remote_write;
 pub mod router;
 pub mod sample_rates;
 pub mod series_limit;
+pub mod sources;
 pub mod tenant_limits;
 pub mod tenant_metrics;
 pub mod tenant_usage;

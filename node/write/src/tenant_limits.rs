@@ -224,6 +224,9 @@ pub fn check(text: &str, protocol: u32) -> Result<(), String> {
             "nodes of an older release know no conditions in blocked_queries: upgrade all nodes first".to_owned()
         );
     }
+    if limits.has_source_keys() && !Feature::SourceProgress.is_in(protocol) {
+        return Err("nodes of an older release do not know source_label: upgrade all nodes first".to_owned());
+    }
     if limits.has_mimir_settings() && !Feature::MimirSettings.is_in(protocol) {
         return Err("it has keys that nodes of an older release do not know: upgrade all nodes first".to_owned());
     }
@@ -270,6 +273,8 @@ mod tests {
         let delay = "tenants: {a: {ruler_evaluation_delay_duration: 0s}}";
         assert!(check(delay, Feature::MimirSettings.since() - 1).unwrap_err().contains("upgrade all nodes"));
         assert_eq!(check(delay, Feature::MimirSettings.since()), Ok(()));
+        let sources = "default: {source_label: cluster}";
+        assert!(check(sources, Feature::SourceProgress.since() - 1).unwrap_err().contains("upgrade all nodes"));
         let new = "default: {ingestion_rate: 1}";
         assert!(check(new, Feature::ExtendedLimits.since() - 1).unwrap_err().contains("upgrade all nodes"));
         assert_eq!(

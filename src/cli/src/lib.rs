@@ -33,6 +33,7 @@ mod query;
 mod rules;
 mod series;
 mod server;
+mod source;
 mod sql;
 mod store;
 mod table;
@@ -136,6 +137,7 @@ fn dispatch(matches: &ArgMatches, manual: &'static Manual) -> anyhow::Result<Exi
         Some(("import", matches)) => import::run(matches),
         Some(("kubernetes", matches)) => kubernetes::run(matches),
         Some(("series", matches)) => series::run(matches),
+        Some(("source", matches)) => source::run(matches),
         Some(("store", matches)) => store::run(matches),
         Some(("tenant", matches)) => tenant::run(matches),
         Some(("test", matches)) => test::run(matches),
@@ -252,6 +254,7 @@ fn command() -> Command {
         .subcommand(import::command())
         .subcommand(compare::command())
         .subcommand(series::command())
+        .subcommand(source::command())
         .subcommand(store::command())
         .subcommand(backup::command())
         .subcommand(tenant::command())

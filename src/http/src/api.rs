@@ -29,6 +29,7 @@ pub(crate) mod rules;
 pub(crate) mod self_metrics;
 pub(crate) mod series;
 mod shipping;
+mod sources;
 pub(crate) mod sql;
 pub(crate) mod status;
 pub(crate) mod store;
@@ -83,6 +84,8 @@ pub(crate) fn routes(state: &HttpState, mount: Mount) -> RouteTable {
         .route("/targets", Tenant(Read), get(targets::targets))
         .route("/targets/metadata", Tenant(Read), get(targets::target_metadata))
         .route("/targets/relabel_steps", Operator, get(relabel_steps::relabel_steps))
+        .route("/sources", Tenant(Read), get(sources::list))
+        .route("/sources/forget", Tenant(Admin), post(sources::forget))
         .route("/scrape_pools", Tenant(Read), get(targets::scrape_pools))
         .route("/scrape_pools/config", Operator, get(relabel_steps::pool_config))
         .route("/rules", read_rules, get(rules::rules))

@@ -25,7 +25,7 @@ const ANY_IDENTITY: &str = "GET /version|\
 const READ: &str = "POST /arrow[.]flight.*|POST /api/v1/rules/backtest|GET /api/v1/rules/backfills.*|\
     GET /distributor/ha_tracker|GET /mimir/(prometheus/|alertmanager/api/v2/|api/(v1|prom)/rules).*|\
     GET /federate|.* /api/v1/(query|query_range|query_exemplars|explain|sql|read|labels|label/.*|series|\
-    alert_history|cardinality/.*|targets|targets/metadata|scrape_pools|\
+    alert_history|cardinality/.*|targets|targets/metadata|scrape_pools|sources|\
     metadata|user_limits|user_stats|notifications|status/(tsdb|tsdb/blocks|metric_usage|usage|active_queries|slow_queries|refusals|kubernetes))";
 /// The routes that apply the matchers of a grant, and the others that read several tenants at once.
 const SCOPED: &str = "GET /federate|POST /arrow[.]flight.*|\
@@ -36,7 +36,7 @@ const WRITE: &str = "POST /mimir/alertmanager/api/v2/alerts|POST /mimir/api/v1/p
 const ADMIN: &str = "(POST|DELETE) /api/v1/rules/backfills.*|\
     (POST|DELETE) /mimir/(prometheus/config/.*|api/(v1|prom)/rules.*|.*/silence.*|.*/delete_tenant_config)|\
     .* /mimir/api/v1/alerts|.* /compactor/.*|\
-    .* /api/v1/(admin/tsdb/(delete_series|clean_tombstones)|status/active_queries/cancel)";
+    .* /api/v1/(admin/tsdb/(delete_series|clean_tombstones)|sources/forget|status/active_queries/cancel)";
 const READ_ANONYMOUS: &str = "GET /api/v2/.*|GET /pushgateway(/api/v1)?/metrics|\
     GET /api/v1/(rules|alerts|alertmanagers|status/notifications)";
 const WRITE_ANONYMOUS: &str = "POST /api/v2/alerts|.* /pushgateway/metrics/.*";

@@ -19,6 +19,7 @@ import { Pill, type Tone } from "../parts/pill";
 import { LabelBoxes } from "../parts/series";
 import { adviceFor } from "./advice";
 import { targets, type Target } from "./api";
+import { Sources } from "./sources";
 
 const HEALTH: Record<Target["health"], Tone> = { down: "bad", unknown: "quiet", up: "good" };
 const ORDER = Object.keys(HEALTH);
@@ -57,6 +58,7 @@ export function TargetsPage() {
     </PageHead>
     <Warnings warnings={polled.data?.warnings} />
     {wanted.error && <Note kind="warning">{wanted.error}</Note>}
+    {!job && <Sources isUnhealthyOnly={failing === "1"} accepts={wanted.accepts} />}
     {byJob(shown).map(([name, members]) => <Job key={name} name={name} members={members} isWanted={job !== "" || filter !== ""} />)}
     {polled.data && !shown.length && (!isComplete ? <Unknown what="targets" /> : all.length
       ? <Empty title="No matching targets" />

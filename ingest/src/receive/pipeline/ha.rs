@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures::future::join_all;
 use pharos_append::RejectReason;
-use pharos_model::{TenantId, TimestampMs};
+use pharos_model::{TenantId, TimeRange, TimestampMs};
 
 use super::{Receiver, RequestPermit};
 use crate::ha::Verdict;
@@ -30,6 +30,7 @@ impl Receiver {
     ) -> Result<(D, Result<Decoded, WriteError>, Scratch), WriteError> {
         let (request, mut part) =
             self.next_ha_part(&permit.tenant, rules, request, memory.clone(), ts_max, total).await?;
+        note_standbys(permit, rules, &part, self.clock.now_ms());
 
         if part.has_standby_deltas() {
             part.pass = Pass::StandbyDeltas;
@@ -69,7 +70,7 @@ impl Receiver {
     ) -> Result<bool, WriteError> {
         let oldest_ms = self.clock.now_ms() - AWAITED_DELTA_AGE_MAX_MS;
         let may_wait = decoded.batch.timestamps().any(|ts| ts >= oldest_ms);
-        let (summary, rejections) = self.append(&permit.tenant, decoded, scratch).await?;
+        let (summary, rejections) = self.append(permit, decoded, scratch).await?;
         let awaited = rejections.count(RejectReason::AwaitedDelta.reason());
         if may_wait && awaited > 0 {
             return Ok(true);
@@ -130,6 +131,18 @@ impl Receiver {
 
         Ok((request, part))
     }
+}
+
+/// Counts the current samples of standbys as progress of their source, so that a failover does not make it late.
+fn note_standbys(permit: &RequestPermit, rules: &HaRules, part: &HaPart, now_ms: TimestampMs) {
+    let sources = permit.rules.sources.as_ref();
+    let Some(sources) = sources.filter(|it| it.settings.label == rules.settings.cluster_label) else { return };
+
+    let senders = part.survey.senders.iter().zip(&part.verdicts);
+    let standbys = senders.filter(|(_, verdict)| matches!(verdict, Verdict::Standby));
+    let reached = standbys.map(|(sender, _)| (sender.cluster.as_str(), sender.sent.reached_ms()));
+    let current = reached.filter(|(_, ts)| *ts >= now_ms - sources.settings.times.slack_ms());
+    sources.note(current.map(|(cluster, ts)| (cluster, TimeRange::new(ts, ts))));
 }
 
 /// Tells the elections that the standbys have to keep deltas. In a quiet pair, nothing else may show a failure.

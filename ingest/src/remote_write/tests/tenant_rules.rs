@@ -1,10 +1,10 @@
-//! Tests the deduplication of HA pairs and the label limits of tenants.
+//! Tests the deduplication of HA pairs, the progress of sources and the label limits of tenants.
 
 use super::*;
 use crate::drop_rules::TenantDrops;
 use crate::ha::tests::MemoryLog;
-use crate::ha::{Settings, Tracker};
-use crate::receive::{HaRules, Skipped, TenantLabelLimits, TenantRules};
+use crate::ha::{ReportContext, Settings, SourceSettings, SourceTimes, SourceTracker, Tracker};
+use crate::receive::{HaRules, Skipped, SourceRules, TenantLabelLimits, TenantRules};
 
 impl Bench {
     fn ha_rules(&self) -> TenantRules {
@@ -20,9 +20,25 @@ impl Bench {
         admission.with_rules(rules.clone()).write(body.into()).await
     }
 
+    fn source_rules(&self) -> Arc<SourceRules> {
+        let tracker = Arc::new(SourceTracker::new(Arc::new(MemoryLog::default()), self.clock.clone()));
+        let times = SourceTimes { late_after_ms: 120_000 };
+        let settings = SourceSettings { label: "cluster".into(), sources_max: 10, times };
+        Arc::new(SourceRules { tenant: TenantId::anonymous(), settings, tracker })
+    }
+
     fn values(&self) -> Vec<f64> {
         self.store.0.lock().samples.values().copied().collect()
     }
+}
+
+/// Reports, and returns the progress of each source and the oldest late timestamp, relative to `NOW_MS`.
+async fn reported(rules: &SourceRules) -> (String, Option<i64>) {
+    let SourceRules { tenant, settings, tracker } = rules;
+    tracker.report(tenant, settings, ReportContext { out_of_order_window_ms: 0, is_stalled: false }).await.unwrap();
+    let sources = tracker.read(tenant, settings).await.unwrap();
+    let progress: Vec<_> = sources.iter().map(|(name, it, _)| format!("{name} {}", it.progress_ms - NOW_MS)).collect();
+    (progress.join(", "), sources.unrepaired_from_ms().map(|ts| ts - NOW_MS))
 }
 
 fn of_replica(replica: &str, samples: &[(i64, f64)]) -> TimeSeries {
@@ -177,4 +193,33 @@ async fn drop_rules_apply_to_cached_series_and_resend_no_labels() {
     assert_eq!((summary.samples, summary.dropped.floats), (2, 3));
     bench.send_under(&TenantRules::default(), round(30)).await.unwrap();
     assert_eq!(bench.appends(), [(0, 5), (2, 0), (5, 0)]);
+}
+
+#[tokio::test]
+async fn only_stored_samples_count_for_their_source_also_through_the_cache() {
+    let bench = Bench::new();
+    let sources = bench.source_rules();
+    let rules = TenantRules { sources: Some(sources.clone()), ..TenantRules::default() };
+    let of = |cluster, ts: i64, value| {
+        series(&[("__name__", "m"), ("class", "x"), ("cluster", cluster), ("clusters", "y")], &[(NOW_MS + ts, value)])
+    };
+    let unlabelled = series(&[("__name__", "m")], &[(NOW_MS - 900_000, 1.0)]);
+    bench.send_under(&rules, vec![of("eu", -9_000, 1.0), of("us", -8_000, 1.0), unlabelled]).await.unwrap();
+    assert_eq!(reported(&sources).await, ("eu -9000, us -8000".to_owned(), None));
+
+    bench.store.0.lock().refuse = Some((7.0, RejectReason::TooOld));
+    let round = vec![of("eu", 5_000, 1.0), of("us", -70_000, 1.0), of("us", -80_000, 7.0), of("us", -1_000, 7.0)];
+    bench.send_under(&rules, round).await.unwrap_err();
+    assert_eq!(reported(&sources).await, ("eu 0, us -8000".to_owned(), Some(-70_000)));
+}
+
+#[tokio::test]
+async fn the_standby_of_a_pair_keeps_its_source_current() {
+    let bench = Bench::new();
+    let sources = bench.source_rules();
+    let rules = TenantRules { sources: Some(sources.clone()), ..bench.ha_rules() };
+    bench.send_under(&rules, vec![of_replica("a", &[(NOW_MS - 5_000, 1.0)])]).await.unwrap();
+    bench.send_under(&rules, vec![of_replica("b", &[(NOW_MS - 1_000, 2.0)])]).await.unwrap();
+    assert_eq!(bench.values(), [1.0]);
+    assert_eq!(reported(&sources).await, ("c -1000".to_owned(), None));
 }

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
+use std::time::Duration;
 
 use pharos_cluster::tenant_ids;
 use pharos_config::PromDuration;
@@ -10,6 +11,7 @@ use pharos_config::server::TranslationStrategy;
 use pharos_http_client::firewall::{Firewall, Networks};
 use pharos_ingest::ha;
 use pharos_model::TenantId;
+use pharos_model::labels::METRIC_NAME;
 use serde::Deserialize;
 
 use super::blocked::BlockedQuery;
@@ -23,6 +25,9 @@ const RULE_INTERVAL_MS_MIN_DEFAULT: i64 = 10_000;
 /// No setting allows a shorter interval.
 const RULE_INTERVAL_MS_MIN: i64 = 1000;
 const ALERTS_BYTES_MAX_DEFAULT: usize = 16 << 20;
+const SOURCES_MAX_DEFAULT: u64 = 1000;
+const SOURCES_MAX: u64 = 10_000;
+const SOURCE_LATE_AFTER_MS_DEFAULT: i64 = 120_000;
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -83,6 +88,9 @@ keys! {{
     ha_replica_label: Option<String>,
     ha_max_clusters: Option<u64>,
     ha_tracker_failover_timeout: Option<PromDuration>,
+    source_label: Option<String>,
+    source_late_after: Option<PromDuration>,
+    max_sources: Option<u64>,
     pub max_total_query_length: Option<PromDuration>,
     pub max_query_expression_size_bytes: Option<usize>,
     /// Whether rule groups may have `source_tenants` although no `auth.yml` checks their author.
@@ -151,6 +159,19 @@ impl Keys {
         }
     }
 
+    /// Returns `None` unless the tenant has a `source_label`. An empty one overrides the default.
+    pub fn source_settings(&self) -> Option<ha::SourceSettings> {
+        let label = self.source_label.clone().filter(|label| !label.is_empty())?;
+        let default_ms = SOURCE_LATE_AFTER_MS_DEFAULT.max(self.failover_ms_max());
+        let times = ha::SourceTimes { late_after_ms: self.source_late_after.map_or(default_ms, |after| after.0) };
+        Some(ha::SourceSettings { label, sources_max: self.max_sources.unwrap_or(SOURCES_MAX_DEFAULT), times })
+    }
+
+    /// Returns for how long the failover of an HA pair can stop the progress of a source.
+    fn failover_ms_max(&self) -> i64 {
+        if self.accepts_ha_samples() { 2 * self.ha_settings().failover_timeout_ms as i64 } else { 0 }
+    }
+
     pub fn rule_interval_min(&self) -> PromDuration {
         let ms = self.ruler_min_rule_evaluation_interval.map_or(RULE_INTERVAL_MS_MIN_DEFAULT, |min| min.0);
         PromDuration(ms.max(RULE_INTERVAL_MS_MIN))
@@ -186,9 +207,27 @@ impl Keys {
 
     fn check(&self) -> Result<(), &'static str> {
         self.ha_settings().check()?;
+        self.check_sources()?;
         let numbers = [self.ingestion_rate, self.ingestion_burst_size, self.request_rate, self.request_burst_size];
         let are_valid = numbers.into_iter().flatten().all(|number| number.is_finite() && number >= 0.0);
         if are_valid { Ok(()) } else { Err("rates and burst sizes must be numbers of at least 0") }
+    }
+
+    fn check_sources(&self) -> Result<(), &'static str> {
+        let Some(ha::SourceSettings { label, sources_max, times }) = self.source_settings() else { return Ok(()) };
+        if label == METRIC_NAME || (self.accepts_ha_samples() && label == self.ha_settings().replica_label) {
+            return Err("source_label must name a label other than __name__ and ha_replica_label");
+        }
+        if !(1..=SOURCES_MAX).contains(&sources_max) {
+            return Err("max_sources must be between 1 and 10000");
+        }
+        if !(5_000..=86_400_000).contains(&times.late_after_ms) {
+            return Err("source_late_after must be between 5s and 1d");
+        }
+        if times.late_after_ms < self.failover_ms_max() {
+            return Err("source_late_after must be at least twice ha_tracker_failover_timeout");
+        }
+        Ok(())
     }
 
     fn has_new_keys(&self) -> bool {
@@ -234,6 +273,21 @@ impl Limits {
     pub(super) fn has_blocking_conditions(&self) -> bool {
         let mut lists = self.tenants.values().chain([&self.default]).filter_map(|keys| keys.blocked_queries.as_deref());
         lists.any(|list| list.iter().any(BlockedQuery::has_conditions))
+    }
+
+    pub(super) fn has_source_keys(&self) -> bool {
+        let has = |it: &Keys| it.source_label.is_some() || it.source_late_after.is_some() || it.max_sources.is_some();
+        self.tenants.values().chain([&self.default]).any(has)
+    }
+
+    /// Returns the shortest interval at which sources are reported, or `None` if no tenant has a `source_label`.
+    pub(super) fn source_report_interval(&self) -> Option<Duration> {
+        let settings = self.tenants.values().chain([&self.default]).filter_map(Keys::source_settings);
+        settings.map(|settings| settings.times.report_interval()).min()
+    }
+
+    pub(super) fn source_settings(&self, tenant: &TenantId) -> Option<ha::SourceSettings> {
+        self.tenants.get(tenant).unwrap_or(&self.default).source_settings()
     }
 
     pub(super) fn limits_rule_alerts(&self) -> bool {
@@ -297,6 +351,27 @@ mod tests {
         ] {
             let error = Limits::read(text, None).unwrap_err();
             assert!(error.contains(expected), "{error}");
+        }
+    }
+
+    #[test]
+    fn a_source_is_never_late_sooner_than_its_pair_fails_over() {
+        let late_after_ms = |keys: &str| {
+            let limits = Limits::read(&format!("default: {{source_label: site}}\ntenants: {{a: {{{keys}}}}}"), None)?;
+            Ok::<_, String>(limits.source_settings(&TenantId::new("a").unwrap()).map(|it| it.times.late_after_ms))
+        };
+        assert_eq!(late_after_ms(""), Ok(Some(120_000)));
+        assert_eq!(late_after_ms("source_label: ''"), Ok(None));
+        assert_eq!(late_after_ms("accept_ha_samples: true, ha_tracker_failover_timeout: 5m"), Ok(Some(600_000)));
+        for keys in [
+            "source_late_after: 59s, accept_ha_samples: true",
+            "source_late_after: 0s",
+            "source_label: __name__",
+            "source_label: __replica__, accept_ha_samples: true",
+            "max_sources: 0",
+        ] {
+            let error = late_after_ms(keys).unwrap_err();
+            assert!(error.contains(keys.split(':').next().unwrap()), "{error}");
         }
     }
 

@@ -1,8 +1,9 @@
-//! The keys that apply while a write request is decoded: label limits and HA pairs.
+//! The keys that apply while a write request is decoded: label limits, HA pairs and sources.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use pharos_ingest::ha::Tracker;
+use pharos_ingest::ha::{SourceSettings, Tracker};
 use pharos_ingest::receive::{HaRules, TenantLabelLimits, TenantRules};
 use pharos_model::TenantId;
 
@@ -19,6 +20,14 @@ impl TenantLimits {
         };
         let ha = || Arc::new(HaRules { settings: keys.ha_settings(), tracker: Arc::clone(tracker) });
         let out_of_order_window_ms = keys.out_of_order_time_window.map(|window| window.0);
-        TenantRules { labels, ha: keys.accepts_ha_samples().then(ha), out_of_order_window_ms, drops: None }
+        TenantRules { labels, ha: keys.accepts_ha_samples().then(ha), out_of_order_window_ms, ..TenantRules::default() }
+    }
+
+    pub fn source_settings(&self, tenant: &TenantId) -> Option<SourceSettings> {
+        self.limits.load().source_settings(tenant)
+    }
+
+    pub(crate) fn source_report_interval(&self) -> Option<Duration> {
+        self.limits.load().source_report_interval()
     }
 }

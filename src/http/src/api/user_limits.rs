@@ -39,6 +39,7 @@ pub(super) async fn user_limits(State(app): State<Arc<App>>, authorized: Authori
         "max_label_value_length": keys.max_label_value_length.unwrap_or(0),
         "accept_ha_samples": keys.accepts_ha_samples(),
         "ha_max_clusters": keys.ha_settings().clusters_max,
+        "source_label": keys.source_settings().map(|settings| settings.label).unwrap_or_default(),
         "max_total_query_length": keys.max_total_query_length.unwrap_or_default().to_string(),
         "max_query_expression_size_bytes": keys.max_query_expression_size_bytes.unwrap_or(0),
         "ruler_max_rules_per_rule_group": keys.ruler_max_rules_per_rule_group.unwrap_or(0),

@@ -50,6 +50,10 @@ impl Sender {
     }
 
     pub(crate) fn record_write_error(&self, error: &WriteError) {
+        if matches!(error, WriteError::Busy { .. } | WriteError::Shed | WriteError::NoMemory) {
+            self.app.node.sources().note_overload(&self.tenant);
+        }
+
         match error {
             // The observer has seen the samples of the first, and the others are the normal course of an HA pair.
             WriteError::PartlyRejected { .. } | WriteError::AwaitsElection { .. } | WriteError::AwaitsDelta => {}

@@ -7,7 +7,7 @@ from urllib.parse import urlencode
 import alerts
 import pytest
 from nodes import cluster, start_with, status
-from samples import HOUR, MINUTE, QUICK_SEALS, START, compressed, metric, series, write
+from samples import HOUR, MINUTE, QUICK_SEALS, START, compressed, metric, output, series, url, write
 from servers import eventually
 
 RECENT = START + 2 * HOUR
@@ -79,6 +79,9 @@ def test_the_last_of_three_nodes_serves_partial_responses(group, pharos):
     assert value(partial(survivor, "query", **BOTH)) == 2 * INSTANCES
     check_sealed(survivor)
     assert metric(survivor, "pharos_query_results_cache_bytes") == 0
+    assert partial(survivor, "explain", analyze="true", **BOTH)["measured"]["series"] == 1
+    assert partial(survivor, "alert_history")["alerts"] == []
+    assert "partial response" in output(pharos, "query", "instant", url(survivor), "count(recent)", "--partial-response")
 
     code, _, body = ask(survivor, "query_range", **GRAPH)
     assert code == 503

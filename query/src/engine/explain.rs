@@ -207,7 +207,7 @@ impl QueryRun<'_> {
         let Estimate { series, samples, bytes } = match (share, &self.engine.workers) {
             (Some(share), Some(workers)) => estimate_on_worker(&*workers.channels, &share, request).await?,
             _ => {
-                let source = &*self.engine.source;
+                let source = self.options.source.as_deref().unwrap_or(&*self.engine.source);
                 let units: Vec<_> = partitions_of(source, &request).collect();
                 estimate(source, &units, &request).await?
             }

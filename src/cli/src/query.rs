@@ -26,6 +26,12 @@ pub(crate) fn command() -> Command {
         Command::new(name)
             .args(operand_args("EXPR", "PromQL expression."))
             .arg(Arg::new("tenant").long("tenant").value_name("ID").help("Tenant to query."))
+            .arg(
+                Arg::new("partial-response")
+                    .long("partial-response")
+                    .action(ArgAction::SetTrue)
+                    .help("Without a quorum, read the replicas that can be reached, and warn of what may be missing."),
+            )
     };
 
     let time = || time_flag::arg("time", "Evaluation time. Default: now.");
@@ -78,6 +84,7 @@ pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let (url, expr) = url_and_operand(matches)?;
 
     let mut form = vec![("query", expr.to_owned())];
+    form.extend(matches.get_flag("partial-response").then(|| ("partial_response", "true".to_owned())));
     let path = match kind {
         "instant" => {
             form.extend(text(matches, "time").map(|time| ("time", time)));

@@ -1,6 +1,6 @@
 /** The alert history page: a timeline of alerts, notifications and silences, and the noisiest and the flapping alerts. */
 import { useMemo } from "preact/hooks";
-import { get } from "../api/client";
+import { getOrPartial } from "../api/partial";
 import { useRequested } from "../api/requested";
 import type { Span } from "../chart/gestures";
 import { formatDuration } from "../lib/duration";
@@ -21,7 +21,8 @@ import { Timeline } from "./timeline";
 const ALERTS_MAX = 2000;
 const RANKED = 5;
 
-const load = ({ span, match }: { span: Span; match: string }, signal: AbortSignal) => get<History>("alert_history", { ...span, match, limit: ALERTS_MAX }, signal);
+const load = ({ span, match }: { span: Span; match: string }, signal: AbortSignal) =>
+  getOrPartial<History>("alert_history", { ...span, match, limit: ALERTS_MAX }, signal);
 
 export function HistoryPage() {
   const [range, setRange] = useRangeSetting("1d");

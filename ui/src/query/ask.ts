@@ -1,6 +1,6 @@
 /** Runs the query of a panel, and runs it again when the panel changes. */
 import { useEffect, useState } from "preact/hooks";
-import { post, type Answer } from "../api/client";
+import type { Answer } from "../api/client";
 import { postOrPartial } from "../api/partial";
 import { gridOf, type Grid, type RangeSeries } from "../chart/data";
 import { highest, type Exemplar, type SeriesExemplars } from "../chart/exemplars";
@@ -72,7 +72,7 @@ async function ask(panel: Question, signal: AbortSignal): Promise<Result> {
   const query = panel.expr;
   if (panel.tab === "table") return { tab: "table", answer: await postOrPartial("query", { query, time: panel.end }, signal) };
   const grid = { ...spanOf(panel), step: stepOf(panel) };
-  if (panel.tab === "plan") return { tab: "plan", answer: await post("explain", { query, ...grid, analyze: "true" }, signal) };
+  if (panel.tab === "plan") return { tab: "plan", answer: await postOrPartial("explain", { query, ...grid, analyze: "true" }, signal) };
   const instead = await drawable(query);
   const answer = await postOrPartial<{ result: RangeSeries[] }>("query_range", { query: instead ?? query, ...grid }, signal);
   return { tab: "graph", grid: gridOf(grid, answer.data.result), instead, answer };

@@ -1,10 +1,12 @@
 //! `alert_history`: the timeline of a tenant's alerts and silences, and its noisiest and flapping alerts.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use axum::extract::State;
 use axum::response::Response;
+use futures::FutureExt;
 use pharos_memory::MemoryKind;
 use pharos_model::labels::METRIC_NAME;
 use pharos_model::{LabelSet, Matcher, ReadScope, TenantId, TimeRange, TimestampMs};
@@ -13,12 +15,13 @@ use pharos_query::alert_history::events::SilenceVersion;
 use pharos_query::alert_history::periods::samples_for;
 use pharos_query::alert_history::summary::{Timeline, noisiest};
 use pharos_query::alert_history::{ALERTS, History, NOTIFICATIONS, SILENCES};
-use pharos_query::{QueryError, QueryOptions};
+use pharos_query::{QueryError, QueryOptions, Warning};
 use pharos_replica::off_thread;
 use pharos_write::tenant_limits::CheckedQuery;
 use serde_json::{Value as Json, json};
 
 use super::json_response;
+use super::partial::{evaluate, uncached_if_partial};
 use crate::error::ApiError;
 use crate::json::read_body;
 use crate::params::Params;
@@ -45,7 +48,8 @@ pub(super) async fn alert_history(
     let (matchers, _patterns) = parse_params(&app, &params, matchers).await?;
 
     let options = QueryOptions { origin: Some(origin), scope: Some(scope.clone()), ..QueryOptions::default() };
-    let mut reader = Reader { app: &app, scope, options, history: History::new(app.memory.account(MemoryKind::Query)) };
+    let history = History::new(app.memory.account(MemoryKind::Query));
+    let mut reader = Reader { app: &app, params: &params, scope, options, history, gaps: BTreeSet::new() };
     let read = samples_for(range, now_ms);
     reader.read_alerts(&matchers, range, read).await?;
     if let Some(matchers) = reader.history.restart_if_partial(&matchers) {
@@ -54,8 +58,9 @@ pub(super) async fn alert_history(
     // A silence may have been created long before the range, and changed after it.
     reader.read(SILENCES, &[], TimeRange::new(range.start_ms - RANGE_DAYS_MAX * DAY_MS, now_ms)).await?;
 
-    let Reader { mut history, scope, .. } = reader;
-    let warnings = lookback_warnings(&scope, &[matchers], range.start_ms);
+    let Reader { mut history, scope, gaps, .. } = reader;
+    let gaps = Vec::from_iter(gaps);
+    let warnings = [gaps.clone(), lookback_warnings(&scope, &[matchers], range.start_ms)].concat();
     let render = move || {
         if *scope.first() == TenantId::anonymous() {
             history.remove_external_labels(&app.external_labels());
@@ -65,7 +70,7 @@ pub(super) async fn alert_history(
         data["recording"] = app.flags.alertmanager.records_history.into();
         json_response(read_body(&data, &warnings, &[]))
     };
-    Ok(off_thread(render).await)
+    Ok(uncached_if_partial(off_thread(render).await, &gaps))
 }
 
 fn range(params: &Params, now_ms: TimestampMs) -> Result<TimeRange, ApiError> {
@@ -88,9 +93,12 @@ fn matchers(app: &App, params: &Params) -> Result<Vec<Matcher>, ApiError> {
 
 struct Reader<'a> {
     app: &'a App,
+    params: &'a Params,
     scope: ReadScope,
     options: QueryOptions,
     history: History,
+    /// The warnings of a partial response.
+    gaps: BTreeSet<Warning>,
 }
 
 impl Reader<'_> {
@@ -105,7 +113,11 @@ impl Reader<'_> {
 
     async fn read(&mut self, metric: &str, matchers: &[Matcher], range: TimeRange) -> Result<(), QueryError> {
         let matchers = [&[Matcher::equal(METRIC_NAME, metric)], matchers].concat();
-        let outcome = self.app.engine.samples(self.scope.first(), matchers, range, self.options.clone()).await?;
+        let read = |options: QueryOptions| {
+            self.app.engine.samples(self.scope.first(), matchers.clone(), range, options).boxed()
+        };
+        let (outcome, gaps) = evaluate(self.app, &self.scope, self.params, self.options.clone(), read).await?;
+        self.gaps.extend(gaps);
         self.history.add_all(&outcome.value)
     }
 }

@@ -19,6 +19,7 @@ use super::super::error::ApiError;
 use super::super::json::read_body;
 use super::super::params::Params;
 use super::json_response;
+use super::partial::{evaluate, uncached_if_partial};
 use super::query::{check_limits, options, resolution, steps};
 use crate::read_scope::ScopeOrView;
 
@@ -44,9 +45,11 @@ pub(crate) async fn explain(
     let request = ExplainRequest { text: params.get("query").unwrap_or_default(), times, analyze };
     check_limits(&app, &scope, &params, range).await?;
 
-    let explanation = app.engine.explain(scope.first(), request, options).await.map_err(|it| app.node.counted(it))?;
+    let explain = |options: QueryOptions| app.engine.explain(scope.first(), request, options);
+    let (mut explanation, gaps) = evaluate(&app, &scope, &params, options, explain).await?;
+    explanation.warnings.extend_from_slice(&gaps);
     let plan = tree(&explanation.plan, &app.node.id().0.to_string());
-    Ok(json_response(read_body(&plan, &explanation.warnings, &explanation.infos)))
+    Ok(uncached_if_partial(json_response(read_body(&plan, &explanation.warnings, &explanation.infos)), &gaps))
 }
 
 /// Converts an operator and its children to JSON. `node` is the node on which operators without workers ran.

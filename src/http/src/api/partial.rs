@@ -8,7 +8,7 @@ use futures::future::BoxFuture;
 use http::{HeaderValue, header};
 use pharos_model::ReadScope;
 use pharos_node::{App, Completeness};
-use pharos_query::{QueryError, QueryOptions, QueryOutcome, Warning};
+use pharos_query::{QueryError, QueryOptions, Warning};
 use pharos_replica::outage::Outage;
 
 use crate::params::Params;
@@ -23,13 +23,13 @@ pub(super) fn completeness(params: &Params, timeout: Duration) -> Completeness {
 }
 
 /// Runs a query with `options`, or on what an outage has left. Also returns the warnings about that outage.
-pub(super) async fn evaluate<'a>(
+pub(super) async fn evaluate<'a, T>(
     app: &App,
     scope: &ReadScope,
     params: &Params,
     options: QueryOptions,
-    query: impl Fn(QueryOptions) -> BoxFuture<'a, Result<QueryOutcome, QueryError>>,
-) -> Result<(QueryOutcome, Vec<Warning>), QueryError> {
+    query: impl Fn(QueryOptions) -> BoxFuture<'a, Result<T, QueryError>>,
+) -> Result<(T, Vec<Warning>), QueryError> {
     let timeout = options.timeout.unwrap_or(Duration::MAX).min(app.flags.query_timeout);
     let read = |outage: Option<Arc<Outage>>| {
         query(QueryOptions { source: outage.map(|outage| app.node.source_during(&outage)), ..options.clone() })

@@ -52,7 +52,6 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "ingest",
             "memory",
             "model",
-            "promql",
             "query",
             "rules",
             "storage",

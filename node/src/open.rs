@@ -54,6 +54,7 @@ use prometheus::Registry;
 use tokio::sync::watch;
 
 use crate::Node;
+use crate::alerting::health::Gaps;
 use crate::memory_budget::MemoryShares;
 use crate::peers::formation::{is_empty, wait_after_catch_up};
 use crate::peers::load;
@@ -248,7 +249,7 @@ impl Node {
             is_restored,
             dropping: crate::dropping::Dropping::default(),
             deadlines: pharos_overload::Deadlines::default(),
-            stall: Mutex::default(),
+            gaps: Gaps::open(local.stores.files().clone(), &cluster_dir, local.stores.newest_ms()),
             emergency: crate::alerting::emergency::open_exchange(local.clone(), clock.clone(), &handlers),
             input_differences: Mutex::default(),
             alert_budget: crate::alerting::budget::open(&shares, cluster.clone(), local.locator.clone()),

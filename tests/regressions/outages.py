@@ -47,10 +47,11 @@ def start(
     repeat="4h",
     external=(),
     bucket=None,
+    inhibitions=(),
 ):
     """`repeat` is the `repeat_interval` of the built-in Alertmanager, `external` has the addresses of others, and `bucket` mocks S3."""
     (group.folder / "rules.yml").write_text(rule_file)
-    (group.folder / "alertmanager.yml").write_text(webhook(receiver, group_by=["..."], repeat_interval=repeat))
+    (group.folder / "alertmanager.yml").write_text(webhook(receiver, inhibit_rules=inhibitions, group_by=["..."], repeat_interval=repeat))
     timing = {"scrape_interval": interval, "evaluation_interval": interval}
     alerting = {"alertmanagers": [{"static_configs": [{"targets": [address]}]} for address in external]}
     config = json.dumps({"global": timing, "alerting": alerting, "scrape_configs": jobs, "rule_files": [f"{group.folder}/rules.yml"]})

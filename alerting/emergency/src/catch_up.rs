@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use pharos_rules::configured_group::ConfiguredGroup;
 use pharos_rules::group::Rule;
+use pharos_rules::inputs::Input;
 use pharos_rules::manager::EXTRA_EVALUATION_PAUSE_MS;
 
 use crate::coverage::Gap;
-use crate::inputs::Input;
 
 /// A session starts within this time after the loss of a quorum.
 const MISSED_MAX: Duration = Duration::from_secs(20);
@@ -50,8 +50,9 @@ pub(crate) fn distorts_scraped(input: &Input, gap: Gap) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use pharos_rules::inputs::of_expression;
+
     use super::*;
-    use crate::inputs::of_expression;
 
     #[test]
     fn extra_samples_pause_only_the_rules_that_they_can_falsify() {

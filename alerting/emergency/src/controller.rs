@@ -12,11 +12,10 @@ use tracing::{error, info, warn};
 use crate::context::Context;
 use crate::exchange::Role;
 use crate::targets::OutageStart;
-use crate::witness::{ClusterView, RELEASE_AFTER, Witness};
+use crate::witness::{ASK_INTERVAL, ClusterView, RELEASE_AFTER, Witness};
 use crate::{charges, session};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-const ASK_INTERVAL: Duration = Duration::from_secs(1);
 /// For how long an outage must be confirmed before scraping starts. A live node holds an election and responds in it.
 const START_AFTER: Duration = Duration::from_secs(8);
 const RESEND_INTERVAL: Duration = Duration::from_secs(15);
@@ -66,11 +65,21 @@ async fn ask(context: &Context, witness: &Mutex<Witness>) {
         sleep(ASK_INTERVAL).await;
         let view = context.exchange.view();
         let has_rules = || context.host.rule_managers().iter().any(|(_, manager)| manager.settings().is_some());
-        if view.affected.is_empty() || !context.is_enabled || !has_rules() {
+        if view.affected.is_empty() {
+            continue;
+        }
+        if !context.is_enabled || !has_rules() {
             *witness.lock() = Witness::default();
             continue;
         }
-        let responses = context.host.knock(view.missing.clone()).await;
+
+        let mut responses = context.host.knock(view.missing).await;
+        // A node that has returned meanwhile may have responded as the leader that this node has elected.
+        let view = context.exchange.view();
+        if view.affected.is_empty() {
+            continue;
+        }
+        responses.retain(|node, _| view.missing.contains(node));
         let agreeing = context.exchange.roles().values().filter(|role| **role != Role::Normal).count();
         witness.lock().observe(&view, responses, agreeing, context.clock.monotonic());
     }
@@ -91,9 +100,16 @@ impl Controller {
         loop {
             let view = self.context.exchange.view();
             let noticed = OutageStart { noticed_at: self.context.clock.now_ms(), is_exact: self.has_seen_quorum };
-            self.outage = (!view.affected.is_empty()).then(|| self.outage.unwrap_or(noticed));
-            self.has_seen_quorum |= view.members > 0 && view.affected.is_empty();
-            let confirmed_for = self.witness.lock().confirmed_for(self.context.clock.monotonic());
+            let now = self.context.clock.monotonic();
+            if view.affected.is_empty() {
+                let led_since = self.context.exchange.peers_led_since();
+                self.witness.lock().observe_contact(&view, led_since, now);
+            }
+            let confirmed_for = self.witness.lock().confirmed_for(now);
+            let goes_on = !view.affected.is_empty() || confirmed_for.is_some();
+            self.outage = goes_on.then(|| self.outage.unwrap_or(noticed));
+            self.has_seen_quorum |= view.members > 0 && !goes_on;
+
             let role = self.role(&view, confirmed_for);
             self.context.exchange.set_role(role);
             self.start_or_stop(role);
@@ -120,12 +136,18 @@ impl Controller {
     }
 
     fn start_or_stop(&mut self, role: Role) {
-        let Context { host, metrics, .. } = &*self.context;
+        let Context { exchange, host, metrics, .. } = &*self.context;
         metrics.active.set(i64::from(role == Role::Evaluating));
+        // The quorum may be lost again at once, so the evaluation keeps its samples and timers, but releases nothing.
+        if role == Role::Normal && self.outage.is_some() {
+            return metrics.unevaluated_rules.set(0);
+        }
+
         let Some(outage) = self.outage.filter(|_| matches!(role, Role::Preparing | Role::Evaluating)) else {
             if self.session.take().is_some() {
                 info!("stopped the emergency evaluation");
             }
+            exchange.scrapes.lock().take();
             return metrics.unevaluated_rules.set(0);
         };
 
@@ -152,7 +174,7 @@ impl Controller {
         let is_outage = role != Role::Normal || !has_leaders && exchange.has_evaluation();
         let served_for = self.witness.lock().served_for();
         // The leaders need time to recover even if nobody evaluates, or if this node does not reach the one that does.
-        let is_lasting = self.outage.is_some_and(|outage| outage.is_lasting(clock.now_ms()));
+        let is_lasting = role != Role::Normal && self.outage.is_some_and(|outage| outage.is_lasting(clock.now_ms()));
         let needs_recovery = is_lasting && served_for.is_zero() && !exchange.has_peer_with_leaders();
 
         let mut ledger = exchange.ledger.lock();

@@ -7,14 +7,15 @@ use std::time::Duration;
 
 use futures::future::{BoxFuture, join_all};
 use parking_lot::Mutex;
-use pharos_model::{Clock, Layout, NodeId, PartitionId, TenantId};
+use pharos_ingest::scrape::ScrapeStatus;
+use pharos_model::{Clock, NodeId, PartitionId, TenantId};
 use pharos_rules::emergency_alerts::EmergencyAlerts;
 use pharos_rules::manager::{EvaluatedGroup, RuleManager};
 use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
 
 use crate::leaders::Leaders;
-use crate::ledger::{Ledger, RECOVERY_MS};
+use crate::ledger::Ledger;
 use crate::witness::ClusterView;
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -63,6 +64,8 @@ pub struct Exchange {
     pub(crate) ledger: Mutex<Ledger>,
     /// The rule managers of the evaluation on this node.
     pub(crate) managers: Mutex<BTreeMap<String, Weak<RuleManager>>>,
+    /// The targets of that evaluation.
+    pub(crate) scrapes: Mutex<Option<ScrapeStatus>>,
     state: Mutex<State>,
     /// Held during a round of requests, so that many rule groups cause only one.
     round: tokio::sync::Mutex<()>,
@@ -80,7 +83,8 @@ struct State {
 #[derive(Clone, Copy, Debug, Default)]
 struct KnownPeer {
     role: Role,
-    has_leaders: bool,
+    /// Since when, by the monotonic clock of this node, the peer has known that all partitions have leaders.
+    led_since: Option<Duration>,
     /// `None` until the peer has responded.
     version: Option<u64>,
 }
@@ -88,7 +92,15 @@ struct KnownPeer {
 impl Exchange {
     pub fn new(peers: Box<dyn Peers>, clock: Arc<dyn Clock>) -> Self {
         let ledger = Mutex::new(Ledger::new(clock.now_ms()));
-        Self { peers, clock, ledger, managers: Mutex::default(), state: Mutex::default(), round: Default::default() }
+        Self {
+            peers,
+            clock,
+            ledger,
+            managers: Mutex::default(),
+            scrapes: Mutex::default(),
+            state: Mutex::default(),
+            round: Default::default(),
+        }
     }
 
     pub fn report(&self, known_version: Option<u64>) -> Report {
@@ -118,17 +130,19 @@ impl Exchange {
         self.roles().into_values().chain([self.role()]).any(|role| role == Role::Evaluating).then(|| warning.to_owned())
     }
 
-    /// Returns whether the quorum has just returned, so that the stored samples of a tenant are not current yet.
-    pub fn is_recovering(&self, layout: impl FnOnce() -> Layout) -> bool {
-        let now = self.clock.now_ms();
-        let is_recent = self.ledger.lock().is_recovering(now);
-        if !is_recent || self.lacks_quorum() {
-            return false;
-        }
-        // A partition that stays without a leader prolongs the outage, but only for the tenants that use it.
-        let layout = layout();
-        let leaders = &self.state.lock().leaders;
-        leaders.unchanged_for_ms(now) <= Some(RECOVERY_MS) || leaders.lacking.iter().any(|it| layout.contains(*it))
+    /// Returns whether all partitions have shown a leader since the last outage, and since this node started.
+    pub fn has_leaders(&self) -> bool {
+        self.led_for_ms().is_some()
+    }
+
+    pub fn partitions_without_leader(&self) -> BTreeSet<PartitionId> {
+        self.state.lock().leaders.lacking.clone()
+    }
+
+    /// Returns the status of the targets that this node scrapes in an emergency.
+    pub fn scraped_here(&self) -> Option<ScrapeStatus> {
+        let is_scraping = matches!(self.role(), Role::Preparing | Role::Evaluating);
+        self.scrapes.lock().clone().filter(|_| is_scraping)
     }
 
     /// Returns the status of a tenant's groups that this node evaluates, as their leader or in an emergency.
@@ -151,10 +165,6 @@ impl Exchange {
         view
     }
 
-    fn lacks_quorum(&self) -> bool {
-        !self.peers.view().affected.is_empty()
-    }
-
     /// Records the partitions that have no leader, of which those in `affected` belong to the current outage.
     pub(crate) fn observe_leaders(&self, lacking: BTreeSet<PartitionId>, mut affected: BTreeSet<PartitionId>) {
         if !self.has_evaluation() || self.has_peer_with_leaders() {
@@ -165,7 +175,12 @@ impl Exchange {
 
     /// Returns whether a peer reaches all leaders. An outage is then a fault in the links of this node.
     pub(crate) fn has_peer_with_leaders(&self) -> bool {
-        self.state.lock().asked.values().any(|peer| peer.has_leaders)
+        self.state.lock().asked.values().any(|peer| peer.led_since.is_some())
+    }
+
+    /// Returns the earliest monotonic time since which a peer has reached all leaders.
+    pub(crate) fn peers_led_since(&self) -> Option<Duration> {
+        self.state.lock().asked.values().filter_map(|peer| peer.led_since).min()
     }
 
     /// Returns for how long all partitions have had leaders, if they have.
@@ -225,7 +240,8 @@ impl Exchange {
     async fn ask_peer(&self, node: NodeId, mut peer: KnownPeer) {
         if let Ok(Some(report)) = timeout(REQUEST_TIMEOUT, self.peers.request(node, peer.version)).await {
             peer.role = report.role;
-            peer.has_leaders = report.led_for_ms.is_some();
+            let led_for = report.led_for_ms.map(|ms| Duration::from_millis(ms.unsigned_abs()));
+            peer.led_since = led_for.map(|time| self.clock.monotonic().saturating_sub(time));
             // The witness of a running evaluation is newer than a node's last check of the leaders.
             let is_evaluated = report.role == Role::Evaluating || self.has_evaluation();
             let led_for_ms = report.led_for_ms.max(self.led_for_ms()).filter(|_| !is_evaluated);

@@ -17,11 +17,11 @@ use pharos_model::vector::Point;
 use pharos_model::{LabelSet, Matcher, TenantId, TimestampMs};
 use pharos_query::source::{RemoteMemory, RemoteSelector, SeriesOverlay};
 use pharos_query::{QueryError, Series};
+use pharos_rules::inputs::fixed_name;
 use pharos_rules::store::NewSample;
 use tracing::warn;
 
 use self::buffer::MetricBuffer;
-use crate::inputs::fixed_name;
 use crate::metrics::Metrics;
 
 /// The handle of all series that are not kept. With it, the scraper need not parse their labels again.

@@ -39,7 +39,7 @@ impl Leaders {
         self.unchanged_for_ms(now).filter(|_| self.lacking.is_empty())
     }
 
-    pub(crate) fn unchanged_for_ms(&self, now: TimestampMs) -> Option<i64> {
+    fn unchanged_for_ms(&self, now: TimestampMs) -> Option<i64> {
         self.observed_at.filter(|at| (now - at).abs() <= PAUSE_MAX_MS).map(|at| at - self.changed_at)
     }
 }

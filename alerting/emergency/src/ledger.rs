@@ -13,8 +13,8 @@ use serde::{Deserialize, Serialize};
 /// After an outage, a group's alerts are kept for two of its intervals plus this time. Its leader adopts them in that
 /// time, and the targets are scraped again.
 const HANDOVER_MS: i64 = 60_000;
-/// For this long after an outage, leaders start no alerts. Targets are scraped again in it, and senders catch up.
-pub(crate) const RECOVERY_MS: i64 = 30_000;
+/// For this long after an outage, the leaders of protocol version 9 start no alerts. Later ones decide by the gaps.
+const RECOVERY_MS: i64 = 30_000;
 /// An Alertmanager resolves an alert that nobody has sent for this long. It is the default of Prometheus.
 const ALERT_VALIDITY_MS: i64 = 240_000;
 /// An outage that was seen within this time is still going on.
@@ -27,7 +27,8 @@ const SLOT_PRECISION_MS: i64 = 60_000;
 pub(crate) struct Ledger {
     /// Changes whenever the alerts do.
     pub version: u64,
-    /// When an outage that lasted or had an evaluation was last seen, unless the recovery from it is over.
+    /// When an outage that lasted or had an evaluation was last seen, unless the recovery from it is over. Only nodes of
+    /// protocol version 9 act on it.
     outage_at: Option<TimestampMs>,
     /// The entries by tenant and by the key of their group.
     tenants: BTreeMap<String, BTreeMap<String, Entry>>,
@@ -61,7 +62,7 @@ impl Ledger {
         self.tenants.values().flat_map(BTreeMap::values).map(|entry| entry.state.alerts.len()).sum()
     }
 
-    pub(crate) fn is_recovering(&self, now: TimestampMs) -> bool {
+    fn is_recovering(&self, now: TimestampMs) -> bool {
         // The clock may have been set back.
         self.outage_at.is_some_and(|at| (now - at).abs() <= RECOVERY_MS)
     }

@@ -18,7 +18,6 @@ mod targets;
 
 // Which results can be trusted.
 mod coverage;
-mod inputs;
 
 // The alerts, until leaders have adopted them.
 mod charges;

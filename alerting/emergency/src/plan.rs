@@ -8,8 +8,7 @@ use pharos_model::TimestampMs;
 use pharos_model::labels::METRIC_NAME;
 use pharos_rules::configured_group::ConfiguredGroup;
 use pharos_rules::group::{RecordingRule, Rule};
-
-use crate::inputs::{self, Input};
+use pharos_rules::inputs::{self, Input};
 
 #[derive(Debug)]
 pub(crate) struct Plan {

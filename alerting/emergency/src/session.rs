@@ -1,14 +1,15 @@
 //! One emergency evaluation: a scrape manager and the rule managers of all tenants, around one temporary head.
 
+use std::cell::LazyCell;
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use pharos_alerting::annotations::Annotations;
-use pharos_ingest::scrape::{ScrapeManager, ScrapeMetrics, ScrapeOptions};
+use pharos_ingest::scrape::{ScrapeManager, ScrapeMetrics, ScrapeOptions, ScrapeStatus};
 use pharos_model::time::rfc3339;
-use pharos_model::{TenantId, TimestampMs};
+use pharos_model::{LabelSet, TenantId, TimestampMs};
 use pharos_rules::configured_group::ConfiguredGroup;
 use pharos_rules::emergency_alerts::{EmergencyAlert, EmergencyAlerts};
 use pharos_rules::group::Rule;
@@ -26,7 +27,7 @@ use crate::head::{Head, TenantHead};
 use crate::ledger::Entry;
 use crate::plan::Plan;
 use crate::store::{Auditor, EmergencyStore};
-use crate::targets::{AffectedTargets, OutageStart, Surveyor, up_selector};
+use crate::targets::{AffectedTargets, OutageStart, Surveyor, key, up_selector};
 use crate::witness::Witness;
 
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -71,6 +72,7 @@ pub(crate) async fn run(context: Arc<Context>, outage: OutageStart, witness: Arc
         Arc::new(AffectedTargets::new(context.host.clone(), regular.iter().map(|(tenant, _)| tenant.clone())));
     targets.set_partitions(&context.exchange.view().affected);
     let scraper = start_scraper(&context, &head, &targets);
+    *context.exchange.scrapes.lock() = Some(scraper.status());
 
     let mut prepared = Vec::new();
     for (tenant, regular) in regular {
@@ -96,7 +98,7 @@ pub(crate) async fn run(context: Arc<Context>, outage: OutageStart, witness: Arc
         sleep(INTERVAL).await;
         targets.set_partitions(&context.exchange.view().affected);
         follow_jobs(&context, &scraper).await;
-        rulers.iter_mut().for_each(|ruler| ruler.collect_alerts(&context, outage));
+        rulers.iter_mut().for_each(|ruler| ruler.collect_alerts(&context, &scraper.status(), outage));
 
         let confirmed_at = witness.lock().releasable_until(context.clock.monotonic());
         if let Some(confirmed_at) = confirmed_at {
@@ -171,13 +173,15 @@ impl Ruler {
     }
 
     /// Takes the results of new evaluations, unless their groups have changed meanwhile.
-    fn collect_alerts(&mut self, context: &Context, outage: OutageStart) {
+    fn collect_alerts(&mut self, context: &Context, scrapes: &ScrapeStatus, outage: OutageStart) {
         let current = self.regular.configured();
+        let errors = LazyCell::new(|| scrape_errors(scrapes, &self.tenant));
         for (configured, state) in self.manager.states() {
             let Some(slot) = state.evaluated_at.and(state.slot) else { continue };
             let is_current = || self.planned.get(&configured.key()).is_some_and(|planned| current.contains(planned));
             if self.collected.insert(configured.key(), slot) != Some(slot) && is_current() {
-                let state = Arc::new(EmergencyAlerts { slot, alerts: new_alerts(&configured, &state, outage) });
+                let state =
+                    Arc::new(EmergencyAlerts { slot, alerts: new_alerts(&configured, &state, outage, &errors) });
                 let entry = Entry { interval_ms: configured.interval_ms, outage_at: context.clock.now_ms(), state };
                 let until = context.clock.monotonic() + HOLD_BACK;
                 self.held.push_back(HeldAlerts { until, group: configured.key(), entry });
@@ -204,8 +208,21 @@ impl Ruler {
     }
 }
 
+/// Returns the error of each target whose last scrape has failed, by its [`key`].
+fn scrape_errors(scrapes: &ScrapeStatus, tenant: &TenantId) -> HashMap<LabelSet, String> {
+    let pools = scrapes.pools();
+    let own = pools.values().flat_map(|pool| &pool.active).filter(|status| status.target.tenant == *tenant);
+    let errors = own.map(|status| (status, status.last_scrape().error)).filter(|(_, error)| !error.is_empty());
+    errors.map(|(status, error)| (key(&status.target.labels), error)).collect()
+}
+
 /// Returns the pending alerts, and those that have started to fire during the outage.
-fn new_alerts(configured: &ConfiguredGroup, state: &GroupState, outage: OutageStart) -> Vec<EmergencyAlert> {
+fn new_alerts(
+    configured: &ConfiguredGroup,
+    state: &GroupState,
+    outage: OutageStart,
+    scrape_errors: &HashMap<LabelSet, String>,
+) -> Vec<EmergencyAlert> {
     let note = format!(
         "Pharos has had no quorum since {}. This alert is based on samples that are not stored, and is not resolved \
          before the quorum is back.",
@@ -224,7 +241,11 @@ fn new_alerts(configured: &ConfiguredGroup, state: &GroupState, outage: OutageSt
                 Some(at) if at < outage.noticed_at => continue,
                 Some(_) => {
                     let mut annotations = alert.annotations.to_map();
-                    annotations.insert(ANNOTATION.to_owned(), note.clone());
+                    let text = match scrape_errors.get(&key(labels)) {
+                        Some(error) => format!("{note} The last scrape of its target failed: {error}"),
+                        None => note.clone(),
+                    };
+                    annotations.insert(ANNOTATION.to_owned(), text);
                     Annotations::from(&annotations)
                 }
             };

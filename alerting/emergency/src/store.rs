@@ -1,5 +1,5 @@
 //! The store of the emergency's rule managers. It reads the replicas and the temporary head, writes only to that head,
-//! and withholds the results that missing data may have influenced.
+//! and names the results that missing data may have influenced.
 
 mod audit;
 
@@ -8,9 +8,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures::future::BoxFuture;
 use pharos_alerting::budget::Account;
-use pharos_model::vector::Element;
-use pharos_model::{Matcher, TimeRange, TimestampMs};
+use pharos_model::{LabelSet, Matcher, TimeRange, TimestampMs};
 use pharos_rules::configured_group::ConfiguredGroup;
+use pharos_rules::doubt::{Doubt, Doubts, Effect};
 use pharos_rules::emergency_alerts::EmergencyAlerts;
 use pharos_rules::group::Rule;
 use pharos_rules::input_warning::{InputWarning, InputWarningKind};
@@ -46,7 +46,7 @@ impl EmergencyStore {
         let Some(inputs) = needed.first() else {
             let text = format!("{NOT_EVALUATED}: no alerting rule reads it");
             let warnings = vec![InputWarning { kind: InputWarningKind::Withheld, text }];
-            return Ok(RuleInput { elements: Vec::new(), warnings });
+            return Ok(RuleInput { elements: Vec::new(), warnings, doubts: Doubts::default() });
         };
 
         let doubts = Arc::new(self.auditor.doubts(inputs, at).await?);
@@ -61,12 +61,11 @@ impl EmergencyStore {
         }
 
         let mut result = self.replicas.query(expression, at).await?;
-        // Withholding a pending alert resets its timer, whereas a rule that fails keeps its state.
-        let withheld = |element: &Element| doubts.about(&element.labels);
-        if let Some(doubt) = result.elements.iter().filter_map(withheld).find(|doubt| doubt.is_temporary) {
+        // A rule that fails is evaluated again soon, and its readers wait for it.
+        if let Some(doubt) = result.elements.iter().filter_map(|it| doubts.about(&it.labels)).find(|it| it.is_temporary)
+        {
             return Err(doubt.reason());
         }
-        result.elements.retain(|element| withheld(element).is_none());
         if let Some(doubt) = doubts.example() {
             let text = format!("partly {NOT_EVALUATED}: {}", doubt.reason());
             result.warnings.push(InputWarning { kind: InputWarningKind::Withheld, text });
@@ -74,9 +73,13 @@ impl EmergencyStore {
 
         for &id in rules {
             let Some(rule) = plan.recording_rule(id) else { continue };
-            let series = recorded(rule, result.elements.clone(), plan.groups[id.group].group.limit);
+            let series = recorded(rule, doubts.trusted(result.elements.clone()), plan.groups[id.group].group.limit);
             self.auditor.record(id, series.map_err(|error| error.to_string())?, doubts.clone(), at);
         }
+
+        result.doubts = Doubts::clone(&doubts);
+        let unresolved = Doubt::new(Effect::HoldsResolution, "an emergency evaluation resolves no alert");
+        result.doubts.add_for_labels(&LabelSet::empty(), unresolved);
         Ok(result)
     }
 }
@@ -116,10 +119,6 @@ impl Store for EmergencyStore {
 
     fn catches_up_until(&self) -> Option<TimestampMs> {
         Some(self.auditor.catches_up_until)
-    }
-
-    fn lacks_recent_samples(&self) -> bool {
-        true
     }
 
     /// Continues an earlier evaluation, which may have run on another node. Later entries of the ledger are this one's.

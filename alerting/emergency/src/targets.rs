@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -51,6 +52,7 @@ pub(crate) struct AffectedTargets {
     /// The [`key`] of each discovered target, for the tenants that have rules.
     discovered: Mutex<HashMap<TenantId, HashSet<LabelSet>>>,
     changes: watch::Sender<u64>,
+    had_contact: AtomicBool,
 }
 
 /// The state of one tenant's targets at one moment.
@@ -58,6 +60,8 @@ pub(crate) struct AffectedTargets {
 pub(crate) struct Survey {
     /// The stored samples are complete up to this time.
     pub complete_until: TimestampMs,
+    /// Whether all partitions have had a quorum for a moment, in which they may have stored some samples.
+    pub had_contact: bool,
     targets: HashMap<LabelSet, TargetState>,
     layout: Layout,
     affected: BTreeSet<PartitionId>,
@@ -88,7 +92,7 @@ pub(crate) enum Scraper {
 }
 
 /// Returns the labels that a series shares with its target, even if `honor_labels` has changed others.
-fn key(labels: &LabelSet) -> LabelSet {
+pub(crate) fn key(labels: &LabelSet) -> LabelSet {
     labels.filter(|name| matches!(name, "job" | "instance"))
 }
 
@@ -120,11 +124,20 @@ impl Ownership for AffectedTargets {
 impl AffectedTargets {
     pub(crate) fn new(host: Arc<dyn Host>, tenants: impl Iterator<Item = TenantId>) -> Self {
         let discovered = Mutex::new(tenants.map(|tenant| (tenant, HashSet::new())).collect());
-        Self { host, partitions: Mutex::default(), discovered, changes: watch::Sender::new(0) }
+        Self {
+            host,
+            partitions: Mutex::default(),
+            discovered,
+            changes: watch::Sender::new(0),
+            had_contact: AtomicBool::new(false),
+        }
     }
 
+    /// Keeps the targets through a moment of contact, in which no partition is affected.
     pub(crate) fn set_partitions(&self, partitions: &BTreeSet<PartitionId>) {
-        if std::mem::replace(&mut *self.partitions.lock(), partitions.clone()) != *partitions {
+        if partitions.is_empty() {
+            self.had_contact.store(true, Ordering::Relaxed);
+        } else if std::mem::replace(&mut *self.partitions.lock(), partitions.clone()) != *partitions {
             self.changes.send_modify(|count| *count += 1);
         }
     }
@@ -180,7 +193,8 @@ impl Surveyor {
 
         let stopped_at = last_scrapes.into_values().min().unwrap_or(if is_exact { noticed_at } else { earliest });
         let complete_until = previous.map_or(stopped_at.min(noticed_at - DETECTION_MS), |it| it.complete_until);
-        Ok(Survey { complete_until, targets, layout, affected })
+        let had_contact = self.targets.had_contact.load(Ordering::Relaxed);
+        Ok(Survey { complete_until, had_contact, targets, layout, affected })
     }
 
     /// Returns the `up` series of the targets that this node has not scraped yet, and since when a stored scrape is current.

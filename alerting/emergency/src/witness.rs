@@ -5,12 +5,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use pharos_model::{NodeId, PartitionId};
+use pharos_rules::gap::RELAPSE_MS;
 use pharos_storage::backup::{KnockResponse, Standing};
 
 /// For how long an outage must be confirmed before alerts are released.
 pub(crate) const RELEASE_AFTER: Duration = Duration::from_secs(20);
 /// What the bucket or the peers have shown counts for this long, so that one failed request does not end an evaluation.
 const EVIDENCE_VALIDITY: Duration = Duration::from_secs(10);
+
+/// Contact with a quorum ends an outage only after this time, because a node in a crash loop makes contact too.
+const CONTACT_MAX: Duration = Duration::from_millis(RELAPSE_MS.unsigned_abs());
+/// The interval between observations.
+pub(crate) const ASK_INTERVAL: Duration = Duration::from_secs(1);
+/// A follower is left to evaluate once it has kept responding for this long. One in a crash loop would never do so.
+const FOLLOWER_ALIVE_AFTER: Duration = Duration::from_secs(5);
+/// A live node responds again within this time.
+const RESPONSE_PAUSE_MAX: Duration = Duration::from_secs(5);
 
 /// The storage nodes as this node's failure detector sees them.
 #[derive(Clone, Debug, Default)]
@@ -32,6 +42,12 @@ pub(crate) struct Witness {
     confirmed: Option<Period>,
     /// The period in which a missing node has responded that all partitions have a quorum on its side.
     served: Option<Period>,
+    /// The nodes that have been missing in this outage.
+    missed: BTreeSet<NodeId>,
+    /// The last period in which the responses of each node kept changing.
+    responding: BTreeMap<NodeId, Period>,
+    /// Since when all partitions have had a quorum again. That time neither confirms the outage nor ends it.
+    contact_since: Option<Duration>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -49,6 +65,11 @@ impl Witness {
         agreeing_peers: usize,
         now: Duration,
     ) {
+        if let (Some(_), Some(period)) = (self.contact_since.take(), &mut self.confirmed) {
+            let skipped = now.saturating_sub(period.until + ASK_INTERVAL);
+            *period = Period { since: period.since + skipped, until: period.until + skipped };
+        }
+
         let has_bucket = view.missing.iter().all(|node| responses.contains_key(node));
         let has_majority = 2 * (agreeing_peers + 1) > view.members;
 
@@ -57,9 +78,17 @@ impl Witness {
             .filter(|(node, response)| self.responses.get(node).is_some_and(|known| known != *response))
             .map(|(node, response)| (*node, response.standing()))
             .collect();
+        for (node, _) in &new {
+            let recent = self.responding.get(node).filter(|period| now <= period.until + RESPONSE_PAUSE_MAX);
+            let since = recent.map_or(now, |period| period.since);
+            self.responding.insert(*node, Period { since, until: now });
+        }
+
         // Of several nodes that are cut off from each other and lead nothing, the one with the lowest ID evaluates.
-        let is_contradicted =
-            new.iter().any(|&(node, standing)| standing != Standing::Follows || node < view.own && !has_majority);
+        let evaluates = |node: NodeId| {
+            node < view.own && !has_majority && now >= self.responding[&node].since + FOLLOWER_ALIVE_AFTER
+        };
+        let is_contradicted = new.iter().any(|&(node, standing)| standing != Standing::Follows || evaluates(node));
 
         self.served = self.served.filter(|period| now <= period.until + EVIDENCE_VALIDITY);
         if new.iter().any(|&(_, standing)| standing == Standing::Serves) {
@@ -67,7 +96,8 @@ impl Witness {
         }
 
         // This node may just have been cut off from the other survivors, which need time to respond.
-        let has_lost_more = !has_majority && responses.keys().any(|node| !self.responses.contains_key(node));
+        let has_lost_more = !has_majority && responses.keys().any(|node| !self.missed.contains(node));
+        self.missed.extend(responses.keys());
         self.responses.retain(|node, _| view.missing.contains(node));
         self.responses.extend(responses);
 
@@ -79,6 +109,18 @@ impl Witness {
         }
     }
 
+    /// Records that all partitions have a quorum. `led_since` is the earliest time since which a peer has reached all
+    /// leaders. If that was during the outage, this node was only cut off.
+    pub(crate) fn observe_contact(&mut self, view: &ClusterView, led_since: Option<Duration>, now: Duration) {
+        let since = *self.contact_since.get_or_insert(now);
+        let is_refuted = self.confirmed.zip(led_since).is_some_and(|(period, at)| at + ASK_INTERVAL < period.until);
+        if is_refuted || self.confirmed_for(now).is_none() || now >= since + CONTACT_MAX {
+            *self = Self::default();
+        }
+        // What these nodes respond while they are in contact says nothing about the time after it.
+        self.responses.retain(|node, _| !view.reachable_peers.contains(node));
+    }
+
     /// Returns for how long the missing nodes have been evaluating all rules without this one.
     pub(crate) fn served_for(&self) -> Duration {
         self.served.map_or(Duration::ZERO, |period| period.until - period.since)
@@ -86,12 +128,14 @@ impl Witness {
 
     /// Returns when the outage was last confirmed, once it has lasted long enough for alerts to be released.
     pub(crate) fn releasable_until(&self, now: Duration) -> Option<Duration> {
-        self.confirmed.filter(|_| self.confirmed_for(now) >= Some(RELEASE_AFTER)).map(|period| period.until)
+        let is_releasable = self.contact_since.is_none() && self.confirmed_for(now) >= Some(RELEASE_AFTER);
+        self.confirmed.filter(|_| is_releasable).map(|period| period.until)
     }
 
     /// Returns for how long the outage has been confirmed, or `None` if there is no current evidence.
     pub(crate) fn confirmed_for(&self, now: Duration) -> Option<Duration> {
-        let current = self.confirmed.filter(|period| now <= period.until + EVIDENCE_VALIDITY);
+        let at = self.contact_since.unwrap_or(now);
+        let current = self.confirmed.filter(|period| at <= period.until + EVIDENCE_VALIDITY);
         current.map(|period| period.until - period.since)
     }
 }
@@ -109,6 +153,45 @@ mod tests {
             witness.observe(&view, responses.into_iter().collect(), agreeing_peers, Duration::from_secs(second));
         }
         witness.confirmed_for(Duration::from_secs(30)).map(|time| time.as_secs())
+    }
+
+    /// Returns the seconds for which node 2 has an outage confirmed after a minute, in which node 3 is dead and node 1 is in
+    /// contact for three of every eight seconds. Node 1 responds to a knock whenever it starts.
+    fn confirmed_in_crash_loop(led_since: impl Fn(u64) -> Option<u64>) -> Option<u64> {
+        let lacking =
+            ClusterView { own: NodeId(2), members: 3, missing: [1, 3].map(NodeId).into(), ..Default::default() };
+        let in_contact = ClusterView { reachable_peers: [NodeId(1)].into(), ..ClusterView::default() };
+        let mut witness = Witness::default();
+        for second in 0..=60 {
+            let now = Duration::from_secs(second);
+            if second % 8 < 5 {
+                let texts = [(1, format!("follows {}", (second + 4) / 8)), (3, String::new())];
+                let responses = texts.map(|(node, text)| (NodeId(node), KnockResponse(text.into())));
+                witness.observe(&lacking, responses.into(), 0, now);
+            } else {
+                witness.observe_contact(&in_contact, led_since(second).map(Duration::from_secs), now);
+                assert_eq!(witness.releasable_until(now), None);
+            }
+        }
+        witness.confirmed_for(Duration::from_secs(60)).map(|time| time.as_secs())
+    }
+
+    #[test]
+    fn a_moment_of_contact_pauses_the_witness_unless_the_others_had_leaders_all_along() {
+        assert_eq!(confirmed_in_crash_loop(|_| None), Some(39));
+        assert_eq!(confirmed_in_crash_loop(|second| Some(second / 8 * 8 + 5)), Some(39));
+        assert_eq!(confirmed_in_crash_loop(|_| Some(0)), Some(4));
+    }
+
+    #[test]
+    fn lasting_contact_ends_an_outage() {
+        let mut witness = Witness::default();
+        witness.observe(&ClusterView::default(), BTreeMap::new(), 0, Duration::ZERO);
+        for (second, is_confirmed) in [(1, true), (30, true), (31, false)] {
+            let now = Duration::from_secs(second);
+            witness.observe_contact(&ClusterView::default(), None, now);
+            assert_eq!(witness.confirmed_for(now).is_some(), is_confirmed, "{second}");
+        }
     }
 
     #[test]

@@ -2,6 +2,7 @@
 //! been written.
 
 mod admission;
+mod audit;
 mod expand;
 mod omitted;
 mod outcome;
@@ -18,6 +19,7 @@ use super::RuleError;
 use super::changes::CurrentSeries;
 use super::group::{Group, Rule};
 use super::record::RuleIdentity;
+use super::recordings::Recordings;
 use super::state::GroupState;
 use super::state_log::{GroupLog, LogError};
 use super::store::Store;
@@ -41,6 +43,8 @@ pub struct EvaluationContext<'a> {
     pub permits: Option<&'a Semaphore>,
     /// The Raft log through which the group's state is replicated to other nodes.
     pub log: Option<GroupLog<'a>>,
+    /// The recording rules through which a gap can reach an alerting rule.
+    pub recordings: Option<&'a Recordings>,
 }
 
 /// Statistics of one evaluation.

@@ -1,4 +1,4 @@
-//! What a rule knows about the samples that it could not read. A warning is shown, but changes no result and no alert.
+//! What a rule knows about the samples that it could not read. A warning is only shown.
 
 /// Maximum number of warnings that a rule keeps. The most severe are kept.
 const WARNINGS_MAX: usize = 10;
@@ -8,6 +8,8 @@ const WARNINGS_MAX: usize = 10;
 pub enum InputWarningKind {
     /// An emergency evaluation has left out results, because it lacks their input.
     Withheld,
+    /// An alert has not started or ended, because its input is in doubt.
+    Held,
     /// Samples are lost, expired, hidden by a limit, or in a store that did not respond.
     Missing,
     /// Downsampled data stood in for expired samples.
@@ -24,7 +26,7 @@ pub struct InputWarning {
 
 impl InputWarning {
     pub fn is_about_incomplete_input(&self) -> bool {
-        matches!(self.kind, InputWarningKind::Withheld | InputWarningKind::Missing)
+        matches!(self.kind, InputWarningKind::Withheld | InputWarningKind::Held | InputWarningKind::Missing)
     }
 }
 

@@ -17,9 +17,14 @@ mod uploaded_group;
 mod file;
 
 pub mod alert;
+pub mod decide;
+pub mod doubt;
 pub mod evaluate;
+pub mod gap;
 pub mod input_warning;
+pub mod inputs;
 pub mod recording;
+pub mod recordings;
 pub mod state;
 pub mod store;
 

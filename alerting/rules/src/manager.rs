@@ -26,13 +26,14 @@ use super::metrics::RuleMetrics;
 use super::moved::AlertingRules;
 use super::notify::{self, BatchTime};
 use super::record::RuleIdentity;
+use super::recordings::Recordings;
 use super::restore::OutageOptions;
 use super::state::GroupState;
 use super::state_log::{GroupLog, StateLog};
 use super::status::GroupStatus;
 use super::store::Store;
 use group_runner::GroupRunner;
-use pharos_alerting::notifier::Notifier;
+use pharos_alerting::notifier::{AlertBatch, Notifier};
 
 /// Maximum wait for an evaluation in progress when its group changes or the node shuts down. Results that it has not
 /// written by then are lost.
@@ -92,6 +93,7 @@ impl Ports {
             batches: Some(batches),
             permits: self.permits.as_deref(),
             log: self.log_of(configured),
+            recordings: None,
         }
     }
 
@@ -135,6 +137,7 @@ pub struct RuleManager {
     ports: Ports,
     running: Arc<Mutex<BTreeMap<Key, Arc<Running>>>>,
     all_rules: AlertingRules,
+    recordings: Recordings,
     /// When the manager was created, by the monotonic clock.
     started: Duration,
     /// Cancelled at shutdown. This also stops the tasks that wait to mark the series of removed groups as stale.
@@ -152,13 +155,21 @@ impl RuleManager {
     pub fn new(ports: Ports) -> Self {
         let started = ports.clock.monotonic();
         let stop = CancellationToken::new();
-        Self { ports, running: Arc::default(), all_rules: AlertingRules::default(), started, stop }
+        Self {
+            ports,
+            running: Arc::default(),
+            all_rules: AlertingRules::default(),
+            recordings: Recordings::default(),
+            started,
+            stop,
+        }
     }
 
     /// Replaces the configured groups. Calls must not overlap. Unchanged groups keep running. A changed group finishes
     /// its current evaluation, and its rules keep their state if their names and labels are unchanged.
     pub async fn apply(&self, groups: Vec<ConfiguredGroup>, settings: &Settings) {
         self.all_rules.set(&groups);
+        self.recordings.set(&groups);
 
         let mut old = self.running.lock().clone();
         let mut new = BTreeMap::new();
@@ -201,7 +212,8 @@ impl RuleManager {
     fn start(&self, configured: ConfiguredGroup, settings: Arc<Settings>, state: Option<GroupState>) -> Running {
         let ports = self.ports.clone();
         let all_rules = self.all_rules.clone();
-        let runner = GroupRunner::new(ports, configured, settings, all_rules, self.started, state);
+        let runner =
+            GroupRunner::new(ports, configured, settings, all_rules, self.recordings.clone(), self.started, state);
         let of_task = runner.clone();
         let run = self.ports.supervisor.run("rule-group", Need::Optional, move || of_task.clone().run());
         Running { runner, task: Mutex::new(Some(AbortOnDropHandle::new(tokio::spawn(run)))) }
@@ -270,6 +282,13 @@ impl RuleManager {
             (!rules.is_empty()).then(|| (running.runner.configured.key().to_string(), rules))
         };
         self.running.lock().values().filter_map(stale).collect()
+    }
+
+    /// Returns the alerts that the local replicas have of the groups which this node does not evaluate. Without a quorum, no
+    /// leader sends them to an Alertmanager that has just started.
+    pub fn replicated_alerts(&self) -> Vec<AlertBatch> {
+        let running: Vec<_> = self.running.lock().values().cloned().collect();
+        running.iter().filter_map(|running| running.runner.replicated_alerts()).collect()
     }
 
     /// Returns all configured groups, whether or not this node evaluates them.

@@ -44,6 +44,12 @@ pub(crate) fn resume(
     };
     let mut state = state.carried_over(&old, &configured.group, now);
 
+    // Restoring is no evaluation. A node that crashes before its first one must not keep a heartbeat going.
+    let is_interrupted = now - slot > SLOT_WRITTEN_EACH_MS + 2 * configured.interval_ms;
+    if is_interrupted {
+        state.rules.iter_mut().for_each(|rule| rule.failing_since = Some(slot));
+    }
+
     if now - slot > pause_max(configured.interval_ms) {
         let is_tolerable = now - slot <= outage.tolerance_ms;
         for (rule, state) in configured.group.rules.iter().zip(&mut state.rules) {
@@ -74,7 +80,7 @@ pub(crate) fn resume(
 
         // The missed slots are too old to be evaluated.
         (state.slot, state.lacks_alerts) = (None, !is_tolerable);
-    } else if now - slot > SLOT_WRITTEN_EACH_MS + 2 * configured.interval_ms {
+    } else if is_interrupted {
         // This is longer than a failover. Short ranges are empty until the targets have been scraped again.
         for rule in &mut state.rules {
             let firing = rule.alerts.iter().filter(|(_, alert)| alert.state == AlertState::Firing);

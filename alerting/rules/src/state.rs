@@ -43,7 +43,7 @@ pub struct RuleState {
     pub alerts: Arc<Alerts>,
     /// The reason why the last evaluation failed or some of its samples were rejected.
     pub error: Option<String>,
-    /// When the first of the failed evaluations began, if the last evaluation failed.
+    /// When the first of the failed or missed evaluations began, unless one has succeeded since.
     pub failing_since: Option<TimestampMs>,
     /// The error of a template that failed in the last evaluation, and was replaced by an error text.
     pub template_error: Option<String>,

@@ -75,7 +75,7 @@ pub struct Evaluated {
     pub health: String,
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub last_error: String,
-    /// `incomplete` or `estimated`, or empty. It is no value of `health`, because clients know only those of Prometheus.
+    /// `held`, `incomplete` or `estimated`, or empty. It is no value of `health`, because clients know only those of Prometheus.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub input_health: String,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -171,6 +171,7 @@ impl Evaluated {
         };
         let input_health = match state.input_warnings.first().map(|warning| warning.kind) {
             Some(InputWarningKind::Withheld | InputWarningKind::Missing) => "incomplete",
+            Some(InputWarningKind::Held) => "held",
             Some(InputWarningKind::Estimated) => "estimated",
             Some(InputWarningKind::Dropped) | None => "",
         };

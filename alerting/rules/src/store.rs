@@ -11,14 +11,18 @@ use pharos_model::{LabelSet, Matcher, TimeRange, TimestampMs};
 use pharos_overload::Deadlines;
 
 use super::configured_group::ConfiguredGroup;
+use super::doubt::Doubts;
 use super::emergency_alerts::EmergencyAlerts;
+use super::gap::Gap;
 use super::input_warning::InputWarning;
 
 /// The result of a rule's expression, or of a query in one of its templates.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct RuleInput {
     pub elements: Vec<Element>,
     pub warnings: Vec<InputWarning>,
+    /// The results that the store itself is not sure of. Those that its [gaps](Store::gaps) concern are added later.
+    pub doubts: Doubts,
 }
 
 /// The storage that rules query and write.
@@ -55,15 +59,9 @@ pub trait Store: fmt::Debug + Send + Sync {
         Box::pin(async move { Ok(Vec::new()) })
     }
 
-    /// Returns whether recent samples may be missing, because they cannot be stored or could not until a moment ago. A
-    /// query that does not return a firing alert then proves nothing.
-    fn lacks_recent_samples(&self) -> bool {
-        false
-    }
-
-    /// Returns whether an outage has just ended. A query that returns a new alert may then only have found the gap.
-    fn is_recovering(&self) -> bool {
-        false
+    /// Returns the recent periods in which Pharos could not store the samples that the rules read.
+    fn gaps(&self) -> Vec<Gap> {
+        Vec::new()
     }
 
     /// Returns until when groups are evaluated between their slots too, if this is the store of an emergency evaluation.

@@ -13,6 +13,7 @@ use pharos_model::sample::is_stale;
 use pharos_model::vector::{Element, Point};
 use pharos_model::{LabelSet, Matcher, TimeRange, TimestampMs};
 
+use crate::gap::Gap;
 use crate::record::{Command, GroupKey, Record, ReplicatedGroup};
 use crate::snapshot::{ApplyResult, ReplicatedGroups};
 use crate::state_log::{StateLog, WriteError};
@@ -26,7 +27,7 @@ pub(crate) struct Metrics {
     /// The latency of queries, and the error with which they then fail, if any.
     responses: Mutex<(Duration, Option<&'static str>)>,
     writes: AtomicUsize,
-    pub(crate) lacks_recent_samples: AtomicBool,
+    pub(crate) gaps: Mutex<Vec<Gap>>,
     pub(crate) alert_account: OnceLock<Account>,
 }
 
@@ -82,12 +83,12 @@ impl Store for Metrics {
             let newest = of_name.filter_map(|(labels, samples)| Some((labels, samples.range(..=at).next_back()?.1)));
             let there = newest.filter(|(_, point)| !is_stale(point.float()));
             let elements = there.map(|(labels, point)| Element { labels: labels.clone(), point: point.clone() });
-            Ok(RuleInput { elements: elements.collect(), warnings: Vec::new() })
+            Ok(RuleInput { elements: elements.collect(), ..RuleInput::default() })
         })
     }
 
-    fn lacks_recent_samples(&self) -> bool {
-        self.lacks_recent_samples.load(Ordering::SeqCst)
+    fn gaps(&self) -> Vec<Gap> {
+        self.gaps.lock().unwrap().clone()
     }
 
     fn alert_account(&self) -> Option<&Account> {

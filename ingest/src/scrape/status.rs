@@ -55,6 +55,14 @@ pub(super) struct TargetState {
     pub(super) last: Mutex<LastScrape>,
     pub(super) metadata: Mutex<MetadataCache>,
     pub(super) samples: AtomicU64,
+    pub(super) starved_since: Mutex<Option<TimestampMs>>,
+}
+
+impl TargetState {
+    pub(super) fn note_starvation(&self, is_starved: bool, at: TimestampMs) {
+        let mut since = self.starved_since.lock();
+        *since = is_starved.then_some(since.unwrap_or(at));
+    }
 }
 
 /// One target as the API shows it.
@@ -69,6 +77,12 @@ pub struct TargetStatus {
 impl TargetStatus {
     pub fn last_scrape(&self) -> LastScrape {
         self.live.last.lock().clone()
+    }
+
+    /// Returns the time of the first of the scrapes that this node has failed for lack of memory or CPU, if the last one was
+    /// among them.
+    pub fn starved_since(&self) -> Option<TimestampMs> {
+        *self.live.starved_since.lock()
     }
 
     /// Returns the number of samples in the last successful scrape.

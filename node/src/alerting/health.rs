@@ -3,19 +3,25 @@
 //! reasons.
 
 mod built_in;
-mod stall;
+mod gaps;
+mod quorum_loss;
+mod starved;
 mod undone_work;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::future::join_all;
 use pharos_alerting::notifier::{Alert, AlertBatch, Notifier};
 use pharos_alertmanager::dispatch::StaleRules;
+use pharos_ingest::scrape::ScrapeStatus;
 use pharos_model::supervisor::Need;
 use pharos_model::{Feature, LabelSet, NodeId, TimestampMs, metrics};
+use pharos_replica::peers::reachability::Reachability;
 use pharos_replica::peers::{Message, Raw, client};
+use pharos_rules::gap::{Cause, Gap, LASTING_MS, SharedHistory};
 use pharos_rules::manager::RuleManager;
 use pharos_template::local_zone;
 use prometheus::{IntGauge, Registry};
@@ -31,13 +37,18 @@ use crate::alerting::tenants::Tenants;
 use crate::alerting::transport::AlertingRequest;
 use crate::views::ClusterViews;
 use built_in::BuiltInAlerts;
-pub(crate) use stall::Stall;
+pub(crate) use gaps::Gaps;
+use quorum_loss::QuorumLoss;
+use starved::StarvedTarget;
 
 /// The interval between checks, and the timeout for a peer's report.
 const INTERVAL: Duration = Duration::from_secs(2);
-/// How long a quorum must be lost, and how long appends must keep failing, before that is an outage.
-const QUORUM_LOST_FOR: Duration = Duration::from_secs(20);
+/// How long appends must keep failing before that is reported.
 const APPENDS_FAIL_FOR: Duration = Duration::from_secs(60);
+/// An append that began in an outage fails within this time after it.
+const APPEND_TIMEOUT_MS: i64 = 10_000;
+/// A partition that has a quorum for this long and still no leader is not about to get one.
+const ELECTION_MAX: Duration = Duration::from_secs(30);
 /// A built-in alert is resolved when no node has raised it for this long.
 const ALERT_VALIDITY_MS: i64 = 30_000;
 /// The name under which built-in alerts are sent to external Alertmanagers.
@@ -52,12 +63,16 @@ struct Report {
     /// The alerting rules that the node cannot evaluate, by group.
     stale_rules: BTreeMap<String, BTreeSet<String>>,
     time_zone: String,
+    /// `None` on a node without rules, and on one of an older release.
+    history: Option<SharedHistory>,
+    starved_targets: Vec<StarvedTarget>,
 }
 
 #[derive(Clone, Debug)]
 pub(crate) struct HealthMonitor {
     pub node: Arc<Node>,
     pub rules: Arc<RuleManager>,
+    pub scrapes: ScrapeStatus,
     pub alertmanager: Arc<OwnAlertmanager>,
     pub tenants: Tenants,
     pub views: Arc<ClusterViews>,
@@ -70,7 +85,13 @@ pub(crate) struct HealthMonitor {
 /// The state that is carried from one check to the next.
 #[derive(Debug, Default)]
 struct Previous {
-    quorum_lost_at: Option<Duration>,
+    quorum_loss: QuorumLoss,
+    /// Since when all partitions have had a quorum, but not all a leader.
+    leaderless_since: Option<Duration>,
+    /// The alerts about the nodes that were missing when the quorum of the current outage was last lacking.
+    missing_nodes: BuiltInAlerts,
+    /// The task that writes the gaps to the disk, which may hang.
+    saving: Option<AbortOnDropHandle<()>>,
     alerts_since: BTreeMap<LabelSet, TimestampMs>,
     /// The task that passes alerts to the built-in Alertmanager, which may wait for peers or for the disk.
     raising: Option<AbortOnDropHandle<()>>,
@@ -90,7 +111,9 @@ impl HealthMonitor {
         let mut previous = Previous::default();
         loop {
             self.check(&mut previous).await;
-            let is_held = self.has_rules && self.node.lacks_recent_samples();
+            let now = self.node.clock().now_ms();
+            let gaps = self.node.gaps.history.lock().gaps(now, false);
+            let is_held = self.has_rules && gaps.iter().any(|gap| gap.holds_all_resolutions(now));
             match (held.get() == 1, is_held) {
                 (false, true) => warn!("samples cannot be stored: no alert of a rule is resolved until they can"),
                 (true, false) => info!("samples are being stored, and rules resolve their alerts again"),
@@ -104,11 +127,16 @@ impl HealthMonitor {
     async fn check(&self, previous: &mut Previous) {
         let node = &self.node;
         let reachability = node.local.locator.reachability();
+        if self.has_rules {
+            self.observe_quorum(&reachability, previous);
+        }
         let failure = node.router().health().longest_failure(node.clock().monotonic());
         let own = Report {
             appends_failed_for_ms: failure.as_ref().map(|failure| failure.lasted.as_millis() as u64),
             stale_rules: self.tenants.stale_rules().into_iter().chain(self.rules.stale_rules()).collect(),
             time_zone: local_zone::description(),
+            starved_targets: starved::targets(&self.scrapes),
+            history: self.has_rules.then(|| node.gaps.history.lock().shared(node.clock().now_ms())),
         };
         serve_alerting(&node.handlers, &self.alertmanager, Some((self.tenants.clone(), Raw(own.to_bytes()))));
         let mut reports = self.reports_of(&reachability.peers).await;
@@ -118,16 +146,21 @@ impl HealthMonitor {
         }
         reports.push((node.id(), own));
 
-        let now = node.clock().monotonic();
-        let lacks_quorum = reachability.lacks_quorum();
-        previous.quorum_lost_at = lacks_quorum.then(|| previous.quorum_lost_at.unwrap_or(now));
-        let failed_for = reports.iter().filter_map(|(_, it)| it.appends_failed_for_ms).max().map(Duration::from_millis);
-        node.stall.lock().observe(lacks_quorum || failed_for.is_some(), now);
+        self.record_gaps(&reports, previous);
 
-        let is_quorum_lost = previous.quorum_lost_at.is_some_and(|at| now >= at + QUORUM_LOST_FOR);
-        let mut alerts = if is_quorum_lost { built_in::missing_nodes(&reachability) } else { BuiltInAlerts::new() };
+        let failed_for = reports.iter().filter_map(|(_, it)| it.appends_failed_for_ms).max().map(Duration::from_millis);
+        let is_in_outage = node.gaps.history.lock().is_in_outage(node.clock().now_ms());
+        let was_quorum_lost = !previous.missing_nodes.is_empty();
+        let is_quorum_lost = previous.quorum_loss.is_outage();
+        if !is_quorum_lost {
+            previous.missing_nodes.clear();
+        } else if reachability.lacks_quorum() {
+            previous.missing_nodes = built_in::missing_nodes(&reachability, &self.external_url);
+        }
+
+        let mut alerts = previous.missing_nodes.clone();
         let stale = StaleRules {
-            all: is_quorum_lost || failed_for >= Some(APPENDS_FAIL_FOR),
+            all: is_quorum_lost || is_in_outage || failed_for >= Some(APPENDS_FAIL_FOR),
             are_nodes_missing: !alerts.is_empty(),
             needs_outage_alert: false,
             by_group: reports.into_iter().flat_map(|(_, report)| report.stale_rules).collect(),
@@ -136,8 +169,11 @@ impl HealthMonitor {
         if let Some(alertmanager) = self.alertmanager.get() {
             alertmanager.set_stale_rules(stale);
         }
-        // Missing nodes explain the failure.
-        if let Some(failure) = failure.filter(|failure| failure.lasted >= APPENDS_FAIL_FOR && alerts.is_empty())
+        if is_quorum_lost && !was_quorum_lost {
+            self.recall_alerts();
+        }
+
+        if let Some(failure) = failure.filter(|failure| failure.lasted >= APPENDS_FAIL_FOR)
             && let Some(own) = reachability.topology.members.get(&node.id())
         {
             alerts = built_in::ingestion_stalled(&own.spec, &failure.error);
@@ -149,6 +185,63 @@ impl HealthMonitor {
         alerts.extend(undone_work::alert(&node.input_differences.lock().overdue()));
         alerts.extend(late_sources::alert::of_node(node));
         self.raise(alerts, previous);
+    }
+
+    /// Records whether all partitions have a quorum and a leader.
+    fn observe_quorum(&self, reachability: &Reachability, previous: &mut Previous) {
+        let node = &self.node;
+        let lacks_quorum = reachability.lacks_quorum();
+        let has_leaders = node.member.is_none() || node.emergency.has_leaders();
+        let monotonic = node.clock().monotonic();
+        let now = node.clock().now_ms();
+        previous.quorum_loss.observe(lacks_quorum, monotonic);
+        node.gaps.history.lock().observe(!lacks_quorum && has_leaders, now);
+
+        let leaderless_since = previous.leaderless_since.unwrap_or(monotonic);
+        previous.leaderless_since = (!lacks_quorum && !has_leaders).then_some(leaderless_since);
+        let are_leaders_overdue = previous.leaderless_since.is_some_and(|at| monotonic >= at + ELECTION_MAX);
+        node.gaps.are_leaders_overdue.store(are_leaders_overdue, Ordering::Relaxed);
+
+        // An outage explains these failures, which would otherwise be reported as a second one after it.
+        let is_recent = |gap: &Gap| gap.cause == Cause::Outage && now - gap.to_ms <= APPEND_TIMEOUT_MS;
+        let had_outage = node.gaps.history.lock().gaps(now, false).iter().any(is_recent);
+        if previous.quorum_loss.is_outage() || had_outage && !are_leaders_overdue {
+            node.router().health().forget();
+        }
+    }
+
+    /// Adds the reports of all nodes to the history of gaps, and saves that.
+    fn record_gaps(&self, reports: &[(NodeId, Report)], previous: &mut Previous) {
+        let gaps = &self.node.gaps;
+        let now = self.node.clock().now_ms();
+        for (_, report) in reports {
+            let mut history = gaps.history.lock();
+            if let Some(shared) = &report.history {
+                history.merge(shared, now);
+            }
+            if let Some(failed_for_ms) = report.appends_failed_for_ms.and_then(|ms| i64::try_from(ms).ok()) {
+                let cause = if failed_for_ms >= LASTING_MS { Cause::FailedWrites } else { Cause::Interruption };
+                history.record_failure(cause, now - failed_for_ms, now);
+            }
+            for target in &report.starved_targets {
+                history.record_failure(target.cause(), target.since_ms, now);
+            }
+        }
+
+        if previous.saving.as_ref().is_none_or(AbortOnDropHandle::is_finished) {
+            previous.saving = gaps.save(now).map(|save| AbortOnDropHandle::new(tokio::spawn(save)));
+        }
+    }
+
+    /// Gives the built-in Alertmanagers the alerts from before the outage, so that those inhibit others even if this node
+    /// has started since. An external Alertmanager would take them for a sign of life.
+    fn recall_alerts(&self) {
+        self.rules.replicated_alerts().into_iter().for_each(|batch| self.alertmanager.notify(Arc::new(batch)));
+        for (_, manager) in self.tenants.rule_managers() {
+            for batch in manager.replicated_alerts().into_iter().map(Arc::new) {
+                manager.ports().notifiers.iter().for_each(|notifier| notifier.notify(batch.clone()));
+            }
+        }
     }
 
     /// Returns the reports of those peers that respond in time.
@@ -195,13 +288,6 @@ impl HealthMonitor {
             let raise = tokio::spawn(async move { alertmanager.raise(&batch).await });
             previous.raising = Some(AbortOnDropHandle::new(raise));
         }
-    }
-}
-
-impl Node {
-    /// Returns whether ingestion is stalled anywhere in the cluster, or was until a moment ago.
-    pub(crate) fn lacks_recent_samples(&self) -> bool {
-        self.stall.lock().lacks_recent_samples(self.clock.monotonic())
     }
 }
 

@@ -111,6 +111,7 @@ impl Alerting {
         let health = HealthMonitor {
             node: store.node.clone(),
             rules: self.rules.manager().clone(),
+            scrapes: inputs.ingestion.scraping.status(),
             alertmanager: self.alertmanager.clone(),
             tenants: self.tenants.clone(),
             views: queries.views.clone(),

@@ -53,7 +53,12 @@ impl Ingestion {
         scraping.apply(loaded, &[]).await.map_err(StartError::Scrape)?;
 
         let metadata = receiver.metadata().clone();
-        let scrapes = Arc::new(LocalScrapes { status: scraping.status(), external: address, metadata });
+        let scrapes = Arc::new(LocalScrapes {
+            status: scraping.status(),
+            emergency: node.emergency.clone(),
+            external: address,
+            metadata,
+        });
         Ok(Self { receiver, ha_tracker, led, scraping, scrapes })
     }
 }

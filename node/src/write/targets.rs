@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use pharos_emergency::Exchange;
 use pharos_ingest::receive::MetadataStore;
 use pharos_ingest::scrape::ScrapeStatus;
 use pharos_ingest::scrape::target::ExternalAddress;
@@ -24,6 +25,8 @@ use crate::read::workers::worker_of;
 #[derive(Debug)]
 pub(crate) struct LocalScrapes {
     pub status: ScrapeStatus,
+    /// Has the targets that this node scrapes while their partitions have no quorum.
+    pub emergency: Arc<Exchange>,
     /// The address at which users reach this node.
     pub external: ExternalAddress,
     /// The metadata of metrics that were received by remote write.
@@ -93,7 +96,12 @@ impl LocalScrapes {
                 Err(error) => TargetResponse::Failed(error.to_string()),
             },
             TargetRequest::Targets(choice) => {
-                TargetResponse::Targets(target_report::of_pools(&self.status.pools_of(tenant), &choice, &self.external))
+                let snapshot =
+                    |status: &ScrapeStatus| target_report::of_pools(&status.pools_of(tenant), &choice, &self.external);
+                TargetResponse::Targets(match self.emergency.scraped_here() {
+                    Some(in_emergency) => target_report::merge([snapshot(&self.status), snapshot(&in_emergency)]),
+                    None => snapshot(&self.status),
+                })
             }
             TargetRequest::Metadata { matchers, family, families_max } => {
                 let matchers: Vec<Matcher> = match matchers.iter().map(MatcherText::compile).collect() {

@@ -43,6 +43,13 @@ impl AppendHealth {
         }
     }
 
+    /// Forgets all failures, because their cause is known and reported otherwise.
+    pub fn forget(&self) {
+        let mut failing = self.failing.lock();
+        failing.clear();
+        self.has_failures.store(false, Ordering::Relaxed);
+    }
+
     /// Records a failure at the monotonic time `now`, unless it is the fault of the request.
     pub fn failed(&self, partition: usize, error: &AppendError, now: Duration) {
         if matches!(error, AppendError::TooLarge { .. }) {

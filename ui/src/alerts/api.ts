@@ -21,7 +21,7 @@ export interface Rule {
   annotations?: Labels;
   health: "ok" | "err" | "unknown";
   lastError?: string;
-  inputHealth?: "incomplete" | "estimated";
+  inputHealth?: "held" | "incomplete" | "estimated";
   warnings?: string[];
   evaluationTime: number;
   lastEvaluation: string;

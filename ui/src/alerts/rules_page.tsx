@@ -26,7 +26,11 @@ import { useUnmatched } from "./unmatched";
 import { waits } from "./waits";
 
 const HEALTH: Record<Rule["health"], [Tone, string]> = { ok: ["good", "ok"], err: ["bad", "error"], unknown: ["quiet", "unknown"] };
-const INPUT_HEALTH: Record<NonNullable<Rule["inputHealth"]>, [Tone, string]> = { incomplete: ["warn", "incomplete"], estimated: ["quiet", "estimated"] };
+const INPUT_HEALTH: Record<NonNullable<Rule["inputHealth"]>, [Tone, string]> = {
+  held: ["warn", "held"],
+  incomplete: ["warn", "incomplete"],
+  estimated: ["quiet", "estimated"],
+};
 
 const VIEWS = ["rules", "backfills"] as const;
 const GROUPS = 100;
@@ -76,9 +80,10 @@ function GroupCard({ group, isShort }: { group: Group; isShort: boolean }) {
   const isSlow = group.evaluationTime > group.interval;
   const failing = group.rules.filter(({ health }) => health === "err").length;
   const incomplete = group.rules.filter(({ inputHealth }) => inputHealth === "incomplete").length;
+  const held = group.rules.filter(({ inputHealth }) => inputHealth === "held").length;
   const firing = group.rules.filter(({ state }) => state === "firing").length;
   const [chosen, setChosen] = useState<boolean>();
-  const isOpen = chosen ?? (isShort || failing > 0 || isSlow);
+  const isOpen = chosen ?? (isShort || failing > 0 || held > 0 || isSlow);
   const unmatched = useUnmatched(group, isOpen);
   return <details class="card fold" open={isOpen}>
     <summary onClick={(event) => {
@@ -87,7 +92,7 @@ function GroupCard({ group, isShort }: { group: Group; isShort: boolean }) {
     }}>
       <h2>{group.name}</h2> <span>{many(group.rules.length, "rule")}</span>
       {failing > 0 && <Pill tone="bad">{failing} failing</Pill>} {incomplete > 0 && <Pill tone="warn">{incomplete} incomplete</Pill>}{" "}
-      {firing > 0 && <Pill tone="warn">{firing} firing</Pill>}
+      {held > 0 && <Pill tone="warn">{held} held</Pill>} {firing > 0 && <Pill tone="warn">{firing} firing</Pill>}
       <span class="soft grow place">{group.file}</span>
       <span class="soft place">every {formatDuration(group.interval)}, {lastEvaluation(group)}</span>
     </summary>

@@ -137,6 +137,8 @@ impl Dispatcher {
             self.settling.missing_rule_groups = self.rule_groups.keys().cloned().collect();
         }
 
+        // The quorum was back only for a moment. A node in a crash loop would otherwise keep restarting the wait.
+        self.settling.has_given_up |= self.stale_rules.are_nodes_missing && self.settling.had_quorum && !has_quorum;
         self.settling.had_quorum = has_quorum;
     }
 

@@ -8,10 +8,11 @@ use parking_lot::Mutex;
 use pharos_model::labels::METRIC_NAME;
 use pharos_model::vector::Element;
 use pharos_model::{Clock, LabelSet, TimeRange, TimestampMs};
+use pharos_rules::doubt::{Doubt, Doubts, Effect};
 use pharos_rules::store::{NewSample, Store, markers};
 
 use crate::catch_up;
-use crate::coverage::{Doubt, Doubts, Gap};
+use crate::coverage::Gap;
 use crate::head::TenantHead;
 use crate::plan::{Plan, PlannedInput, RuleId};
 use crate::targets::{Scraper, Survey, Surveyor, TargetState};
@@ -215,9 +216,15 @@ impl Auditor {
     ) -> Result<(), String> {
         match self.of_recording(&newest, evidence).unwrap_or_else(|| self.of_target(&newest, evidence)) {
             Finding::Stored => {}
-            Finding::Unknown { is_temporary } => doubts.add(input, Doubt { series: newest.labels, is_temporary }),
+            Finding::Unknown { is_temporary } => {
+                let problem = if is_temporary { "has not been scraped yet" } else { "cannot be refreshed" };
+                doubts.add(input, newest.labels, Doubt { is_temporary, ..Doubt::new(Effect::HoldsAll, problem) });
+            }
             Finding::Refreshed { since, interval_ms } => {
-                let gap = Gap { last_stored: newest.ts, resumed_at: since, interval_ms };
+                // A sample that was stored in a moment of contact does not close the gap.
+                let is_from_contact = evidence.survey.had_contact && newest.ts >= since;
+                let last_stored = if is_from_contact { evidence.survey.complete_until } else { newest.ts };
+                let gap = Gap { last_stored, resumed_at: since, interval_ms };
                 let reads_catch_up = input.window(at).start_ms < self.catches_up_until;
                 if gap.distorts(input, at) || reads_catch_up && catch_up::distorts_scraped(input, gap) {
                     return Err(format!("it reads the gap in the samples of {}", newest.labels));

@@ -13,11 +13,12 @@ use tracing::warn;
 
 use super::super::RuleError;
 use super::super::alert::{self, ActiveAlert, Alert, AlertState, Alerts, RestoredAlert};
+use super::super::decide::{Decision, decide};
 use super::super::group::{AlertingRule, Group, Rule};
-use super::super::input_warning::most_severe;
+use super::super::input_warning::{InputWarning, InputWarningKind, most_severe};
 use super::super::recording::recorded;
 use super::super::state::{GroupState, RuleState};
-use super::super::store::Store;
+use super::super::store::{RuleInput, Store};
 use super::admission::Admission;
 use super::expand::TemplateExpander;
 use super::{EvaluationContext, EvaluationSlot, Iteration};
@@ -80,40 +81,19 @@ impl EvaluationContext<'_> {
         state: &RuleState,
         store: &dyn Store,
     ) -> Result<Outcome, RuleError> {
-        let EvaluationSlot { group, slot } = now;
-        let input = store.query(rule.source(), now.samples()).await.map_err(RuleError::Store)?;
-        let result = input.elements;
-        let mut next = RuleState { input_warnings: input.warnings, ..state.clone() };
+        let RuleInput { mut elements, warnings, mut doubts } =
+            store.query(rule.source(), now.samples()).await.map_err(RuleError::Store)?;
+        let mut next = RuleState { input_warnings: warnings, ..state.clone() };
         let elements = match rule {
-            Rule::Recording(rule) => recorded(rule, result, group.limit)?,
+            Rule::Recording(rule) => recorded(rule, doubts.trusted(elements), now.group.limit)?,
             Rule::Alerting(rule) => {
-                let mut texts = TemplateExpander::new(self, slot);
-                let returned = result.len();
-                let mut admission = Admission::new(self.store, &rule.query, state);
-                let mut active_alerts = texts.admitted_alerts(rule, result, &mut admission).await?;
-
-                let mut alerts = (*state.alerts).clone();
-                if let Some(reason) = admission.refusal {
-                    if (1..returned).contains(&group.limit) {
-                        return Err(RuleError::AlertLimit { limit: group.limit, alerts: returned });
-                    }
-                    admission.omitted.summarize(reason, &mut alerts, &mut active_alerts);
+                let has_alerts = state.alerts.values().any(Alert::is_active) || !state.restored_alerts.is_empty();
+                if (has_alerts || !elements.is_empty()) && self.audit(now, rule, &mut doubts).await {
+                    // The view of a batch would return the same samples again.
+                    elements = self.store.query(&rule.source, now.samples()).await.map_err(RuleError::Store)?.elements;
                 }
+                self.next_alerts(now, rule, state, decide(rule, state, elements, &doubts), &mut next).await?;
 
-                next.restored_alerts.retain(|labels, alert| alert.until > slot && !active_alerts.contains_key(labels));
-                apply_restored(rule, &state.restored_alerts, &mut alerts, &mut active_alerts, slot);
-
-                let is_recovering = self.store.is_recovering();
-                if is_recovering {
-                    active_alerts.retain(|labels, _| alerts.get(labels).is_some_and(Alert::is_active));
-                }
-                if is_recovering || self.store.lacks_recent_samples() {
-                    alerts.iter().for_each(|(labels, alert)| keep_firing(labels, alert, &mut active_alerts));
-                }
-
-                next.alerts = Arc::new(alert::step(rule, group.limit, alerts, active_alerts, slot)?);
-                (next.template_error, next.limit_error) = (texts.template_error, admission.keep());
-                next.input_warnings.extend(texts.input_warnings);
                 let known = |labels: LabelSet| state.written.get(&labels).cloned().unwrap_or(labels);
                 let shared = |element: Element| Element { labels: known(element.labels), ..element };
                 alert::series(&next.alerts).into_iter().map(shared).collect()
@@ -122,6 +102,49 @@ impl EvaluationContext<'_> {
         next.input_warnings = most_severe(next.input_warnings);
         let names = elements.iter().map(|element| element.labels.clone()).collect();
         Ok(Outcome { series: Series { elements, names }, state: next })
+    }
+
+    /// Advances the alerts of `state` by a decision, and puts them into `next`.
+    async fn next_alerts(
+        &self,
+        EvaluationSlot { group, slot }: EvaluationSlot<'_>,
+        rule: &AlertingRule,
+        state: &RuleState,
+        Decision { trusted, withheld, mut protected }: Decision,
+        next: &mut RuleState,
+    ) -> Result<(), RuleError> {
+        let mut texts = TemplateExpander::new(self, slot);
+        let returned = trusted.len();
+        let mut admission = Admission::new(self.store, &rule.query, state);
+        let mut active_alerts = texts.admitted_alerts(rule, trusted, &mut admission).await?;
+
+        let mut alerts = (*state.alerts).clone();
+        if let Some(reason) = admission.refusal {
+            if (1..returned).contains(&group.limit) {
+                return Err(RuleError::AlertLimit { limit: group.limit, alerts: returned });
+            }
+            admission.omitted.summarize(reason, &mut alerts, &mut active_alerts);
+        }
+
+        next.restored_alerts.retain(|labels, alert| {
+            (alert.until > slot || protected.contains_key(labels)) && !active_alerts.contains_key(labels)
+        });
+        apply_restored(rule, &state.restored_alerts, &mut alerts, &mut active_alerts, slot);
+
+        // Held alerts skip the step, so that a pending one does not fire on its old timer.
+        protected.retain(|labels, _| !active_alerts.contains_key(labels));
+        let held: Alerts = protected.keys().filter_map(|labels| alerts.remove_entry(labels)).collect();
+        let mut alerts = alert::step(rule, group.limit, alerts, active_alerts, slot)?;
+        alerts.extend(held);
+
+        next.alerts = Arc::new(alerts);
+        (next.template_error, next.limit_error) = (texts.template_error, admission.keep());
+        next.input_warnings.extend(texts.input_warnings);
+        if let Some(doubt) = withheld.as_ref().or(protected.values().next()) {
+            let text = format!("alerts are held, because {}", doubt.reason());
+            next.input_warnings.push(InputWarning { kind: InputWarningKind::Held, text });
+        }
+        Ok(())
     }
 }
 

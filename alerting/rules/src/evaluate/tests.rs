@@ -19,8 +19,16 @@ fn evaluate(store: &Metrics, group: &str, times: i64, before: impl Fn(TimestampM
     let external_url = "http://h".into();
     let batches = sequential(&group);
     let batches = Some(&batches[..]);
-    let context =
-        EvaluationContext { store, clock: &clock, external_labels, external_url, batches, permits: None, log: None };
+    let context = EvaluationContext {
+        store,
+        clock: &clock,
+        external_labels,
+        external_url,
+        batches,
+        permits: None,
+        log: None,
+        recordings: None,
+    };
     let mut state = GroupState::new(&group);
     for at in (1..=times).map(|time| time * 10) {
         before(at);

@@ -5,19 +5,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use pharos_alerting::notifier::AlertBatch;
 use pharos_model::{LabelSet, TimestampMs};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use super::super::configured_group::ConfiguredGroup;
-use super::super::evaluate::Iteration;
+use super::super::evaluate::{EvaluationContext, Iteration};
 use super::super::group::Rule;
 use super::super::metrics::GroupMetrics;
 use super::super::moved::AlertingRules;
-use super::super::notify::BatchTime;
+use super::super::notify::{self, BatchTime};
 use super::super::order::{Batches, concurrent, only_alerting, sequential};
 use super::super::record::ReplicatedGroup;
+use super::super::recordings::Recordings;
 use super::super::restore::{restore, restore_added_rules, series_of_removed_rules, takeover};
 use super::super::resume::{AHEAD_MAX_MS, resume};
 use super::super::slot::{Due, Slots};
@@ -44,6 +46,7 @@ pub(super) struct GroupRunner {
     pub(super) settings: Arc<Settings>,
     ports: Ports,
     all_rules: AlertingRules,
+    recordings: Recordings,
     slots: Slots,
     batches: Arc<Batches>,
     /// When this node began to run rules, by the monotonic clock.
@@ -85,6 +88,7 @@ impl GroupRunner {
         configured: ConfiguredGroup,
         settings: Arc<Settings>,
         all_rules: AlertingRules,
+        recordings: Recordings,
         started: Duration,
         state: Option<GroupState>,
     ) -> Self {
@@ -101,6 +105,7 @@ impl GroupRunner {
             settings,
             ports,
             all_rules,
+            recordings,
             slots,
             batches,
             started,
@@ -141,6 +146,17 @@ impl GroupRunner {
     pub(super) fn evaluated_group(&self) -> Option<EvaluatedGroup> {
         let status = GroupStatus::new(&self.configured, &self.state()?);
         Some(EvaluatedGroup { file_key: self.configured.file_key.clone(), status })
+    }
+
+    /// Returns the alerts of the last evaluation that the local replica has applied, unless this node evaluates the group.
+    /// The batch has the slot of that evaluation, so it replaces none that a leader has sent since.
+    pub(super) fn replicated_alerts(&self) -> Option<AlertBatch> {
+        let log = self.ports.log_of(&self.configured).filter(|_| !self.is_leader())?;
+        let replicated = log.log.known(log.file_key, log.group)?;
+        let state = resume(&replicated, &self.configured, self.now(), self.settings.outage)?;
+        let at = BatchTime { slot: replicated.slot?, is_newest: true };
+        let url = &self.settings.external_url;
+        (!state.lacks_alerts).then(|| notify::batch(&self.configured, &state, at, self.now(), url, &self.all_rules))
     }
 
     /// Returns the names of the alerting rules that keep failing, or all of them if the evaluation is stuck.
@@ -407,6 +423,7 @@ impl GroupRunner {
         let skips_recording = self.may_read_lost_samples(slot) || self.is_only_for_timers(slot);
         let alerting = skips_recording.then(|| only_alerting(&self.configured.group, &self.batches));
         let context = self.ports.context(&self.settings, &self.configured, alerting.as_ref().unwrap_or(&self.batches));
+        let context = EvaluationContext { recordings: Some(&self.recordings), ..context };
         let evaluation = context.evaluate(&self.configured.group, state, slot, &notify);
         let iteration: Option<Iteration> = self.while_notifying(&newest, evaluation).await;
         if let Some(iteration) = iteration {

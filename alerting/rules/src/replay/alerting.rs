@@ -176,6 +176,7 @@ fn evaluation_context<'a>(context: &'a Context<'a>, store: &'a dyn Store) -> Eva
         batches: None,
         permits: None,
         log: None,
+        recordings: None,
     }
 }
 
@@ -194,7 +195,7 @@ impl Store for TemplateStore<'_> {
             let result = query.await.map_err(|error| error.to_string())?;
             let element =
                 |(at, point): &(usize, Point)| Element { labels: result.series[*at].clone(), point: point.clone() };
-            Ok(RuleInput { elements: result.steps[0].iter().map(element).collect(), warnings: Vec::new() })
+            Ok(RuleInput { elements: result.steps[0].iter().map(element).collect(), ..RuleInput::default() })
         })
     }
 

@@ -69,6 +69,7 @@ impl Run<'_> {
             batches: None,
             permits: None,
             log: None,
+            recordings: None,
         };
         let mut states: Vec<GroupState> = self.groups.iter().map(GroupState::new).collect();
         let mut expected: Vec<&ExpectedAlerts> = test.alerts.iter().collect();

@@ -14,7 +14,7 @@ use crate::views::FailingSource;
 pub(super) type BuiltInAlerts = BTreeMap<LabelSet, String>;
 
 /// Returns an alert for each member that cannot be reached.
-pub(super) fn missing_nodes(reachability: &Reachability) -> BuiltInAlerts {
+pub(super) fn missing_nodes(reachability: &Reachability, external_url: &str) -> BuiltInAlerts {
     let topology = &reachability.topology;
     let (present, missing): (Vec<&NodeSpec>, Vec<&NodeSpec>) =
         topology.storage_members().map(|member| &member.spec).partition(|spec| reachability.reaches(spec.id));
@@ -24,7 +24,8 @@ pub(super) fn missing_nodes(reachability: &Reachability) -> BuiltInAlerts {
     let alert = |spec: &NodeSpec| {
         let summary = format!(
             "Node {} at {} cannot be reached from {present}. There, {affected} of {partitions} partitions have no \
-             quorum, so samples are not stored and not all rules are evaluated.",
+             quorum, so samples are not stored and not all rules are evaluated. {external_url}/rules \
+             shows which, and why.",
             spec.id, spec.peer
         );
         (labels("PharosNodeMissing", spec), summary)

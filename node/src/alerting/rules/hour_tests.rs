@@ -316,6 +316,7 @@ async fn run(folder: &Path) -> Vec<String> {
         batches: None,
         permits: None,
         log: None,
+        recordings: None,
     };
     let (mut working, mut gone) = reloaded(Groups::new(), groups(&folder.join("rules.yml")), BEGIN);
     for event in events {

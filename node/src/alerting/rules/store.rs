@@ -21,6 +21,7 @@ use pharos_replica::leader_costs::{RuleCosts, RuleGroupCost};
 use pharos_replica::outage::Outage;
 use pharos_rules::configured_group::ConfiguredGroup;
 use pharos_rules::emergency_alerts::EmergencyAlerts;
+use pharos_rules::gap::Gap;
 use pharos_rules::group::Rule;
 use pharos_rules::input_warning::{InputWarning, InputWarningKind};
 use pharos_rules::store::{NewSample, RejectedSample, RuleInput, Store, markers};
@@ -93,7 +94,8 @@ impl Store for ClusterStore {
             if let Some(cost) = &self.group_cost {
                 cost.add_query(at, outcome.stats.peak_samples, elements.len());
             }
-            Ok(RuleInput { elements, warnings: outcome.warnings.into_iter().filter_map(input_warning).collect() })
+            let warnings = outcome.warnings.into_iter().filter_map(input_warning).collect();
+            Ok(RuleInput { elements, warnings, ..RuleInput::default() })
         })
     }
 
@@ -147,8 +149,8 @@ impl Store for ClusterStore {
         })
     }
 
-    fn is_recovering(&self) -> bool {
-        self.node.emergency.is_recovering(|| self.layout_of(&self.tenant))
+    fn gaps(&self) -> Vec<Gap> {
+        self.node.gaps_of(&self.tenant, || self.layout_of(&self.tenant))
     }
 
     fn emergency_alerts(&self, group: Arc<str>) -> BoxFuture<'_, Option<Arc<EmergencyAlerts>>> {
@@ -170,10 +172,6 @@ impl Store for ClusterStore {
 
     fn expanded_bytes_max(&self) -> usize {
         if self.has_uploaded_rules() { UPLOADED_EXPANDED_BYTES_MAX } else { usize::MAX }
-    }
-
-    fn lacks_recent_samples(&self) -> bool {
-        self.node.lacks_recent_samples()
     }
 
     fn end(&self, series: Vec<LabelSet>, ts: TimestampMs) -> BoxFuture<'_, Result<(), String>> {

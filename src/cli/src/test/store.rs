@@ -38,7 +38,7 @@ impl Store for MemoryStore {
     fn query<'a>(&'a self, expression: &'a str, at: TimestampMs) -> BoxFuture<'a, Result<RuleInput, String>> {
         Box::pin(async move {
             let value = self.value(expression, at).await.map_err(|error| error.to_string())?;
-            Ok(RuleInput { elements: elements(value)?, warnings: Vec::new() })
+            Ok(RuleInput { elements: elements(value)?, ..RuleInput::default() })
         })
     }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{SingleNode, at_slot, of_rule};
-use crate::dispatch::StaleRules;
+use crate::dispatch::{Context, StaleRules};
 
 const CONFIG: &str = "
 route: {receiver: all, group_by: [alertname], group_wait: 0s, group_interval: 10s, repeat_interval: 30s}
@@ -78,6 +78,19 @@ fn a_group_raises_no_alert_while_nodes_are_missing_or_just_after_they_return() {
     node.dispatcher.set_stale_rules(StaleRules::default());
     assert_eq!(node.notified_until(360), Vec::<String>::new());
     assert_eq!(node.notified_until(395).len(), 1);
+}
+
+#[test]
+fn a_moment_of_contact_does_not_restart_the_wait_of_an_outage() {
+    let mut node = node();
+    node.members = 3;
+    node.dispatcher.set_stale_rules(StaleRules { are_nodes_missing: true, ..StaleRules::default() });
+    node.notified_until(30);
+    let in_contact = Context { alive_peers: Arc::new([2].into()), ..node.context() };
+    node.dispatcher.tick(&in_contact);
+    assert!(!node.dispatcher.has_settled(&in_contact));
+    node.dispatcher.tick(&node.context());
+    assert!(node.dispatcher.has_settled(&node.context()));
 }
 
 #[test]

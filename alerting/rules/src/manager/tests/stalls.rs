@@ -3,6 +3,120 @@
 use pharos_model::sample::stale_nan;
 
 use super::*;
+use crate::alert::AlertState::{self, Firing, Pending};
+use crate::gap::{Cause, Gap};
+
+impl Bench {
+    /// Lets `seconds` pass as a gap, in which no rule can be evaluated.
+    async fn pass_outage(&self, seconds: u64) {
+        let from_ms = self.clock.now_ms();
+        self.store.respond(Duration::ZERO, Some("no quorum"));
+        self.pass(seconds).await;
+        self.store.respond(Duration::ZERO, None);
+        self.set_gap(Gap { cause: Cause::Outage, from_ms, to_ms: self.clock.now_ms(), is_open: false });
+    }
+
+    fn set_gap(&self, gap: Gap) {
+        *self.store.gaps.lock().unwrap() = vec![gap];
+    }
+
+    fn put_now(&self, label: &str, value: f64) {
+        self.store.put("up", label, self.clock.now_ms(), value);
+    }
+
+    /// Returns the states of the alerts of the last rule, and its most severe warning.
+    fn last_rule(&self) -> (Vec<AlertState>, Option<String>) {
+        let rule = self.manager.states().remove(0).1.rules.pop().unwrap();
+        (rule.alerts.values().map(|alert| alert.state).collect(), rule.missing_input().map(str::to_owned))
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn after_an_outage_only_a_current_sample_fires_a_pending_alert() {
+    let direct = "{alert: A, expr: up, for: 1m, labels: {severity: page}}";
+    for rules in [direct, "{record: r, expr: up}, {alert: A, expr: r, for: 1m}"] {
+        let bench = Bench::with(Some(Arc::new(InMemoryLog::default())));
+        ["1", "2", "3"].into_iter().for_each(|label| bench.put_now(label, 1.0));
+        bench.apply(rules).await;
+        bench.pass(20).await;
+        bench.pass_outage(125).await;
+        bench.pass(50).await;
+        let (states, warning) = bench.last_rule();
+        assert_eq!(states, [Pending; 3], "{rules}");
+        assert!(warning.as_ref().is_some_and(|it| it.contains("has no current sample")), "{warning:?}");
+
+        bench.put_now("1", stale_nan());
+        bench.put_now("2", 1.0);
+        bench.pass(35).await;
+        assert_eq!(bench.last_rule().0, [Firing, Pending], "{rules}");
+        bench.pass(80).await;
+        assert_eq!(bench.last_rule(), (vec![Firing; 2], None), "the hold is bounded: {rules}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_sample_that_arrives_during_an_evaluation_does_not_vouch_for_an_older_one() {
+    let bench = Bench::new();
+    bench.put_now("1", 1.0);
+    bench.apply("{alert: A, expr: up, for: 1m}, {alert: B, expr: up, for: 1m}").await;
+    bench.pass(20).await;
+    bench.pass_outage(125).await;
+    pass_slot(&bench).await;
+
+    bench.store.respond(Duration::from_secs(2), None);
+    pass_slot(&bench).await;
+    bench.store.put("up", "1", bench.clock.now_ms() - 100, stale_nan());
+    bench.pass(8).await;
+    assert_eq!(bench.last_rule(), (Vec::new(), None));
+}
+
+#[tokio::test(start_paused = true)]
+async fn scrapes_that_pharos_fails_start_and_resolve_no_alert_for_a_bounded_time() {
+    let bench = Bench::new();
+    bench.put_now("1", 1.0);
+    bench.apply("{alert: A, expr: up}").await;
+    bench.pass(20).await;
+
+    let now = bench.clock.now_ms();
+    let cause = Cause::FailedScrapes { tenant: String::new(), job: String::new(), instance: String::new() };
+    bench.set_gap(Gap { cause, from_ms: now, to_ms: now, is_open: true });
+    bench.put_now("1", stale_nan());
+    bench.put_now("2", 1.0);
+    bench.pass(290).await;
+    assert_eq!(bench.last_rule().0, [Firing]);
+    bench.pass(30).await;
+    assert_eq!(bench.last_rule().0, [AlertState::Inactive, Firing]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_has_the_alerts_of_a_group_without_a_leader() {
+    let bench = Bench::with(Some(Arc::new(InMemoryLog::default())));
+    bench.apply("{alert: A, expr: up}").await;
+    bench.pass(20).await;
+    assert_eq!(bench.manager.replicated_alerts(), []);
+    bench.set_leader(false);
+    bench.pass(600).await;
+    let last = bench.notified.0.lock().last().cloned().unwrap();
+    let replicated = bench.manager.replicated_alerts().remove(0);
+    assert_eq!((replicated.record, &replicated.alerts), (last.record, &last.alerts));
+    assert!(replicated.slot <= last.slot);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restored_rule_is_stale_until_it_has_been_evaluated() {
+    let bench = Bench::with(Some(Arc::new(InMemoryLog::default())));
+    bench.apply("{alert: A, expr: up}").await;
+    bench.pass(20).await;
+    bench.set_leader(false);
+    bench.pass(100).await;
+    bench.store.respond(Duration::ZERO, Some("no quorum"));
+    bench.set_leader(true);
+    bench.pass(1).await;
+    assert_eq!(bench.manager.stale_rules().len(), 1);
+    bench.store.respond(Duration::ZERO, None);
+    bench.pass(20).await;
+    assert_eq!(bench.manager.stale_rules(), BTreeMap::new());
+}
 
 #[tokio::test(start_paused = true)]
 async fn no_alert_is_resolved_while_samples_are_missing_but_new_ones_fire() {
@@ -10,12 +124,13 @@ async fn no_alert_is_resolved_while_samples_are_missing_but_new_ones_fire() {
     let states = || bench.notified().into_iter().map(|(_, fires)| fires).collect::<Vec<_>>();
     bench.apply("{alert: A, expr: up}").await;
     bench.pass(10).await;
-    bench.store.lacks_recent_samples.store(true, Ordering::SeqCst);
+    let now = bench.clock.now_ms();
+    bench.set_gap(Gap { cause: Cause::Interruption, from_ms: now, to_ms: now, is_open: true });
     bench.store.put("up", "1", bench.clock.now_ms(), stale_nan());
     bench.store.put("up", "2", bench.clock.now_ms(), 1.0);
     bench.pass(3600).await;
     assert_eq!(states(), [true, true]);
-    bench.store.lacks_recent_samples.store(false, Ordering::SeqCst);
+    bench.store.gaps.lock().unwrap().clear();
     bench.pass(10).await;
     assert_eq!(states(), [false, true]);
 }

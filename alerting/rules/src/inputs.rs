@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use pharos_model::labels::{BUCKET_LABEL, METRIC_NAME};
 use pharos_model::{Matcher, TimeRange, TimestampMs};
-use pharos_promql::ast::{AggregateOp, AtModifier, Call};
+use pharos_promql::ast::{AggregateOp, AtModifier, Binary, BinaryOp, Call};
 use pharos_promql::duration::DurationValue;
 use pharos_promql::{Expr, ExprKind, ParserOptions, ValueType, parse_expr};
 
@@ -26,9 +26,12 @@ const BRIDGING_FUNCTIONS: [&str; 14] = [
     "rate",
 ];
 
+/// The functions whose result can only grow with further samples in their range.
+const ACCUMULATING_FUNCTIONS: [&str; 6] = ["changes", "count_over_time", "increase", "max_over_time", "rate", "resets"];
+
 /// One selector in its place in an expression.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Input {
+pub struct Input {
     pub matchers: Vec<Matcher>,
     /// The range and the offset, including those of enclosing subqueries.
     pub range_ms: i64,
@@ -42,20 +45,33 @@ pub(crate) struct Input {
     /// Whether the result depends on how the samples are spaced.
     pub weighs_samples: bool,
     pub is_tested_for_absence: bool,
+    /// Whether its samples pass through a function whose result can only grow with further samples.
+    pub accumulates: bool,
+    /// Whether a value that is too low can make the expression return a result.
+    pub fires_when_low: bool,
+    /// Whether it is part of a ratio or a quantile, in which a gap in all series cancels out.
+    pub is_ratio: bool,
+    /// How much earlier the recording rules between the selector and the expression may have run.
+    pub lag_ms: i64,
 }
 
 /// A set of label names. It never includes the metric name.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum LabelNames {
+pub enum LabelNames {
     AllExcept(BTreeSet<String>),
     Only(BTreeSet<String>),
 }
 
 /// Fails if it cannot be told what the expression reads.
-pub(crate) fn of_expression(text: &str) -> Result<Vec<Input>, String> {
+pub fn of_expression(text: &str) -> Result<Vec<Input>, String> {
+    of_expression_in(text, Input::default())
+}
+
+/// Like [`of_expression`], for an expression whose result is read at `place`.
+pub(crate) fn of_expression_in(text: &str, place: Input) -> Result<Vec<Input>, String> {
     let expr = parse_expr(text, &ParserOptions::ALL).map_err(|error| error.to_string())?;
     let mut inputs = Vec::new();
-    collect(&expr, Input::default(), &mut inputs)?;
+    collect(&expr, place, &mut inputs)?;
     Ok(inputs)
 }
 
@@ -88,8 +104,11 @@ fn collect(expr: &Expr, mut place: Input, inputs: &mut Vec<Input>) -> Result<(),
                     place.preserved.remove(&matching.labels)
                 }
             }
+            let (left, right) = place.enter_operands(binary);
+            return collect(&binary.lhs, left, inputs).and_then(|()| collect(&binary.rhs, right, inputs));
         }
-        ExprKind::Number(_) | ExprKind::String(_) | ExprKind::Vector(_) | ExprKind::Unary(_) | ExprKind::Paren(_) => {}
+        ExprKind::Unary(_) => place.fires_when_low = true,
+        ExprKind::Number(_) | ExprKind::String(_) | ExprKind::Vector(_) | ExprKind::Paren(_) => {}
     }
 
     if let Some(selector) = expr.selector() {
@@ -108,19 +127,19 @@ fn literal_ms(duration: &DurationValue) -> Result<i64, String> {
 }
 
 /// Returns the metric name, if the matchers allow only one.
-pub(crate) fn fixed_name(matchers: &[Matcher]) -> Option<&str> {
+pub fn fixed_name(matchers: &[Matcher]) -> Option<&str> {
     matchers.iter().filter(|matcher| matcher.name == METRIC_NAME).find_map(Matcher::single_value)
 }
 
 impl Input {
     /// Returns the times that an evaluation at `at` reads, without the lookback.
-    pub(crate) fn window(&self, at: TimestampMs) -> TimeRange {
+    pub fn window(&self, at: TimestampMs) -> TimeRange {
         let end_ms = at.saturating_sub(self.offset_ms);
         TimeRange::new(end_ms.saturating_sub(self.range_ms), end_ms)
     }
 
     /// Returns whether a series with this label can match.
-    pub(crate) fn allows(&self, name: &str, value: &str) -> bool {
+    pub fn allows(&self, name: &str, value: &str) -> bool {
         self.matchers.iter().all(|matcher| matcher.name != name || matcher.matches(value))
     }
 
@@ -129,8 +148,24 @@ impl Input {
         at.map_or(Ok(()), |_| Err("it uses the @ modifier".to_owned()))
     }
 
+    /// Returns the places of the left and the right operand.
+    fn enter_operands(mut self, binary: &Binary) -> (Self, Self) {
+        use BinaryOp as Op;
+        self.is_ratio |= binary.op == Op::Div && binary.matching.is_some();
+        let (left, right) = match binary.op {
+            Op::Eq | Op::NotEq => (true, true),
+            Op::Less | Op::LessEq => (true, false),
+            Op::Greater | Op::GreaterEq | Op::Sub | Op::Div | Op::Unless => (false, true),
+            _ => (false, false),
+        };
+        let operand = |is_inverted: bool| Self { fires_when_low: self.fires_when_low || is_inverted, ..self.clone() };
+        (operand(left), operand(right))
+    }
+
     fn enter_call(&mut self, call: &Call) -> Result<(), String> {
         let name = call.function.name;
+        self.accumulates |= ACCUMULATING_FUNCTIONS.contains(&name);
+        self.is_ratio |= name.starts_with("histogram_quantile");
         self.needs_all_samples |=
             call.function.args.contains(&ValueType::Matrix) && !BRIDGING_FUNCTIONS.contains(&name);
 
@@ -145,6 +180,7 @@ impl Input {
             "absent" | "absent_over_time" => {
                 self.preserved = LabelNames::NONE;
                 self.is_tested_for_absence = true;
+                self.fires_when_low = true;
             }
             "label_replace" | "label_join" | "histogram_quantiles" => {
                 match call.args.get(1).map(|label| &label.without_parens().kind) {
@@ -170,16 +206,16 @@ impl Default for LabelNames {
 }
 
 impl LabelNames {
-    pub(crate) const NONE: Self = Self::Only(BTreeSet::new());
+    pub const NONE: Self = Self::Only(BTreeSet::new());
 
-    pub(crate) fn contains(&self, name: &str) -> bool {
+    pub fn contains(&self, name: &str) -> bool {
         match self {
             Self::AllExcept(names) => !names.contains(name),
             Self::Only(names) => names.contains(name),
         }
     }
 
-    pub(crate) fn intersection(&self, other: &Self) -> Self {
+    pub fn intersection(&self, other: &Self) -> Self {
         let mut both = self.clone();
         match other {
             Self::AllExcept(names) => both.remove(names),
@@ -188,7 +224,7 @@ impl LabelNames {
         both
     }
 
-    pub(crate) fn remove<'a>(&mut self, removed: impl IntoIterator<Item = &'a String>) {
+    pub fn remove<'a>(&mut self, removed: impl IntoIterator<Item = &'a String>) {
         for name in removed {
             match self {
                 Self::AllExcept(names) => names.insert(name.clone()),

@@ -1,0 +1,125 @@
+//! Finds the results of an alerting rule that the [gaps](crate::gap) of its store may have influenced. Without a recent
+//! gap, it reads nothing.
+
+use std::collections::BTreeSet;
+
+use pharos_model::{LabelSet, TimeRange, TimestampMs};
+use tracing::warn;
+
+use super::{EvaluationContext, EvaluationSlot};
+use crate::doubt::{Doubt, Doubts, Effect};
+use crate::gap::{CATCH_UP_MS, Cause, Gap, effect_of_old_samples, effect_of_thin_range, target_of};
+use crate::group::AlertingRule;
+use crate::inputs::{self, Input};
+
+impl EvaluationContext<'_> {
+    /// Returns whether it has looked series up. A lookup may find a sample that an earlier query has not seen, so it
+    /// vouches only for later queries.
+    pub(super) async fn audit(&self, now: EvaluationSlot<'_>, rule: &AlertingRule, doubts: &mut Doubts) -> bool {
+        let mut gaps = self.store.gaps();
+        if let Some(gap) = gaps.iter().find(|gap| gap.holds_all_resolutions(now.slot)) {
+            doubts.add_for_labels(&LabelSet::empty(), Doubt::new(Effect::HoldsResolution, gap.describe()));
+        }
+
+        gaps.retain(|gap| gap.cause != Cause::Interruption);
+        if gaps.is_empty() {
+            return false;
+        }
+
+        let checked = Box::pin(self.check_inputs(now, rule, &gaps, doubts)).await;
+        if let Err(error) = &checked
+            && let Some(gap) = gaps.iter().find(|gap| gap.holds_unchecked(now.samples()))
+        {
+            warn!(
+                group = now.group.name,
+                name = rule.name,
+                err = error.as_str(),
+                "The input of a rule cannot be checked"
+            );
+            doubts.add_for_labels(&LabelSet::empty(), Doubt::new(Effect::HoldsAll, gap.describe()));
+        }
+        checked.unwrap_or(false)
+    }
+
+    /// This and the following checks return whether they have looked series up.
+    async fn check_inputs(
+        &self,
+        now: EvaluationSlot<'_>,
+        rule: &AlertingRule,
+        gaps: &[Gap],
+        doubts: &mut Doubts,
+    ) -> Result<bool, String> {
+        if !now.group.source_tenants.is_empty() {
+            return Err("it reads other tenants".to_owned());
+        }
+        let inputs = match self.recordings {
+            Some(recordings) => recordings.inputs_of(&rule.source)?,
+            None => inputs::of_expression(&rule.source)?,
+        };
+
+        let mut has_looked_up = false;
+        for input in &inputs {
+            for gap in gaps {
+                has_looked_up |= self.check_input(input, gap, now.samples(), doubts).await?;
+            }
+            has_looked_up |= self.check_targets(input, gaps, now.samples(), doubts).await?;
+        }
+        Ok(has_looked_up)
+    }
+
+    /// Doubts the results whose range the gap has thinned, and those of the series without a current sample.
+    async fn check_input(
+        &self,
+        input: &Input,
+        gap: &Gap,
+        at: TimestampMs,
+        doubts: &mut Doubts,
+    ) -> Result<bool, String> {
+        if let Some(effect) = gap.effect_on_window(input, at) {
+            let problem = format!("the rule reads a gap: {}", gap.describe());
+            doubts.add_for_labels(&LabelSet::empty(), Doubt::new(effect, problem));
+        }
+
+        let Some(range) = gap.lookup(input, at) else { return Ok(false) };
+        let doubt = Doubt::new(Effect::HoldsAll, format!("has no current sample: {}", gap.describe()));
+        for newest in self.store.newest(input.matchers.clone(), range).await? {
+            if let Some(effect) = gap.effect_of_series(input, newest.ts, range.end_ms) {
+                doubts.add(input, newest.labels, Doubt { effect, ..doubt.clone() });
+            }
+        }
+
+        let Some(range) = gap.midway_lookup(input, at) else { return Ok(true) };
+        let doubt = Doubt::new(effect_of_thin_range(input), format!("has too few samples: {}", gap.describe()));
+        for newest in self.store.newest(input.matchers.clone(), range).await? {
+            if gap.effect_of_series(input, newest.ts, range.end_ms).is_some() {
+                doubts.add(input, newest.labels, doubt.clone());
+            }
+        }
+        Ok(true)
+    }
+
+    /// Doubts the results of the targets whose scrapes Pharos has failed.
+    async fn check_targets(
+        &self,
+        input: &Input,
+        gaps: &[Gap],
+        at: TimestampMs,
+        doubts: &mut Doubts,
+    ) -> Result<bool, String> {
+        let failed = || gaps.iter().filter_map(|gap| Some((gap, gap.failed_target(input, at)?)));
+        let Some((first, _)) = failed().min_by_key(|(gap, _)| gap.from_ms) else { return Ok(false) };
+        let targets: BTreeSet<_> = failed().map(|(_, target)| target).collect();
+        let doubt = Doubt::new(effect_of_old_samples(input), format!("was not scraped: {}", first.describe()));
+
+        // A failed scrape ends the series of its target, so that only a lookup before it finds them.
+        for end_ms in [first.from_ms - 1, at] {
+            let range = TimeRange::new(first.from_ms - CATCH_UP_MS, end_ms);
+            for newest in self.store.newest(input.matchers.clone(), range).await? {
+                if targets.contains(&target_of(&newest.labels)) {
+                    doubts.add(input, newest.labels, doubt.clone());
+                }
+            }
+        }
+        Ok(true)
+    }
+}

@@ -1,0 +1,182 @@
+//! The periods in which Pharos could not store samples, and how far each reaches into the input of a rule.
+//! `docs/adr/0063-missing-input.md` has the reasons for the bounds. Nothing here reads a clock or does I/O.
+
+mod history;
+
+use pharos_model::time::rfc3339;
+use pharos_model::{LabelSet, TimeRange, TimestampMs};
+use serde::{Deserialize, Serialize};
+
+pub use self::history::{History, SharedHistory};
+use crate::doubt::Effect;
+use crate::inputs::Input;
+
+/// A shorter gap, such as that of a failover, holds back only resolutions.
+pub const LASTING_MS: i64 = 20_000;
+/// Losses of a quorum that are closer together than this are one outage.
+pub const RELAPSE_MS: i64 = 30_000;
+/// After a gap, targets have this long to be scraped again, and senders to catch up. A series that was silent for this
+/// long before a gap has ended by itself.
+pub(crate) const CATCH_UP_MS: i64 = 120_000;
+/// No gap holds anything back for longer than this after its end, and no failed scrape after its start.
+const HOLD_MAX_MS: i64 = 300_000;
+/// For this long after a gap, it holds back the rules whose series cannot be checked.
+const UNCHECKED_MS: i64 = 30_000;
+/// A gap begins at the last check that found no fault. Samples may still have been stored for this long.
+const ONSET_MS: i64 = 10_000;
+/// Nodes resume their scrapes within this time after a gap.
+const RESUMPTION_MS: i64 = 15_000;
+/// The longest usual distance between two samples of a series, with a margin.
+const SAMPLE_DISTANCE_MS: i64 = 65_000;
+/// A gap that covers at most this fraction of a range does not count.
+const NEGLIGIBLE_SHARE_DIVISOR: i64 = 10;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Gap {
+    pub cause: Cause,
+    pub from_ms: TimestampMs,
+    /// The end of the gap, or the current time while it lasts.
+    pub to_ms: TimestampMs,
+    /// Whether its cause is known to last. A query that succeeds meanwhile reads only partitions that work.
+    pub is_open: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Cause {
+    /// An outage or a series of failed writes that is shorter than [`LASTING_MS`].
+    Interruption,
+    /// Partitions had no quorum or no leader, or no node was running.
+    Outage,
+    FailedWrites,
+    /// A node lacked the memory or the CPU to scrape a target, which therefore seems to be down.
+    FailedScrapes {
+        tenant: String,
+        job: String,
+        instance: String,
+    },
+}
+
+impl Gap {
+    /// Returns a clause that says what has happened.
+    pub fn describe(&self) -> String {
+        let what = match self.cause {
+            Cause::Interruption | Cause::Outage => "Pharos could not store all samples",
+            Cause::FailedWrites => "writes failed",
+            Cause::FailedScrapes { .. } => "Pharos lacked the memory or the CPU for scrapes",
+        };
+        let from = rfc3339(self.from_ms);
+        if self.is_open {
+            format!("{what} since {from}")
+        } else {
+            format!("{what} from {from} to {}", rfc3339(self.to_ms))
+        }
+    }
+
+    /// Returns whether no alert of any rule is resolved at `now`. Any series may be affected, and short ranges are empty
+    /// before anyone is paged.
+    pub fn holds_all_resolutions(&self, now: TimestampMs) -> bool {
+        let until = self.to_ms + (self.to_ms - self.from_ms).min(CATCH_UP_MS);
+        !matches!(self.cause, Cause::FailedScrapes { .. }) && (self.is_open || now <= until)
+    }
+
+    /// Returns whether samples of any series may be missing for long enough to start an alert.
+    pub fn is_lasting(&self) -> bool {
+        matches!(self.cause, Cause::Outage | Cause::FailedWrites)
+    }
+
+    /// Returns whether an evaluation at `at` draws no conclusion if its series cannot be checked.
+    pub(crate) fn holds_unchecked(&self, at: TimestampMs) -> bool {
+        self.is_lasting() && !self.is_open && (self.from_ms..=self.to_ms + UNCHECKED_MS).contains(&at)
+    }
+
+    /// Returns the times in which to look for the newest sample of each series of `input`, unless all have had the time
+    /// to get a current one.
+    pub(crate) fn lookup(&self, input: &Input, at: TimestampMs) -> Option<TimeRange> {
+        let end_ms = input.window(at).end_ms.saturating_sub(input.lag_ms);
+        let is_recent = end_ms > self.from_ms && at <= self.to_ms + CATCH_UP_MS;
+        (self.is_lasting() && is_recent).then(|| TimeRange::new(self.from_ms - CATCH_UP_MS, end_ms))
+    }
+
+    /// Like [`Self::lookup`], but up to the middle of the range, if that lies in this open gap. A series that was not current
+    /// then has only just resumed, in a partition that this node still takes to be down.
+    pub(crate) fn midway_lookup(&self, input: &Input, at: TimestampMs) -> Option<TimeRange> {
+        let whole = self.lookup(input, at).filter(|_| self.is_open && input.range_ms > 0)?;
+        let end_ms = whole.end_ms.saturating_sub(input.range_ms / 2);
+        let is_in_gap = end_ms > self.from_ms + ONSET_MS + age_max_ms(input);
+        (is_in_gap && !input.is_tested_for_absence).then(|| TimeRange::new(whole.start_ms, end_ms))
+    }
+
+    /// Returns the effect of a series of `input` whose newest sample up to `end_ms` is at `newest_ms`, unless that is current.
+    pub(crate) fn effect_of_series(
+        &self,
+        input: &Input,
+        newest_ms: TimestampMs,
+        end_ms: TimestampMs,
+    ) -> Option<Effect> {
+        let has_resumed = !self.is_open && newest_ms > self.to_ms;
+        let has_gone_on = newest_ms > self.from_ms + ONSET_MS && end_ms - newest_ms <= age_max_ms(input);
+        (!has_resumed && !has_gone_on).then(|| effect_of_old_samples(input))
+    }
+
+    /// Returns the effect on all results of `input`, even if its series have current samples.
+    pub(crate) fn effect_on_window(&self, input: &Input, at: TimestampMs) -> Option<Effect> {
+        if !self.is_lasting() || self.is_open || at > self.to_ms + HOLD_MAX_MS {
+            return None;
+        }
+
+        let window = input.window(at);
+        let resumed_ms = self.to_ms + RESUMPTION_MS;
+        // A recorded value may have been computed before the samples that a lookup finds had arrived.
+        let is_recorded_early =
+            input.lag_ms > 0 && window.end_ms > self.from_ms && window.end_ms.saturating_sub(input.lag_ms) < resumed_ms;
+        if is_recorded_early {
+            return Some(effect_of_old_samples(input));
+        }
+
+        let start_ms = window.start_ms.saturating_sub(input.lag_ms);
+        let missing_ms = window.end_ms.min(resumed_ms).saturating_sub(start_ms.max(self.from_ms));
+        let is_bridged = start_ms < self.from_ms - SAMPLE_DISTANCE_MS
+            && !input.needs_all_samples
+            && !(input.needs_most_samples && missing_ms > input.range_ms / 2);
+        let is_thin = input.range_ms > 0 && missing_ms > input.range_ms / NEGLIGIBLE_SHARE_DIVISOR && !is_bridged;
+        (is_thin && !input.is_tested_for_absence).then(|| effect_of_thin_range(input))
+    }
+
+    /// Returns the job and the instance of a target whose failed scrapes an evaluation of `input` at `at` reads.
+    pub(crate) fn failed_target(&self, input: &Input, at: TimestampMs) -> Option<(&str, &str)> {
+        let Cause::FailedScrapes { job, instance, .. } = &self.cause else { return None };
+        let window = input.window(at);
+        let start_ms = window.start_ms.saturating_sub(input.lag_ms);
+        let missing_ms = window.end_ms.min(self.to_ms).saturating_sub(start_ms.max(self.from_ms));
+        let is_read = window.end_ms >= self.from_ms
+            && (self.is_open || missing_ms >= input.range_ms / NEGLIGIBLE_SHARE_DIVISOR)
+            && input.allows("job", job)
+            && input.allows("instance", instance);
+        (is_read && at <= self.from_ms + HOLD_MAX_MS).then_some((job.as_str(), instance.as_str()))
+    }
+}
+
+/// Returns the job and the instance of a series.
+pub(crate) fn target_of(series: &LabelSet) -> (&str, &str) {
+    (series.get_or_empty("job"), series.get_or_empty("instance"))
+}
+
+/// Returns how old the newest sample of a series that has gone on through a gap can be.
+fn age_max_ms(input: &Input) -> i64 {
+    if input.range_ms > 0 { SAMPLE_DISTANCE_MS.min(input.range_ms / 2) } else { SAMPLE_DISTANCE_MS }
+}
+
+/// Returns the effect of a range that has current samples, but lacks earlier ones.
+pub(crate) fn effect_of_thin_range(input: &Input) -> Effect {
+    if input.fires_when_low && !input.is_ratio { Effect::HoldsAll } else { Effect::HoldsEnd }
+}
+
+/// Returns the effect of a series that lacks its newest samples. A count that is too high even without them is proven.
+pub(crate) fn effect_of_old_samples(input: &Input) -> Effect {
+    let is_lower_bound = input.accumulates && !input.fires_when_low && !input.is_ratio;
+    if is_lower_bound { Effect::HoldsEnd } else { Effect::HoldsAll }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,240 @@
+"""Rules trusted samples that an outage had left incomplete, and a moment of contact made the nodes forget the outage."""
+
+import json
+import signal
+import socket
+import threading
+import time
+from contextlib import contextmanager
+
+import pytest
+from alerts import Receiver, serving
+from mocks import Response, mock_fixture  # noqa: F401
+from nodes import status
+from outages import ANNOTATION, PATIENCE, exposition, job, kill, notifications, revive, rules_of, start, wait_for_evaluations
+from samples import compressed, now, series, total, write
+from servers import eventually
+
+TARGETS = 12
+HEARTBEAT = {"alert": "Heartbeat", "expr": "vector(1)"}
+
+
+@pytest.fixture
+def receiver():
+    with serving(Receiver()) as started:
+        yield started
+
+
+def rule_file(*groups):
+    return json.dumps({"groups": [{"name": f"g{at}", "rules": rules} for at, rules in enumerate(groups)]})
+
+
+def notified(receiver, state):
+    return sorted(alert["labels"]["alertname"] for alert in notifications(receiver) if alert["status"] == state)
+
+
+@contextmanager
+def repeating(action, pause):
+    """Runs `action` in the background, with `pause` seconds between the calls."""
+    stop = threading.Event()
+
+    def run():
+        while not stop.is_set():
+            action()
+            stop.wait(pause)
+
+    thread = threading.Thread(target=run)
+    thread.start()
+    try:
+        yield
+    finally:
+        stop.set()
+        thread.join()
+
+
+class Sender:
+    """Like Prometheus, it repeats a batch until that is accepted, and only then sends the samples that have queued up."""
+
+    def __init__(self, node, hosts):
+        self.node = node
+        self.hosts = list(hosts)
+        self.queued = []
+        self.batch = []
+
+    def send(self):
+        self.queued.append(now())
+        if not self.batch:
+            self.batch, self.queued = self.queued, []
+        if self.node.write(compressed(*(series("up", self.batch, job="edge", instance=host) for host in self.hosts)))[0] == 204:
+            self.batch = []
+
+
+def test_a_restarted_node_fires_no_pending_alert_on_an_old_sample_and_says_so(group, pharos):
+    (group.folder / "rules.yml").write_text(rule_file([{"alert": "Fault", "expr": "fault == 1", "for": "15s"}]))
+    node = group.pharos(pharos, config=f"global: {{evaluation_interval: 500ms}}\nrule_files: [{group.folder}/rules.yml]").ready()
+
+    def states():
+        return {alert["labels"]["instance"]: alert["state"] for alert in rules_of(node)["Fault"]["alerts"]}
+
+    write(node, *(series("fault", [now()], instance=name) for name in ["ends", "lasts"]))
+    eventually("the alerts are pending", lambda: len(states()) == 2, PATIENCE)
+    node.kill()
+    # A shorter gap holds back no page.
+    time.sleep(21)
+    revive([node])
+    wait_for_evaluations(node, "Fault", 2)
+    assert states() == {"ends": "pending", "lasts": "pending"}
+    rule = rules_of(node)["Fault"]
+    assert (rule["health"], rule["inputHealth"]) == ("ok", "held")
+    assert "has no current sample: Pharos could not store all samples from" in rule["warnings"][0]
+
+    write(node, series("fault", [now()], 0.0, instance="ends"), series("fault", [now()], instance="lasts"))
+    eventually("the current samples decide", lambda: states() == {"lasts": "firing"}, PATIENCE)
+    assert "inputHealth" not in rules_of(node)["Fault"]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("uptime", [1.5, 5])
+def test_a_node_in_a_crash_loop_silences_no_alert_and_keeps_no_heartbeat_going(group, pharos, mock, receiver, uptime):
+    code = [200]
+    rules = rule_file([HEARTBEAT], [{"alert": "Down", "expr": "up == 0"}])
+    nodes = start(group, pharos, receiver, [job("app", mock(lambda _: Response(code[0])), 1)], rules, interval="10s", repeat="2s")
+    # Of two nodes without a leader, the one with the lower ID is expected to evaluate.
+    looping, survivor, dead = sorted(nodes, key=lambda node: node_id(status(nodes[0]), node))
+    eventually("the heartbeat is repeated", lambda: len(receiver.notified("Heartbeat", "firing")) > 1, PATIENCE)
+    eventually("the target is scraped", lambda: total(survivor, "up") == 1, PATIENCE)
+
+    def crash():
+        looping.start()
+        eventually("the node accepts calls", lambda: accepts_calls(looping))
+        time.sleep(uptime)
+        looping.kill()
+
+    kill([looping, dead])
+    code[0] = 503
+    with repeating(crash, 5):
+        eventually("the outage is reported", lambda: receiver.notified("PharosNodeMissing", "firing"), 1.5 * PATIENCE)
+        heartbeats = len(receiver.notified("Heartbeat", "firing"))
+        eventually("the target is notified", lambda: receiver.notified("Down", "firing"), 1.5 * PATIENCE)
+        time.sleep(30)
+        assert len(receiver.notified("Heartbeat", "firing")) == heartbeats
+        assert not receiver.notified("PharosNodeMissing", "resolved")
+        assert notified(receiver, "resolved") == []
+
+    revive([looping])
+    eventually("the heartbeat resumes", lambda: len(receiver.notified("Heartbeat", "firing")) > heartbeats, PATIENCE)
+
+
+def accepts_calls(node):
+    address = next(flag for flag in node.command if flag.startswith("--cluster.listen-address="))
+    with socket.socket() as client:
+        return client.connect_ex(("127.0.0.1", int(address.rpartition(":")[2]))) == 0
+
+
+def node_id(cluster, node):
+    return next(it["id"] for it in cluster["nodes"] if f"--cluster.advertise-address={it['peer']}" in node.command)
+
+
+@pytest.mark.long
+def test_alerts_that_ended_in_an_outage_do_not_fire_after_it(group, pharos, mock, receiver):
+    broken = {f"/{at}" for at in range(TARGETS)}
+    targets = {**job("app", mock(lambda it: Response(503 if it.path in broken else 200)), TARGETS), "scrape_interval": "20s"}
+    direct = {"alert": "Down", "expr": "up == 0", "for": "50s"}
+    chain = [{"record": "instance:up", "expr": "max by (instance) (up)"}, {**direct, "alert": "RecordedDown", "expr": "instance:up == 0"}]
+    survivor, *dead = start(group, pharos, receiver, [targets], rule_file([direct], chain))
+    eventually("the alerts are pending", lambda: total(survivor, "ALERTS{alertstate='pending'}") == 2 * TARGETS, PATIENCE)
+
+    kill(dead)
+    broken.intersection_update({"/0"})
+    time.sleep(55)
+    revive(dead)
+    eventually("only one target has alerts", lambda: total(survivor, "ALERTS") == total(survivor, "ALERTS{alertstate='firing'}") == 2, 200)
+    eventually("that target is notified", lambda: len(notifications(receiver)) >= 2, PATIENCE)
+    assert {(it["labels"]["instance"], it["status"]) for it in notifications(receiver)} == {("0", "firing")}
+
+
+@pytest.mark.long
+def test_a_sender_that_a_partial_outage_blocks_is_not_absent_but_a_silent_one_is(group, pharos, receiver):
+    hosts = [f"host{at}" for at in range(TARGETS)]
+    groups = [[{"alert": "Absent", "expr": f"absent_over_time(up{{job='edge', instance='{host}'}}[30s])", "for": "6s"}] for host in hosts]
+    nodes = start(group, pharos, receiver, [], rule_file(*groups), size=6, partitions=8)
+    cluster = status(nodes[0])
+    lost = [replica["node"] for replica in cluster["partitions"][0]["replicas"][:2]]
+    dead = [node for node in nodes if node_id(cluster, node) in lost]
+    sender = Sender(next(node for node in nodes if node not in dead), [f"host{at}" for at in range(60)])
+
+    with repeating(sender.send, 1):
+        eventually("the hosts are known", lambda: total(sender.node, "up") == 60 and total(sender.node, "ALERTS") == 0, PATIENCE)
+        eventually("earlier alerts are over", lambda: len(notified(receiver, "resolved")) == len(notified(receiver, "firing")), PATIENCE)
+        receiver.requests.clear()
+        kill(dead)
+        time.sleep(60)
+        assert sender.batch, "the sender is blocked"
+        assert notifications(receiver) == []
+
+        revive(dead)
+        eventually("the sender has caught up", lambda: not sender.batch and len(sender.queued) < 2, PATIENCE)
+        time.sleep(10)
+        assert notifications(receiver) == []
+        sender.hosts.remove("host0")
+        eventually("the silent host is notified", lambda: notifications(receiver), 60)
+        assert [it["labels"]["instance"] for it in notifications(receiver)] == ["host0"]
+
+
+@pytest.mark.long
+def test_returning_nodes_resolve_no_alert_while_its_range_fills(group, pharos, mock, receiver):
+    counter = mock(lambda _: exposition(f"errors_total {time.monotonic() * 10}\n"))
+    groups = [[{"alert": f"Errors{at}", "expr": "rate(errors_total[70s]) > 8"}] for at in range(TARGETS)]
+    chain = [{"record": "errors:rate", "expr": "rate(errors_total[70s])"}, {"alert": "RecordedErrors", "expr": "errors:rate > 8"}]
+    survivor, *dead = start(group, pharos, receiver, [job("app", counter, 1)], rule_file(*groups, chain), partitions=6)
+    eventually("the alerts fire", lambda: len(notified(receiver, "firing")) == TARGETS + 1, PATIENCE)
+
+    kill(dead)
+    time.sleep(70)
+    revive(dead)
+    # No node that has seen the outage is left to remember it.
+    time.sleep(10)
+    kill([survivor])
+    revive([survivor])
+    eventually("the range has filled", lambda: total(dead[0], "errors:rate") > 9, PATIENCE)
+    wait_for_evaluations(dead[0], "RecordedErrors", 2)
+    assert notified(receiver, "resolved") == []
+
+
+@pytest.mark.long
+def test_an_outage_is_not_reported_again_after_it_has_ended(group, pharos, receiver):
+    survivor, *hanging = start(group, pharos, receiver, [], rule_file([{"alert": "Never", "expr": "never"}]))
+    sender = Sender(survivor, [f"host{at}" for at in range(TARGETS)])
+    with repeating(sender.send, 1):
+        for node in hanging:
+            node.process.send_signal(signal.SIGSTOP)
+        time.sleep(75)
+        # A load balancer takes the sender elsewhere, so that no later write of the survivor succeeds.
+        sender.node = hanging[0]
+        time.sleep(5)
+        for node in hanging:
+            node.process.send_signal(signal.SIGCONT)
+        eventually("the outage is over", lambda: receiver.notified("PharosNodeMissing", "resolved"), PATIENCE)
+    assert receiver.notified("PharosIngestionStalled", "firing") == []
+
+
+@pytest.mark.long
+def test_a_restarted_survivor_still_inhibits_and_shows_why_a_target_is_down(group, pharos, mock, receiver):
+    code = [200]
+    jobs = [job("app", mock(lambda _: Response(code[0])), 1)]
+    rules = [{"alert": "Maintenance", "expr": "vector(1)"}, *({"alert": name, "expr": "up == 0"} for name in ["Inhibited", "Down"])]
+    inhibitions = [{"source_matchers": ["alertname=Maintenance"], "target_matchers": ["alertname=Inhibited"]}]
+    nodes = start(group, pharos, receiver, jobs, rule_file(rules), inhibitions=inhibitions)
+    eventually("the maintenance is notified", lambda: receiver.notified("Maintenance", "firing"), PATIENCE)
+    eventually("the target is scraped", lambda: total(nodes[0], "up") == 1, PATIENCE)
+    wait_for_evaluations(nodes[0], "Down", 2)
+
+    kill(nodes)
+    revive(nodes[:1])
+    code[0] = 503
+    eventually("the target is notified", lambda: receiver.notified("Down", "firing"), PATIENCE)
+    wait_for_evaluations(nodes[0], "Down", 2)
+    assert notified(receiver, "firing") == ["Down", "Maintenance"]
+    assert "503" in receiver.notified("Down", "firing")[0]["annotations"][ANNOTATION]
+    (target,) = nodes[0].data("/api/v1/targets")["activeTargets"]
+    assert target["health"] == "down" and "503" in target["lastError"]

@@ -11,6 +11,7 @@ use crate::inventory::{self, Inventory};
 
 pub(super) async fn targets(sides: &Sides, found: &mut Findings) -> Result<(), Unanswered> {
     let [old, new] = sides.get("targets?state=active").await?;
+    Stores::read(&sides.old).await?.note_senders("targets", found);
     for repeated in inventory::repeated_scrapes(&new, &old) {
         found.differ(repeated, "Remove one of the jobs, or sums will count the target twice.");
     }
@@ -21,7 +22,9 @@ pub(super) async fn targets(sides: &Sides, found: &mut Findings) -> Result<(), U
 
 pub(super) async fn rules(sides: &Sides, found: &mut Findings) -> Result<(), Unanswered> {
     let [mut old, new] = sides.get("rules").await?;
-    let unlabelled = Stores::read(&sides.old).await?.align_rules(&mut old, &new);
+    let stores = Stores::read(&sides.old).await?;
+    stores.note_senders("rules", found);
+    let unlabelled = stores.align_rules(&mut old, &new);
     let remedy = "Copy the rule files, check that rule_files matches them, and reload Pharos.";
     let schedule = |group: &Value| ["interval", "limit"].map(|field| group[field].as_f64().unwrap_or_default());
     for group in items(&old["groups"]) {

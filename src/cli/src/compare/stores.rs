@@ -25,6 +25,7 @@ type Pair = (String, String);
 #[derive(Debug)]
 pub(super) struct Stores {
     labels: BTreeSet<Pair>,
+    has_receivers: bool,
 }
 
 /// An old rule that Pharos has only without an external label.
@@ -46,7 +47,16 @@ impl Stores {
         }
 
         let sets = stores.iter().flat_map(|store| items(&store["labelSets"]));
-        Ok(Self { labels: sets.flat_map(pairs).collect() })
+        Ok(Self { labels: sets.flat_map(pairs).collect(), has_receivers: !items(&by_kind["receive"]).is_empty() })
+    }
+
+    /// Records that Thanos does not know the targets or the rules of the servers that write to it.
+    pub(super) fn note_senders(&self, subject: &str, found: &mut Findings) {
+        if self.has_receivers {
+            found
+                .not_checked
+                .push(format!("the {subject} of the servers that write to Receive: Thanos does not show them"));
+        }
     }
 
     /// Removes the labels from each of the old rules that Pharos has only without them, and returns them.

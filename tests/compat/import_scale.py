@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """Imports 10 and 100 million samples, and checks that the time grows in proportion and the client's memory does not.
-It then imports the larger number from two replicas, of which the first lacks a tenth of the series.
+It then imports both numbers from two replicas, of which the first lacks a tenth of the series.
 
 The blocks have external labels, as those of Thanos do, and the larger import has more of them. Each import goes to a new
 node, and must draw its progress bar on a pseudo-terminal. All series share one chunk, so the blocks are cheap to write.
@@ -10,6 +10,7 @@ import argparse
 import json
 import os
 import re
+import resource
 import select
 import subprocess
 import time
@@ -36,6 +37,8 @@ BAR = re.compile(r"\r\x1b\[K\[[# ]+\] (\d+) %, \d+ samples")
 class Measurement:
     samples: int
     seconds: float
+    # Of the client and the node together. Unlike the time, it does not depend on what else the machine does.
+    cpu_seconds: float
     peak_mib: float
 
 
@@ -70,6 +73,13 @@ def run_on_terminal(command: list[str]) -> tuple[str, float]:
     return screen.decode(), peak_kib / 1024
 
 
+def cpu_seconds(node: Server) -> tuple[float, float]:
+    """Returns what the commands that have ended and the node have used so far."""
+    clients = resource.getrusage(resource.RUSAGE_CHILDREN)
+    fields = Path(f"/proc/{node.process.pid}/stat").read_text().rpartition(")")[2].split()
+    return clients.ru_utime + clients.ru_stime, (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+
+
 def stored_samples(node: Server, block: int) -> int:
     # `count_over_time` drops the name, so one query for all metrics would have series with equal labels.
     queries = (f'sum(count_over_time(metric_{number}{{cluster="eu", replica=""}}[{BLOCK_MS}ms]))' for number in range(METRICS))
@@ -88,9 +98,12 @@ def measure(pharos: str, samples: int, series: int, replicas: int = 1) -> Measur
         write_blocks(folder, blocks, series, "b", INTERVAL_MS // 3)
         node = group.pharos(pharos, "--storage.tsdb.retention.time=10y").ready()
         began = time.monotonic()
+        cpu_before = cpu_seconds(node)
         screen, peak_mib = run_on_terminal([pharos, "import", str(folder), "--replica-label=replica", f"--url=http://127.0.0.1:{node.port}"])
-        measured = Measurement(blocks * block_samples, time.monotonic() - began, peak_mib)
-        print(f"{measured.samples} samples in {blocks} blocks of {replicas} replicas: {measured.seconds:.1f} s, and the client peaked at {peak_mib:.0f} MiB", flush=True)
+        of_client, of_node = (after - before for before, after in zip(cpu_before, cpu_seconds(node)))
+        measured = Measurement(blocks * block_samples, time.monotonic() - began, of_client + of_node, peak_mib)
+        print(f"{measured.samples} samples in {blocks} blocks of {replicas} replicas: {measured.seconds:.1f} s")
+        print(f"  the client used {of_client:.1f} CPU seconds and peaked at {peak_mib:.0f} MiB, the node {of_node:.1f} CPU seconds", flush=True)
         assert len(set(BAR.findall(screen))) > 1, f"no progress bar has advanced: {screen[-2000:]!r}"
         assert f"imported {measured.samples} samples" in screen, screen[-2000:]
         assert [stored_samples(node, block) for block in range(blocks)] == [block_samples] * blocks
@@ -104,17 +117,17 @@ def main() -> None:
     parser.add_argument("--large", type=int, default=100_000_000, help="samples of the second import")
     parser.add_argument("--series", type=int, default=10_000, help=f"series in each block, each with {SAMPLES_PER_SERIES} samples")
     options = parser.parse_args()
-    small = measure(options.pharos, options.small, options.series)
-    large = measure(options.pharos, options.large, options.series)
-    time_growth = large.seconds / large.samples / (small.seconds / small.samples)
-    memory_growth = large.peak_mib / small.peak_mib
-    print(f"the time per sample has changed by a factor of {time_growth:.2f}, and the peak memory by {memory_growth:.2f}")
+    small, large = (measure(options.pharos, samples, options.series) for samples in (options.small, options.large))
+    small_pair, large_pair = (measure(options.pharos, samples, options.series, replicas=2) for samples in (options.small, options.large))
+
+    time_growth = large.cpu_seconds / large.samples / (small.cpu_seconds / small.samples)
+    memory_growth = max(large.peak_mib / small.peak_mib, large_pair.peak_mib / small_pair.peak_mib)
+    print(f"the CPU time per sample has changed by a factor of {time_growth:.2f}, and the peak memory by {memory_growth:.2f}")
+    print(f"two replicas take {large_pair.seconds / large.seconds:.2f} times as long as one, and {large_pair.cpu_seconds / large.cpu_seconds:.2f} times the CPU time")
     assert time_growth <= TIME_GROWTH_MAX
     assert memory_growth <= MEMORY_GROWTH_MAX
-
-    pair = measure(options.pharos, options.large, options.series, replicas=2)
-    print(f"two replicas take {pair.seconds / large.seconds:.2f} times as long as one")
-    assert pair.seconds <= TWO_REPLICAS_TIME_MAX * large.seconds
+    assert large_pair.cpu_seconds <= TWO_REPLICAS_TIME_MAX * large.cpu_seconds
+    assert large_pair.seconds <= TWO_REPLICAS_TIME_MAX * large.seconds
 
 
 if __name__ == "__main__":

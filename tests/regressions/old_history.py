@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from urllib.parse import urlencode
 
-from samples import HOUR, MINUTE, ONE_PARTITION, label_fields, series, write
+from samples import ADMIN, HOUR, MINUTE, ONE_PARTITION, label_fields, series, write
 from servers import Server, Servers, eventually
 from thanos_blocks import STALE
 from wire import field, varint
@@ -98,7 +98,7 @@ def start_prometheus(group: Servers) -> Server:
 def start_pharos(group: Servers, pharos: str, block: str, raw: str, five_minutes: str) -> Server:
     flags = [f"--storage.seal-interval={block}", f"--storage.tsdb.retention.time={raw}", f"--storage.retention.resolution-5m={five_minutes}"]
     flags += ["--storage.retention.resolution-1h=2y", "--enable-feature=promql-experimental-functions"]
-    return group.pharos(pharos, ONE_PARTITION, *flags).ready()
+    return group.pharos(pharos, ONE_PARTITION, ADMIN, *flags).ready()
 
 
 def await_resolutions(server: Server, newest: float, resolutions: dict[float, str], seconds: float = 120) -> None:

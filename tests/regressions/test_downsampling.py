@@ -98,6 +98,23 @@ def test_late_samples_are_kept_after_the_raw_files_of_their_time_are_gone(group,
     assert [count(server), count(server, "other")] == [5, 3]
 
 
+def histogram_fields(times):
+    return b"".join(field(4, field(1, at - START) + field(3, 1.0) + field(6, at - START) + field(15, at)) for at in times)
+
+
+def test_native_histograms_that_are_sent_again_after_their_expiry_count_once(group, pharos):
+    server = group.pharos(pharos, *FLAGS, SHORT_RETENTION, config="storage: {tsdb: {out_of_order_time_window: 30d}}").ready()
+    times = range(START + 10_000, START + 4 * MINUTE, 10_000)
+    write(server, series("m", [], more=histogram_fields(times)))
+    expire(server)
+    assert count(server) == len(times)
+
+    write(server, series("m", [], more=histogram_fields(times[5:15])))
+    assert count(server) == len(times)
+    await_expiry(server)
+    assert count(server) == len(times)
+
+
 def test_a_native_histogram_that_ends_is_downsampled(group, pharos):
     """The release kept all of its samples, because the staleness marker is a float."""
     server = group.pharos(pharos, *FLAGS, RETENTION).ready()

@@ -12,6 +12,7 @@ from old_history import Target, at, await_resolutions, graph, send, start_pharos
 from samples import HOUR, MINUTE, output, url
 from servers import servers
 from test_replays import post, rule_file
+from test_views import data, define
 from thanos_blocks import write_block
 
 # One worker runs these tests, so that the history is made only once.
@@ -190,6 +191,12 @@ def test_a_backtest_reads_estimates(pair):
     report = post(pair.pharos, "backtest", rules=rules, start=at(1) / 1000, end=at(3) / 1000)
     assert ESTIMATES in str(report["warnings"])
     assert sorted(alert["labels"]["alertname"] for alert in report["alerts"]) == ["Direct", "Joined"]
+
+
+def test_a_view_reads_estimates(pair):
+    define(pair.pharos, eu={"tenant": "anonymous"}, us={"urls": [url(pair.pharos)]})
+    result = data(pair.pharos, "query", query='sum(rate(steady_total{instance="often"}[5m]))', time=at(2.5) / 1000)["result"]
+    assert [float(one["value"][1]) for one in result] == [pytest.approx(4, rel=1e-3)]
 
 
 def test_imported_blocks_of_thanos_give_estimates_too(pair, group, pharos, tmp_path):

@@ -2,8 +2,12 @@
 
 use std::time::Duration;
 
+use pharos_memory::MemoryBudget;
+use pharos_model::Feature;
+use pharos_storage::record::StartTimestampMode;
+
 use super::*;
-use crate::distributed::{FixedPlacement, InProcess, Worker, WorkerId};
+use crate::distributed::{ByteStream, FixedPlacement, InProcess, Remote, Transport, Worker, WorkerContext, WorkerId};
 
 const MINUTE_MS: i64 = 60_000;
 
@@ -156,5 +160,82 @@ async fn cached_and_distributed_queries_estimate_in_the_same_way() {
     assert_ne!(bits(&expected), bits(&raw));
     for engine in [&cached, &distributed, &cached, &distributed] {
         assert_eq!(bits(&range(engine, query, steps).await), bits(&expected));
+    }
+}
+
+/// Fills a partition with a counter that gains 1 a minute. Only its start timestamps show that it is reset at 03:20.
+fn fill_started(partition: &Partition) {
+    let limits = AppendLimits { out_of_order_window_ms: 0, max_timestamp_ms: TimestampMs::MAX, series_max: u32::MAX };
+    let mut record = AppendRecordBuilder::new(TenantId::anonymous(), limits);
+    record.use_start_timestamps(StartTimestampMode { stored: true, zero_samples: false });
+    for minute in 0..30 * 60 {
+        let ts = BEGAN_MS + minute * MINUTE_MS + 7_000;
+        record.push_fresh(&LabelSet::from_pairs([("__name__", "m_total")]), ts, minute as f64);
+        record.start_fresh(BEGAN_MS + if minute < 200 { 0 } else { 200 * MINUTE_MS });
+    }
+    assert_eq!(AppendResponse::decode(&partition.apply(&record.finish())).unwrap().rejected, []);
+}
+
+#[tokio::test]
+async fn estimates_follow_start_timestamps() {
+    let store = Store::filled(fill_started, u64::MAX).await;
+    let options = EngineOptions { use_start_timestamps: true, ..EngineOptions::default() };
+    let engine = Engine::new(store.source.clone(), options, Arc::new(SystemClock::default())).unwrap();
+    let increases = async || -> Vec<_> {
+        let all = numbers(&range(&engine, "increase(m_total[20m])", [0, 26 * 60, 7]).await);
+        all.into_iter().map(|(ts, value)| (ts, (value[0] * 1e6).round())).collect()
+    };
+
+    let raw = increases().await;
+    assert!(raw.iter().any(|(_, increase)| *increase > 200e6), "{raw:?}");
+    keep_only(&store, HOUR_MS).await;
+    assert_eq!(increases().await, raw);
+}
+
+const PROTOCOL_WITHOUT_ESTIMATES: u32 = Feature::Estimates.since() - 1;
+
+/// Reaches a worker in a cluster that still has a node of the previous release.
+#[derive(Debug)]
+struct MixedCluster(Worker);
+
+#[async_trait]
+impl Transport for MixedCluster {
+    fn protocol(&self) -> u32 {
+        PROTOCOL_WITHOUT_ESTIMATES
+    }
+
+    async fn call(&self, _: &WorkerId, request: Vec<u8>) -> Result<Vec<u8>, String> {
+        Ok(self.0.respond(&request).await)
+    }
+
+    async fn stream(&self, _: &WorkerId, request: Vec<u8>) -> Result<ByteStream, String> {
+        self.0.serve(&request).await
+    }
+}
+
+#[tokio::test]
+async fn no_node_estimates_until_all_can() {
+    let store = Store::filled(fill_up, u64::MAX).await;
+    keep_only(&store, HOUR_MS).await;
+    let clock = Arc::new(SystemClock::default());
+    let context = WorkerContext {
+        source: store.source.clone(),
+        clock: clock.clone(),
+        memory: MemoryBudget::unlimited(),
+        protocol: Box::new(|| PROTOCOL_WITHOUT_ESTIMATES),
+    };
+    let channels = Arc::new(Remote(Arc::new(MixedCluster(Worker::at(context, 1)))));
+    let id = WorkerId::new("a").unwrap();
+
+    for local_worker in [None, Some(id.clone())] {
+        let placement = Arc::new(FixedPlacement { replicas: vec![vec![id.clone()]], local_worker });
+        let engine = Engine::new(store.source.clone(), EngineOptions::default(), clock.clone()).unwrap();
+        let engine = engine.with_workers(placement, channels.clone()).unwrap();
+        let steps = [150, 270, 60];
+        let held = numbers(&range(&engine, r#"up{instance="steady"}"#, steps).await);
+        assert_eq!(held.into_iter().map(|(_, value)| value[0]).collect::<Vec<_>>(), [119.0, 179.0, 239.0]);
+        for query in ["rate(up[5m])", "irate(up[2h])"] {
+            assert_eq!(presence(&range(&engine, query, steps).await), [], "{query}");
+        }
     }
 }

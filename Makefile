@@ -45,7 +45,7 @@
 #   make simulate-nodes   Simulates whole nodes through writes, growth, restores and faults, with the same variables. A failure prints
 #                         the shortest history that still fails. OPTIMIZED=1 needs another build, which pays from about 2,000 seeds on.
 #   make simulate-rules   Simulates scraping, rules and notifications under faults, with the same variables, and compares the pages with
-#                         those of a node without faults. A failure prints its timeline.
+#                         those of a node without faults. A failure prints its timeline. 300 seeds take an hour of CPU.
 #   make simulate-scale   Counts the calls per write and per query in a simulated cluster of NODES (100) nodes.
 #   make differential     Compares random PromQL queries with a simple evaluator and with Prometheus, for one minute.
 #   make fuzz             Runs each fuzz target for one minute.

@@ -1,6 +1,8 @@
 //! The oracle: compares what the receiver of the cluster got with what that of the reference got, within the bounds of
 //! promise A5 and of `docs/manual/monitoring.md`. All times are in seconds.
 
+mod tests;
+
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -9,7 +11,7 @@ use super::config::GROUP_INTERVAL_SECONDS;
 use super::plan::{FaultKind, Plan, State, WARM_UP_SECONDS};
 use super::rule::{EVALUATION_SECONDS, INSTANCES, Rule};
 use super::sender::PUSH_SECONDS;
-use super::trace::{Alert, Heartbeat, Notification, Trace};
+use super::trace::{Alert, Notification, Trace};
 
 /// How much later than a healthy cluster an emergency evaluation may notify.
 const EMERGENCY_DELAY: u64 = 40;
@@ -51,7 +53,7 @@ impl Oracle<'_> {
                 findings.extend(self.missed_resolution(*rule, &alert));
             }
         }
-        findings.extend(self.cluster.heartbeats.iter().find_map(|heartbeat| self.false_heartbeat(heartbeat)));
+        findings.extend(self.cluster.heartbeats.iter().find_map(|heartbeat| self.false_heartbeat(heartbeat.second)));
         findings.extend(self.missed_heartbeat());
         findings
     }
@@ -98,14 +100,16 @@ impl Oracle<'_> {
         let recovery = self.skew() + HOLD_SECONDS + fill;
 
         let mut deadline = WARM_UP_SECONDS;
-        (0..self.plan.seconds).find(|&second| {
+        (0..self.plan.seconds - self.skew()).find(|&second| {
             if self.reference.is_firing(alert, second) != is_firing {
                 deadline = deadline.max(second + delay);
             }
             if is_excused(second) {
                 deadline = deadline.max(second + recovery);
             }
-            second > deadline && self.cluster.is_firing(alert, second) != is_firing
+            // The cluster may be the first to leave the state.
+            let is_steady = self.reference.is_firing(alert, second + self.skew()) == is_firing;
+            second > deadline && is_steady && self.cluster.is_firing(alert, second) != is_firing
         })
     }
 
@@ -128,15 +132,17 @@ impl Oracle<'_> {
     }
 
     /// While rules cannot run, the heartbeat stops.
-    fn false_heartbeat(&self, &Heartbeat { second, evaluated, .. }: &Heartbeat) -> Option<Finding> {
+    fn false_heartbeat(&self, second: u64) -> Option<Finding> {
         let mut unstored = last(second, HEARTBEAT_WITHOUT_WRITES + PUSH_SECONDS + DETECTION);
         let is_blocked = |at| !self.cluster.stored.contains(&at) && !self.plan.has_fault(FaultKind::LateSender, at);
+        // A new leader sends the alerts that it has restored just before it evaluates their rules.
+        let vouched = second.saturating_sub(HEARTBEAT_WITHOUT_EVALUATION + DETECTION)..=second + EVALUATION_SECONDS;
         let reason = if last(second, HEARTBEAT_WITHOUT_QUORUM + DETECTION).all(|at| self.lacks_quorum(at)) {
-            "without a quorum".to_owned()
+            "without a quorum"
         } else if second >= WARM_UP_SECONDS && unstored.all(is_blocked) {
-            "while no sample is stored".to_owned()
-        } else if second > evaluated + HEARTBEAT_WITHOUT_EVALUATION + DETECTION {
-            format!("from the evaluation at {evaluated}")
+            "while no sample is stored"
+        } else if !self.cluster.heartbeats.iter().any(|heartbeat| vouched.contains(&heartbeat.evaluated)) {
+            "without an evaluation"
         } else {
             return None;
         };

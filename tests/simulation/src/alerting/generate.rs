@@ -13,9 +13,13 @@ const BLIP_SECONDS: u64 = 60;
 
 pub(super) fn generate(seed: u64) -> Plan {
     let mut random = Rng::with_seed(seed);
-    let machines = pick(&mut random, [3, 3, 3, 3, 4, 5]);
+    let machines = pick(&mut random, [3, 3, 3, 3, 3, 3, 4, 5]);
     let mut rules = Rule::ALL.to_vec();
     random.shuffle(&mut rules);
+    if machines > 3 {
+        // Only here can a partition keep its quorum while another one blocks the sender.
+        rules.sort_by_key(|rule| *rule != Rule::HostAbsent);
+    }
     rules.truncate(3);
 
     let began = WARM_UP_SECONDS + random.u64(30..60);

@@ -34,13 +34,14 @@ pub(super) struct Sender {
     /// The times of the scrapes that have not been acknowledged.
     queue: VecDeque<Duration>,
     next_scrape: Duration,
+    /// How many of them are in the request that is being sent or repeated.
+    batch: Option<usize>,
     request: Option<InFlight>,
     backoff: Duration,
     retry_at: Duration,
 }
 
 struct InFlight {
-    scrapes: usize,
     deadline: Duration,
     link: watch::Receiver<Link>,
     response: oneshot::Receiver<Result<(), WriteError>>,
@@ -93,7 +94,7 @@ impl Sender {
         };
 
         if is_stored {
-            self.queue.drain(..request.scrapes);
+            self.queue.drain(..self.batch.take().unwrap_or_default());
         }
         self.backoff = if is_stored { Duration::ZERO } else { (2 * self.backoff).clamp(BACKOFF_MIN, BACKOFF_MAX) };
         self.retry_at = now + self.backoff;
@@ -108,14 +109,14 @@ impl Sender {
     /// Sends the oldest samples to a process that accepts requests.
     pub(super) fn send(&mut self, plan: &Plan, to: &Process, now: Duration) {
         let Some(app) = to.app().cloned() else { return };
-        let scrapes = self.queue.len().min(SCRAPES_PER_REQUEST_MAX);
+        let scrapes = *self.batch.get_or_insert(self.queue.len().min(SCRAPES_PER_REQUEST_MAX));
         let series = self.queue.iter().take(scrapes).flat_map(|at| scrape(plan, *at)).collect();
         let body = snap::raw::Encoder::new().compress_vec(&WriteRequest { series }.encode_to_vec());
         let body = body.expect("the request is small");
 
         let (respond, response) = oneshot::channel();
         to.spawn(async move { drop(respond.send(Box::pin(write(app, body)).await)) });
-        self.request = Some(InFlight { scrapes, deadline: now + TIMEOUT, link: to.host.link.subscribe(), response });
+        self.request = Some(InFlight { deadline: now + TIMEOUT, link: to.host.link.subscribe(), response });
     }
 }
 

@@ -89,7 +89,7 @@ impl Servers {
 
         if name == HEARTBEAT && is_firing {
             let evaluated: u64 = annotations["evaluated"].parse().expect("the annotation is a time");
-            trace.heartbeats.push(Heartbeat { second, machine, evaluated: evaluated - BEGAN_MS as u64 / 1000 });
+            trace.heartbeats.push(Heartbeat { second, evaluated: evaluated - BEGAN_MS as u64 / 1000 });
         } else {
             let subject = ["instance", "address", "rule_group"].iter().find_map(|label| labels.get(*label));
             let alert = Alert { name, subject: subject.cloned().unwrap_or_default() };

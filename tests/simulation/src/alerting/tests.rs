@@ -64,6 +64,11 @@ fn alerts_match_an_undisturbed_node() {
 }
 
 #[test]
+fn histories_that_once_failed_pass() {
+    harness::run_kept::<Plan>("alerting-histories");
+}
+
+#[test]
 fn a_seed_determines_its_notifications() {
     let summary = || harness::run_alone(&generate(1)).unwrap();
     let first = summary();

@@ -21,7 +21,6 @@ pub(super) struct Notification {
 #[derive(Clone, Copy, Debug, Hash)]
 pub(super) struct Heartbeat {
     pub second: u64,
-    pub machine: usize,
     /// When the rule was evaluated for it.
     pub evaluated: u64,
 }

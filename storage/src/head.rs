@@ -44,7 +44,7 @@ mod watermark;
 
 use std::collections::{BTreeSet, HashMap};
 
-use pharos_model::{TenantId, TimeRange, TimestampMs};
+use pharos_model::{Periods, TenantId, TimestampMs};
 
 use crate::chunk::arena::ChunkArena;
 use crate::chunk::chunk_file::{ChunkHeader, ChunkKind, ChunkPtr};
@@ -113,7 +113,7 @@ pub(crate) struct Head {
     start_timestamps: HeadStartTimestamps,
     delta_ids: DeltaIds,
     /// The deleted time ranges of each series, disjoint and ascending.
-    tombstones: HashMap<SeriesRef, Vec<TimeRange>>,
+    tombstones: HashMap<SeriesRef, Periods>,
     exemplars: ExemplarRing,
     ended: EndedSeries,
     releases: Releases,

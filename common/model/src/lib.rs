@@ -19,6 +19,7 @@ pub mod duration;
 pub mod escapes;
 pub mod go_duration;
 pub mod number;
+pub mod periods;
 pub mod redact;
 pub mod time;
 
@@ -52,6 +53,7 @@ pub use metadata::{Exemplar, Metadata, MetricType};
 pub use node_id::NodeId;
 pub use opaque::Opaque;
 pub use partition::PartitionId;
+pub use periods::Periods;
 pub use record_kind::{RecordKind, ResponseKind};
 pub use sample::Sample;
 pub use schedule::{Era, Layouts, Schedule};

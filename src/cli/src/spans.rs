@@ -3,18 +3,18 @@
 use std::fmt;
 
 use pharos_model::time::rfc3339;
-use pharos_model::{BlockSpan, TimestampMs};
+use pharos_model::{BlockSpan, Periods, TimeRange, TimestampMs};
 
 /// The number of spans that a message names.
 const SHOWN_MAX: usize = 5;
 
-/// Spans in ascending order, of which none is empty or touches another.
+/// Periods as half-open spans, in ascending order. None is empty or touches another.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Spans(Vec<BlockSpan>);
+pub(crate) struct Spans(Periods);
 
 impl Spans {
     pub(crate) fn iter(&self) -> impl Iterator<Item = BlockSpan> + '_ {
-        self.0.iter().copied()
+        self.0.iter().map(|range| BlockSpan::new(range.start_ms, range.end_ms + 1))
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -22,7 +22,7 @@ impl Spans {
     }
 
     pub(crate) fn contains(&self, ts: TimestampMs) -> bool {
-        self.0.get(self.0.partition_point(|span| span.end_ms <= ts)).is_some_and(|span| span.start_ms <= ts)
+        self.0.contains(ts)
     }
 
     pub(crate) fn with(&self, other: &Self) -> Self {
@@ -32,10 +32,10 @@ impl Spans {
     pub(crate) fn without(&self, other: &Self) -> Self {
         let mut rest = Vec::new();
         for BlockSpan { mut start_ms, end_ms } in self.iter() {
-            let first = other.0.partition_point(|cut| cut.end_ms <= start_ms);
+            let first = other.0.partition_point(|cut| cut.end_ms < start_ms);
             for cut in other.0[first..].iter().take_while(|cut| cut.start_ms < end_ms) {
                 rest.push(BlockSpan { start_ms, end_ms: cut.start_ms });
-                start_ms = cut.end_ms;
+                start_ms = cut.end_ms + 1;
             }
             rest.push(BlockSpan { start_ms, end_ms });
         }
@@ -48,7 +48,7 @@ impl Spans {
 
     /// Returns the times between the spans.
     pub(crate) fn gaps(&self) -> Self {
-        self.0.windows(2).map(|pair| BlockSpan::new(pair[0].end_ms, pair[1].start_ms)).collect()
+        self.0.windows(2).map(|pair| BlockSpan::new(pair[0].end_ms + 1, pair[1].start_ms)).collect()
     }
 
     /// Returns the aligned windows of this width that the spans touch.
@@ -59,7 +59,7 @@ impl Spans {
 
     /// Closes the shortest gaps, so that at most `count` spans are left.
     pub(crate) fn joined_to(&self, count: usize) -> Self {
-        let mut gaps = self.gaps().0;
+        let mut gaps = Vec::from_iter(self.gaps().iter());
         gaps.sort_by_key(|gap| gap.end_ms - gap.start_ms);
         self.iter().chain(gaps.into_iter().take(self.0.len().saturating_sub(count))).collect()
     }
@@ -79,16 +79,8 @@ impl From<BlockSpan> for Spans {
 /// A span that ends before it starts counts as empty.
 impl FromIterator<BlockSpan> for Spans {
     fn from_iter<I: IntoIterator<Item = BlockSpan>>(spans: I) -> Self {
-        let mut spans: Vec<_> = spans.into_iter().filter(|span| span.start_ms < span.end_ms).collect();
-        spans.sort_unstable();
-        spans.dedup_by(|next, kept| {
-            let touches = next.start_ms <= kept.end_ms;
-            if touches {
-                kept.end_ms = kept.end_ms.max(next.end_ms);
-            }
-            touches
-        });
-        Self(spans)
+        let spans = spans.into_iter().filter(|span| span.start_ms < span.end_ms);
+        Self(spans.map(|span| TimeRange::new(span.start_ms, span.end_ms - 1)).collect())
     }
 }
 

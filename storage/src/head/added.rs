@@ -3,11 +3,10 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use pharos_model::{TimeRange, TimestampMs};
+use pharos_model::{Periods, TimeRange, TimestampMs};
 use roaring::RoaringBitmap;
 
 use super::Head;
-use super::expiry::add_range;
 use crate::index::Slot;
 use crate::record::SeriesRef;
 
@@ -63,8 +62,8 @@ impl Head {
         slots: &RoaringBitmap,
         range: TimeRange,
         hidden: &[AddedSamples],
-    ) -> HashMap<SeriesRef, Vec<TimeRange>> {
-        let mut ranges = HashMap::<_, Vec<_>>::new();
+    ) -> HashMap<SeriesRef, Periods> {
+        let mut ranges = HashMap::<_, Periods>::new();
         let mut runs = hidden.iter().flat_map(|runs| runs.iter()).filter(|run| range.contains(run.ts)).peekable();
         if slots.is_empty() || runs.peek().is_none() {
             return ranges;
@@ -75,7 +74,7 @@ impl Head {
         for run in runs {
             let from = selected.partition_point(|series| *series < run.first);
             for series in selected[from..].iter().take_while(|series| **series <= run.last) {
-                add_range(ranges.entry(*series).or_default(), TimeRange::new(run.ts, run.ts));
+                ranges.entry(*series).or_default().insert(TimeRange::new(run.ts, run.ts));
             }
         }
         ranges

@@ -88,7 +88,7 @@ impl Head {
         for (series, ranges) in tombstones {
             put_varint(out, u64::from(series.0));
             put_varint(out, ranges.len() as u64);
-            for range in ranges {
+            for range in ranges.iter() {
                 put_signed(out, range.start_ms);
                 put_signed(out, range.end_ms);
             }

@@ -40,7 +40,7 @@ impl Head {
         self.start_timestamps.drop_out_of_order_before(until_ms);
         self.releases.retain_traces(|trace| trace.ts >= until_ms);
         self.tombstones.retain(|_, ranges| {
-            ranges.retain(|range| range.end_ms >= until_ms);
+            ranges.forget_before(until_ms);
             !ranges.is_empty()
         });
 
@@ -51,7 +51,7 @@ impl Head {
         gone.len() as u64
     }
 
-    fn remove_all(&mut self, slots: &[Slot], shared: &mut Shared<'_>) {
+    pub(super) fn remove_all(&mut self, slots: &[Slot], shared: &mut Shared<'_>) {
         for &slot in slots {
             self.remove_series(slot, shared);
         }
@@ -104,7 +104,7 @@ impl Head {
             if removes && end_ms == series.chunk.newest_ts() {
                 emptied.push(Slot(slot));
             } else {
-                add_range(self.tombstones.entry(series.series).or_default(), range);
+                self.tombstones.entry(series.series).or_default().insert(range);
             }
         }
 
@@ -119,35 +119,5 @@ impl Head {
         let (live, held) = self.pool.bytes();
         const POOL_SLACK_BYTES: usize = 1 << 20;
         self.index.is_mostly_dead() || held > live + POOL_SLACK_BYTES
-    }
-}
-
-/// Merges `range` into a list of disjoint, ascending ranges.
-pub(super) fn add_range(ranges: &mut Vec<TimeRange>, range: TimeRange) {
-    let from = ranges.partition_point(|other| other.end_ms < range.start_ms.saturating_sub(1));
-    let to = ranges.partition_point(|other| other.start_ms <= range.end_ms.saturating_add(1));
-    let joined = ranges[from..to].iter().fold(range, |all, other| all.union(*other));
-    ranges.splice(from..to, [joined]);
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn deleted_ranges_stay_apart_and_ascending() {
-        let mut ranges = Vec::new();
-        for (start, end, expected) in [
-            (10, 20, vec![(10, 20)]),
-            (30, 40, vec![(10, 20), (30, 40)]),
-            (5, 8, vec![(5, 8), (10, 20), (30, 40)]),
-            (9, 9, vec![(5, 20), (30, 40)]),
-            (18, 31, vec![(5, 40)]),
-            (41, i64::MAX, vec![(5, i64::MAX)]),
-            (i64::MIN, 0, vec![(i64::MIN, 0), (5, i64::MAX)]),
-        ] {
-            add_range(&mut ranges, TimeRange::new(start, end));
-            assert_eq!(ranges, expected.into_iter().map(|(s, e)| TimeRange::new(s, e)).collect::<Vec<_>>());
-        }
     }
 }

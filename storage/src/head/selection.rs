@@ -14,7 +14,7 @@ mod salvage;
 use std::collections::HashMap;
 use std::sync::OnceLock;
 
-use pharos_model::{LabelSet, TimeRange, TimestampMs};
+use pharos_model::{LabelSet, Periods, TimeRange, TimestampMs};
 
 use super::histograms::OutOfOrderHistograms;
 use super::lookup::{ChunkWalk, first_ts};
@@ -59,7 +59,7 @@ pub struct HeadSelection {
     start_timestamps: HashMap<SeriesRef, SelectedStartTimestamps>,
     /// Whether start timestamps were requested and the head may have any.
     has_start_timestamps: bool,
-    tombstones: HashMap<SeriesRef, Vec<TimeRange>>,
+    tombstones: HashMap<SeriesRef, Periods>,
     /// The result of a full scan, computed only if a chunk is corrupt.
     found: OnceLock<RecoveredChunks>,
     late: LateSelections,

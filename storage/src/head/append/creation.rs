@@ -2,7 +2,7 @@
 
 use pharos_append::{RejectReason, SamplePosition};
 use pharos_model::sample::STALE_NAN_BITS;
-use pharos_model::{LabelSet, TimeRange, TimestampMs};
+use pharos_model::{LabelSet, Periods, TimeRange, TimestampMs};
 
 use super::{AppendPath, RecordAppender};
 use crate::chunk::chunk_file::ChunkPtr;
@@ -83,7 +83,7 @@ impl Head {
         if let Some(total) = trace.filter(|_| appender.is_delta) {
             // Deltas are added to the newest sample. This copy of it is hidden, because it may have been deleted since.
             self.push_newest(slot, total.ts, SampleValue::Float(total.bits), 0, appender.shared.files);
-            self.tombstones.insert(series, vec![TimeRange::new(total.ts, total.ts)]);
+            self.tombstones.insert(series, Periods::from_iter([TimeRange::new(total.ts, total.ts)]));
             self.releases.end_total(total.hash);
         }
         Ok(slot)

@@ -3,7 +3,6 @@
 use pharos_model::TimestampMs;
 use roaring::RoaringBitmap;
 
-use super::super::expiry::add_range;
 use super::super::lookup::first_ts;
 use super::super::start_timestamps::OutOfOrderStartTimestamps;
 use super::super::{AddedSamples, Head, Series};
@@ -174,8 +173,7 @@ impl Head {
                 .extend(self.copy_start_timestamps(slot).map(|start_timestamps| (series.series, start_timestamps)));
         }
         if let Some(deleted) = self.tombstones.get(&series.series) {
-            let ranges = selection.tombstones.entry(series.series).or_default();
-            deleted.iter().for_each(|range| add_range(ranges, *range));
+            selection.tombstones.entry(series.series).or_default().insert_all(deleted.iter().copied());
         }
 
         selection.series.push(SelectedSeries {

@@ -12,6 +12,7 @@
 
 mod catalog;
 mod copies;
+mod expired;
 mod forks;
 mod format;
 mod imports;
@@ -35,6 +36,7 @@ pub(crate) use catalog::{Adoptable, NO_TERM, Origin, VERSION_GAP};
 pub use catalog::{COMMIT_ATTEMPTS_MAX, Catalog, Change, CommitError, ManifestPeers, MissingManifest, newer_version};
 pub(crate) use catalog::{CompactionFailure, SummaryCheck};
 pub(crate) use copies::Copies;
+pub use expired::{Expired, Expiry, ExpiryRules};
 pub use format::ManifestFormat;
 pub(crate) use imports::imported_span;
 pub use imports::{ImportPosition, ProgressKind, ProgressName};
@@ -70,6 +72,8 @@ pub struct Manifest {
     /// The samples of data files that were removed because they were unreadable.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     lost: Vec<LostSamples>,
+    #[serde(default, skip_serializing_if = "Expired::is_unused")]
+    expired: Expired,
 }
 
 /// One data file and its index.
@@ -149,8 +153,13 @@ pub enum Edit {
     AddLateFiles(Vec<FileEntry>),
     /// Removes files by key, together with their downsampled files. Keys that are not listed are ignored.
     RemoveFiles(Vec<String>),
-    /// Removes files by key but keeps their downsampled files, which have a longer retention.
+    /// Removes expired files by key but keeps their downsampled files, which have a longer retention.
     RemoveRaw(Vec<String>),
+    /// Like `RemoveRaw`, for files that have expired by the rules for their series. Other series may be kept for longer.
+    RemoveByRules {
+        keys: Vec<String>,
+        rules: ExpiryRules,
+    },
     /// Removes unreadable files by key and records their samples as lost.
     TakeOut(Vec<String>),
     /// Replaces files with the file compacted from them, or with nothing if all their samples were deleted. Does
@@ -160,8 +169,8 @@ pub enum Edit {
         /// The new file, or its shards.
         by: Vec<FileEntry>,
         downsampled: Vec<FileEntry>,
-        /// Whether series that are past their retention were left out.
-        drops_expired: bool,
+        /// The rules by which series were left out, if any were.
+        expired_by: Option<ExpiryRules>,
     },
     /// Adds a part of a block from another store. Does nothing unless the import position of the block is `from`.
     Import {
@@ -206,7 +215,7 @@ impl Manifest {
     /// Returns the manifest before the first change.
     pub fn empty(tenant: &TenantId, partition: PartitionId) -> Self {
         Self {
-            format: ManifestFormat::NEWEST,
+            format: ManifestFormat::default(),
             tenant: tenant.as_str().to_owned(),
             partition: partition.0,
             version: 0,
@@ -217,6 +226,7 @@ impl Manifest {
             retired: Vec::new(),
             imports: BTreeMap::new(),
             lost: Vec::new(),
+            expired: Expired::default(),
         }
     }
 
@@ -249,7 +259,7 @@ impl Manifest {
                     return None;
                 }
             }
-            Edit::RemoveRaw(keys) => {
+            Edit::RemoveRaw(keys) | Edit::RemoveByRules { keys, .. } => {
                 if next.retire(keys, now_ms) == 0 {
                     return None;
                 }

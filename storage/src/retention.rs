@@ -7,6 +7,7 @@ mod by_series;
 mod expiry;
 mod size;
 mod unreplaced;
+mod watermark;
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -20,6 +21,7 @@ use crate::manifest::{FileEntry, Manifest};
 pub use self::by_series::{SelectorRetention, SeriesCutoff, SeriesRetention, longer};
 pub use self::expiry::{ExpiryContext, READS_MAX, RetainedFile, SeriesExpiry};
 pub use self::size::{Excess, FileSizes};
+pub use self::watermark::ExpiryWatermarks;
 
 /// The retention limits. `None` means no limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

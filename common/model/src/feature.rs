@@ -180,6 +180,10 @@ features! {
     LogHashes = 10,
     /// The progress of a backfill lists the periods that it has skipped.
     SkippedBackfillPeriods = 10,
+    /// Leaders replace stored samples, backfill jobs have modes, and the metadata records the age of recording rules.
+    ReplacedSamples = 10,
+    /// Manifests record what has expired, in format 3.
+    ExpiryRecords = 10,
     /// The fragments of rules read downsampled data where raw samples have expired.
     RawFirstResolution = 10,
     /// Queries estimate the samples that downsampled files omit.

@@ -143,11 +143,12 @@ impl Compactor {
             .inspect_err(|_| self.catalog.discard_compacted(tenant, begun_keys))?;
 
         let keys: Vec<_> = files.iter().map(|file| file.key.clone()).collect();
+        let retention = self.retention.as_ref().filter(|_| output.expired_samples > 0);
         let edit = Edit::Replace {
             keys: keys.clone(),
             by: by.clone(),
             downsampled,
-            drops_expired: output.expired_samples > 0,
+            expired_by: retention.map(|retention| (&retention.cutoff).into()),
         };
         let done = self.catalog.begin_change(tenant).await.commit(&edit, owner, self.clock.now_ms()).await?;
 

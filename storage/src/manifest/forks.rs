@@ -36,5 +36,6 @@ impl Manifest {
             }
         }
         self.tombstones.sort_by_key(|tombstone| tombstone.version);
+        fork.expired.records.iter().for_each(|record| self.expired.add(record.clone()));
     }
 }

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::{Manifest, ManifestError};
 
 /// A version of the stored form of a manifest.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(try_from = "u32", into = "u32")]
 pub enum ManifestFormat {
     /// The format that every release reads.
@@ -17,14 +17,22 @@ pub enum ManifestFormat {
     /// Adds the fields `imports` and `lost`.
     #[default]
     V2 = 2,
+    /// Adds the field `expired`.
+    V3 = 3,
 }
 
 impl ManifestFormat {
-    pub const NEWEST: Self = Self::V2;
+    pub const NEWEST: Self = Self::V3;
 
     /// Returns the newest format that every node of a cluster with this protocol version reads.
     pub fn of_protocol(protocol: u32) -> Self {
-        if Feature::ManifestFormat2.is_in(protocol) { Self::V2 } else { Self::V1 }
+        if Feature::ExpiryRecords.is_in(protocol) {
+            Self::V3
+        } else if Feature::ManifestFormat2.is_in(protocol) {
+            Self::V2
+        } else {
+            Self::V1
+        }
     }
 }
 
@@ -38,16 +46,25 @@ impl TryFrom<u32> for ManifestFormat {
     type Error = ManifestError;
 
     fn try_from(number: u32) -> Result<Self, ManifestError> {
-        [Self::V1, Self::V2].into_iter().find(|format| *format as u32 == number).ok_or(ManifestError::Format(number))
+        [Self::V1, Self::V2, Self::V3]
+            .into_iter()
+            .find(|format| *format as u32 == number)
+            .ok_or(ManifestError::Format(number))
     }
 }
 
 impl Manifest {
+    /// Returns the format to commit this manifest in. Records of expiry need format 3, and exist only if a cluster that
+    /// reads it has written them.
+    pub(super) fn format_within(&self, newest: ManifestFormat) -> ManifestFormat {
+        if self.expired.is_unused() { newest.min(ManifestFormat::V2) } else { ManifestFormat::V3 }
+    }
+
     /// Encodes the manifest in the format that it was read in or committed with.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let bytes = match self.format {
             ManifestFormat::V1 => serde_json::to_vec(&v1::to_stored(self.clone())),
-            ManifestFormat::V2 => serde_json::to_vec(self),
+            ManifestFormat::V2 | ManifestFormat::V3 => serde_json::to_vec(self),
         };
         bytes.expect("a manifest is plain data")
     }
@@ -62,7 +79,7 @@ impl Manifest {
             serde_json::from_slice(bytes).map_err(|error| unknown_format(bytes).unwrap_or(error.into()))?;
         Ok(match stored.format {
             ManifestFormat::V1 => v1::from_stored(stored),
-            ManifestFormat::V2 => stored,
+            ManifestFormat::V2 | ManifestFormat::V3 => stored,
         })
     }
 }

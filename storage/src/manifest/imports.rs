@@ -113,8 +113,9 @@ impl Manifest {
             }),
             Edit::RemoveFiles(keys)
             | Edit::RemoveRaw(keys)
+            | Edit::RemoveByRules { keys, .. }
             | Edit::TakeOut(keys)
-            | Edit::Replace { keys, drops_expired: true, .. } => {
+            | Edit::Replace { keys, expired_by: Some(_), .. } => {
                 self.forget_imports_of(before.all_files().filter(|file| keys.contains(&file.key)));
             }
             _ => {}

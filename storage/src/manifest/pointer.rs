@@ -102,7 +102,7 @@ pub struct MemoryPointers {
 }
 
 impl MemoryPointers {
-    /// Sets the format of the manifests that are committed from now on. The default is the newest.
+    /// Sets the format of the manifests that are committed from now on. The default is format 2.
     pub(crate) fn set_manifest_format(&self, format: ManifestFormat) {
         *self.format.lock() = format;
     }

@@ -94,8 +94,8 @@ fn bytes_are_checked_before_they_are_read() {
     let checksum = crc32fast::hash(&bytes);
     assert_eq!(Manifest::decode(&bytes, checksum).unwrap(), manifest);
     assert!(matches!(Manifest::decode(&bytes, checksum ^ 1), Err(ManifestError::Checksum { .. })));
-    let newer = String::from_utf8(bytes).unwrap().replace("\"format\":2", "\"format\":3").into_bytes();
-    assert!(matches!(Manifest::decode(&newer, crc32fast::hash(&newer)), Err(ManifestError::Format(3))));
+    let newer = String::from_utf8(bytes).unwrap().replace("\"format\":2", "\"format\":4").into_bytes();
+    assert!(matches!(Manifest::decode(&newer, crc32fast::hash(&newer)), Err(ManifestError::Format(4))));
 }
 
 #[test]
@@ -272,7 +272,7 @@ async fn a_lost_or_damaged_manifest_is_made_again_from_its_copy() {
 #[tokio::test]
 async fn a_manifest_of_a_later_release_is_not_replaced() {
     let whole = String::from_utf8(empty().apply(&Edit::AddFile(entry(0, 0)), 0).unwrap().encode()).unwrap();
-    for later in [whole.replace("\"format\":2", "\"format\":3"), whole.replacen('{', "{\"unknown\":1,", 1)] {
+    for later in [whole.replace("\"format\":2", "\"format\":4"), whole.replacen('{', "{\"unknown\":1,", 1)] {
         let node = TestNode::new();
         node.bucket.force_claim().await;
         let checksum = crc32fast::hash(later.as_bytes());

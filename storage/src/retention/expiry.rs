@@ -215,7 +215,7 @@ async fn delete(
     let keys = deletable(&*catalog.current(tenant).await?, files, cutoff);
     let files = keys.len();
     cache.evict(&keys);
-    change.commit(&Edit::RemoveRaw(keys), owner, clock.now_ms()).await?;
+    change.commit(&Edit::RemoveByRules { keys, rules: cutoff.into() }, owner, clock.now_ms()).await?;
     metrics.files_expired.inc_by(files as u64);
     info!(%tenant, partition = %catalog.partition(), files, "deleted data files beyond the retention");
     Ok(())

@@ -15,6 +15,8 @@ const FIRST_RELEASE: &[u8] = include_bytes!("../../../testdata/manifests/v1-624a
 const IMPORTED_AND_LOST: &[u8] = include_bytes!("../../../testdata/manifests/v1-fe16343.json");
 /// The same manifest in format 2.
 const V2: &[u8] = include_bytes!("../../../testdata/manifests/v2.json");
+/// A manifest whose files have expired, first by the rules for their series and then by a size limit.
+const V3: &[u8] = include_bytes!("../../../testdata/manifests/v3.json");
 
 const BLOCK: &str = "01HF8Q2ZZZ000000000000TEST";
 const POSITION: ImportPosition = ImportPosition { until_ms: 1_700_035_200_000, series: 0 };
@@ -26,7 +28,7 @@ fn decode(bytes: &[u8]) -> Result<Manifest, ManifestError> {
 
 #[test]
 fn kept_manifests_open_and_encode_to_the_same_bytes() {
-    for bytes in [FIRST_RELEASE, IMPORTED_AND_LOST, V2] {
+    for bytes in [FIRST_RELEASE, IMPORTED_AND_LOST, V2, V3] {
         assert_eq!(decode(bytes).unwrap().encode(), bytes);
     }
     let first = decode(FIRST_RELEASE).unwrap();
@@ -54,8 +56,8 @@ fn format_1_keeps_block_names_with_underscores_and_negative_times() {
 
 #[test]
 fn a_later_format_is_named_even_if_it_has_unknown_fields() {
-    let later = decode(br#"{"added":true,"format":3}"#).unwrap_err();
-    assert_eq!(later.to_string(), "manifest has format 3, this release knows 2: run the newer release on all nodes");
+    let later = decode(br#"{"added":true,"format":4}"#).unwrap_err();
+    assert_eq!(later.to_string(), "manifest has format 4, this release knows 3: run the newer release on all nodes");
 }
 
 #[test]

@@ -29,6 +29,7 @@ mod summarize;
 mod tombstones;
 
 pub use compactor::{Compactor, LeftOut};
+pub(crate) use encode::columns_of;
 pub use error::CompactError;
 pub use plan::{Merge, merges};
 pub use rule::{MergeLimits, MergeRule};

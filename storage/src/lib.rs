@@ -25,6 +25,7 @@ pub mod downsample;
 pub mod import;
 pub mod inspect;
 pub mod receipt;
+pub mod replacement;
 pub mod restore;
 pub mod retention;
 pub mod seal;

@@ -184,6 +184,15 @@ pub enum Edit {
         matchers: Vec<Matcher>,
         range: TimeRange,
     },
+    /// Hides the samples that some metrics have in `range`, and adds a file with their new values. Does nothing unless
+    /// the manifest is still the one that the file was copied from.
+    Exchange {
+        read_at_version: u64,
+        metrics: Vec<Matcher>,
+        range: TimeRange,
+        /// `None` if no sample is left.
+        file: Option<FileEntry>,
+    },
     /// Records that the tombstones up to `version` match nothing in these files.
     NothingDeleted {
         keys: Vec<String>,
@@ -249,10 +258,7 @@ impl Manifest {
                 if files.first().is_none_or(|first| self.files.contains(first)) {
                     return None;
                 }
-                for file in files {
-                    let position = next.files.partition_point(|other| other.start_ms <= file.start_ms);
-                    next.files.insert(position, file.clone());
-                }
+                files.iter().for_each(|file| next.insert_late(file.clone()));
             }
             Edit::RemoveFiles(keys) => {
                 if next.retire(&self.with_copies(keys), now_ms) == 0 {
@@ -283,12 +289,16 @@ impl Manifest {
                 files.iter().for_each(|file| next.insert(file));
                 next.imports.insert(block.clone(), *to);
             }
-            Edit::Delete { matchers, range } => next.tombstones.push(Tombstone {
-                matchers: matchers.iter().map(MatcherText::from).collect(),
-                start_ms: range.start_ms,
-                end_ms: range.end_ms,
-                version: next.version,
-            }),
+            Edit::Delete { matchers, range } => next.add_tombstone(matchers, *range),
+            Edit::Exchange { read_at_version, metrics, range, file } => {
+                if *read_at_version != self.version {
+                    return None;
+                }
+                metrics.chunks(1).for_each(|matchers| next.add_tombstone(matchers, *range));
+                if let Some(file) = file {
+                    next.insert_late(FileEntry { read_at_version: next.version, ..file.clone() });
+                }
+            }
             Edit::NothingDeleted { keys, version } => {
                 let keys = self.with_copies(keys);
                 let files = next.files.iter_mut().chain(&mut next.downsampled).filter(|file| keys.contains(&file.key));
@@ -314,6 +324,16 @@ impl Manifest {
         files.insert(position, file.clone());
         // The key may be retired if the same owner wrote and lost this file before its Raft group was recreated.
         self.retired.retain(|retired| retired.key != file.key && retired.key != file.index_key());
+    }
+
+    fn insert_late(&mut self, file: FileEntry) {
+        let position = self.files.partition_point(|other| other.start_ms <= file.start_ms);
+        self.files.insert(position, file);
+    }
+
+    fn add_tombstone(&mut self, matchers: &[Matcher], TimeRange { start_ms, end_ms }: TimeRange) {
+        let matchers = matchers.iter().map(MatcherText::from).collect();
+        self.tombstones.push(Tombstone { matchers, start_ms, end_ms, version: self.version });
     }
 
     /// Returns `keys` plus the keys of the downsampled files of those files.
@@ -408,6 +428,11 @@ impl Manifest {
     /// Returns all files, including downsampled files.
     pub fn all_files(&self) -> impl Iterator<Item = &FileEntry> {
         self.files.iter().chain(&self.downsampled)
+    }
+
+    /// Returns the downsampled files whose raw files have expired, or that never had one.
+    pub fn without_raw_files(&self) -> impl Iterator<Item = &FileEntry> {
+        self.downsampled.iter().filter(|copy| !self.files.iter().any(|file| copy.is_copy_of(file)))
     }
 
     /// Returns the keys of all data files and their indexes.

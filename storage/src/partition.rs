@@ -357,6 +357,11 @@ impl Partition {
                 self.metrics.counters().series_removed.inc_by(removed);
                 encode_delete_response(touched)
             }
+            Command::ReplaceSamples(command) => {
+                self.change_log.note_samples(&command.tenant, command.timestamps());
+                self.metrics.counters().series_removed.inc_by(state.replace(&command));
+                Vec::new()
+            }
             Command::FreezeLate { tenant, generation } => {
                 if let Some(heads) = state.late.get_mut(&tenant) {
                     heads.freeze(generation);

@@ -7,6 +7,7 @@
 mod append;
 mod control;
 mod histograms;
+mod replace;
 mod response;
 mod start_timestamps;
 pub mod without_proof;
@@ -18,6 +19,7 @@ pub use control::{
     DeleteCommand, MATCHERS_MAX, TooManyMatchers, choose_ended, close_head, delete_and_remove_series, delete_series,
     drop_tenant, freeze_late, read_reference_time, seal_floor,
 };
+pub use replace::{NewValue, ReplaceCommand, ReplacedSeries};
 pub use response::{AppendResponse, RejectedSample, decode_delete_response, decode_reference_time};
 pub use start_timestamps::SampleStartTimestamps;
 
@@ -70,6 +72,7 @@ pub enum Command {
         until_ms: TimestampMs,
     },
     DeleteSeries(DeleteCommand),
+    ReplaceSamples(ReplaceCommand),
     /// See [`freeze_late`].
     FreezeLate {
         tenant: TenantId,
@@ -125,6 +128,7 @@ impl Command {
             RecordKind::DeleteSeries | RecordKind::RemoveSeries => {
                 DeleteCommand::decode_body(kind, tenant, &mut reader).map(Self::DeleteSeries)
             }
+            RecordKind::ReplaceSamples => ReplaceCommand::decode_body(tenant, &mut reader).map(Self::ReplaceSamples),
             RecordKind::FreezeLate => Ok(Self::FreezeLate { tenant, generation: reader.varint("generation")? }),
             RecordKind::DropLate => Ok(Self::DropLate { tenant, generation: reader.varint("generation")? }),
             RecordKind::ChooseEnded => {
@@ -150,6 +154,7 @@ impl Command {
             | Self::ReleaseEnded { tenant, .. }
             | Self::DropTenant { tenant }
             | Self::ReadReferenceTime { tenant }
+            | Self::ReplaceSamples(ReplaceCommand { tenant, .. })
             | Self::DeleteSeries(DeleteCommand { tenant, .. }) => tenant,
         }
     }
@@ -164,6 +169,7 @@ pub(crate) fn may_scan_head(command: &[u8]) -> bool {
             RecordKind::DropCovered
                 | RecordKind::DeleteSeries
                 | RecordKind::RemoveSeries
+                | RecordKind::ReplaceSamples
                 | RecordKind::DropLate
                 | RecordKind::ChooseEnded
                 | RecordKind::ReleaseEnded

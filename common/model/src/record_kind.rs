@@ -65,6 +65,7 @@ kinds! {
         AppendDecimals = 33,
         /// A prefix of an append that creates the series of its fresh samples, and stores no sample.
         AppendSeriesOnly = 34,
+        ReplaceSamples = 35,
         /// The state of a rule group (`docs/format/alert-state.md`).
         RuleState = 128,
         /// The position of a remote write destination (`docs/format/remote-write.md`).

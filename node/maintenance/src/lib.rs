@@ -1,5 +1,5 @@
-//! Background and administrative work on stored data: sealing, compaction, retention, deletion, import,
-//! repair, restore and recovery.
+//! Background and administrative work on stored data: sealing, compaction, retention, deletion, replacement,
+//! import, repair, restore and recovery.
 //!
 //! Only a partition's leader changes the partition's data files.
 
@@ -17,6 +17,7 @@ mod newest_samples;
 pub mod open_error;
 pub mod recovery;
 pub mod repair;
+pub mod replacement;
 mod replay;
 pub mod restart;
 pub mod restore;
@@ -62,6 +63,7 @@ pub fn serve_peers(handlers: &Handlers, local: &Arc<LocalPartitions>) {
     deletion::serve_peers(handlers, local);
     import::serve_peers(handlers, local);
     repair::serve_peers(handlers, local);
+    replacement::serve_peers(handlers, local);
     shipping::serve_peers(handlers, local);
     tenant_deletion::worker::serve_peers(handlers, local);
 }

@@ -72,7 +72,7 @@ pub(super) fn encode(
 }
 
 /// Returns the columns that a raw file needs to hold the series of the given indexes.
-pub(super) fn columns_of<'a>(indexes: impl IntoIterator<Item = &'a Index>) -> FileColumns {
+pub(crate) fn columns_of<'a>(indexes: impl IntoIterator<Item = &'a Index>) -> FileColumns {
     let mut census = LabelFrequency::default();
     let mut start_timestamps = false;
     for index in indexes {

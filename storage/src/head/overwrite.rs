@@ -1,4 +1,4 @@
-//! Stores samples at times that a tombstone hides.
+//! Rewrites series, to replace their samples or to store samples at times that a tombstone hides.
 //!
 //! A deletion covers only what was written before it, but a tombstone hides a whole time range. When a new sample falls
 //! into one, the series is therefore rewritten without its deleted samples, and its tombstones are dropped.
@@ -8,13 +8,14 @@ use std::collections::BTreeMap;
 use pharos_model::TimestampMs;
 use pharos_model::histogram::packed::PackedHistogram;
 
-use super::Head;
 use super::lookup::{ChunkWalk, SampleValue};
+use super::{Head, Shared};
 use crate::chunk::chunk_file::{ChunkBytes, ChunkKind, ChunkPtr};
 use crate::chunk::codec::{self, OpenChunk};
 use crate::chunk::files::{ChunkFileList, ChunkFiles};
 use crate::chunk::histogram;
 use crate::index::Slot;
+use crate::record::{NewValue, ReplaceCommand, ReplacedSeries};
 use crate::start_timestamps;
 
 #[derive(Debug)]
@@ -44,6 +45,22 @@ impl StoredSamples {
         };
         decoded.ok()
     }
+
+    /// Changes the samples that exist, and returns whether there were any.
+    fn replace(&mut self, changes: &[(TimestampMs, NewValue)]) -> bool {
+        let mut has_changed = false;
+        for (ts, new) in changes {
+            let Some((_, start_ts)) = self.0.remove(ts) else { continue };
+            has_changed = true;
+            let value = match new {
+                NewValue::Removed => continue,
+                NewValue::Float(bits) => OwnedValue::Float(*bits),
+                NewValue::Histogram(histogram) => OwnedValue::Histogram(histogram.clone()),
+            };
+            self.0.insert(*ts, (value, start_ts));
+        }
+        has_changed
+    }
 }
 
 impl Head {
@@ -51,28 +68,55 @@ impl Head {
     #[inline]
     pub(super) fn is_deleted(&self, slot: Slot, ts: TimestampMs) -> bool {
         !self.tombstones.is_empty()
-            && self
-                .tombstones
-                .get(&self.series_at(slot))
-                .is_some_and(|ranges| ranges.iter().any(|range| range.contains(ts)))
+            && self.tombstones.get(&self.series_at(slot)).is_some_and(|ranges| ranges.contains(ts))
     }
 
     /// Rewrites a series without its deleted samples. The series may be left empty, so the caller must then append to
     /// it. Returns false, and changes nothing, if one of its chunks is corrupt.
     pub(super) fn purge_deleted(&mut self, slot: Slot, files: &mut ChunkFiles) -> bool {
-        let Some(StoredSamples(mut samples)) = self.stored_samples(slot, files.list()) else { return false };
-        samples.retain(|ts, _| *ts >= self.dropped_until_ms && !self.is_deleted(slot, *ts));
+        let Some(samples) = self.visible_samples(slot, files.list()) else { return false };
+        self.rewrite(slot, &samples, files);
+        true
+    }
+
+    /// Changes those samples of the command that this head has, and removes the series that lose all their samples. A
+    /// series with a corrupt chunk stays as it is, and its readers get the error.
+    pub(crate) fn replace(&mut self, command: &ReplaceCommand, shared: &mut Shared<'_>) {
+        let mut emptied = Vec::new();
+        for ReplacedSeries { labels, samples: changes } in &command.series {
+            let Some(slot) = self.index.find(labels.as_bytes()) else { continue };
+            let Some(mut samples) = self.visible_samples(slot, shared.files.list()) else { continue };
+            if !samples.replace(changes) {
+                continue;
+            }
+
+            if samples.0.is_empty() {
+                emptied.push(slot);
+            } else {
+                self.rewrite(slot, &samples, shared.files);
+            }
+        }
+        self.remove_all(&emptied, shared);
+    }
+
+    /// Returns the samples that are neither deleted nor dropped, or `None` if a chunk is corrupt.
+    fn visible_samples(&self, slot: Slot, files: &ChunkFileList) -> Option<StoredSamples> {
+        let mut samples = self.stored_samples(slot, files)?;
+        samples.0.retain(|ts, _| *ts >= self.dropped_until_ms && !self.is_deleted(slot, *ts));
+        Some(samples)
+    }
+
+    fn rewrite(&mut self, slot: Slot, StoredSamples(samples): &StoredSamples, files: &mut ChunkFiles) {
         self.clear_samples(slot);
         let series = &mut self.series[slot.0 as usize];
         (series.chunk, series.last_chunk) = (OpenChunk::EMPTY, ChunkPtr::NONE);
-        for (ts, (value, start_ts)) in &samples {
+        for (ts, (value, start_ts)) in samples {
             let value = match value {
                 OwnedValue::Float(bits) => SampleValue::Float(*bits),
                 OwnedValue::Histogram(histogram) => SampleValue::Histogram(histogram),
             };
             self.push_newest(slot, *ts, value, *start_ts, files);
         }
-        true
     }
 
     fn stored_samples(&self, slot: Slot, files: &ChunkFileList) -> Option<StoredSamples> {

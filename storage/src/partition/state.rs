@@ -11,7 +11,7 @@ use super::late_heads::LateHeads;
 use crate::chunk::files::ChunkFiles;
 use crate::head::refs::SeriesRefTable;
 use crate::head::{Head, HeadOptions, Shared};
-use crate::record::DeleteCommand;
+use crate::record::{DeleteCommand, ReplaceCommand};
 
 /// Chunks are buffered in memory until they reach this many bytes.
 const FLUSH_BYTES: usize = 64 << 10;
@@ -137,6 +137,23 @@ impl State {
         let before = head.index().len();
         let touched = head.delete(command, &mut shared);
         (touched, self.reclaim(head_number, before))
+    }
+
+    /// Applies a replacement. Returns the number of series that were removed from the tenant's head.
+    pub(super) fn replace(&mut self, command: &ReplaceCommand) -> u64 {
+        let mut numbers = self.head_numbers(&command.tenant);
+        let removed = numbers.next().map_or(0, |number| self.replace_in(number, command));
+        for late in numbers {
+            self.replace_in(late, command);
+        }
+        removed
+    }
+
+    fn replace_in(&mut self, head_number: u32, command: &ReplaceCommand) -> u64 {
+        let (head, mut shared) = self.head_at(head_number);
+        let before = head.index().len();
+        head.replace(command, &mut shared);
+        self.reclaim(head_number, before)
     }
 
     /// Releases the chosen series of a tenant, and returns their number. See [`Head::release`].

@@ -61,6 +61,7 @@ fn encode(command: &Command) -> Bytes {
         Command::DropLate { tenant, generation } => drop_late(tenant, *generation),
         Command::ChooseEnded { tenant, generation, series } => choose_ended(tenant, *generation, series),
         Command::ReleaseEnded { tenant, generation } => release_ended(tenant, *generation),
+        Command::ReplaceSamples(command) => command.encode(),
         Command::DropTenant { tenant } => drop_tenant(tenant),
         Command::ReadReferenceTime { tenant } => read_reference_time(tenant),
         Command::DeleteSeries(command) => {

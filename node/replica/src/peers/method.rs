@@ -49,6 +49,7 @@ methods! {
     Manifest = 338,
     ReplicaProgress = 339,
     Emergency = 345,
+    Replace = 350,
 }
 
 impl PeerMethod {

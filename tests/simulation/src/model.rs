@@ -1,12 +1,14 @@
 //! What queries must and may return: the acknowledged samples, less what `docs/promises.md` allows to be lost.
 
 mod hourly;
+mod replaced;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use pharos_model::TimestampMs;
 
 pub(crate) use self::hourly::{HOUR_MS, Totals, hour_end_ms};
+use self::replaced::Replaced;
 use crate::plan::{Sender, TENANTS};
 
 /// Maximum number of differences that a failed comparison lists.
@@ -32,6 +34,7 @@ struct Expected {
     is_past_raw: bool,
     /// A deletion removes whole windows from downsampled data, and so may have taken this sample with it.
     shares_hour_with_deletion: bool,
+    replaced: Option<Replaced>,
 }
 
 impl Expected {
@@ -94,7 +97,7 @@ impl Model {
         // The recorded reads are not written by a sender, and only queries check them.
         let of_senders = self.0.iter_mut().filter(|(key, _)| key.sender.tenant < TENANTS.len());
         for (key, expected) in of_senders.filter(|(_, expected)| expected.is_required_raw()) {
-            let is_stored = stored.contains(&(*key, expected.value));
+            let is_stored = expected.values().any(|value| stored.contains(&(*key, value)));
             if expected.is_shipped && !is_stored {
                 return Err(format!("the store has discarded {key:?} without a copy"));
             }
@@ -114,7 +117,7 @@ impl Model {
         for (key, value) in found {
             match self.0.get(key) {
                 None => wrong.push(format!("{key:?} was deleted or never sent")),
-                Some(expected) if expected.value as f64 != *value => {
+                Some(expected) if !expected.may_have(*value) => {
                     wrong.push(format!("{key:?} is {value} instead of {}", expected.value));
                 }
                 Some(_) if unique.insert(key, value).is_some() => wrong.push(format!("{key:?} is returned twice")),

@@ -137,6 +137,12 @@ pub(crate) enum Step {
         back: usize,
         is_one_series: bool,
     },
+    /// Replaces and removes samples of a write. A machine may crash `after_ms` into the first attempt.
+    ReplaceSamples {
+        back: usize,
+        crash: Option<Crash>,
+        after_ms: u64,
+    },
     /// Ends the series of a write's sender with staleness markers, and lets the running nodes release ended series from
     /// now on. The next step begins after `wait_ms`, so it may meet a release in progress.
     EndSeries {
@@ -355,6 +361,7 @@ impl Plan {
             add_imports(seed, &mut steps);
         }
         let repair_seconds = (machines > 3).then(|| add_abandonment(seed, machines, &mut steps));
+        add_replacements(seed, machines, &mut steps);
         let lacks_safeguards = seed.is_multiple_of(3);
         Self {
             seed,
@@ -536,6 +543,18 @@ fn add_abandonment(seed: u64, machines: usize, steps: &mut Vec<Step>) -> u16 {
     let step = Step::Abandon { machine: random.usize(..machines), loses_disk: random.bool() };
     steps.insert(random.usize(..=steps.len()), step);
     pick(&mut random, &[5, 20])
+}
+
+/// Replaces samples up to twice in every second history.
+fn add_replacements(seed: u64, machines: usize, steps: &mut Vec<Step>) {
+    let mut random = Rng::with_seed(seed.rotate_left(16));
+    for _ in 0..pick(&mut random, &[0, 0, 1, 2]) {
+        let crash = random.bool().then(|| Crash { machine: random.usize(..machines), loses_power: random.bool() });
+        let back = pick(&mut random, &[0, 1, 2, 4]);
+        let latest_ms = pick(&mut random, &[20, 200]);
+        let step = Step::ReplaceSamples { back, crash, after_ms: random.u64(..latest_ms) };
+        steps.insert(random.usize(1..=steps.len()), step);
+    }
 }
 
 /// Imports a downsampled block up to twice.

@@ -11,6 +11,7 @@ mod old_disks;
 mod operations;
 mod reads;
 mod repairs;
+mod replacements;
 mod retention;
 mod takeovers;
 mod usage;
@@ -147,6 +148,13 @@ impl Run {
                 self.count_deltas(sender, (crash, Duration::from_millis(after_ms))).await?;
             }
             Step::Delete { back, is_one_series } => self.delete(back, is_one_series).await?,
+            Step::ReplaceSamples { back, crash, after_ms } => {
+                if let Some(crash) = crash {
+                    self.spare(crash.machine).await?;
+                }
+                let crash = crash.map(|crash| (crash, Duration::from_millis(after_ms)));
+                Box::pin(self.replace_samples(back, crash)).await?;
+            }
             Step::EndSeries { back, wait_ms } => {
                 self.end_series(back).await?;
                 sleep(Duration::from_millis(wait_ms)).await;

@@ -48,7 +48,7 @@ impl Model {
         let mut verified = 0;
         for (hour, samples) in hours {
             let totals = found.get(&hour);
-            let may_exist = |value: f64| samples.iter().any(|sample| sample.value as f64 == value);
+            let may_exist = |value: f64| samples.iter().any(|sample| sample.may_have(value));
             if totals.is_some_and(|it| it.count > samples.len() as f64 || !may_exist(it.min) || !may_exist(it.max)) {
                 return Err(format!("the hour up to {hour:?} has deleted or repeated samples: {totals:?}"));
             }
@@ -57,7 +57,7 @@ impl Model {
                 return Err(format!("the hour up to {hour:?} counts too few samples, without a warning: {totals:?}"));
             }
             for sample in required() {
-                if !totals.is_some_and(|it| (it.min..=it.max).contains(&(sample.value as f64))) {
+                if !totals.is_some_and(|it| sample.values().any(|value| (it.min..=it.max).contains(&(value as f64)))) {
                     return Err(format!("the hour up to {hour:?} has lost the value {}: {totals:?}", sample.value));
                 }
                 verified += usize::from(sample.is_past_raw);

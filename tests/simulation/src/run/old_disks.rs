@@ -26,10 +26,12 @@ pub(super) struct DiskCopies {
     disks: Vec<Sim>,
     /// Whether the copies lack a deletion, which also applies to what they accept before a catch-up (D4).
     lack_deletion: bool,
+    lack_replacement: bool,
 }
 
 impl DiskCopies {
     pub(super) fn note(&mut self, step: Step) {
+        self.lack_replacement |= matches!(step, Step::ReplaceSamples { .. });
         self.lack_deletion |= matches!(
             step,
             Step::Delete { .. } | Step::DeleteTenant | Step::TakeAndGiveBack { during_tenant_deletion: true, .. }
@@ -42,7 +44,7 @@ impl Run {
         self.cluster.heal_fully().await?;
         self.cluster.crash_all(false);
         let disks = self.cluster.machines.iter().map(|machine| machine.disk.kill()).collect();
-        self.disk_copies = Some(DiskCopies { disks, lack_deletion: false });
+        self.disk_copies = Some(DiskCopies { disks, lack_deletion: false, lack_replacement: false });
         self.cluster.heal().await?;
         sleep(COUNT_WAIT).await;
         Ok(())
@@ -114,7 +116,10 @@ impl Run {
 
     /// Stops all machines and gives them the copies of their disks. Returns whether there are any.
     async fn put_copies_back(&mut self) -> Result<bool, Violation> {
-        let Some(DiskCopies { disks, .. }) = &self.disk_copies else { return Ok(false) };
+        let Some(DiskCopies { disks, lack_replacement, .. }) = &self.disk_copies else { return Ok(false) };
+        if *lack_replacement {
+            self.model.allow_undoing_replacements();
+        }
         self.cluster.crash_all(false);
         self.cluster.machines.iter_mut().zip(disks).for_each(|(machine, copy)| machine.disk = copy.kill());
         self.lacks_replicas = false;

@@ -69,6 +69,12 @@ impl Senders {
         (self.newest_ms(), self.last_value)
     }
 
+    /// Returns a value that no sample has yet.
+    pub(super) fn new_value(&mut self) -> u64 {
+        self.last_value += 1;
+        self.last_value
+    }
+
     pub(super) fn earlier(&self, back: usize) -> Option<Write> {
         self.writes.get(self.writes.len().saturating_sub(back + 1)).copied()
     }
@@ -172,7 +178,8 @@ impl Run {
         if let Some((key, _)) = too_old.filter(|_| had_changed_layout && has_changed_layout()) {
             return Err(format!("{key:?} is near a change of the layout, but is rejected as too old"));
         }
-        match rejected.first_key_value().filter(|_| self.has_window) {
+        let is_expected = |key: &Key, reason| reason == RejectReason::DuplicateTimestamp && self.model.may_be_old(key);
+        match rejected.iter().find(|(key, reason)| self.has_window && !is_expected(key, **reason)) {
             Some((key, reason)) => Err(format!("{key:?} is within the out-of-order window, but is rejected: {reason}")),
             None => Ok(()),
         }

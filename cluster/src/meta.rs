@@ -22,6 +22,7 @@ mod deletions;
 mod documents;
 mod kubernetes;
 mod layouts;
+mod rule_ages;
 mod silences;
 mod tenant_configs;
 
@@ -34,7 +35,8 @@ mod state_machine;
 mod tests;
 
 pub use backfills::{
-    Backfill, BackfillChange, BackfillProgress, BackfillState, Backfills, GroupSchedule, SkippedPeriod,
+    Backfill, BackfillChange, BackfillMode, BackfillProgress, BackfillState, Backfills, GroupSchedule, RuleChanges,
+    SkippedPeriod,
 };
 pub use cell::{Cell, Cells};
 pub use client::{
@@ -57,6 +59,7 @@ pub(crate) use recovery::Takeover;
 #[cfg(test)]
 pub(crate) use recovery::tests::topology as recovery_test_topology;
 pub use resolve::{PREFIX_DIGITS_MIN, ResolveError};
+pub use rule_ages::{LoadedRules, RuleAges};
 pub use silences::{
     SILENCE_BYTES_MAX, SILENCE_ID_BYTES_MAX, SILENCE_WRITES_MAX, SILENCES_BYTES_MAX, SILENCES_MAX, SilenceText,
     SilenceWrite, Silences,

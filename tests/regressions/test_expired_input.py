@@ -4,7 +4,7 @@ import json
 from collections.abc import Iterable
 
 import pytest
-from nodes import log_of
+from nodes import log_of, start_with
 from outages import rules_of
 from samples import (
     ADMIN,
@@ -112,21 +112,55 @@ def test_a_backfill_follows_the_retention_of_each_selector_through_its_windows(g
     assert sorted(period["rule"] for period in job["skipped"]) == sorted(name for name, (_, it) in rules.items() if it != 125)
 
 
-def test_a_backfill_skips_what_a_lost_file_or_a_size_limit_may_have_removed(group, pharos):
+def test_a_backfill_skips_what_a_lost_file_has_removed_and_what_an_earlier_job_has_skipped(group, pharos):
     server = group.pharos(pharos, ADMIN, ONE_PARTITION, QUICK_SEALS, "--storage.tsdb.retention.size=1GB").ready()
     write(server, series("m", minutes(1, 4)), series("newest", [START + 4 * MINUTE + SEAL_DELAY]))
     eventually("the samples are sealed", lambda: metric(server, "pharos_storage_samples_sealed_total") == 3, 30)
     sorted((server.folder / "data").rglob("*.parquet"))[-1].unlink()
     output(pharos, "store", "repair", f"--url={url(server)}", "--yes")
 
-    first = {"record": "first", "expr": "count_over_time(m[20m]) or vector(0)"}
+    first = {"record": "first", "expr": "sum(count_over_time(m[20m])) or vector(0)"}
     job = backfill(server, rule_file("g", first, {"record": "second", "expr": "count_over_time(first[10m])"}), START, START + HOUR)
     assert {value for one in query(server, "second[2h]", START + HOUR) for _, value in one["values"]} == {"10"}
-    assert total(server, "count_over_time(first[2h])", START + HOUR) == 60 - 23
+    assert total(server, "count_over_time(first[2h])", START + HOUR) == 60 - 21
     assert {period["reason"] for period in job["skipped"]} == {
-        "the size limit may have deleted its input",
         "a data file with its input was lost",
+        "its series may already exist in downsampled or lost data",
     }
+
+    job = backfill(server, rule_file("g", {"record": "third", "expr": "count_over_time(first[10m])"}), START + 15 * MINUTE, START + HOUR)
+    assert {value for one in query(server, "third[2h]", START + HOUR) for _, value in one["values"]} == {"10"}
+    assert [period["reason"] for period in job["skipped"]] == ["an earlier backfill has skipped its input"]
+
+
+@pytest.mark.parametrize("limit", ["--storage.tsdb.retention.time=15d", "--storage.tsdb.retention.size=1GB"])
+def test_a_young_store_fills_in_a_rule_whose_range_exceeds_the_retention(group, pharos, limit):
+    server = group.pharos(pharos, ONE_PARTITION, QUICK_SEALS, limit).ready()
+    write(server, series("m", minutes(1, 4)), series("newest", [START + 4 * MINUTE + SEAL_DELAY]))
+    eventually("the samples are sealed", lambda: metric(server, "pharos_storage_samples_sealed_total") == 3, 30)
+
+    job = backfill(server, rule_file("g", {"record": "month", "expr": "count_over_time(m[30d])"}), START + 10 * MINUTE, START + HOUR)
+    assert (job["failedEvaluations"], total(server, "sum_over_time(month[2h])", START + HOUR)) == (0, 3 * 50)
+
+
+def test_a_backfill_remembers_what_expired_before_the_retention_was_raised(group, pharos, tmp_path):
+    """The release stored the count of the samples that were left."""
+    server = group.pharos(pharos, ONE_PARTITION, QUICK_SEALS, "--storage.tsdb.retention.time=2h").ready()
+    write(server, series("m", minutes(1, 4)))
+    write(server, series("m", minutes(200, 240)))
+    eventually("the first samples have expired", lambda: not query(server, "m[10m]", START + 5 * MINUTE), 30)
+    server.kill()
+    start_with(server, "--storage.tsdb.retention.time=30d").ready()
+
+    rules = rule_file("g", {"record": "long", "expr": "count_over_time(m[220m])"}, {"record": "short", "expr": "count_over_time(m[5m])"})
+    job = backfill(server, rules, START + 210 * MINUTE, START + 240 * MINUTE)
+    assert [(period["rule"], period["reason"]) for period in job["skipped"]] == [("long", "its input is past the retention")]
+    assert [len(recorded_times(server, name, START + 4 * HOUR)) for name in ["long", "short"]] == [17, 30]
+
+    (tmp_path / "rules.yml").write_text(rules)
+    period = [f"--start={(START + 210 * MINUTE) // 1000}", f"--end={(START + 240 * MINUTE) // 1000}"]
+    output(pharos, "rules", "backfill", tmp_path / "rules.yml", *period, "--name=", "--ignore-expired", f"--url={url(server)}")
+    assert len(recorded_times(server, "long", START + 4 * HOUR)) == 30
 
 
 def test_a_rule_records_the_value_of_a_panel_or_says_what_it_lacks(group, pharos, tmp_path):

@@ -6,15 +6,20 @@
 //! Invariant: the results do not depend on where the slices begin and end.
 
 mod alerting;
+mod claim;
 mod comparison;
+mod correction;
 mod coverage;
 mod gaps;
 mod history;
 mod output;
-mod periods;
 mod plan;
+mod replacing;
 mod rule;
 mod unrecorded;
+
+#[cfg(test)]
+mod test_history;
 
 use std::mem::take;
 use std::sync::Arc;
@@ -23,12 +28,15 @@ use futures::{StreamExt, TryStreamExt, stream};
 use pharos_model::{Clock, LabelSet, TimeRange, TimestampMs};
 
 pub use self::alerting::AlertChange;
+pub use self::claim::MARKER_SHIFT_MS;
 pub use self::comparison::Comparison;
-pub use self::coverage::{Coverage, MissingData};
+pub use self::correction::{ChangeCounts, ChangedSeries, Correction, Corrector, Difference};
+pub use self::coverage::{Coverage, MissingData, empty_periods};
 pub use self::gaps::{Gap, GapKind, Gaps, IncompletePeriod, IncompleteSlots};
-pub use self::history::{History, Inputs, RangeResult, ReplayError, Steps, Window};
-pub use self::output::{MARKER_SHIFT_MS, Output, OutputSeries, Overlay};
-pub use self::plan::{Plan, PlannedRule, Request};
+pub use self::history::{History, Inputs, RangeResult, ReplayError, Steps, StoredSamples, Window};
+pub use self::output::{Output, OutputSeries, Overlay};
+pub use self::plan::{Plan, PlannedRule, Request, selects_metric};
+pub use self::replacing::Replacing;
 pub use self::rule::RuleCounts;
 use self::rule::{Evaluated, Evaluator, RuleState, SliceMemory};
 pub use self::unrecorded::Unrecorded;

@@ -30,7 +30,27 @@ pub struct Backfill {
     /// The rule file, and the schedule of each group by name. Both are emptied when the job ends.
     pub rules: Arc<str>,
     pub schedules: BTreeMap<String, GroupSchedule>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub mode: BackfillMode,
+    /// Whether the user vouches for the times at which samples have once expired, as after importing them again.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub ignores_expiry: bool,
     pub progress: BackfillProgress,
+}
+
+/// What a job does about stored samples that differ from its results.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum BackfillMode {
+    /// Keeps them.
+    #[default]
+    Fill,
+    /// Replaces them, also in the loaded rules that read the rules of the file.
+    Replace,
+    /// Counts what `Replace` would change, and stores nothing.
+    Preview,
+    /// Replaces them in all loaded rules, as far as those had their present definitions. The job has no file.
+    Repair,
 }
 
 /// What determines the timestamps of a group's samples. It is stored so that a reload cannot change them midway.
@@ -54,14 +74,30 @@ pub struct BackfillProgress {
     /// Why the job has failed or is being retried.
     pub error: String,
     /// The evaluations whose results were not stored, because their input is incomplete.
-    #[serde(default, skip_serializing_if = "is_zero")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub skipped_evaluations: u64,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub skipped: Vec<SkippedPeriod>,
+    /// What the job has changed, or would change. A job that only fills in samples has none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub changes: Vec<RuleChanges>,
 }
 
-fn is_zero(count: &u64) -> bool {
-    *count == 0
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
+
+/// The numbers of samples that a job has changed in the series of one rule, without staleness markers.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RuleChanges {
+    /// The name of the rule and of its file. Both are empty for the rules for which the list had no room.
+    pub rule: String,
+    pub file: String,
+    pub added: u64,
+    pub replaced: u64,
+    pub removed: u64,
+    /// Describes a replaced or removed sample, if there is one.
+    pub example: String,
 }
 
 /// Evaluation times for which a backfill has stored nothing.
@@ -104,6 +140,10 @@ pub enum BackfillChange {
 impl Backfill {
     pub fn is_running(&self) -> bool {
         self.progress.state == BackfillState::Running
+    }
+
+    pub fn is_repair(&self) -> bool {
+        self.mode == BackfillMode::Repair
     }
 }
 

@@ -14,6 +14,7 @@ use super::eras::EraChange;
 use super::kubernetes::ObjectChange;
 use super::layouts::LayoutChange;
 use super::member::NodeSpec;
+use super::rule_ages::LoadedRules;
 use super::silences::SilenceWrite;
 use super::stop_leases::LeaseChange;
 use super::tenant_configs::TenantChange;
@@ -144,6 +145,7 @@ pub(super) enum Command {
         forget_before_ms: i64,
     },
     ChangeBackfill(BackfillChange),
+    RecordRules(LoadedRules),
     ChangeTenant {
         tenant: String,
         change: TenantChange,

@@ -18,6 +18,7 @@ use super::kubernetes::KubernetesObjects;
 use super::layouts::{LayoutChange, TenantLayouts};
 use super::member::{CLUSTER_NAME_BYTES_MAX, Member};
 use super::moves::PlacementRejection;
+use super::rule_ages::RuleAges;
 use super::silences::{SilenceRejection, SilenceWrite, Silences};
 use super::tenant_configs::TenantConfigs;
 use super::topology::{Cluster, NextEra, PartitionPlacement, StopLease, Topology};
@@ -33,6 +34,7 @@ pub(super) struct State {
     pub documents: Arc<Documents>,
     pub silences: Arc<Silences>,
     pub backfills: Arc<Backfills>,
+    pub rule_ages: Arc<RuleAges>,
     pub tenant_configs: Arc<TenantConfigs>,
     pub kubernetes_objects: Arc<KubernetesObjects>,
     pub layouts: TenantLayouts,
@@ -70,6 +72,8 @@ struct CheckpointDocument {
     silences: Silences,
     #[serde(default, skip_serializing_if = "Backfills::is_empty")]
     backfills: Arc<Backfills>,
+    #[serde(default, skip_serializing_if = "RuleAges::is_empty")]
+    rule_ages: Arc<RuleAges>,
     #[serde(default, skip_serializing_if = "TenantConfigs::is_unused")]
     tenant_configs: Arc<TenantConfigs>,
     #[serde(default, skip_serializing_if = "KubernetesObjects::is_unused")]
@@ -164,6 +168,12 @@ impl State {
             }
             Command::ChangeBackfill(BackfillChange::Create(job)) if self.deletions.is_deleting(&job.tenant) => {
                 CommandResult::Refused(format!("tenant {} is being deleted", job.tenant))
+            }
+            Command::RecordRules(loaded) => {
+                if !self.deletions.is_deleting(&loaded.tenant) {
+                    Arc::make_mut(&mut self.rule_ages).record(loaded);
+                }
+                CommandResult::Done
             }
             Command::ChangeBackfill(change) => Arc::make_mut(&mut self.backfills)
                 .change(change)
@@ -273,6 +283,7 @@ impl State {
             self.manifests.retain(|(_, of), pointer| of != tenant || pointer.version > deletion.version_floor());
             Arc::make_mut(&mut self.tenant_configs).drop_tenant(tenant, deletion);
             Arc::make_mut(&mut self.backfills).drop_tenant(tenant);
+            Arc::make_mut(&mut self.rule_ages).drop_tenant(tenant);
             // If the metadata learns of a deletion only afterwards, the layout may be that of the tenant's successor.
             if was_deleting && deletion.is_finished {
                 self.layouts.remove(tenant);
@@ -318,6 +329,7 @@ impl State {
             tenant_configs: Arc::clone(&self.tenant_configs),
             kubernetes_objects: Arc::clone(&self.kubernetes_objects),
             backfills: Arc::clone(&self.backfills),
+            rule_ages: Arc::clone(&self.rule_ages),
             deletions: Arc::clone(&self.deletions),
             tenant_layouts: self.layouts.clone(),
             eras: Arc::clone(&self.topology.eras),
@@ -364,6 +376,7 @@ impl State {
             tenant_configs: document.tenant_configs,
             kubernetes_objects: document.kubernetes_objects,
             backfills: document.backfills,
+            rule_ages: document.rule_ages,
             deletions: document.deletions,
             layouts: document.tenant_layouts.opened(partitions).map_err(damaged)?,
             manifests,

@@ -19,6 +19,7 @@ use super::eras::EraChange;
 use super::kubernetes::KubernetesObjects;
 use super::layouts::{LayoutChange, RegistryStatus, TenantLayouts};
 use super::recovery::Takeover;
+use super::rule_ages::RuleAges;
 use super::silences::Silences;
 use super::state::{State, to_json};
 use super::tenant_configs::TenantConfigs;
@@ -135,6 +136,10 @@ impl MetaStateMachine {
 
     pub(crate) fn backfills(&self) -> watch::Receiver<Arc<Backfills>> {
         self.backfills.subscribe()
+    }
+
+    pub(crate) fn rule_ages(&self) -> Arc<RuleAges> {
+        Arc::clone(&self.state.read().rule_ages)
     }
 
     pub(crate) fn tenant_configs(&self) -> watch::Receiver<Arc<TenantConfigs>> {

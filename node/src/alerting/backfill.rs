@@ -1,17 +1,22 @@
-//! Fills in the history of recording rules. A job and its progress are in the metadata, and the leader of the partition
-//! to which the job hashes runs it.
+//! Fills in or replaces the history of recording rules. A job and its progress are in the metadata, and the leader of the
+//! partition to which the job hashes runs it.
 
+mod fill;
+mod pass;
 mod plan;
+mod replace;
+mod rule_ages;
 mod skipped;
 mod worker;
 mod write;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use pharos_cluster::meta::{Backfill, BackfillProgress, GroupSchedule};
+use pharos_cluster::meta::{Backfill, BackfillChange, BackfillMode, BackfillProgress, GroupSchedule, MetaError};
 use pharos_maintenance::open_error::random_bytes;
 use pharos_model::tenant::ANONYMOUS;
-use pharos_model::{TenantId, TimeRange};
+use pharos_model::{TenantId, TimeRange, TimestampMs};
 use pharos_query::QueryOptions;
 use pharos_rules::configured_group::ConfiguredGroup;
 use pharos_rules::replay::ReplayError;
@@ -20,14 +25,42 @@ pub(crate) use self::worker::start;
 use super::replay::{ClusterHistory, ReplayRefused, RuleSet, check_limits, on_own_thread};
 use crate::App;
 
+/// A user's request for a job.
+#[derive(Debug)]
+pub struct Request<'a> {
+    pub tenant: TenantId,
+    /// The name of the rule file, whose text is `rules`.
+    pub file: &'a str,
+    pub rules: Arc<str>,
+    pub range: TimeRange,
+    pub mode: BackfillMode,
+    pub ignores_expiry: bool,
+}
+
+/// Starts a job that computes all loaded recording rules of a tenant again, from `from_ms` until now, and replaces what
+/// differs. It does nothing if the tenant has a job with this `id`.
+pub async fn repair(app: &App, tenant: &TenantId, id: &str, from_ms: TimestampMs) -> Result<(), MetaError> {
+    let now_ms = app.clock.now_ms();
+    let start_ms = from_ms.min(now_ms - 1);
+    let job = Backfill {
+        tenant: tenant.to_string(),
+        id: id.to_owned(),
+        file: String::new(),
+        created_ms: now_ms,
+        start_ms,
+        end_ms: now_ms,
+        rules: Arc::default(),
+        schedules: BTreeMap::new(),
+        mode: BackfillMode::Repair,
+        ignores_expiry: false,
+        progress: BackfillProgress { next_ms: start_ms, ..BackfillProgress::default() },
+    };
+    app.node.meta().change_backfill(BackfillChange::Create(Arc::new(job))).await.map(drop)
+}
+
 /// Validates a request, and returns its job and warnings about it. Nothing is stored yet.
-pub async fn prepare(
-    app: &Arc<App>,
-    tenant: TenantId,
-    file: &str,
-    rules: Arc<str>,
-    range: TimeRange,
-) -> Result<(Backfill, Vec<String>), ReplayRefused> {
+pub async fn prepare(app: &Arc<App>, request: Request<'_>) -> Result<(Backfill, Vec<String>), ReplayRefused> {
+    let Request { tenant, file, rules, range, mode, ignores_expiry } = request;
     let RuleSet { groups, not_loaded } = RuleSet::uploaded(app, &tenant, file, Arc::clone(&rules)).await?;
 
     let id = random_bytes().map_err(|error| ReplayError::Unavailable(error.to_string()))?;
@@ -40,6 +73,8 @@ pub async fn prepare(
         end_ms: range.end_ms,
         rules,
         schedules: groups.iter().filter(|it| plan::has_recording_rules(&it.group)).map(|it| schedule(it)).collect(),
+        mode,
+        ignores_expiry,
         progress: BackfillProgress { next_ms: range.start_ms, ..BackfillProgress::default() },
     };
 
@@ -61,7 +96,10 @@ fn schedule(configured: &ConfiguredGroup) -> (String, GroupSchedule) {
 /// Checks a job against the limits of its tenant, and returns the warning of its plan.
 async fn check(app: Arc<App>, tenant: TenantId, job: Backfill) -> Result<Option<String>, ReplayRefused> {
     let history = ClusterHistory::new(&app, tenant.clone(), QueryOptions::default());
-    let plan = plan::remaining(&app, &job, &history).await.map_err(ReplayRefused::Invalid)?;
+    let plan = plan::remaining(&app, &tenant, &job, job.start_ms, &history).await.map_err(|error| match error {
+        ReplayError::Failed(reason) => ReplayRefused::Invalid(reason),
+        error => error.into(),
+    })?;
     if plan.rules.is_empty() {
         return Err(ReplayRefused::Invalid("the file has no recording rules".to_owned()));
     }

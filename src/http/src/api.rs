@@ -91,6 +91,7 @@ pub(crate) fn routes(state: &HttpState, mount: Mount) -> RouteTable {
         .route("/rules", read_rules, get(rules::rules))
         .route("/rules/backtest", Tenant(Read), post(backtest::run))
         .route("/rules/backfills", read_or_admin, get(backfills::list).post(backfills::create))
+        .route("/rules/backfills/replace", Tenant(Admin), post(backfills::replace))
         .route("/rules/backfills/{id}", read_or_admin, get(backfills::show).delete(backfills::cancel))
         .route("/alerts", read_rules, get(rules::alerts).fallback(rules::alerts_are_read_only))
         .route("/alertmanagers", Anonymous(Read), get(rules::alertmanagers))

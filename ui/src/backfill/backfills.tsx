@@ -17,6 +17,8 @@ const TONES = { queued: "quiet", running: "warn", done: "good", failed: "bad", c
 interface Job {
   id: string;
   file: string;
+  mode?: "fill" | "replace" | "preview" | "repair";
+  changes?: { rule: string; added: number; replaced: number; removed: number }[];
   state: keyof typeof TONES;
   createdAt: number;
   start: number;
@@ -48,11 +50,15 @@ function JobCard({ job, onChanged }: { job: Job; onChanged: () => void }) {
   const failed = job.failedEvaluations - skipped;
   return <section class="card" aria-label={`Backfill ${job.id}`}>
     <div class="card-head">
-      <Pill tone={TONES[job.state]}>{job.state}</Pill> <h2>{job.file || "(no name)"}</h2>
+      <Pill tone={TONES[job.state]}>{job.state}</Pill> <h2>{job.mode === "repair" ? "All recording rules" : job.file || "(no name)"}</h2>
+      {job.mode && job.mode !== "fill" && <Pill tone="quiet">{job.mode}</Pill>}
       <span class="soft grow">{shownTime(job.start)} to {shownTime(job.end)}, ID <span class="mono">{job.id}</span></span>
       {may("admin") && (job.state === "queued" || job.state === "running") && <button type="button" onClick={cancel}>Cancel</button>}
     </div>
     <div class="row"><progress value={job.progress} aria-label="Progress" /> {many(job.samples, "sample")} written, until {shownTime(job.filledUntil)}</div>
+    {job.changes?.map(({ rule, added, replaced, removed }, at) => <div class="row" key={at}>
+      <span class="mono">{rule || "Other rules"}</span> {many(added, "sample")} {job.mode === "preview" && "would be "}added, {replaced} replaced and {removed} removed
+    </div>)}
     {job.ruleError && (failed > 0 || skipped === 0) && <Note kind="warning">{failed > 0 && `${many(failed, "evaluation")} failed: `}{job.ruleError}</Note>}
     {job.skipped?.map(({ rule, start, end, reason }, at) => <Note key={at} kind="warning">
       Skipped {rule || "other rules at times"} from {shownTime(start)} to {shownTime(end)}: {reason}.

@@ -9,8 +9,9 @@ use pharos_model::sample::{almost_equal, is_stale};
 use pharos_model::vector::Point;
 use pharos_model::{LabelSet, Matcher, TimeRange, TimestampMs};
 
+use super::claim::{MARKER_SHIFT_MS, may_write};
 use super::history::{History, Parts, RangeResult, ReplayError, Steps, selector_text};
-use super::output::{MARKER_SHIFT_MS, Output, OutputSeries, Overlay, may_write};
+use super::output::{Output, OutputSeries, Overlay};
 use super::plan::Plan;
 use super::unrecorded::Unrecorded;
 use crate::group::Rule;
@@ -160,7 +161,7 @@ fn surplus(
     left.into_iter().find_map(|(labels, times)| Some((labels.clone(), *times.first()?)))
 }
 
-fn is_same(stored: &Point, computed: &Point) -> bool {
+pub(super) fn is_same(stored: &Point, computed: &Point) -> bool {
     let is_close = |one: f64, other: f64| almost_equal(one, other, RELATIVE_ERROR_MAX);
     match (stored, computed) {
         (Point::Float(stored), Point::Float(computed)) => !is_stale(*computed) && is_close(*stored, *computed),

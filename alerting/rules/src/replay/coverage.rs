@@ -4,8 +4,9 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use pharos_model::labels::METRIC_NAME;
 use pharos_model::matcher::all_match;
-use pharos_model::{Matcher, TimeRange};
+use pharos_model::{Matcher, Periods, TimeRange};
 
 use super::Slice;
 use super::history::{History, Parts, ReplayError, Steps, selector_text};
@@ -96,6 +97,22 @@ impl<'a> Coverage<'a> {
         missing.periods = runs(&is_empty).into_iter().map(period).collect();
         Ok(missing)
     }
+}
+
+/// Returns the parts of a range in which a metric has no samples. They may be up to a window too long at each end.
+pub async fn empty_periods(history: &dyn History, name: &str, range: TimeRange) -> Result<Periods, ReplayError> {
+    let length_ms = range.end_ms - range.start_ms + 1;
+    let count = (length_ms / WINDOW_MS_MIN).clamp(1, WINDOWS_MAX);
+    let width_ms = length_ms / count;
+    let windows =
+        Steps { start_ms: range.end_ms - (count - 1) * width_ms, interval_ms: width_ms, count: count as usize };
+    let found = has_samples(history, &selector_text(&[Matcher::equal(METRIC_NAME, name)]), width_ms, windows).await?;
+
+    let empty = (0..windows.count).filter(|window| !found[*window]).map(|window| windows.at(window));
+    let widened = |end_ms: i64| {
+        TimeRange::new((end_ms - 2 * width_ms).max(range.start_ms), (end_ms + width_ms).min(range.end_ms))
+    };
+    Ok(empty.map(widened).collect())
 }
 
 /// Returns for each step whether the selector has a sample in the `width_ms` before it.

@@ -6,10 +6,9 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use pharos_model::{Matcher, TimeRange, TimestampMs};
+use pharos_model::{Matcher, Periods, TimeRange, TimestampMs};
 
 use super::history::Window;
-use super::periods::Periods;
 use super::plan::{Plan, PlannedRule, selects};
 
 /// Why a slot is incomplete. If several kinds apply, the first is reported.
@@ -20,6 +19,8 @@ pub enum GapKind {
     BeyondSizeLimit,
     Lost,
     Downsampled,
+    /// An earlier job has skipped the times of a recorded series, and they have no samples.
+    Skipped,
     /// The input is complete, but the samples that the rule has already recorded cannot be seen.
     UnreadableOutput,
 }
@@ -31,12 +32,13 @@ impl fmt::Display for GapKind {
             Self::BeyondSizeLimit => "the size limit may have deleted its input",
             Self::Lost => "a data file with its input was lost",
             Self::Downsampled => "only downsampled data is left of its input",
+            Self::Skipped => "an earlier backfill has skipped its input",
             Self::UnreadableOutput => "its series may already exist in downsampled or lost data",
         })
     }
 }
 
-/// A time for which the raw samples of any series may be missing.
+/// A time for which the raw samples may be missing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Gap {
     pub kind: GapKind,
@@ -46,8 +48,8 @@ pub struct Gap {
 /// What is missing from the raw samples of a tenant.
 pub struct Gaps<'a> {
     pub of_all_series: &'a [Gap],
-    /// Returns the time up to which some series of a selector are past their retention.
-    pub expired_until: &'a dyn Fn(&[Matcher]) -> Option<TimestampMs>,
+    /// Returns the further gaps that some series of a selector have.
+    pub of_selector: &'a dyn Fn(&[Matcher]) -> Vec<Gap>,
 }
 
 impl fmt::Debug for Gaps<'_> {
@@ -93,7 +95,7 @@ impl IncompleteSlots {
                         let end_ms = if is_in_cycle[rule] { TimestampMs::MAX } else { slots.end_ms };
                         TimeRange::new(slots.start_ms.max(first_ms), end_ms)
                     });
-                    has_grown |= incomplete.0[rule].entry(kind).or_default().add(evaluated);
+                    has_grown |= incomplete.0[rule].entry(kind).or_default().insert_all(evaluated);
                 }
             }
         }
@@ -107,7 +109,7 @@ impl IncompleteSlots {
             let interval_ms = planned.group.interval_ms;
             let checked = Window::Moving(TimeRange::new(-interval_ms, interval_ms));
             let slots = unreadable().filter_map(|gap| slots_reading(planned, checked, gap.range));
-            by_kind.entry(GapKind::UnreadableOutput).or_default().add(slots);
+            by_kind.entry(GapKind::UnreadableOutput).or_default().insert_all(slots);
         }
         self
     }
@@ -118,8 +120,9 @@ impl IncompleteSlots {
         for (rule, planned) in plan.rules.iter().enumerate() {
             let interval_ms = planned.group.interval_ms;
             let mut slot = planned.first_slot(range.start_ms);
-            while slot <= range.end_ms {
-                let until_ms = self.0[rule].values().map(|it| it.unchanged_until(slot)).fold(range.end_ms, i64::min);
+            let end_ms = range.end_ms.min(planned.end_ms);
+            while slot <= end_ms {
+                let until_ms = self.0[rule].values().map(|it| it.unchanged_until(slot)).fold(end_ms, i64::min);
                 let count = (until_ms - slot) / interval_ms + 1;
                 let slots = TimeRange::new(slot, slot + (count - 1) * interval_ms);
                 slot = slots.end_ms + interval_ms;
@@ -149,16 +152,14 @@ impl IncompleteSlots {
         let is_stepwise = plan.stepwise.binary_search(&rule).is_ok();
         let mut found: BTreeMap<GapKind, Vec<TimeRange>> = BTreeMap::new();
         for (matchers, window) in &reader.windows {
-            let expired = (gaps.expired_until)(matchers)
-                .map(|until_ms| Gap { kind: GapKind::Expired, range: TimeRange::new(TimestampMs::MIN, until_ms) });
-            for gap in gaps.of_all_series.iter().chain(&expired) {
+            for gap in gaps.of_all_series.iter().chain(&(gaps.of_selector)(matchers)) {
                 found.entry(gap.kind).or_default().extend(slots_reading(reader, *window, gap.range));
             }
 
             for &read in reader.reads.keys().filter(|read| selects(matchers, plan.rules[**read].rule())) {
                 let offset_ms = plan.rules[read].offset_ms();
                 for (kind, periods) in &self.0[read] {
-                    let reading = periods.ranges().iter().filter_map(|written| {
+                    let reading = periods.iter().filter_map(|written| {
                         let slots = slots_reading(reader, *window, shifted(*written, -offset_ms))?;
                         // A stepwise rule sees no later results, so a negative offset cannot lead a cycle backwards.
                         let start_ms = if is_stepwise { slots.start_ms.max(written.start_ms) } else { slots.start_ms };

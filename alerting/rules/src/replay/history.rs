@@ -10,7 +10,7 @@ use pharos_model::{LabelSet, Matcher, TimeRange, TimestampMs};
 use tokio::task::coop::consume_budget;
 
 use super::RESIZE_FACTOR;
-use super::output::Overlay;
+use super::output::{OutputSeries, Overlay};
 
 /// The stored samples of a tenant.
 pub trait History: fmt::Debug + Send + Sync {
@@ -24,6 +24,9 @@ pub trait History: fmt::Debug + Send + Sync {
         steps: Steps,
         overlay: Overlay,
     ) -> BoxFuture<'a, Result<RangeResult, ReplayError>>;
+
+    /// Returns the raw samples of the matching series, including their staleness markers.
+    fn samples(&self, matchers: Vec<Matcher>, range: TimeRange) -> BoxFuture<'_, Result<StoredSamples, ReplayError>>;
 
     /// Returns the most that [`Self::reserve`] can grant.
     fn memory_bytes_max(&self) -> usize;
@@ -83,6 +86,13 @@ pub struct RangeResult {
     pub memory: Box<dyn Any + Send>,
 }
 
+#[derive(Debug)]
+pub struct StoredSamples {
+    pub series: Vec<OutputSeries>,
+    /// Keeps the samples charged to the memory budget.
+    pub memory: Box<dyn Any + Send>,
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReplayError {
     /// The expression fails on the data of at least one step.
@@ -98,6 +108,7 @@ pub enum ReplayError {
 
 /// Divides steps into as few queries as possible. One bad step fails a whole range query, so the parts shrink until the
 /// steps that fail are found, and grow again afterwards.
+#[derive(Debug)]
 pub(super) struct Parts {
     steps: Steps,
     done: usize,
@@ -111,10 +122,10 @@ impl Parts {
     }
 
     /// Returns the indexes of the next steps and their result. Only [`ReplayError::Unavailable`] concerns more than one.
-    pub(super) async fn next<'a>(
+    pub(super) async fn next<'a, T>(
         &mut self,
-        query: impl Fn(Steps) -> BoxFuture<'a, Result<RangeResult, ReplayError>>,
-    ) -> Option<(Range<usize>, Result<RangeResult, ReplayError>)> {
+        query: impl Fn(Steps) -> BoxFuture<'a, Result<T, ReplayError>>,
+    ) -> Option<(Range<usize>, Result<T, ReplayError>)> {
         while self.done < self.steps.count {
             consume_budget().await;
             let count = self.count.min(self.count_max).min(self.steps.count - self.done);

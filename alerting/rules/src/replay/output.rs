@@ -3,19 +3,14 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use pharos_model::labels::METRIC_NAME;
 use pharos_model::matcher::all_match;
 use pharos_model::sample::{is_stale, stale_nan};
 use pharos_model::vector::Point;
 use pharos_model::{LabelSet, Matcher, TimeRange, TimestampMs};
 
+use super::claim::{Claim, may_write};
 use crate::RuleError;
-use crate::alert::{ALERT_NAME, ALERTS, ALERTS_FOR_STATE};
 use crate::configured_group::ConfiguredGroup;
-use crate::group::Rule;
-
-/// A sample whose timestamp is taken by a staleness marker is stored this much later.
-pub const MARKER_SHIFT_MS: i64 = 1;
 
 /// The samples and staleness markers of consecutive evaluations of one rule.
 #[derive(Debug)]
@@ -26,7 +21,23 @@ pub struct Output {
     /// The rule's index in the plan.
     pub(super) rule: usize,
     pub(super) range: TimeRange,
+    /// The ascending times in `range` at which the evaluation has failed.
+    pub(super) failed: Vec<TimestampMs>,
     pub(super) bytes: usize,
+}
+
+impl Output {
+    /// Returns the result of a series at a time, unless that is a staleness marker.
+    pub(super) fn value(&self, labels: &LabelSet, ts: TimestampMs) -> Option<&Point> {
+        sample_at(&self.series[*self.indexes.get(labels)?].samples, ts).filter(|point| !is_marker(point))
+    }
+
+    /// Returns whether the stored sample of a series at `ts` is the rule's own, although the rule has not returned it.
+    /// `stored` has the ascending times of the series' samples.
+    pub(super) fn is_surplus(&self, claim: &Claim, labels: &LabelSet, ts: TimestampMs, stored: &[TimestampMs]) -> bool {
+        let is_evaluated = self.range.contains(ts) && self.failed.binary_search(&ts).is_err();
+        is_evaluated && self.value(labels, ts).is_none() && claim.owns(labels, ts, stored)
+    }
 }
 
 #[derive(Debug)]
@@ -52,6 +63,7 @@ pub struct Overlay(pub(super) Vec<Layer>);
 pub(super) struct Layer {
     pub group: Arc<ConfiguredGroup>,
     pub position: usize,
+    pub claim: Option<Arc<Claim>>,
     /// From the start of the rule's replay to the newest sample that the query may see.
     pub range: TimeRange,
     pub outputs: Vec<Arc<Output>>,
@@ -79,14 +91,23 @@ impl Overlay {
     /// Returns whether a stored sample lies between a computed one and the next slot, so that both stand for one period.
     pub fn replaces(&self, labels: &LabelSet, ts: TimestampMs) -> bool {
         self.0.iter().any(|layer| {
-            let begun = &layer.outputs[..layer.outputs.partition_point(|output| output.range.start_ms <= ts)];
-            let Some(output) = begun.last() else { return false };
+            let Some(output) = layer.output_at(ts) else { return false };
             let slot = ts - (ts - output.range.start_ms) % layer.group.interval_ms;
-            let is_computed = |at: &usize| {
-                let samples = &output.series[*at].samples;
-                samples.binary_search_by_key(&slot, |(ts, _)| *ts).is_ok_and(|at| !is_stale(samples[at].1.float()))
-            };
-            slot != ts && slot <= layer.range.end_ms && output.indexes.get(labels).is_some_and(is_computed)
+            slot != ts && slot <= layer.range.end_ms && output.value(labels, slot).is_some()
+        })
+    }
+
+    /// Returns whether the results of the rules replace stored samples.
+    pub fn is_replacing(&self) -> bool {
+        self.0.iter().any(|layer| layer.claim.is_some())
+    }
+
+    /// Returns whether a stored sample is to be removed, because its rule no longer returns it. `stored` has the
+    /// ascending times of the series' samples.
+    pub fn removes(&self, labels: &LabelSet, ts: TimestampMs, stored: &[TimestampMs]) -> bool {
+        self.0.iter().any(|layer| {
+            let claimed = layer.claim.as_ref().zip(layer.output_at(ts));
+            claimed.is_some_and(|(claim, output)| output.is_surplus(claim, labels, ts, stored))
         })
     }
 
@@ -106,15 +127,26 @@ impl Overlay {
     }
 }
 
-/// Returns whether `accepts` holds for the labels that all series of a rule have.
-pub(super) fn may_write(rule: &Rule, accepts: impl Fn(&str, &str) -> bool) -> bool {
-    match rule {
-        Rule::Recording(rule) => {
-            accepts(METRIC_NAME, &rule.name) && rule.labels.iter().all(|(name, value)| accepts(name, value))
-        }
-        Rule::Alerting(rule) => {
-            (accepts(METRIC_NAME, ALERTS) || accepts(METRIC_NAME, ALERTS_FOR_STATE)) && accepts(ALERT_NAME, &rule.name)
-        }
+impl Layer {
+    /// Returns the last output that has begun by `ts`.
+    fn output_at(&self, ts: TimestampMs) -> Option<&Output> {
+        let begun = &self.outputs[..self.outputs.partition_point(|output| output.range.start_ms <= ts)];
+        begun.last().map(|output| &**output)
+    }
+}
+
+pub(super) fn sample_at(samples: &[(TimestampMs, Point)], ts: TimestampMs) -> Option<&Point> {
+    samples.binary_search_by_key(&ts, |(ts, _)| *ts).ok().map(|at| &samples[at].1)
+}
+
+pub(super) fn marker() -> Point {
+    Point::Float(stale_nan())
+}
+
+pub(super) fn is_marker(point: &Point) -> bool {
+    match point {
+        Point::Float(value) => is_stale(*value),
+        Point::Histogram(histogram) => is_stale(histogram.sum),
     }
 }
 
@@ -127,6 +159,7 @@ pub(super) struct OutputBuilder {
     returned_at: Vec<Option<TimestampMs>>,
     /// The series of the newest successful evaluation.
     open: Vec<usize>,
+    failed: Vec<TimestampMs>,
     pub bytes: usize,
 }
 
@@ -155,15 +188,17 @@ impl OutputBuilder {
         limit: usize,
     ) -> Result<(), RuleError> {
         if elements.iter().any(|(at, _)| self.returned_at[*at].replace(ts) == Some(ts)) {
+            self.failed.push(ts);
             return Err(RuleError::SameSeries);
         }
         if limit > 0 && elements.len() > limit {
+            self.failed.push(ts);
             return Err(RuleError::SeriesLimit { limit, series: elements.len() });
         }
 
         let before = std::mem::replace(&mut self.open, elements.iter().map(|(at, _)| *at).collect());
         let ended = before.into_iter().filter(|at| self.returned_at[*at] != Some(ts));
-        for (at, point) in ended.map(|at| (at, Point::Float(stale_nan()))).chain(elements) {
+        for (at, point) in ended.map(|at| (at, marker())).chain(elements) {
             self.bytes += size_of::<(TimestampMs, Point)>();
             if let Point::Histogram(histogram) = &point {
                 self.bytes += histogram.size_bytes();
@@ -178,6 +213,9 @@ impl OutputBuilder {
     pub(super) fn finish(mut self, rule: usize, range: TimeRange) -> (Output, Vec<LabelSet>) {
         let open = self.open.iter().map(|at| self.series[*at].labels.clone()).collect();
         self.series.iter_mut().for_each(|series| series.samples.shrink_to_fit());
-        (Output { series: self.series, indexes: self.indexes, rule, range, bytes: self.bytes }, open)
+        (
+            Output { series: self.series, indexes: self.indexes, rule, range, failed: self.failed, bytes: self.bytes },
+            open,
+        )
     }
 }

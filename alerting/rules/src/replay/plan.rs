@@ -6,8 +6,8 @@ use std::sync::Arc;
 use pharos_model::labels::METRIC_NAME;
 use pharos_model::{Matcher, TimeRange, TimestampMs};
 
+use super::claim::{Claim, may_write};
 use super::history::{History, Inputs, Window};
-use super::output::may_write;
 use crate::configured_group::ConfiguredGroup;
 use crate::group::Rule;
 
@@ -47,6 +47,10 @@ pub struct PlannedRule {
     pub(super) position: usize,
     /// The rule is evaluated from this time on, which is early enough for the first slots of its readers.
     pub(super) start_ms: TimestampMs,
+    /// The rule is evaluated up to this time.
+    pub(super) end_ms: TimestampMs,
+    /// `None` unless the rule's results replace stored samples.
+    pub(super) claim: Option<Arc<Claim>>,
     /// The rules that this one reads, and how many milliseconds before its slot it reads each.
     pub(super) reads: BTreeMap<usize, i64>,
     /// The longest of those times among this rule's readers, if it has any.
@@ -59,6 +63,16 @@ pub struct PlannedRule {
 impl PlannedRule {
     pub fn rule(&self) -> &Rule {
         &self.group.group.rules[self.position]
+    }
+
+    /// Returns the time from which the rule is evaluated.
+    pub fn start_ms(&self) -> TimestampMs {
+        self.start_ms
+    }
+
+    /// Returns whether another rule of the plan, or the rule itself, reads its results.
+    pub fn is_read(&self) -> bool {
+        self.read_for_ms.is_some()
     }
 
     pub(super) fn offset_ms(&self) -> i64 {
@@ -84,18 +98,41 @@ impl Plan {
         is_wanted: impl Fn(&ConfiguredGroup, &Rule) -> bool,
         history: &dyn History,
     ) -> Result<Self, String> {
+        let mut plan = Self::unscheduled(request, is_wanted, history)?;
+        plan.assign_starts();
+        plan.checked()
+    }
+
+    /// Returns a plan in which all rules start and end with the request.
+    pub(super) fn unscheduled(
+        request: &Request,
+        is_wanted: impl Fn(&ConfiguredGroup, &Rule) -> bool,
+        history: &dyn History,
+    ) -> Result<Self, String> {
         let rules = needed_rules(request, is_wanted, history)?;
         let mut plan = Self { range: request.range, stepwise: (0..rules.len()).collect(), rules, levels: Vec::new() };
         plan.assign_levels();
-        plan.assign_starts();
-        let slots = |rule: &PlannedRule| plan.range.end_ms.saturating_sub(rule.start_ms) / rule.group.interval_ms;
-        let evaluations = plan.rules.iter().map(slots).fold(0, i64::saturating_add);
+        Ok(plan)
+    }
+
+    pub(super) fn checked(self) -> Result<Self, String> {
+        let slots = |rule: &PlannedRule| rule.end_ms.saturating_sub(rule.start_ms).max(0) / rule.group.interval_ms;
+        let evaluations = self.rules.iter().map(slots).fold(0, i64::saturating_add);
         if evaluations > EVALUATIONS_MAX {
             return Err(format!(
                 "the rules need {evaluations} evaluations, the limit is {EVALUATIONS_MAX}: use a shorter range"
             ));
         }
-        Ok(plan)
+        Ok(self)
+    }
+
+    /// Returns the time up to which rules read a metric from storage, before the plan itself computes it. Returns
+    /// `None` if no rule reads it.
+    pub fn reads_stored_until(&self, name: &str) -> Option<TimestampMs> {
+        let mut selectors = self.rules.iter().flat_map(|rule| &rule.selectors);
+        let writers = self.rules.iter().filter(|planned| planned.rule().name() == name);
+        let until_ms = writers.map(|planned| planned.start_ms - 1).min().unwrap_or(TimestampMs::MAX);
+        selectors.any(|(matchers, _)| selects_metric(matchers, name)).then_some(until_ms)
     }
 
     /// Returns a warning if some rules need a query for each slot.
@@ -206,6 +243,8 @@ fn needed_rules(
                 group,
                 position,
                 start_ms,
+                end_ms: request.range.end_ms,
+                claim: None,
                 reads,
                 read_for_ms: None,
                 selectors,
@@ -232,7 +271,7 @@ fn recorded_name(rule: &Rule) -> Option<&str> {
 }
 
 /// Returns how far back the selectors read the series of a rule, if they read them.
-fn reach_ms(selectors: &[(Vec<Matcher>, i64)], rule: &Rule) -> Option<i64> {
+pub(super) fn reach_ms(selectors: &[(Vec<Matcher>, i64)], rule: &Rule) -> Option<i64> {
     selectors.iter().filter(|(matchers, _)| selects(matchers, rule)).map(|(_, reach_ms)| *reach_ms).max()
 }
 
@@ -241,4 +280,10 @@ fn reach_ms(selectors: &[(Vec<Matcher>, i64)], rule: &Rule) -> Option<i64> {
 pub(super) fn selects(matchers: &[Matcher], rule: &Rule) -> bool {
     matchers.iter().any(|matcher| matcher.name == METRIC_NAME)
         && may_write(rule, |name, value| matchers.iter().all(|it| it.name != name || it.matches(value)))
+}
+
+/// Returns whether a selector names a metric. As in `selects`, one without a metric name does not count.
+pub fn selects_metric(matchers: &[Matcher], name: &str) -> bool {
+    let mut of_name = matchers.iter().filter(|matcher| matcher.name == METRIC_NAME).peekable();
+    of_name.peek().is_some() && of_name.all(|matcher| matcher.matches(name))
 }

@@ -80,11 +80,12 @@ impl<'a> Evaluator<'a> {
         let interval_ms = self.planned().group.interval_ms;
         let mut done = Evaluated { state, outputs: Vec::new(), changes: Vec::new() };
         let start_ms = planned.first_slot(range.start_ms);
-        if start_ms > range.end_ms {
+        let end_ms = range.end_ms.min(planned.end_ms);
+        if start_ms > end_ms {
             return Ok(done);
         }
 
-        let slots = Steps { start_ms, interval_ms, count: ((range.end_ms - start_ms) / interval_ms) as usize + 1 };
+        let slots = Steps { start_ms, interval_ms, count: ((end_ms - start_ms) / interval_ms) as usize + 1 };
         let query = |slots: Steps| {
             let steps = Steps { start_ms: slots.start_ms - planned.offset_ms(), ..slots };
             self.context.history.query(planned.rule().source(), steps, self.overlay(slots))
@@ -122,6 +123,7 @@ impl<'a> Evaluator<'a> {
             Layer {
                 group: Arc::clone(&writer.group),
                 position: writer.position,
+                claim: writer.claim.clone(),
                 range: TimeRange::new(writer.start_ms - writer.offset_ms(), end_ms),
                 outputs: outputs[first..].iter().take_while(|it| it.range.start_ms <= end_ms).cloned().collect(),
             }
@@ -139,7 +141,8 @@ impl<'a> Evaluator<'a> {
         let (output, open) =
             builder.finish(self.at, TimeRange::new(slots.start_ms - offset_ms, slots.end_ms() - offset_ms));
         done.state.open = open;
-        if !output.series.is_empty() {
+        // An empty result shows that the stored samples of its time are surplus.
+        if !output.series.is_empty() || self.planned().claim.is_some() {
             done.outputs.push(Arc::new(output));
         }
         Ok(())

@@ -8,9 +8,10 @@ use pharos_model::time::rfc3339;
 use pharos_model::vector::Point;
 use pharos_model::{LabelSet, Matcher, TimestampMs};
 
+use super::claim::MARKER_SHIFT_MS;
 use super::gaps::IncompleteSlots;
 use super::history::{History, Parts, ReplayError, Steps, selector_text};
-use super::output::{MARKER_SHIFT_MS, Output, Overlay};
+use super::output::{Output, Overlay};
 use super::plan::Plan;
 
 /// The part of an output that a backfill must write. It copies no sample, because those are charged only once.

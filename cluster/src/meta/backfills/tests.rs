@@ -35,6 +35,20 @@ fn the_progress_of_protocol_10_keeps_its_skipped_periods() {
 }
 
 #[test]
+fn protocol_10_keeps_the_mode_of_a_job_and_the_age_of_each_rule_that_has_not_been_away() {
+    let mut state = State::default();
+    for command in include_str!("protocol-10.jsonl").lines() {
+        state.apply_command(serde_json::from_str(command).unwrap());
+    }
+
+    let state = State::from_json(&state.to_json()).unwrap();
+    assert_eq!(["01", "02", "03"].map(|rule| state.rule_ages.since_ms("a", rule)), [Some(1000), Some(3000), None]);
+    let job = state.backfills.get("a", "1").unwrap();
+    assert!(job.is_repair() && job.ignores_expiry && job.progress.changes[0].removed == 3);
+    assert!(!serde_json::to_string(&checkpoint().backfills).unwrap().contains("mode"));
+}
+
+#[test]
 fn a_report_cannot_move_a_job_backwards_revive_it_or_reach_another_tenant() {
     let mut jobs = Backfills::clone(&checkpoint().backfills);
     for (tenant, id, next_ms) in [("a", "1", 4999), ("a", "2", 7000), ("b", "1", 7000)] {

@@ -1,4 +1,4 @@
-//! Reads and changes backfill jobs.
+//! Reads and changes backfill jobs, and the ages of the rules that they may repair.
 
 use std::sync::Arc;
 
@@ -7,8 +7,9 @@ use pharos_watch::Latest;
 use tokio::sync::watch;
 
 use super::{MetaClient, MetaError};
-use crate::meta::backfills::{BackfillChange, Backfills};
+use crate::meta::backfills::{BackfillChange, BackfillMode, Backfills};
 use crate::meta::command::Command;
+use crate::meta::rule_ages::{LoadedRules, RuleAges};
 
 impl MetaClient {
     /// Returns a watch on the locally applied jobs. Not linearizable, and does not need a quorum.
@@ -25,7 +26,20 @@ impl MetaClient {
     /// Applies a change, and returns the jobs once this node has applied it too.
     pub async fn change_backfill(&self, change: BackfillChange) -> Result<Arc<Backfills>, MetaError> {
         self.require(Feature::Backfills)?;
+        if matches!(&change, BackfillChange::Create(job) if job.mode != BackfillMode::Fill || job.ignores_expiry) {
+            self.require(Feature::ReplacedSamples)?;
+        }
         self.change(Command::ChangeBackfill(change)).await?;
         self.read_backfills().await
+    }
+
+    /// Returns the locally applied ages. Not linearizable, and does not need a quorum.
+    pub fn rule_ages(&self) -> Arc<RuleAges> {
+        self.machine.rule_ages()
+    }
+
+    pub async fn record_rules(&self, loaded: LoadedRules) -> Result<(), MetaError> {
+        self.require(Feature::ReplacedSamples)?;
+        self.change(Command::RecordRules(loaded)).await.map(drop)
     }
 }

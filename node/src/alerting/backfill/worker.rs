@@ -6,34 +6,39 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use pharos_cluster::meta::{Backfill, BackfillChange, BackfillProgress, BackfillState};
+use pharos_cluster::meta::{Backfill, BackfillChange, BackfillMode, BackfillProgress, BackfillState, RuleChanges};
 use pharos_model::causes::with_causes;
 use pharos_model::supervisor::{Need, catch_panic};
-use pharos_model::time::rfc3339;
-use pharos_model::{Feature, LabelSet, ReadScope, TenantId, TimeRange, TimestampMs, metrics};
+use pharos_model::{Feature, ReadScope, TenantId, TimeRange, metrics};
 use pharos_query::QueryOptions;
 use pharos_replica::ownership::OwnedPartitions;
 use pharos_rules::manager::Leadership;
-use pharos_rules::replay::{Comparison, IncompletePeriod, Plan, Replay, ReplayError, Unrecorded};
+use pharos_rules::replay::{IncompletePeriod, Plan, Replay, ReplayError};
 use pharos_watch::Latest;
 use prometheus::{IntCounter, IntGauge};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-use super::{plan, skipped, write};
+use super::fill::{DISPLACED_WARNING, RECORDED_WARNING};
+use super::pass::Pass;
+use super::{fill, plan, replace, rule_ages, skipped};
 use crate::App;
-use crate::alerting::replay::{ClusterHistory, StoredGaps, context, on_own_thread};
+use crate::alerting::replay::{ClusterHistory, context, on_own_thread};
 
 /// How long a job runs before it lets the job of another tenant run.
 const TURN: Duration = Duration::from_secs(60);
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
 /// Maximum length of an error in the metadata.
 const ERROR_CHARS_MAX: usize = 500;
-/// Any other warning replaces this one and the next.
-const RECORDED_WARNING: &str = "warning: periods that were already recorded at other timestamps were left as they are; \
-                                to replace them, delete their samples and repeat the backfill";
-const DISPLACED_WARNING: &str = "warning: where a live rule had written a staleness marker, the sample is stored 1 ms \
-                                 later, so a query at exactly the time of the marker does not return it";
+/// Maximum number of passes in one turn. Each covers only the time that the one before it took.
+const PASSES_MAX: usize = 8;
+
+enum PassEnd {
+    Done,
+    /// Live rules may have read old values while the pass was replacing them.
+    ReadersAreBehind,
+    TurnIsOver,
+}
 
 #[derive(Clone)]
 struct Worker {
@@ -41,11 +46,14 @@ struct Worker {
     led: Arc<OwnedPartitions>,
     jobs: IntGauge,
     samples: IntCounter,
+    replaced: IntCounter,
     errors: IntCounter,
 }
 
 /// Starts the worker, which runs until the node shuts down.
 pub(crate) fn start(app: &Arc<App>, led: Arc<OwnedPartitions>) -> prometheus::Result<()> {
+    rule_ages::start(app, Arc::clone(&led));
+
     let registry = &app.registry;
     let worker = Worker {
         app: Arc::clone(app),
@@ -55,6 +63,11 @@ pub(crate) fn start(app: &Arc<App>, led: Arc<OwnedPartitions>) -> prometheus::Re
             registry,
             "pharos_backfill_samples_total",
             "Samples that backfill jobs have stored.",
+        )?,
+        replaced: metrics::counter(
+            registry,
+            "pharos_backfill_replaced_samples_total",
+            "Stored samples that backfill jobs have given another value or removed.",
         )?,
         errors: metrics::counter(
             registry,
@@ -109,7 +122,7 @@ impl Worker {
 
     async fn take_turn(self, job: Arc<Backfill>) {
         let mut progress = job.progress.clone();
-        let result = catch_panic(self.fill(&job, &mut progress)).await;
+        let result = catch_panic(self.work(&job, &mut progress)).await;
         let Err(error) = result.unwrap_or_else(|panic| Err(ReplayError::Failed(panic))) else { return };
         self.errors.inc();
         progress.error = shortened(&error.to_string());
@@ -126,63 +139,69 @@ impl Worker {
     }
 
     /// Stores slices until the job is done or its turn is over.
-    async fn fill(&self, job: &Backfill, progress: &mut BackfillProgress) -> Result<(), ReplayError> {
+    async fn work(&self, job: &Backfill, progress: &mut BackfillProgress) -> Result<(), ReplayError> {
         let app = &*self.app;
         let tenant = TenantId::new(&job.tenant).map_err(|error| ReplayError::Failed(error.to_string()))?;
         let history = ClusterHistory::new(app, tenant.clone(), query_options(app, &tenant)).for_backfill();
-        let plan = plan::remaining(app, job, &history).await.map_err(ReplayError::Failed)?;
-        let mut replay = Replay::new(&plan, context(app, &tenant, &history));
         let turn_ends = Instant::now() + TURN;
-        let mut gaps = StoredGaps::read(app, &tenant).await?;
-        while let Some(slice) = replay.next_slice().await? {
-            let range = TimeRange::new(progress.next_ms, slice.end_ms);
-            let mut warning = warning_of(&Comparison::of_surplus(&plan, range, &slice.outputs, &history).await?);
 
-            let mut unrecorded = Vec::new();
-            for output in slice.outputs.iter().filter(|output| !output.series.is_empty()) {
-                unrecorded.push(Unrecorded::from_output(&plan, output, &history).await?);
-            }
-            let has_left_out = unrecorded.iter().any(Unrecorded::has_left_out);
-
-            // Files may have expired while the slice was evaluated, so the gaps are read only now.
-            gaps = StoredGaps::read(app, &tenant).await?.including(&gaps);
-            let skipped_slots = gaps.skipped_slots(&plan, job.start_ms);
-            unrecorded.iter_mut().for_each(|part| part.skip(&plan, &skipped_slots));
-
-            let results = unrecorded.iter().flat_map(|part| part.samples());
-            let mut samples = write::store(app.node.router(), &tenant, results).await?;
-
-            let mut has_displaced = false;
-            for written in &unrecorded {
-                let comparison = Comparison::new(&plan, written, &history).await?;
-                let displaced = comparison.displaced.iter().flat_map(|series| series.labelled_samples());
-                samples += write::store(app.node.router(), &tenant, displaced).await?;
-                has_displaced |= !comparison.displaced.is_empty();
-                warning = warning.or_else(|| warning_of(&comparison));
-            }
-
-            self.samples.inc_by(samples);
-            (progress.next_ms, progress.samples) = (slice.end_ms + 1, progress.samples + samples);
-            progress.error.clear();
-            record_missing_results(progress, &job.progress, &plan, &replay, &skipped_slots.periods(&plan, range));
-            if ["", RECORDED_WARNING, DISPLACED_WARNING].contains(&progress.rule_error.as_str()) {
-                match warning.or(history.warnings().into_iter().next()) {
-                    Some(warning) => progress.rule_error = shortened(&format!("warning: {warning}")),
-                    None if has_left_out => RECORDED_WARNING.clone_into(&mut progress.rule_error),
-                    None if has_displaced => DISPLACED_WARNING.clone_into(&mut progress.rule_error),
-                    None => {}
-                }
-            }
-
-            self.report(job, progress).await?;
-            if Instant::now() >= turn_ends && self.own_jobs().len() > 1 {
-                return Ok(());
+        for _ in 0..PASSES_MAX {
+            let plan = plan::remaining(app, &tenant, job, progress.next_ms, &history).await?;
+            record_warning(progress, plan::young_rule_warning(&plan), None);
+            let pass = Pass { app, tenant: &tenant, job, plan: &plan, history: &history };
+            match Box::pin(self.run_pass(&pass, progress, turn_ends)).await? {
+                PassEnd::TurnIsOver => return Ok(()),
+                PassEnd::ReadersAreBehind => {}
+                PassEnd::Done => break,
             }
         }
 
-        info!(%tenant, id = job.id, samples = progress.samples, "finished a backfill");
-        self.report(job, &BackfillProgress { state: BackfillState::Done, error: String::new(), ..progress.clone() })
-            .await
+        info!(%tenant, id = job.id, mode = ?job.mode, samples = progress.samples, "finished a backfill");
+        let next_ms = progress.next_ms.max(job.end_ms + 1);
+        let done = BackfillProgress { state: BackfillState::Done, next_ms, error: String::new(), ..progress.clone() };
+        self.report(job, &done).await
+    }
+
+    async fn run_pass(
+        &self,
+        pass: &Pass<'_>,
+        progress: &mut BackfillProgress,
+        turn_ends: Instant,
+    ) -> Result<PassEnd, ReplayError> {
+        let Pass { app, tenant, job, plan, history } = *pass;
+        let resumed = progress.clone();
+        let mut replay = Replay::new(plan, context(app, tenant, history));
+        let mut gaps = pass.first_gaps().await?;
+        let mut end = PassEnd::Done;
+
+        while let Some(slice) = replay.next_slice().await? {
+            let range = TimeRange::new(progress.next_ms, slice.end_ms);
+            // A slice that fails is counted when it is repeated.
+            let mut changes = progress.changes.clone();
+            let stored = if job.mode == BackfillMode::Fill {
+                fill::store_slice(pass, &slice, range, &mut gaps).await?
+            } else {
+                replace::store_slice(pass, &slice, &mut gaps, &mut changes).await?
+            };
+            if stored.has_changed_input {
+                end = PassEnd::ReadersAreBehind;
+            }
+
+            self.samples.inc_by(stored.samples);
+            self.replaced.inc_by(replaced_samples(job, &changes) - replaced_samples(job, &progress.changes));
+            progress.next_ms = slice.end_ms + 1;
+            progress.samples += stored.samples;
+            progress.changes = changes;
+            progress.error.clear();
+            record_missing_results(progress, &resumed, plan, &replay, &stored.skipped_slots.periods(plan, range));
+            record_warning(progress, stored.warning.or(history.warnings().into_iter().next()), stored.remark);
+
+            self.report(job, progress).await?;
+            if Instant::now() >= turn_ends && self.own_jobs().len() > 1 {
+                return Ok(PassEnd::TurnIsOver);
+            }
+        }
+        Ok(end)
     }
 
     async fn report(&self, job: &Backfill, progress: &BackfillProgress) -> Result<(), ReplayError> {
@@ -226,28 +245,25 @@ fn record_missing_results(
     }
 }
 
+/// Keeps the first warning or error. A remark gives way to any of those.
+fn record_warning(progress: &mut BackfillProgress, warning: Option<String>, remark: Option<&str>) {
+    let new = warning.map(|warning| shortened(&format!("warning: {warning}"))).or(remark.map(str::to_owned));
+    if let Some(new) = new.filter(|_| ["", RECORDED_WARNING, DISPLACED_WARNING].contains(&progress.rule_error.as_str()))
+    {
+        progress.rule_error = new;
+    }
+}
+
+fn replaced_samples(job: &Backfill, changes: &[RuleChanges]) -> u64 {
+    let applied = changes.iter().filter(|_| job.mode != BackfillMode::Preview);
+    applied.map(|changes| changes.replaced + changes.removed).sum()
+}
+
 /// Applies the tenant's limits, except for its lookback: hiding samples from a rule would store wrong results.
 fn query_options(app: &App, tenant: &TenantId) -> QueryOptions {
     let mut scope = app.node.limit_reads(ReadScope::of(tenant.clone()));
     scope.oldest_ms.clear();
     QueryOptions { scope: Some(scope), ..QueryOptions::default() }
-}
-
-fn warning_of(comparison: &Comparison) -> Option<String> {
-    let conflict = comparison.conflict.as_ref().map(|(labels, ts)| conflict_warning(labels, *ts));
-    conflict.or_else(|| comparison.unreadable.as_ref().map(|(ts, error)| unreadable_warning(*ts, error)))
-}
-
-fn conflict_warning(labels: &LabelSet, ts: TimestampMs) -> String {
-    format!(
-        "stored samples that the rules do not return or that have other values were kept; to replace them, delete them \
-         and repeat the backfill. One is at {} in {labels}",
-        rfc3339(ts)
-    )
-}
-
-fn unreadable_warning(ts: TimestampMs, error: &ReplayError) -> String {
-    format!("samples that were already stored may differ or leave gaps, and cannot be read at {}: {error}", rfc3339(ts))
 }
 
 fn shortened(error: &str) -> String {

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use pharos_memory::MemoryKind;
 use pharos_model::causes::with_causes;
 use pharos_model::{Matcher, TenantId, TimeRange, TimestampMs};
-use pharos_rules::replay::{Gap, GapKind, Gaps, IncompleteSlots, Plan, ReplayError};
-use pharos_storage::manifest::{FileEntry, Manifest};
-use pharos_storage::retention::SeriesRetention;
+use pharos_rules::replay::{Gap, GapKind, Gaps, IncompleteSlots, Plan, ReplayError, selects_metric};
+use pharos_storage::manifest::Manifest;
+use pharos_storage::retention::{ExpiryWatermarks, SeriesRetention};
 
 use super::replay_error;
 use crate::{App, IndexRequest};
@@ -18,9 +18,13 @@ const RECENT_MS: i64 = 5 * 60_000;
 #[derive(Debug)]
 pub(crate) struct StoredGaps {
     of_all_series: Vec<Gap>,
+    /// The periods that earlier backfills have left empty, by metric.
+    skipped: Vec<(String, TimeRange)>,
+    expired: ExpiryWatermarks,
     retention: Arc<SeriesRetention>,
-    /// No leader measures the age of samples from a later time. `None` if the tenant has no samples.
-    newest_ms: Option<TimestampMs>,
+    /// From the tenant's oldest sample to the latest time from which a leader may measure the age of samples. `None` if
+    /// the tenant has no samples.
+    stored: Option<TimeRange>,
 }
 
 impl StoredGaps {
@@ -31,15 +35,20 @@ impl StoredGaps {
         let heads = heads_range(app, tenant).await?;
 
         let mut of_all_series: Vec<Gap> = manifests.iter().flat_map(|manifest| gaps_in(manifest)).collect();
-        if policy.rule().bytes.is_some() {
+        if policy.rule().bytes.is_some() && !manifests.iter().all(|manifest| manifest.knows_all_expiries()) {
             let range = complete_from(&manifests, heads).map(|from_ms| TimeRange::new(TimestampMs::MIN, from_ms - 1));
             of_all_series.extend(range.map(|range| Gap { kind: GapKind::BeyondSizeLimit, range }));
         }
 
-        let in_files = manifests.iter().flat_map(|manifest| &manifest.files).map(|file| file.end_ms);
-        let newest_ms = in_files.chain(heads.map(|heads| heads.end_ms)).max();
-        let newest_ms = newest_ms.map(|newest_ms| newest_ms.min(app.clock.settled_ms()));
-        Ok(Self { of_all_series, retention: policy.of_tenant(tenant), newest_ms })
+        let files = manifests.iter().flat_map(|manifest| manifest.all_files());
+        let stored = files.map(|file| TimeRange::new(file.min_ts, file.end_ms)).chain(heads).reduce(TimeRange::union);
+        Ok(Self {
+            of_all_series,
+            skipped: Vec::new(),
+            expired: ExpiryWatermarks::from_manifests(manifests.iter().map(|manifest| &**manifest)),
+            retention: policy.of_tenant(tenant),
+            stored: stored.map(|stored| TimeRange::new(stored.start_ms, stored.end_ms.min(app.clock.settled_ms()))),
+        })
     }
 
     /// Adds the gaps of an earlier reading, which an import may have filled since.
@@ -47,16 +56,39 @@ impl StoredGaps {
         self.of_all_series.extend(&earlier.of_all_series);
         self.of_all_series.sort_by_key(|gap| (gap.kind, gap.range.start_ms, gap.range.end_ms));
         self.of_all_series.dedup();
+        self.skipped.extend_from_slice(&earlier.skipped);
         self
+    }
+
+    /// Assumes that what has expired earlier is stored again. The retention in effect still counts.
+    pub(crate) fn without_past_expiry(mut self) -> Self {
+        self.of_all_series.retain(|gap| gap.kind != GapKind::BeyondSizeLimit);
+        Self { expired: ExpiryWatermarks::default(), ..self }
+    }
+
+    pub(crate) fn add_skipped(&mut self, metric: &str, periods: &[TimeRange]) {
+        self.skipped.extend(periods.iter().map(|period| (metric.to_owned(), *period)));
     }
 
     /// Returns the slots whose input is incomplete. `begun_ms` is the start of the whole replay.
     pub(crate) fn incomplete_slots(&self, plan: &Plan, begun_ms: TimestampMs) -> IncompleteSlots {
-        // Expired samples stay until their file is deleted, but each partition does that at a time of its own.
-        let expired_until =
-            |matchers: &[Matcher]| Some(self.newest_ms?.saturating_sub(self.retention.shortest_for_ms(matchers)?));
-        let gaps = Gaps { of_all_series: &self.of_all_series, expired_until: &expired_until };
+        let gaps = Gaps { of_all_series: &self.of_all_series, of_selector: &|matchers| self.of_selector(matchers) };
         IncompleteSlots::from_inputs(plan, &gaps, begun_ms)
+    }
+
+    fn of_selector(&self, matchers: &[Matcher]) -> Vec<Gap> {
+        let until_ms = self.expired.until_ms(matchers).max(self.past_retention_until(matchers));
+        let expired = until_ms.map(|ms| Gap { kind: GapKind::Expired, range: TimeRange::new(TimestampMs::MIN, ms) });
+        let skipped = self.skipped.iter().filter(|(metric, _)| selects_metric(matchers, metric));
+        skipped.map(|(_, range)| Gap { kind: GapKind::Skipped, range: *range }).chain(expired).collect()
+    }
+
+    /// Returns the time up to which a selector's samples may be deleted at any moment, if the tenant has any that old.
+    /// That also covers what an earlier release has deleted by this retention, without recording it.
+    fn past_retention_until(&self, matchers: &[Matcher]) -> Option<TimestampMs> {
+        let stored = self.stored?;
+        let until_ms = stored.end_ms.saturating_sub(self.retention.shortest_for_ms(matchers)?);
+        (stored.start_ms <= until_ms).then_some(until_ms)
     }
 
     /// Returns the slots whose results a backfill must not store.
@@ -69,8 +101,7 @@ fn gaps_in(manifest: &Manifest) -> Vec<Gap> {
     let lost = manifest.lost_in(TimeRange::ALL);
     let lost = lost.map(|lost| Gap { kind: GapKind::Lost, range: TimeRange::new(lost.min_ts, lost.max_ts) });
 
-    let is_alone = |copy: &&FileEntry| !manifest.files.iter().any(|file| copy.is_copy_of(file));
-    let downsampled = manifest.downsampled.iter().filter(is_alone).map(|copy| {
+    let downsampled = manifest.without_raw_files().map(|copy| {
         // The first sample of an imported file stands for the window before it.
         let lead_ms = if copy.has_imported_windows() { copy.resolution_ms } else { 0 };
         Gap { kind: GapKind::Downsampled, range: TimeRange::new(copy.min_ts.saturating_sub(lead_ms), copy.max_ts) }
@@ -79,7 +110,7 @@ fn gaps_in(manifest: &Manifest) -> Vec<Gap> {
 }
 
 /// Returns a time from which a size limit has deleted nothing, or `None` if no data file has ever been written. The
-/// limit deletes the files that end first, in all partitions.
+/// limit deletes the files that end first, in all partitions. Only manifests that lack records of expiry need this.
 fn complete_from(manifests: &[Arc<Manifest>], heads: Option<TimeRange>) -> Option<TimestampMs> {
     let written = || manifests.iter().filter(|manifest| manifest.version > 0);
     let files = written().flat_map(|manifest| manifest.files.iter().chain(&manifest.downsampled));

@@ -7,10 +7,12 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use pharos_memory::{Account, MemoryError, MemoryKind};
-use pharos_model::TenantId;
 use pharos_model::vector::Point;
+use pharos_model::{Matcher, TenantId, TimeRange};
 use pharos_query::{Engine, QueryError, QueryOptions, QueryOutcome, QueryRange, Series, Value, Warning, WarningKind};
-use pharos_rules::replay::{History, Inputs, Overlay, RangeResult, ReplayError, Steps, Window};
+use pharos_rules::replay::{
+    History, Inputs, OutputSeries, Overlay, RangeResult, ReplayError, Steps, StoredSamples, Window,
+};
 
 use super::overlay::{HiddenSeries, RuleOverlay};
 use crate::App;
@@ -71,10 +73,7 @@ impl ClusterHistory {
         options.max_samples = Some(self.engine.options().max_samples.min(RANGE_SAMPLES_MAX));
         let step = Duration::from_millis(steps.interval_ms.unsigned_abs());
         let range = QueryRange { start_ms: steps.start_ms, end_ms: steps.end_ms(), step };
-        self.engine.range(&self.tenant, text, range, options).await.map_err(|error| match error {
-            QueryError::Timeout { .. } | QueryError::Memory(_) => ReplayError::TooLarge(error.to_string()),
-            error => replay_error(error),
-        })
+        self.engine.range(&self.tenant, text, range, options).await.map_err(range_error)
     }
 }
 
@@ -115,6 +114,19 @@ impl History for ClusterHistory {
         })
     }
 
+    fn samples(&self, matchers: Vec<Matcher>, range: TimeRange) -> BoxFuture<'_, Result<StoredSamples, ReplayError>> {
+        Box::pin(async move {
+            let reading = self.engine.samples(&self.tenant, matchers, range, self.options.clone());
+            let outcome = reading.await.map_err(range_error)?;
+            check_remote_stores(&outcome.warnings)?;
+            let Value::Matrix(matrix) = outcome.value else { unreachable!("samples are a matrix") };
+            Ok(StoredSamples {
+                series: matrix.into_iter().map(in_time_order).collect(),
+                memory: Box::new(outcome.memory),
+            })
+        })
+    }
+
     fn memory_bytes_max(&self) -> usize {
         self.memory.limit()
     }
@@ -147,6 +159,22 @@ pub(crate) fn replay_error(error: QueryError) -> ReplayError {
         | QueryError::Memory(MemoryError::TooMuch { .. }) => ReplayError::TooLarge(error.to_string()),
         _ => ReplayError::Unavailable(error.to_string()),
     }
+}
+
+/// Converts the error of a query that may succeed over a shorter range.
+fn range_error(error: QueryError) -> ReplayError {
+    match error {
+        QueryError::Timeout { .. } | QueryError::Memory(_) => ReplayError::TooLarge(error.to_string()),
+        error => replay_error(error),
+    }
+}
+
+fn in_time_order(Series { labels, samples, histograms }: Series) -> OutputSeries {
+    let floats = samples.into_iter().map(|sample| (sample.ts, Point::Float(sample.value)));
+    let histograms = histograms.into_iter().map(|sample| (sample.ts, Point::Histogram(sample.histogram)));
+    let mut samples: Vec<_> = floats.chain(histograms).collect();
+    samples.sort_by_key(|(ts, _)| *ts);
+    OutputSeries { labels, samples }
 }
 
 fn by_step(outcome: QueryOutcome, steps: Steps) -> Result<RangeResult, ReplayError> {

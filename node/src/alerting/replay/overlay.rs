@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use pharos_model::sample::is_stale;
+use pharos_model::sample::{is_stale, stale_nan};
 use pharos_model::vector::Point;
 use pharos_model::{CounterResetHint, LabelSet, Sample, TimestampMs};
 use pharos_query::source::{RemoteMemory, RemoteSelector, SeriesOverlay};
@@ -39,6 +39,9 @@ impl SeriesOverlay for RuleOverlay {
         let Some(range) = self.outputs.range_of(&stored.labels) else { return };
         let Some(hidden) = &self.hidden else {
             restore_displaced(stored);
+            if self.outputs.is_replacing() {
+                end_surplus(stored, &self.outputs);
+            }
             stored.samples.retain(|sample| !self.outputs.replaces(&stored.labels, sample.ts));
             stored.histograms.retain(|sample| !self.outputs.replaces(&stored.labels, sample.ts));
             // A rule that reads itself must not see what an earlier run has stored for the current slot.
@@ -107,6 +110,20 @@ fn restore_displaced(stored: &mut Series) {
         }
     }
     stored.samples.retain(|sample| !(is_stale(sample.value) && restored.contains(&sample.ts)));
+}
+
+/// Puts staleness markers in place of the stored samples that a replacement removes.
+fn end_surplus(stored: &mut Series, outputs: &Overlay) {
+    let floats = stored.samples.iter().map(|sample| sample.ts);
+    let mut times: Vec<TimestampMs> = floats.chain(stored.histograms.iter().map(|sample| sample.ts)).collect();
+    times.sort_unstable();
+    let surplus: Vec<TimestampMs> =
+        times.iter().copied().filter(|ts| outputs.removes(&stored.labels, *ts, &times)).collect();
+
+    stored.samples.retain(|sample| surplus.binary_search(&sample.ts).is_err());
+    stored.histograms.retain(|sample| surplus.binary_search(&sample.ts).is_err());
+    stored.samples.extend(surplus.into_iter().map(|ts| Sample { ts, value: stale_nan() }));
+    stored.samples.sort_by_key(|sample| sample.ts);
 }
 
 fn as_stored(labels: &LabelSet, samples: &[(TimestampMs, Point)]) -> Series {

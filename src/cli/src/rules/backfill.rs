@@ -1,6 +1,6 @@
 //! `pharos rules backfill`: starts, follows, lists and cancels backfill jobs.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
@@ -13,8 +13,9 @@ use super::report::{section, time};
 use super::request;
 use crate::client::Client;
 use crate::output::Output;
-use crate::{eprint_line, print_line};
+use crate::{confirm, eprint_line, print_line};
 
+const REPLACE_PATH: &str = "rules/backfills/replace";
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How long the node may fail to respond before the command gives up. The job continues regardless.
 const OUTAGE_MAX: Duration = Duration::from_secs(120);
@@ -25,17 +26,33 @@ struct Job {
     id: String,
     file: String,
     state: String,
+    start: f64,
+    end: f64,
     filled_until: f64,
     progress: f64,
     samples: u64,
     failed_evaluations: u64,
     rule_error: String,
     error: String,
-    /// Nodes of older releases send neither of these fields.
+    /// Nodes of older releases send none of these fields.
     #[serde(default)]
     skipped_evaluations: u64,
     #[serde(default)]
     skipped: Vec<SkippedPeriod>,
+    #[serde(default)]
+    mode: Option<String>,
+    #[serde(default)]
+    changes: Vec<RuleChanges>,
+}
+
+#[derive(Debug, Deserialize)]
+struct RuleChanges {
+    rule: String,
+    file: String,
+    added: u64,
+    replaced: u64,
+    removed: u64,
+    example: String,
 }
 
 #[derive(Debug, Deserialize)]
@@ -50,9 +67,16 @@ pub(super) fn command() -> Command {
     let switch = |name: &'static str| Arg::new(name).long(name).action(ArgAction::SetTrue);
     let file = Arg::new("file").value_name("FILE").value_parser(value_parser!(PathBuf));
     Command::new("backfill")
-        .about("Fill in the history of recording rules")
+        .about("Fill in or replace the history of recording rules")
         .arg(file.requires("range").help("A rule file. Its alerting rules are ignored."))
         .args(request::args())
+        .arg(switch("replace").requires("file").help("Also replace the stored samples that differ, after a preview."))
+        .args(confirm::args().map(|arg| arg.requires("replace")))
+        .arg(
+            switch("ignore-expired")
+                .requires("file")
+                .help("Trust times whose samples have expired and were imported again."),
+        )
         .arg(switch("detach").help("Print the job's id, and do not wait for the job."))
         .arg(switch("list").help("List the tenant's jobs."))
         .arg(Arg::new("wait").long("wait").value_name("ID").help("Show the progress of a job until it ends."))
@@ -65,20 +89,9 @@ pub(super) async fn run(client: Client, matches: &ArgMatches) -> anyhow::Result<
     let client = client.with_timeout(OUTAGE_MAX);
 
     if let Some(file) = matches.get_one::<PathBuf>("file") {
-        let form = [request::file_form(matches, file, file)?, request::options(matches, &["since", "start", "end"])];
-        let response =
-            client.post("rules/backfills", &form.concat()).await.with_context(|| file.display().to_string())?;
-        request::print_warnings(&response);
-        let id = Job::deserialize(&response["data"])?.id;
-
-        if matches.get_flag("detach") {
-            print_line(if Output::of(matches).is_json() { format!("{:#}", response["data"]) } else { id })?;
-        } else {
-            eprint_line(format_args!("Started backfill {id}. It continues if this command is interrupted."));
-            follow(&client, &id, matches).await?;
-        }
+        run_file(&client, file, matches).await?;
     } else if let Some(id) = matches.get_one::<String>("wait") {
-        follow(&client, id, matches).await?;
+        follow(&client, id, matches).await?.check()?;
     } else if let Some(id) = matches.get_one::<String>("cancel") {
         print_jobs(&client.delete(&format!("rules/backfills/{id}")).await?["data"], matches)?;
     } else {
@@ -88,8 +101,59 @@ pub(super) async fn run(client: Client, matches: &ArgMatches) -> anyhow::Result<
     Ok(ExitCode::SUCCESS)
 }
 
-/// Shows a job's progress until it ends. Fails if any evaluation has failed or was skipped.
-async fn follow(client: &Client, id: &str, matches: &ArgMatches) -> anyhow::Result<()> {
+async fn run_file(client: &Client, file: &Path, matches: &ArgMatches) -> anyhow::Result<()> {
+    let mut form = request::file_form(matches, file, file)?;
+    form.extend(request::options(matches, &["since", "start", "end"]));
+    form.extend(matches.get_flag("ignore-expired").then(|| ("ignore_expired", "true".to_owned())));
+
+    let mut path = "rules/backfills";
+    if matches.get_flag("replace") {
+        path = REPLACE_PATH;
+        if !matches.get_flag("yes") {
+            let preview = preview(client, file, &form, matches).await?;
+            // The job is the whole JSON output of a dry run.
+            if Output::of(matches).is_json() && matches.get_flag("dry-run") || !confirm::proceed(matches)? {
+                return Ok(());
+            }
+            // A range that is relative to the present has moved since.
+            form.retain(|(name, _)| !["since", "start", "end"].contains(name));
+            form.extend([("start", preview.start.to_string()), ("end", preview.end.to_string())]);
+        }
+    }
+
+    let response = client.post(path, &form).await.with_context(|| file.display().to_string())?;
+    request::print_warnings(&response);
+    let id = Job::deserialize(&response["data"])?.id;
+    if matches.get_flag("detach") {
+        return Ok(print_line(if Output::of(matches).is_json() { format!("{:#}", response["data"]) } else { id })?);
+    }
+    eprint_line(format_args!("Started backfill {id}. It continues if this command is interrupted."));
+    follow(client, &id, matches).await?.check()
+}
+
+/// Runs a job that changes nothing, and shows what a replacement would change.
+async fn preview(
+    client: &Client,
+    file: &Path,
+    form: &[(&'static str, String)],
+    matches: &ArgMatches,
+) -> anyhow::Result<Job> {
+    let form = [form, &[("dry_run", "true".to_owned())]].concat();
+    let response = client.post(REPLACE_PATH, &form).await.with_context(|| file.display().to_string())?;
+    request::print_warnings(&response);
+    let id = Job::deserialize(&response["data"])?.id;
+    eprint_line(format_args!("Started the preview {id}, which changes nothing."));
+
+    let job = follow(client, &id, matches).await?;
+    job.check_state()?;
+    if !job.rule_error.is_empty() {
+        eprint_line(&job.rule_error);
+    }
+    Ok(job)
+}
+
+/// Shows a job's progress until it ends, and then what it has changed and skipped.
+async fn follow(client: &Client, id: &str, matches: &ArgMatches) -> anyhow::Result<Job> {
     let mut shown = String::new();
     let job = loop {
         let data = status(client, id).await?;
@@ -114,23 +178,19 @@ async fn follow(client: &Client, id: &str, matches: &ArgMatches) -> anyhow::Resu
         eprint_line(format_args!("skipped {subject} from {} to {}: {reason}", time(*start), time(*end)));
     }
 
-    match job.state.as_str() {
-        "done" if job.failed_evaluations == 0 => {
-            if !job.rule_error.is_empty() {
-                eprintln!("{}", job.rule_error);
-            }
-            Ok(())
-        }
-        "done" if job.failed_evaluations == job.skipped_evaluations => {
-            bail!("{} evaluations were skipped and have no new samples; all others are stored", job.skipped_evaluations)
-        }
-        "done" => {
-            let failures = job.failed_evaluations.saturating_sub(job.skipped_evaluations);
-            bail!("{failures} evaluations failed and have no samples: {}", job.rule_error)
-        }
-        "canceled" => bail!("the backfill was canceled"),
-        _ => bail!("the backfill has failed: {}", job.error),
+    if job.mode.as_deref().is_some_and(|mode| mode != "fill") && !Output::of(matches).is_json() {
+        print_changes(&job)?;
     }
+    Ok(job)
+}
+
+fn print_changes(job: &Job) -> anyhow::Result<()> {
+    let row = |RuleChanges { rule, file, added, replaced, removed, example }: &RuleChanges| {
+        let rule = if rule.is_empty() { "(other rules)" } else { rule.as_str() };
+        [rule.to_owned(), file.clone(), added.to_string(), replaced.to_string(), removed.to_string(), example.clone()]
+    };
+    let table = section(["RULE", "FILE", "ADDED", "REPLACED", "REMOVED", "EXAMPLE"], job.changes.iter().map(row));
+    Ok(print_line(format_args!("\n{}", table.as_deref().unwrap_or("No sample was found to differ.")))?)
 }
 
 async fn status(client: &Client, id: &str) -> anyhow::Result<Value> {
@@ -155,7 +215,11 @@ fn print_jobs(data: &Value, matches: &ArgMatches) -> anyhow::Result<()> {
     let row = |job: Job| {
         let percent = job.percent();
         let error = if job.error.is_empty() { job.rule_error } else { job.error };
-        [job.id, job.file, job.state, percent, time(job.filled_until), job.samples.to_string(), error]
+        let file = match job.mode.filter(|mode| mode != "fill") {
+            Some(mode) => format!("{} ({mode})", job.file).trim_start().to_owned(),
+            None => job.file,
+        };
+        [job.id, file, job.state, percent, time(job.filled_until), job.samples.to_string(), error]
     };
     let table =
         section(["ID", "FILE", "STATE", "PROGRESS", "FILLED UNTIL", "SAMPLES", "ERROR"], jobs.into_iter().map(row));
@@ -163,6 +227,35 @@ fn print_jobs(data: &Value, matches: &ArgMatches) -> anyhow::Result<()> {
 }
 
 impl Job {
+    /// Fails if the job has not reached its end.
+    fn check_state(&self) -> anyhow::Result<()> {
+        match self.state.as_str() {
+            "done" => Ok(()),
+            "canceled" => bail!("the backfill was canceled"),
+            _ => bail!("the backfill has failed: {}", self.error),
+        }
+    }
+
+    /// Also fails if any evaluation has failed or was skipped, and otherwise prints the job's warning.
+    fn check(&self) -> anyhow::Result<()> {
+        self.check_state()?;
+        let failures = self.failed_evaluations.saturating_sub(self.skipped_evaluations);
+        if failures > 0 {
+            bail!("{failures} evaluations failed and have no samples: {}", self.rule_error);
+        }
+        if self.skipped_evaluations > 0 {
+            bail!(
+                "{} evaluations were skipped and have no new samples; all others are stored",
+                self.skipped_evaluations
+            );
+        }
+
+        if !self.rule_error.is_empty() {
+            eprint_line(&self.rule_error);
+        }
+        Ok(())
+    }
+
     fn percent(&self) -> String {
         format!("{}%", (self.progress * 100.0).floor())
     }

@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use axum::extract::{Path, State};
 use axum::response::Response;
-use pharos_cluster::meta::{Backfill, BackfillChange, Backfills, SkippedPeriod};
+use pharos_cluster::meta::{Backfill, BackfillChange, BackfillMode, Backfills, SkippedPeriod};
 use pharos_model::TenantId;
 use pharos_node::{App, backfill};
 use serde_json::{Value, json};
 
 use super::backtest::past_range;
-use super::{success, warned};
+use super::{admin, success, warned};
 use crate::authorization::Authorized;
 use crate::error::{ApiError, ErrorType};
 use crate::params::Params;
@@ -20,15 +20,32 @@ pub(super) async fn create(
     authorized: Authorized,
     params: Params,
 ) -> Result<Response, ApiError> {
+    start(&app, authorized.tenant()?, &params, BackfillMode::Fill).await
+}
+
+/// This has its own route, because a node of an older release would ignore a parameter and store the samples of a preview.
+pub(super) async fn replace(
+    State(app): State<Arc<App>>,
+    authorized: Authorized,
+    params: Params,
+) -> Result<Response, ApiError> {
+    admin::allowed(&app)?;
+    let mode = if params.flag("dry_run")? { BackfillMode::Preview } else { BackfillMode::Replace };
+    start(&app, authorized.tenant()?, &params, mode).await
+}
+
+async fn start(app: &Arc<App>, tenant: TenantId, params: &Params, mode: BackfillMode) -> Result<Response, ApiError> {
     if !app.flags.web_remote_write {
         let reason = "a backfill stores samples, which requires --web.enable-remote-write-receiver";
         return Err(ApiError::new(ErrorType::NotFound, reason));
     }
-    let tenant = authorized.tenant()?;
-    let range = past_range(&app, &params, None)?;
+    let range = past_range(app, params, None)?;
     let rules = params.get("rules").ok_or_else(|| ApiError::invalid_parameter("rules", "must be a rule file"))?;
     let file = params.get("file").unwrap_or_default();
-    let (job, warnings) = backfill::prepare(&app, tenant, file, rules.into(), range).await?;
+    let ignores_expiry = params.flag("ignore_expired")?;
+
+    let request = backfill::Request { tenant, file, rules: rules.into(), range, mode, ignores_expiry };
+    let (job, warnings) = backfill::prepare(app, request).await?;
     let job = Arc::new(job);
     let jobs = app.node.meta().change_backfill(BackfillChange::Create(Arc::clone(&job))).await?;
     Ok(warned(&status(jobs.get(&job.tenant, &job.id).unwrap_or(&job), &jobs), &warnings))
@@ -82,6 +99,7 @@ fn status(job: &Backfill, jobs: &Backfills) -> Value {
     json!({
         "id": job.id,
         "file": job.file,
+        "mode": job.mode,
         "state": state,
         "createdAt": seconds(job.created_ms),
         "start": seconds(job.start_ms),
@@ -92,6 +110,7 @@ fn status(job: &Backfill, jobs: &Backfills) -> Value {
         "failedEvaluations": progress.failed_evaluations,
         "skippedEvaluations": progress.skipped_evaluations,
         "skipped": progress.skipped.iter().map(period).collect::<Vec<_>>(),
+        "changes": progress.changes,
         "ruleError": progress.rule_error,
         "error": progress.error,
     })

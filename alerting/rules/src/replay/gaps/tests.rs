@@ -1,67 +1,20 @@
-use std::sync::Arc;
-
-use futures::future::BoxFuture;
-use pharos_model::labels::METRIC_NAME;
-use pharos_promql::ParserOptions;
-
 use super::*;
-use crate::check::{UnknownKeys, read_groups};
-use crate::configured_group::ConfiguredGroup;
-use crate::replay::{History, Inputs, Overlay, RangeResult, ReplayError, Request, Steps};
-
-const MINUTE_MS: i64 = 60_000;
-
-/// Understands `vector(1)`, and a metric name with an optional `offset Nm` or `@ N`. A selector reads five minutes.
-#[derive(Debug)]
-struct Selectors;
-
-impl History for Selectors {
-    fn inputs(&self, expression: &str) -> Result<Inputs, String> {
-        let until = |end_ms: i64| TimeRange::new(end_ms - 5 * MINUTE_MS + 1, end_ms);
-        let number = |word: &str| word.trim_end_matches('m').parse::<i64>().unwrap();
-        let (name, window) = match expression.split(' ').collect::<Vec<_>>()[..] {
-            ["vector(1)"] => {
-                return Ok(Inputs { selectors: Vec::new(), needs_instant_queries: false, windows: Vec::new() });
-            }
-            [name, "offset", minutes] => (name, Window::Moving(until(-number(minutes) * MINUTE_MS))),
-            [name, "@", seconds] => (name, Window::Pinned(until(number(seconds) * 1000))),
-            _ => (expression, Window::Moving(until(0))),
-        };
-        let reach_ms = if let Window::Moving(range) = window { -range.start_ms.min(0) } else { 0 };
-        let matchers = vec![Matcher::equal(METRIC_NAME, name)];
-        let selectors = vec![(matchers.clone(), reach_ms)];
-        Ok(Inputs { selectors, needs_instant_queries: false, windows: vec![(matchers, window)] })
-    }
-
-    fn query<'a>(&'a self, _: &'a str, _: Steps, _: Overlay) -> BoxFuture<'a, Result<RangeResult, ReplayError>> {
-        unreachable!("finding gaps reads no samples")
-    }
-
-    fn memory_bytes_max(&self) -> usize {
-        0
-    }
-
-    fn reserve(&self, _: usize) -> Result<(), ReplayError> {
-        Ok(())
-    }
-}
+use crate::replay::Request;
+use crate::replay::test_history::{MINUTE_MS, TestHistory, group};
 
 /// Returns the incomplete minutes of the rules `a`, `b` and so on, in a job for the minutes 100 to 200 that resumes at
 /// `resumed`. The minutes 120 to 130 are downsampled, and the metric `short` has expired up to minute 90.
 fn incomplete(query_offset: &str, resumed: i64, expressions: &[&str]) -> String {
     let rules = ('a'..).zip(expressions).map(|(name, expression)| format!("{{record: {name}, expr: '{expression}'}}"));
-    let text =
-        format!("groups: [{{name: g, query_offset: {query_offset}, rules: [{}]}}]", Vec::from_iter(rules).join(","));
-    let mut group = read_groups(&text, UnknownKeys::Rejected, &ParserOptions::default()).unwrap().groups.remove(0);
-    group.is_aligned = true;
-    let configured = ConfiguredGroup { file: "f".into(), file_key: "f".into(), group, interval_ms: MINUTE_MS };
+    let settings = format!("query_offset: {query_offset}, rules: [{}]", Vec::from_iter(rules).join(","));
     let range = TimeRange::new(resumed * MINUTE_MS, 200 * MINUTE_MS);
-    let request = Request { groups: vec![Arc::new(configured)], other_groups: Vec::new(), range, overlap_ms: 0 };
-    let plan = Plan::new(&request, |_, _| true, &Selectors).unwrap();
+    let request = Request { groups: vec![group("f", &settings)], other_groups: Vec::new(), range, overlap_ms: 0 };
+    let plan = Plan::new(&request, |_, _| true, &TestHistory::default()).unwrap();
 
     let of_all_series = &[Gap { kind: GapKind::Downsampled, range: TimeRange::new(120 * MINUTE_MS, 130 * MINUTE_MS) }];
-    let expired_until = &|matchers: &[Matcher]| matchers[0].matches("short").then_some(90 * MINUTE_MS);
-    let slots = IncompleteSlots::from_inputs(&plan, &Gaps { of_all_series, expired_until }, 100 * MINUTE_MS);
+    let expired = Gap { kind: GapKind::Expired, range: TimeRange::new(TimestampMs::MIN, 90 * MINUTE_MS) };
+    let of_selector = &|matchers: &[Matcher]| Vec::from_iter(matchers[0].matches("short").then_some(expired));
+    let slots = IncompleteSlots::from_inputs(&plan, &Gaps { of_all_series, of_selector }, 100 * MINUTE_MS);
     let periods = slots.with_unreadable_outputs(&plan, of_all_series).periods(&plan, range);
 
     let describe = |IncompletePeriod { rule, kind, slots, evaluations }: IncompletePeriod| {

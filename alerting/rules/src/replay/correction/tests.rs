@@ -1,0 +1,146 @@
+use std::collections::BTreeMap;
+
+use pharos_model::clock::ManualClock;
+
+use super::*;
+use crate::configured_group::ConfiguredGroup;
+use crate::replay::test_history::{MINUTE_MS, TestHistory, group};
+use crate::replay::{Context, Gap, GapKind, Gaps, Replacing, Replay};
+
+const FIRST_MS: i64 = 100 * MINUTE_MS;
+const COPY: &str = "rules: [{record: r, expr: m}]";
+
+/// Parses one character for each minute: a digit, `x` for a staleness marker, or `_` for no sample.
+fn samples(text: &str, shift_ms: i64) -> Vec<(TimestampMs, Point)> {
+    let sample = |(minute, symbol): (i64, char)| {
+        let point = if symbol == 'x' { marker() } else { Point::Float(symbol.to_digit(10)?.into()) };
+        Some((FIRST_MS + minute * MINUTE_MS + shift_ms, point))
+    };
+    (0..).zip(text.chars()).filter_map(sample).collect()
+}
+
+fn series(name: &str, mut samples: Vec<(TimestampMs, Point)>) -> OutputSeries {
+    samples.sort_by_key(|(ts, _)| *ts);
+    OutputSeries { labels: LabelSet::from_pairs([(METRIC_NAME, name)]), samples }
+}
+
+/// A job for the minutes 1 to 6.
+#[derive(Default)]
+struct Job {
+    loaded: Vec<Arc<ConfiguredGroup>>,
+    since_ms: TimestampMs,
+    gaps: Vec<Gap>,
+    /// Samples of `r` at other times than its slots.
+    off_slots: Vec<(TimestampMs, Point)>,
+}
+
+impl Job {
+    fn plan(&self, keys: &str, history: &TestHistory) -> Plan {
+        let range = TimeRange::new(FIRST_MS + MINUTE_MS, FIRST_MS + 60 * MINUTE_MS);
+        let replacing = Replacing {
+            groups: vec![group("f", keys)],
+            loaded: self.loaded.clone(),
+            range,
+            end_ms: FIRST_MS + 6 * MINUTE_MS,
+            begun_ms: range.start_ms,
+        };
+        Plan::for_replacing(&replacing, |_, _| self.since_ms, history).unwrap()
+    }
+
+    /// Returns the samples of `r` after the job, given the samples of `m` and `r` before it. The metric `n` is 9.
+    async fn run(&self, keys: &str, input: &str, stored: &str) -> Vec<(TimestampMs, Point)> {
+        let stored = [samples(stored, 0), self.off_slots.clone()].concat();
+        let mut result = BTreeMap::from_iter(stored.iter().cloned());
+        let history =
+            TestHistory(vec![series("m", samples(input, 0)), series("n", samples("99999999", 0)), series("r", stored)]);
+        let plan = self.plan(keys, &history);
+        let gaps = Gaps { of_all_series: &self.gaps, of_selector: &|_| Vec::new() };
+        let incomplete = IncompleteSlots::from_inputs(&plan, &gaps, plan.range.start_ms);
+        let clock = ManualClock::default();
+        let context =
+            Context { history: &history, clock: &clock, external_labels: LabelSet::empty(), external_url: "".into() };
+
+        let mut replay = Replay::new(&plan, context);
+        while let Some(slice) = replay.next_slice().await.unwrap() {
+            for output in &slice.outputs {
+                let mut corrector = Corrector::new(&plan, output, &slice.outputs, &incomplete);
+                while let Some(Correction { added, changed, .. }) = corrector.next_part(&history).await.unwrap() {
+                    for (ts, new) in changed.into_iter().flat_map(|series| series.samples) {
+                        assert!(result.remove(&ts).is_some(), "{ts} is not stored");
+                        result.extend(new.map(|new| (ts, new)));
+                    }
+                    for (ts, new) in added.into_iter().flat_map(|series| series.samples) {
+                        assert_eq!(result.insert(ts, new), None, "{ts} is stored");
+                    }
+                }
+            }
+        }
+        result.into_iter().collect()
+    }
+
+    async fn check(&self, keys: &str, input: &str, stored: &str, expected: &str) {
+        let expected = series("r", [samples(expected, 0), self.off_slots.clone()].concat()).samples;
+        assert_eq!(self.run(keys, input, stored).await, expected, "{input} over {stored}");
+    }
+}
+
+#[tokio::test]
+async fn the_slots_in_the_range_end_up_as_the_live_rule_would_have_left_them() {
+    for (input, stored, expected) in [
+        ("22222222", "11121111", "12222221"),
+        ("22222222", "22x__222", "22222222"),
+        ("22___222", "22111222", "22x__222"),
+        ("________", "11111111", "1x_____1"),
+        ("________", "__11x___", "____x___"),
+        ("_22_____", "________", "_22x____"),
+    ] {
+        Job::default().check(COPY, input, stored, expected).await;
+    }
+}
+
+#[tokio::test]
+async fn history_at_other_timestamps_is_neither_changed_nor_doubled() {
+    let job = Job { off_slots: samples("7777", 20_000), ..Job::default() };
+    job.check(COPY, "22222222", "___111", "___2222").await;
+    job.check(COPY, "________", "__1", "__1").await;
+}
+
+#[tokio::test]
+async fn a_sample_behind_a_marker_stands_for_its_slot() {
+    let job = Job { off_slots: samples("__1", MARKER_SHIFT_MS), ..Job::default() };
+    let replaced = series("r", [samples("22x2222", 0), samples("__2", MARKER_SHIFT_MS)].concat()).samples;
+    assert_eq!(job.run(COPY, "2222222", "22x2222").await, replaced);
+    assert_eq!(job.run(COPY, "22", "22x").await, samples("22x", 0));
+}
+
+#[tokio::test]
+async fn nothing_changes_where_the_input_is_incomplete_or_the_rule_was_another() {
+    let lost = Gap { kind: GapKind::Lost, range: TimeRange::new(0, FIRST_MS - MINUTE_MS) };
+    Job { gaps: vec![lost], ..Job::default() }.check(COPY, "22__2222", "1111111", "1111222").await;
+    Job { since_ms: FIRST_MS + 4 * MINUTE_MS, ..Job::default() }.check(COPY, "22__2222", "1111111", "1111222").await;
+}
+
+#[tokio::test]
+async fn a_sample_that_another_rule_may_have_written_is_not_removed() {
+    let with = |file: &str, keys: &str| Job { loaded: vec![group(file, keys)], ..Job::default() };
+    with("other", "rules: [{record: r, expr: n}]").check(COPY, "", "_11", "_11").await;
+    with("f", "rules: [{record: r, expr: n}, {record: r, expr: m}]").check(COPY, "", "_11", "_11").await;
+    with("other", "rules: [{record: r, expr: n, labels: {a: b}}]").check(COPY, "", "_11", "").await;
+    with("other", "query_offset: 1s, rules: [{record: r, expr: n}]").check(COPY, "", "_11", "").await;
+    with("f", "rules: [{record: r, expr: before_the_edit}]").check(COPY, "", "_11", "").await;
+
+    let both = "rules: [{record: r, expr: m}, {record: r, expr: n}]";
+    Job::default().check(both, "222", "1111111", "1229999").await;
+}
+
+#[test]
+fn loaded_readers_are_planned_for_as_long_as_they_read_replaced_samples() {
+    let readers = "rules: [{record: unrelated, expr: m}, {record: second, expr: first offset 10m}, \
+                   {record: first, expr: r}, {record: far, expr: r offset 600m}, {alert: A, expr: r}]";
+    let job = Job { loaded: vec![group("f", COPY), group("readers", readers)], ..Job::default() };
+    let plan = job.plan(COPY, &TestHistory::default());
+
+    let minutes = |ms: i64| (ms - FIRST_MS + MINUTE_MS / 2) / MINUTE_MS;
+    let planned = plan.rules.iter().map(|it| (it.rule().name(), minutes(it.start_ms), minutes(it.end_ms)));
+    assert_eq!(Vec::from_iter(planned), [("r", 1, 6), ("second", 1, 26), ("first", 1, 11), ("far", 1, 60)]);
+}

@@ -1,0 +1,160 @@
+//! Records in the metadata since when each recording rule has had its definition, so that a repair replaces only what
+//! that definition has recorded. Only the tenants with a `source_label` get repairs, and need this.
+//!
+//! Invariant: a rule is recorded only after it was loaded, so its age is never overstated.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use pharos_cluster::meta::LoadedRules;
+use pharos_model::causes::with_causes;
+use pharos_model::supervisor::Need;
+use pharos_model::{Feature, TenantId};
+use pharos_replica::ownership::OwnedPartitions;
+use pharos_rules::configured_group::ConfiguredGroup;
+use pharos_rules::group::Rule;
+use pharos_rules::manager::Leadership;
+use serde_json::json;
+use tracing::debug;
+use twox_hash::XxHash64;
+
+use crate::App;
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// Maximum number of rules that are recorded for a tenant. A replay takes fewer.
+const RULES_MAX: usize = 2000;
+
+/// Identifies what determines the samples of a rule. It is stored, so it must be the same in every release.
+///
+/// It covers all `loaded` rules that may write the same samples. Once one of those is gone, a repair would otherwise
+/// take its samples for this rule's, and remove them.
+pub(super) fn fingerprint(loaded: &[Arc<ConfiguredGroup>], configured: &ConfiguredGroup, rule: &Rule) -> String {
+    let mut writers = BTreeSet::new();
+    for other in loaded.iter().filter(|other| may_share_slots(configured, other)) {
+        for writer in other.group.rules.iter().filter(|writer| may_share_series(rule, writer)) {
+            writers.insert(definition(other, writer));
+        }
+    }
+
+    let mut text = definition(configured, rule);
+    text.extend(writers);
+    format!("{:016x}", XxHash64::oneshot(0, text.as_bytes()))
+}
+
+fn definition(configured: &ConfiguredGroup, rule: &Rule) -> String {
+    let ConfiguredGroup { file_key, group, interval_ms, .. } = configured;
+    let schedule = json!([file_key, group.name, interval_ms, group.query_offset_ms.unwrap_or(0), group.is_aligned]);
+    let source_tenants: Vec<&str> = group.source_tenants.iter().map(TenantId::as_str).collect();
+    json!([schedule, source_tenants, rule.name(), rule.query(), rule.labels()]).to_string()
+}
+
+fn may_share_slots(one: &ConfiguredGroup, other: &ConfiguredGroup) -> bool {
+    let is_same = one.file_key == other.file_key && one.group.name == other.group.name;
+    is_same || (one.group.is_aligned && other.group.is_aligned)
+}
+
+fn may_share_series(one: &Rule, other: &Rule) -> bool {
+    let (Rule::Recording(one), Rule::Recording(other)) = (one, other) else { return false };
+    one.name == other.name && one.labels.iter().all(|(name, value)| other.labels.get(name).is_none_or(|it| it == value))
+}
+
+pub(super) fn start(app: &Arc<App>, led: Arc<OwnedPartitions>) {
+    app.tasks.spawn("rule-ages", Need::Optional, (Arc::clone(app), led), run);
+}
+
+async fn run((app, led): (Arc<App>, Arc<OwnedPartitions>)) {
+    loop {
+        pharos_tick::tick(CHECK_INTERVAL).await;
+        if app.node.cluster.supports(Feature::ReplacedSamples) {
+            record_changes(&app, &led).await;
+        }
+    }
+}
+
+/// Reports the rules of the tenants for which this node is responsible, if they have changed.
+async fn record_changes(app: &App, led: &OwnedPartitions) {
+    let mut tenants = app.tenants.all_groups();
+    tenants.push((TenantId::anonymous(), app.rules.manager().configured()));
+    for (tenant, groups) in tenants {
+        let may_be_repaired = app.node.sources().rules(&tenant).is_some();
+        if !may_be_repaired || !led.of_tenant(tenant.clone()).is_leader("backfill", "") {
+            continue;
+        }
+
+        let loaded = loaded_rules(app, &tenant, &groups);
+        // A tenant whose rules are still being loaded seems to have none.
+        if loaded.fingerprints.is_empty() || app.node.meta().rule_ages().has_recorded(&loaded) {
+            continue;
+        }
+        if let Err(error) = app.node.meta().record_rules(loaded).await {
+            debug!(%tenant, error = with_causes(&error), "cannot record the ages of rules, retrying");
+            return;
+        }
+    }
+}
+
+fn loaded_rules(app: &App, tenant: &TenantId, groups: &[Arc<ConfiguredGroup>]) -> LoadedRules {
+    let rules = groups.iter().flat_map(|configured| configured.group.rules.iter().map(move |rule| (configured, rule)));
+    let recording = rules.filter(|(_, rule)| matches!(rule, Rule::Recording(_))).take(RULES_MAX);
+    LoadedRules {
+        tenant: tenant.to_string(),
+        fingerprints: recording.map(|(configured, rule)| fingerprint(groups, configured, rule)).collect(),
+        at_ms: app.clock.now_ms(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use pharos_rules::group::{Group, RecordingRule};
+
+    use super::*;
+
+    /// Returns an aligned group. Each rule is given by its name and its expression.
+    fn group(name: &str, rules: &[(&str, &str)]) -> ConfiguredGroup {
+        let rules = rules.iter().map(|&(name, query)| {
+            Rule::Recording(RecordingRule {
+                name: name.to_owned(),
+                query: query.to_owned(),
+                source: query.to_owned(),
+                labels: BTreeMap::new(),
+            })
+        });
+        let group = Group {
+            name: name.to_owned(),
+            interval_ms: None,
+            query_offset_ms: None,
+            limit: 0,
+            source_tenants: Vec::new(),
+            is_aligned: true,
+            rules: rules.collect(),
+        };
+        ConfiguredGroup { file: "f".to_owned(), file_key: "f".to_owned(), group, interval_ms: 60_000 }
+    }
+
+    fn of_first_rule(groups: Vec<ConfiguredGroup>) -> String {
+        let loaded: Vec<Arc<ConfiguredGroup>> = groups.into_iter().map(Arc::new).collect();
+        fingerprint(&loaded, &loaded[0], &loaded[0].group.rules[0])
+    }
+
+    #[test]
+    fn a_rule_counts_as_new_when_another_writer_of_its_samples_is_removed() {
+        let alone = of_first_rule(vec![group("g", &[("r", "a")])]);
+        assert_ne!(of_first_rule(vec![group("g", &[("r", "a"), ("r", "b")])]), alone);
+        assert_ne!(of_first_rule(vec![group("g", &[("r", "a")]), group("h", &[("r", "b")])]), alone);
+        assert_eq!(of_first_rule(vec![group("g", &[("r", "a"), ("s", "b")])]), alone);
+
+        let mut at_other_times = group("h", &[("r", "b")]);
+        at_other_times.group.is_aligned = false;
+        assert_eq!(of_first_rule(vec![group("g", &[("r", "a")]), at_other_times]), alone);
+    }
+
+    #[test]
+    fn a_rule_counts_as_new_when_it_stops_reading_other_tenants() {
+        let mut federated = group("g", &[("r", "a")]);
+        federated.group.source_tenants.push(TenantId::anonymous());
+        assert_ne!(of_first_rule(vec![federated]), of_first_rule(vec![group("g", &[("r", "a")])]));
+    }
+}

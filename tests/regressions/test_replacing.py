@@ -1,0 +1,102 @@
+"""`pharos rules backfill --replace`. The release kept every value that a rule had once recorded."""
+
+import json
+
+from nodes import cluster
+from samples import ADMIN, HOUR, MINUTE, ONE_PARTITION, QUICK_SEALS, metric, now, output, query, reload, run, series, total, url, write
+from servers import Server, eventually
+from test_replays import WINDOW, backfill, post, rule_file
+
+SUM = {"record": "total", "expr": "sum(orders)"}
+
+
+def values(server: Server, selector: str) -> list[float]:
+    return [float(value) for one in query(server, f"{selector}[1d]") for _, value in one["values"]]
+
+
+def graph(server: Server, expression: str, start: int, end: int) -> set[float]:
+    """The values of a range query, which the results cache keeps."""
+    steps = {"start": start // MINUTE * 60, "end": end // MINUTE * 60, "step": 60}
+    return {float(value) for one in server.data("/api/v1/query_range", query=expression, **steps)["result"] for _, value in one["values"]}
+
+
+def test_a_replacement_is_previewed_and_changes_heads_files_and_cached_results(group, pharos, tmp_path):
+    server, end = group.pharos(pharos, ADMIN, QUICK_SEALS, "--cluster.partitions=2", config=json.dumps(WINDOW)).ready(), now() - 10 * MINUTE
+    start = end - 100 * MINUTE
+    times = range(start - 5 * MINUTE, end, MINUTE)
+    imported = range(start - 30 * MINUTE, start - MINUTE, MINUTE)
+    write(server, series("orders", times, 1.0, region="eu"), series("total", imported, 7.0, job="", instance=""))
+    rules = rule_file("g", SUM, {"record": "silent", "expr": 'absent(orders{region="us"})'}, {"record": "both", "expr": "total + (sum(silent) or vector(0))"})
+    backfill(server, rules, start, end)
+    eventually("recorded samples are in data files", lambda: metric(server, "pharos_storage_samples_sealed_total") > 120, 60)
+    write(server, series("orders", times, 2.0, region="us"))
+    assert graph(server, "total", start + 2 * MINUTE, end) == {1}
+
+    (tmp_path / "rules.yml").write_text(rules)
+    command = [pharos, "rules", "backfill", tmp_path / "rules.yml", "--name=", f"--start={start / 1000}", f"--end={end / 1000}", f"--url={url(server)}"]
+    preview = json.loads(run(*command, "--replace", "--dry-run", "-o", "json").stdout)
+    counts = {it["rule"]: (it["added"], it["replaced"], it["removed"]) for it in preview["changes"]}
+    # A reader is evaluated after the end too, for as long as its lookback reaches the last replaced sample.
+    assert counts == {"total": (0, 100, 0), "silent": (0, 0, 100), "both": (4, 100, 0)}
+    unconfirmed = run(*command, "--replace")
+    assert unconfirmed.returncode == 1 and "1.0 becomes 3.0" in unconfirmed.stdout and "--yes" in unconfirmed.stderr, unconfirmed
+    assert values(server, "total") == [7] * len(imported) + [1] * 100
+
+    output(*command, "--replace", "--yes")
+    for _ in range(2):
+        assert [values(server, name) for name in ["total", "silent", "both"]] == [[7] * len(imported) + [3] * 100, [], [3] * 104]
+        assert graph(server, "total", start + 2 * MINUTE, end) == {3}
+        server.kill()
+        server.start()
+        server.ready()
+    assert "No sample was found to differ" in output(*command, "--replace", "--dry-run")
+
+
+def test_loaded_rules_that_read_replaced_series_are_repaired_as_far_as_they_reach(group, pharos, tmp_path):
+    server, end = group.pharos(pharos, ADMIN, ONE_PARTITION, "--web.enable-lifecycle", config=json.dumps(WINDOW)).ready(), now() - 30 * MINUTE
+    start = end - 10 * MINUTE
+    write(server, series("orders", range(start - 20 * MINUTE, now(), MINUTE), 1.0, region="eu"))
+    files = {"sums.yml": rule_file("sums", SUM), "peaks.yml": rule_file("peaks", {"record": "peak", "expr": "max_over_time(total[10m])"})}
+    for name, text in files.items():
+        (tmp_path / name).write_text(text)
+    reload(server, json.dumps({**WINDOW, "rule_files": [f"{tmp_path}/*.yml"]}))
+    for text in files.values():
+        backfill(server, text, start - 10 * MINUTE, end + 20 * MINUTE)
+
+    write(server, series("orders", range(start, end - 4 * MINUTE, MINUTE), 2.0, region="us"))
+    printed = output(pharos, "rules", "backfill", tmp_path / "sums.yml", f"--start={start / 1000}", f"--end={end / 1000}", "--replace", "--yes", f"--url={url(server)}")
+    assert "peaks.yml" in printed
+    assert [values(server, name).count(3) for name in ["total", "peak"]] == [10, 19]
+
+
+def test_a_replacement_needs_the_admin_api(group, pharos):
+    server = group.pharos(pharos).ready()
+    status, body = server.ask("POST", "/api/v1/rules/backfills/replace?since=1h&rules=x")
+    assert status != 200 and b"--web.enable-admin-api" in body, body
+
+
+def test_a_replacement_loses_nothing_when_its_node_is_killed(group, pharos):
+    nodes, end = cluster(group, pharos, 3, "--cluster.partitions=3", "--storage.seal-interval=10m", config=json.dumps(WINDOW)), now() - 10 * MINUTE
+    start = end - 5 * HOUR
+    times = range(start - 5 * MINUTE, end, MINUTE)
+    write(nodes[0], *(series("orders", times, instance=str(shop)) for shop in range(6)))
+    backfill(nodes[0], rule_file("g", {"record": "copy", "expr": "orders"}), start, end)
+
+    # A rule that reads itself is evaluated slot by slot, so the job takes many seconds after its first slice.
+    rules = rule_file("g", {"record": "copy", "expr": "orders * 2 or copy"})
+    job = post(nodes[0], "backfills/replace", rules=rules, start=start / 1000, end=end / 1000)["id"]
+    replaced = "pharos_backfill_replaced_samples_total"
+    eventually("a slice is replaced", lambda: any(metric(node, replaced) for node in nodes), 60)
+    worker = next(node for node in nodes if metric(node, replaced))
+    worker.kill()
+    nodes.remove(worker)
+
+    def is_done() -> bool:
+        status, body = nodes[0].ask("GET", f"/api/v1/query?query=sum(count_over_time(copy[5h]))&time={end / 1000}")
+        assert status != 200 or json.loads(body)["data"]["result"][0]["value"][1] == "1800", body
+        status, body = nodes[0].ask("GET", f"/api/v1/rules/backfills/{job}")
+        return status == 200 and json.loads(body)["data"]["state"] == "done"
+
+    eventually("the job is done", is_done, 120)
+    assert sum(metric(node, replaced) for node in nodes) > 0
+    assert total(nodes[0], "sum_over_time(copy[5h])", end) == 2 * 1800

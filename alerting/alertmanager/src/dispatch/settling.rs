@@ -123,6 +123,10 @@ impl Dispatcher {
         if ctx.members == 1 && rest >= STALL_MIN {
             self.alerts.extend_ends(rest.as_millis() as i64);
         }
+        if stood_still {
+            // This node could not hear of evaluations, and has not seen whether missing nodes explain their lack.
+            self.rule_groups.values_mut().for_each(|group| group.excuse(ctx.monotonic));
+        }
         self.settling.last_tick_at = ctx.monotonic;
 
         // A node that has stalled sees no peers at first, and must not take the alerts that they renewed for expired.

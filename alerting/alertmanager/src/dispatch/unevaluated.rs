@@ -43,7 +43,7 @@ pub(super) struct RuleGroupHealth {
     slot: Option<TimestampMs>,
     /// Whether the last check found the group overdue, with or without an alert about that.
     is_overdue: bool,
-    /// The monotonic time of the last check at which nodes were missing.
+    /// The monotonic time of the last check at which nodes were missing, or at which this node had stalled.
     excused_at: Option<Duration>,
 }
 
@@ -67,6 +67,10 @@ impl RuleGroupHealth {
 
     pub(super) fn timeout(&self) -> Duration {
         2 * self.interval + EVALUATION_GRACE
+    }
+
+    pub(super) fn excuse(&mut self, now: Duration) {
+        self.excused_at = Some(now);
     }
 
     /// After an outage, the group gets its whole timeout again, so that the recovery raises no alerts either.
@@ -114,7 +118,7 @@ impl Dispatcher {
         for (name, group) in &mut self.rule_groups {
             group.is_overdue = ctx.monotonic > group.last_contact + group.timeout();
             if self.stale_rules.are_nodes_missing {
-                group.excused_at = Some(ctx.monotonic);
+                group.excuse(ctx.monotonic);
             }
             if group.is_overdue {
                 overdue.push((name.clone(), *group));

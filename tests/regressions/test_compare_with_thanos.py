@@ -3,10 +3,11 @@
 import json
 
 import pytest
+import thanos
 from blocks_of_promtool import write_blocks
 from mocks import Response, mock_fixture  # noqa: F401
 from samples import HOUR, LIFECYCLE, MINUTE, ONE_PARTITION, now, output, query, reload, run, url
-from servers import eventually, free_port
+from servers import eventually
 from test_migration import firing, rule_file
 
 pytestmark = pytest.mark.long
@@ -27,16 +28,16 @@ def test_the_differences_end_with_the_steps_of_the_manual(group, pharos, mock, t
     labelled = INTERVALS | {"external_labels": {"cluster": "eu", "replica": "a"}}
     config = {"global": labelled, "scrape_configs": [job], "rule_files": [f"{tmp_path}/local.yml"]}
     prometheus = group.prometheus("prometheus", config=json.dumps(config)).ready()
-    grpc = {name: f"127.0.0.1:{free_port()}" for name in ["store", "sidecar", "rule", "query"]}
+    grpc = {name: thanos.address() for name in ["store", "sidecar", "rule", "query"]}
 
-    def thanos(name, *flags):
-        return group.start(["thanos", name, "--http-address=127.0.0.1:{port}", f"--grpc-address={grpc[name]}", *flags]).ready()
+    def start(name, *flags):
+        return thanos.start(group, name, grpc[name], *flags).ready()
 
-    thanos("store", "--data-dir={folder}", f"--objstore.config={{type: FILESYSTEM, config: {{directory: {bucket}}}}}")
-    thanos("sidecar", f"--prometheus.url={url(prometheus)}", f"--tsdb.path={prometheus.folder}/data")
-    old = thanos("query", "--query.replica-label=replica", *(f"--endpoint={grpc[name]}" for name in ["store", "sidecar", "rule"]))
+    start("store", "--data-dir={folder}", thanos.objstore(bucket))
+    start("sidecar", f"--prometheus.url={url(prometheus)}", f"--tsdb.path={prometheus.folder}/data")
+    old = start("query", "--query.replica-label=replica", *(f"--endpoint={grpc[name]}" for name in ["store", "sidecar", "rule"]))
     of_ruler = [f"--rule-file={tmp_path}/ruler.yml", "--eval-interval=1s", '--label=replica="r"', f"--query=127.0.0.1:{old.port}"]
-    thanos("rule", "--data-dir={folder}", *of_ruler)
+    start("rule", "--data-dir={folder}", *of_ruler)
     new = group.pharos(pharos, ONE_PARTITION, LIFECYCLE, "--alerts.dry-run").ready()
     eventually("both alerts fire in Thanos", lambda: len(query(old, 'ALERTS{alertstate="firing"}')) == 2)
 
@@ -59,3 +60,21 @@ def test_the_differences_end_with_the_steps_of_the_manual(group, pharos, mock, t
     for expected in ["targets: 1 equal", "rules: 2 equal", "results: 2 equal", "alerts: 2 equal", "not checked: the retention"]:
         assert expected in done.stdout
     assert "pass --alertmanager.url" in done.stdout
+
+
+def test_a_limit_of_thanos_is_no_failure_but_a_store_that_is_down_is(group, pharos, tmp_path):
+    begin = (now() // (2 * HOUR) - 5) * 2 * HOUR
+    times = range(begin + 1000, begin + 2 * HOUR, MINUTE)
+    write_blocks(tmp_path, dict.fromkeys(["up", *(f'orders{{shop="{at}"}}' for at in range(20))], times), {"labels": {"cluster": "eu"}})
+    address = thanos.address()
+    store = thanos.start(group, "store", address, "--data-dir={folder}", thanos.objstore(tmp_path), "--store.limits.request-series=10").ready()
+    old = thanos.start(group, "query", thanos.address(), f"--endpoint-strict={address}").ready()
+    new = group.pharos(pharos, ONE_PARTITION).ready()
+    output(pharos, "import", tmp_path, f"--url={url(new)}")
+    eventually("Thanos Query has found the store", lambda: query(old, "up", times[-1]))
+
+    command = [pharos, "compare", url(old), f"--url={url(new)}", f"--until={times[-1] / 1000}"]
+    done = run(*command)
+    assert done.returncode == 0 and "not checked: the series of orders" in done.stdout, done.stdout + done.stderr
+    store.kill()
+    assert run(*command).returncode == 1

@@ -38,6 +38,8 @@ class Bucket:
     flawed: set[str] = field(default_factory=set)
     # The number of series in the blocks that have to be read.
     series: int = 0
+    # Whether it gets only raw blocks with sorted labels, which is what the compactor of Thanos accepts.
+    is_for_thanos: bool = False
 
 
 def counting(rng: random.Random, resets: set[int]) -> list[float]:
@@ -99,9 +101,11 @@ def spans(rng: random.Random) -> Iterator[tuple[tuple[int, int], list[int]]]:
 
 
 def write_replica(bucket: Bucket, series: dict[str, Samples], labels: dict[str, str]) -> None:
+    if bucket.is_for_thanos:
+        series = {" ".join([name.split(" ")[0], *sorted(name.split(" ")[1:])]): samples for name, samples in series.items()}
     for span, resolutions in spans(bucket.rng):
         bucket.series += sum(any(span[0] <= time < span[1] and (value is not STALE or 0 in resolutions) for time, value in samples) for samples in series.values())
-        for resolution in resolutions:
+        for resolution in [0] if bucket.is_for_thanos else resolutions:
             write_block(bucket.folder, series, span, labels, resolution)
 
 
@@ -163,6 +167,14 @@ def check_windows(server: Server, metric: str, truth: dict[str, Samples], first:
             assert found[name] == pytest.approx([aggregate([value for _, value in window]) for window in windows], abs=1e-6), (function, name)
 
 
+def check_truth(server: Server, bucket: Bucket) -> None:
+    for metric in {name.split(" ")[0] for name in bucket.truth}:
+        truth = {name: samples for name, samples in bucket.truth.items() if name.split(" ")[0] == metric}
+        assert stored(server, metric, RAW_FROM, END) == {name: samples[RAW_FROM * 60 :] for name, samples in truth.items()}
+        check_windows(server, metric, truth, 0, END, HOUR)
+        check_windows(server, metric, truth, PERIODS[1][0], END, FIVE_MINUTES)
+
+
 @pytest.mark.parametrize("seed", [*range(3), *(pytest.param(seed, marks=pytest.mark.long) for seed in range(3, 40))])
 def test_each_series_equals_the_truth_and_only_planted_flaws_are_refused(group, pharos, tmp_path, seed):
     bucket = Bucket(tmp_path, random.Random(seed))
@@ -176,11 +188,7 @@ def test_each_series_equals_the_truth_and_only_planted_flaws_are_refused(group, 
     if seed % 2:
         report(pharos, server, tmp_path, *flags, f"--since={BEGIN // 1000 + bucket.rng.randrange(END * 3600)}")
     code, result = report(pharos, server, tmp_path, *flags)
-    for metric in {name.split(" ")[0] for name in bucket.truth}:
-        truth = {name: samples for name, samples in bucket.truth.items() if name.split(" ")[0] == metric}
-        assert stored(server, metric, RAW_FROM, END) == {name: samples[RAW_FROM * 60 :] for name, samples in truth.items()}
-        check_windows(server, metric, truth, 0, END, HOUR)
-        check_windows(server, metric, truth, PERIODS[1][0], END, FIVE_MINUTES)
+    check_truth(server, bucket)
 
     assert {re.findall('__name__="(.*?)"', refusal["series"])[0] for refusal in result["refused"]} == bucket.flawed
     assert code == bool(bucket.flawed)

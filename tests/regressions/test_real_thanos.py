@@ -1,17 +1,22 @@
 """Imports a bucket that a real Thanos has compacted, downsampled and expired, and compares with Thanos Query."""
 
 import json
+import random
+import shutil
 import statistics
 import subprocess
 
 import pytest
+import test_import_seeded as seeded
+import thanos
 from backup_copies import start_s3
 from mocks import STATIC_KEYS, ListedStore, environment, mock_fixture  # noqa: F401
 from nodes import owner_of, store_flag, store_of, wait_until_shipped
 from samples import HOUR, MINUTE, now, output, query, series, url, write
-from servers import eventually, free_port
+from servers import eventually
 from test_import import BEGIN
 from test_import_downsampled import FIVE_MINUTES, REPLICAS, at, by_hour, graph, scraped
+from test_import_series import report
 from thanos_blocks import write_block
 
 pytestmark = [pytest.mark.long, pytest.mark.xdist_group("thanos")]
@@ -34,10 +39,6 @@ WINDOWS = 12
 EXPRESSIONS = ["rate(seconds_total[{}])", "avg_over_time(load[{}])", "max_over_time(load[{}])"]
 
 
-def objstore(bucket):
-    return "--objstore.config=" + json.dumps({"type": "FILESYSTEM", "config": {"directory": str(bucket)}})
-
-
 @pytest.fixture(scope="module")
 def bucket(tmp_path_factory):
     folder = tmp_path_factory.mktemp("bucket")
@@ -47,14 +48,9 @@ def bucket(tmp_path_factory):
         samples[f"shard of={replica}"] = scraped(END, offset)["load"]
         for first in range(FIRST, END, 48):
             write_block(folder, samples, (at(first), at(first + 48)), {"site": "eu", "replica": replica})
-    output(
-        "thanos",
-        "compact",
-        objstore(folder),
-        f"--data-dir={tmp_path_factory.mktemp('compactor')}",
-        f"--http-address=127.0.0.1:{free_port()}",
-        "--consistency-delay=0s",
-        "--delete-delay=0s",
+    thanos.compact(
+        folder,
+        tmp_path_factory.mktemp("compactor"),
         f"--retention.resolution-raw={(now() - at(THIRD + 24)) // HOUR}h",
         f"--retention.resolution-5m={(now() - at(SECOND + 24)) // HOUR}h",
     )
@@ -70,13 +66,11 @@ def flags(pharos, bucket):
 
 
 def start_query(group, bucket):
-    store = f"127.0.0.1:{free_port()}"
-    http = "--http-address=127.0.0.1:{port}"
-    group.start(["thanos", "store", objstore(bucket), "--data-dir={folder}", http, f"--grpc-address={store}"]).ready()
-    thanos = group.start(["thanos", "query", http, f"--grpc-address=127.0.0.1:{free_port()}", f"--endpoint={store}", "--query.replica-label=replica"])
-    thanos.ready()
-    eventually("Thanos Query has found the store", lambda: query(thanos, "up", at(END)))
-    return thanos
+    store = thanos.address()
+    thanos.start(group, "store", store, thanos.objstore(bucket), "--data-dir={folder}").ready()
+    old = thanos.start(group, "query", thanos.address(), f"--endpoint={store}", "--query.replica-label=replica").ready()
+    eventually("Thanos Query has found the store", lambda: query(old, "up", at(END)))
+    return old
 
 
 def upload(group, cloud, bucket):
@@ -90,22 +84,22 @@ def upload(group, cloud, bucket):
     return environment(group.folder, cloud, **STATIC_KEYS) | {name: seaweed[name] for name in names}
 
 
-def reference(thanos, expression, first, last, resolution):
+def reference(old, expression, first, last, resolution):
     """Thanos loses several windows when it changes replicas, so near an outage this asks it for the other replica."""
     width = resolution or FIVE_MINUTES
     parameters = {"max_source_resolution": f"{resolution}ms"}
-    values = graph(thanos, expression, first, last, width, **parameters)
+    values = graph(old, expression, first, last, width, **parameters)
     for replica, outages in OUTAGES.items():
         other = expression.replace("[", f'{{replica!="{replica}"}}[')
         for start, end in (outage for outage in outages if first < outage[0] < last):
-            near = graph(thanos, other, int(start), int(end) + 1 + WINDOWS * width // HOUR, width, dedup="false", **parameters)
+            near = graph(old, other, int(start), int(end) + 1 + WINDOWS * width // HOUR, width, dedup="false", **parameters)
             step = (int(start) - first) * HOUR // width
             values[step : step + len(near)] = near
     return values
 
 
 def test_queries_agree_with_thanos_query(group, pharos, bucket, flags, mock, tmp_path):
-    thanos = start_query(group, bucket)
+    old = start_query(group, bucket)
     variables = upload(group, mock(ListedStore()), bucket)
     server = group.pharos(pharos, *flags).ready()
     subprocess.run([pharos, "import", "s3://test/thanos", REPLICAS, f"--url={url(server)}"], env=variables, cwd=tmp_path, check=True)
@@ -116,7 +110,7 @@ def test_queries_agree_with_thanos_query(group, pharos, bucket, flags, mock, tmp
         for template in EXPRESSIONS:
             expression = template.format(f"{WINDOWS * width}ms")
             ours = graph(server, expression, first, end, width)
-            theirs = reference(thanos, expression, first, end, resolution)
+            theirs = reference(old, expression, first, end, resolution)
             errors = sorted(abs(our / their - 1) for our, their in zip(ours, theirs))
             print(f"{expression} at {resolution} ms: {len(errors)} steps, median error {errors[len(errors) // 2]:.4%}, largest {errors[-1]:.4%}")
             # One window is this share of the range.
@@ -168,3 +162,49 @@ def test_a_killed_import_gives_the_same_result_and_survives_a_restore(group, pha
     restored = group.pharos(pharos, *flags, f"--object-store=file://{copy}", f"--object-store.restore-from={owner_of(copy)}").ready()
     assert results(restored) == expected
     assert "imported 0 samples" in output(pharos, "import", bucket, REPLICAS, f"--url={url(restored)}")
+
+
+def edit_metas(bucket, edit):
+    for file in list(bucket.glob("*/meta.json")):
+        meta = json.loads(file.read_text())
+        edit(meta)
+        file.write_text(json.dumps(meta))
+
+
+def downsample(bucket, work):
+    """Thanos downsamples only long blocks, so each block pretends to be long and alone meanwhile."""
+
+    def pretend(meta):
+        meta["thanos"]["labels"] |= {"block": meta["ulid"], "start": str(meta["minTime"])}
+        meta["compaction"]["sources"] = [meta["ulid"]]
+        meta["minTime"] -= LONGEST * HOUR
+
+    def restore(meta):
+        del meta["thanos"]["labels"]["block"]
+        meta["minTime"] = int(meta["thanos"]["labels"].pop("start"))
+
+    edit_metas(bucket, pretend)
+    thanos.compact(bucket, work)
+    edit_metas(bucket, restore)
+    for file in list(bucket.glob("*/meta.json")):
+        meta = json.loads(file.read_text())
+        kept = next(resolutions for _, end, resolutions in seeded.PERIODS if meta["maxTime"] <= seeded.BEGIN + end * HOUR)
+        if meta["thanos"]["downsample"]["resolution"] not in kept:
+            shutil.rmtree(file.parent)
+
+
+@pytest.mark.parametrize("seed", range(6))
+def test_each_series_of_a_seeded_bucket_equals_the_truth_after_the_compactor(group, pharos, tmp_path, seed):
+    generated = seeded.Bucket(tmp_path / "bucket", random.Random(seed), is_for_thanos=True)
+    seeded.write_sidecars(generated)
+    seeded.write_receivers(generated)
+    downsample(generated.folder, tmp_path / "downsampler")
+    before = set(generated.folder.iterdir())
+    merges_receivers = ["--compact.enable-vertical-compaction", "--deduplication.replica-label=receive_replica"]
+    thanos.compact(generated.folder, tmp_path / "compactor", *(merges_receivers if seed % 2 else []))
+    assert set(generated.folder.iterdir()) - before, "no blocks were merged"
+
+    server = group.pharos(pharos, "--cluster.partitions=2").ready()
+    code, result = report(pharos, server, generated.folder, *(f"--replica-label={label}" for label in generated.replica_labels))
+    assert (code, result["refused"]) == (0, [])
+    seeded.check_truth(server, generated)

@@ -54,9 +54,13 @@ if [ -n "${PHAROS_LONG_TESTS:-}" ]; then
 	for program in prometheus promtool thanos; do
 		ignore_without "$program" tests/regressions/test_compare_with_thanos.py
 	done
+	for program in prometheus prometheus-alertmanager thanos; do
+		ignore_without "$program" tests/regressions/test_move_from_thanos.py
+	done
 else
 	# They have only long tests, so other runs need no Thanos.
 	ignored+=(--ignore=tests/regressions/test_real_thanos.py --ignore=tests/regressions/test_compare_with_thanos.py)
+	ignored+=(--ignore=tests/regressions/test_move_from_thanos.py)
 fi
 for program in etcd helm kube-apiserver openssl; do
 	ignore_without "$program" tests/regressions/test_real_api_server.py

@@ -1,5 +1,6 @@
 """Moves from a real Prometheus and a real Alertmanager, with the commands of migration.md."""
 
+import itertools
 import json
 import re
 import shlex
@@ -10,7 +11,7 @@ from pathlib import Path
 
 import alerts
 import pytest
-from blocks_of_promtool import write_blocks
+from blocks_of_promtool import usual_value, write_blocks
 from mocks import Response, as_json, mock_fixture  # noqa: F401
 from nodes import log_of, start_with, store_flag
 from samples import ADMIN, HOUR, LIFECYCLE, MINUTE, ONE_PARTITION, now, output, query, reload, run, series, total, url, write
@@ -90,6 +91,14 @@ class Page:
         (self.folder / "prometheus.yml").write_text(json.dumps(config))
         self.run("pharos cluster config push prometheus.yml")
 
+    def start_rules(self, config):
+        """Returns the time in seconds before which no rule has run."""
+        self.run("pharos rules backfill")
+        started_at = time.time()
+        self.push(config)
+        self.run("pharos rules backfill")
+        return started_at
+
 
 def start_exporter(mock, gauges):
     """Its counter continues the history of `write_blocks`."""
@@ -127,6 +136,8 @@ def assert_recorded_as_before(old, new, moved_at, rules_started_at):
     values = [float(value) for at, value in ours["values"] if at > moved_at]
     assert values == [pytest.approx(float(theirs["values"][-1][1]), rel=0.01)] * len(values)
     assert any(moved_at < at < rules_started_at for at, _ in ours["values"])
+    times = [at for at, _ in ours["values"] if moved_at - 2 < at < rules_started_at + 2]
+    assert max(after - before for before, after in itertools.pairwise(times)) <= 2, times
 
 
 def end_dry_run_in_turn(pharos, nodes):
@@ -144,10 +155,8 @@ def assert_only_changes_page(pager, exposed):
     eventually("the old alert is resolved", lambda: ("DiskFull", "resolved") in paged(pager))
 
 
-@pytest.mark.parametrize(
-    ("hold", "interval", "runs"), [(2, "1s", 2), *(pytest.param(*case, marks=pytest.mark.long) for case in [(2, "1s", 20), (600, "5s", 2)])]
-)
-def test_the_move_of_the_manual_is_complete_and_pages_nobody(group, pharos, mock, tmp_path, hold, interval, runs):
+@pytest.mark.parametrize("runs", [2, pytest.param(20, marks=pytest.mark.long)])
+def test_the_move_of_the_manual_is_complete_and_pages_nobody(group, pharos, mock, tmp_path, runs):
     exposed = {"disk_full": 1, "fan_broken": 1, "on_fire": 0}
     exporter = start_exporter(mock, exposed)
     pager = mock(lambda _: Response())
@@ -156,22 +165,26 @@ def test_the_move_of_the_manual_is_complete_and_pages_nobody(group, pharos, mock
     home.mkdir()
     (etc / "alertmanager.yml").write_text(alerts.webhook(pager, group_by=["alertname"]))
     (etc / "rules.yml").write_text(json.dumps({"groups": [{"name": "slo", "rules": [SLO_RULE]}]}))
-    (etc / "rules-firing.yml").write_text(rule_file(f"{hold}s", DiskFull="disk_full > 0", Fan="fan_broken > 0"))
-    (etc / "rules-later.yml").write_text(rule_file("2s", Fire="on_fire > 0", Down='up{job="old"} == 0'))
+    (etc / "rules-firing.yml").write_text(rule_file("1d", DiskFull="disk_full > 0"))
+    (etc / "rules-later.yml").write_text(rule_file("2s", Fan="fan_broken > 0", Fire="on_fire > 0", Down='up{job="old"} == 0'))
     alertmanager = start_alertmanager(group, etc / "alertmanager.yml", state)
     output(pharos, "silence", "add", "alertname=Fan", "--author=a", "--comment=known", f"--alertmanager.url={url(alertmanager)}")
 
-    history = range(now() - 30 * HOUR, now() - 4 * HOUR, MINUTE)
-    write_blocks(data, {f'{name}{{job="node",instance="{exporter.address}"}}': history for name in ["up", "disk_full", "requests_total"]})
-    (etc / "prometheus.yml").write_text("")
+    history = range(now() - 30 * HOUR, now() - MINUTE, MINUTE)
+    of_target = f'job="node",instance="{exporter.address}"'
+    names = [f"{name}{{{of_target}}}" for name in ["up", "disk_full", "requests_total"]] + [f'ALERTS_FOR_STATE{{alertname="DiskFull",{of_target}}}']
+    write_blocks(data, dict.fromkeys(names, history), value=lambda name, at: usual_value(name, history[0] if "ALERTS" in name else at))
+    # Prometheus resumes only the timers of the rules that it starts with.
+    (etc / "prometheus.yml").write_text(json.dumps({"global": GLOBAL, "rule_files": ["rules-firing.yml"]}))
     flags = [f"--config.file={etc}/prometheus.yml", f"--storage.tsdb.path={data}", "--storage.tsdb.retention.time=45d"]
     old = group.start(["prometheus", *flags, ADMIN, LIFECYCLE, "--web.listen-address=127.0.0.1:{port}"]).ready()
+    eventually("the alert of yesterday fires", lambda: firing(old))
 
     of_old = targets(f"127.0.0.1:{old.port}", f"127.0.0.1:{alertmanager.port}")
     kept = {"metric_relabel_configs": [{"action": "keep", "source_labels": ["__name__"], "regex": ".*_(http_requests_total|build_info)"}]}
     watching = {"job_name": "old", **of_old, **kept}
     final = {
-        "global": GLOBAL | {"scrape_interval": interval, "evaluation_interval": interval},
+        "global": GLOBAL,
         "rule_files": ["rules*.yml"],
         "scrape_configs": [{"job_name": "node", **targets(exporter.address)}],
         "alerting": {"alert_relabel_configs": [{"action": "labeldrop", "regex": "instance"}]},
@@ -196,10 +209,8 @@ def test_the_move_of_the_manual_is_complete_and_pages_nobody(group, pharos, mock
     moved_at = wait_for_scrapes(new)
     page.replacements |= {"/var/lib/prometheus": snapshot_of(old, data), "2026-01-31T12:00:00Z": moved_at}
     page.run("pharos import")
-    rules_started_at = time.time()
-    page.push(config)
-    page.run("pharos rules backfill")
-    eventually("both alerts fire on both sides", lambda: len(alerts.get(new, "/api/v2/alerts")) == 2 and paged(pager), hold + 120)
+    rules_started_at = page.start_rules(config)
+    eventually("both alerts fire on both sides", lambda: len(alerts.get(new, "/api/v2/alerts")) == 2 and paged(pager))
     assert_recorded_as_before(old, new, moved_at, rules_started_at)
     early = run(pharos, "compare", url(old), f"--url={url(new)}", "--skip=history,results")
     assert early.returncode == 3 and 'Pharos lacks the active silence {alertname="Fan"}' in early.stdout
@@ -264,7 +275,7 @@ def test_the_move_from_thanos_keeps_the_labels_of_the_ruler_and_pages_nobody(gro
     ports = {"thanos:9090": thanos.address, "localhost:9093": f"127.0.0.1:{alertmanager.port}"}
     page = Page("From Thanos", home, {"pharos ": f"{pharos} ", **ports, **upload()})
     page.run("pharos import")
-    (home / "prometheus.yml").write_text("global: {}")
+    (home / "prometheus.yml").write_text("global: {evaluation_interval: 1s}")
     nodes = page.start_nodes(group)
     new = nodes[0]
     page.run("echo ")
@@ -277,9 +288,7 @@ def test_the_move_from_thanos_keeps_the_labels_of_the_ruler_and_pages_nobody(gro
     page.run("pharos import")
 
     (home / "rules.yml").write_text(json.dumps({"groups": [{"name": "g", "rules": rules, **of_ruler}]}))
-    rules_started_at = time.time()
-    page.push({"global": {"evaluation_interval": "1s"}, "rule_files": ["rules.yml"], "alerting": alertmanagers})
-    page.run("pharos rules backfill")
+    rules_started_at = page.start_rules({"global": {"evaluation_interval": "1s"}, "rule_files": ["rules.yml"], "alerting": alertmanagers})
     eventually("the alert fires in Pharos", lambda: firing(new))
     assert_recorded_as_before(old, new, moved_at, rules_started_at)
     # The page expects the targets of each Prometheus to differ.
@@ -288,7 +297,7 @@ def test_the_move_from_thanos_keeps_the_labels_of_the_ruler_and_pages_nobody(gro
 
     end_dry_run_in_turn(pharos, nodes)
     reload(old, json.dumps(config | {"remote_write": [writing], "rule_files": []}))
-    assert not page.commands
+    # The remaining steps move the scrapes, which `test_move_from_thanos.py` does.
     assert_only_changes_page(pager, exposed)
 
 

@@ -114,7 +114,7 @@ impl Metric<'_> {
         match self.describe(&deviations)? {
             Some(text) => found.differ(
                 format!("the recorded series {name} {text}"),
-                "Resolve the other differences first. Then remove this time with `pharos series delete`, and run `pharos rules backfill`.",
+                "Resolve the other differences first. Then run `pharos rules backfill --replace` for this time.",
             ),
             None if has_values => found.equal += 1,
             None => found.empty += 1,

@@ -14,6 +14,7 @@ use pharos_rules::doubt::{Doubt, Doubts, Effect};
 use pharos_rules::emergency_alerts::EmergencyAlerts;
 use pharos_rules::group::Rule;
 use pharos_rules::input_warning::{InputWarning, InputWarningKind};
+use pharos_rules::late_sources::LateSources;
 use pharos_rules::recording::recorded;
 use pharos_rules::store::{NewSample, RejectedSample, RuleInput, Store};
 
@@ -115,6 +116,10 @@ impl Store for EmergencyStore {
 
     fn newest(&self, matchers: Vec<Matcher>, range: TimeRange) -> BoxFuture<'_, Result<Vec<NewSample>, String>> {
         self.replicas.newest(matchers, range)
+    }
+
+    fn late_sources(&self, at: TimestampMs) -> BoxFuture<'_, Vec<LateSources>> {
+        self.replicas.late_sources(at)
     }
 
     fn catches_up_until(&self) -> Option<TimestampMs> {

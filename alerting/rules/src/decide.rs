@@ -9,6 +9,7 @@ use pharos_model::vector::Element;
 use crate::alert::{ALERT_NAME, AlertState};
 use crate::doubt::{Doubt, Doubts, Effect};
 use crate::group::AlertingRule;
+use crate::late_sources::LateSources;
 use crate::state::RuleState;
 
 #[derive(Debug)]
@@ -22,8 +23,14 @@ pub struct Decision {
 }
 
 /// `state` is that of the rule before the evaluation that has returned `results`.
-pub fn decide(rule: &AlertingRule, state: &RuleState, results: Vec<Element>, doubts: &Doubts) -> Decision {
-    if doubts.is_empty() {
+pub fn decide(
+    rule: &AlertingRule,
+    state: &RuleState,
+    results: Vec<Element>,
+    doubts: &Doubts,
+    late: &[LateSources],
+) -> Decision {
+    if doubts.is_empty() && late.is_empty() {
         return Decision { trusted: results, withheld: None, protected: BTreeMap::new() };
     }
 
@@ -39,8 +46,8 @@ pub fn decide(rule: &AlertingRule, state: &RuleState, results: Vec<Element>, dou
     });
     let restored = state.restored_alerts.keys().filter(|labels| !state.alerts.contains_key(*labels));
     let protected = active.chain(restored.map(|labels| (labels, Effect::HoldsEnd))).filter_map(|(labels, needed)| {
-        let doubt = of_alerts.about(labels).filter(|doubt| doubt.effect >= needed)?;
-        Some((labels.clone(), doubt.clone()))
+        let doubt = of_alerts.about(labels).filter(|doubt| doubt.effect >= needed).cloned();
+        Some((labels.clone(), doubt.or_else(|| late.iter().find_map(|sources| sources.doubt_about(labels)))?))
     });
 
     Decision { trusted: doubts.trusted(results), withheld, protected: protected.collect() }

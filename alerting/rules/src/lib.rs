@@ -37,6 +37,7 @@ pub mod snapshot;
 pub mod state_log;
 
 pub mod configured_group;
+pub mod late_sources;
 pub mod manager;
 pub mod metrics;
 mod moved;

@@ -15,6 +15,7 @@ use super::doubt::Doubts;
 use super::emergency_alerts::EmergencyAlerts;
 use super::gap::Gap;
 use super::input_warning::InputWarning;
+use super::late_sources::LateSources;
 
 /// The result of a rule's expression, or of a query in one of its templates.
 #[derive(Debug, Default)]
@@ -62,6 +63,11 @@ pub trait Store: fmt::Debug + Send + Sync {
     /// Returns the recent periods in which Pharos could not store the samples that the rules read.
     fn gaps(&self) -> Vec<Gap> {
         Vec::new()
+    }
+
+    /// Returns the senders whose samples a later query at `at` may lack, for each tenant that it reads and that has any.
+    fn late_sources(&self, _at: TimestampMs) -> BoxFuture<'_, Vec<LateSources>> {
+        Box::pin(async { Vec::new() })
     }
 
     /// Returns until when groups are evaluated between their slots too, if this is the store of an emergency evaluation.

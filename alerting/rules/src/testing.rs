@@ -14,6 +14,7 @@ use pharos_model::vector::{Element, Point};
 use pharos_model::{LabelSet, Matcher, TimeRange, TimestampMs};
 
 use crate::gap::Gap;
+use crate::late_sources::LateSources;
 use crate::record::{Command, GroupKey, Record, ReplicatedGroup};
 use crate::snapshot::{ApplyResult, ReplicatedGroups};
 use crate::state_log::{StateLog, WriteError};
@@ -28,6 +29,7 @@ pub(crate) struct Metrics {
     responses: Mutex<(Duration, Option<&'static str>)>,
     writes: AtomicUsize,
     pub(crate) gaps: Mutex<Vec<Gap>>,
+    pub(crate) late_sources: Mutex<Vec<LateSources>>,
     pub(crate) alert_account: OnceLock<Account>,
 }
 
@@ -89,6 +91,10 @@ impl Store for Metrics {
 
     fn gaps(&self) -> Vec<Gap> {
         self.gaps.lock().unwrap().clone()
+    }
+
+    fn late_sources(&self, _: TimestampMs) -> BoxFuture<'_, Vec<LateSources>> {
+        Box::pin(async { self.late_sources.lock().unwrap().clone() })
     }
 
     fn alert_account(&self) -> Option<&Account> {

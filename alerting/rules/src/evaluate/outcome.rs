@@ -16,6 +16,7 @@ use super::super::alert::{self, ActiveAlert, Alert, AlertState, Alerts, Restored
 use super::super::decide::{Decision, decide};
 use super::super::group::{AlertingRule, Group, Rule};
 use super::super::input_warning::{InputWarning, InputWarningKind, most_severe};
+use super::super::late_sources::{self, LateSources};
 use super::super::recording::recorded;
 use super::super::state::{GroupState, RuleState};
 use super::super::store::{RuleInput, Store};
@@ -81,6 +82,8 @@ impl EvaluationContext<'_> {
         state: &RuleState,
         store: &dyn Store,
     ) -> Result<Outcome, RuleError> {
+        // This comes first, so that the query sees all samples that have counted as progress.
+        let late = if matches!(rule, Rule::Alerting(_)) { store.late_sources(now.samples()).await } else { Vec::new() };
         let RuleInput { mut elements, warnings, mut doubts } =
             store.query(rule.source(), now.samples()).await.map_err(RuleError::Store)?;
         let mut next = RuleState { input_warnings: warnings, ..state.clone() };
@@ -92,7 +95,8 @@ impl EvaluationContext<'_> {
                     // The view of a batch would return the same samples again.
                     elements = self.store.query(&rule.source, now.samples()).await.map_err(RuleError::Store)?.elements;
                 }
-                self.next_alerts(now, rule, state, decide(rule, state, elements, &doubts), &mut next).await?;
+                let decision = decide(rule, state, elements, &doubts, &late);
+                self.next_alerts(now, rule, state, decision, &late, &mut next).await?;
 
                 let known = |labels: LabelSet| state.written.get(&labels).cloned().unwrap_or(labels);
                 let shared = |element: Element| Element { labels: known(element.labels), ..element };
@@ -111,12 +115,14 @@ impl EvaluationContext<'_> {
         rule: &AlertingRule,
         state: &RuleState,
         Decision { trusted, withheld, mut protected }: Decision,
+        late: &[LateSources],
         next: &mut RuleState,
     ) -> Result<(), RuleError> {
         let mut texts = TemplateExpander::new(self, slot);
         let returned = trusted.len();
         let mut admission = Admission::new(self.store, &rule.query, state);
         let mut active_alerts = texts.admitted_alerts(rule, trusted, &mut admission).await?;
+        late_sources::annotate(late, &state.alerts, &mut active_alerts, slot);
 
         let mut alerts = (*state.alerts).clone();
         if let Some(reason) = admission.refusal {

@@ -24,6 +24,7 @@ use pharos_rules::emergency_alerts::EmergencyAlerts;
 use pharos_rules::gap::Gap;
 use pharos_rules::group::Rule;
 use pharos_rules::input_warning::{InputWarning, InputWarningKind};
+use pharos_rules::late_sources::LateSources;
 use pharos_rules::store::{NewSample, RejectedSample, RuleInput, Store, markers};
 
 use super::outage_reads::OutageReads;
@@ -151,6 +152,17 @@ impl Store for ClusterStore {
 
     fn gaps(&self) -> Vec<Gap> {
         self.node.gaps_of(&self.tenant, || self.layout_of(&self.tenant))
+    }
+
+    fn late_sources(&self, at: TimestampMs) -> BoxFuture<'_, Vec<LateSources>> {
+        Box::pin(async move {
+            let scope = self.sources.clone().unwrap_or_else(|| ReadScope::of(self.tenant.clone()));
+            let mut late = Vec::new();
+            for part in scope.tenants() {
+                late.extend(self.node.late_sources(&part.tenant, at).await);
+            }
+            late
+        })
     }
 
     fn emergency_alerts(&self, group: Arc<str>) -> BoxFuture<'_, Option<Arc<EmergencyAlerts>>> {

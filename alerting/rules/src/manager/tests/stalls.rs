@@ -5,6 +5,7 @@ use pharos_model::sample::stale_nan;
 use super::*;
 use crate::alert::AlertState::{self, Firing, Pending};
 use crate::gap::{Cause, Gap};
+use crate::late_sources::LateSources;
 
 impl Bench {
     /// Lets `seconds` pass as a gap, in which no rule can be evaluated.
@@ -150,4 +151,29 @@ async fn a_rule_is_stale_while_its_evaluations_fail_or_hang() {
         bench.pass(120).await;
         assert_eq!(bench.manager.stale_rules(), BTreeMap::new());
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_late_source_holds_only_its_own_alerts_and_is_named_in_new_ones() {
+    let bench = Bench::new();
+    bench.put_now("1", stale_nan());
+    ["eu", "us"].into_iter().for_each(|label| bench.put_now(label, 1.0));
+    bench.apply("{alert: A, expr: up, labels: {a: '{{ $labels.a }}'}}").await;
+    bench.pass(20).await;
+
+    let missing_from = Some([("us".to_owned(), bench.clock.now_ms())].into());
+    *bench.store.late_sources.lock().unwrap() = vec![LateSources { label: "a".into(), missing_from, holds_from_ms: 0 }];
+    ["eu", "us"].into_iter().for_each(|label| bench.put_now(label, stale_nan()));
+    bench.put_now("ap", 1.0);
+    bench.pass(20).await;
+    let (states, warning) = bench.last_rule();
+    assert_eq!(states, [Firing, AlertState::Inactive, Firing]);
+    assert!(warning.as_ref().is_some_and(|it| it.contains(r#"the source a="us" is late"#)), "{warning:?}");
+    let alerts = bench.manager.states().remove(0).1.rules.remove(0).alerts;
+    let named: Vec<_> = alerts.values().map(|alert| alert.annotations.get("late_sources")).collect();
+    assert_eq!(named, [Some("us"), None, None]);
+
+    bench.store.late_sources.lock().unwrap().clear();
+    bench.pass(20).await;
+    assert_eq!(bench.last_rule(), (vec![Firing, AlertState::Inactive, AlertState::Inactive], None));
 }

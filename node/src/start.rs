@@ -38,7 +38,7 @@ use self::queries::Queries;
 use self::store::OpenStore;
 use crate::alerting::backtest::BacktestGate;
 use crate::alerting::rules::{self, ClusterStore, RuleFiles};
-use crate::alerting::{backfill, emergency};
+use crate::alerting::{backfill, emergency, late_sources};
 use crate::connection_limit::ConnectionUsage;
 use crate::deleted_tenants::DeletionTasks;
 use crate::flags::ServerFlags;
@@ -181,6 +181,7 @@ async fn start_app(
     LoadMonitor::start(&app, process.connections, sweeper.options.metrics.clone())?;
     scraping::start_sweeping(&app, sweeper);
     backfill::start(&app, ingestion.led)?;
+    late_sources::repair::start(&app)?;
     emergency::start(&app, rule_store, scrape_setup)?;
     crate::inputs::start(&app)?;
     if app.node.host.has_own_process() {

@@ -2,3 +2,4 @@
 
 pub(super) mod alert;
 mod hold;
+pub(crate) mod repair;

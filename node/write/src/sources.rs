@@ -103,17 +103,21 @@ impl SourceMonitor {
         wanted.flat_map(|(_, tenants)| tenants).filter(is_tracked).collect()
     }
 
-    /// Reports until the future is dropped. It sleeps while no tenant has a `source_label`.
-    pub async fn run(self) {
+    /// Waits for the next round of reports. While no tenant has a `source_label`, it waits for other limits instead.
+    pub async fn next_round(&self) {
         let mut changes = self.limits.changes();
+        match self.limits.source_report_interval() {
+            Some(interval) => pharos_tick::tick(interval).await,
+            None => changes.changed().await.expect("the limits own the sender"),
+        }
+    }
+
+    /// Reports until the future is dropped.
+    pub async fn run(self) {
         loop {
             self.report_all().await;
             self.metrics.show(&self.led(), self.clock.now_ms());
-
-            match self.limits.source_report_interval() {
-                Some(interval) => pharos_tick::tick(interval).await,
-                None => changes.changed().await.expect("the limits own the sender"),
-            }
+            self.next_round().await;
         }
     }
 

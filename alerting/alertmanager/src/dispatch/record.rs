@@ -43,7 +43,7 @@ impl Dispatcher {
     /// Returns the records for all changes since the previous call, in the order in which they must be written.
     pub fn unsaved(&mut self) -> Vec<Record> {
         let mut records = std::mem::take(&mut self.unsaved.over);
-        records.extend(self.alerts.changed_after(self.unsaved.alerts).map(|(_, versioned)| Record::Alert(versioned)));
+        records.extend(self.alerts_after(self.unsaved.alerts));
         self.unsaved.alerts = self.alerts.newest_change();
         records.extend(self.entries_after(self.unsaved.log));
         self.unsaved.log = self.log.newest();
@@ -52,8 +52,14 @@ impl Dispatcher {
 
     /// Returns the records for the complete current state, with which the journal can be rewritten.
     pub fn records(&self) -> Vec<Record> {
-        let alerts = self.alerts.changed_after(0).map(|(_, versioned)| Record::Alert(versioned));
-        alerts.chain(self.entries_after(0)).collect()
+        self.alerts_after(0).chain(self.entries_after(0)).collect()
+    }
+
+    /// Leaves out the alerts that have expired, because a restart would renew them and page again.
+    fn alerts_after(&self, number: u64) -> impl Iterator<Item = Record> {
+        let now = self.last_now;
+        let changed = self.alerts.changed_after(number).map(|(_, versioned)| versioned);
+        changed.filter(move |versioned| !has_expired(&versioned.alert, now)).map(Record::Alert)
     }
 
     fn entries_after(&self, number: u64) -> impl Iterator<Item = Record> {
@@ -98,6 +104,10 @@ impl Dispatcher {
         }
         let _ = self.unsaved();
     }
+}
+
+fn has_expired(alert: &Alert, now: i64) -> bool {
+    matches!(alert.end, End::ExpiresAt(at) | End::TimesOutAt(at) if at <= now)
 }
 
 /// Returns the end of an alert that is marked as resolved on disk. It may have expired without an explicit resolution.

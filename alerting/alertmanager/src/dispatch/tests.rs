@@ -488,3 +488,13 @@ fn an_alert_that_ended_and_fires_again_does_so_after_a_restart() {
     node.restart(5);
     assert_eq!(node.notified_until(1800), Vec::<String>::new());
 }
+
+#[test]
+fn an_alert_that_expired_before_the_journal_was_rewritten_stays_over() {
+    let mut node = SingleNode::new();
+    node.post("alertname=Down job=a", 60);
+    assert_eq!(node.notified_until(400).len(), 4);
+    node.disk = node.dispatcher.records();
+    node.restart(5);
+    assert_eq!(node.notified_until(900), Vec::<String>::new());
+}

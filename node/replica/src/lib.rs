@@ -31,5 +31,5 @@ mod peer_handlers;
 pub mod peers;
 pub mod tasks;
 
-pub use off_thread::off_thread;
+pub use off_thread::{await_off_thread, off_thread};
 pub use peer_handlers::serve_peers;

@@ -1,8 +1,23 @@
 //! Moves CPU-bound work off the threads that serve requests.
 
+use tokio::runtime::Handle;
+use tokio::task::{JoinError, JoinHandle};
+
 /// Runs `work` on a blocking thread. It runs to its end even if the future is dropped, and a panic is propagated.
 pub async fn off_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    match pharos_blocking::spawn(work).await.map_err(tokio::task::JoinError::try_into_panic) {
+    join(pharos_blocking::spawn(work)).await
+}
+
+/// Like [`off_thread`], for the future that `work` returns.
+pub async fn await_off_thread<T: Send + 'static, F: Future<Output = T>>(
+    work: impl FnOnce() -> F + Send + 'static,
+) -> T {
+    let runtime = Handle::current();
+    join(pharos_blocking::spawn_waiting(move || pharos_blocking::wait(&runtime, work()))).await
+}
+
+async fn join<T>(work: JoinHandle<T>) -> T {
+    match work.await.map_err(JoinError::try_into_panic) {
         Ok(done) => done,
         Err(Ok(panic)) => std::panic::resume_unwind(panic),
         // The runtime is shutting down and is about to drop this task.

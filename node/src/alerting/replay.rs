@@ -10,10 +10,9 @@ use std::sync::Arc;
 
 use pharos_model::tenant::ANONYMOUS;
 use pharos_model::{LabelSet, TenantId};
-use pharos_replica::off_thread;
+use pharos_replica::await_off_thread;
 use pharos_rules::replay::{Context, Plan, ReplayError};
 use pharos_write::tenant_limits::{CheckedQuery, LimitError, spellings};
-use tokio::runtime::Handle;
 
 pub use self::error::ReplayRefused;
 pub(super) use self::gaps::StoredGaps;
@@ -30,9 +29,8 @@ pub(super) async fn on_own_thread<T: Send + 'static, F: Future<Output = T> + 'st
 ) -> Result<T, ReplayError> {
     let stop = app.stop.child_token();
     let app = Arc::clone(app);
-    let runtime = Handle::current();
     let _cancel = stop.clone().drop_guard();
-    let done = off_thread(move || runtime.block_on(stop.run_until_cancelled(Box::pin(work(app))))).await;
+    let done = await_off_thread(move || stop.run_until_cancelled_owned(Box::pin(work(app)))).await;
     done.ok_or_else(|| ReplayError::Unavailable("the node is shutting down".to_owned()))
 }
 

@@ -14,6 +14,8 @@ pub struct Status {
     pub nodes: Vec<NodeStatus>,
     pub partitions: Vec<Partition>,
     pub drains: Vec<Drain>,
+    #[serde(default)]
+    pub left: Imbalance,
     /// Older releases report neither of these.
     #[serde(default)]
     pub eras: Vec<Value>,
@@ -51,6 +53,12 @@ pub struct Partition {
 pub struct Drain {
     pub node: String,
     pub done: bool,
+}
+
+/// The difference between the placement and the controller's target.
+#[derive(Clone, Debug, Default, Deserialize)]
+pub struct Imbalance {
+    pub replicas: usize,
 }
 
 /// A membership change that an operator can request.
@@ -172,9 +180,10 @@ mod tests {
         let text = br#"{"status":"success","data":{"cluster":null,"revision":7,"metadata":{"leader":"01","voters":["01"]},
             "nodes":[{"id":"01","state":"active","peer":"10.77.0.1:9095","alive":true,"leaders":3,"silence_ms":null}],
             "partitions":[{"partition":0,"state":"ok","epoch":1,"replicas":[{"node":"01","lag":0}],"leader":"01","term":4,"move":null}],
-            "drains":[]}}"#;
+            "drains":[],"left":{"replicas":2,"leaders":0}}}"#;
         let status: Status = serde_json::from_value(data(StatusCode::OK, text).unwrap()).unwrap();
         assert_eq!((status.nodes[0].leaders, status.partitions[0].term), (3, Some(4)));
+        assert_eq!(status.left.replicas, 2);
         assert!(data(StatusCode::SERVICE_UNAVAILABLE, text).is_err());
     }
 }

@@ -217,13 +217,18 @@ fn unsettled(status: &Status, nodes: usize) -> Option<String> {
     let out_of_place = status.partitions.iter().find(|partition| {
         partition.state != "ok" || partition.moving.is_some() || partition.replicas.len() != nodes.min(REPLICAS)
     });
-    out_of_place.map(|partition| format!("{partition:?}"))
+    if let Some(partition) = out_of_place {
+        return Some(format!("{partition:?}"));
+    }
+
+    // A partition changes its cell in several moves, and shows none between them.
+    (status.left.replicas > 0).then(|| format!("{} replicas have yet to move", status.left.replicas))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::client::cluster::{Metadata, NodeStatus, Partition};
+    use crate::client::cluster::{Imbalance, Metadata, NodeStatus, Partition};
     use serde_json::Value;
 
     fn status(state: &str, replicas: usize, moving: Option<Value>) -> Status {
@@ -245,5 +250,8 @@ mod tests {
         assert!(unsettled(&status("degraded", 3, None), 3).is_some());
         assert!(unsettled(&status("ok", 2, None), 3).is_some());
         assert!(unsettled(&status("ok", 3, Some(Value::Bool(true))), 3).is_some());
+
+        let between_moves = Status { left: Imbalance { replicas: 2 }, ..status("ok", 3, None) };
+        assert!(unsettled(&between_moves, 3).is_some());
     }
 }

@@ -25,6 +25,8 @@ use crate::source::{DownsampledSpan, SampleColumns};
 
 /// The number of windows on each side of a range that its estimate may depend on.
 pub(super) const REACH_WINDOWS: i64 = 2;
+/// The size of a sample's time, value, start time and count of omitted samples.
+const ESTIMATE_BYTES: usize = 32;
 
 /// Makes the estimates for one scan.
 #[derive(Clone, Copy, Debug)]
@@ -78,6 +80,19 @@ impl Estimator {
         let ends = Grid { start_ms: shift.reference(grid.start_ms), step_ms: grid.step_ms, n };
         let adds_histograms = matches!(function, Some(F::SumOverTime | F::AvgOverTime));
         Self { quantity, bounds: Bounds { ends, range_ms }, adds_histograms }
+    }
+
+    /// Returns an upper bound on the memory of the samples that [`Self::fill`] puts back.
+    pub(crate) fn added_bytes_max(&self, samples: &SeriesSamples<'_>) -> usize {
+        // Each step cuts at both ends of its range, and each kept sample may begin a run of samples.
+        let added = |left_out: &[i64]| {
+            let omitted = left_out.iter().fold(0_usize, |sum, &count| sum.saturating_add(count.max(0) as usize));
+            omitted.min(2 * self.bounds.ends.n + left_out.len())
+        };
+        let largest = samples.histograms.list.iter().map(|histogram| histogram.size_bytes()).max().unwrap_or(0);
+
+        let of_histograms = added(samples.histograms.left_out).saturating_mul(ESTIMATE_BYTES + largest);
+        of_histograms.saturating_add(added(samples.left_out) * ESTIMATE_BYTES)
     }
 
     /// Fills `out` with the samples of a series and the estimates that the steps need.

@@ -4,6 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use datafusion::common::Result;
+use datafusion::execution::memory_pool::MemoryReservation;
 use pharos_model::FloatHistogram;
 
 use super::request::SampleWindow;
@@ -38,6 +39,8 @@ pub(super) struct Evaluator {
     decoded: SampleColumns,
     /// The current series with the estimates of omitted samples.
     estimated: SampleColumns,
+    /// The memory of those estimates. A fine subquery asks for far more of them than a file has samples.
+    estimates_memory: Option<MemoryReservation>,
     /// The current series without its staleness markers.
     live: SampleColumns,
     /// The current series' native histograms without their buckets.
@@ -63,6 +66,7 @@ impl Evaluator {
             warned: Caveats::default(),
             decoded: SampleColumns::default(),
             estimated: SampleColumns::default(),
+            estimates_memory: None,
             live: SampleColumns::default(),
             totals: Vec::new(),
             labels: Vec::new(),
@@ -117,6 +121,9 @@ impl Evaluator {
         let spans = series.downsampled(i);
         let has_omitted = !(samples.left_out.is_empty() && samples.histograms.left_out.is_empty());
         if let Some(estimator) = self.estimator.as_ref().filter(|_| has_omitted && !spans.is_empty()) {
+            let memory = self.estimates_memory.get_or_insert_with(|| query.reserve_result());
+            memory.try_resize(estimator.added_bytes_max(&samples))?;
+
             let caveats = estimator.fill(samples, spans, metric_name(labels), &mut self.estimated);
             warn_once(&self.call, caveats, &mut self.warned);
             samples = SeriesSamples::from(&self.estimated);

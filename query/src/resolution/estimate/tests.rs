@@ -28,8 +28,9 @@ fn estimates(quantity: Quantity, name: &str, kept: &[Sample], [start, end]: [i64
     };
     let bounds = Bounds { ends: Grid::instant(end * MINUTE_MS), range_ms: (end - start) * MINUTE_MS };
     let mut out = SampleColumns::default();
-    let caveats =
-        Estimator { quantity, bounds, adds_histograms: false }.fill((&columns).into(), &[HOURLY], name, &mut out);
+    let estimator = Estimator { quantity, bounds, adds_histograms: false };
+    let caveats = estimator.fill((&columns).into(), &[HOURLY], name, &mut out);
+    assert!((out.ts.len() - kept.len()) * ESTIMATE_BYTES <= estimator.added_bytes_max(&(&columns).into()));
 
     let all =
         (0..out.ts.len()).map(|at| (out.ts[at] / MINUTE_MS, (out.values[at] * 1e6).round() / 1e6, out.left_out[at]));

@@ -18,7 +18,7 @@ pub const RELAPSE_MS: i64 = 30_000;
 /// After a gap, targets have this long to be scraped again, and senders to catch up. A series that was silent for this
 /// long before a gap has ended by itself.
 pub(crate) const CATCH_UP_MS: i64 = 120_000;
-/// No gap holds anything back for longer than this after its end, and no failed scrape after its start.
+/// No gap holds anything back for longer than this after its end, and no failed scrape or write after its start.
 const HOLD_MAX_MS: i64 = 300_000;
 /// For this long after a gap, it holds back the rules whose series cannot be checked.
 const UNCHECKED_MS: i64 = 30_000;
@@ -95,7 +95,9 @@ impl Gap {
     pub(crate) fn lookup(&self, input: &Input, at: TimestampMs) -> Option<TimeRange> {
         let end_ms = input.window(at).end_ms.saturating_sub(input.lag_ms);
         let is_recent = end_ms > self.from_ms && at <= self.to_ms + CATCH_UP_MS;
-        (self.is_lasting() && is_recent).then(|| TimeRange::new(self.from_ms - CATCH_UP_MS, end_ms))
+        // One full disk can fail writes for hours, and any series that ended meanwhile would hold its rules as long.
+        let is_chronic = self.cause == Cause::FailedWrites && self.is_open && at > self.from_ms + HOLD_MAX_MS;
+        (self.is_lasting() && is_recent && !is_chronic).then(|| TimeRange::new(self.from_ms - CATCH_UP_MS, end_ms))
     }
 
     /// Like [`Self::lookup`], but up to the middle of the range, if that lies in this open gap. A series that was not current
@@ -154,6 +156,14 @@ impl Gap {
             && input.allows("job", job)
             && input.allows("instance", instance);
         (is_read && at <= self.from_ms + HOLD_MAX_MS).then_some((job.as_str(), instance.as_str()))
+    }
+
+    /// Returns whether failed scrapes have lately held `input` for as long as they may. Further ones then hold nothing,
+    /// because targets that fail in turn would hold an aggregate for ever.
+    pub(crate) fn has_used_up_hold(&self, input: &Input, at: TimestampMs) -> bool {
+        let Cause::FailedScrapes { job, instance, .. } = &self.cause else { return false };
+        let is_lately = self.from_ms < at - HOLD_MAX_MS && self.to_ms > at - 2 * HOLD_MAX_MS;
+        is_lately && input.allows("job", job) && input.allows("instance", instance)
     }
 }
 

@@ -106,6 +106,10 @@ impl EvaluationContext<'_> {
         at: TimestampMs,
         doubts: &mut Doubts,
     ) -> Result<bool, String> {
+        if gaps.iter().any(|gap| gap.has_used_up_hold(input, at)) {
+            return Ok(false);
+        }
+
         let failed = || gaps.iter().filter_map(|gap| Some((gap, gap.failed_target(input, at)?)));
         let Some((first, _)) = failed().min_by_key(|(gap, _)| gap.from_ms) else { return Ok(false) };
         let targets: BTreeSet<_> = failed().map(|(_, target)| target).collect();

@@ -81,3 +81,24 @@ fn failed_scrapes_concern_their_target_for_a_bounded_time() {
     let closed = Gap { to_ms: 60_000, is_open: false, ..open };
     assert_eq!(["up == 0", "rate(x[2m]) < 1"].map(|expression| is_read(&closed, expression, 70)), [false, true]);
 }
+
+#[test]
+fn writes_that_keep_failing_hold_new_alerts_for_a_bounded_time() {
+    let failing = Gap { cause: Cause::FailedWrites, is_open: true, ..outage(0, 1000) };
+    assert_eq!([300, 301].map(|at| failing.lookup(&input("sum(x) < 3"), at * 1000).is_some()), [true, false]);
+    assert!(failing.holds_all_resolutions(1_000_000));
+}
+
+#[test]
+fn targets_that_fail_in_turn_share_one_bound() {
+    let failure = |number: i64| {
+        let cause = Cause::FailedScrapes { tenant: String::new(), job: "a".to_owned(), instance: number.to_string() };
+        Gap { cause, ..outage(number * 200, number * 200 + 40) }
+    };
+    let gaps: Vec<Gap> = (0..20).map(failure).collect();
+    let is_used_up =
+        |expression: &str, at: i64| gaps.iter().any(|gap| gap.has_used_up_hold(&input(expression), at * 1000));
+
+    assert_eq!((0..400).map(|at| at * 10).rfind(|at| !is_used_up("sum(rate(x[5m])) < 1", *at)), Some(300));
+    assert!(!is_used_up("up{job='b'} == 0", 1000));
+}

@@ -18,15 +18,17 @@ pub(super) fn missing_nodes(reachability: &Reachability, external_url: &str) -> 
     let topology = &reachability.topology;
     let (present, missing): (Vec<&NodeSpec>, Vec<&NodeSpec>) =
         topology.storage_members().map(|member| &member.spec).partition(|spec| reachability.reaches(spec.id));
-    let present = present.iter().map(|spec| &*spec.peer).collect::<Vec<_>>().join(", ");
+    // Errors and warnings name a node in this form too, and the web UI shows its host instead.
+    let name = |spec: &NodeSpec| format!("{} ({})", spec.id, spec.peer);
+    let present = present.into_iter().map(name).collect::<Vec<_>>().join(", ");
     let affected = reachability.partitions_without_quorum().count();
     let partitions = topology.partitions_in_use();
     let alert = |spec: &NodeSpec| {
         let summary = format!(
-            "Node {} at {} cannot be reached from {present}. There, {affected} of {partitions} partitions have no \
+            "Node {} cannot be reached from {present}. There, {affected} of {partitions} partitions have no \
              quorum, so samples are not stored and not all rules are evaluated. {external_url}/rules \
              shows which, and why.",
-            spec.id, spec.peer
+            name(spec)
         );
         (labels("PharosNodeMissing", spec), summary)
     };

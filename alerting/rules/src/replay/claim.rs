@@ -25,6 +25,7 @@ pub(super) struct Claim {
     pub owner: Writer,
     /// The other rules of the same name, whether or not they are replayed.
     pub rivals: Vec<Writer>,
+    pub is_automatic: bool,
 }
 
 impl Writer {
@@ -49,7 +50,9 @@ impl Claim {
     /// of the series' samples.
     pub(super) fn owns(&self, labels: &LabelSet, ts: TimestampMs, stored: &[TimestampMs]) -> bool {
         let interval_ms = self.owner.group.interval_ms;
-        if !self.owner.may_have_written(labels, ts) {
+        // Other rulers align their evaluations too, and may push series of the same name.
+        let may_be_pushed = self.is_automatic && self.owner.group.group.is_aligned;
+        if may_be_pushed || !self.owner.may_have_written(labels, ts) {
             return false;
         }
 

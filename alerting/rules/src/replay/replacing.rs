@@ -24,6 +24,8 @@ pub struct Replacing {
     pub end_ms: TimestampMs,
     /// Where the range began, before a job resumed with the rest of it.
     pub begun_ms: TimestampMs,
+    /// Whether this is a repair, of which nobody sees a preview.
+    pub is_automatic: bool,
 }
 
 impl Plan {
@@ -47,7 +49,8 @@ impl Plan {
         for (at, rule) in plan.rules.iter_mut().enumerate() {
             let siblings = planned.iter().enumerate().filter(|(other, _)| *other != at).map(|(_, writer)| writer);
             let rivals = siblings.chain(&others).filter(|it| it.rule().name() == rule.rule().name()).cloned().collect();
-            rule.claim = Some(Arc::new(Claim { owner: planned[at].clone(), rivals }));
+            rule.claim =
+                Some(Arc::new(Claim { owner: planned[at].clone(), rivals, is_automatic: replacing.is_automatic }));
             rule.start_ms = rule.start_ms.max(since_ms(&rule.group, rule.rule()).min(replacing.range.end_ms + 1));
             rule.end_ms = replacing.end_ms.min(replacing.range.end_ms);
         }

@@ -44,7 +44,8 @@ pub(super) async fn remaining(
         groups_of_file(app, job).await?
     };
     let range = TimeRange::new(next_ms, app.clock.now_ms().max(job.end_ms));
-    let replacing = Replacing { groups, loaded, range, end_ms: job.end_ms, begun_ms: job.start_ms };
+    let replacing =
+        Replacing { groups, loaded, range, end_ms: job.end_ms, begun_ms: job.start_ms, is_automatic: job.is_repair() };
 
     let ages = app.node.meta().rule_ages();
     let since_ms = |group: &ConfiguredGroup, rule: &Rule| {

@@ -29,6 +29,7 @@ fn series(name: &str, mut samples: Vec<(TimestampMs, Point)>) -> OutputSeries {
 struct Job {
     loaded: Vec<Arc<ConfiguredGroup>>,
     since_ms: TimestampMs,
+    is_automatic: bool,
     gaps: Vec<Gap>,
     /// Samples of `r` at other times than its slots.
     off_slots: Vec<(TimestampMs, Point)>,
@@ -43,6 +44,7 @@ impl Job {
             range,
             end_ms: FIRST_MS + 6 * MINUTE_MS,
             begun_ms: range.start_ms,
+            is_automatic: self.is_automatic,
         };
         Plan::for_replacing(&replacing, |_, _| self.since_ms, history).unwrap()
     }
@@ -96,6 +98,13 @@ async fn the_slots_in_the_range_end_up_as_the_live_rule_would_have_left_them() {
     ] {
         Job::default().check(COPY, input, stored, expected).await;
     }
+}
+
+#[tokio::test]
+async fn a_repair_removes_no_sample_at_the_aligned_slots_that_a_sender_may_use_too() {
+    let repair = Job { is_automatic: true, ..Job::default() };
+    repair.check(COPY, "________", "11111111", "11111111").await;
+    repair.check(COPY, "22222222", "11121111", "12222221").await;
 }
 
 #[tokio::test]

@@ -103,6 +103,20 @@ impl History {
         saved.chain(outages).chain(failures).filter(|gap| now - gap.to_ms <= KEPT_MS).collect()
     }
 
+    /// Returns the part of an outage from its last lasting relapse on. A sample from the time of contact before it does
+    /// not show that its series has gone on since.
+    pub fn since_relapse(&self, outage: &Gap) -> Option<Gap> {
+        let mut next_contact_ms = outage.to_ms;
+        let contacts = self.working.iter().rev().filter(|it| it.from_ms > outage.from_ms && it.to_ms < outage.to_ms);
+        for contact in contacts {
+            if next_contact_ms - contact.to_ms >= LASTING_MS {
+                return (outage.cause == Cause::Outage).then(|| Gap { from_ms: contact.to_ms, ..outage.clone() });
+            }
+            next_contact_ms = contact.from_ms;
+        }
+        None
+    }
+
     /// Returns whether a lasting outage has not ended yet.
     pub fn is_in_outage(&self, now: TimestampMs) -> bool {
         self.gaps(now, true).iter().any(|gap| gap.cause == Cause::Outage && gap.is_open)

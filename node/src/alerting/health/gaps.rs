@@ -79,6 +79,15 @@ fn read(files: &dyn FileSystem, path: &Path) -> io::Result<Vec<Gap>> {
 impl Node {
     /// Returns the recent gaps in the samples of a tenant.
     pub(crate) fn gaps_of(&self, tenant: &TenantId, layout: impl FnOnce() -> Layout) -> Vec<Gap> {
+        let mut gaps = self.whole_gaps_of(tenant, layout);
+        let history = self.gaps.history.lock();
+        let relapses: Vec<Gap> = gaps.iter().filter_map(|gap| history.since_relapse(gap)).collect();
+        gaps.extend(relapses);
+        gaps
+    }
+
+    /// Returns the gaps, with losses of a quorum that follow each other closely as one outage.
+    fn whole_gaps_of(&self, tenant: &TenantId, layout: impl FnOnce() -> Layout) -> Vec<Gap> {
         let now = self.clock.now_ms();
         let mut gaps = self.gaps.history.lock().gaps(now, false);
         gaps.retain(

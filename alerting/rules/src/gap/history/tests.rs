@@ -60,6 +60,19 @@ fn a_crash_loop_is_one_outage_however_long_it_lasts() {
 }
 
 #[test]
+fn a_sample_from_before_a_lasting_relapse_is_not_current() {
+    let relapse = |works: fn(i64) -> bool| {
+        let history = observed(History::default(), 0..200, works);
+        let [outage] = history.gaps(199_000, false).try_into().unwrap();
+        history.since_relapse(&outage).map(|gap| (gap.from_ms / 1000, gap.to_ms / 1000))
+    };
+    assert_eq!(relapse(|second| !matches!(second, 101..140 | 151..190)), Some((150, 190)));
+    assert_eq!(relapse(|second| !matches!(second, 101..140 | 151..180 | 183..190)), Some((150, 190)));
+    assert_eq!(relapse(|second| !matches!(second, 101..140 | 151..160)), None);
+    assert_eq!(relapse(|second| !(101..190).contains(&second)), None);
+}
+
+#[test]
 fn elections_are_no_lasting_gap_and_old_gaps_are_forgotten() {
     let history = observed(History::default(), 0..300, |second| !matches!(second, 100..104 | 125..129));
     assert_eq!(lasting(&history, 299), []);

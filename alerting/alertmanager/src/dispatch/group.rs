@@ -273,6 +273,14 @@ impl Dispatcher {
         (group.always_muted, group.resolved_unmuted) = (always_muted, resolved_unmuted);
     }
 
+    /// Returns the resolved alerts that were muted for as long as they fired, and are not muted any more. An attempt
+    /// sends the current state, so this includes those that were resolved after the last flush.
+    pub(super) fn resolved_unmuted(&self, group: &AggregationGroup, as_of: AsOf) -> Vec<Arc<Alert>> {
+        let muted_at_flush = group.always_muted.iter().filter_map(|labels| self.alerts.get(labels, as_of));
+        let resolved_since = muted_at_flush.filter(|alert| !alert.fires(as_of) && !self.mutes(&alert.labels, as_of));
+        group.resolved_unmuted.iter().chain(resolved_since).cloned().collect()
+    }
+
     /// Removes alerts that are resolved or no longer routed to the group, once no receiver believes them to be firing.
     pub(super) fn forget_unnotified(&mut self, id: &GroupId, as_of: AsOf) {
         let Some(group) = self.groups.get_mut(id) else { return };

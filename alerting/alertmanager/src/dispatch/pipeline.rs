@@ -204,7 +204,8 @@ impl Dispatcher {
         let group = &self.groups[&pipeline.group];
         let is_absent = |alert: &&Arc<Alert>| !notification.begun.notified.contains_key(&alert.labels);
         let sends_resolved = pipeline.integration_ref.integration.send_resolved;
-        let never_sent = group.resolved_unmuted.iter().filter(|alert| sends_resolved && is_absent(alert));
+        let resolved_unmuted = self.resolved_unmuted(group, ctx.as_of());
+        let never_sent = resolved_unmuted.iter().filter(|alert| sends_resolved && is_absent(alert));
 
         Message {
             receiver: pipeline.group.receiver.clone(),

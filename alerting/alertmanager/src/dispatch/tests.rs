@@ -332,6 +332,20 @@ fn an_alert_that_was_always_inhibited_is_listed_when_it_is_resolved_together_wit
     }
 }
 
+#[test]
+fn a_retry_between_flushes_lists_an_inhibited_alert_that_was_resolved_together_with_its_source() {
+    let mut node = SingleNode::new();
+    node.post("alertname=A job=x severity=page", 11);
+    node.post("alertname=A job=x severity=info", 11);
+    node.send_result = || SendResult::unknown(FailureReason::Other, "the connection broke");
+    assert_eq!(node.notified_until(10).len(), 2);
+
+    node.send_result = accepted;
+    let notified = node.notified_until(69);
+    assert_eq!(notified.len(), 2, "{notified:?}");
+    assert!(notified.iter().all(|text| text.contains(":  firing, x+x resolved")), "{notified:?}");
+}
+
 /// Builds an alert of a rule group that was evaluated at `second`.
 fn of_rule(second: i64) -> Arc<Alert> {
     Arc::new(Alert {

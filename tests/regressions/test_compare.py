@@ -407,6 +407,21 @@ def test_an_empty_list_of_metrics_is_no_approval(group, pharos, mock, tmp_path):
     assert done.returncode == 1 and "lists no metrics" in done.stdout + done.stderr, done
 
 
+def test_two_servers_that_started_in_the_same_millisecond_are_compared(group, pharos, mock, tmp_path):
+    old, new = two_nodes(group, pharos, tmp_path)
+    for node in (old, new):
+        write(node, series("up", range(END - HOUR, END, MINUTE)))
+
+    def with_the_same_start(request: Request) -> Response:
+        node = new if request.path.endswith("/status/runtimeinfo") else old
+        target = f"{request.path}?{urlencode(request.query)}"
+        status, body = node.ask(request.method, target, request.body, {"Content-Type": "application/x-www-form-urlencoded"})
+        return Response(status, body.decode())
+
+    done = run(pharos, "compare", mock(with_the_same_start).url, f"--url={url(new)}", ONLY_SAMPLES, f"--until={END // 1000 - 120}")
+    assert done.returncode == 0, done
+
+
 def test_the_values_of_headers_are_not_printed(group, pharos, tmp_path):
     old, new = two_nodes(group, pharos, tmp_path, ("planted-old", "planted-new"))
     skipped = "--skip=settings,targets,rules,selectors,alerts,history,results"

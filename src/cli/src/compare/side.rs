@@ -68,12 +68,14 @@ impl Sides {
         Ok([self.old.instant(query, at).await?, self.new.instant(query, at).await?])
     }
 
+    /// Returns whether both URLs lead to one server or cluster. The ID of the cluster decides if both report one,
+    /// because two servers can start in the same millisecond.
     pub(super) async fn are_one_server(&self) -> bool {
-        for (path, field) in [("status/runtimeinfo", "/startTime"), ("status/cluster", "/cluster/id")] {
+        for (path, field) in [("status/cluster", "/cluster/id"), ("status/runtimeinfo", "/startTime")] {
             if let Ok([old, new]) = self.get(path).await
-                && old.pointer(field).is_some_and(|value| Some(value) == new.pointer(field))
+                && let (Some(old), Some(new)) = (old.pointer(field), new.pointer(field))
             {
-                return true;
+                return old == new;
             }
         }
         false

@@ -135,7 +135,7 @@ impl Client {
 
     /// Sends a request for a path outside of `/api/v1`, whose response is empty or JSON without an envelope.
     pub(crate) async fn call_plain(&self, method: Method, path: &str) -> Result<Value, ClientError> {
-        let url = format!("{}/{path}", self.base.trim_end_matches("/api/v1"));
+        let url = self.plain_url(path);
         let (status, text) = self.exchange(method, &url, None, Bytes::new()).await?;
         match serde_json::from_str(if text.is_empty() { "null" } else { &text }) {
             Ok(response) if status.is_success() => Ok(response),
@@ -145,7 +145,7 @@ impl Client {
 
     /// Returns the body of a successful response for a path outside of `/api/v1`.
     pub(crate) async fn get_plain_bytes(&self, path: &str) -> Result<Bytes, ClientError> {
-        let url = format!("{}/{path}", self.base.trim_end_matches("/api/v1"));
+        let url = self.plain_url(path);
         let exchange = async {
             let response = self.http.send(Method::GET, &url, self.headers(None), Bytes::new()).await?;
             match response.status() {
@@ -154,13 +154,18 @@ impl Client {
             }
         };
 
-        let response =
-            self.within_timeout(exchange).await.map_err(|source| ClientError::Unreachable { url, source })?;
-        response.map_err(|(status, text)| ClientError::Refused {
-            status,
-            kind: status.to_string(),
-            text: text.trim().to_owned(),
-        })
+        match self.within_timeout(exchange).await {
+            Ok(Ok(body)) => Ok(body),
+            Ok(Err((StatusCode::UNAUTHORIZED, _))) => Err(ClientError::Unauthorized { url }),
+            Ok(Err((status, text))) => {
+                Err(ClientError::Refused { status, kind: status.to_string(), text: text.trim().to_owned() })
+            }
+            Err(source) => Err(ClientError::Unreachable { url, source }),
+        }
+    }
+
+    fn plain_url(&self, path: &str) -> String {
+        format!("{}/{path}", self.base.trim_end_matches("/api/v1"))
     }
 
     async fn within_timeout<T>(&self, exchange: impl Future<Output = Result<T, NoResponse>>) -> Result<T, NoResponse> {

@@ -4,6 +4,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use object_store::memory::InMemory;
 use parking_lot::Mutex;
+use pharos_model::{BlockSpan, MatchOp};
 
 use super::*;
 use crate::inspect::StoreContents;

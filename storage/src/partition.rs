@@ -7,6 +7,7 @@
 //!
 //! Invariant: loading a checkpoint and applying the later commands gives the same results as applying all commands.
 
+mod apply;
 mod capture;
 mod checkpoint;
 mod checkpoint_store;
@@ -19,6 +20,7 @@ mod late;
 mod late_heads;
 mod memory;
 mod metrics;
+mod persistence;
 mod quick_reading;
 mod reading;
 mod recent_scrapes;
@@ -35,29 +37,28 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering};
 
 use bytes::Bytes;
-use parking_lot::{Mutex, RwLock, RwLockWriteGuard};
+use parking_lot::{Mutex, RwLock};
 use pharos_fs::FileSystem;
-use pharos_model::{BlockSpan, LabelSet, TenantId, TimeRange, TimestampMs};
+use pharos_model::{BlockSpan, TenantId, TimestampMs};
 
 use crate::change_log::{ChangeLog, ChangesSince, Revision};
-use crate::chunk::files::ChunkFileList;
 use crate::copy_budget::CopyBudget;
-use crate::head::{Head, HeadExtent, HeadOptions};
+use crate::head::{HeadExtent, HeadOptions};
 use crate::index::stats::IndexStats;
-use crate::record::{Command, encode_delete_response, encode_malformed_response, encode_reference_time, may_scan_head};
 
 pub use ended::EndingBytes;
 pub use export::Export;
 pub use import::Import;
 pub use memory::{Growth, LargestMetric};
 pub use metrics::Metrics;
+pub use persistence::{CheckpointCapture, CheckpointError};
 pub(crate) use quick_reading::QuickBudget;
 pub(crate) use recent_scrapes::ScrapePin;
 pub(crate) use recorder::{Recorder, RecordingBudget};
 pub use scrape::AppliedScrape;
 
-use capture::{Capture, PendingCaptures};
-use checkpoint_store::{CheckpointName, CheckpointStore};
+use capture::PendingCaptures;
+use checkpoint_store::CheckpointStore;
 use recent_scrapes::RecentScrapes;
 use state::State;
 
@@ -94,33 +95,6 @@ impl PartitionOptions {
 pub enum OpenError {
     #[error("cannot open {dir}")]
     Io { dir: PathBuf, source: io::Error },
-}
-
-/// The reason why a checkpoint was not written or a Raft snapshot was not installed. The partition is unchanged and
-/// remains usable, except after `Sync`.
-#[derive(Debug, thiserror::Error)]
-pub enum CheckpointError {
-    #[error("cannot write chunk files")]
-    Chunks(#[source] io::Error),
-    /// Written chunks may be lost, so no checkpoint can be made until the partition is reopened.
-    #[error("fsync of chunk files failed")]
-    Sync(#[source] io::Error),
-    #[error("cannot write the checkpoint file")]
-    Write(#[source] io::Error),
-    #[error("cannot install the Raft snapshot")]
-    Install(#[source] io::Error),
-    #[error("a Raft snapshot replaced the replica during the checkpoint")]
-    Replaced,
-}
-
-/// A point-in-time capture of a partition, to be saved as a checkpoint.
-#[derive(Debug)]
-pub struct CheckpointCapture {
-    heads: Capture,
-    segments: ChunkFileList,
-    first_segment: u32,
-    chunks_dir: PathBuf,
-    name: CheckpointName,
 }
 
 /// Backpressure: full chunks cannot be written fast enough or the disk is full, so no new samples should be proposed.
@@ -233,169 +207,6 @@ impl Partition {
         Ok(OpenedPartition { partition, raft_state: opened.raft_state, quarantined: opened.quarantined })
     }
 
-    /// Applies one committed command (see [`crate::record`]) and returns the encoded response. This is deterministic
-    /// and never fails: chunks that cannot be written stay in memory.
-    pub fn apply(&self, command: &[u8]) -> Vec<u8> {
-        self.apply_above(command, |_| TimestampMs::MIN).0
-    }
-
-    /// Applies a command like [`Self::apply`]. Also returns the added samples that are not newer than the tenant's
-    /// `watermark`.
-    pub fn apply_above(
-        &self,
-        command: &[u8],
-        watermark: impl FnOnce(&TenantId) -> TimestampMs,
-    ) -> (Vec<u8>, Option<BehindWatermark>) {
-        let Some(decoded) = self.decode(command) else { return (encode_malformed_response(), None) };
-        self.apply_locked(&mut self.state.write(), decoded, command, watermark)
-    }
-
-    fn decode(&self, command: &[u8]) -> Option<Command> {
-        let decoded = Command::decode(command).inspect_err(|error| {
-            tracing::error!(
-                dir = %self.dir.display(),
-                %error,
-                "Raft log entry skipped, this release cannot read it. Run the same release on all nodes"
-            );
-            self.metrics.counters().malformed_commands.inc();
-        });
-        decoded.ok()
-    }
-
-    fn apply_locked(
-        &self,
-        state: &mut State,
-        command: Command,
-        encoded: &[u8],
-        watermark: impl FnOnce(&TenantId) -> TimestampMs,
-    ) -> (Vec<u8>, Option<BehindWatermark>) {
-        if !matches!(command, Command::Append(_) | Command::ReadReferenceTime { .. }) {
-            self.removals.fetch_add(1, Ordering::Relaxed);
-        }
-        if may_scan_head(encoded) {
-            self.captures.complete(state);
-        }
-
-        let tenant = command.tenant().clone();
-        let head_bytes = state.head(&tenant).map(Head::charged_bytes);
-        let others_bytes = self.charged_bytes() - head_bytes.unwrap_or(0);
-        let has_ceiling = matches!(&command, Command::Append(record) if record.ceiling_bytes.is_some());
-        self.recorder.record(encoded);
-
-        let mut watched = None;
-        if let Command::Append(record) = &command {
-            let until_ms = watermark(&record.tenant);
-            if until_ms != TimestampMs::MIN {
-                state.head_for_append(&record.tenant).0.set_watermark(until_ms);
-                watched = Some(record.tenant.clone());
-            }
-        }
-        let response = self.apply_decoded(command, state, others_bytes);
-        let behind = watched.and_then(|tenant| {
-            let numbers = state.head_numbers(&tenant);
-            let samples: Vec<_> = numbers.flat_map(|number| state.head_at(number).0.take_behind_watermark()).collect();
-            (!samples.is_empty()).then_some(BehindWatermark { tenant, samples })
-        });
-
-        if has_ceiling && head_bytes.is_none() {
-            // Otherwise each refused tenant would still take memory.
-            state.discard_new_head_if_empty();
-        }
-        self.charged_bytes.store(others_bytes + state.head(&tenant).map_or(0, Head::charged_bytes), Ordering::Relaxed);
-
-        let flushed = state.flush_if_due(&*self.files);
-        self.record_flush(state, &flushed);
-        (response, behind)
-    }
-
-    /// Returns whether the commands can be applied immediately, without scanning a whole head or waiting for a reader.
-    pub fn applies_at_once(&self, commands: &[impl AsRef<[u8]>]) -> bool {
-        !commands.iter().any(|command| may_scan_head(command.as_ref())) && self.state.try_write().is_some()
-    }
-
-    /// `others_bytes` is the charge for the heads of the tenants that the command does not concern.
-    fn apply_decoded(&self, command: Command, state: &mut State, others_bytes: u64) -> Vec<u8> {
-        match command {
-            Command::Append(record) => {
-                let (head, mut shared) = state.head_for_append(&record.tenant);
-                head.set_clock(self.now_s());
-                let late_from_ms = head.late_from_ms(&record);
-                let (mut response, mut counts) = head.append(&record, &mut shared, others_bytes, |series, bytes| {
-                    self.growth.lock().add(&record.tenant, series, bytes);
-                });
-
-                if let Some(from_ms) = late_from_ms.filter(|_| !response.rejected.is_empty()) {
-                    state.append_late(&record, from_ms, &mut response, &mut counts);
-                }
-
-                self.metrics.count_append(&response, &counts);
-                if counts.samples > 0 {
-                    self.change_log.note_samples(&record.tenant, record.touched());
-                    if let Some(range) = counts.delta_totals {
-                        self.change_log.note(&record.tenant, range);
-                    }
-                }
-                response.encode()
-            }
-            Command::SealFloor { tenant, until_ms } => {
-                if let Some((head, _)) = state.head_mut(&tenant) {
-                    head.seal_floor(until_ms);
-                }
-                Vec::new()
-            }
-            Command::DropCovered { tenant, until_ms } => {
-                let (series, chunks) = state.drop_covered(&tenant, until_ms);
-                let counters = self.metrics.counters();
-                counters.series_removed.inc_by(series);
-                counters.chunks_removed.inc_by(chunks);
-                counters.truncations.inc();
-                Vec::new()
-            }
-            Command::DeleteSeries(command) => {
-                self.change_log.note(&command.tenant, command.range);
-                let (touched, removed) = state.delete(&command);
-                self.metrics.counters().series_removed.inc_by(removed);
-                encode_delete_response(touched)
-            }
-            Command::ReplaceSamples(command) => {
-                self.change_log.note_samples(&command.tenant, command.timestamps());
-                self.metrics.counters().series_removed.inc_by(state.replace(&command));
-                Vec::new()
-            }
-            Command::FreezeLate { tenant, generation } => {
-                if let Some(heads) = state.late.get_mut(&tenant) {
-                    heads.freeze(generation);
-                }
-                Vec::new()
-            }
-            Command::DropLate { tenant, generation } => {
-                state.drop_late(&tenant, generation);
-                Vec::new()
-            }
-            Command::ChooseEnded { tenant, generation, series } => {
-                if let Some((head, shared)) = state.head_mut(&tenant) {
-                    head.choose(generation, &series, &shared);
-                }
-                Vec::new()
-            }
-            Command::ReleaseEnded { tenant, generation } => {
-                let on_released = |series: &LabelSet, bytes| self.released.lock().add(&tenant, series, bytes);
-                let series = state.release(&tenant, generation, on_released);
-                self.metrics.counters().series_removed.inc_by(series);
-                self.metrics.counters().series_released.inc_by(series);
-                Vec::new()
-            }
-            Command::DropTenant { tenant } => {
-                self.change_log.note(&tenant, TimeRange::ALL);
-                self.metrics.counters().series_removed.inc_by(state.drop_tenant(&tenant));
-                Vec::new()
-            }
-            Command::ReadReferenceTime { tenant } => {
-                encode_reference_time(state.head(&tenant).map_or(TimestampMs::MIN, Head::reference_ms))
-            }
-        }
-    }
-
     fn record_flush(&self, state: &State, flushed: &io::Result<()>) {
         if let Err(error) = flushed {
             let dir = self.dir.display();
@@ -430,101 +241,6 @@ impl Partition {
         let flushed = state.flush(&*self.files);
         self.record_flush(&state, &flushed);
         flushed
-    }
-
-    /// Captures and saves a checkpoint, which makes all applied commands durable together with `raft_state`.
-    /// [`Self::open`] returns that state.
-    pub fn checkpoint(&self, raft_state: &[u8]) -> Result<(), CheckpointError> {
-        self.begin_checkpoint(raft_state).and_then(|capture| self.save_checkpoint(capture))
-    }
-
-    /// Captures the current state, which is the short first phase of a checkpoint. The caller must not apply commands
-    /// during this call, but readers continue.
-    pub fn begin_checkpoint(&self, raft_state: &[u8]) -> Result<CheckpointCapture, CheckpointError> {
-        let name = self.store.lock().next_name();
-        let mut state = self.state.write();
-        let flushed = state.flush(&*self.files);
-        self.record_flush(&state, &flushed);
-        if let Err(error) = flushed {
-            self.metrics.counters().failed_checkpoints.inc();
-            return Err(CheckpointError::Chunks(error));
-        }
-        state.optimize();
-        let state = RwLockWriteGuard::downgrade(state);
-        Ok(CheckpointCapture {
-            heads: self.capture(&state, raft_state, Vec::new(), self.copies.charge(self.capture_bytes())),
-            segments: state.files.list().clone(),
-            first_segment: checkpoint_store::first_segment(&state),
-            chunks_dir: state.files.dir().to_owned(),
-            name,
-        })
-    }
-
-    /// Encodes a capture and writes it to disk, which is the second phase of a checkpoint. Commands may be applied concurrently. After
-    /// it succeeds, the Raft log before the capture is no longer needed.
-    pub fn save_checkpoint(&self, capture: CheckpointCapture) -> Result<(), CheckpointError> {
-        let result = self.write_checkpoint(capture);
-        let counters = self.metrics.counters();
-        if result.is_ok() {
-            counters.checkpoints.inc()
-        } else {
-            counters.failed_checkpoints.inc()
-        }
-        result
-    }
-
-    fn write_checkpoint(&self, capture: CheckpointCapture) -> Result<(), CheckpointError> {
-        let (bytes, _charge) = capture.heads.encode();
-        let mut store = self.store.lock();
-        if !store.is_current(capture.name) {
-            return Err(CheckpointError::Replaced);
-        }
-        capture.segments.iter().try_for_each(|segment| segment.sync()).map_err(CheckpointError::Sync)?;
-        self.files.sync_dir(&capture.chunks_dir).map_err(CheckpointError::Sync)?;
-        store.save(capture.name, &bytes, capture.first_segment).map_err(CheckpointError::Write)
-    }
-
-    /// Returns a Raft snapshot of the current state, to send to another node.
-    pub fn export(&self) -> Export {
-        Export::new(self, &self.state.read(), self.copies.charge(self.capture_bytes()))
-    }
-
-    /// Returns a Raft snapshot like [`Self::export`], and records the commands that follow it. Also returns the
-    /// position of the first of them.
-    pub(crate) fn export_and_record(&self, budget: &Arc<RecordingBudget>) -> (Export, u64) {
-        let charge = self.copies.charge_in_turn(self.capture_bytes());
-        let state = self.state.read();
-        let export = Export::new(self, &state, charge);
-        let position = self.recorder.start(budget);
-        drop(state);
-        (export.encoded(), position)
-    }
-
-    pub(crate) fn recorder(&self) -> &Recorder {
-        &self.recorder
-    }
-
-    /// Starts receiving a Raft snapshot that another node exported. The state is unchanged until the snapshot is
-    /// installed.
-    pub fn import(&self) -> io::Result<Import> {
-        self.store.lock().begin_import(self.copies.charge(0))
-    }
-
-    /// Replaces the whole state, in memory and on disk, with a fully received Raft snapshot, and makes it durable
-    /// together with `raft_state`. On error the state is unchanged.
-    pub fn install(&self, import: Import, raft_state: &[u8]) -> Result<(), CheckpointError> {
-        let mut store = self.store.lock();
-        let state = store.install(import, raft_state).map_err(CheckpointError::Install)?;
-        let mut current = self.state.write();
-        self.captures.complete(&current);
-        *current = state;
-        self.removals.fetch_add(1, Ordering::Relaxed);
-        self.charged_bytes.store(current.charged_bytes(), Ordering::Relaxed);
-        self.change_log.mark_all_changed();
-        self.recorder.interrupt();
-        drop(current);
-        self.unwritten_bytes.store(0, Ordering::Relaxed);
-        Ok(())
     }
 
     /// Returns the number of commands and Raft snapshots so far that may have removed samples from the heads.

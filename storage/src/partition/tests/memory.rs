@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use super::*;
+use crate::head::Head;
 use crate::record::{delete_and_remove_series, drop_covered};
 
 fn request_series(id: usize) -> LabelSet {

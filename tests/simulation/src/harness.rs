@@ -136,11 +136,14 @@ pub(crate) fn run_seeds<H: History>() {
     let work = || {
         for seed in std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed)).take_while(|it| *it < first + count)
         {
-            if let Err(violation) = run_alone(&H::of_seed(seed)) {
-                let reason = violation.lines().take(2).collect::<String>();
-                let plan = json(&H::of_seed(seed));
-                println!("seed {seed} failed: {reason}\nPHAROS_SIM_PLAN='{plan}'");
-                failures.lock().push((seed, violation));
+            let plan = H::of_seed(seed);
+            match run_alone(&plan) {
+                Ok(summary) => println!("seed {seed} passed: {summary}"),
+                Err(violation) => {
+                    let reason = violation.lines().take(2).collect::<String>();
+                    println!("seed {seed} failed: {reason}\nPHAROS_SIM_PLAN='{}'", json(&plan));
+                    failures.lock().push((seed, violation));
+                }
             }
         }
     };

@@ -28,6 +28,8 @@ use crate::network::Link;
 
 /// This is also the latency of the network.
 const STEP: Duration = Duration::from_millis(25);
+/// A single node has no network, so only its sender waits for the next step.
+const STEP_WITHOUT_PEERS: Duration = Duration::from_secs(1);
 /// By then, the cluster has formed.
 const FORMED: Duration = Duration::from_secs(30);
 
@@ -52,15 +54,24 @@ struct Machine {
 /// Returns the traces of the cluster and of the reference. Fails if a node exits or rejects samples.
 pub(super) fn run(plan: &Plan, config_folder: &Path) -> Result<(Trace, Trace), Violation> {
     let _running = harness::make_deterministic(plan.seed);
-    let network = paused_runtime(plan.seed);
     let undisturbed = Plan { machines: 1, partitions: 1, faults: Vec::new(), ..plan.clone() };
-    let clusters = network.block_on(async {
+
+    let reference = run_cluster("reference", &undisturbed, config_folder)?;
+    let cluster = run_cluster("node", plan, config_folder)?;
+    Ok((cluster, reference))
+}
+
+fn run_cluster(name: &'static str, plan: &Plan, config_folder: &Path) -> Result<Trace, Violation> {
+    let network = paused_runtime(plan.seed);
+    let cluster = network.block_on(async {
         pharos_tick::align(BEGAN_MS);
-        [Cluster::new("node", plan.clone(), config_folder), Cluster::new("reference", undisturbed, config_folder)]
+        Cluster::new(name, plan.clone(), config_folder)
     });
     // Dropping them would shut the nodes down outside of simulated time. The process ends soon.
     let network = Box::leak(Box::new(network));
-    let [cluster, reference] = Box::leak(Box::new(clusters));
+    let cluster = Box::leak(Box::new(cluster));
+    let has_peers = plan.machines > 1;
+    let step = if has_peers { STEP } else { STEP_WITHOUT_PEERS };
 
     let mut revision = 0;
     config::write(plan, revision, config_folder);
@@ -72,18 +83,18 @@ pub(super) fn run(plan: &Plan, config_folder: &Path) -> Result<(Trace, Trace), V
             cluster.processes().for_each(|process| process.signal(Request::Reload));
         }
 
-        if now == FORMED {
+        // The sender of the reference is never late.
+        if now == FORMED && has_peers {
             cluster.name_the_sender()?;
         }
 
-        cluster.step(now)?;
-        reference.step(now)?;
-        now += STEP;
+        cluster.step(now, step)?;
+        now += step;
         network.block_on(async { sleep_until(cluster.began + now).await });
     }
 
-    let traces = (cluster.trace.lock().clone(), reference.trace.lock().clone());
-    Ok(traces)
+    let trace = cluster.trace.lock().clone();
+    Ok(trace)
 }
 
 impl Cluster {
@@ -101,7 +112,7 @@ impl Cluster {
         }
     }
 
-    fn step(&mut self, now: Duration) -> Result<(), Violation> {
+    fn step(&mut self, now: Duration, length: Duration) -> Result<(), Violation> {
         let is_store_down = self.plan.has_fault(FaultKind::StoreOutage, now.as_secs());
         self.world.stores.is_down.store(is_store_down, Ordering::Relaxed);
         self.push(now)?;
@@ -112,7 +123,7 @@ impl Cluster {
             let machine = &mut self.machines[number];
             let Some(process) = machine.process.as_ref().filter(|_| machine.state != State::Hung) else { continue };
 
-            process.run(self.began + now, self.began + now + STEP);
+            process.run(self.began + now, self.began + now + length);
             match process.exit() {
                 Some(Ok(())) => machine.end_process(machine.disk.kill()),
                 Some(Err(reason)) => return Err(format!("{} {number} has exited at {now:?}: {reason}", self.name)),

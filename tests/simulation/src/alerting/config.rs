@@ -54,7 +54,12 @@ fn rules(plan: &Plan, revision: u8) -> Value {
                 "for": format!("{}s", rule.for_seconds()),
                 "annotations": {"revision": revision.to_string()},
             });
-            let rules = earlier_rule(*rule, plan).into_iter().chain([alert]).collect();
+            let mut earlier = earlier_rule(*rule, plan);
+            // An alert that starts before the one that inhibits it may be notified, so those two stay together.
+            if let Some(recording) = earlier.take_if(|_| plan.chains_span_groups && *rule != Rule::Degraded) {
+                groups.push(group(format!("{rule:?}Input"), vec![recording]));
+            }
+            let rules = earlier.into_iter().chain([alert]).collect();
             groups.push(group(format!("{rule:?}{number}"), rules));
         }
     }

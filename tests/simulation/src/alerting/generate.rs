@@ -49,6 +49,7 @@ pub(super) fn generate(seed: u64) -> Plan {
         scrape_seconds: pick(&mut random, [10, 15, 30]),
         seconds: ended + TAIL_SECONDS,
         rules,
+        chains_span_groups: false,
         symptoms: Vec::new(),
         faults,
     };
@@ -57,6 +58,13 @@ pub(super) fn generate(seed: u64) -> Plan {
             let period = symptom_period(&mut random, &plan, rule, began, ended);
             plan.symptoms.extend(period.map(|(from, until)| Symptom { rule, instance, from, until }));
         }
+    }
+
+    plan.chains_span_groups = random.bool();
+    if plan.rules.iter().any(|rule| rule.is_pushed()) && random.u8(..6) == 0 {
+        // The sender is cut off at about the time at which the cluster has its own faults.
+        let from = random.u64(began - 20..ended);
+        plan.faults.push(Fault { kind: FaultKind::LateSender, from, until: random.u64(from + 10..ended + 30) });
     }
     plan
 }

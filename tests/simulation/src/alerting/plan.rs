@@ -20,6 +20,9 @@ pub(super) struct Plan {
     pub scrape_seconds: u64,
     pub seconds: u64,
     pub rules: Vec<Rule>,
+    /// Whether a recording rule that an alert reads has a group of its own, which another node may evaluate.
+    #[serde(default)]
+    pub chains_span_groups: bool,
     pub symptoms: Vec<Symptom>,
     pub faults: Vec<Fault>,
 }

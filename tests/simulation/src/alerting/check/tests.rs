@@ -35,6 +35,7 @@ fn findings(reference: &[(u64, &str, bool)], cluster: &Trace) -> Vec<String> {
         scrape_seconds: 15,
         seconds: SECONDS,
         rules: Rule::ALL.to_vec(),
+        chains_span_groups: false,
         symptoms: Vec::new(),
         faults: vec![crash(0), crash(1)],
     };

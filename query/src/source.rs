@@ -89,7 +89,7 @@ pub trait Selection: fmt::Debug + Send {
     fn fetched_bytes(&self) -> u64 {
         0
     }
-    /// Allows later batches to have condensed samples in place of raw ones.
+    /// Allows later batches to have condensed samples in place of the stored ones.
     fn condense(&mut self, _condensing: Condensing) {}
     /// Returns a future that fetches what the next batch needs from a remote store, unless that exceeds `bytes_max`.
     fn fetch_ahead(&mut self, _bytes_max: u64) -> Option<BoxFuture<'_, ()>> {

@@ -35,7 +35,7 @@ mod cache;
 pub use cache::{FILE_CACHE_BYTES_MAX, FileCache};
 
 mod page_cache;
-pub(crate) use page_cache::{CondensedRow, PageCache};
+pub(crate) use page_cache::PageCache;
 
 mod rebuild;
 pub(crate) use rebuild::{index_of, rebuild_index};

@@ -16,7 +16,7 @@ mod series;
 pub(crate) use series::Downsampled;
 pub use series::{has_counter_name, may_be_counter, window_end};
 
-pub use crate::read::RESOLUTIONS_MS;
+pub use crate::read::{ESTIMATE_REACH_WINDOWS, RESOLUTIONS_MS};
 
 #[cfg(test)]
 mod tests;

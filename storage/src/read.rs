@@ -13,7 +13,7 @@ use pharos_model::{FloatHistogram, Matcher, PartitionId, TenantId, TimeRange};
 use crate::start_timestamps;
 
 pub(crate) use blocking::{CancelCheck, run_blocking, run_blocking_cancellable, run_blocking_with_waits};
-pub(crate) use condensed::CondensedSample;
+pub(crate) use condensed::CondensedRow;
 pub use condensed::{Condensing, Preserved};
 pub(crate) use projection::NameTag;
 pub use projection::Projection;
@@ -67,6 +67,9 @@ pub struct Downsampling {
 
 /// The resolutions at which each raw file is downsampled, ascending. Each divides the next.
 pub const RESOLUTIONS_MS: [i64; 2] = [300_000, 3_600_000];
+
+/// The number of windows on each side of a time that an estimate of the samples at that time may depend on.
+pub const ESTIMATE_REACH_WINDOWS: i64 = 2;
 
 /// The value that represents the samples of a window. All variants except [`Self::Last`] also fill
 /// [`SampleColumns::left_out`].

@@ -5,8 +5,8 @@
 //! Only those next to the ends of a range are put back. Each range then consists of whole groups of samples, as if it
 //! were aligned with the windows, and the ordinary kernels evaluate it.
 //!
-//! Invariant: an estimate depends only on samples within [`REACH_WINDOWS`] of it. A step therefore has the same result
-//! whichever node evaluates it, and whichever other steps are evaluated with it.
+//! Invariant: an estimate depends only on samples within [a few windows](pharos_storage::downsample::ESTIMATE_REACH_WINDOWS)
+//! of it. A step therefore has the same result whichever node evaluates it, and whichever other steps are evaluated with it.
 
 mod bounds;
 mod imported;
@@ -21,10 +21,8 @@ use self::stretch::Stretch;
 use self::values::{Piece, Quantity, Value};
 use crate::functions::{Grid, RangeFunction, SeriesSamples};
 use crate::plan::{Read, Scan};
-use crate::source::{DownsampledSpan, SampleColumns};
+use crate::source::{Condensing, DownsampledSpan, SampleColumns};
 
-/// The number of windows on each side of a range that its estimate may depend on.
-pub(super) const REACH_WINDOWS: i64 = 2;
 /// The size of a sample's time, value, start time and count of omitted samples.
 const ESTIMATE_BYTES: usize = 32;
 
@@ -35,6 +33,8 @@ pub(crate) struct Estimator {
     bounds: Bounds,
     /// Whether the function adds up histograms, of which downsampled files have no sums.
     adds_histograms: bool,
+    /// Samples that storage may have condensed need no estimates, and no longer lie within one window.
+    condensing: Option<Condensing>,
 }
 
 /// What a response has to say about a series whose raw samples have expired.
@@ -60,7 +60,7 @@ impl<V> Column<'_, V> {
 }
 
 impl Estimator {
-    pub(crate) fn for_scan(scan: &Scan, grid: &Grid) -> Self {
+    pub(crate) fn for_scan(scan: &Scan, grid: &Grid, condensing: Option<Condensing>) -> Self {
         use RangeFunction as F;
         let (function, range_ms) = match &scan.read {
             Read::Range { call, range_ms, .. } => (Some(call.function), *range_ms),
@@ -79,7 +79,7 @@ impl Estimator {
         let n = if shift.is_pinned() { 1 } else { grid.n };
         let ends = Grid { start_ms: shift.reference(grid.start_ms), step_ms: grid.step_ms, n };
         let adds_histograms = matches!(function, Some(F::SumOverTime | F::AvgOverTime));
-        Self { quantity, bounds: Bounds { ends, range_ms }, adds_histograms }
+        Self { quantity, bounds: Bounds { ends, range_ms }, adds_histograms, condensing }
     }
 
     /// Returns an upper bound on the memory of the samples that [`Self::fill`] puts back.
@@ -166,6 +166,7 @@ impl Estimator {
             let mut done = 0;
             let mut own = own.clone();
             if let Some(span) = span
+                && !self.condensing.is_some_and(|condensing| condensing.middle_at(span.resolution_ms).contains(ts))
                 && let Some(stretch) = Stretch::before(at, kept, span, V::is_marker)
             {
                 self.bounds.find_cuts(&stretch, self.quantity, &mut cuts);

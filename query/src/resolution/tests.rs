@@ -240,6 +240,15 @@ impl Store {
     }
 }
 
+/// Expires the files of the first day that are finer than `resolution_ms`.
+async fn keep_only(store: &Store, resolution_ms: i64) {
+    let tenant = TenantId::anonymous();
+    let manifest = store.catalog.current(&tenant).await.unwrap();
+    let finer = manifest.all_files().filter(|file| file.level > 0 && file.resolution_ms < resolution_ms);
+    let expire = Edit::RemoveRaw(finer.map(|file| file.key.clone()).collect());
+    store.catalog.begin_change(&tenant).await.commit(&expire, OWNER, 0).await.unwrap();
+}
+
 /// Returns the exact representation of a result: the bits of its floats, and its histograms.
 fn bits(value: &Value) -> Vec<String> {
     let Value::Matrix(series) = value else { panic!("{value:?}") };

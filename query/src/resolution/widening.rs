@@ -4,10 +4,10 @@
 //! over raw samples as cheap as they can be.
 
 use pharos_model::TimeRange;
+use pharos_storage::downsample::ESTIMATE_REACH_WINDOWS;
 use pharos_storage::select::{Aggregate, Downsampling};
 
 use super::accuracy::{Accuracy, accuracy_of};
-use super::estimate::REACH_WINDOWS;
 use super::{Resolution, aligned};
 use crate::functions::{Grid, RangeFunction};
 use crate::plan::{Read, Scan};
@@ -60,7 +60,7 @@ impl Widening {
         let reads_ends = is_difference && downsampling.resolution_ms == 0;
         let aggregate = if reads_ends { Aggregate::Ends { tail_secs: 0 } } else { downsampling.aggregate };
         let downsampling = Downsampling { aggregate, for_estimates: true, ..downsampling };
-        Some(widened(request, REACH_WINDOWS * read.coarsest_ms, downsampling))
+        Some(widened(request, ESTIMATE_REACH_WINDOWS * read.coarsest_ms, downsampling))
     }
 }
 

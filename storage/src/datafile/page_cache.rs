@@ -17,7 +17,7 @@ use super::page::values::Values;
 use crate::disk_cache::{Piece, Policy, allocated};
 use crate::lru::Lru;
 use crate::metrics::StorageMetrics;
-use crate::read::CondensedSample;
+use crate::read::CondensedRow;
 
 /// A [`DecompressedPage`] of any column. Each reader takes a clone, which shares the bytes but has its own position.
 #[derive(Clone, Debug)]
@@ -52,10 +52,8 @@ struct State {
     condensed: Lru<Piece, CondensedRows>,
 }
 
-pub(crate) type CondensedRow = Arc<[CondensedSample]>;
-
 /// What a condensed row takes beside its samples: its slot in a half-full table, and its reference counts.
-const ROW_BYTES: usize = 64;
+const ROW_BYTES: usize = 80;
 /// Condensed rows take at most one part in so many of the cache, so that a wide query leaves the pages of others alone.
 const CONDENSED_SHARE: u64 = 2;
 
@@ -146,11 +144,11 @@ impl PageCache {
     }
 
     /// Keeps a row even if the cache is full, because it saves far more work than a page of its size does.
-    pub(crate) fn offer_condensed(&self, piece: Piece, row: u32, samples: CondensedRow) {
+    pub(crate) fn offer_condensed(&self, piece: Piece, row: u32, condensed: CondensedRow) {
         let mut state = self.state.lock();
         let mut of_file = state.condensed.remove(&piece).unwrap_or_default();
-        let row_bytes = ROW_BYTES + size_of_val(&*samples);
-        if of_file.rows.insert(row, samples).is_none() {
+        let row_bytes = ROW_BYTES + size_of_val(&*condensed.samples);
+        if of_file.rows.insert(row, condensed).is_none() {
             of_file.bytes += row_bytes as u64;
         }
         let bytes = of_file.bytes;
@@ -228,7 +226,7 @@ mod tests {
         let piece = |file| Piece { file: FileId(file), offset: Some(0) };
         let flood = || (1..100).for_each(|file| cache.keep_excerpt(piece(file), 4096, ()));
         flood();
-        cache.offer_condensed(piece(0), 7, Arc::new([]));
+        cache.offer_condensed(piece(0), 7, CondensedRow::default());
         assert_eq!(metrics.page_cache_bytes.get(), 64 << 10);
         flood();
         assert!(cache.condensed(piece(0), 7).is_some());

@@ -1,11 +1,16 @@
 //! Reduces the middle of a long window to the few samples from which a range function gets the same result.
 //!
 //! The result has the form of downsampled data: each sample says how many samples before it were left out.
+//!
+//! Invariant: the first sample of the middle keeps its time and its count, the last one keeps its time, and the staleness
+//! markers around them stay. Estimates for a neighbouring file therefore see no difference.
+
+use std::sync::Arc;
 
 use pharos_model::sample::is_stale;
 use pharos_model::{TimeRange, TimestampMs};
 
-use super::{SampleColumns, SampleSlices};
+use super::{ESTIMATE_REACH_WINDOWS, SampleColumns, SampleSlices};
 
 /// The permission to condense the samples that are in the window of every step of a query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,21 +37,42 @@ pub(crate) struct CondensedSample {
     pub left_out: i64,
 }
 
+/// The condensed floats of one series in one file.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct CondensedRow {
+    pub samples: Arc<[CondensedSample]>,
+    /// By how many live samples the row is shorter than what was read from the file.
+    pub dropped: u64,
+}
+
 impl Condensing {
-    /// Condenses the floats of one series, and drops their staleness markers.
-    pub(crate) fn apply(self, samples: SampleSlices<'_>) -> Vec<CondensedSample> {
-        let floats = samples.ts.iter().zip(samples.values).filter(|(_, value)| !is_stale(**value));
-        let live: Vec<_> = floats.map(|(&ts, &value)| CondensedSample { ts, value, left_out: 0 }).collect();
-        let (before, rest) = live.split_at(live.partition_point(|sample| sample.ts < self.middle.start_ms));
-        let (middle, after) = rest.split_at(rest.partition_point(|sample| sample.ts <= self.middle.end_ms));
+    /// Returns the part of the middle that may be condensed in a file of this resolution, which is 0 for a raw file. The
+    /// estimates at the ends of a window need the downsampled samples near them.
+    pub fn middle_at(self, resolution_ms: i64) -> TimeRange {
+        let reach_ms = ESTIMATE_REACH_WINDOWS * resolution_ms;
+        TimeRange::new(self.middle.start_ms.saturating_add(reach_ms), self.middle.end_ms.saturating_sub(reach_ms))
+    }
+
+    /// Condenses the floats of one series, and drops the staleness markers among them.
+    pub(crate) fn apply(self, samples: SampleSlices<'_>) -> CondensedRow {
+        let left_out = samples.left_out.iter().copied().chain(std::iter::repeat(0));
+        let floats = samples.ts.iter().zip(samples.values).zip(left_out);
+        let all: Vec<_> = floats.map(|((&ts, &value), left_out)| CondensedSample { ts, value, left_out }).collect();
+
+        let is_condensed = |sample: &CondensedSample| self.middle.contains(sample.ts) && !is_stale(sample.value);
+        let start = all.iter().position(is_condensed).unwrap_or(0);
+        let end = all.iter().rposition(is_condensed).map_or(0, |last| last + 1);
+        let middle: Vec<_> = all[start..end].iter().copied().filter(is_condensed).collect();
+
         let condensed = match self.preserved {
-            _ if middle.len() <= 2 => middle.to_vec(),
-            Preserved::Increase => ends_and_resets(middle),
-            Preserved::Sum => sum(middle),
-            Preserved::Min => extreme(middle, |value, min| value < min),
-            Preserved::Max => extreme(middle, |value, max| value > max),
+            _ if middle.len() <= 2 => middle.clone(),
+            Preserved::Increase => ends_and_resets(&middle),
+            Preserved::Sum => sum(&middle),
+            Preserved::Min => extreme(&middle, |value, min| value < min),
+            Preserved::Max => extreme(&middle, |value, max| value > max),
         };
-        [before, &condensed, after].concat()
+        let dropped = (middle.len() - condensed.len()) as u64;
+        CondensedRow { samples: [&all[..start], &condensed[..], &all[end..]].concat().into(), dropped }
     }
 }
 
@@ -67,8 +93,8 @@ fn ends_and_resets(samples: &[CondensedSample]) -> Vec<CondensedSample> {
     // A NaN is a run of its own. Without it, its neighbours could look like a reset.
     for run in samples.chunk_by(|before, sample| before.value <= sample.value) {
         kept.push(run[0]);
-        if let [_, between @ .., last] = run {
-            kept.push(CondensedSample { left_out: between.len() as i64, ..*last });
+        if run.len() > 1 {
+            kept.push(last_for_all(&run[1..]));
         }
     }
     kept
@@ -87,12 +113,17 @@ fn sum(samples: &[CondensedSample]) -> Vec<CondensedSample> {
         error += if sum.abs() >= value.abs() { sum - total + value } else { value - total + sum };
         sum = total;
     }
-    let last = CondensedSample { value: error, left_out: samples.len() as i64 - 2, ..samples[samples.len() - 1] };
-    vec![CondensedSample { value: sum, ..samples[0] }, last]
+    vec![CondensedSample { value: sum, ..samples[0] }, CondensedSample { value: error, ..last_for_all(&samples[1..]) }]
 }
 
 fn extreme(samples: &[CondensedSample], beats: impl Fn(f64, f64) -> bool) -> Vec<CondensedSample> {
     let values = samples.iter().map(|sample| sample.value);
     let value = values.fold(f64::NAN, |best, value| if best.is_nan() || beats(value, best) { value } else { best });
-    vec![CondensedSample { value, left_out: samples.len() as i64 - 1, ..samples[samples.len() - 1] }]
+    vec![samples[0], CondensedSample { value, ..last_for_all(&samples[1..]) }]
+}
+
+/// Returns the last sample, which then represents all that `samples` do.
+fn last_for_all(samples: &[CondensedSample]) -> CondensedSample {
+    let count: i64 = samples.iter().map(|sample| 1 + sample.left_out).sum();
+    CondensedSample { left_out: count - 1, ..samples[samples.len() - 1] }
 }

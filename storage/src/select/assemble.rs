@@ -7,7 +7,7 @@ use super::file_samples::{FileSamples, merge_visible, rows_by_series};
 use super::files::SelectedFile;
 use super::overlap::{Layer, merge_layers};
 use super::resolution::DownsampledSpan;
-use super::series_sources::{HEAD, Source, fill_label_bytes};
+use super::series_sources::{HEAD, Source, are_consecutive, fill_label_bytes};
 use crate::datafile::RowReader;
 use crate::head::HeadSelection;
 use crate::read::histograms::{HistogramDetail, HistogramRequest};
@@ -122,7 +122,8 @@ impl Assembly<'_> {
         // The last sample of a window is deduplicated by its timestamp, unless that is only an estimate.
         let needs_layer =
             |copy: &SelectedFile| self.downsampling.aggregate != Aggregate::Last || copy.has_imported_windows;
-        sources.iter().any(|source| self.past_raw(source).is_some_and(needs_layer) && overlaps_another(source))
+        !are_consecutive(sources, self.head, self.files)
+            && sources.iter().any(|source| self.past_raw(source).is_some_and(needs_layer) && overlaps_another(source))
     }
 
     /// Reads each downsampled file whose raw file has expired into a layer of its own, and all other sources into the

@@ -47,6 +47,9 @@ struct Interval {
 
 /// Merges `layers`, which were read for `range`, into the series being built. On a tie, the earlier layer wins.
 pub(super) fn merge_layers(layers: &[Layer], aggregate: Aggregate, range: TimeRange, batch: &mut DecodedSeries) {
+    let condensed_samples = layers.iter().map(|layer| layer.series.open_omissions.condensed_samples);
+    batch.open_omissions.condensed_samples += condensed_samples.sum::<u64>();
+
     let mut floats = SampleColumns::default();
     for group in groups(&sorted_intervals(layers, range, Column::floats)) {
         append_fullest(group, layers, aggregate, &mut floats);

@@ -51,6 +51,11 @@ impl Source {
     }
 }
 
+/// Returns whether each source of a series begins after the previous one has ended, as they usually do.
+pub(super) fn are_consecutive(sources: &[Source], head: Option<&HeadSelection>, files: &[SelectedFile]) -> bool {
+    sources.iter().map(|source| source.times(head, files)).is_sorted_by(|before, next| before.end_ms < next.start_ms)
+}
+
 /// Groups the sources of each series, comparing hashes first and then the label bytes.
 #[derive(Default)]
 struct SeriesGrouper<'a> {

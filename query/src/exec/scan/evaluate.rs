@@ -10,6 +10,7 @@ use pharos_model::FloatHistogram;
 use super::request::SampleWindow;
 use crate::batch::{BatchBuilder, RowBatch};
 use crate::error::fail;
+use crate::exec::condensing::condensing;
 use crate::exec::inline;
 use crate::exec::instant::{self, InstantRead, InstantSeries, ReferenceTimes};
 use crate::exec::operator_context::OperatorContext;
@@ -62,7 +63,10 @@ impl Evaluator {
             names: scan.names,
             totals_only: scan.totals_only,
             builder: BatchBuilder::new(call.grid.n),
-            estimator: call.query.estimates.then(|| Estimator::for_scan(scan, &call.grid)),
+            estimator: call
+                .query
+                .estimates
+                .then(|| Estimator::for_scan(scan, &call.grid, condensing(&call.op, &call.grid))),
             warned: Caveats::default(),
             decoded: SampleColumns::default(),
             estimated: SampleColumns::default(),

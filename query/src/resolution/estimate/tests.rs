@@ -28,7 +28,7 @@ fn estimates(quantity: Quantity, name: &str, kept: &[Sample], [start, end]: [i64
     };
     let bounds = Bounds { ends: Grid::instant(end * MINUTE_MS), range_ms: (end - start) * MINUTE_MS };
     let mut out = SampleColumns::default();
-    let estimator = Estimator { quantity, bounds, adds_histograms: false };
+    let estimator = Estimator { quantity, bounds, adds_histograms: false, condensing: None };
     let caveats = estimator.fill((&columns).into(), &[HOURLY], name, &mut out);
     assert!((out.ts.len() - kept.len()) * ESTIMATE_BYTES <= estimator.added_bytes_max(&(&columns).into()));
 

@@ -41,7 +41,8 @@ fn fill_with_extremes(partition: &Partition) {
 
 async fn run(store: &Store, query: &str, start_ms: TimestampMs, steps: i64, per_step_stats: bool) -> QueryOutcome {
     let range = QueryRange { start_ms, end_ms: start_ms + (steps - 1) * HOUR_MS, step: Duration::from_hours(1) };
-    let options = QueryOptions { per_step_stats, bypass_cache: true, ..QueryOptions::default() };
+    let resolution = Resolution::RawFirst;
+    let options = QueryOptions { per_step_stats, resolution, bypass_cache: true, ..QueryOptions::default() };
     store.engine.range(&TenantId::anonymous(), query, range, options).await.unwrap()
 }
 
@@ -54,8 +55,16 @@ fn values(value: &Value) -> Vec<f64> {
 async fn compare_all(store: &Store) -> u64 {
     let before = store.metrics.condensed_hits.get();
     // The edges of a window fall on a sample, beside it, and on a whole hour.
-    let windows =
-        [("[26h]", 0, 1), ("[26h]", -1, 1), ("[26h]", 61_000, 1), ("[2d]", -7_000, 1), ("[9h] offset 9h", 0, 3)];
+    let windows = [
+        ("[26h]", 0, 1),
+        ("[26h]", -1, 1),
+        ("[26h]", 61_000, 1),
+        ("[26h]", 1_000_000, 1),
+        ("[2d]", -7_000, 1),
+        ("[9h] offset 9h", 0, 3),
+        ("[14h] offset 6h10m", 0, 2),
+        ("[5h30m]", 0, 1),
+    ];
     for function in FUNCTIONS {
         for (window, shift_ms, steps) in windows {
             let query = format!(r#"{function}({{job="x"}}{window})"#);
@@ -77,13 +86,8 @@ async fn compare_all(store: &Store) -> u64 {
     store.metrics.condensed_hits.get() - before
 }
 
-#[tokio::test]
-async fn condensed_rows_give_the_same_results_also_after_late_samples_and_deletions() {
-    let tenant = TenantId::anonymous();
-    let store = Store::filled(fill, u64::MAX).await;
-    assert!(compare_all(&store).await > 0);
-
-    let late_ms = SAMPLE_MS + 15 * HOUR_MS;
+/// Gives the counter two more samples, in a file of their own.
+async fn import_late(store: &Store, late_ms: TimestampMs) {
     let read = move |_: usize, samples: &mut SampleColumns| {
         samples.ts = vec![late_ms, late_ms + 1];
         samples.values = vec![1e9, -1.0];
@@ -99,12 +103,34 @@ async fn condensed_rows_give_the_same_results_also_after_late_samples_and_deleti
         read: ReadSeries::Raw(Box::new(read)),
     };
     let importer = Importer { catalog: store.catalog.clone(), metrics: store.metrics.clone() };
-    importer.run(&tenant, part, OWNER, 0).await.unwrap();
+    importer.run(&TenantId::anonymous(), part, OWNER, 0).await.unwrap();
+}
+
+#[tokio::test]
+async fn condensed_rows_give_the_same_results_also_after_late_samples_and_deletions() {
+    let tenant = TenantId::anonymous();
+    let store = Store::filled(fill, u64::MAX).await;
+    assert!(compare_all(&store).await > 0);
+
+    let late_ms = SAMPLE_MS + 15 * HOUR_MS;
+    import_late(&store, late_ms).await;
     assert!(compare_all(&store).await > 0);
 
     let range = TimeRange::new(late_ms, late_ms + HOUR_MS);
     let delete = Edit::Delete { matchers: vec![Matcher::equal("job", "x")], range };
     store.catalog.begin_change(&tenant).await.commit(&delete, OWNER, 0).await.unwrap();
+    assert!(compare_all(&store).await > 0);
+}
+
+#[tokio::test]
+async fn condensed_rows_give_the_same_results_where_raw_samples_have_expired() {
+    let store = Store::filled(fill, u64::MAX).await;
+    for resolution_ms in RESOLUTIONS_MS {
+        keep_only(&store, resolution_ms).await;
+        assert!(compare_all(&store).await > 0);
+    }
+
+    import_late(&store, SAMPLE_MS + 15 * HOUR_MS).await;
     assert!(compare_all(&store).await > 0);
 }
 
@@ -124,4 +150,29 @@ async fn a_rule_reads_its_files_once_and_then_only_its_edge_once_an_hour() {
     };
     assert!(evaluate(29 * 60).await > 1);
     assert_eq!([evaluate(29 * 60 + 1).await, evaluate(29 * 60 + 59).await, evaluate(30 * 60).await], [0, 0, 1]);
+}
+
+#[tokio::test]
+async fn a_rule_reads_no_page_twice_where_raw_samples_have_expired() {
+    let store = Store::filled(fill, u64::MAX).await;
+    let pages_read = || store.metrics.page_cache_hits.get() + store.metrics.page_cache_misses.get();
+    let rules =
+        ["increase(requests_total[26h])", "sum_over_time(temperature[26h]) / count_over_time(temperature[26h])"];
+    let first_ms = SAMPLE_MS + 31 * HOUR_MS + 15 * 60_000;
+
+    for resolution_ms in RESOLUTIONS_MS {
+        keep_only(&store, resolution_ms).await;
+        for rule in rules {
+            let before = pages_read();
+            run(&store, rule, first_ms, 1, false).await;
+            let after_first = pages_read();
+            assert!(after_first > before, "{rule} at {resolution_ms} ms");
+
+            for minute in [1, 10, 30] {
+                let stats = run(&store, rule, first_ms + minute * 60_000, 1, false).await.stats;
+                assert_eq!(stats.resolution_ms, resolution_ms, "{rule}");
+                assert_eq!(pages_read(), after_first, "{rule} at {resolution_ms} ms, {minute} minutes later");
+            }
+        }
+    }
 }

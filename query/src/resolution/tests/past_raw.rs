@@ -34,15 +34,6 @@ fn fill_up(partition: &Partition) {
     assert_eq!(AppendResponse::decode(&partition.apply(&record.finish())).unwrap().rejected, []);
 }
 
-/// Expires the files of the first day that are finer than `resolution_ms`.
-async fn keep_only(store: &Store, resolution_ms: i64) {
-    let tenant = TenantId::anonymous();
-    let manifest = store.catalog.current(&tenant).await.unwrap();
-    let finer = manifest.all_files().filter(|file| file.level > 0 && file.resolution_ms < resolution_ms);
-    let expire = Edit::RemoveRaw(finer.map(|file| file.key.clone()).collect());
-    store.catalog.begin_change(&tenant).await.commit(&expire, OWNER, 0).await.unwrap();
-}
-
 /// Runs a range query between two minutes, with a step in minutes.
 async fn range(engine: &Engine, query: &str, [first, last, step]: [i64; 3]) -> Value {
     let start_ms = BEGAN_MS + first * MINUTE_MS;

@@ -36,6 +36,18 @@ fn position_of(aggregate: Aggregate) -> Option<usize> {
 }
 
 impl RowReader {
+    /// Returns a number for the keys of caches. Readers of a file that have the same one read the same floats.
+    pub(crate) fn aggregate_key(&self) -> i64 {
+        match self.aggregate {
+            _ if !self.file.index().is_downsampled() => 0,
+            Aggregate::Last => 0,
+            Aggregate::Sum => 1,
+            Aggregate::Min => 2,
+            Aggregate::Max => 3,
+            Aggregate::Ends { .. } => 4 + i64::from(self.for_estimates),
+        }
+    }
+
     /// Returns the aggregate columns to read for a row. A row with histograms needs at most the counts, because it
     /// retains all of its floats.
     pub(super) fn aggregate_columns(&self, row: u32) -> &'static [SampleColumn] {

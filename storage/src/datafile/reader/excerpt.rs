@@ -15,7 +15,7 @@ use super::super::page_cache::PageCache;
 use super::super::schema::SampleColumn;
 use super::RowReader;
 use crate::disk_cache::Piece;
-use crate::read::{Aggregate, RESOLUTIONS_MS, SampleColumns};
+use crate::read::{RESOLUTIONS_MS, SampleColumns};
 use crate::start_timestamps;
 
 /// Rows with more samples take longer to decode than their pages take to open.
@@ -95,17 +95,9 @@ impl RowReader {
     /// Returns a key that stays the same while a moving range includes the whole file.
     fn excerpt_piece(&self, rows: &[u32], range: TimeRange) -> Piece {
         let index = self.file.index();
-        let aggregate = match self.aggregate {
-            _ if !index.is_downsampled() => 0,
-            Aggregate::Last => 0,
-            Aggregate::Sum => 1,
-            Aggregate::Min => 2,
-            Aggregate::Max => 3,
-            Aggregate::Ends { .. } => 4 + i64::from(self.for_estimates),
-        };
         // The first window of a downsampled file begins before the first sample that the file stores.
         let first_ms = index.min_ts.saturating_sub(RESOLUTIONS_MS[RESOLUTIONS_MS.len() - 1]);
-        let key = [KEY_TAG, aggregate, range.start_ms.max(first_ms), range.end_ms.min(index.max_ts)];
+        let key = [KEY_TAG, self.aggregate_key(), range.start_ms.max(first_ms), range.end_ms.min(index.max_ts)];
         self.file.derived_piece(&Vec::from_iter(key.into_iter().chain(rows.iter().copied().map(i64::from))))
     }
 }

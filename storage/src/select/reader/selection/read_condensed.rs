@@ -9,18 +9,19 @@ use std::sync::Arc;
 use pharos_model::{BlockSpan, TimeRange};
 
 use super::{BATCH_SAMPLES_MAX, BATCH_SERIES_MAX, Selection, head_samples};
-use crate::datafile::{CondensedRow, PageCache, RowReader};
+use crate::datafile::{PageCache, RowReader};
 use crate::disk_cache::Piece;
-use crate::read::{Condensing, ReadError, SampleColumns, run_blocking};
+use crate::read::{CondensedRow, Condensing, ReadError, SampleColumns, run_blocking};
 use crate::select::assemble::Assembly;
 use crate::select::batch::DecodedSeries;
 use crate::select::file_samples::{FileSamples, merge_visible, rows_by_series};
 use crate::select::files::SelectedFile;
-use crate::select::series_sources::{HEAD, SeriesSources, Source};
+use crate::select::series_sources::{HEAD, SeriesSources, Source, are_consecutive};
 
 /// The ends of a window are rounded to this, so that a kept row serves a moving window for as long.
 const EDGE_MS: i64 = 3_600_000;
-/// A row with fewer samples in the middle of the window is not worth keeping.
+/// A raw row with fewer samples in the middle of the window is not worth keeping. A downsampled row always is, because
+/// it needs the pages of up to six columns.
 const MIDDLE_SAMPLES_MIN: u64 = 64;
 /// A row that still has more samples is not kept. This allows for both edges at a scrape interval of 5 s.
 const KEPT_SAMPLES_MAX: u64 = 2_048;
@@ -51,19 +52,25 @@ enum Supply {
 }
 
 impl CondensedFile {
-    fn new(selected: &SelectedFile, condensing: Condensing, range: TimeRange) -> Option<Self> {
+    fn new(selected: &SelectedFile, reader: &RowReader, condensing: Condensing, range: TimeRange) -> Option<Self> {
         let index = selected.file.index();
         let edge = |ts| BlockSpan::aligned(ts, EDGE_MS);
-        let clipped = |start_ms: i64, end_ms: i64| TimeRange::new(start_ms.max(index.min_ts), end_ms.min(index.max_ts));
-        let first_ms = condensing.middle.start_ms.max(range.start_ms);
-        let last_ms = condensing.middle.end_ms.min(range.end_ms);
+        // The first window of a downsampled file begins before the first sample that the file stores.
+        let min_ts = index.min_ts.saturating_sub(selected.resolution_ms);
+        let clipped = |start_ms: i64, end_ms: i64| TimeRange::new(start_ms.max(min_ts), end_ms.min(index.max_ts));
+
+        let allowed = condensing.middle_at(selected.resolution_ms);
+        let first_ms = allowed.start_ms.max(range.start_ms);
+        let last_ms = allowed.end_ms.min(range.end_ms);
         let middle = clipped(edge(first_ms).end_ms, edge(last_ms).start_ms);
-        if middle.is_empty() || selected.is_copy() || !selected.hidden.is_empty() {
+        if (middle.is_empty() && !selected.is_copy()) || !selected.hidden.is_empty() {
             return None;
         }
+
         let kept = clipped(edge(range.start_ms).start_ms, edge(range.end_ms).end_ms);
         let condensing = Condensing { middle, ..condensing };
-        let variant = [condensing.preserved as i64, middle.start_ms, middle.end_ms, kept.start_ms, kept.end_ms];
+        let preserved = condensing.preserved as i64;
+        let variant = [preserved, reader.aggregate_key(), middle.start_ms, middle.end_ms, kept.start_ms, kept.end_ms];
         Some(Self { condensing, kept, piece: selected.file.derived_piece(&variant) })
     }
 
@@ -71,7 +78,7 @@ impl CondensedFile {
         let index = selected.file.index();
         let in_middle = index.samples_within(row, self.condensing.middle);
         !index.row_layout(row).histograms
-            && in_middle >= MIDDLE_SAMPLES_MIN
+            && (selected.is_copy() || in_middle >= MIDDLE_SAMPLES_MIN)
             && index.samples_within(row, self.kept) <= in_middle + KEPT_SAMPLES_MAX
     }
 }
@@ -80,14 +87,17 @@ impl Selection {
     /// Lets later batches condense samples. The caller must need neither staleness markers nor start timestamps.
     pub fn condense(&mut self, condensing: Condensing) {
         let (Some(cache), Some(sources)) = (&self.condensed_cache, &self.series_sources) else { return };
-        let files: Vec<_> = self.files.iter().map(|file| CondensedFile::new(file, condensing, self.range)).collect();
+        let mut readers = self.readers.lock();
+        let condensed = |(file, reader)| CondensedFile::new(file, reader, condensing, self.range);
+        let files: Vec<_> = self.files.iter().zip(readers.iter()).map(condensed).collect();
+
         let suits = |source: &Source| {
             let at = source.origin as usize;
             matches!(files.get(at), Some(Some(file)) if file.suits(&self.files[at], source.row))
         };
         if files.iter().any(Option::is_some) && sources.items().iter().any(suits) {
             // Condensed rows are read beyond the range of the selection.
-            self.readers.lock().iter_mut().for_each(RowReader::forget_excerpt);
+            readers.iter_mut().for_each(RowReader::forget_excerpt);
             self.condenser = Some(Condenser { cache: Arc::clone(cache), files });
         }
     }
@@ -125,11 +135,11 @@ impl Selection {
         while self.next_series + batch.len() < end && samples < BATCH_SAMPLES_MAX {
             let series = self.next_series + batch.len();
             let sources = series_sources.of(series);
-            let supplies: Vec<_> = sources.iter().map(|source| self.supply(condenser, *source, sources)).collect();
+            let supplies = self.supplies(condenser, sources);
 
             for (source, supply) in sources.iter().zip(&supplies) {
                 match supply {
-                    Supply::Cache(row) => samples += row.len(),
+                    Supply::Cache(row) => samples += row.samples.len(),
                     _ if source.origin == HEAD => samples += head_samples(self.range),
                     _ if !reads_files => {
                         reads_files = true;
@@ -143,18 +153,26 @@ impl Selection {
         batch
     }
 
-    fn supply(&self, condenser: &Condenser, source: Source, of_series: &[Source]) -> Supply {
-        let Some(&Some(file)) = condenser.files.get(source.origin as usize) else { return Supply::Plain };
-        let times = |source: &Source| source.times(self.head.as_deref(), &self.files);
-        let own = times(&source);
-        let interferes = |other: &Source| {
-            self.files.get(other.origin as usize).is_some_and(SelectedFile::is_past_raw)
-                || (other.origin != source.origin && times(other).overlaps(own))
+    /// Returns the supplies of one series, in the order of its sources.
+    fn supplies(&self, condenser: &Condenser, sources: &[Source]) -> Vec<Supply> {
+        let head = self.head.as_deref();
+        let are_consecutive = are_consecutive(sources, head, &self.files);
+        let is_alone = |source: &Source| {
+            // An imported window also represents the millisecond before it.
+            let own = source.times(head, &self.files);
+            let own = TimeRange::new(own.start_ms.saturating_sub(1), own.end_ms.saturating_add(1));
+            sources.iter().all(|other| other.origin == source.origin || !other.times(head, &self.files).overlaps(own))
         };
-        if !file.suits(&self.files[source.origin as usize], source.row) || of_series.iter().any(interferes) {
-            return Supply::Plain;
-        }
-        condenser.cache.condensed(file.piece, source.row).map_or(Supply::Condense(file), Supply::Cache)
+
+        let supply = |source: &Source| {
+            let at = source.origin as usize;
+            let Some(&Some(file)) = condenser.files.get(at) else { return Supply::Plain };
+            if !file.suits(&self.files[at], source.row) || !(are_consecutive || is_alone(source)) {
+                return Supply::Plain;
+            }
+            condenser.cache.condensed(file.piece, source.row).map_or(Supply::Condense(file), Supply::Cache)
+        };
+        sources.iter().map(supply).collect()
     }
 
     async fn read_uncached(
@@ -184,22 +202,24 @@ fn assemble(
     assembly.assemble(DecodedSeries::default(), |member, at, labels, batch| {
         let source = assembly.sources[member][at];
         let mut samples = || decoded[member].next().map(|(part, row)| part.samples(row)).expect("the row was planned");
-        match &supplies[member][at] {
+        let fresh;
+        let row = match &supplies[member][at] {
             Supply::Plain => {
                 merge_visible(batch, samples(), &assembly.files[source.origin as usize].deleted_ranges(labels));
                 return Ok(());
             }
-            Supply::Cache(row) => scratch.set_condensed(row, assembly.range),
+            Supply::Cache(row) => row,
             Supply::Condense(file) => {
-                let row = file.condensing.apply(samples());
-                scratch.set_condensed(&row, assembly.range);
-                if row.len() as u64 <= KEPT_SAMPLES_MAX {
-                    cache.offer_condensed(file.piece, source.row, row.into());
+                fresh = file.condensing.apply(samples());
+                if fresh.samples.len() as u64 <= KEPT_SAMPLES_MAX {
+                    cache.offer_condensed(file.piece, source.row, fresh.clone());
                 }
+                &fresh
             }
-        }
+        };
 
-        batch.open_omissions.condensed_samples += scratch.left_out.iter().sum::<i64>().unsigned_abs();
+        scratch.set_condensed(&row.samples, assembly.range);
+        batch.open_omissions.condensed_samples += row.dropped;
         batch.merge(scratch.slices());
         Ok(())
     })

@@ -1,35 +1,32 @@
 //! The task of one rule group, which evaluates it at each slot while this node is its leader.
 
+mod notifying;
+mod restoring;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use pharos_alerting::notifier::AlertBatch;
-use pharos_model::{LabelSet, TimestampMs};
+use pharos_model::TimestampMs;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
-use super::super::configured_group::ConfiguredGroup;
-use super::super::evaluate::{EvaluationContext, Iteration};
-use super::super::group::Rule;
-use super::super::metrics::GroupMetrics;
-use super::super::moved::AlertingRules;
-use super::super::notify::{self, BatchTime};
-use super::super::order::{Batches, concurrent, only_alerting, sequential};
-use super::super::record::ReplicatedGroup;
-use super::super::recordings::Recordings;
-use super::super::restore::{restore, restore_added_rules, series_of_removed_rules, takeover};
-use super::super::resume::{AHEAD_MAX_MS, resume};
-use super::super::slot::{Due, Slots};
-use super::super::state::GroupState;
-use super::super::state_log::SLOT_WRITTEN_EACH_MS;
-use super::super::status::GroupStatus;
+use self::notifying::NotifiedState;
 use super::{EvaluatedGroup, Ports, Settings, extra};
+use crate::configured_group::ConfiguredGroup;
+use crate::evaluate::{EvaluationContext, Iteration};
+use crate::group::Rule;
+use crate::metrics::GroupMetrics;
+use crate::moved::AlertingRules;
+use crate::order::{Batches, concurrent, only_alerting, sequential};
+use crate::recordings::Recordings;
+use crate::resume::AHEAD_MAX_MS;
+use crate::slot::{Due, Slots};
+use crate::state::GroupState;
+use crate::status::GroupStatus;
 
-/// Maximum number of missed slots that a new leader evaluates.
-const CATCH_UP_MAX: usize = 10;
 /// The delay before retrying to restore a group's state.
 const RESTORE_PAUSE: Duration = Duration::from_secs(1);
 /// Maximum sleep before the clock is read again, because the clock may be adjusted.
@@ -65,20 +62,6 @@ struct KnownState {
     is_complete: bool,
     /// When the state was restored or last evaluated.
     at: TimestampMs,
-}
-
-/// The state whose alerts were last sent to the notifiers.
-#[derive(Clone, Debug)]
-struct NotifiedState {
-    state: GroupState,
-    /// The slot of the evaluation that produced the state, or `None` while a newer evaluation is in progress.
-    slot: Option<TimestampMs>,
-}
-
-impl NotifiedState {
-    fn of(state: &GroupState) -> Self {
-        Self { state: state.clone(), slot: state.slot }
-    }
 }
 
 impl GroupRunner {
@@ -146,17 +129,6 @@ impl GroupRunner {
     pub(super) fn evaluated_group(&self) -> Option<EvaluatedGroup> {
         let status = GroupStatus::new(&self.configured, &self.state()?);
         Some(EvaluatedGroup { file_key: self.configured.file_key.clone(), status })
-    }
-
-    /// Returns the alerts of the last evaluation that the local replica has applied, unless this node evaluates the group.
-    /// The batch has the slot of that evaluation, so it replaces none that a leader has sent since.
-    pub(super) fn replicated_alerts(&self) -> Option<AlertBatch> {
-        let log = self.ports.log_of(&self.configured).filter(|_| !self.is_leader())?;
-        let replicated = log.log.known(log.file_key, log.group)?;
-        let state = resume(&replicated, &self.configured, self.now(), self.settings.outage)?;
-        let at = BatchTime { slot: replicated.slot?, is_newest: true };
-        let url = &self.settings.external_url;
-        (!state.lacks_alerts).then(|| notify::batch(&self.configured, &state, at, self.now(), url, &self.all_rules))
     }
 
     /// Returns the names of the alerting rules that keep failing, or all of them if the evaluation is stuck.
@@ -274,139 +246,6 @@ impl GroupRunner {
         state.slot.unwrap_or_else(|| self.slots.newest(self.now())).max(self.last_slot_before_recovery())
     }
 
-    /// Restores the state that the group had on its previous leader, or on this node before a restart. Returns `None`
-    /// if this node is no longer the leader.
-    async fn restored(&self, changes: &mut watch::Receiver<u64>) -> Option<GroupState> {
-        let replicated = loop {
-            let Some(log) = self.ports.log_of(&self.configured) else { break None };
-            match log.read().await {
-                Ok(replicated) => break replicated,
-                Err(error) => self.pause(&error, changes).await?,
-            }
-        };
-
-        let Some(replicated) = replicated else { return self.series(changes).await };
-        let Some((mut state, needs_series)) = self.resumed(&replicated).await else {
-            let state = self.series(changes).await?;
-            return Some(GroupState { record_id: Some(replicated.record_id), ..state });
-        };
-
-        self.adopt_emergency_alerts(&mut state).await;
-        // Send the previous leader's alerts immediately, because the next evaluation may be far off.
-        self.remember(&state, false);
-        let before = NotifiedState::of(&state);
-        self.notify(&before, true);
-
-        if needs_series {
-            let before = Mutex::new(before);
-            state.add_series(self.while_notifying(&before, self.series(changes)).await?);
-            let store = &*self.ports.store;
-            let removed =
-                series_of_removed_rules(&self.configured, &replicated, store, self.now(), self.settings.outage);
-            match self.while_notifying(&before, removed).await {
-                Ok(series) => state.stale_series.extend(series),
-                Err(err) => warn!(group = self.configured.group.name, err, "Series of removed rules cannot be found"),
-            }
-        }
-
-        Some(state)
-    }
-
-    async fn adopt_emergency_alerts(&self, state: &mut GroupState) {
-        if let Some(alerts) = self.ports.store.emergency_alerts(self.configured.key()).await {
-            alerts.adopt(&self.configured, state, self.now());
-        }
-    }
-
-    /// Leaves the series of rules that have moved away to their new groups, and resumes the alerts of rules that may
-    /// have moved here.
-    async fn take_over_moved_rules(&self, state: &mut GroupState) {
-        self.all_rules.release_series(&self.configured.key(), state);
-        let before = Mutex::new(NotifiedState::of(state));
-        let new_rules = takeover::new_rules(state);
-        let restoring =
-            restore_added_rules(&self.configured, &*self.ports.store, self.now(), self.settings.outage, state);
-        // This is not retried, because it must not hold up the other rules.
-        if let Err(error) = self.while_notifying(&before, restoring).await {
-            warn!(group = self.configured.group.name, err = error, "Earlier alerts of added rules cannot be restored");
-        }
-
-        // An emergency evaluation has no log, and must not wait for old samples.
-        if self.ports.log.is_some() {
-            let store = &*self.ports.store;
-            let checking = takeover::check(&self.configured, store, self.now(), &new_rules, state);
-            self.while_notifying(&before, Box::pin(checking)).await;
-        }
-    }
-
-    /// Restores the group's state from its own series, retrying on errors.
-    async fn series(&self, changes: &mut watch::Receiver<u64>) -> Option<GroupState> {
-        loop {
-            match restore(&self.configured, &*self.ports.store, self.now(), self.settings.outage).await {
-                Ok(state) => return Some(state),
-                Err(error) => self.pause(&error, changes).await?,
-            }
-        }
-    }
-
-    /// Logs a read error and waits before the retry. Returns `None` if this node is no longer the leader or is
-    /// stopping.
-    async fn pause(&self, error: &str, changes: &mut watch::Receiver<u64>) -> Option<()> {
-        warn!(group = self.configured.group.name, err = error, "The rule group's state cannot be restored yet");
-        self.wait(RESTORE_PAUSE, changes).await;
-        (self.is_leader() && !self.stop.is_cancelled()).then_some(())
-    }
-
-    /// Restores the group's state from the Raft log. Also returns whether the stored series must be read too, to find
-    /// unlisted series or the last evaluated slot. Returns `None` if the group's first evaluation was not committed
-    /// completely.
-    async fn resumed(&self, replicated: &ReplicatedGroup) -> Option<(GroupState, bool)> {
-        let mut state = resume(replicated, &self.configured, self.now(), self.settings.outage)?;
-        let ConfiguredGroup { group, interval_ms, .. } = &*self.configured;
-        // The last evaluation may have been committed without writing its staleness markers. Writing them again is
-        // harmless.
-        let ended: Vec<LabelSet> = replicated.rules.iter().flat_map(|rule| rule.ended.iter().cloned()).collect();
-        let unfinished = match self.ports.store.end(ended.clone(), group.samples_at(replicated.slot?)).await {
-            Ok(()) => Vec::new(),
-            // The next evaluation marks these series as stale.
-            Err(_) => ended,
-        };
-        let needs_series = group.has_recording_rules() && *interval_ms < SLOT_WRITTEN_EACH_MS;
-        let is_unlisted = replicated.rules.iter().any(|rule| rule.is_unlisted);
-        state.stale_series.extend(unfinished);
-        Some((state, needs_series || is_unlisted))
-    }
-
-    /// Evaluates the recording rules at missed slots, so that their series have no gap. The last evaluated slot is
-    /// repeated too, because its samples may not have been written. Returns the slots at which rules were evaluated.
-    async fn catch_up(&self, state: &mut GroupState) -> Vec<TimestampMs> {
-        let Some(last) = state.slot else { return Vec::new() };
-        let newest = self.slots.newest(self.now());
-        // If the newest slot has not been evaluated, it is left to the regular evaluation of the whole group.
-        let end = if newest == last { newest + self.configured.interval_ms } else { newest };
-        let mut missed = self.slots.between((last - 1).max(self.last_slot_before_recovery()), end, CATCH_UP_MAX);
-        missed.retain(|slot| !self.may_read_lost_samples(*slot));
-
-        for &slot in &missed {
-            let before = state.rules.clone();
-            self.ports
-                .context(&self.settings, &self.configured, &self.batches)
-                .record(&self.configured.group, state, slot)
-                .await;
-            if slot == last {
-                // Existing samples stay unchanged. The repeated evaluation may produce different values, and their
-                // rejection is not an error.
-                for (rule, before) in state.rules.iter_mut().zip(before) {
-                    Arc::make_mut(&mut rule.written).extend(before.written.iter().cloned());
-                    rule.error = before.error;
-                }
-            }
-            state.slot = Some(slot);
-        }
-
-        if self.configured.group.has_recording_rules() { missed } else { Vec::new() }
-    }
-
     /// Evaluates a slot, and sends the alerts once they are committed. Returns false if another node has evaluated the
     /// group in the meantime.
     async fn evaluate(&self, state: &mut GroupState, slot: TimestampMs, metrics: &GroupMetrics) -> bool {
@@ -435,32 +274,6 @@ impl GroupRunner {
     /// Returns whether this is an extra evaluation after the catch-up, which must not add samples to recorded series.
     fn is_only_for_timers(&self, at: TimestampMs) -> bool {
         self.slots.newest(at) != at && self.ports.store.catches_up_until().is_some_and(|until| at > until)
-    }
-
-    /// Runs `work`, and resends the alerts at each slot that passes meanwhile. Recipients treat alerts that are not
-    /// repeated as resolved.
-    async fn while_notifying<T>(&self, newest: &Mutex<NotifiedState>, work: impl Future<Output = T>) -> T {
-        let mut work = std::pin::pin!(work);
-        loop {
-            let now = self.now();
-            tokio::select! {
-                result = &mut work => return result,
-                () = tokio::time::sleep(until(self.slots.next(now), now)) => {
-                    let newest = newest.lock().clone();
-                    self.notify(&newest, false);
-                }
-            }
-        }
-    }
-
-    /// Sends the alerts, unless they are incomplete. Also sends nothing if this node has lost the leadership, because
-    /// the new leader has newer state.
-    fn notify(&self, notified: &NotifiedState, is_newest: bool) {
-        let is_evaluated = notified.slot.is_some();
-        if (is_evaluated || !notified.state.lacks_alerts) && self.is_leader() {
-            let at = BatchTime { slot: self.slots.notified(notified.slot, self.now()), is_newest };
-            self.ports.notify(&self.configured, &notified.state, at, &self.settings, &self.all_rules);
-        }
     }
 
     fn now(&self) -> TimestampMs {

@@ -3,7 +3,7 @@
 //!
 //! Invariant: a rule is recorded only after it was loaded, so its age is never overstated.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -64,25 +64,32 @@ pub(super) fn start(app: &Arc<App>, led: Arc<OwnedPartitions>) {
 }
 
 async fn run((app, led): (Arc<App>, Arc<OwnedPartitions>)) {
+    let mut computed = HashMap::new();
     loop {
         pharos_tick::tick(CHECK_INTERVAL).await;
         if app.node.cluster.supports(Feature::ReplacedSamples) {
-            record_changes(&app, &led).await;
+            record_changes(&app, &led, &mut computed).await;
         }
     }
 }
 
 /// Reports the rules of the tenants for which this node is responsible, if they have changed.
-async fn record_changes(app: &App, led: &OwnedPartitions) {
+async fn record_changes(app: &App, led: &OwnedPartitions, computed: &mut HashMap<TenantId, Fingerprints>) {
     let mut tenants = app.tenants.all_groups();
     tenants.push((TenantId::anonymous(), app.rules.manager().configured()));
+
+    let mut earlier = std::mem::take(computed);
     for (tenant, groups) in tenants {
         let may_be_repaired = app.node.sources().rules(&tenant).is_some();
-        if !may_be_repaired || !led.of_tenant(tenant.clone()).is_leader("backfill", "") {
-            continue;
+        if may_be_repaired && led.of_tenant(tenant.clone()).is_leader("backfill", "") {
+            let unchanged = earlier.remove(&tenant).filter(|fingerprints| fingerprints.are_of(&groups));
+            computed.insert(tenant, unchanged.unwrap_or_else(|| Fingerprints::from_groups(groups)));
         }
+    }
 
-        let loaded = loaded_rules(app, &tenant, &groups);
+    for (tenant, Fingerprints { of_rules, .. }) in &*computed {
+        let loaded =
+            LoadedRules { tenant: tenant.to_string(), fingerprints: of_rules.clone(), at_ms: app.clock.now_ms() };
         // A tenant whose rules are still being loaded seems to have none.
         if loaded.fingerprints.is_empty() || app.node.meta().rule_ages().has_recorded(&loaded) {
             continue;
@@ -94,13 +101,24 @@ async fn record_changes(app: &App, led: &OwnedPartitions) {
     }
 }
 
-fn loaded_rules(app: &App, tenant: &TenantId, groups: &[Arc<ConfiguredGroup>]) -> LoadedRules {
-    let rules = groups.iter().flat_map(|configured| configured.group.rules.iter().map(move |rule| (configured, rule)));
-    let recording = rules.filter(|(_, rule)| matches!(rule, Rule::Recording(_))).take(RULES_MAX);
-    LoadedRules {
-        tenant: tenant.to_string(),
-        fingerprints: recording.map(|(configured, rule)| fingerprint(groups, configured, rule)).collect(),
-        at_ms: app.clock.now_ms(),
+/// The fingerprints of a tenant's recording rules. They are kept, because each rule is compared with all others.
+struct Fingerprints {
+    groups: Vec<Arc<ConfiguredGroup>>,
+    of_rules: BTreeSet<String>,
+}
+
+impl Fingerprints {
+    fn from_groups(groups: Vec<Arc<ConfiguredGroup>>) -> Self {
+        let rules =
+            groups.iter().flat_map(|configured| configured.group.rules.iter().map(move |rule| (configured, rule)));
+        let recording = rules.filter(|(_, rule)| matches!(rule, Rule::Recording(_))).take(RULES_MAX);
+        let of_rules = recording.map(|(configured, rule)| fingerprint(&groups, configured, rule)).collect();
+        Self { groups, of_rules }
+    }
+
+    /// A rule manager keeps the allocation of a group until that changes.
+    fn are_of(&self, groups: &[Arc<ConfiguredGroup>]) -> bool {
+        self.groups.iter().map(Arc::as_ptr).eq(groups.iter().map(Arc::as_ptr))
     }
 }
 
@@ -149,6 +167,16 @@ mod tests {
         let mut at_other_times = group("h", &[("r", "b")]);
         at_other_times.group.is_aligned = false;
         assert_eq!(of_first_rule(vec![group("g", &[("r", "a")]), at_other_times]), alone);
+    }
+
+    #[test]
+    fn fingerprints_are_kept_until_a_group_changes() {
+        let groups = vec![Arc::new(group("g", &[("r", "a")])), Arc::new(group("h", &[("s", "b")]))];
+        let fingerprints = Fingerprints::from_groups(groups.clone());
+        assert_eq!(fingerprints.of_rules.len(), 2);
+        assert!(fingerprints.are_of(&groups));
+        assert!(!fingerprints.are_of(&groups[..1]));
+        assert!(!fingerprints.are_of(&[groups[0].clone(), Arc::new(group("h", &[("s", "c")]))]));
     }
 
     #[test]

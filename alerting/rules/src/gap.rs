@@ -1,13 +1,15 @@
 //! The periods in which Pharos could not store samples, and how far each reaches into the input of a rule.
 //! `docs/adr/0063-missing-input.md` has the reasons for the bounds. Nothing here reads a clock or does I/O.
 
-mod history;
+mod outage;
+mod tracker;
 
 use pharos_model::time::rfc3339;
 use pharos_model::{LabelSet, TimeRange, TimestampMs};
 use serde::{Deserialize, Serialize};
 
-pub use self::history::{History, SharedHistory};
+pub use self::outage::Outage;
+pub use self::tracker::{GapTracker, SharedPeriods};
 use crate::doubt::Effect;
 use crate::inputs::Input;
 
@@ -39,6 +41,9 @@ pub struct Gap {
     pub to_ms: TimestampMs,
     /// Whether its cause is known to last. A query that succeeds meanwhile reads only partitions that work.
     pub is_open: bool,
+    /// When the quorum was last lost for [`LASTING_MS`] again, if the gap has moments of contact before that.
+    #[serde(skip)]
+    pub last_onset_ms: Option<TimestampMs>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,6 +63,10 @@ pub enum Cause {
 }
 
 impl Gap {
+    pub fn closed(cause: Cause, from_ms: TimestampMs, to_ms: TimestampMs) -> Self {
+        Self { cause, from_ms, to_ms, is_open: false, last_onset_ms: None }
+    }
+
     /// Returns a clause that says what has happened.
     pub fn describe(&self) -> String {
         let what = match self.cause {
@@ -117,7 +126,9 @@ impl Gap {
         end_ms: TimestampMs,
     ) -> Option<Effect> {
         let has_resumed = !self.is_open && newest_ms > self.to_ms;
-        let has_gone_on = newest_ms > self.from_ms + ONSET_MS && end_ms - newest_ms <= age_max_ms(input);
+        // A sample from a moment of contact does not show that its series has gone on through a later loss.
+        let onset_ms = self.last_onset_ms.filter(|onset_ms| *onset_ms < end_ms).unwrap_or(self.from_ms);
+        let has_gone_on = newest_ms > onset_ms + ONSET_MS && end_ms - newest_ms <= age_max_ms(input);
         (!has_resumed && !has_gone_on).then(|| effect_of_old_samples(input))
     }
 

@@ -21,7 +21,7 @@ use pharos_model::supervisor::Need;
 use pharos_model::{Feature, LabelSet, NodeId, TimestampMs, metrics};
 use pharos_replica::peers::reachability::Reachability;
 use pharos_replica::peers::{Message, Raw, client};
-use pharos_rules::gap::{Cause, Gap, LASTING_MS, SharedHistory};
+use pharos_rules::gap::{Cause, Gap, LASTING_MS, SharedPeriods};
 use pharos_rules::manager::RuleManager;
 use pharos_template::local_zone;
 use prometheus::{IntGauge, Registry};
@@ -64,7 +64,7 @@ struct Report {
     stale_rules: BTreeMap<String, BTreeSet<String>>,
     time_zone: String,
     /// `None` on a node without rules, and on one of an older release.
-    history: Option<SharedHistory>,
+    history: Option<SharedPeriods>,
     starved_targets: Vec<StarvedTarget>,
 }
 
@@ -112,7 +112,7 @@ impl HealthMonitor {
         loop {
             self.check(&mut previous).await;
             let now = self.node.clock().now_ms();
-            let gaps = self.node.gaps.history.lock().gaps(now, false);
+            let gaps = self.node.gaps.tracker.lock().gaps(now, false);
             let is_held = self.has_rules && gaps.iter().any(|gap| gap.holds_all_resolutions(now));
             match (held.get() == 1, is_held) {
                 (false, true) => warn!("samples cannot be stored: no alert of a rule is resolved until they can"),
@@ -136,7 +136,7 @@ impl HealthMonitor {
             stale_rules: self.tenants.stale_rules().into_iter().chain(self.rules.stale_rules()).collect(),
             time_zone: local_zone::description(),
             starved_targets: starved::targets(&self.scrapes),
-            history: self.has_rules.then(|| node.gaps.history.lock().shared(node.clock().now_ms())),
+            history: self.has_rules.then(|| node.gaps.tracker.lock().shared(node.clock().now_ms())),
         };
         serve_alerting(&node.handlers, &self.alertmanager, Some((self.tenants.clone(), Raw(own.to_bytes()))));
         let mut reports = self.reports_of(&reachability.peers).await;
@@ -149,7 +149,7 @@ impl HealthMonitor {
         self.record_gaps(&reports, previous);
 
         let failed_for = reports.iter().filter_map(|(_, it)| it.appends_failed_for_ms).max().map(Duration::from_millis);
-        let is_in_outage = node.gaps.history.lock().is_in_outage(node.clock().now_ms());
+        let is_in_outage = node.gaps.tracker.lock().is_in_outage(node.clock().now_ms());
         let was_quorum_lost = !previous.missing_nodes.is_empty();
         let is_quorum_lost = previous.quorum_loss.is_outage();
         if !is_quorum_lost {
@@ -195,7 +195,7 @@ impl HealthMonitor {
         let monotonic = node.clock().monotonic();
         let now = node.clock().now_ms();
         previous.quorum_loss.observe(lacks_quorum, monotonic);
-        node.gaps.history.lock().observe(!lacks_quorum && has_leaders, now);
+        node.gaps.tracker.lock().observe(!lacks_quorum && has_leaders, now);
 
         let leaderless_since = previous.leaderless_since.unwrap_or(monotonic);
         previous.leaderless_since = (!lacks_quorum && !has_leaders).then_some(leaderless_since);
@@ -204,7 +204,7 @@ impl HealthMonitor {
 
         // An outage explains these failures, which would otherwise be reported as a second one after it.
         let is_recent = |gap: &Gap| gap.cause == Cause::Outage && now - gap.to_ms <= APPEND_TIMEOUT_MS;
-        let had_outage = node.gaps.history.lock().gaps(now, false).iter().any(is_recent);
+        let had_outage = node.gaps.tracker.lock().gaps(now, false).iter().any(is_recent);
         if previous.quorum_loss.is_outage() || had_outage && !are_leaders_overdue {
             node.router().health().forget();
         }
@@ -215,16 +215,16 @@ impl HealthMonitor {
         let gaps = &self.node.gaps;
         let now = self.node.clock().now_ms();
         for (_, report) in reports {
-            let mut history = gaps.history.lock();
+            let mut tracker = gaps.tracker.lock();
             if let Some(shared) = &report.history {
-                history.merge(shared, now);
+                tracker.merge(shared, now);
             }
             if let Some(failed_for_ms) = report.appends_failed_for_ms.and_then(|ms| i64::try_from(ms).ok()) {
                 let cause = if failed_for_ms >= LASTING_MS { Cause::FailedWrites } else { Cause::Interruption };
-                history.record_failure(cause, now - failed_for_ms, now);
+                tracker.record_failure(cause, now - failed_for_ms, now);
             }
             for target in &report.starved_targets {
-                history.record_failure(target.cause(), target.since_ms, now);
+                tracker.record_failure(target.cause(), target.since_ms, now);
             }
         }
 

@@ -2,7 +2,7 @@ use super::*;
 use crate::inputs::of_expression;
 
 fn outage(from: i64, to: i64) -> Gap {
-    Gap { cause: Cause::Outage, from_ms: from * 1000, to_ms: to * 1000, is_open: false }
+    Gap::closed(Cause::Outage, from * 1000, to * 1000)
 }
 
 fn input(expression: &str) -> Input {
@@ -50,6 +50,9 @@ fn a_series_is_current_once_it_has_resumed_or_if_it_never_stopped() {
         (outage(100, 230), "x == 0", 200, Some(Effect::HoldsAll)),
         // The sender has caught up, and then fallen silent by itself.
         (outage(100, 230), "absent_over_time(x[45s])", 231, None),
+        // The target was last scraped in a moment of contact.
+        (outage(200, 290), "x == 0", 250, None),
+        (Gap { last_onset_ms: Some(250_000), ..outage(200, 290) }, "x == 0", 250, Some(Effect::HoldsAll)),
         (open.clone(), "x == 0", 250, None),
         // The sender has got a part of one batch through.
         (open, "absent_over_time(x[45s])", 250, Some(Effect::HoldsAll)),

@@ -1,4 +1,4 @@
-//! Keeps this node's [history of gaps](History), and the file with which it survives a restart of all nodes. Format:
+//! Keeps this node's [history of gaps](GapTracker), and the file with which it survives a restart of all nodes. Format:
 //! `docs/format/gaps.md`.
 
 use std::io;
@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use pharos_fs::{FileSystem, read_all, replace};
 use pharos_model::{Layout, TenantId, TimestampMs};
 use pharos_replica::off_thread;
-use pharos_rules::gap::{Cause, Gap, History};
+use pharos_rules::gap::{Cause, Gap, GapTracker};
 use serde::{Deserialize, Serialize};
 use tracing::warn;
 
@@ -27,7 +27,7 @@ struct File {
 
 #[derive(Debug)]
 pub(crate) struct Gaps {
-    pub(super) history: Mutex<History>,
+    pub(super) tracker: Mutex<GapTracker>,
     /// Whether partitions have no leader, although their replicas have long been in contact.
     pub(super) are_leaders_overdue: AtomicBool,
     /// What was last written to the file.
@@ -46,13 +46,13 @@ impl Gaps {
             }
             Vec::new()
         });
-        let history = Mutex::new(History::restored(saved.clone(), newest_sample));
-        Self { history, are_leaders_overdue: AtomicBool::new(false), saved: Mutex::new(saved), files, path }
+        let tracker = Mutex::new(GapTracker::restored(saved.clone(), newest_sample));
+        Self { tracker, are_leaders_overdue: AtomicBool::new(false), saved: Mutex::new(saved), files, path }
     }
 
     /// Returns the work of writing the file, if the gaps have changed. A failed write waits for the next change.
     pub(super) fn save(&self, now: TimestampMs) -> Option<impl Future<Output = ()> + Send + use<>> {
-        let gaps = self.history.lock().to_save(now);
+        let gaps = self.tracker.lock().to_save(now);
         if std::mem::replace(&mut *self.saved.lock(), gaps.clone()) == gaps {
             return None;
         }
@@ -79,17 +79,8 @@ fn read(files: &dyn FileSystem, path: &Path) -> io::Result<Vec<Gap>> {
 impl Node {
     /// Returns the recent gaps in the samples of a tenant.
     pub(crate) fn gaps_of(&self, tenant: &TenantId, layout: impl FnOnce() -> Layout) -> Vec<Gap> {
-        let mut gaps = self.whole_gaps_of(tenant, layout);
-        let history = self.gaps.history.lock();
-        let relapses: Vec<Gap> = gaps.iter().filter_map(|gap| history.since_relapse(gap)).collect();
-        gaps.extend(relapses);
-        gaps
-    }
-
-    /// Returns the gaps, with losses of a quorum that follow each other closely as one outage.
-    fn whole_gaps_of(&self, tenant: &TenantId, layout: impl FnOnce() -> Layout) -> Vec<Gap> {
         let now = self.clock.now_ms();
-        let mut gaps = self.gaps.history.lock().gaps(now, false);
+        let mut gaps = self.gaps.tracker.lock().gaps(now, false);
         gaps.retain(
             |gap| !matches!(&gap.cause, Cause::FailedScrapes { tenant: other, .. } if other != tenant.as_str()),
         );
@@ -124,8 +115,8 @@ mod tests {
     #[test]
     fn the_file_of_version_1_is_read() {
         let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/alerting/testdata/gaps-1.json");
-        let outage = Gap { cause: Cause::Outage, from_ms: 1_000, to_ms: 1_000, is_open: true };
-        let writes = Gap { cause: Cause::FailedWrites, from_ms: 2_000, to_ms: 92_000, is_open: false };
+        let outage = Gap { is_open: true, ..Gap::closed(Cause::Outage, 1_000, 1_000) };
+        let writes = Gap::closed(Cause::FailedWrites, 2_000, 92_000);
         assert_eq!(read(&Disk, &path).unwrap(), [outage, writes]);
     }
 }

@@ -1,40 +1,35 @@
-//! Decides when a loss of quorum is an outage to report. A moment of contact, as a node in a crash loop makes, neither
-//! ends the outage nor restarts its timer. All times are monotonic.
+//! Decides when this node reports that it lacks a quorum. Unlike a gap, that goes only by what the running process has seen:
+//! a node that has just started or woken up cannot tell yet who is missing. All times are monotonic.
 
 use std::time::Duration;
 
-use pharos_rules::gap::{LASTING_MS, RELAPSE_MS};
+use pharos_model::TimeRange;
+use pharos_rules::gap::Outage;
 
-const LASTING: Duration = Duration::from_millis(LASTING_MS.unsigned_abs());
-const RELAPSE: Duration = Duration::from_millis(RELAPSE_MS.unsigned_abs());
 /// An outage is reported until the quorum has been back for this long.
-const ENDED_AFTER: Duration = Duration::from_secs(10);
+const ENDED_AFTER_MS: i64 = 10_000;
 /// One observation counts for at most this long, because the process may have been suspended.
-const STEP_MAX: Duration = Duration::from_secs(4);
+const STEP_MAX_MS: i64 = 4_000;
 
 #[derive(Debug, Default)]
 pub(super) struct QuorumLoss {
-    /// The time without a quorum in the current outage.
-    lacked_for: Duration,
-    lacked_at: Option<Duration>,
-    observed_at: Duration,
+    newest: Option<Outage>,
+    observed_ms: i64,
 }
 
 impl QuorumLoss {
     pub(super) fn observe(&mut self, lacks_quorum: bool, now: Duration) {
-        let step = now.saturating_sub(std::mem::replace(&mut self.observed_at, now)).min(STEP_MAX);
-        if lacks_quorum {
-            self.lacked_for = if self.has_lacked_within(RELAPSE) { self.lacked_for + step } else { Duration::ZERO };
-            self.lacked_at = Some(now);
+        let now_ms = now.as_millis() as i64;
+        let loss = TimeRange::new(self.observed_ms.max(now_ms - STEP_MAX_MS), now_ms);
+        self.observed_ms = now_ms;
+
+        if lacks_quorum && !self.newest.as_mut().is_some_and(|outage| outage.absorb(loss)) {
+            self.newest = Some(Outage::from_loss(TimeRange::new(now_ms, now_ms)));
         }
     }
 
     pub(super) fn is_outage(&self) -> bool {
-        self.lacked_for >= LASTING && self.has_lacked_within(ENDED_AFTER)
-    }
-
-    fn has_lacked_within(&self, time: Duration) -> bool {
-        self.lacked_at.is_some_and(|at| self.observed_at < at + time)
+        self.newest.is_some_and(|outage| outage.is_lasting() && self.observed_ms < outage.range.end_ms + ENDED_AFTER_MS)
     }
 }
 

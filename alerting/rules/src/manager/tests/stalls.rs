@@ -14,7 +14,7 @@ impl Bench {
         self.store.respond(Duration::ZERO, Some("no quorum"));
         self.pass(seconds).await;
         self.store.respond(Duration::ZERO, None);
-        self.set_gap(Gap { cause: Cause::Outage, from_ms, to_ms: self.clock.now_ms(), is_open: false });
+        self.set_gap(Gap::closed(Cause::Outage, from_ms, self.clock.now_ms()));
     }
 
     fn set_gap(&self, gap: Gap) {
@@ -80,7 +80,7 @@ async fn scrapes_that_pharos_fails_start_and_resolve_no_alert_for_a_bounded_time
 
     let now = bench.clock.now_ms();
     let cause = Cause::FailedScrapes { tenant: String::new(), job: String::new(), instance: String::new() };
-    bench.set_gap(Gap { cause, from_ms: now, to_ms: now, is_open: true });
+    bench.set_gap(Gap { is_open: true, ..Gap::closed(cause, now, now) });
     bench.put_now("1", stale_nan());
     bench.put_now("2", 1.0);
     bench.pass(290).await;
@@ -126,7 +126,7 @@ async fn no_alert_is_resolved_while_samples_are_missing_but_new_ones_fire() {
     bench.apply("{alert: A, expr: up}").await;
     bench.pass(10).await;
     let now = bench.clock.now_ms();
-    bench.set_gap(Gap { cause: Cause::Interruption, from_ms: now, to_ms: now, is_open: true });
+    bench.set_gap(Gap { is_open: true, ..Gap::closed(Cause::Interruption, now, now) });
     bench.store.put("up", "1", bench.clock.now_ms(), stale_nan());
     bench.store.put("up", "2", bench.clock.now_ms(), 1.0);
     bench.pass(3600).await;

@@ -1,0 +1,50 @@
+//! Decides which losses of a quorum are one outage, and whether that lasts. A node in a crash loop makes moments of contact,
+//! which neither end an outage nor restart its timer.
+
+use pharos_model::{TimeRange, TimestampMs};
+
+use super::{Cause, Gap, LASTING_MS, RELAPSE_MS};
+
+#[derive(Clone, Copy, Debug)]
+pub struct Outage {
+    /// From the start of the first loss to the end of the last.
+    pub range: TimeRange,
+    /// The total length of the losses.
+    lost_ms: i64,
+    last_onset_ms: Option<TimestampMs>,
+}
+
+impl Outage {
+    pub fn from_loss(loss: TimeRange) -> Self {
+        Self { range: loss, lost_ms: loss.end_ms - loss.start_ms, last_onset_ms: None }
+    }
+
+    /// Adds a later loss. Returns false, and changes nothing, if that begins another outage.
+    pub fn absorb(&mut self, loss: TimeRange) -> bool {
+        if loss.start_ms - self.range.end_ms >= RELAPSE_MS {
+            return false;
+        }
+
+        let length_ms = loss.end_ms - loss.start_ms;
+        self.range.end_ms = loss.end_ms;
+        self.lost_ms += length_ms;
+        if length_ms >= LASTING_MS {
+            self.last_onset_ms = Some(loss.start_ms);
+        }
+        true
+    }
+
+    pub fn is_lasting(&self) -> bool {
+        self.lost_ms >= LASTING_MS
+    }
+
+    pub(super) fn gap(&self, is_open: bool) -> Gap {
+        Gap {
+            cause: if self.is_lasting() { Cause::Outage } else { Cause::Interruption },
+            from_ms: self.range.start_ms,
+            to_ms: self.range.end_ms,
+            is_open,
+            last_onset_ms: self.last_onset_ms,
+        }
+    }
+}

@@ -29,6 +29,8 @@ pub struct Doubt {
     pub problem: Arc<str>,
     /// Whether the samples are expected within seconds.
     pub is_temporary: bool,
+    /// Whether series with current samples contribute to the same results, which are then withheld only for a bounded time.
+    pub is_bounded: bool,
 }
 
 /// The results that are in doubt. Each is identified by the values of some of its labels.
@@ -37,7 +39,11 @@ pub struct Doubts(BTreeMap<LabelNames, HashMap<LabelSet, Doubt>>);
 
 impl Doubt {
     pub fn new(effect: Effect, problem: impl Into<Arc<str>>) -> Self {
-        Self { effect, series: None, problem: problem.into(), is_temporary: false }
+        Self { effect, series: None, problem: problem.into(), is_temporary: false, is_bounded: false }
+    }
+
+    fn strength(&self) -> (Effect, bool) {
+        (self.effect, !self.is_bounded)
     }
 
     pub fn reason(&self) -> String {
@@ -93,7 +99,7 @@ impl Doubts {
     /// Returns the doubt with the strongest effect on a result.
     pub fn about(&self, result: &LabelSet) -> Option<&Doubt> {
         let all = self.0.iter().filter_map(|(names, doubts)| doubts.get(&result.filter(|name| names.contains(name))));
-        all.max_by_key(|doubt| doubt.effect)
+        all.max_by_key(|doubt| doubt.strength())
     }
 
     /// Returns the doubt that keeps a result from counting as returned.
@@ -118,7 +124,7 @@ impl Doubts {
     fn insert(&mut self, names: &LabelNames, labels: &LabelSet, doubt: &Doubt) {
         let key = labels.filter(|name| names.contains(name));
         let known = self.0.entry(names.clone()).or_default().entry(key).or_insert_with(|| doubt.clone());
-        if known.effect < doubt.effect {
+        if known.strength() < doubt.strength() {
             *known = doubt.clone();
         }
     }

@@ -56,6 +56,8 @@ pub struct RuleState {
     pub took: Duration,
     /// Alerts from before an outage, which may still be resumed.
     pub(crate) restored_alerts: BTreeMap<LabelSet, RestoredAlert>,
+    /// For how long each result has been withheld although some of its series have current samples.
+    pub(crate) withheld_for_ms: BTreeMap<LabelSet, i64>,
     /// Whether the rule is new to its group, and its earlier alerts have not been looked up yet.
     pub(crate) is_added: bool,
     /// Series that the rule has written and not marked stale.

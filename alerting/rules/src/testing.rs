@@ -1,4 +1,4 @@
-//! Test doubles for rules: a store whose only expressions are metric names, and an in-memory state log.
+//! Test doubles for rules: a store whose only expressions are metric names and `count(up)`, and an in-memory state log.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -79,6 +79,11 @@ impl Store for Metrics {
             }
             if let Some(reason) = failure {
                 return Err(reason.to_owned());
+            }
+            if expression == "count(up)" {
+                let count = self.query("up", at).await?.elements.len();
+                let element = Element { labels: LabelSet::empty(), point: Point::Float(count as f64) };
+                return Ok(RuleInput { elements: vec![element], ..RuleInput::default() });
             }
             let all = self.series.lock().unwrap();
             let of_name = all.iter().filter(|(labels, _)| labels.metric_name() == Some(expression));

@@ -1,7 +1,7 @@
 //! Finds the results of an alerting rule that the [gaps](crate::gap) of its store may have influenced. Without a recent
 //! gap, it reads nothing.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashSet};
 
 use pharos_model::{LabelSet, TimeRange, TimestampMs};
 use tracing::warn;
@@ -81,21 +81,38 @@ impl EvaluationContext<'_> {
         }
 
         let Some(range) = gap.lookup(input, at) else { return Ok(false) };
-        let doubt = Doubt::new(Effect::HoldsAll, format!("has no current sample: {}", gap.describe()));
-        for newest in self.store.newest(input.matchers.clone(), range).await? {
-            if let Some(effect) = gap.effect_of_series(input, newest.ts, range.end_ms) {
-                doubts.add(input, newest.labels, Doubt { effect, ..doubt.clone() });
-            }
-        }
+        let doubt = Doubt::new(effect_of_old_samples(input), format!("has no current sample: {}", gap.describe()));
+        self.check_series(input, gap, range, &doubt, doubts).await?;
 
         let Some(range) = gap.midway_lookup(input, at) else { return Ok(true) };
         let doubt = Doubt::new(effect_of_thin_range(input), format!("has too few samples: {}", gap.describe()));
-        for newest in self.store.newest(input.matchers.clone(), range).await? {
-            if gap.effect_of_series(input, newest.ts, range.end_ms).is_some() {
-                doubts.add(input, newest.labels, doubt.clone());
-            }
-        }
+        self.check_series(input, gap, range, &doubt, doubts).await?;
         Ok(true)
+    }
+
+    /// Adds `doubt` for each series that has no current sample at the end of `range`.
+    async fn check_series(
+        &self,
+        input: &Input,
+        gap: &Gap,
+        range: TimeRange,
+        doubt: &Doubt,
+        doubts: &mut Doubts,
+    ) -> Result<(), String> {
+        let found = self.store.newest(input.matchers.clone(), range).await?;
+        let (current, old): (Vec<_>, Vec<_>) =
+            found.into_iter().partition(|newest| gap.effect_of_series(input, newest.ts, range.end_ms).is_none());
+        if old.is_empty() {
+            return Ok(());
+        }
+
+        let result_of = |series: &LabelSet| series.filter(|name| input.preserved.contains(name));
+        let with_current_series: HashSet<LabelSet> = current.iter().map(|newest| result_of(&newest.labels)).collect();
+        for newest in old {
+            let is_bounded = with_current_series.contains(&result_of(&newest.labels));
+            doubts.add(input, newest.labels, Doubt { is_bounded, ..doubt.clone() });
+        }
+        Ok(())
     }
 
     /// Doubts the results of the targets whose scrapes Pharos has failed.

@@ -56,6 +56,31 @@ async fn after_an_outage_only_a_current_sample_fires_a_pending_alert() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_open_outage_holds_an_aggregate_for_a_bounded_time_if_some_of_its_series_go_on() {
+    for goes_on in [true, false] {
+        let bench = Bench::new();
+        ["1", "2"].into_iter().for_each(|label| bench.put_now(label, 1.0));
+        let from_ms = bench.clock.now_ms();
+        bench.set_gap(Gap { is_open: true, ..Gap::closed(Cause::Outage, from_ms, from_ms + 3_600_000) });
+        bench.pass(20).await;
+        bench.apply("{alert: A, expr: count(up)}").await;
+
+        let mut states = Vec::new();
+        for _ in 0..4 {
+            for _ in 0..14 {
+                if goes_on {
+                    bench.put_now("2", 1.0);
+                }
+                bench.pass(10).await;
+            }
+            states.push(bench.last_rule().0);
+        }
+        let at_last = if goes_on { vec![Firing] } else { Vec::new() };
+        assert_eq!(states, [Vec::new(), Vec::new(), at_last.clone(), at_last], "every 140 s, goes on: {goes_on}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_sample_that_arrives_during_an_evaluation_does_not_vouch_for_an_older_one() {
     let bench = Bench::new();
     bench.put_now("1", 1.0);

@@ -22,6 +22,7 @@ pub mod metrics;
 pub mod orphans;
 pub mod ownership;
 pub mod series_lists;
+pub mod starvation;
 pub mod status;
 pub mod target;
 pub mod target_report;
@@ -56,6 +57,7 @@ pub use body_budget::BODIES_BYTES_MAX;
 pub use manager::{PoolError, ScrapeManager};
 pub use metrics::ScrapeMetrics;
 pub use ownership::{Ownership, OwnsAll};
+pub use starvation::StarvationListener;
 pub use status::{Health, ScrapeStatus, TargetStatus};
 pub use target::Target;
 
@@ -101,6 +103,7 @@ pub struct ScrapeOptions {
     pub query_memory: MemoryBudget,
     /// Learns how late the scrapes are, and has the grace of their timeouts.
     pub deadlines: Deadlines,
+    pub starvation_listener: Option<Arc<dyn StarvationListener>>,
 }
 
 /// Optional scrape features, which are off unless enabled.

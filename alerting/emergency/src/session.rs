@@ -118,6 +118,8 @@ fn start_scraper(context: &Context, head: &Arc<Head>, targets: &Arc<AffectedTarg
         sink: head.clone(),
         ownership: targets.clone(),
         metrics: ScrapeMetrics::new(&Registry::new()).expect(EMPTY_REGISTRY),
+        // No other node reads these scrapes.
+        starvation_listener: None,
         ..context.scraping.options.clone()
     };
     ScrapeManager::start(options, context.scraping.targets.clone())

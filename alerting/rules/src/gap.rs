@@ -63,6 +63,15 @@ pub enum Cause {
     },
 }
 
+/// A target whose scrapes a node has failed since `since_ms`, for lack of memory or CPU.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct StarvedTarget {
+    pub tenant: String,
+    pub job: String,
+    pub instance: String,
+    pub since_ms: TimestampMs,
+}
+
 impl Gap {
     pub fn closed(cause: Cause, from_ms: TimestampMs, to_ms: TimestampMs) -> Self {
         Self { cause, from_ms, to_ms, is_open: false, last_onset_ms: None }

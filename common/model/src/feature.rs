@@ -176,6 +176,8 @@ features! {
     WholeScrapes = 10,
     /// The Raft log of a tenant's home partition follows the progress of its sources.
     SourceProgress = 10,
+    /// A node announces the scrapes that it fails for lack of memory or CPU, before it stores them.
+    StarvedTargets = 10,
     /// Replicas compare a running hash of the entries that they have applied.
     LogHashes = 10,
     /// The progress of a backfill lists the periods that it has skipped.

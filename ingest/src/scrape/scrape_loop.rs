@@ -402,7 +402,11 @@ impl ScrapeLoop {
         // Other nodes would take a target that only this node can discover for a removed one.
         let log = self.options.ownership.list_log().filter(|_| !spec.target.is_local);
         let mut hindrance = error.and_then(|error| Hindrance::from_scrape(&error, &spec.config));
-        self.live.note_starvation(hindrance.is_some_and(|it| it != Hindrance::DefaultLimit), at);
+        if self.live.note_starvation(hindrance.is_some_and(|it| it != Hindrance::DefaultLimit), at)
+            && let Some(listener) = &self.options.starvation_listener
+        {
+            listener.starved(&spec.target, at).await;
+        }
         if let Err(error) = self.appender.append(scrape, log).await {
             warn!(target = spec.target.url_text, %error, "scrape commit failed");
             hindrance = hindrance.or(Hindrance::from_append(&error));

@@ -59,9 +59,12 @@ pub(super) struct TargetState {
 }
 
 impl TargetState {
-    pub(super) fn note_starvation(&self, is_starved: bool, at: TimestampMs) {
+    /// Returns whether the starvation begins with this scrape.
+    pub(super) fn note_starvation(&self, is_starved: bool, at: TimestampMs) -> bool {
         let mut since = self.starved_since.lock();
+        let begins = is_starved && since.is_none();
         *since = is_starved.then_some(since.unwrap_or(at));
+        begins
     }
 }
 

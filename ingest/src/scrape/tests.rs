@@ -11,6 +11,7 @@ mod log;
 mod ownership;
 mod samples;
 mod snapshots;
+mod starved;
 mod targets;
 mod virtual_time;
 
@@ -234,6 +235,8 @@ struct Setting {
     /// A lower bound on the scrape timeout. A timeout cannot exceed its interval, but a busy machine can stall for
     /// longer than that.
     timeout_min: Duration,
+    bodies_bytes_max: usize,
+    starvation_listener: Option<Arc<dyn StarvationListener>>,
 }
 
 impl Default for Setting {
@@ -246,6 +249,8 @@ impl Default for Setting {
             ownership,
             sync_pause: Duration::ZERO,
             timeout_min: Duration::from_secs(60),
+            bodies_bytes_max: BODIES_BYTES_MAX,
+            starvation_listener: None,
         }
     }
 }
@@ -255,7 +260,9 @@ impl World {
         Self::within(Setting::default())
     }
 
-    fn within(Setting { sink, clock, ownership, sync_pause, timeout_min }: Setting) -> Self {
+    fn within(setting: Setting) -> Self {
+        let Setting { sink, clock, ownership, sync_pause, timeout_min, bodies_bytes_max, starvation_listener } =
+            setting;
         let registry = Registry::new();
         let fs = Arc::new(InMemory::default());
         let options = ScrapeOptions {
@@ -269,9 +276,10 @@ impl World {
             sink: sink.clone(),
             ownership,
             offset_seed: 0,
-            bodies_bytes_max: BODIES_BYTES_MAX,
+            bodies_bytes_max,
             query_memory: MemoryBudget::unlimited(),
             deadlines: Deadlines::default(),
+            starvation_listener,
             hasher: SeriesHasher::new(7),
             metrics: ScrapeMetrics::new(&registry).unwrap(),
             sync_pause,

@@ -21,7 +21,7 @@ use pharos_model::supervisor::Need;
 use pharos_model::{Feature, LabelSet, NodeId, TimestampMs, metrics};
 use pharos_replica::peers::reachability::Reachability;
 use pharos_replica::peers::{Message, Raw, client};
-use pharos_rules::gap::{Cause, Gap, LASTING_MS, SharedPeriods};
+use pharos_rules::gap::{Cause, Gap, LASTING_MS, SharedPeriods, StarvedTarget};
 use pharos_rules::manager::RuleManager;
 use pharos_template::local_zone;
 use prometheus::{IntGauge, Registry};
@@ -39,7 +39,7 @@ use crate::views::ClusterViews;
 use built_in::BuiltInAlerts;
 pub(crate) use gaps::Gaps;
 use quorum_loss::QuorumLoss;
-use starved::StarvedTarget;
+pub(crate) use starved::StarvationAnnouncer;
 
 /// The interval between checks, and the timeout for a peer's report.
 const INTERVAL: Duration = Duration::from_secs(2);
@@ -223,9 +223,7 @@ impl HealthMonitor {
                 let cause = if failed_for_ms >= LASTING_MS { Cause::FailedWrites } else { Cause::Interruption };
                 tracker.record_failure(cause, now - failed_for_ms, now);
             }
-            for target in &report.starved_targets {
-                tracker.record_failure(target.cause(), target.since_ms, now);
-            }
+            tracker.record_starved(&report.starved_targets, now);
         }
 
         if previous.saving.as_ref().is_none_or(AbortOnDropHandle::is_finished) {

@@ -65,6 +65,7 @@ pub(super) fn serve_alerting(handlers: &Handlers, own: &Arc<OwnAlertmanager>, st
         match request {
             AlertingRequest::Health => return Ok(started?.1),
             AlertingRequest::Memory => return Ok(Raw(own.host.context.node.alert_budget.report().to_bytes())),
+            AlertingRequest::Starved(targets) => own.host.context.node.record_starved(&targets),
             AlertingRequest::SaveTenant(tenant) => started?.0.save(&tenant).await?,
             AlertingRequest::Save => {
                 own.get().ok_or_else(|| rejected(NOT_CONFIGURED))?.save().await.map_err(rejected)?

@@ -15,6 +15,7 @@ use pharos_replica::peers::partition_locator::PartitionLocator;
 use pharos_replica::peers::{Empty, Raw};
 use pharos_replica::{peer_request, raw_message};
 use pharos_rpc::peers::CallError;
+use pharos_rules::gap::StarvedTarget;
 use pharos_watch::Latest;
 use serde::{Deserialize, Serialize};
 use tracing::warn;
@@ -47,6 +48,8 @@ pub(crate) enum AlertingRequest {
     Health,
     /// Return the report on the memory for alerts.
     Memory,
+    /// Record that the sender has begun to fail the scrapes of these targets. The response is empty.
+    Starved(Vec<StarvedTarget>),
 }
 peer_request!(AlertingRequest: Call(Alerting) -> Raw);
 
@@ -156,6 +159,13 @@ impl Peers for ClusterPeers {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_announcement_of_starved_targets_keeps_its_format() {
+        let text = r#"{"starved":[{"tenant":"anonymous","job":"node","instance":"db-1:9100","since_ms":1000}]}"#;
+        let request: AlertingRequest = serde_json::from_str(text).unwrap();
+        assert_eq!(serde_json::to_string(&request).unwrap(), text);
+    }
 
     #[test]
     fn persistent_rejections_are_logged_once() {

@@ -14,6 +14,7 @@ use pharos_write::ha_log::HomePartitions;
 
 use super::store::OpenStore;
 use crate::LocalScrapes;
+use crate::alerting::health::StarvationAnnouncer;
 use crate::flags::ServerFlags;
 use crate::start_error::StartError;
 use crate::write::scrape_threads::ScrapeThreads;
@@ -98,6 +99,7 @@ fn scraping_context(
         bodies_bytes_max: store.shares.scrape_bodies,
         query_memory: store.memory.clone(),
         deadlines: node.deadlines.clone(),
+        starvation_listener: Arc::new(StarvationAnnouncer::new(Arc::clone(node))),
         threads: ScrapeThreads::start(&*node.host).map_err(|error| StartError::Scrape(error.to_string()))?,
     })
 }

@@ -15,7 +15,8 @@ use pharos_http_client::{ClientContext, EnvironmentProxies, check_clients};
 use pharos_ingest::drop_rules::DropRules;
 use pharos_ingest::scrape::orphans::OrphanSweeper;
 use pharos_ingest::scrape::{
-    Ownership, PoolError, SYNC_PAUSE_DEFAULT, ScrapeFeatures, ScrapeManager, ScrapeMetrics, ScrapeOptions, ScrapeStatus,
+    Ownership, PoolError, SYNC_PAUSE_DEFAULT, ScrapeFeatures, ScrapeManager, ScrapeMetrics, ScrapeOptions,
+    ScrapeStatus, StarvationListener,
 };
 use pharos_ingest::series_hash::SeriesHasher;
 use pharos_memory::MemoryBudget;
@@ -113,6 +114,7 @@ pub(crate) struct ScrapingContext {
     pub bodies_bytes_max: usize,
     pub query_memory: MemoryBudget,
     pub deadlines: Deadlines,
+    pub starvation_listener: Arc<dyn StarvationListener>,
     pub threads: ScrapeThreads,
 }
 
@@ -143,6 +145,7 @@ impl Scraping {
             bodies_bytes_max: context.bodies_bytes_max,
             query_memory: context.query_memory,
             deadlines: context.deadlines,
+            starvation_listener: Some(context.starvation_listener),
         };
 
         let manager = ScrapeManager::start(options.clone(), discovery.targets());

@@ -6,7 +6,7 @@ use pharos_model::{Periods, TimeRange, TimestampMs};
 use serde::{Deserialize, Serialize};
 
 use super::outage::Outage;
-use super::{Cause, Gap, LASTING_MS, RELAPSE_MS};
+use super::{Cause, Gap, LASTING_MS, RELAPSE_MS, StarvedTarget};
 
 /// A gap is forgotten this long after its end. That leaves time for rules with a query offset.
 const KEPT_MS: i64 = 900_000;
@@ -77,6 +77,12 @@ impl GapTracker {
     /// Records that something has been failing since `from_ms`, and still does.
     pub fn record_failure(&mut self, cause: Cause, from_ms: TimestampMs, now: TimestampMs) {
         self.add_failure(cause, Period { from_ms: from_ms.min(now), to_ms: now });
+    }
+
+    pub fn record_starved(&mut self, targets: &[StarvedTarget], now: TimestampMs) {
+        for StarvedTarget { tenant, job, instance, since_ms } in targets.iter().cloned() {
+            self.record_failure(Cause::FailedScrapes { tenant, job, instance }, since_ms, now);
+        }
     }
 
     pub fn shared(&self, now: TimestampMs) -> SharedPeriods {

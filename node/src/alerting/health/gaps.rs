@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use pharos_fs::{FileSystem, read_all, replace};
 use pharos_model::{Layout, TenantId, TimestampMs};
 use pharos_replica::off_thread;
-use pharos_rules::gap::{Cause, Gap, GapTracker};
+use pharos_rules::gap::{Cause, Gap, GapTracker, StarvedTarget};
 use serde::{Deserialize, Serialize};
 use tracing::warn;
 
@@ -77,6 +77,10 @@ fn read(files: &dyn FileSystem, path: &Path) -> io::Result<Vec<Gap>> {
 }
 
 impl Node {
+    pub(crate) fn record_starved(&self, targets: &[StarvedTarget]) {
+        self.gaps.tracker.lock().record_starved(targets, self.clock.now_ms());
+    }
+
     /// Returns the recent gaps in the samples of a tenant.
     pub(crate) fn gaps_of(&self, tenant: &TenantId, layout: impl FnOnce() -> Layout) -> Vec<Gap> {
         let now = self.clock.now_ms();

@@ -1,44 +1,110 @@
-//! The targets that seem to be down, because this node lacks the memory or the CPU to scrape them.
+//! Tells the rules of all nodes which targets seem to be down, because this node lacks the memory or the CPU to scrape them.
+//! The first failure is announced before it is stored, and the health reports then keep its gap open.
 
-use pharos_ingest::scrape::ScrapeStatus;
-use pharos_model::TimestampMs;
-use pharos_rules::gap::Cause;
-use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+use std::time::Duration;
 
-/// Maximum size of the names in one report, which must fit into one response. Further targets count as down.
+use futures::future::{BoxFuture, join_all};
+use parking_lot::Mutex;
+use pharos_ingest::scrape::{ScrapeStatus, StarvationListener, Target};
+use pharos_model::{Feature, TimestampMs};
+use pharos_replica::peers::client;
+use pharos_rules::gap::StarvedTarget;
+
+use crate::Node;
+use crate::alerting::transport::AlertingRequest;
+
+/// Maximum size of the names in one message. Further targets count as down.
 const NAME_BYTES_MAX: usize = 32 << 10;
-/// What a target takes in a report besides its names.
+/// What a target takes in a message besides its names.
 const TARGET_OVERHEAD_BYTES: usize = 64;
+/// A peer that takes longer learns of the targets from the next health report.
+const ANNOUNCEMENT_TIMEOUT: Duration = Duration::from_secs(2);
 
-#[derive(Debug, Serialize, Deserialize)]
-pub(super) struct StarvedTarget {
-    tenant: String,
-    job: String,
-    instance: String,
-    pub since_ms: TimestampMs,
+/// Returns the targets for a health report.
+pub(super) fn targets(scrapes: &ScrapeStatus) -> Vec<StarvedTarget> {
+    let pools = scrapes.pools();
+    let active = pools.values().flat_map(|pool| &pool.active);
+    fitting(active.filter_map(|status| Some(starved_target(&status.target, status.starved_since()?))))
 }
 
-impl StarvedTarget {
-    pub(super) fn cause(&self) -> Cause {
-        Cause::FailedScrapes { tenant: self.tenant.clone(), job: self.job.clone(), instance: self.instance.clone() }
+/// Many targets starve at once, so those that begin during one announcement share the next.
+#[derive(Debug)]
+pub(crate) struct StarvationAnnouncer {
+    node: Arc<Node>,
+    next: Mutex<Announcement>,
+    sending: tokio::sync::Mutex<()>,
+}
+
+#[derive(Debug, Default)]
+struct Announcement {
+    number: u64,
+    targets: Vec<StarvedTarget>,
+}
+
+impl StarvationAnnouncer {
+    pub(crate) fn new(node: Arc<Node>) -> Self {
+        Self { node, next: Mutex::default(), sending: tokio::sync::Mutex::default() }
+    }
+
+    /// Returns the number of the announcement that will have the target.
+    fn enqueue(&self, target: StarvedTarget) -> u64 {
+        let mut next = self.next.lock();
+        next.targets.push(target);
+        next.number
+    }
+
+    /// Returns the targets of an announcement, unless another scrape has made it.
+    fn take(&self, number: u64) -> Option<Vec<StarvedTarget>> {
+        let mut next = self.next.lock();
+        let following = Announcement { number: number + 1, targets: Vec::new() };
+        (next.number == number).then(|| std::mem::replace(&mut *next, following).targets)
+    }
+
+    async fn announce(&self, targets: Vec<StarvedTarget>) {
+        self.node.record_starved(&targets);
+        if !self.node.cluster.supports(Feature::StarvedTargets) {
+            return;
+        }
+
+        let locator = &self.node.local.locator;
+        let request = AlertingRequest::Starved(targets);
+        let mut calls = Vec::new();
+        for peer in locator.reachability().peers {
+            calls.push(client::call(&**locator.peers(), peer, &request, ANNOUNCEMENT_TIMEOUT));
+        }
+        join_all(calls).await;
     }
 }
 
-pub(super) fn targets(scrapes: &ScrapeStatus) -> Vec<StarvedTarget> {
-    let pools = scrapes.pools();
-    let starved = pools.values().flat_map(|pool| &pool.active).filter_map(|status| {
-        Some(StarvedTarget {
-            since_ms: status.starved_since()?,
-            tenant: status.target.tenant.to_string(),
-            job: status.target.labels.get_or_empty("job").to_owned(),
-            instance: status.target.labels.get_or_empty("instance").to_owned(),
+impl StarvationListener for StarvationAnnouncer {
+    fn starved<'a>(&'a self, target: &'a Target, since_ms: TimestampMs) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let number = self.enqueue(starved_target(target, since_ms));
+            let _sending = self.sending.lock().await;
+            if let Some(targets) = self.take(number) {
+                let targets = fitting(targets.into_iter());
+                self.announce(targets).await;
+            }
         })
-    });
+    }
+}
 
+fn starved_target(target: &Target, since_ms: TimestampMs) -> StarvedTarget {
+    StarvedTarget {
+        tenant: target.tenant.to_string(),
+        job: target.labels.get_or_empty("job").to_owned(),
+        instance: target.labels.get_or_empty("instance").to_owned(),
+        since_ms,
+    }
+}
+
+/// Returns the first targets, as far as they fit into one message.
+fn fitting(targets: impl Iterator<Item = StarvedTarget>) -> Vec<StarvedTarget> {
     let mut bytes = 0;
     let fits = |target: &StarvedTarget| {
         bytes += TARGET_OVERHEAD_BYTES + target.tenant.len() + target.job.len() + target.instance.len();
         bytes <= NAME_BYTES_MAX
     };
-    starved.take_while(fits).collect()
+    targets.take_while(fits).collect()
 }

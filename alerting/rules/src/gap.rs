@@ -179,6 +179,13 @@ impl Gap {
         (is_read && at <= self.from_ms + HOLD_MAX_MS).then_some((job.as_str(), instance.as_str()))
     }
 
+    /// Returns whether an evaluation of `input` at `at` may lack samples because of this gap.
+    pub(crate) fn may_affect(&self, input: &Input, at: TimestampMs) -> bool {
+        self.lookup(input, at).is_some()
+            || self.effect_on_window(input, at).is_some()
+            || self.failed_target(input, at).is_some()
+    }
+
     /// Returns whether failed scrapes have lately held `input` for as long as they may. Further ones then hold nothing,
     /// because targets that fail in turn would hold an aggregate for ever.
     pub(crate) fn has_used_up_hold(&self, input: &Input, at: TimestampMs) -> bool {

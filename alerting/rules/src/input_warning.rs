@@ -10,7 +10,7 @@ pub enum InputWarningKind {
     Withheld,
     /// An alert has not started or ended, because its input is in doubt.
     Held,
-    /// Samples are lost, expired, hidden by a limit, or in a store that did not respond.
+    /// Samples were not stored, or are lost, expired, hidden by a limit, or in a store that did not respond.
     Missing,
     /// Downsampled data stood in for expired samples.
     Estimated,

@@ -1,4 +1,4 @@
-//! Finds the results of an alerting rule that the [gaps](crate::gap) of its store may have influenced. Without a recent
+//! Finds the results of a rule that the [gaps](crate::gap) of its store may have influenced. Without a recent
 //! gap, it reads nothing.
 
 use std::collections::{BTreeSet, HashSet};
@@ -10,6 +10,7 @@ use super::{EvaluationContext, EvaluationSlot};
 use crate::doubt::{Doubt, Doubts, Effect};
 use crate::gap::{CATCH_UP_MS, Cause, Gap, effect_of_old_samples, effect_of_thin_range, target_of};
 use crate::group::AlertingRule;
+use crate::input_warning::{InputWarning, InputWarningKind};
 use crate::inputs::{self, Input};
 
 impl EvaluationContext<'_> {
@@ -41,6 +42,34 @@ impl EvaluationContext<'_> {
         checked.unwrap_or(false)
     }
 
+    /// Returns a warning if a recording rule may lack samples. It looks no series up, because the results are stored anyway.
+    pub(super) fn gap_warning(&self, now: EvaluationSlot<'_>, expression: &str) -> Option<InputWarning> {
+        let mut gaps = self.store.gaps();
+        gaps.retain(|gap| gap.cause != Cause::Interruption);
+        if gaps.is_empty() {
+            return None;
+        }
+
+        let at = now.samples();
+        let gap = match self.inputs_of(now, expression) {
+            Ok(inputs) => gaps.iter().find(|gap| inputs.iter().any(|input| gap.may_affect(input, at))),
+            Err(_) => gaps.iter().find(|gap| gap.holds_unchecked(at)),
+        }?;
+        let text = format!("the results may be wrong, because {}", gap.describe());
+        Some(InputWarning { kind: InputWarningKind::Missing, text })
+    }
+
+    /// Fails if it cannot be told what the expression reads.
+    fn inputs_of(&self, now: EvaluationSlot<'_>, expression: &str) -> Result<Vec<Input>, String> {
+        if !now.group.source_tenants.is_empty() {
+            return Err("it reads other tenants".to_owned());
+        }
+        match self.recordings {
+            Some(recordings) => recordings.inputs_of(expression),
+            None => inputs::of_expression(expression),
+        }
+    }
+
     /// This and the following checks return whether they have looked series up.
     async fn check_inputs(
         &self,
@@ -49,14 +78,7 @@ impl EvaluationContext<'_> {
         gaps: &[Gap],
         doubts: &mut Doubts,
     ) -> Result<bool, String> {
-        if !now.group.source_tenants.is_empty() {
-            return Err("it reads other tenants".to_owned());
-        }
-        let inputs = match self.recordings {
-            Some(recordings) => recordings.inputs_of(&rule.source)?,
-            None => inputs::of_expression(&rule.source)?,
-        };
-
+        let inputs = self.inputs_of(now, &rule.source)?;
         let mut has_looked_up = false;
         for input in &inputs {
             for gap in gaps {

@@ -88,7 +88,10 @@ impl EvaluationContext<'_> {
             store.query(rule.source(), now.samples()).await.map_err(RuleError::Store)?;
         let mut next = RuleState { input_warnings: warnings, ..state.clone() };
         let elements = match rule {
-            Rule::Recording(rule) => recorded(rule, doubts.trusted(elements), now.group.limit)?,
+            Rule::Recording(rule) => {
+                next.input_warnings.extend(self.gap_warning(now, &rule.source));
+                recorded(rule, doubts.trusted(elements), now.group.limit)?
+            }
             Rule::Alerting(rule) => {
                 let has_alerts = state.alerts.values().any(Alert::is_active) || !state.restored_alerts.is_empty();
                 if (has_alerts || !elements.is_empty()) && self.audit(now, rule, &mut doubts).await {

@@ -81,6 +81,21 @@ async fn an_open_outage_holds_an_aggregate_for_a_bounded_time_if_some_of_its_ser
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_recording_rule_warns_while_it_may_read_a_gap() {
+    let bench = Bench::new();
+    bench.apply("{record: r, expr: up}").await;
+    bench.pass(20).await;
+    assert_eq!(bench.last_rule().1, None);
+
+    bench.pass_outage(60).await;
+    bench.pass(20).await;
+    let warning = bench.last_rule().1;
+    assert!(warning.as_ref().is_some_and(|it| it.contains("could not store all samples from")), "{warning:?}");
+    bench.pass(120).await;
+    assert_eq!(bench.last_rule().1, None);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_sample_that_arrives_during_an_evaluation_does_not_vouch_for_an_older_one() {
     let bench = Bench::new();
     bench.put_now("1", 1.0);

@@ -40,17 +40,17 @@ impl Deadlines {
         UrgentWork { all: self.clone(), id }
     }
 
-    /// Records a sign of life of work that depends on somebody else, and so counts only while it makes progress.
-    pub fn record(&self, began: Instant, allowed: Duration) {
+    /// Records the time that some work has used. Work that depends on somebody else passes only this node's part.
+    pub fn record(&self, used: Duration, allowed: Duration) {
         let mut state = self.0.lock();
-        state.recorded = state.recorded.max(lateness(began, allowed));
+        state.recorded = state.recorded.max(lateness(used, allowed));
     }
 
     /// Returns the largest part of its time that any work has used up since the last call. Work is overdue above 1.
     pub fn take_lateness(&self) -> f64 {
         let mut state = self.0.lock();
         let recorded = std::mem::take(&mut state.recorded);
-        state.running.values().map(|(began, allowed)| lateness(*began, *allowed)).fold(recorded, f64::max)
+        state.running.values().map(|(began, allowed)| lateness(began.elapsed(), *allowed)).fold(recorded, f64::max)
     }
 
     /// Returns the time that urgent work adds to its timeouts, because the node is short of CPU.
@@ -63,15 +63,15 @@ impl Deadlines {
     }
 }
 
-fn lateness(began: Instant, allowed: Duration) -> f64 {
-    began.elapsed().div_duration_f64(allowed.max(ALLOWED_MIN))
+fn lateness(used: Duration, allowed: Duration) -> f64 {
+    used.div_duration_f64(allowed.max(ALLOWED_MIN))
 }
 
 impl Drop for UrgentWork {
     fn drop(&mut self) {
         let ended = self.all.0.lock().running.remove(&self.id);
         if let Some((began, allowed)) = ended {
-            self.all.record(began, allowed);
+            self.all.record(began.elapsed(), allowed);
         }
     }
 }

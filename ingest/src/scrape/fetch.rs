@@ -65,8 +65,8 @@ impl Request {
         deadlines: &Deadlines,
         expected_bytes: &mut usize,
     ) -> Result<Fetched, ScrapeError> {
-        let timer = FetchTimer::new(deadlines, self.timeout);
-        let mut expired = pin!(timer.expired(ThreadTimes::of_current_thread));
+        let timer = FetchTimer::new(deadlines, self.timeout, ThreadTimes::of_current_thread);
+        let mut expired = pin!(timer.expired());
         let response = tokio::select! {
             biased;
             response = client.get(url, &self.headers) => response?,

@@ -35,6 +35,9 @@ pub(crate) struct LinkReport {
     /// The responder's [grace](crate::cpu_delay).
     #[serde(default, skip_serializing_if = "is_zero")]
     pub grace_ms: u64,
+    /// The ID of the responder's machine, while its scrapes or rules are late for lack of CPU.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub needs_cpu_on: Option<String>,
 }
 
 fn is_zero(value: &u64) -> bool {
@@ -58,13 +61,14 @@ pub(crate) struct Links {
     /// For each degraded link, the well-connected nodes whose links to that node are degraded too. No set is empty.
     witnesses: BTreeMap<NodeId, BTreeSet<NodeId>>,
     grace: Duration,
+    needs_cpu_on: Option<String>,
 }
 
 pub(crate) type SharedLinks = Arc<Mutex<Links>>;
 
 impl Links {
     pub(crate) fn new(own: NodeId) -> Self {
-        Self { own, links: BTreeMap::new(), witnesses: BTreeMap::new(), grace: Duration::ZERO }
+        Self { own, links: BTreeMap::new(), witnesses: BTreeMap::new(), grace: Duration::ZERO, needs_cpu_on: None }
     }
 
     /// Starts or continues to measure the links to `nodes`. A link that is not watched for a while is forgotten.
@@ -81,6 +85,15 @@ impl Links {
     /// Returns the time that this node adds to its timeouts, because it is [short of CPU](crate::cpu_delay).
     pub(crate) fn grace(&self) -> Duration {
         self.grace
+    }
+
+    pub(crate) fn set_needs_cpu_on(&mut self, machine: Option<String>) {
+        self.needs_cpu_on = machine;
+    }
+
+    /// The last report of a node that has stopped responding does not count.
+    pub(crate) fn peer_needs_cpu_on(&self, machine: &str) -> bool {
+        self.links.values().any(|link| link.report().needs_cpu_on.as_deref() == Some(machine) && !link.is_stalled())
     }
 
     /// Judges all links, once per [`SAMPLE_INTERVAL`].
@@ -118,7 +131,14 @@ impl Links {
     /// Returns the response to a probe from `caller`.
     pub(crate) fn report_for(&self, caller: NodeId, yields: bool) -> LinkReport {
         let slow = self.links.get(&caller).is_some_and(Link::is_slow);
-        LinkReport { slow, degraded: self.degraded().collect(), yields, grace_ms: self.grace.as_millis() as u64 }
+        let grace_ms = self.grace.as_millis() as u64;
+        LinkReport {
+            slow,
+            degraded: self.degraded().collect(),
+            yields,
+            grace_ms,
+            needs_cpu_on: self.needs_cpu_on.clone(),
+        }
     }
 
     pub(crate) fn degraded(&self) -> impl Iterator<Item = NodeId> {

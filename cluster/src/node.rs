@@ -458,6 +458,16 @@ impl RaftNode {
         self.router.grace()
     }
 
+    /// Tells the peers that probe this node on which machine its work is late for lack of CPU, if it is.
+    pub fn set_needs_cpu_on(&self, machine: Option<String>) {
+        self.links().lock().set_needs_cpu_on(machine);
+    }
+
+    /// Returns whether a node that shares a group with this one, or takes its requests, says so of this machine.
+    pub fn peer_needs_cpu_on(&self, machine: &str) -> bool {
+        self.links().lock().peer_needs_cpu_on(machine)
+    }
+
     pub(crate) fn uptime(&self) -> Duration {
         self.context.clock.monotonic().saturating_sub(self.opened_at)
     }

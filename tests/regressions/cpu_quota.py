@@ -18,7 +18,10 @@ PERIOD_US = 100_000
 
 
 class Quota:
-    """Gives each server that `program` starts the same quota. It begins at one core, by which a node sizes its thread pools."""
+    """Gives each server that `program` starts the same quota. It begins at one core, by which a node sizes its thread pools.
+
+    After `share`, all servers are in one cgroup, and have one quota together.
+    """
 
     def __init__(self, group: Servers, pharos: str) -> None:
         # The name of a cgroup is this and the ID of its process.
@@ -29,6 +32,12 @@ class Quota:
         launcher.write_text(f'#!/bin/sh -e\n{enter}\nexec "{pharos}" "$@"\n')
         launcher.chmod(0o755)
         self.program = str(launcher)
+
+    def share(self) -> None:
+        first, *others = self.cgroups()
+        for cgroup in others:
+            (first / "cgroup.procs").write_text(cgroup.name.removeprefix(self.prefix))
+            cgroup.rmdir()
 
     def cgroups(self) -> list[Path]:
         return sorted(PARENT.glob(f"{self.prefix}*"))
@@ -48,8 +57,9 @@ class Quota:
 
     def cores_of_busiest(self, seconds: float) -> float:
         def used(cgroup: Path) -> float:
-            stat = Path(f"/proc/{cgroup.name.removeprefix(self.prefix)}/stat").read_text().rpartition(")")[2].split()
-            return (int(stat[11]) + int(stat[12])) / os.sysconf("SC_CLK_TCK")
+            processes = (cgroup / "cgroup.procs").read_text().split()
+            stats = [Path(f"/proc/{process}/stat").read_text().rpartition(")")[2].split() for process in processes]
+            return sum(int(stat[11]) + int(stat[12]) for stat in stats) / os.sysconf("SC_CLK_TCK")
 
         before = {cgroup: used(cgroup) for cgroup in self.cgroups()}
         time.sleep(seconds)

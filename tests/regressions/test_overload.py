@@ -112,14 +112,17 @@ def test_dashboards_make_way_for_scrapes_and_rules(group, mock, quota):
     outcomes, problems = overload(quota, [server], dashboard, 4, 5)
 
     assert set(outcomes) == {"served", "shed"}
-    assert any("sheds queries, because its scrapes or rules are late for lack of CPU" in problem for problem in problems)
+    assert any("sheds queries, because scrapes or rules are late for lack of CPU" in problem for problem in problems)
     assert metric(server, SHED.format("query")) > 0
 
 
 @pytest.mark.long
-def test_three_nodes_miss_nothing_in_ten_minutes_of_too_many_dashboards(group, mock, quota):
+@pytest.mark.parametrize("quotas", ["separate", "shared"])
+def test_three_nodes_miss_nothing_in_ten_minutes_of_too_many_dashboards(group, mock, quota, quotas):
     """The release served every dashboard, missed evaluations, and reported no problem."""
     nodes = cluster(group, quota.program, 3, "--cluster.partitions=3", config=config_of(group, mock, 15, 14))
+    if quotas == "shared":
+        quota.share()
     outcomes, problems = overload(quota, nodes, dashboard, 15, 40, clients=36)
 
     assert set(outcomes) == {"served", "shed"}

@@ -55,7 +55,9 @@ impl Scene {
                 let report = match peer(*node) {
                     RoundTripMs(ms) if self.now - *began < Duration::from_millis(ms) => return true,
                     Deaf | Down => None,
-                    responds => Some(LinkReport { slow: responds == SlowInReturn, degraded, yields: false, grace_ms }),
+                    responds => {
+                        Some(LinkReport { slow: responds == SlowInReturn, degraded, grace_ms, ..LinkReport::default() })
+                    }
                 };
                 self.links.finish_probe(*node, report, self.now);
                 false
@@ -95,6 +97,19 @@ fn a_shortage_of_cpu_excuses_slow_responses_but_only_up_to_a_limit() {
     assert!(excludes(0, 4000, RoundTripMs(4000)));
     assert!(!excludes(1000, 4000, RoundTripMs(4000)));
     assert!(excludes(4000, 4000, Deaf));
+}
+
+#[test]
+fn a_peer_needs_cpu_only_on_its_machine_and_while_it_keeps_saying_so() {
+    let mut peer = Links::new(SUSPECT);
+    peer.set_needs_cpu_on(Some("a".to_owned()));
+    let mut scene = Scene::new();
+    assert!(!scene.links.peer_needs_cpu_on("a"));
+
+    scene.links.finish_probe(SUSPECT, Some(peer.report_for(NodeId(1), false)), scene.now);
+    assert!(scene.links.peer_needs_cpu_on("a") && !scene.links.peer_needs_cpu_on("b"));
+    assert!(!scene.excludes_after(3, QUICK, Down));
+    assert!(!scene.links.peer_needs_cpu_on("a"));
 }
 
 #[test]

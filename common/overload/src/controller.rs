@@ -1,7 +1,7 @@
 //! Decides how far queries and pushes are held back. It is pure, and counts time in its own steps.
 //!
 //! It holds back nothing unless scrapes or rules are late *and* threads wait for a CPU. The first alone is a slow target
-//! or an election, and the second alone is a busy node.
+//! or an election, and the second alone is a busy node. The late work may be that of a peer on the same machine.
 
 #[cfg(test)]
 mod tests;
@@ -27,9 +27,9 @@ const CANCELING_LEVEL_MIN: usize = 4;
 const CALM_STEPS: u32 = 10;
 
 /// If work has been overdue in this many steps although pushes were held back, they are not its problem. A rule group
-/// that can never be on time must not cost the senders their samples.
+/// that can never be on time must not cost the senders their samples, nor the peers their queries.
 const FUTILE_STEPS_MAX: u32 = 60;
-/// Pushes are then spared for this many steps. Futile steps are also forgotten after this many without another.
+/// Both are then spared for this many steps. Futile steps are also forgotten after this many without another.
 const SPARED_STEPS: u32 = 1_200;
 
 /// What has happened since the last step.
@@ -38,6 +38,8 @@ pub struct Observation {
     /// See [`Deadlines::take_lateness`](crate::Deadlines::take_lateness).
     pub lateness: f64,
     pub lacks_cpu: bool,
+    /// Whether a peer on the same machine [needs help](Decision::needs_help).
+    pub peer_needs_help: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -48,6 +50,9 @@ pub struct Decision {
     pub pushes: Permits,
     /// Whether all running queries but one should be canceled.
     pub cancels_queries: bool,
+    /// Whether peers that lack CPU should hold back their queries too. It follows only from this node's own work, so
+    /// that nodes cannot keep each other throttled.
+    pub needs_help: bool,
 }
 
 #[derive(Debug, Default)]
@@ -63,9 +68,10 @@ impl Controller {
         let lateness = if observed.lacks_cpu { observed.lateness } else { 0.0 };
         self.count_futile_step(lateness);
 
-        let needed = if lateness >= NEARLY_OVERDUE && self.futile_steps < FUTILE_STEPS_MAX {
+        let is_futile = self.futile_steps >= FUTILE_STEPS_MAX;
+        let needed = if lateness >= NEARLY_OVERDUE && !is_futile {
             QUERY_PERMITS.len() + PUSH_PERMITS.len()
-        } else if lateness >= LATE {
+        } else if lateness >= LATE || (observed.lacks_cpu && observed.peer_needs_help) {
             QUERY_PERMITS.len()
         } else {
             0
@@ -78,6 +84,7 @@ impl Controller {
             queries: permits(&QUERY_PERMITS, self.level),
             pushes: permits(&PUSH_PERMITS, self.level.saturating_sub(QUERY_PERMITS.len())),
             cancels_queries: needed > 0 && self.level >= CANCELING_LEVEL_MIN,
+            needs_help: lateness >= LATE && !is_futile,
         }
     }
 

@@ -28,6 +28,11 @@ pub struct CpuTimes {
     threads: HashMap<OsString, ThreadTimes>,
 }
 
+/// Returns the boot ID of the kernel, which all processes and containers that compete for its CPUs share.
+pub fn machine_id() -> Option<String> {
+    fs::read_to_string("/proc/sys/kernel/random/boot_id").ok().map(|id| id.trim().to_owned())
+}
+
 impl ThreadTimes {
     pub fn of_current_thread() -> Self {
         Self::read(Path::new("/proc/thread-self")).unwrap_or_default()

@@ -10,6 +10,6 @@ mod deadlines;
 mod throttle;
 
 pub use controller::{Controller, Decision, LATE, Observation, STEP};
-pub use cpu_times::{CpuTimes, ThreadTimes};
+pub use cpu_times::{CpuTimes, ThreadTimes, machine_id};
 pub use deadlines::{Deadlines, UrgentWork};
 pub use throttle::{Permits, Throttle};

@@ -4,14 +4,14 @@
 use std::time::Duration;
 
 use pharos_model::metrics;
-use pharos_overload::{Controller, CpuTimes, Decision, LATE, Observation};
+use pharos_overload::{Controller, CpuTimes, Decision, LATE, Observation, machine_id};
 use prometheus::{Gauge, IntCounterVec, IntGauge, Registry};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
 use crate::App;
 
-/// The CPU times are read only from this lateness on, so that a healthy node does not pay for that.
+/// The CPU times are read only from this lateness on, or for a peer, so that a healthy cluster does not pay for that.
 const MEASURED_LATENESS_MIN: f64 = LATE / 2.0;
 /// The status shows for this long that a request was shed.
 const SHED_SHOWN_FOR: Duration = Duration::from_secs(15);
@@ -48,6 +48,7 @@ impl Metrics {
 #[derive(Debug)]
 pub(super) struct Shedding {
     controller: Controller,
+    machine: Option<String>,
     cpu_times: Option<CpuTimes>,
     holds_back_since: Option<Instant>,
     /// When a request of each of the [`KINDS`] was last shed.
@@ -61,6 +62,7 @@ impl Shedding {
     pub(super) fn new(metrics: Metrics) -> Self {
         Self {
             controller: Controller::default(),
+            machine: machine_id(),
             cpu_times: None,
             holds_back_since: None,
             last_shed: [None; 4],
@@ -73,6 +75,7 @@ impl Shedding {
     pub(super) fn step(&mut self, app: &App) -> Vec<String> {
         let observed = self.observe(app);
         let decision = self.controller.step(observed);
+        app.node.cluster.set_needs_cpu_on(self.machine.as_ref().filter(|_| decision.needs_help).cloned());
         let shed = [
             app.engine.throttle(&decision),
             app.lookups.throttle(decision.queries),
@@ -86,11 +89,13 @@ impl Shedding {
 
     fn observe(&mut self, app: &App) -> Observation {
         let lateness = app.node.deadlines.take_lateness();
-        let measures = lateness >= MEASURED_LATENESS_MIN && app.node.host.has_own_process();
+        let peer_needs_help = self.machine.as_ref().is_some_and(|machine| app.node.cluster.peer_needs_cpu_on(machine));
+        let measures = (lateness >= MEASURED_LATENESS_MIN || peer_needs_help) && app.node.host.has_own_process();
         let earlier = self.cpu_times.take();
         self.cpu_times = measures.then(CpuTimes::of_process);
         let readings = self.cpu_times.as_ref().zip(earlier);
-        Observation { lateness, lacks_cpu: readings.is_some_and(|(now, earlier)| now.lacks_cpu_since(&earlier)) }
+        let lacks_cpu = readings.is_some_and(|(now, earlier)| now.lacks_cpu_since(&earlier));
+        Observation { lateness, lacks_cpu, peer_needs_help }
     }
 
     fn record(&mut self, observed: Observation, decision: Decision, shed: [u64; 4]) {
@@ -124,7 +129,7 @@ impl Shedding {
         let recent = recent.filter(|(_, last_shed)| last_shed.is_some_and(|at| at.elapsed() < SHED_SHOWN_FOR));
         let shed = recent.map(|((_, name), _)| name).collect::<Vec<_>>().join(" and ");
 
-        let cause = "because its scrapes or rules are late for lack of CPU";
+        let cause = "because scrapes or rules are late for lack of CPU";
         if shed.is_empty() {
             let has_lasted = self.holds_back_since.is_some_and(|since| since.elapsed() >= HELD_BACK_SHOWN_AFTER);
             return has_lasted.then(|| format!("delays requests, {cause}"));

@@ -14,6 +14,8 @@ struct Model {
     push_threads: f64,
     /// The threads of other processes.
     other_threads: f64,
+    /// The threads that the queries of a peer keep runnable on the same CPU.
+    peer_query_threads: f64,
 }
 
 #[derive(Debug, Default)]
@@ -22,6 +24,11 @@ struct Outcome {
     /// The parts of the time in which queries and pushes were held back.
     queries_held: f64,
     pushes_held: f64,
+    peer_queries_held: f64,
+}
+
+fn starved(lateness: f64) -> Observation {
+    Observation { lateness, lacks_cpu: true, peer_needs_help: false }
 }
 
 impl Model {
@@ -29,6 +36,8 @@ impl Model {
     fn run(self, mut decide: impl FnMut(Observation) -> Decision) -> Outcome {
         let mut outcome = Outcome::default();
         let mut decision = Decision::default();
+        let mut peer = Controller::default();
+        let mut peer_permits: Permits = None;
         let mut next_slot = 0;
         let mut began = 0;
         let mut work_left = 0.0;
@@ -46,10 +55,12 @@ impl Model {
             let active = |permits: Permits| permits.unwrap_or(1.0).min(1.0);
             let requests = self.query_threads * active(decision.queries) + self.push_threads * active(decision.pushes);
             let lateness = if work_left > 0.0 { f64::from(step + 1 - began) / f64::from(INTERVAL_STEPS) } else { 0.0 };
-            work_left -= 1.0 / (1.0 + requests + self.other_threads);
+            work_left -= 1.0 / (1.0 + requests + self.other_threads + self.peer_query_threads * active(peer_permits));
 
             // Under a quota, even a single thread waits.
-            decision = decide(Observation { lateness, lacks_cpu: true });
+            peer_permits = peer.step(Observation { peer_needs_help: decision.needs_help, ..starved(0.0) }).queries;
+            decision = decide(starved(lateness));
+            outcome.peer_queries_held += peer_permits.map_or(0.0, |_| 1.0 / f64::from(steps));
             outcome.queries_held += decision.queries.map_or(0.0, |_| 1.0 / f64::from(steps));
             outcome.pushes_held += decision.pushes.map_or(0.0, |_| 1.0 / f64::from(steps));
         }
@@ -68,7 +79,7 @@ impl Model {
 
 #[test]
 fn a_busy_node_or_machine_holds_back_nothing_while_rules_are_on_time() {
-    let model = Model { rules: 0.02, query_threads: 4.0, push_threads: 4.0, other_threads: 10.0 };
+    let model = Model { rules: 0.02, query_threads: 4.0, push_threads: 4.0, other_threads: 10.0, ..Model::default() };
     let outcome = model.controlled();
     assert_eq!((outcome.missed, outcome.queries_held, outcome.pushes_held), (0, 0.0, 0.0));
 }
@@ -76,7 +87,8 @@ fn a_busy_node_or_machine_holds_back_nothing_while_rules_are_on_time() {
 #[test]
 fn work_that_is_late_for_another_reason_than_cpu_holds_back_nothing() {
     let mut controller = Controller::default();
-    assert!((0..100).all(|_| controller.step(Observation { lateness: 5.0, lacks_cpu: false }) == Decision::default()));
+    let observed = Observation { lateness: 5.0, lacks_cpu: false, peer_needs_help: true };
+    assert!((0..100).all(|_| controller.step(observed) == Decision::default()));
 }
 
 #[test]
@@ -86,6 +98,25 @@ fn rules_miss_nothing_beside_a_flood_of_queries() {
         assert!(model.uncontrolled().missed > 10, "{model:?}");
         assert_eq!(model.controlled().missed, 0, "{model:?}");
     }
+}
+
+#[test]
+fn rules_miss_nothing_beside_the_queries_of_a_peer_that_shares_the_cpu() {
+    for rules in [0.3, 0.5, 0.7] {
+        let model = Model { rules, peer_query_threads: 3.0, ..Model::default() };
+        let mut controller = Controller::default();
+        let alone = model.run(|observed| Decision { needs_help: false, ..controller.step(observed) });
+        assert!(alone.missed > 10, "{model:?}: {alone:?}");
+        assert_eq!(model.controlled().missed, 0, "{model:?}");
+    }
+}
+
+#[test]
+fn a_node_that_helps_a_peer_spares_its_pushes_and_asks_for_no_help_itself() {
+    let mut controller = Controller::default();
+    let observed = Observation { peer_needs_help: true, ..starved(0.0) };
+    let decision = (0..100).fold(Decision::default(), |_, _| controller.step(observed));
+    assert_eq!((decision.queries, decision.pushes, decision.needs_help), (Some(0.0625), None, false));
 }
 
 #[test]
@@ -101,24 +132,22 @@ fn pushes_are_held_back_only_if_holding_back_queries_is_not_enough() {
 }
 
 #[test]
-fn a_group_that_can_never_be_on_time_does_not_keep_pushes_held_back() {
+fn a_group_that_can_never_be_on_time_does_not_keep_pushes_or_peers_held_back() {
     for rules in [1.2, 2.0, 10.0] {
         let outcome = Model { rules, push_threads: 0.2, ..Model::default() }.controlled();
-        assert!(outcome.pushes_held < 0.25, "{rules}: {outcome:?}");
+        assert!(outcome.pushes_held < 0.25 && outcome.peer_queries_held < 0.35, "{rules}: {outcome:?}");
     }
 }
 
 #[test]
 fn queries_keep_a_permit_and_everything_is_released_within_a_minute() {
     let mut controller = Controller::default();
-    let mut after = |steps, lateness| {
-        (0..steps).fold(Decision::default(), |_, _| controller.step(Observation { lateness, lacks_cpu: true }))
-    };
-    assert_eq!(after(1, 0.9), Decision { level: 1, queries: Some(4.0), pushes: None, cancels_queries: false });
+    let mut after = |steps, lateness| (0..steps).fold(Decision::default(), |_, _| controller.step(starved(lateness)));
+    assert_eq!(after(1, 0.9), Decision { level: 1, queries: Some(4.0), needs_help: true, ..Decision::default() });
     assert_eq!(
         after(99, 0.9),
-        Decision { level: 11, queries: Some(0.0625), pushes: Some(0.25), cancels_queries: true }
+        Decision { level: 11, queries: Some(0.0625), pushes: Some(0.25), cancels_queries: true, needs_help: true }
     );
-    assert_eq!(after(50, 0.0), Decision { level: 6, queries: Some(0.0625), pushes: None, cancels_queries: false });
+    assert_eq!(after(50, 0.0), Decision { level: 6, queries: Some(0.0625), ..Decision::default() });
     assert_eq!(after(60, 0.0), Decision::default());
 }

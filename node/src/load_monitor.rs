@@ -16,8 +16,8 @@ use crate::App;
 use crate::connection_limit::ConnectionUsage;
 use crate::write::sender_health::SenderHealth;
 
-/// The senders are checked once in this many steps.
-const SENDERS_EVERY: u64 = 4;
+/// The status is updated once in this many steps.
+const STATUS_EVERY: u64 = 4;
 
 #[derive(Clone, Debug)]
 pub(crate) struct LoadMonitor {
@@ -36,7 +36,9 @@ impl LoadMonitor {
         let monitor =
             Self { app: Arc::downgrade(app), connections, scrapes, metrics: Metrics::register(&app.registry)? };
         app.tasks.spawn("load", Need::Optional, monitor, Self::run);
-        app.tasks.spawn("scrape-grace", Need::Optional, app.node.deadlines.clone(), measure_grace);
+        if app.node.member.is_none() {
+            app.tasks.spawn("scrape-grace", Need::Optional, app.node.deadlines.clone(), measure_grace);
+        }
         Ok(())
     }
 
@@ -51,16 +53,21 @@ impl LoadMonitor {
             let Some(app) = self.app.upgrade() else { return };
             let cluster = &app.node.cluster;
 
-            cluster.set_problems(ProblemSource::Overload, shedding.step(&app));
-            cluster.set_problems(ProblemSource::Scrapes, self.scrapes.hindrances());
-            if step % SENDERS_EVERY == 0 {
+            shedding.step(&app);
+            if app.node.member.is_some() {
+                app.node.deadlines.set_grace(cluster.grace());
+            }
+
+            if step % STATUS_EVERY == 0 {
+                cluster.set_problems(ProblemSource::Overload, Vec::from_iter(shedding.problem()));
+                cluster.set_problems(ProblemSource::Scrapes, self.scrapes.hindrances());
                 cluster.set_problems(ProblemSource::Senders, senders.check(app.receiver.check_cache()));
             }
         }
     }
 }
 
-/// Gives scrapes the grace of Raft. Raft's own measurement does not run on a standalone node.
+/// Measures the grace of scrapes on a standalone node. A member of a cluster uses the grace that it measures for Raft.
 async fn measure_grace(deadlines: Deadlines) {
     let mut ticks = pharos_tick::ticks(cpu_delay::TIMER_INTERVAL);
     let mut delays = CpuDelay::default();

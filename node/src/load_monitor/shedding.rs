@@ -71,8 +71,7 @@ impl Shedding {
         }
     }
 
-    /// Takes one step, and returns the problems for the status.
-    pub(super) fn step(&mut self, app: &App) -> Vec<String> {
+    pub(super) fn step(&mut self, app: &App) {
         let observed = self.observe(app);
         let decision = self.controller.step(observed);
         app.node.cluster.set_needs_cpu_on(self.machine.as_ref().filter(|_| decision.needs_help).cloned());
@@ -84,7 +83,6 @@ impl Shedding {
         ];
 
         self.record(observed, decision, shed);
-        Vec::from_iter(self.problem())
     }
 
     fn observe(&mut self, app: &App) -> Observation {
@@ -124,7 +122,8 @@ impl Shedding {
         }
     }
 
-    fn problem(&self) -> Option<String> {
+    /// Returns the problem for the status.
+    pub(super) fn problem(&self) -> Option<String> {
         let recent = KINDS.into_iter().zip(self.last_shed);
         let recent = recent.filter(|(_, last_shed)| last_shed.is_some_and(|at| at.elapsed() < SHED_SHOWN_FOR));
         let shed = recent.map(|((_, name), _)| name).collect::<Vec<_>>().join(" and ");

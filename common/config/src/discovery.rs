@@ -280,14 +280,27 @@ pub struct TargetGroup {
 }
 
 impl TargetGroup {
-    /// Returns the labels of each target. A target's own labels take precedence over those of the group.
+    /// Returns the labels of each target.
     pub fn label_sets(&self) -> impl Iterator<Item = LabelSet> {
-        self.targets.iter().enumerate().map(|(i, address)| {
-            let group = self.labels.iter().map(|(name, value)| (name.as_str(), value.as_str()));
-            let found = self.common.iter().chain(self.target_labels.get(i).into_iter().flat_map(LabelSet::iter));
-            let found = found.map(|label| (label.name, label.value));
-            LabelSet::from_pairs(group.chain(found).chain([(ADDRESS_LABEL, address.as_str())]))
-        })
+        (0..self.targets.len()).map(|index| self.label_set(index))
+    }
+
+    /// Returns the labels of the target at `index`. Its own labels take precedence over those of the group.
+    pub fn label_set(&self, index: usize) -> LabelSet {
+        let own = self.target_labels.get(index).into_iter().flat_map(LabelSet::iter);
+        let own = own.map(|label| (label.name, label.value));
+        LabelSet::from_pairs(self.shared_labels().chain(own).chain([(ADDRESS_LABEL, self.targets[index].as_str())]))
+    }
+
+    /// Moves `labels` into `common`, where they take a fraction of the memory. The labels of the targets stay the same.
+    pub fn pack_labels(&mut self) {
+        self.common = LabelSet::from_pairs(self.shared_labels());
+        self.labels = BTreeMap::new();
+    }
+
+    fn shared_labels(&self) -> impl Iterator<Item = (&str, &str)> {
+        let written = self.labels.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+        written.chain(self.common.iter().map(|label| (label.name, label.value)))
     }
 }
 

@@ -124,7 +124,8 @@ impl FileDiscovery {
         let name = path.to_string_lossy();
         for (i, group) in groups.iter_mut().enumerate() {
             group.source = format!("{name}:{i}");
-            group.labels.insert(FILE_LABEL.to_owned(), name.clone().into_owned());
+            group.pack_labels();
+            group.common = group.common.with(FILE_LABEL, &name);
         }
         if let Ok(modified) = self.fs.modified(path) {
             self.metrics.file_mtime.with_label_values(&[&name]).set(modified as f64 / 1000.0);

@@ -87,7 +87,7 @@ impl HttpDiscovery {
             groups_from_json(&text).map_err(|e| SentSecrets::from_response(&response).mask(&e.to_string()))?;
         for (i, group) in groups.iter_mut().enumerate() {
             group.source = format!("{}:{i}", self.url.as_configured());
-            group.labels.insert(URL_LABEL.to_owned(), self.url.as_configured().to_owned());
+            group.common = group.common.with(URL_LABEL, self.url.as_configured());
         }
         Ok(groups)
     }

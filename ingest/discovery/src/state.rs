@@ -125,9 +125,12 @@ impl State {
             job.retired.extend(self.providers[left].groups.iter().flatten().cloned());
         }
 
-        let static_groups = config.static_configs.iter().enumerate();
-        let static_groups = static_groups.map(|(i, group)| TargetGroup { source: i.to_string(), ..group.clone() });
-        Job { static_groups: static_groups.map(Arc::new).collect(), providers, retired: job.retired, lacks_provider }
+        let static_groups = config.static_configs.iter().enumerate().map(|(i, group)| {
+            let mut group = TargetGroup { source: i.to_string(), ..group.clone() };
+            group.pack_labels();
+            Arc::new(group)
+        });
+        Job { static_groups: static_groups.collect(), providers, retired: job.retired, lacks_provider }
     }
 
     fn start(&mut self, job: &str, config: DiscovererConfig) -> Option<ProviderId> {

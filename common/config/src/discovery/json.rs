@@ -8,7 +8,7 @@ use serde::de::{Deserialize, Deserializer, Error as _, MapAccess, Visitor};
 use super::{GroupText, TargetGroup};
 use crate::ParseError;
 
-/// Reads a list of groups.
+/// Reads a list of groups, and [packs](TargetGroup::pack_labels) their labels.
 pub fn groups_from_json(text: &str) -> Result<Vec<TargetGroup>, ParseError> {
     if text.trim().is_empty() {
         return Err(ParseError::new(None, "unexpected end of JSON input: without targets it is []".to_owned(), text));
@@ -48,7 +48,11 @@ impl<'de> Visitor<'de> for GroupVisitor {
                 _ => return Err(M::Error::custom(format!("json: unknown field {key:?}"))),
             }
         }
-        group.into_group().map(JsonGroup)
+
+        // If the maps of all groups existed at once, what outlives them would keep most of their pages resident.
+        let mut group = group.into_group::<M::Error>()?;
+        group.pack_labels();
+        Ok(JsonGroup(group))
     }
 }
 
@@ -60,7 +64,7 @@ mod tests {
     fn keys_are_found_in_any_case() {
         let groups = groups_from_json(r#"[{"Targets": ["a:1"], "LABELS": {"Zone": "x"}}, {"targets": null}]"#).unwrap();
         assert_eq!(groups[0].targets, ["a:1"]);
-        assert_eq!(groups[0].labels["Zone"], "x");
+        assert_eq!(groups[0].common.get("Zone"), Some("x"));
         assert_eq!(groups[1], TargetGroup::default());
         assert_eq!(groups_from_json("null").unwrap(), []);
     }

@@ -2,8 +2,9 @@
 //!
 //! [`ScrapeManager`] turns discovered groups into targets ([`target`]), runs one loop for each (`scrape_loop`) and
 //! reports their state ([`status`], and [`target_report`] for other nodes). In a cluster, it scrapes only the targets
-//! that it owns ([`ownership`]). A loop fetches the body (`fetch`), parses it against the cached series
-//! (`parse_body`) and appends the samples (`append`) together with the target's report series (`report`).
+//! that it owns ([`ownership`]), and keeps a [`summary`] of the others. A loop fetches the body (`fetch`), parses it
+//! against the cached series (`parse_body`) and appends the samples (`append`) together with the target's report series
+//! (`report`).
 //!
 //! Invariants:
 //!
@@ -24,6 +25,7 @@ pub mod ownership;
 pub mod series_lists;
 pub mod starvation;
 pub mod status;
+pub mod summary;
 pub mod target;
 pub mod target_report;
 

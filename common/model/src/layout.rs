@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::labels::LabelSet;
 use crate::matcher::{MatchOp, Matcher};
-use crate::partition::{PartitionId, fixed_target, pick, series_key, spread_key, target_key};
+use crate::partition::{PartitionId, TargetKey, fixed_target, pick, series_key, spread_key, target_key};
 use crate::tenant::TenantId;
 
 /// Assigns the series of a tenant to partitions. Stored data depends on the result, so it must never change.
@@ -116,7 +116,12 @@ impl Layout {
 
     /// Returns the partition whose leader scrapes the target with these labels, whether or not it is spread.
     pub fn of_scrape_target(&self, tenant: &TenantId, labels: &LabelSet) -> PartitionId {
-        self.of_key(series_key(tenant, labels))
+        self.of_target_key(TargetKey::new(tenant, labels))
+    }
+
+    /// Like [`Self::of_scrape_target`], for a caller that has not kept the labels.
+    pub fn of_target_key(&self, key: TargetKey) -> PartitionId {
+        self.of_key(key.0)
     }
 
     /// Returns the only partition that can contain series that satisfy the matchers, or `None` if several can.

@@ -16,6 +16,16 @@ impl fmt::Display for PartitionId {
     }
 }
 
+/// The hash of a scrape target from which every [layout](crate::Layout::of_target_key) derives the target's partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TargetKey(pub(crate) u64);
+
+impl TargetKey {
+    pub fn new(tenant: &TenantId, labels: &LabelSet) -> Self {
+        Self(series_key(tenant, labels))
+    }
+}
+
 /// Returns the partition of a series in [layout 0](crate::Layout::all).
 ///
 /// Series are hashed by `(tenant, job, instance)`, so that all

@@ -2,11 +2,10 @@
 //!
 //! The decision does not depend on which node owns a target, so all nodes reach the same one.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 
 use pharos_config::ScrapeConfig;
-use pharos_model::TenantId;
-use reqwest::Url;
+use twox_hash::XxHash3_64;
 
 use super::target::Target;
 
@@ -17,22 +16,17 @@ pub(super) fn is_fallback(config: &ScrapeConfig) -> bool {
     config.relabel_configs.iter().any(|step| step.target_label == FALLBACK_LABEL && step.replacement == "true")
 }
 
-/// The URLs that other jobs scrape for each tenant.
-#[derive(Debug, Default)]
-pub(super) struct ScrapedUrls(HashMap<TenantId, HashSet<Url>>);
+/// The hash of a target's tenant and URL.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) struct UrlHash(u64);
 
-impl ScrapedUrls {
-    pub(super) fn extend<'t>(&mut self, targets: impl Iterator<Item = &'t Target>) {
-        for target in targets.filter(|target| is_identified_by_url(target)) {
-            self.0.entry(target.tenant.clone()).or_default().insert(target.url.clone());
-        }
-    }
-
-    pub(super) fn contains(&self, target: &Target) -> bool {
-        is_identified_by_url(target) && self.0.get(&target.tenant).is_some_and(|urls| urls.contains(&target.url))
+impl UrlHash {
+    /// Returns `None` for a target that its URL does not identify.
+    pub(super) fn of_target(target: &Target) -> Option<Self> {
+        let hash = || XxHash3_64::oneshot(format!("{} {}", target.tenant, target.url).as_bytes());
+        (!target.is_local && target.socket.is_none()).then(|| Self(hash()))
     }
 }
 
-fn is_identified_by_url(target: &Target) -> bool {
-    !target.is_local && target.socket.is_none()
-}
+/// The URLs that other jobs scrape.
+pub(super) type ScrapedUrls = HashSet<UrlHash>;

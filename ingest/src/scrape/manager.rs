@@ -231,12 +231,12 @@ impl State {
         for (name, pool) in others {
             sync_pool(name, pool, &ScrapedUrls::default());
             if !fallbacks.is_empty() {
-                taken.extend(pool.covered_targets());
+                taken.extend(pool.covered_urls());
             }
         }
         for (name, pool) in fallbacks {
             sync_pool(name, pool, &taken);
-            taken.extend(pool.covered_targets());
+            taken.extend(pool.covered_urls());
         }
 
         if changed {

@@ -20,7 +20,8 @@ use super::ScrapeOptions;
 use super::append::markers;
 use super::series_lists::{Change, ListKey, ListLog, SeriesList, commit};
 use super::status::{Pools, ScrapeStatus};
-use super::target::{Target, offset_of};
+use super::summary::TargetSummary;
+use super::target::offset_of;
 
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 /// The head start of a scrape loop that still runs, so that markers are seldom sent twice.
@@ -49,16 +50,21 @@ enum Step {
 #[derive(Default)]
 struct Known {
     pools: Arc<Pools>,
-    targets: HashMap<ListKey, Arc<Target>>,
     /// The jobs that may have further targets, each with the time at which its discovery was last incomplete.
     incomplete: HashMap<String, Instant>,
 }
 
 impl Known {
+    fn target(&self, key: &ListKey) -> Option<&TargetSummary> {
+        let targets = &self.pools.get(key.job.as_str())?.targets;
+        let at = targets.binary_search_by_key(&key.identity, |target| target.identity).ok()?;
+        Some(&targets[at]).filter(|target| !target.is_local())
+    }
+
     /// Returns whether the target still exists and may list series with its own timestamps. Such a series could accept a
     /// marker and then reject its next samples.
     fn may_lag(&self, key: &ListKey) -> bool {
-        self.targets.contains_key(key)
+        self.target(key).is_some()
             && self.pools.get(key.job.as_str()).is_some_and(|pool| pool.config.track_timestamps_staleness)
     }
 
@@ -67,7 +73,7 @@ impl Known {
         for partition in log.led_partitions() {
             let Some(lists) = log.lists(partition) else { continue };
             for (key, _) in lists.all() {
-                if !self.targets.contains_key(&key) {
+                if self.target(&key).is_none() {
                     jobs.insert(key.job);
                 }
             }
@@ -98,14 +104,7 @@ impl OrphanSweeper {
         // The pools follow discovery only after a pause.
         known.incomplete.retain(|_, at| at.elapsed() <= self.options.sync_pause + 2 * SWEEP_INTERVAL);
         known.incomplete.extend(self.pending.latest().into_iter().map(|job| (job, Instant::now())));
-        let pools = self.status.pools();
-        if !Arc::ptr_eq(&pools, &known.pools) {
-            known.targets.clear();
-            for (job, pool) in pools.iter() {
-                known.targets.extend(pool.shared.iter().map(|target| (ListKey::new(job, target), Arc::clone(target))));
-            }
-            known.pools = pools;
-        }
+        known.pools = self.status.pools();
     }
 
     async fn sweep(&self, log: &dyn ListLog, known: &Known) {
@@ -115,7 +114,7 @@ impl OrphanSweeper {
             let Some(lists) = log.lists(partition) else { continue };
             for (key, list) in lists.all() {
                 // A target that has moved to another partition has a new list there.
-                let has_target = known.targets.get(&key).is_some_and(|target| log.partition_of(target) == partition);
+                let has_target = known.target(&key).is_some_and(|it| log.partition_of(&it.tenant, it.key) == partition);
                 let may_have_target = list.ends_at.is_none() && known.incomplete.contains_key(&key.job);
                 if !(has_target || may_have_target)
                     && let Some(step) = next_step(&key, &list, now, self.options.offset_seed)

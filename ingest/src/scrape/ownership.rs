@@ -9,6 +9,7 @@
 use std::fmt;
 use std::time::Duration;
 
+use pharos_model::partition::TargetKey;
 use pharos_model::{LabelSet, TenantId};
 use tokio::sync::watch;
 
@@ -19,9 +20,15 @@ use super::series_lists::ListLog;
 pub trait Ownership: fmt::Debug + Send + Sync {
     /// Returns whether this node scrapes the tenant's target with these labels.
     ///
-    /// This is called for every target on each sync and each ownership change, so it must be fast and must not block.
+    /// This is called for every target on each sync, so it must be fast and must not block.
     /// The result may depend only on the arguments and on state whose changes [`Self::changes`] announces.
     fn owns(&self, tenant: &TenantId, labels: &LabelSet) -> bool;
+
+    /// Returns `false` only if `owns` would do so for a target with this key. After a change of ownership, the other
+    /// targets that this node does not scrape yet are relabelled to ask `owns`, which is far more expensive.
+    fn may_own(&self, _tenant: &TenantId, _key: TargetKey) -> bool {
+        true
+    }
 
     /// Returns a receiver that is notified whenever the results of `owns` may have changed, after the change has taken
     /// effect.

@@ -1,29 +1,27 @@
 //! The scrape pool of one job: its targets, and a loop for each one that this node owns.
 
+mod job_targets;
 mod loop_handle;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use pharos_config::{ScrapeConfig, TargetGroup};
 use pharos_http_client::{ClientError, HttpClient};
-use pharos_model::LabelSet;
 use tokio::task::JoinSet;
-use tracing::error;
 
+use job_targets::JobTargets;
 pub(super) use loop_handle::StoppingLoops;
 use loop_handle::{LoopHandle, LoopPhase};
 
 use super::body_budget::BodyBudget;
-use super::fallback::{self, ScrapedUrls};
+use super::fallback::{self, ScrapedUrls, UrlHash};
 use super::fetch::Request;
 use super::scrape_loop::Spec;
 use super::status::{PoolStatus, TargetStatus};
-use super::target::{BUDGET_LABEL, DroppedTarget, RelabelOutcome, Target, each_target};
+use super::summary::{TargetDigest, TargetSummary};
+use super::target::{BUDGET_LABEL, Target};
 use super::{ScrapeError, ScrapeOptions};
-
-/// The estimated memory of a target besides its labels and URL.
-const TARGET_BYTES: usize = 4 << 10;
 
 /// The scrape pool of one job.
 #[derive(Debug)]
@@ -34,25 +32,11 @@ pub(super) struct ScrapePool {
     client: HttpClient,
     budget: BodyBudget,
     loops: Vec<LoopHandle>,
-    /// Targets that other nodes own.
-    elsewhere: Vec<Arc<Target>>,
-    /// Targets that this fallback job leaves to other jobs. They are shown as dropped.
-    yielded: Vec<Target>,
+    targets: JobTargets,
     /// If set, every scrape of every target fails with this error.
     forced: Option<ScrapeError>,
-    dropped: Vec<DroppedTarget>,
-    dropped_count: usize,
     /// The groups of the last sync. `None` forces the next sync to rebuild all targets.
     groups: Option<Vec<Arc<TargetGroup>>>,
-    size: Size,
-}
-
-#[derive(Debug, Default)]
-struct Size {
-    /// The estimated memory of the targets.
-    bytes: usize,
-    /// The room that the last sync had, if some targets did not fit into it.
-    exceeded: Option<usize>,
 }
 
 impl ScrapePool {
@@ -67,31 +51,11 @@ impl ScrapePool {
         // Create the counter up front, so that the first failure shows as an increase.
         options.metrics.sync_failed.with_label_values(&[&name]);
 
-        let loops = Vec::new();
-        let elsewhere = Vec::new();
-        let dropped = Vec::new();
-        let forced = None;
-        let dropped_count = 0;
-        let groups = None;
-        let size = Size::default();
-        Ok(Self {
-            name,
-            options,
-            config,
-            client,
-            budget,
-            loops,
-            elsewhere,
-            yielded: Vec::new(),
-            forced,
-            dropped,
-            dropped_count,
-            groups,
-            size,
-        })
+        let targets = JobTargets::default();
+        Ok(Self { name, options, config, client, budget, loops: Vec::new(), targets, forced: None, groups: None })
     }
 
-    /// Applies a new configuration. The targets are updated by the next sync. On failure, the pool is unchanged.
+    /// Applies a new configuration. A sync must follow at once, to update the targets. On failure, the pool is unchanged.
     pub(super) fn reconfigure(&mut self, config: Arc<ScrapeConfig>) -> Result<(), ClientError> {
         if *config == *self.config {
             return Ok(());
@@ -106,24 +70,28 @@ impl ScrapePool {
     /// Returns the name of the memory budget that the targets count towards, if there is one, and how much they take.
     pub(super) fn target_budget(&self) -> Option<(String, usize)> {
         let last = self.config.relabel_configs.last().filter(|step| step.target_label == BUDGET_LABEL)?;
-        Some((last.replacement.clone(), self.size.bytes))
+        Some((last.replacement.clone(), self.targets.bytes))
     }
 
     pub(super) fn is_fallback(&self) -> bool {
         fallback::is_fallback(&self.config)
     }
 
-    /// Returns the targets that fallback jobs leave to this one. A job beyond its `target_limit` scrapes none, and
-    /// behind a proxy the same URL may be that of another machine.
-    pub(super) fn covered_targets(&self) -> impl Iterator<Item = &Target> {
+    /// Returns the URLs that fallback jobs leave to this one. A job beyond its `target_limit` scrapes none, and behind a
+    /// proxy the same URL may be that of another machine.
+    pub(super) fn covered_urls(&self) -> impl Iterator<Item = UrlHash> {
         let covers = self.forced.is_none() && self.config.http.proxy.url().is_none();
-        self.targets().filter(move |_| covers)
+        self.targets.urls().filter(move |_| covers)
     }
 
-    /// Returns the targets, whichever node scrapes them.
-    fn targets(&self) -> impl Iterator<Item = &Target> {
-        let scraped = self.loops.iter().filter(|running| running.is_scraping());
-        scraped.map(|running| &running.spec.target).chain(&self.elsewhere).map(Arc::as_ref)
+    fn scraping_loops(&self) -> impl Iterator<Item = &LoopHandle> {
+        self.loops.iter().filter(|running| running.is_scraping())
+    }
+
+    /// Returns the targets that no loop of this node scrapes.
+    fn elsewhere(&self) -> impl Iterator<Item = &TargetSummary> {
+        let scraped: HashSet<u64> = self.scraping_loops().map(|running| running.identity).collect();
+        self.targets.kept.iter().filter(move |target| !scraped.contains(&target.identity))
     }
 
     /// Updates the loops to match the targets in `groups` that this node owns, as far as they fit into `room` bytes.
@@ -140,17 +108,21 @@ impl ScrapePool {
         };
 
         self.forget_ended_loops();
-        if self.targets().any(|it| taken.contains(it)) || !self.yielded.iter().all(|it| taken.contains(it)) {
+        if self.targets.urls().any(|it| taken.contains(&it))
+            || !self.targets.yielded.iter().all(|it| taken.contains(it))
+        {
             self.groups = None;
         }
-        if self.groups.as_ref().is_some_and(same) && self.size.exceeded.is_none_or(|before| room <= before) {
+        if self.groups.as_ref().is_some_and(same) && self.targets.exceeded.is_none_or(|before| room <= before) {
             return false;
         }
 
         let started = self.options.context.clock.monotonic();
-        let targets = self.make_targets(groups, room, taken);
-        self.forced = self.target_limit(targets.len());
-        self.assign(targets, running);
+        let (targets, owned) = JobTargets::relabel(groups, &self.config, room, taken, |target| self.scrapes(target));
+        self.options.metrics.sync_failed.with_label_values(&[&self.name]).inc_by(targets.failures);
+        self.forced = self.target_limit(targets.kept.len());
+        self.targets = targets;
+        self.assign(owned, running);
         self.groups = Some(groups.to_vec());
         self.observe_sync(self.options.context.clock.monotonic().saturating_sub(started).as_secs_f64());
         true
@@ -158,16 +130,20 @@ impl ScrapePool {
 
     /// Rechecks the ownership of all targets. Returns whether anything changed.
     pub(super) fn assign_targets(&mut self, running: &mut JoinSet<()>) -> bool {
-        let mut scraped = self.loops.iter().filter(|running| running.is_scraping());
-        if scraped.all(|running| self.scrapes(&running.spec.target))
-            && !self.elsewhere.iter().any(|target| self.scrapes(target))
-        {
+        let current = self.scraping_loops().map(|running| &running.spec.target);
+        let (mut owned, lost): (Vec<_>, Vec<_>) = current.cloned().partition(|target| self.scrapes(target));
+        let gained: Vec<_> = self
+            .elsewhere()
+            .filter(|summary| summary.is_local() || self.options.ownership.may_own(&summary.tenant, summary.key))
+            .map(|summary| Arc::new(summary.rebuild(&self.config)))
+            .filter(|target| self.scrapes(target))
+            .collect();
+        if lost.is_empty() && gained.is_empty() {
             return false;
         }
-        let mut targets = std::mem::take(&mut self.elsewhere);
-        let scraped = self.loops.iter().filter(|running| running.is_scraping());
-        targets.extend(scraped.map(|running| running.spec.target.clone()));
-        self.assign(targets, running);
+
+        owned.extend(gained);
+        self.assign(owned, running);
         self.observe_targets();
         true
     }
@@ -192,57 +168,6 @@ impl ScrapePool {
         }
     }
 
-    /// Builds the distinct targets of the groups, regardless of ownership.
-    fn make_targets(&mut self, groups: &[Arc<TargetGroup>], room: usize, taken: &ScrapedUrls) -> Vec<Arc<Target>> {
-        (self.dropped, self.dropped_count, self.size) = (Vec::new(), 0, Size::default());
-        self.yielded.clear();
-
-        let mut targets: Vec<(u64, Target)> = Vec::new();
-        let kept = usize::try_from(self.config.keep_dropped_targets).unwrap_or(usize::MAX);
-        let config = Arc::clone(&self.config);
-
-        for made in groups.iter().flat_map(|group| each_target(group, &config)) {
-            let is_shown = kept == 0 || self.dropped.len() < kept;
-            let bytes = match &made {
-                Ok(RelabelOutcome::Target(it)) => {
-                    TARGET_BYTES + it.discovered.as_bytes().len() + it.labels.as_bytes().len() + 2 * it.url_text.len()
-                }
-                Ok(RelabelOutcome::Dropped(discovered)) if is_shown => discovered.as_bytes().len(),
-                _ => 0,
-            };
-
-            if self.size.bytes + bytes > room {
-                error!(job = &*self.name, room, "omitting targets that exceed the memory budget of their namespace");
-                self.options.metrics.sync_failed.with_label_values(&[&self.name]).inc();
-                self.size.exceeded = Some(room);
-                break;
-            }
-            self.size.bytes += bytes;
-
-            match made {
-                Ok(RelabelOutcome::Target(target)) if taken.contains(&target) => {
-                    self.record_dropped(is_shown.then(|| target.discovered.clone()));
-                    self.yielded.push(*target);
-                }
-                Ok(RelabelOutcome::Target(target)) => targets.push((target.identity(), *target)),
-                Ok(RelabelOutcome::Dropped(discovered)) => self.record_dropped(is_shown.then_some(discovered)),
-                Err(error) => {
-                    error!(job = &*self.name, %error, "creating target failed");
-                    self.options.metrics.sync_failed.with_label_values(&[&self.name]).inc();
-                }
-            }
-        }
-
-        targets.sort_by(|(a_id, a), (b_id, b)| (&a.url_text, a_id).cmp(&(&b.url_text, b_id)));
-        targets.dedup_by_key(|(identity, _)| *identity);
-        targets.into_iter().map(|(_, target)| Arc::new(target)).collect()
-    }
-
-    fn record_dropped(&mut self, shown: Option<LabelSet>) {
-        self.dropped_count += 1;
-        self.dropped.extend(shown.map(|discovered| DroppedTarget { discovered, job: self.name.clone() }));
-    }
-
     /// Returns an error if `target_limit` is exceeded. The limit applies to the whole job, including targets that other
     /// nodes scrape.
     fn target_limit(&self, targets: usize) -> Option<ScrapeError> {
@@ -258,31 +183,36 @@ impl ScrapePool {
     /// a removed target with the same tenant and labels, or a new loop.
     ///
     /// Loops whose target belongs to another node stop without staleness markers. All remaining loops end their series.
-    fn assign(&mut self, targets: Vec<Arc<Target>>, running: &mut JoinSet<()>) {
+    fn assign(&mut self, mut owned: Vec<Arc<Target>>, running: &mut JoinSet<()>) {
         let loops = std::mem::take(&mut self.loops);
         let mut by_identity: HashMap<u64, LoopHandle> =
             loops.into_iter().map(|running| (running.identity, running)).collect();
-        let (owned, elsewhere): (Vec<_>, Vec<_>) = targets.into_iter().partition(|target| self.scrapes(target));
+        let identities: HashSet<u64> = owned.iter().map(|target| target.identity()).collect();
+        let all = Arc::clone(&self.targets.kept);
+        let elsewhere = all.iter().filter(|target| !identities.contains(&target.identity));
+        let job = Arc::clone(&self.name);
+        let series_of = |target: &Target| TargetDigest::new(&job, target).name;
 
         let mut homeless = Vec::new();
+        owned.sort_by(|a, b| a.url_text.cmp(&b.url_text));
         for target in owned {
             match by_identity.remove(&target.identity()) {
                 Some(own) => homeless.extend(self.continue_loop(own, target)),
                 None => homeless.push(target),
             }
         }
-        for target in &elsewhere {
-            if let Some(lost) = by_identity.remove(&target.identity()) {
+        for target in elsewhere.clone() {
+            if let Some(lost) = by_identity.remove(&target.identity) {
                 self.hand_over(lost);
             }
         }
 
-        let mut by_series: HashMap<_, Vec<LoopHandle>> = HashMap::new();
+        let mut by_series: HashMap<u64, Vec<LoopHandle>> = HashMap::new();
         for left_over in by_identity.into_values() {
-            by_series.entry(left_over.spec.target.series_key()).or_default().push(left_over);
+            by_series.entry(series_of(&left_over.spec.target)).or_default().push(left_over);
         }
         for target in homeless {
-            let left = match by_series.get_mut(&target.series_key()).and_then(Vec::pop) {
+            let left = match by_series.get_mut(&series_of(&target)).and_then(Vec::pop) {
                 Some(free) => self.continue_loop(free, target),
                 None => Some(target),
             };
@@ -291,8 +221,8 @@ impl ScrapePool {
             }
         }
 
-        for target in &elsewhere {
-            if let Some(lost) = by_series.get_mut(&target.series_key()).and_then(Vec::pop) {
+        for target in elsewhere {
+            if let Some(lost) = by_series.get_mut(&target.digest.name).and_then(Vec::pop) {
                 self.hand_over(lost);
             }
         }
@@ -300,8 +230,6 @@ impl ScrapePool {
             left.end();
             self.loops.push(left);
         }
-
-        self.elsewhere = elsewhere;
     }
 
     fn spec(&self, target: Arc<Target>) -> Arc<Spec> {
@@ -348,9 +276,7 @@ impl ScrapePool {
 
     pub(super) fn status(&self) -> PoolStatus {
         let mut active: Vec<TargetStatus> = self
-            .loops
-            .iter()
-            .filter(|running| running.is_scraping())
+            .scraping_loops()
             .map(|running| TargetStatus {
                 target: running.spec.target.clone(),
                 pool: self.name.clone(),
@@ -361,23 +287,14 @@ impl ScrapePool {
             (&a.url_text, &a.labels).cmp(&(&b.url_text, &b.labels))
         });
 
-        let mut tenants: BTreeMap<_, usize> = BTreeMap::new();
-        let all = active.iter().map(|status| &status.target).chain(&self.elsewhere);
-        let shared = all.clone().filter(|target| !target.is_local).cloned().collect();
-        for target in all {
-            *tenants.entry(target.tenant.clone()).or_default() += 1;
-        }
-
-        let config = self.config.clone();
-        let dropped = self.dropped.as_slice().into();
         PoolStatus {
-            config,
-            tenants,
+            config: self.config.clone(),
+            tenants: self.targets.tenants.clone(),
+            elsewhere: self.targets.kept.len() - active.len(),
             active,
-            elsewhere: self.elsewhere.len(),
-            shared,
-            dropped,
-            dropped_count: self.dropped_count,
+            targets: Arc::clone(&self.targets.kept),
+            dropped: Arc::clone(&self.targets.dropped),
+            dropped_count: self.targets.dropped_count,
         }
     }
 
@@ -393,9 +310,9 @@ impl ScrapePool {
 
     fn observe_targets(&self) {
         let metrics = &self.options.metrics;
-        let active = self.loops.iter().filter(|running| running.is_scraping()).count();
+        let active = self.scraping_loops().count();
         metrics.pool_targets.with_label_values(&[&self.name]).set(active as i64);
-        metrics.pool_targets_elsewhere.with_label_values(&[&self.name]).set(self.elsewhere.len() as i64);
+        metrics.pool_targets_elsewhere.with_label_values(&[&self.name]).set((self.targets.kept.len() - active) as i64);
     }
 
     fn observe_sync(&self, seconds: f64) {

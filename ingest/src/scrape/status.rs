@@ -15,7 +15,8 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 use super::metadata::MetadataCache;
-use super::target::{DroppedTarget, Target};
+use super::summary::{DiscoveredTarget, TargetSummary};
+use super::target::Target;
 
 /// Whether the last scrape of a target succeeded.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -115,10 +116,10 @@ pub struct PoolStatus {
     pub active: Vec<TargetStatus>,
     /// The number of targets that other nodes scrape.
     pub elsewhere: usize,
-    /// The targets of all tenants that every node should discover, whichever node scrapes them.
-    pub shared: Arc<[Arc<Target>]>,
+    /// The targets of all tenants, sorted by identity, whichever node scrapes them.
+    pub targets: Arc<[TargetSummary]>,
     /// The dropped targets, up to the `keep_dropped_targets` limit.
-    pub dropped: Arc<[DroppedTarget]>,
+    pub dropped: Arc<[DiscoveredTarget]>,
     /// The total number of dropped targets.
     pub dropped_count: usize,
 }
@@ -136,8 +137,8 @@ impl PoolStatus {
         let count = self.tenants.get(tenant).copied();
         let tenants = count.map(|count| (tenant.clone(), count)).into_iter().collect();
         let elsewhere = count.unwrap_or(0) - active.len();
-        let shared = Arc::clone(&self.shared);
-        Some(Self { config: Arc::clone(&self.config), tenants, active, elsewhere, shared, dropped, dropped_count })
+        let targets = Arc::clone(&self.targets);
+        Some(Self { config: Arc::clone(&self.config), tenants, active, elsewhere, targets, dropped, dropped_count })
     }
 }
 

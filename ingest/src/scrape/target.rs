@@ -1,7 +1,6 @@
 //! Builds scrape targets, with their labels and URL, from discovered groups according to a job's configuration.
 
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::time::Duration;
 
 use pharos_config::credentials::address_without_password;
@@ -10,6 +9,7 @@ use pharos_config::error::Invalid;
 use pharos_config::relabel;
 use pharos_config::{ScrapeConfig, TargetGroup};
 use pharos_model::labels::quote;
+use pharos_model::partition::TargetKey;
 use pharos_model::{LabelSet, LabelSetBuilder, TenantId, TimestampMs, duration, tenant};
 use reqwest::Url;
 
@@ -67,18 +67,13 @@ pub enum RelabelOutcome {
 
 /// Builds the targets of a group. An invalid address yields an error and does not affect the others.
 pub fn targets_of(group: &TargetGroup, config: &ScrapeConfig) -> Vec<Result<RelabelOutcome, Invalid>> {
-    each_target(group, config).collect()
+    (0..group.targets.len()).map(|index| target_at(group, index, config)).collect()
 }
 
-/// Like [`targets_of`], but builds one target at a time.
-pub(super) fn each_target(
-    group: &TargetGroup,
-    config: &ScrapeConfig,
-) -> impl Iterator<Item = Result<RelabelOutcome, Invalid>> {
-    group.label_sets().enumerate().map(move |(i, labels)| {
-        let in_group = |e| Invalid::new(format!("instance {i} in group {}: {e}", group.source));
-        make_target(&labels, group.is_local, config).map_err(in_group)
-    })
+/// Like [`targets_of`], but builds one target.
+pub(super) fn target_at(group: &TargetGroup, index: usize, config: &ScrapeConfig) -> Result<RelabelOutcome, Invalid> {
+    let in_group = |e| Invalid::new(format!("instance {index} in group {}: {e}", group.source));
+    make_target(&group.label_set(index), group.is_local, config).map_err(in_group)
 }
 
 /// Returns the input labels for relabelling: the discovered labels, plus the job's defaults for any that are missing.
@@ -272,9 +267,9 @@ impl Target {
         twox_hash::XxHash64::oneshot(0, &bytes)
     }
 
-    /// Returns what identifies the target's series, which a target with another URL can continue.
-    pub(super) fn series_key(&self) -> (TenantId, LabelSet) {
-        (self.tenant.clone(), self.labels.clone())
+    /// Returns the hash that decides which partition the target belongs to.
+    pub fn key(&self) -> TargetKey {
+        TargetKey::new(&self.tenant, &self.labels)
     }
 
     /// Returns the time until the next scrape. The phase within the interval depends only on the target and the seed,
@@ -304,11 +299,4 @@ impl Target {
 pub(super) fn offset_of(identity: u64, interval_ms: i64, now: TimestampMs, seed: u64) -> Duration {
     let phase = ((identity ^ seed) % interval_ms as u64) as i64;
     Duration::from_millis((phase - now).rem_euclid(interval_ms) as u64)
-}
-
-/// A target that relabelling dropped.
-#[derive(Clone, Debug)]
-pub struct DroppedTarget {
-    pub discovered: LabelSet,
-    pub job: Arc<str>,
 }

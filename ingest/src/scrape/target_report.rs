@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 pub use merge::{merge, merge_metadata};
 
 use super::status::{LastScrape, PoolStatus, Pools, TargetStatus};
-use super::target::{DroppedTarget, ExternalAddress};
+use super::target::ExternalAddress;
 
 /// The snapshots of all scrape pools, by job name.
 pub type PoolSnapshots = BTreeMap<String, PoolSnapshot>;
@@ -105,7 +105,8 @@ fn of_pool(pool: &PoolStatus, choice: &TargetFilter, external: &ExternalAddress)
         snapshot.elsewhere = pool.elsewhere;
     }
     if choice.dropped {
-        snapshot.dropped = pool.dropped.iter().map(DroppedSnapshot::new).collect();
+        snapshot.dropped =
+            pool.dropped.iter().map(|it| DroppedSnapshot { discovered: it.labels(&pool.config) }).collect();
         snapshot.dropped_count = pool.dropped_count;
     }
     snapshot
@@ -124,12 +125,6 @@ impl TargetSnapshot {
             last: status.last_scrape(),
             node: None,
         }
-    }
-}
-
-impl DroppedSnapshot {
-    fn new(dropped: &DroppedTarget) -> Self {
-        Self { discovered: dropped.discovered.clone() }
     }
 }
 

@@ -123,7 +123,7 @@ impl CostReporter {
         for status in self.scrapes.pools().values().flat_map(|pool| &pool.active) {
             let target = &status.target;
             let nanoseconds = SCRAPE_NS + status.samples() * SCRAPED_SAMPLE_NS;
-            let partition = self.led.partition_of_target(&target.tenant, &target.labels);
+            let partition = self.led.partition_of_target(&target.tenant, target.key());
             *costs.entry(partition).or_default() += microcores(nanoseconds, target.interval);
         }
         costs

@@ -9,6 +9,7 @@ use pharos_cluster::generation::Generation;
 use pharos_cluster::meta::{MetaClient, PartitionPlacement, RegistryStatus};
 use pharos_cluster::node as cluster;
 use pharos_ingest::scrape::Ownership;
+use pharos_model::partition::TargetKey;
 use pharos_model::supervisor::Need;
 use pharos_model::{Clock, Feature, LabelSet, PartitionId, Supervisor, TenantId, partition, tenant};
 use pharos_rules::manager::Leadership;
@@ -102,17 +103,17 @@ impl OwnedPartitions {
         Self { tenant, ..self.clone() }
     }
 
-    /// Returns the partition whose leader scrapes the tenant's target with these labels.
-    pub fn partition_of_target(&self, tenant: &TenantId, labels: &LabelSet) -> PartitionId {
-        partition_of_target(&self.meta, self.led.load().era, tenant, labels)
+    /// Returns the partition whose leader scrapes the tenant's target with this key.
+    pub fn partition_of_target(&self, tenant: &TenantId, key: TargetKey) -> PartitionId {
+        partition_of_target(&self.meta, self.led.load().era, tenant, key)
     }
 }
 
-/// Returns the partition of the tenant's target with these labels in an era.
-pub fn partition_of_target(meta: &MetaClient, era: usize, tenant: &TenantId, labels: &LabelSet) -> PartitionId {
+/// Returns the partition of the tenant's target with this key in an era.
+pub fn partition_of_target(meta: &MetaClient, era: usize, tenant: &TenantId, key: TargetKey) -> PartitionId {
     // The first scrape of a new tenant registers it.
     let layouts = meta.layouts_of(tenant).unwrap_or_else(|| meta.schedule().of_wide_tenant(tenant));
-    layouts.in_era(era).of_scrape_target(tenant, labels)
+    layouts.in_era(era).of_target_key(key)
 }
 
 /// Returns whether a partition has been restarted and has not got further replicas yet. Only the first `partitions`
@@ -143,7 +144,11 @@ async fn keep(
 
 impl Ownership for OwnedPartitions {
     fn owns(&self, tenant: &TenantId, labels: &LabelSet) -> bool {
-        self.led.load().scrapes(tenant, self.partition_of_target(tenant, labels))
+        self.may_own(tenant, TargetKey::new(tenant, labels))
+    }
+
+    fn may_own(&self, tenant: &TenantId, key: TargetKey) -> bool {
+        self.led.load().scrapes(tenant, self.partition_of_target(tenant, key))
     }
 
     fn changes(&self) -> watch::Receiver<u64> {

@@ -6,8 +6,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use pharos_cluster::leader_router::{OnUnknownOutcome, SendOptions};
+use pharos_ingest::scrape::Ownership;
 use pharos_ingest::scrape::series_lists::{ListLog, SeriesLists};
-use pharos_ingest::scrape::{Ownership, Target};
+use pharos_model::partition::TargetKey;
 use pharos_model::{Feature, LabelSet, PartitionId, TenantId};
 use tokio::sync::watch;
 
@@ -30,6 +31,10 @@ impl Ownership for ScrapeOwnership {
         self.led.owns(tenant, labels)
     }
 
+    fn may_own(&self, tenant: &TenantId, key: TargetKey) -> bool {
+        self.led.may_own(tenant, key)
+    }
+
     fn changes(&self) -> watch::Receiver<u64> {
         self.led.changes()
     }
@@ -40,8 +45,8 @@ impl Ownership for ScrapeOwnership {
 }
 
 impl ListLog for ScrapeOwnership {
-    fn partition_of(&self, target: &Target) -> PartitionId {
-        self.led.partition_of_target(&target.tenant, &target.labels)
+    fn partition_of(&self, tenant: &TenantId, key: TargetKey) -> PartitionId {
+        self.led.partition_of_target(tenant, key)
     }
 
     fn led_partitions(&self) -> Vec<PartitionId> {

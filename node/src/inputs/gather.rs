@@ -40,11 +40,9 @@ fn add_targets(app: &App, items: &mut Items) {
     let meta = app.node.meta();
     let era = meta.schedule().era_at(app.clock.now_ms());
     for (job, pool) in app.scrape_status().pools().iter() {
-        for target in pool.shared.iter() {
-            let owner = Owner::LeaderOf(partition_of_target(meta, era, &target.tenant, &target.labels).0);
-            let name = (target.tenant.as_str(), pairs(&target.labels));
-            let content = (&target.url_text, target.interval.as_millis() as u64);
-            items.add(Input::Targets(Arc::clone(job)), owner, name, content);
+        for target in pool.targets.iter().filter(|target| !target.is_local()) {
+            let owner = Owner::LeaderOf(partition_of_target(meta, era, &target.tenant, target.key).0);
+            items.add_hashed(Input::Targets(Arc::clone(job)), owner, target.digest.name, target.digest.content);
         }
     }
 }

@@ -67,7 +67,11 @@ impl Items {
     /// Adds an item. Items with the same name become one, whatever their order.
     pub(super) fn add(&mut self, input: Input, owner: Owner, name: impl Serialize, content: impl Serialize) {
         let id = hash((&input, name));
-        let content = hash((id, content));
+        self.add_hashed(input, owner, id, hash((id, content)));
+    }
+
+    /// Like [`Self::add`], for an item of which only the hashes were kept.
+    pub(super) fn add_hashed(&mut self, input: Input, owner: Owner, id: u64, content: u64) {
         let bucket = (id % BUCKETS as u64) as usize;
         let item = self.buckets[bucket].entry(id).or_insert(Item { input, owner, content: 0 });
         item.content = item.content.wrapping_add(content);
@@ -118,5 +122,34 @@ impl fmt::Display for Input {
             Self::Templates => "the notification templates",
             Self::ExternalAlertmanagers => "the external Alertmanagers",
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use pharos_config::{TargetGroup, load};
+    use pharos_fs::InMemory;
+    use pharos_ingest::scrape::summary::TargetDigest;
+    use pharos_ingest::scrape::target::{RelabelOutcome, targets_of};
+
+    use super::*;
+
+    #[test]
+    fn the_digest_of_a_target_is_the_one_that_older_releases_compute() {
+        let files = InMemory::new([("/p.yml", "scrape_configs: [{job_name: j}]".to_owned())]);
+        let loaded = load(Path::new("/p.yml"), &files, &|_| None).unwrap();
+        let group = TargetGroup { targets: vec!["h:1".to_owned()], ..TargetGroup::default() };
+        let Ok(RelabelOutcome::Target(target)) = targets_of(&group, &loaded.scrape_configs[0]).remove(0) else {
+            panic!("no target")
+        };
+        let digest = TargetDigest::new("j", &target);
+
+        let mut items = Items::default();
+        let name = ("anonymous", [("instance", "h:1"), ("job", "j")]);
+        items.add(Input::Targets("j".into()), Owner::Nobody, name, ("http://h:1/metrics", 60_000));
+        let ids: Vec<u64> = items.buckets().iter().flat_map(|bucket| bucket.keys().copied()).collect();
+        assert_eq!((ids, items.total_digest()), (vec![digest.name], digest.content));
     }
 }

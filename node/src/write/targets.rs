@@ -11,9 +11,9 @@ use pharos_ingest::scrape::target_report::{self, Family, PoolSnapshots, TargetFi
 use pharos_memory::MemoryKind;
 use pharos_model::matcher::all_match;
 use pharos_model::{Feature, LabelSet, Matcher, Metadata, NodeId, TenantId};
-use pharos_replica::peer_request;
 use pharos_replica::peers::Handlers;
 use pharos_replica::peers::broadcast::ClusterResponse;
+use pharos_replica::{off_thread, peer_request};
 use pharos_storage::manifest::MatcherText;
 use serde::{Deserialize, Serialize};
 use tracing::warn;
@@ -82,11 +82,12 @@ impl TargetResponse {
 impl LocalScrapes {
     /// Starts serving the status of this node's targets to its peers.
     pub(crate) fn serve_peers(self: &Arc<Self>, handlers: &Handlers) {
-        handlers.serve_download(self, |scrapes, request| async move { Ok(scrapes.respond(request)) });
+        handlers.serve_download(self, |scrapes, request| async move { Ok(scrapes.respond(request).await) });
     }
 
-    fn respond(&self, request: TargetRequest) -> TargetResponse {
-        self.respond_for(&TenantId::anonymous(), request)
+    /// Leaves the async threads, because the labels of dropped targets are built for each request.
+    async fn respond(self: Arc<Self>, request: TargetRequest) -> TargetResponse {
+        off_thread(move || self.respond_for(&TenantId::anonymous(), request)).await
     }
 
     fn respond_for(&self, tenant: &TenantId, request: TargetRequest) -> TargetResponse {
@@ -202,10 +203,8 @@ impl App {
     /// to another node.
     async fn request_from_all(&self, request: &TargetRequest) -> ClusterResponse<Vec<TargetResponse>> {
         let memory = self.memory.account(MemoryKind::Metadata);
-        let mut gathered = ClusterResponse {
-            merged: vec![self.scrapes.respond(request.clone()).scraped_by(self.node.id())],
-            warnings: Vec::new(),
-        };
+        let own = Arc::clone(&self.scrapes).respond(request.clone()).await;
+        let mut gathered = ClusterResponse { merged: vec![own.scraped_by(self.node.id())], warnings: Vec::new() };
         for (node, response) in self.node.local.locator.request_from_others(request, &memory).await {
             match response {
                 Ok(TargetResponse::Failed(reason)) | Err(reason) => {

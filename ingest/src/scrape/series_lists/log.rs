@@ -4,17 +4,17 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use pharos_model::PartitionId;
+use pharos_model::partition::TargetKey;
+use pharos_model::{PartitionId, TenantId};
 use tracing::debug;
 
 use super::super::metrics::ScrapeMetrics;
-use super::super::target::Target;
 use super::table::{Change, ListKey, SeriesLists};
 
 /// The Raft logs and the local replicas of a cluster's partitions.
 pub trait ListLog: Send + Sync {
-    /// Returns the partition whose leader scrapes the target.
-    fn partition_of(&self, target: &Target) -> PartitionId;
+    /// Returns the partition whose leader scrapes the tenant's target with this key.
+    fn partition_of(&self, tenant: &TenantId, key: TargetKey) -> PartitionId;
 
     fn led_partitions(&self) -> Vec<PartitionId>;
 

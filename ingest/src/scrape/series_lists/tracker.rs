@@ -44,14 +44,22 @@ impl ListTracker {
         let Some(handles) = self.own.clone() else { return };
         let wanted = SeriesList { handles, interval_ms: target.interval.as_millis() as i64, ends_at: None };
         if self.stored(log, target).is_none_or(|stored| stored != wanted && self.knows(&stored)) {
-            commit(log, log.partition_of(target), &self.key, Change::Replace(wanted), &self.metrics).await;
+            commit(
+                log,
+                log.partition_of(&target.tenant, target.key()),
+                &self.key,
+                Change::Replace(wanted),
+                &self.metrics,
+            )
+            .await;
         }
     }
 
     /// Removes the list, unless it has series that the loop does not know.
     pub(crate) async fn remove(&self, log: &dyn ListLog, target: &Target) {
         if self.stored(log, target).is_some_and(|stored| self.knows(&stored)) {
-            commit(log, log.partition_of(target), &self.key, Change::Remove(()), &self.metrics).await;
+            commit(log, log.partition_of(&target.tenant, target.key()), &self.key, Change::Remove(()), &self.metrics)
+                .await;
         }
     }
 
@@ -69,6 +77,6 @@ impl ListTracker {
     }
 
     fn stored(&self, log: &dyn ListLog, target: &Target) -> Option<SeriesList> {
-        log.lists(log.partition_of(target))?.get(&self.key)
+        log.lists(log.partition_of(&target.tenant, target.key()))?.get(&self.key)
     }
 }

@@ -211,7 +211,7 @@ async fn dropped_targets_are_counted_and_some_are_kept() {
         .await;
     let pools = world.manager.status().pools();
     assert_eq!((pools["j"].active.len(), pools["j"].dropped.len(), pools["j"].dropped_count), (0, 2, 3));
-    assert_eq!(pools["j"].dropped[0].discovered.get("__address__"), Some("a:1"));
+    assert_eq!(pools["j"].dropped[0].labels(&pools["j"].config).get("__address__"), Some("a:1"));
 }
 
 #[tokio::test]

@@ -2,6 +2,7 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use pharos_model::partition::TargetKey;
 use tokio::time::Instant;
 
 use super::log::Log;
@@ -14,12 +15,18 @@ struct Share {
     owns: Mutex<fn(&LabelSet) -> bool>,
     changes: watch::Sender<u64>,
     lookups: AtomicUsize,
+    /// If set, `may_own` rules out all other targets.
+    only_key: Mutex<Option<TargetKey>>,
 }
 
 impl Ownership for Share {
     fn owns(&self, _: &TenantId, labels: &LabelSet) -> bool {
         self.lookups.fetch_add(1, Ordering::SeqCst);
         (*self.owns.lock())(labels)
+    }
+
+    fn may_own(&self, _: &TenantId, key: TargetKey) -> bool {
+        self.only_key.lock().is_none_or(|only| only == key)
     }
 
     fn changes(&self) -> watch::Receiver<u64> {
@@ -48,8 +55,12 @@ impl Node {
     /// Starts a node that discovers the targets `t0:1`, `t1:1` and so on. Later discovery updates take effect only with
     /// the next configuration.
     async fn start(sink: &Arc<Recorder>, clock: &Arc<dyn Clock>, targets: usize, owns: fn(&LabelSet) -> bool) -> Self {
-        let share =
-            Arc::new(Share { owns: Mutex::new(owns), changes: watch::channel(0).0, lookups: AtomicUsize::new(0) });
+        let share = Arc::new(Share {
+            owns: Mutex::new(owns),
+            changes: watch::channel(0).0,
+            lookups: AtomicUsize::new(0),
+            only_key: Mutex::new(None),
+        });
         let sync_pause = Duration::from_secs(3600);
         let sink = sink.clone();
         let clock = clock.clone();
@@ -272,6 +283,20 @@ async fn an_ownership_change_checks_each_target_once_and_touches_only_moved_ones
     assert_eq!(node.handed_over(), (TARGETS / 10) as f64);
     node.deal(all, TARGETS).await;
     assert_eq!(status.pools()["j"].elsewhere, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_takeover_relabels_only_the_gained_target_and_gives_what_its_owner_had() {
+    let (sink, clock) = context();
+    let owner = Node::start(&sink, &clock, 100, the_first).await;
+    let target = owner.world.target().target;
+    let node = Node::start(&sink, &clock, 100, none).await;
+
+    node.share.lookups.store(0, Ordering::SeqCst);
+    *node.share.only_key.lock() = Some(target.key());
+    node.deal(the_first, 1).await;
+    assert_eq!(node.share.lookups.load(Ordering::SeqCst), 1);
+    assert_eq!(node.world.target().target, target);
 }
 
 #[tokio::test]

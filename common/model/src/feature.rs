@@ -190,6 +190,8 @@ features! {
     RawFirstResolution = 10,
     /// Queries estimate the samples that downsampled files omit.
     Estimates = 10,
+    /// Leaders import the native histograms of downsampled blocks, which earlier releases skip.
+    ImportedHistograms = 10,
     /// Workers report an outdated layout, an unreadable replica and a request that can never fit as typed failures.
     TypedFailures = 10,
     /// The metadata stores cells, and the controller keeps the replicas of a partition in one.

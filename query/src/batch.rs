@@ -14,6 +14,7 @@
 
 mod buffer;
 mod builder;
+pub(crate) mod frames;
 mod hist;
 mod rows;
 mod schema;

@@ -11,7 +11,6 @@
 mod message;
 #[cfg(test)]
 mod released_tests;
-mod rows;
 mod table;
 mod two_requests;
 
@@ -23,11 +22,11 @@ use futures::StreamExt;
 use pharos_model::Feature;
 
 use self::message::Request;
-use self::rows::Framing;
 pub(crate) use self::table::scan_on_worker;
 use super::channel::{Channels, FragmentBatches, PlannedFragment};
 use super::transport::{ByteStream, Transport, transport_error};
 use super::worker::Worker;
+use crate::batch::frames::{self, Framing};
 use crate::error::{QueryError, Shed};
 use crate::placement::WorkerId;
 use crate::wire::WireFormat;
@@ -44,7 +43,7 @@ impl Channels for Remote {
         }
         let request = Request::Run(fragment.into_request()?);
         let pieces = self.0.stream(worker, request.to_bytes()).await.map_err(transport_error)?;
-        Ok(rows::read(pieces, Framing::Compressed).boxed())
+        Ok(frames::read(pieces, Framing::Compressed).boxed())
     }
 
     async fn call(&self, worker: &WorkerId, request: Vec<u8>) -> Result<Vec<u8>> {
@@ -76,7 +75,7 @@ impl Worker {
     async fn start(&self, request: Request) -> Result<ByteStream, String> {
         let served = match request {
             Request::Run(request) => {
-                self.run(&request).map(|batches| rows::write(batches, Framing::Compressed).boxed())
+                self.run(&request).map(|batches| frames::write(batches, Framing::Compressed).boxed())
             }
             Request::Plan(request) => self.take_plan(request).await,
             Request::Task(request) => self.run_task(request).await,

@@ -14,8 +14,8 @@ use futures::{StreamExt, TryStreamExt, stream};
 use tokio::runtime::Handle;
 
 use super::message::{Request, ScanRequest};
-use super::rows::Framing;
-use super::{ByteStream, Transport, rows};
+use super::{ByteStream, Transport};
+use crate::batch::frames::{self, Framing};
 use crate::distributed::fragment::Settings;
 use crate::distributed::trailer::Failure;
 use crate::distributed::worker::Worker;
@@ -66,7 +66,7 @@ pub(crate) async fn scan_on_worker(
     });
     let pieces = transport.stream(&share.worker, request.to_bytes()).await.map_err(lost)?;
 
-    let mut batches = pin!(rows::read(pieces, Framing::Plain));
+    let mut batches = pin!(frames::read(pieces, Framing::Plain));
     while let Some(batch) = batches.try_next().await.map_err(|error| lost(error.to_string()))? {
         match Message::from_batch(&batch).ok_or_else(|| lost("the response cannot be decoded".into()))? {
             Message::Rows(chunk) => out.send(chunk).await?,
@@ -115,6 +115,6 @@ impl Worker {
             Some((last.to_batch(), None))
         });
 
-        Ok(rows::write(Box::pin(RecordBatchStreamAdapter::new(Message::schema(), batches)), Framing::Plain).boxed())
+        Ok(frames::write(Box::pin(RecordBatchStreamAdapter::new(Message::schema(), batches)), Framing::Plain).boxed())
     }
 }

@@ -10,7 +10,7 @@ use futures::{FutureExt, StreamExt, TryStreamExt, future, stream};
 use tokio::sync::oneshot;
 
 use super::message::{PlanRequest, Request, TaskRequest};
-use super::rows::{self, Framing};
+use crate::batch::frames::{self, Framing};
 use crate::distributed::channel::{FragmentBatches, PlannedFragment};
 use crate::distributed::transport::{ByteStream, Transport, transport_error};
 use crate::distributed::worker::Worker;
@@ -32,7 +32,7 @@ pub(super) async fn run(
         return exec_err!("the worker did not acknowledge the plan");
     }
     let pieces = transport.stream(worker, task.to_bytes()).await.map_err(transport_error)?;
-    let batches = rows::read(pieces, Framing::Plain).inspect(move |_| {
+    let batches = frames::read(pieces, Framing::Plain).inspect(move |_| {
         let _kept_open = &plan_stream;
     });
     Ok(batches.boxed())
@@ -56,6 +56,6 @@ impl Worker {
     pub(super) async fn run_task(&self, request: TaskRequest) -> Result<ByteStream> {
         let (streams, _) = self.inner.execute_task(request.into()).await?;
         let Some(batches) = streams.into_iter().next() else { return exec_err!("the task has no partition") };
-        Ok(rows::write(batches, Framing::Plain).boxed())
+        Ok(frames::write(batches, Framing::Plain).boxed())
     }
 }

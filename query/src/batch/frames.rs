@@ -11,11 +11,12 @@ use arrow_ipc::writer::StreamWriter;
 use bytes::{Bytes, BytesMut};
 use datafusion::common::{DataFusionError, Result, exec_datafusion_err, exec_err};
 use datafusion::execution::SendableRecordBatchStream;
+use futures::stream::BoxStream;
 use futures::{Stream, StreamExt, stream};
 use lz4_flex::block;
 use twox_hash::XxHash3_64;
 
-use super::ByteStream;
+type Pieces = BoxStream<'static, Result<Bytes, String>>;
 
 /// Maximum frame size in bytes. A batch with the labels of a million series is too large to send over a connection in
 /// one piece.
@@ -26,7 +27,7 @@ const HEADER_BYTES: usize = 12;
 const UNCOMPRESSED_BYTES_MAX: usize = 112 << 10;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Framing {
+pub(crate) enum Framing {
     /// Each batch is sent as soon as it arrives.
     Plain,
     /// Small batches wait for the next, so that most fragments need one frame. Its content is an LZ4 block after its size.
@@ -57,7 +58,7 @@ impl Framing {
 }
 
 /// Encodes batches into frames.
-pub(super) fn write(batches: SendableRecordBatchStream, framing: Framing) -> impl Stream<Item = Result<Bytes, String>> {
+pub(crate) fn write(batches: SendableRecordBatchStream, framing: Framing) -> impl Stream<Item = Result<Bytes, String>> {
     let schema = batches.schema();
     let writer = StreamWriter::try_new(Vec::new(), &schema).map_err(DataFusionError::from);
     let batches = batches.map(Some).chain(stream::once(std::future::ready(None)));
@@ -116,14 +117,14 @@ fn take_frame(came: &mut BytesMut) -> Result<Option<Bytes>> {
 }
 
 /// Decodes the output of `write`. Fails if the stream ends in the middle of a frame or an Arrow message.
-pub(super) fn read(pieces: ByteStream, framing: Framing) -> impl Stream<Item = Result<RecordBatch>> {
+pub(crate) fn read(pieces: Pieces, framing: Framing) -> impl Stream<Item = Result<RecordBatch>> {
     let rest = Buffer::from(Vec::<u8>::new());
     let reader = Reader { pieces, framing, came: BytesMut::new(), decoder: StreamDecoder::new(), rest };
     stream::try_unfold(reader, |mut reader| async move { Ok(reader.next().await?.map(|batch| (batch, reader))) })
 }
 
 struct Reader {
-    pieces: ByteStream,
+    pieces: Pieces,
     framing: Framing,
     /// Received bytes that do not form a complete frame yet.
     came: BytesMut,

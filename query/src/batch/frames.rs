@@ -164,6 +164,7 @@ mod tests {
     use futures::executor::block_on;
 
     use super::*;
+    use crate::batch::{BatchBuilder, Row, RowBatch};
 
     fn schema() -> SchemaRef {
         let fields = vec![Field::new("labels", DataType::Binary, false), Field::new("value", DataType::Float64, true)];
@@ -217,6 +218,24 @@ mod tests {
         fastrand::Rng::with_seed(1).fill(&mut noise);
         let columns = vec![Arc::new(BinaryArray::from_iter_values([noise])) as _, batch(1, 0).column(1).clone()];
         assert_eq!(frame_sizes(vec![RecordBatch::try_new(schema(), columns).unwrap(), batch(3, 3)]).len(), 4);
+    }
+
+    #[test]
+    fn received_rows_are_charged_about_their_size() {
+        let values = [1.0; 64];
+        for count in [100, 2_000] {
+            let mut builder = BatchBuilder::new(values.len());
+            let row = Row { labels: &[], drop_name: false, present: &[u64::MAX], values: &values, histograms: None };
+            (0..count).for_each(|_| builder.push(row));
+            let size = builder.bytes();
+            let sent = builder.finish().unwrap().into_record();
+
+            let batches = RecordBatchStreamAdapter::new(sent.schema(), stream::iter([Ok(sent)]));
+            let received = read(write(Box::pin(batches), Framing::Compressed).boxed(), Framing::Compressed);
+            let received = block_on(received.try_collect::<Vec<_>>()).unwrap().remove(0);
+            let charged = RowBatch::new(received).unwrap().bytes();
+            assert!((size..2 * size).contains(&charged), "{charged} bytes are charged for {size}");
+        }
     }
 
     #[test]

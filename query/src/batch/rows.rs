@@ -124,7 +124,12 @@ impl RowBatch {
     /// Returns the memory used by the rows, in bytes.
     pub fn bytes(&self) -> usize {
         let decoded: usize = self.histograms().map(|histogram| histogram.size_bytes()).sum();
-        self.record.get_array_memory_size() + decoded
+
+        // The buffers of a received batch are slices of one allocation, which Arrow would count once for each of them.
+        let values = self.values.inner();
+        let is_one_allocation =
+            !self.is_empty() && values.data_ptr() == self.labels.offsets().inner().inner().data_ptr();
+        decoded + if is_one_allocation { values.capacity() } else { self.record.get_array_memory_size() }
     }
 
     /// Returns the number of samples. A float counts as one sample, and a histogram counts in proportion to its size.

@@ -2,8 +2,8 @@
 //!
 //! - [`placement`](crate::placement) decides which worker reads which partitions. A query is planned against one
 //!   placement snapshot.
-//! - `boundary` and `inline_shared` decide which part of a plan runs on the workers. Both are pure functions of the
-//!   plan.
+//! - `boundary`, `inline_shared` and `broadcast` decide which part of a plan runs on the workers. They are pure
+//!   functions of the plan.
 //! - `codec` and `fragment` serialize that part, together with everything that a worker needs to know about the query.
 //! - `trailer` and `receive` return annotations, statistics and errors in a trailer at the end of each stream.
 //! - `worker_request` defines the other requests to workers: estimates, the probes of `prepare`, and the change
@@ -11,11 +11,12 @@
 //! - `channel` and `worker` are the two ends of the connection. `resolver` connects the library to the first, and
 //!   `recent_reads` lets the requests of a query share their read indexes at the second.
 //!
-//! Joins, sorts and other operators that need all rows run on the coordinator, the node that received the query. If a
-//! worker is lost, the query fails with [`crate::QueryError::Worker`]. Its [`crate::read_plan`] then retries it
-//! without that worker, before any result has been returned.
+//! Sorts and other operators that need all rows run on the coordinator, the node that received the query. So do joins,
+//! unless they are too large for it. If a worker is lost, the query fails with [`crate::QueryError::Worker`]. Its
+//! [`crate::read_plan`] then retries it without that worker, before any result has been returned.
 
 pub(crate) mod boundary;
+mod broadcast;
 mod channel;
 mod codec;
 mod data_version;
@@ -39,6 +40,7 @@ mod worker_throttle;
 pub use crate::placement::{
     FixedPlacement, Placement, PlacementSnapshot, WorkerId, WorkerIdError, WorkerPartitions, WorkerUnits,
 };
+pub(crate) use broadcast::{broadcast_joins, can_broadcast};
 pub use channel::{Channels, FragmentBatches, PlannedFragment};
 pub(crate) use codec::PlanCodec;
 pub use data_version::{DataVersion, WorkerVersion};

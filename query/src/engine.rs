@@ -4,6 +4,7 @@
 
 mod active;
 mod admission;
+mod broadcast;
 mod cached;
 mod demotion;
 mod explain;
@@ -145,6 +146,8 @@ pub struct QueryOptions {
     pub bypass_cache: bool,
     /// Evaluates a range query in time slices of this length. By default, only a query that is too large is sliced.
     pub slice: Option<Duration>,
+    /// Runs joins on the workers where they can. By default, only a query that is too large does so.
+    pub broadcasts_joins: bool,
     /// Scans shared with other queries. A selector that these queries have in common is read only once
     /// ([`Engine::shared_scans`]).
     pub shared_scans: Option<Arc<SharedScans>>,

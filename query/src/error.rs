@@ -93,6 +93,11 @@ impl QueryError {
         }
     }
 
+    /// Returns whether the query needs more memory than one query may have.
+    pub(crate) fn is_out_of_memory(&self) -> bool {
+        matches!(self, Self::MemoryLimit { .. } | Self::Memory(MemoryError::TooMuch { .. }))
+    }
+
     /// Extracts a query error from DataFusion's wrappers. `memory_bytes_max` is the limit of the query's memory pool,
     /// which is reported if the pool is exhausted.
     pub(crate) fn from_datafusion(error: &DataFusionError, memory_bytes_max: usize) -> Self {

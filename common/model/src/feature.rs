@@ -196,4 +196,6 @@ features! {
     TypedFailures = 10,
     /// The metadata stores cells, and the controller keeps the replicas of a partition in one.
     Cells = 10,
+    /// Workers join their series with rows that the plan carries.
+    BroadcastJoins = 10,
 }

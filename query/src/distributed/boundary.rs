@@ -56,7 +56,7 @@ impl InputScope {
     pub(crate) fn of(op: &Op) -> Self {
         match op {
             Op::Scan(_) | Op::Raw { .. } => Self::Leaf,
-            Op::Map { .. } | Op::Relabel(_) | Op::RangeOverSubquery { .. } => Self::Each,
+            Op::Map { .. } | Op::Relabel(_) | Op::RangeOverSubquery { .. } | Op::BroadcastMatch { .. } => Self::Each,
             // A row's hash alone decides whether it is selected.
             Op::AggregateK { kind: TopKKind::LimitRatio, .. } => Self::Each,
             Op::Repeat | Op::Share(_) => Self::EachHere,

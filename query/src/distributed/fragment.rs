@@ -192,8 +192,8 @@ impl FragmentExec {
         let steps = steps_of(&self.schema())
             .ok_or_else(|| fail(QueryError::Internal("the plan fragment does not produce series rows".into())))?;
         let has_ended = Arc::new(AtomicBool::new(false));
-        let mut partition =
-            Partition { running: Arc::clone(&running), rows: Some(rows), steps, has_ended: Arc::clone(&has_ended) };
+        let rows = Some(rows.fuse().boxed());
+        let mut partition = Partition { running: Arc::clone(&running), rows, steps, has_ended: Arc::clone(&has_ended) };
 
         // Produce batches on a separate task, so that the consumer stays free to notice cancellation.
         let mut made = RecordBatchReceiverStream::builder(self.schema(), BATCHES_AHEAD);
@@ -248,7 +248,14 @@ impl Partition {
     /// `None`.
     async fn next(&mut self) -> Result<Option<RecordBatch>> {
         let Some(rows) = &mut self.rows else { return Ok(None) };
-        let trailer = match rows.try_next().await {
+        let next = rows.try_next().await;
+        if let Ok(None) = next
+            && let Some(record) = self.running.query.matches.pop()
+        {
+            return trailer_row(self.steps, &StreamTrailer::Matches(record).to_bytes()).map(Some);
+        }
+
+        let trailer = match next {
             Ok(Some(batch)) => return Ok(Some(batch.into_record())),
             Ok(None) if self.running.query.fetch_counter.is_limited() => {
                 let query = &self.running.query;

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use arrow::array::RecordBatch;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{Result, internal_err};
+use datafusion::execution::memory_pool::MemoryPool;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
@@ -41,6 +42,7 @@ struct Received {
     task: usize,
     figures: Arc<Mutex<Vec<Vec<OperatorStats>>>>,
     query: Arc<QueryContext>,
+    pool: Arc<dyn MemoryPool>,
     /// The factor by which the samples read are multiplied in statistics, because a subexpression that is evaluated
     /// once may occur several times in the query.
     evaluations: u32,
@@ -69,19 +71,23 @@ impl ReceiveExec {
 
 impl Received {
     async fn next(&mut self) -> Result<Option<RecordBatch>> {
-        let Some(records) = &mut self.records else { return Ok(None) };
-        let Some(record) = records.try_next().await? else {
-            return Err(self.lost("the response stream ended without a trailer".into()));
-        };
+        while let Some(records) = &mut self.records {
+            let Some(record) = records.try_next().await? else {
+                return Err(self.lost("the response stream ended without a trailer".into()));
+            };
 
-        let batch = RowBatch::new(record)?;
-        let Some(trailer) = batch.as_trailer() else {
-            self.query.reserve_samples(batch.points())?;
-            return Ok(Some(batch.into_record()));
-        };
+            let batch = RowBatch::new(record)?;
+            let Some(trailer) = batch.as_trailer() else {
+                self.query.reserve_samples(batch.points())?;
+                return Ok(Some(batch.into_record()));
+            };
+            let trailer = StreamTrailer::from_bytes(trailer).map_err(|error| self.lost(error.to_string()))?;
+            self.apply(trailer)?;
+        }
+        Ok(None)
+    }
 
-        self.records = None;
-        let trailer = StreamTrailer::from_bytes(trailer).map_err(|error| self.lost(error.to_string()))?;
+    fn apply(&mut self, trailer: StreamTrailer) -> Result<()> {
         if let StreamTrailer::Counted(_, _, fetched) = trailer {
             self.query.fetch_counter.add(fetched).map_err(fail)?;
         }
@@ -100,9 +106,11 @@ impl Received {
                 self.query.merge_report(report.counting(self.evaluations));
             }
             StreamTrailer::Failed(failure) => return Err(fail(failure.of(&self.worker))),
+            StreamTrailer::Matches(record) => return self.query.matches.add(record, &self.pool),
         }
 
-        Ok(None)
+        self.records = None;
+        Ok(())
     }
 
     fn lost(&self, reason: String) -> datafusion::common::DataFusionError {
@@ -144,13 +152,14 @@ impl ExecutionPlan for ReceiveExec {
     fn execute(&self, partition: usize, task: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
         let query = QueryContext::of(&task)?;
         let evaluations = evaluations_of(&task);
+        let pool = Arc::clone(task.memory_pool());
         // A task that only pads the list is never sent.
         let is_needed = partition == 0 || !self.shares[partition].units.is_empty();
         let records = is_needed.then(|| self.input.execute(partition, task)).transpose()?;
         let task = partition;
         let worker = self.shares[task].worker.clone();
         let figures = Arc::clone(&self.figures);
-        let received = Received { records, worker, task, figures, query, evaluations };
+        let received = Received { records, worker, task, figures, query, pool, evaluations };
         let records = futures::stream::try_unfold(received, |mut received| async move {
             Ok(received.next().await?.map(|record| (record, received)))
         });

@@ -6,7 +6,7 @@ use pharos_storage::select::ReadError;
 
 use crate::error::QueryError;
 use crate::exec::context::PHASES;
-use crate::exec::{OperatorStats, OperatorTotals, QueryReport};
+use crate::exec::{MatchRecord, OperatorStats, OperatorTotals, QueryReport};
 use crate::fetch_limits::{FetchLimitError, Fetched};
 use crate::placement::{WorkerId, WorkerUnits};
 use crate::plan::PlanEstimate;
@@ -22,6 +22,8 @@ pub(super) enum StreamTrailer {
     Downsampled(QueryReport, i64),
     /// Like `Downsampled`, with what the fragment has fetched since its last trailer. Sent only if its scope limits that.
     Counted(QueryReport, i64, Fetched),
+    /// Precedes the outcome of a fragment with a broadcast join, any number of times.
+    Matches(MatchRecord),
 }
 
 /// The wire form of a [`QueryError`].
@@ -100,6 +102,7 @@ impl Failure {
 }
 
 wire_struct!(QueryReport { annotations, samples_read, samples_peak, samples_per_step, operators });
+wire_struct!(MatchRecord { join, duplicate, results });
 wire_struct!(OperatorStats { given, read });
 wire_struct!(OperatorTotals { figures, seconds });
 wire_struct!(PlanEstimate { series, samples, bytes });
@@ -108,6 +111,7 @@ wire_enum!(StreamTrailer {
     1 = Failed(failure),
     2 = Downsampled(report, resolution_ms),
     3 = Counted(report, resolution_ms, fetched),
+    4 = Matches(record),
 });
 wire_enum!(Failure {
     0 = Execution(text),
@@ -190,6 +194,14 @@ mod tests {
         };
         let trailer = StreamTrailer::Done(report);
         assert_eq!(StreamTrailer::from_bytes(&trailer.to_bytes()), Ok(trailer));
+    }
+
+    #[test]
+    fn a_record_of_matches_has_its_kept_bytes() {
+        let record = MatchRecord { join: 2, duplicate: Some((7, "no".into())), results: vec![9_u8, 8].into() };
+        let kept = b"\x04\x02\x01\x07\x02no\x02\x09\x08";
+        assert_eq!(StreamTrailer::Matches(record.clone()).to_bytes(), kept);
+        assert_eq!(StreamTrailer::from_bytes(kept), Ok(StreamTrailer::Matches(record)));
     }
 
     #[test]

@@ -25,6 +25,8 @@ pub struct Metrics {
     pub(super) sequential_joins: IntCounter,
     pub(crate) limited_probes: IntCounter,
     pub(super) slice_retries: IntCounter,
+    pub(crate) broadcast_joins: IntCounter,
+    pub(crate) oversized_broadcasts: IntCounter,
     pub(super) background: IntCounter,
     pub(super) demotions: IntCounter,
     pub(super) inline_plans: IntCounter,
@@ -109,6 +111,16 @@ impl Metrics {
                 "Range queries that needed too much memory and were run again in shorter time slices.",
             )
             .expect(VALID),
+            broadcast_joins: IntCounter::new(
+                "pharos_query_broadcast_joins_total",
+                "Joins that ran on the workers, because their query was too large for this node.",
+            )
+            .expect(VALID),
+            oversized_broadcasts: IntCounter::new(
+                "pharos_query_oversized_broadcasts_total",
+                "Joins that could not run on the workers, because the side to send them takes more than 7 MiB.",
+            )
+            .expect(VALID),
             background: IntCounter::new(
                 "pharos_query_background_total",
                 "Queries that ran at a low priority, because their tenant kept the node busy.",
@@ -181,7 +193,7 @@ impl Metrics {
         self.samples.inc_by(samples);
     }
 
-    fn parts(&self) -> [&dyn Collector; 19] {
+    fn parts(&self) -> [&dyn Collector; 21] {
         [
             &self.queries,
             &self.concurrent_max,
@@ -192,6 +204,8 @@ impl Metrics {
             &self.sequential_joins,
             &self.limited_probes,
             &self.slice_retries,
+            &self.broadcast_joins,
+            &self.oversized_broadcasts,
             &self.background,
             &self.demotions,
             &self.inline_plans,

@@ -8,6 +8,7 @@
 //! | Its tenant has become busy. | its permit and its memory | queues again, for the background threads ([`super::demotion`]) |
 //! | The memory budget is exhausted. | its permit and its memory | waits for memory, and queues again ([`MemoryWaits`]) |
 //! | It is too large. | its intermediate results | runs in shorter time slices ([`super::slices`]) |
+//! | It is still too large. | its intermediate results | runs its joins on the workers ([`super::broadcast`]) |
 //! | A worker failed, or the layouts changed. | its intermediate results | runs on other replicas ([`crate::read_plan`]) |
 
 use std::sync::Arc;
@@ -119,7 +120,7 @@ impl QueryRun<'_> {
         Ok(outcome)
     }
 
-    /// Runs a lowered query, and repeats it in shorter time slices or as its read plan allows.
+    /// Runs a lowered query, and repeats it in shorter time slices, with broadcast joins, or as its read plan allows.
     pub(super) async fn run_with_retries(
         &self,
         tree: &Expr,
@@ -128,8 +129,12 @@ impl QueryRun<'_> {
         let mut plan = self.read_plan(&lowered.query);
         let mut assignment = self.assign(&plan, &lowered.query)?;
         let mut slicing = self.slicing(&lowered.query);
+        // The limit that the query has exceeded without broadcast joins.
+        let mut exceeded = None;
         loop {
-            let (context, evaluated) = self.run_as_assigned(tree, lowered, assignment, &slicing).await;
+            let broadcasts_joins = self.options.broadcasts_joins || exceeded.is_some();
+            let (context, evaluated) =
+                self.run_as_assigned(tree, lowered, assignment, &slicing, broadcasts_joins).await;
             let Err(error) = evaluated else { return Ok((context, evaluated)) };
 
             if slicing.shorten_after(&error) {
@@ -137,6 +142,16 @@ impl QueryRun<'_> {
                 assignment = self.assign(&plan, &lowered.query)?;
                 continue;
             }
+
+            if error.is_out_of_memory() || matches!(error, QueryError::TooManySamples { .. }) {
+                if broadcasts_joins || !self.may_gain_from_broadcasts(&lowered.query, &context) {
+                    return Ok((context, Err(exceeded.unwrap_or(error))));
+                }
+                exceeded = Some(error);
+                assignment = self.assign(&plan, &lowered.query)?;
+                continue;
+            }
+
             assignment = match plan.retry(error, |plan| self.assign(plan, &lowered.query)).await {
                 Ok(assignment) => assignment,
                 Err(error) => return Ok((context, Err(error))),
@@ -151,9 +166,11 @@ impl QueryRun<'_> {
         lowered: &Lowered,
         assignment: Assignment,
         slicing: &Slicing,
+        broadcasts_joins: bool,
     ) -> (Arc<QueryContext>, Evaluated) {
         let Assignment { partitions, snapshot } = assignment;
         let mut context = self.context(snapshot);
+        context.broadcasts_joins = broadcasts_joins && self.workers_can_join(&context);
         context.slice_ms = slicing.length_ms;
         if let Some(bytes_max) = slicing.memory_bytes_max {
             context.limits.memory_bytes_max = context.limits.memory_bytes_max.min(bytes_max);

@@ -16,7 +16,7 @@ use super::metrics::QueryPhase;
 use super::result::{self, ResultForm};
 use super::{Engine, Expression, QueryOptions, QueryOrigin, RegisteredQuery, Times, positive_ms};
 use crate::batch::{RowBatch, RowBuffer};
-use crate::distributed::{PlacementSnapshot, inline_shared};
+use crate::distributed::{PlacementSnapshot, broadcast_joins, inline_shared};
 use crate::error::QueryError;
 use crate::exec::{Limits, QueryContext, logical, unpack_raw};
 use crate::functions::Grid;
@@ -202,7 +202,11 @@ impl QueryRun<'_> {
         context: &Arc<QueryContext>,
     ) -> Result<PlannedQuery, QueryError> {
         let form = if is_matrix { ResultForm::Matrix } else { ResultForm::of_instant(&plan) };
-        let plan = if context.snapshot.is_some() { inline_shared(plan) } else { plan };
+        let plan = match context.snapshot {
+            Some(_) if context.broadcasts_joins => broadcast_joins(plan),
+            Some(_) => inline_shared(plan),
+            None => plan,
+        };
         let physical = self.physical(&plan, grid, context.limits.samples_max, context).await?;
         Ok(PlannedQuery::Rows(Rows { physical, grid, form }))
     }

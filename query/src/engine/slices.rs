@@ -7,8 +7,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use pharos_memory::MemoryError;
-
 use super::positive_ms;
 use super::run::QueryRun;
 use crate::error::QueryError;
@@ -59,9 +57,7 @@ impl Slicing {
 
     /// Changes to shorter slices if they may avoid the error. Returns whether it has.
     pub(super) fn shorten_after(&mut self, error: &QueryError) -> bool {
-        let is_too_large =
-            matches!(error, QueryError::MemoryLimit { .. } | QueryError::Memory(MemoryError::TooMuch { .. }));
-        let Some(length_ms) = self.untried_ms.pop_if(|_| is_too_large) else { return false };
+        let Some(length_ms) = self.untried_ms.pop_if(|_| error.is_out_of_memory()) else { return false };
         self.length_ms = Some(length_ms);
         self.memory_bytes_max = None;
         true

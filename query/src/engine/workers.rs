@@ -9,6 +9,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use pharos_model::{PartitionId, TimeRange, TimestampMs};
 
+use super::broadcast::carried_bytes;
 use super::run::QueryRun;
 use crate::distributed::boundary::must_precompute;
 use crate::distributed::{DataVersion, TrackedVersion, find_empty_reads, probes_of, track_changes_on_workers};
@@ -59,26 +60,38 @@ impl QueryRun<'_> {
         Ok(TrackedVersion { basis: DataVersion::Here(tracked.revision), changed })
     }
 
-    /// Finds the workers that have nothing to read. Evaluates the scalars that must be known before the plan can be sent
-    /// to the others, and substitutes their values into the plan.
+    /// Finds the workers that have nothing to read. Evaluates the scalars and the sides of joins that must be known
+    /// before the plan can be sent to the others, and substitutes their values into the plan.
     pub(super) async fn prepare_workers(&self, plan: LogicalPlan, context: &Arc<QueryContext>) -> Result<LogicalPlan> {
         let (Some(workers), Some(_)) = (&self.engine.workers, &context.snapshot) else { return Ok(plan) };
         find_empty_reads(&*workers.channels, &plan, context, &self.engine.metrics.limited_probes)
             .await
             .map_err(fail)?;
-        self.resolve_scalars_below(&plan, context).await
+        self.precompute_below(&plan, context).await
     }
 
-    fn resolve_scalars_below<'a>(
+    fn precompute_below<'a>(
         &'a self,
         plan: &'a LogicalPlan,
         context: &'a Arc<QueryContext>,
     ) -> BoxFuture<'a, Result<LogicalPlan>> {
         async move {
             let node = QueryNode::of(plan).expect("a bound plan is made of our nodes");
+            if let (Op::BroadcastMatch { .. }, [many, one]) = (&*node.op, &node.inputs[..]) {
+                let many = self.precompute_below(many, context).await?;
+                let one = self.precompute_below(one, context).await?;
+                let rows = self.rows_to_broadcast(&one, carried_bytes(&many), context).await?;
+
+                let mut op = Op::clone(&node.op);
+                if let Op::BroadcastMatch { one, .. } = &mut op {
+                    *one = rows;
+                }
+                return Ok(node.replaced(op, vec![many]));
+            }
+
             let mut inputs = Vec::with_capacity(node.inputs.len());
             for (at, input) in node.inputs.iter().enumerate() {
-                let input = self.resolve_scalars_below(input, context).await?;
+                let input = self.precompute_below(input, context).await?;
                 inputs.push(if must_precompute(node, at) { self.known(&input, context).await? } else { input });
             }
             Ok(node.replaced(Op::clone(&node.op), inputs))

@@ -15,6 +15,7 @@ use pharos_model::{Clock, Matcher, ReadScope, TenantId};
 
 use super::concurrent_joins::ConcurrentJoins;
 use super::inline;
+use super::match_log::MatchLog;
 use super::probe::Probe;
 use super::read_id::ReadId;
 use super::report::QueryReport;
@@ -76,6 +77,10 @@ pub struct QueryContext {
     pub snapshot: Option<PlacementSnapshot>,
     /// Set if the query reads from workers.
     pub(crate) concurrent_joins: Option<Arc<ConcurrentJoins>>,
+    /// Whether joins run on the workers where they can.
+    pub(crate) broadcasts_joins: bool,
+    /// What the broadcast joins have matched, until it is sent to the coordinator or checked.
+    pub(crate) matches: MatchLog,
     /// Whether this is the context of a fragment on a worker.
     pub is_fragment: bool,
     /// Whether selectors keep exactly the matchers written in the query, without inferred ones.
@@ -129,6 +134,8 @@ impl QueryContext {
             slice_ms: None,
             snapshot: None,
             concurrent_joins: None,
+            broadcasts_joins: false,
+            matches: MatchLog::default(),
             is_fragment: false,
             keeps_matchers: false,
             measures: false,

@@ -7,8 +7,8 @@ use futures::StreamExt;
 
 use super::operator_context::OperatorContext;
 use super::{
-    RowStream, absent, aggregate, count_values, histogram, info, join, map, matrix_selector, merge, quantile, range,
-    relabel, scalar, scan, set, share, sort, sources, topk,
+    RowStream, absent, aggregate, broadcast_join, check_matches, count_values, histogram, info, join, map,
+    matrix_selector, merge, quantile, range, relabel, scalar, scan, set, share, sort, sources, topk,
 };
 use crate::plan::Op;
 
@@ -33,6 +33,8 @@ pub(super) fn run(call: OperatorContext, shared: Option<Arc<share::SharedRows>>)
         Op::Quantile { .. } => quantile::run(call),
         Op::CountValues { .. } => count_values::run(call),
         Op::Match { .. } => join::run(call),
+        Op::BroadcastMatch { .. } => broadcast_join::run(call),
+        Op::CheckMatches(_) => check_matches::run(call),
         Op::Set { .. } => set::run(call),
         Op::Histogram { .. } => histogram::run(call),
         Op::Absent { .. } => absent::run(call),

@@ -52,6 +52,7 @@ pub(crate) fn allows_operator(op: &Op, steps: usize) -> bool {
         Op::Match { .. } | Op::Set { .. } | Op::Histogram { .. } | Op::Share(_) => true,
         Op::Raw { .. } | Op::RangeOverSubquery { .. } | Op::Relabel(_) | Op::CountValues { .. } => false,
         Op::Info(_) | Op::Sort(_) | Op::Repeat | Op::Sources { .. } => false,
+        Op::BroadcastMatch { .. } | Op::CheckMatches(_) => false,
     };
     is_linear && steps <= STEPS_MAX
 }

@@ -12,6 +12,7 @@ mod points;
 mod sides;
 
 use datafusion::common::Result;
+use datafusion::execution::memory_pool::MemoryReservation;
 use pharos_promql::ast::{BinaryOp, Cardinality};
 
 use self::elements::{Operand, Operands};
@@ -22,9 +23,10 @@ use super::RowStream;
 use super::context::QueryContext;
 use super::input::once;
 use super::keys::StepsByKey;
+use super::match_log::ResultHashes;
 use super::merge::RowMerger;
 use super::operator_context::OperatorContext;
-use crate::batch::Row;
+use crate::batch::{Row, RowBuffer};
 use crate::error::QueryError;
 use crate::error::fail;
 use crate::functions::annotations;
@@ -38,53 +40,82 @@ const UNRESERVED_BYTES_MAX: usize = 16 << 10;
 pub(super) fn run(call: OperatorContext) -> Result<RowStream> {
     Ok(once(async move {
         let (left, right) = concurrent::collect_sides(&call).await?;
-        let Op::Match { op, matching, return_bool, names } = &*call.op else { unreachable!("planned as a match") };
+        let Op::Match { matching, .. } = &*call.op else { unreachable!("planned as a match") };
 
-        let mut sides = Sides::new(&left.rows, &right.rows, matching, call.grid.words());
-        let duplicate = sides.first_duplicate();
-        if let Some(duplicate) = &duplicate {
-            // The query will fail because of this duplicate series, unless another error occurs at an earlier step.
-            // Only those earlier steps still need to be evaluated.
-            sides.end_before(duplicate.step());
-        }
-
-        let mut join = Join {
-            op: *op,
-            return_bool: *return_bool,
-            query: &call.query,
-            swapped: matching.card == Cardinality::OneToMany,
-            matching,
-            sides: &sides,
-            labels: ResultLabels::new(*op, matching, *names),
-            output: RowMerger::new(call.grid.n),
-            values: vec![0.0; call.grid.n],
-            points: Points::new(*op, *return_bool),
-            matched: vec![0; call.grid.words()],
-            taken: StepsByKey::new(call.grid.words()),
-            is_single_pair: false,
-            pairs: 0,
-            has_collision: false,
-        };
-
-        let reservation = QueryContext::reserve(&call.task, "match");
-        for group in sides.groups() {
-            join.group(group)?;
-            if join.output.bytes() > reservation.size() + UNRESERVED_BYTES_MAX {
-                reservation.try_resize(join.output.bytes())?;
-            }
-        }
-        reservation.try_resize(join.output.bytes())?;
-
-        if join.has_collision {
+        let joined = join_rows(&call, &left.rows, &right.rows)?;
+        if joined.has_collision {
             return Err(fail(collision(matching.card)));
         }
-        if let Some(duplicate) = duplicate {
-            return Err(fail(duplicate.error(matching)));
+        if let Some((_, message)) = joined.duplicate {
+            return Err(fail(QueryError::Execution(message)));
         }
-
-        call.add_annotations(join.points.annotations);
-        join.output.finish(&call.query)
+        joined.output.finish(&call.query)
     }))
+}
+
+/// The outcome of a join.
+pub(super) struct Joined {
+    pub output: RowMerger,
+    /// The first step with a duplicate on the "one" side, and the error for it. No later step has been evaluated.
+    pub duplicate: Option<(usize, String)>,
+    pub has_collision: bool,
+    /// The results that would collide with those of other rows of the "many" side. Only a broadcast join lists them.
+    pub results: Option<ResultHashes>,
+    _reservation: MemoryReservation,
+}
+
+/// Applies the operator of `call` to the rows of its operands.
+pub(super) fn join_rows(call: &OperatorContext, left: &RowBuffer, right: &RowBuffer) -> Result<Joined> {
+    let (Op::Match { op, matching, return_bool, names } | Op::BroadcastMatch { op, matching, return_bool, names, .. }) =
+        &*call.op
+    else {
+        unreachable!("planned as a match")
+    };
+
+    let mut sides = Sides::new(left, right, matching, call.grid.words());
+    let duplicate = sides.first_duplicate();
+    if let Some(duplicate) = &duplicate {
+        // The query will fail because of this duplicate series, unless another error occurs at an earlier step.
+        // Only those earlier steps still need to be evaluated.
+        sides.end_before(duplicate.step());
+    }
+
+    let mut join = Join {
+        op: *op,
+        return_bool: *return_bool,
+        query: &call.query,
+        swapped: matching.card == Cardinality::OneToMany,
+        matching,
+        sides: &sides,
+        labels: ResultLabels::new(*op, matching, *names),
+        output: RowMerger::new(call.grid.n),
+        values: vec![0.0; call.grid.n],
+        points: Points::new(*op, *return_bool),
+        matched: vec![0; call.grid.words()],
+        taken: StepsByKey::new(call.grid.words()),
+        results: matches!(*call.op, Op::BroadcastMatch { .. }).then(|| ResultHashes::new(call.grid.n)),
+        is_single_pair: false,
+        pairs: 0,
+        has_collision: false,
+    };
+
+    let reservation = QueryContext::reserve(&call.task, "match");
+    for group in sides.groups() {
+        join.group(group)?;
+        if join.output.bytes() > reservation.size() + UNRESERVED_BYTES_MAX {
+            reservation.try_resize(join.output.bytes())?;
+        }
+    }
+    reservation.try_resize(join.output.bytes())?;
+
+    call.add_annotations(join.points.annotations);
+    Ok(Joined {
+        output: join.output,
+        duplicate: duplicate.map(|duplicate| (duplicate.step(), duplicate.message(matching))),
+        has_collision: join.has_collision,
+        results: join.results,
+        _reservation: reservation,
+    })
 }
 
 struct Join<'a> {
@@ -104,6 +135,7 @@ struct Join<'a> {
     matched: Vec<u64>,
     /// The same for each of its result labels, to detect duplicate matches.
     taken: StepsByKey,
+    results: Option<ResultHashes>,
     /// Whether each side of the current match group has at most one row, so that there can be no duplicate match.
     is_single_pair: bool,
     /// The number of pairs so far.
@@ -171,6 +203,9 @@ impl Join<'_> {
         // already been removed from `bits` and do not count. Steps at which a comparison is false do count, so the
         // check comes before the comparison filter.
         let (labels, drop_name) = self.labels.of(many.row(), one.row());
+        if let Some(results) = &mut self.results {
+            results.add(self.matching, labels, &bits);
+        }
         // In one-to-one matching, any two results at the same step are a duplicate match, regardless of their labels.
         let key = if self.matching.card == Cardinality::OneToOne { &[] } else { labels };
         if !self.is_single_pair && !self.taken.add(key, &bits) {
@@ -236,7 +271,7 @@ impl<'a> Side<'a> {
 }
 
 /// Returns the error for a duplicate match, in which two pairs of series yield conflicting results at the same step.
-fn collision(card: Cardinality) -> QueryError {
+pub(super) fn collision(card: Cardinality) -> QueryError {
     QueryError::Execution(match card {
         Cardinality::OneToOne => {
             "multiple matches for labels: many-to-one matching must be explicit (group_left/group_right)".into()

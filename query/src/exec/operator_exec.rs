@@ -177,7 +177,8 @@ fn sharable_ops(mut node: &QueryNode) -> Option<Vec<Op>> {
         ops.push(node.op.without_positions());
         match (&*node.op, &node.inputs[..]) {
             (Op::Scan(_), []) => return Some(ops),
-            (Op::Scan(_) | Op::Share(_), _) | (_, [] | [_, _, ..]) => return None,
+            // The rows of a broadcast join are valid only together with the check that follows.
+            (Op::Scan(_) | Op::Share(_) | Op::BroadcastMatch { .. }, _) | (_, [] | [_, _, ..]) => return None,
             (_, [input]) => node = QueryNode::of(input)?,
         }
     }

@@ -30,9 +30,9 @@ impl Lowering<'_> {
             Op::Aggregate { grouping, .. } | Op::Quantile { grouping, .. } | Op::CountValues { grouping, .. } => {
                 !grouping.keeps(METRIC_NAME)
             }
-            Op::AggregateK { .. } | Op::Sort(_) | Op::Repeat | Op::Share(_) => input(0),
+            Op::AggregateK { .. } | Op::Sort(_) | Op::Repeat | Op::Share(_) | Op::CheckMatches(_) => input(0),
             Op::Set { op, .. } => *op != SetOp::Or && input(0),
-            Op::Match { names, .. } => *names == NameRule::Drop,
+            Op::Match { names, .. } | Op::BroadcastMatch { names, .. } => *names == NameRule::Drop,
             Op::Raw { .. } | Op::Relabel(_) | Op::Info(_) | Op::Sources { .. } => false,
             Op::Constant(_)
             | Op::Time

@@ -31,6 +31,8 @@ impl Op {
             Self::Quantile { .. } => "Quantile",
             Self::CountValues { .. } => "CountValues",
             Self::Match { .. } => "Match",
+            Self::BroadcastMatch { .. } => "BroadcastMatch",
+            Self::CheckMatches(_) => "CheckMatches",
             Self::Set { .. } => "Set",
             Self::Histogram { .. } => "Histogram",
             Self::Absent { .. } => "Absent",
@@ -66,7 +68,8 @@ impl Op {
             Self::AggregateK { kind, grouping, k, .. } => format!("{}({k}) {grouping}", snake(kind)),
             Self::Quantile { grouping, phi, .. } => format!("quantile({phi}) {grouping}"),
             Self::CountValues { grouping, label } => format!("{} {grouping}", quote(label)),
-            Self::Match { op, matching, .. } => {
+            Self::CheckMatches(joins) => format!("of {} joins", joins.len()),
+            Self::Match { op, matching, .. } | Self::BroadcastMatch { op, matching, .. } => {
                 format!("{} {} {}", op.as_str(), matching.card.as_str(), as_matching(&matching.on))
             }
             Self::Set { op, grouping } => format!("{} {}", snake(op), as_matching(grouping)),

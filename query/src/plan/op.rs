@@ -2,6 +2,7 @@
 
 use std::hash::{Hash, Hasher};
 
+use bytes::Bytes;
 use pharos_model::{LabelSet, Matcher};
 use pharos_promql::FunctionId;
 use pharos_promql::ast::{BinaryOp, Cardinality};
@@ -59,6 +60,13 @@ pub enum Op {
     CountValues { grouping: Grouping, label: String },
     /// An arithmetic or comparison operator between two vectors. Its inputs are the left and the right operand.
     Match { op: BinaryOp, matching: Matching, return_bool: bool, names: NameRule },
+    /// A [`Self::Match`] that runs where the rows of its "many" side are, which is its first input. The second input is
+    /// the "one" side, until the coordinator has evaluated that and put its rows into `one`. The output is valid only
+    /// after a [`Self::CheckMatches`] that lists `id`. Lowering produces neither.
+    BroadcastMatch { op: BinaryOp, matching: Matching, return_bool: bool, names: NameRule, id: usize, one: Bytes },
+    /// Fails as the listed broadcast joins below it would on a single node, and otherwise merges the rows of its input
+    /// that have the same labels. The joins are in the order of their evaluation.
+    CheckMatches(Vec<(usize, Cardinality)>),
     /// `and`, `or` or `unless`. Its inputs are the left and the right operand.
     Set { op: SetOp, grouping: Grouping },
     /// A histogram function such as `histogram_quantile`. Its inputs are a vector of buckets, then the scalar

@@ -124,9 +124,9 @@ pub fn reach_of(plan: &Plan) -> Option<InputRange> {
         }
         // These operators compare rows across all steps, so the result at one step depends on the others.
         Op::Merge { strict: true } | Op::Info(_) => None,
-        // `Raw` has no steps. `Values` holds precomputed values, and it is no longer known which samples they came
+        // `Raw` has no steps. The others hold precomputed values, and it is no longer known which samples they came
         // from.
-        Op::Raw { .. } | Op::Values(_) => None,
+        Op::Raw { .. } | Op::Values(_) | Op::BroadcastMatch { .. } => None,
         // The changes in the sources of a view are not tracked.
         Op::Sources { .. } => None,
         // Whether any row is selected, and whether `k` is an error, depends on its values at all steps.
@@ -147,6 +147,7 @@ pub fn reach_of(plan: &Plan) -> Option<InputRange> {
         | Op::Quantile { .. }
         | Op::CountValues { .. }
         | Op::Match { .. }
+        | Op::CheckMatches(_)
         | Op::Set { .. }
         | Op::Histogram { .. }
         | Op::Absent { .. }

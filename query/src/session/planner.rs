@@ -85,6 +85,8 @@ impl RowsPlanner {
         let is_apart = runs_per_partition(rows);
         let is_spread = is_spread(rows);
         match reach {
+            // Each partition would hold its own copy of the "one" side.
+            InputScope::Each if matches!(*node.op, Op::BroadcastMatch { .. }) => Ok(over(Stage::Whole, together(rows))),
             // Partitions stay separate and share the scalar arguments.
             InputScope::Each => Ok(over(Stage::Whole, Arc::clone(rows))),
             InputScope::EachHere if !is_spread => Ok(over(Stage::Whole, Arc::clone(rows))),

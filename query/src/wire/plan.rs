@@ -40,6 +40,8 @@ wire_enum!(Op {
     23 = Repeat,
     24 = Share(share),
     25 = Sources { index, filter },
+    26 = BroadcastMatch { op, matching, return_bool, names, id, one },
+    27 = CheckMatches(joins),
 });
 
 wire_struct!(Grid { start_ms, step_ms, n });

@@ -246,7 +246,8 @@ impl Case {
         self.evaluate_with(&Engine::new(source, self.options(), Arc::new(SystemClock::default()))?, options).await
     }
 
-    /// Runs the query distributed over three workers, one of which fails in half of the cases.
+    /// Runs the query distributed over three workers, one of which fails in half of the cases. In half of each
+    /// kind, the joins run on the workers.
     async fn run_workers(&self, data: &Data) -> Result<QueryOutcome, QueryError> {
         let clock: Arc<dyn Clock> = Arc::new(SystemClock::default());
         let source = data.source(self.partitions);
@@ -254,7 +255,8 @@ impl Case {
             0 => Cluster::new(source, &clock, self.seed),
             _ => Cluster::with_deaths(source, &clock, self.seed),
         };
-        self.evaluate(&cluster.engine(self.options(), clock)?).await
+        let options = QueryOptions { broadcasts_joins: self.seed % 4 >= 2, ..QueryOptions::default() };
+        self.evaluate_with(&cluster.engine(self.options(), clock)?, options).await
     }
 
     pub(crate) async fn evaluate(&self, engine: &Engine) -> Result<QueryOutcome, QueryError> {

@@ -4,7 +4,6 @@ use pharos_model::{Grouped, LabelSet};
 use pharos_promql::ast::Cardinality;
 
 use crate::batch::{RowBuffer, RowId};
-use crate::error::QueryError;
 use crate::exec::keys::Keys;
 use crate::functions::grid::{is_set, set_steps};
 use crate::plan::Matching;
@@ -134,14 +133,14 @@ impl Duplicate {
         self.step
     }
 
-    pub(super) fn error(&self, matching: &Matching) -> QueryError {
+    pub(super) fn message(&self, matching: &Matching) -> String {
         let matched = self.known.filter(|name| matching.on.keeps(name));
         let side = if matching.card == Cardinality::OneToMany { "left" } else { "right" };
-        QueryError::Execution(format!(
+        format!(
             "found duplicate series for the match group {matched} on the {side} hand-side of the operation: [{}, {}];\
              many-to-many matching not allowed: matching labels must be unique on one side",
             self.known, self.second
-        ))
+        )
     }
 }
 

@@ -71,6 +71,8 @@ pub(super) fn holds(plan: &Plan) -> Vec<Matcher> {
         | Op::Empty
         | Op::Raw { .. }
         | Op::Sources { .. }
+        | Op::BroadcastMatch { .. }
+        | Op::CheckMatches(_)
         | Op::ScalarBinary(_)
         | Op::ScalarOf
         | Op::VectorOf

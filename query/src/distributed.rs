@@ -6,6 +6,7 @@
 //!   functions of the plan.
 //! - `codec` and `fragment` serialize that part, together with everything that a worker needs to know about the query.
 //! - `trailer` and `receive` return annotations, statistics and errors in a trailer at the end of each stream.
+//! - `prefetch` sends all fragments for a worker in one `bundle`. Only those that are not small get their own requests.
 //! - `worker_request` defines the other requests to workers: estimates, the probes of `prepare`, and the change
 //!   tracking that `data_version` does for the results cache.
 //! - `channel` and `worker` are the two ends of the connection. `resolver` connects the library to the first, and
@@ -17,6 +18,7 @@
 
 pub(crate) mod boundary;
 mod broadcast;
+mod bundle;
 mod channel;
 mod codec;
 mod data_version;
@@ -25,12 +27,14 @@ pub(crate) mod decode;
 mod fragment;
 mod in_process;
 mod inline_shared;
+mod prefetch;
 mod prepare;
 mod receive;
 mod recent_reads;
 mod remote;
 mod resolver;
 mod scope;
+mod tracking;
 mod trailer;
 mod transport;
 mod worker;
@@ -41,13 +45,15 @@ pub use crate::placement::{
     FixedPlacement, Placement, PlacementSnapshot, WorkerId, WorkerIdError, WorkerPartitions, WorkerUnits,
 };
 pub(crate) use broadcast::{broadcast_joins, can_broadcast};
+pub use bundle::{Bundle, BundleResponse};
 pub use channel::{Channels, FragmentBatches, PlannedFragment};
 pub(crate) use codec::PlanCodec;
+pub(crate) use data_version::{ChangeCheck, TrackedVersion, track_changes_on_workers};
 pub use data_version::{DataVersion, WorkerVersion};
-pub(crate) use data_version::{TrackedVersion, track_changes_on_workers};
 pub use fragment::WorkerContext;
 pub use in_process::{InProcess, LocalAndRemote};
 pub(crate) use inline_shared::inline_shared;
+pub(crate) use prefetch::Prefetch;
 pub(crate) use prepare::{find_empty_reads, probes_of};
 pub(crate) use receive::ReceiveExec;
 pub use remote::Remote;

@@ -65,7 +65,21 @@ impl Session {
         plan: &LogicalPlan,
         query: &Arc<QueryContext>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
-        let physical = self.planner.plan(plan, query)?;
+        self.divide(plan, self.undivided(plan, query)?, query).await
+    }
+
+    /// Returns a physical plan that cannot send fragments to workers yet.
+    pub(crate) fn undivided(&self, plan: &LogicalPlan, query: &QueryContext) -> Result<Arc<dyn ExecutionPlan>> {
+        self.planner.plan(plan, query)
+    }
+
+    /// Connects the network boundaries of `physical`, which is the undivided form of `plan`, to the workers.
+    pub(crate) async fn divide(
+        &self,
+        plan: &LogicalPlan,
+        physical: Arc<dyn ExecutionPlan>,
+        query: &QueryContext,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
         match &self.stages {
             Some(stages) if query.snapshot.is_some() && has_boundary(&physical) => stages.divide(plan, physical).await,
             _ => Ok(physical),

@@ -198,4 +198,6 @@ features! {
     Cells = 10,
     /// Workers join their series with rows that the plan carries.
     BroadcastJoins = 10,
+    /// One request probes and runs all small fragments that a query has for a worker.
+    SmallFragments = 10,
 }

@@ -14,6 +14,7 @@ use futures::stream::BoxStream;
 use http::HeaderMap;
 use pharos_model::Feature;
 
+use super::bundle::{Bundle, BundleResponse};
 use super::codec::PlanCodec;
 use super::transport::Transport;
 use crate::error::QueryError;
@@ -29,6 +30,8 @@ pub type FragmentBatches = BoxStream<'static, Result<RecordBatch>>;
 pub trait Channels: fmt::Debug + Send + Sync {
     /// Runs a fragment on a worker. Dropping the stream cancels it.
     async fn run(&self, worker: &WorkerId, fragment: PlannedFragment) -> Result<FragmentBatches>;
+    /// Runs the small fragments of a bundle on a worker. Dropping the future cancels them.
+    async fn run_bundle(&self, worker: &WorkerId, bundle: Bundle) -> Result<BundleResponse>;
     /// Sends a request other than a plan fragment to the worker's [`super::Worker::respond`] and returns the response.
     async fn call(&self, worker: &WorkerId, request: Vec<u8>) -> Result<Vec<u8>>;
     /// Returns the transport to workers in other processes, if there are any. Scans of SQL tables use it directly.

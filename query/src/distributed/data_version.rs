@@ -5,16 +5,15 @@
 //! read. A cached result is therefore valid only while the same processes serve the same partitions. Data that was read
 //! on another worker, or before a restart, counts as entirely changed.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use futures::future::try_join_all;
-use pharos_model::{Feature, TimeRange, TimestampMs};
+use pharos_model::{Feature, TenantId, TimeRange, TimestampMs};
 
 use super::channel::Channels;
 use super::prepare::{Probes, prepare};
-use super::worker_request::{
-    Changes, Tracking, WorkerRequest, WorkerResponse, WorkerRevision, call, unexpected_response,
-};
+use super::tracking::{Changes, Tracking, WorkerRevision};
+use super::worker_request::{WorkerRequest, WorkerResponse, call, unexpected_response};
 use crate::error::QueryError;
 use crate::exec::{Probe, QueryContext};
 use crate::placement::{WorkerId, WorkerUnits};
@@ -59,39 +58,75 @@ pub(crate) struct TrackedVersion {
     pub changed: Vec<TimeRange>,
 }
 
-/// Starts change tracking on the workers of all shares, and collects their changes since the version `since`.
-/// The same requests find the `probes` that select nothing.
+/// The check of the results cache on the workers of all shares. Each must get its request before the query reads there.
+#[derive(Debug)]
+pub(crate) struct ChangeCheck {
+    requests: Vec<(WorkerUnits, Tracking)>,
+    /// Whether a share was read by another worker for the earlier version.
+    has_moved: bool,
+    outcome: OnceLock<TrackedVersion>,
+}
+
+impl ChangeCheck {
+    /// Prepares to track the changes up to `until_ms`, and to collect those since the version `since`.
+    pub(crate) fn new(
+        shares: &[WorkerUnits],
+        tenant: &TenantId,
+        until_ms: TimestampMs,
+        since: Option<&DataVersion>,
+    ) -> Self {
+        let earlier = since.map(|since| earlier_of(since, shares));
+        let requests = shares.iter().enumerate().map(|(at, share)| {
+            let tracked = TrackedRange { tenant: tenant.clone(), units: share.units.to_vec(), until_ms };
+            let since = earlier.as_ref().and_then(|earlier| earlier[at].cloned());
+            (share.clone(), Tracking { tracked, since })
+        });
+        let requests = requests.collect();
+        Self { requests, has_moved: earlier.is_some_and(|earlier| earlier.contains(&None)), outcome: OnceLock::new() }
+    }
+
+    /// Returns the outcome, once all workers have responded.
+    pub(crate) fn outcome(&self) -> Option<&TrackedVersion> {
+        self.outcome.get()
+    }
+
+    pub(super) fn requests(&self) -> &[(WorkerUnits, Tracking)] {
+        &self.requests
+    }
+
+    /// Takes the response to each request, in their order.
+    pub(super) fn complete(&self, responses: Vec<Changes>) -> &TrackedVersion {
+        assert_eq!(responses.len(), self.requests.len(), "each worker has responded");
+        let mut of_workers = Vec::new();
+        let mut changed = Vec::new();
+        for (changes, (share, _)) in responses.into_iter().zip(&self.requests) {
+            of_workers.push(WorkerVersion { share: share.clone(), worker_revision: changes.worker_revision });
+            changed.extend(changes.changed);
+        }
+
+        if self.has_moved {
+            changed.push(TimeRange::ALL);
+        }
+        self.outcome.get_or_init(|| TrackedVersion { basis: DataVersion::Workers(of_workers.into()), changed })
+    }
+}
+
+/// Makes a check with requests of its own, which also find the `probes` that select nothing.
 pub(crate) async fn track_changes_on_workers(
     channels: &dyn Channels,
-    shares: &[WorkerUnits],
+    check: &ChangeCheck,
     mut probes: Probes,
     query: &QueryContext,
-    until_ms: TimestampMs,
-    since: Option<&DataVersion>,
 ) -> Result<TrackedVersion, QueryError> {
-    let earlier = since.map(|since| earlier_of(since, shares));
-    let calls = shares.iter().enumerate().map(|(at, share)| {
-        let units = share.units.to_vec();
-        let tracked = TrackedRange { tenant: query.tenant.clone(), units, until_ms };
-        let since = earlier.as_ref().and_then(|earlier| earlier[at].cloned());
+    let mut calls = Vec::new();
+    for (share, tracking) in &check.requests {
         let probes = probes.remove(&share.worker).unwrap_or_default();
-        track_on_worker(channels, &share.worker, query, Tracking { tracked, since }, probes)
-    });
-
-    let mut of_workers = Vec::new();
-    let mut changed = Vec::new();
-    let mut empty_reads = Vec::new();
-    for ((changes, empty), share) in try_join_all(calls).await?.into_iter().zip(shares) {
-        of_workers.push(WorkerVersion { share: share.clone(), worker_revision: changes.worker_revision });
-        changed.extend(changes.changed);
-        empty_reads.extend(empty);
+        calls.push(track_on_worker(channels, &share.worker, query, tracking.clone(), probes));
     }
 
-    query.empty_reads.get_or_init(|| empty_reads);
-    if earlier.is_some_and(|earlier| earlier.contains(&None)) {
-        changed.push(TimeRange::ALL);
-    }
-    Ok(TrackedVersion { basis: DataVersion::Workers(of_workers.into()), changed })
+    let (responses, empty_reads): (Vec<_>, Vec<_>) = try_join_all(calls).await?.into_iter().unzip();
+    query.empty_reads.get_or_init(|| empty_reads.concat());
+    Ok(check.complete(responses).clone())
 }
 
 async fn track_on_worker(

@@ -50,8 +50,8 @@ mod tests {
     use super::*;
     use crate::annotation::Annotation;
     use crate::distributed::tests::{physical, plans};
+    use crate::distributed::tracking::{Changes, Tracking, WorkerRevision};
     use crate::distributed::trailer::Failure;
-    use crate::distributed::worker_request::{Changes, Tracking, WorkerRevision};
     use crate::error::QueryError;
     use crate::exec::QueryReport;
     use crate::exec::operator_exec::OperatorExec;

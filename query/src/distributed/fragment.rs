@@ -26,7 +26,7 @@ use crate::error::{QueryError, fail};
 use crate::exec::context::{Limits, QueryContext};
 use crate::exec::input::rows;
 use crate::exec::operator_exec::OperatorExec;
-use crate::exec::small_scan::fit_fragment;
+use crate::exec::small_scan::{fit_fragment, is_small_fragment};
 use crate::exec::{OperatorStats, QueryReport, RowStream, measured, query_task};
 use crate::functions::Grid;
 use crate::resolution::Resolution;
@@ -163,6 +163,11 @@ impl FragmentExec {
         Self { input, settings, resolution, scope, layout_epoch, running: OnceLock::new() }
     }
 
+    /// Returns the root of a plan that a worker has received.
+    pub(super) fn of(plan: &Arc<dyn ExecutionPlan>) -> Result<&Self> {
+        plan.downcast_ref::<Self>().ok_or_else(|| internal_datafusion_err!("invalid plan: its root is {}", plan.name()))
+    }
+
     pub(super) fn resolution(&self) -> Resolution {
         self.resolution
     }
@@ -173,6 +178,12 @@ impl FragmentExec {
 
     pub(super) fn settings(&self) -> &Settings {
         &self.settings
+    }
+
+    /// Returns whether the fragment is known to read little from a view of the worker's series.
+    pub(super) async fn is_small(&self, view: Arc<dyn SeriesSource>, task: &TaskContext) -> Result<bool> {
+        let running = self.running(task, Some(view))?;
+        is_small_fragment(&self.input, &running.query).await
     }
 
     /// Runs the whole fragment on a view of the worker's series.

@@ -7,6 +7,7 @@ use async_trait::async_trait;
 use datafusion::common::Result;
 use futures::StreamExt;
 
+use super::bundle::{Bundle, BundleResponse};
 use super::channel::{Channels, FragmentBatches, PlannedFragment};
 use super::transport::Transport;
 use super::worker::Worker;
@@ -38,6 +39,10 @@ impl Channels for InProcess {
         Ok(self.worker(worker)?.run(&fragment.into_request()?)?.boxed())
     }
 
+    async fn run_bundle(&self, worker: &WorkerId, bundle: Bundle) -> Result<BundleResponse> {
+        Ok(self.worker(worker)?.run_bundle(bundle, None).await)
+    }
+
     async fn call(&self, worker: &WorkerId, request: Vec<u8>) -> Result<Vec<u8>> {
         Ok(self.worker(worker)?.respond(&request).await)
     }
@@ -60,6 +65,10 @@ impl LocalAndRemote {
 impl Channels for LocalAndRemote {
     async fn run(&self, worker: &WorkerId, fragment: PlannedFragment) -> Result<FragmentBatches> {
         self.to(worker).run(worker, fragment).await
+    }
+
+    async fn run_bundle(&self, worker: &WorkerId, bundle: Bundle) -> Result<BundleResponse> {
+        self.to(worker).run_bundle(worker, bundle).await
     }
 
     async fn call(&self, worker: &WorkerId, request: Vec<u8>) -> Result<Vec<u8>> {

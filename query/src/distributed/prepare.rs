@@ -1,5 +1,5 @@
-//! The first request of a query to each worker. It asks which selectors cannot match there, and carries the check of the
-//! results cache.
+//! The first request to each worker of a query that sends no [bundles](super::bundle), or does not know yet which steps it
+//! will evaluate. It asks which selectors cannot match there, and carries the check of the results cache.
 //!
 //! Most selectors match the series of a few targets, and a fragment that finds nothing costs far more than this question.
 
@@ -12,14 +12,15 @@ use prometheus::IntCounter;
 
 use super::boundary::leaves;
 use super::channel::Channels;
-use super::worker_request::{Changes, Tracking, WorkerRequest, WorkerResponse, call, unexpected_response};
+use super::tracking::{Changes, Tracking};
+use super::worker_request::{WorkerRequest, WorkerResponse, call, unexpected_response};
 use crate::error::QueryError;
 use crate::exec::{Probe, QueryContext, leaf_request};
 use crate::placement::WorkerId;
 use crate::source::partitions_of;
 
 /// A worker responds on the threads that run Raft, so further selectors get their fragments without a probe.
-const PROBED_SELECTORS_MAX: usize = 32;
+pub(super) const PROBED_SELECTORS_MAX: usize = 32;
 
 pub(crate) type Probes = BTreeMap<WorkerId, Vec<Probe>>;
 

@@ -2,12 +2,12 @@
 //! the received samples against the query's sample limit.
 
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use arrow::array::RecordBatch;
 use datafusion::common::tree_node::TreeNodeRecursion;
-use datafusion::common::{Result, internal_err};
-use datafusion::execution::memory_pool::MemoryPool;
+use datafusion::common::{DataFusionError, Result, internal_err};
+use datafusion::execution::memory_pool::{MemoryPool, MemoryReservation};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
@@ -33,6 +33,15 @@ pub(crate) struct ReceiveExec {
     /// The operator statistics of each task. All copies of this node share them, because the plan that is executed is a
     /// copy of the plan that was built.
     figures: Arc<Mutex<Vec<Vec<OperatorStats>>>>,
+    /// The batches of each task that a bundle has brought. All copies of this node share them too.
+    prefetched: Arc<[OnceLock<Arc<Prefetched>>]>,
+}
+
+/// The batches of a task, which end with its trailer. There are none if it selects nothing.
+#[derive(Debug)]
+pub(super) struct Prefetched {
+    pub batches: Vec<RecordBatch>,
+    pub _memory: MemoryReservation,
 }
 
 /// The incoming rows of one worker.
@@ -51,7 +60,32 @@ struct Received {
 impl ReceiveExec {
     pub(super) fn new(input: Arc<dyn ExecutionPlan>, shares: Arc<[WorkerUnits]>) -> Self {
         let figures = Arc::new(Mutex::new(vec![Vec::new(); shares.len()]));
-        Self { input, shares, figures }
+        let prefetched = shares.iter().map(|_| OnceLock::new()).collect();
+        Self { input, shares, figures, prefetched }
+    }
+
+    /// Makes a task return these batches instead of sending its fragment.
+    pub(super) fn prefetch(&self, task: usize, batches: Arc<Prefetched>) {
+        self.prefetched[task].get_or_init(|| batches);
+    }
+
+    /// Returns whether no task has to send its fragment.
+    pub(super) fn is_prefetched(&self) -> bool {
+        self.working().iter().all(|(task, _)| self.prefetched[*task].get().is_some())
+    }
+
+    /// Returns the batches of a task, or `None` if it has nothing to read.
+    fn records(&self, partition: usize, task: Arc<TaskContext>) -> Result<Option<SendableRecordBatchStream>> {
+        match self.prefetched[partition].get() {
+            Some(prefetched) if prefetched.batches.is_empty() => Ok(None),
+            Some(prefetched) => {
+                let batches = prefetched.batches.clone().into_iter().map(Ok::<_, DataFusionError>);
+                Ok(Some(Box::pin(RecordBatchStreamAdapter::new(self.schema(), futures::stream::iter(batches)))))
+            }
+            // A task that only pads the list is never sent.
+            None if partition > 0 && self.shares[partition].units.is_empty() => Ok(None),
+            None => self.input.execute(partition, task).map(Some),
+        }
     }
 
     /// Returns the tasks that have partitions to read, each with its worker and those partitions. If there are none,
@@ -113,7 +147,7 @@ impl Received {
         Ok(())
     }
 
-    fn lost(&self, reason: String) -> datafusion::common::DataFusionError {
+    fn lost(&self, reason: String) -> DataFusionError {
         fail(QueryError::Worker { worker: self.worker.clone(), reason })
     }
 }
@@ -143,7 +177,8 @@ impl ExecutionPlan for ReceiveExec {
             (Some(input), true) => {
                 let shares = Arc::clone(&self.shares);
                 let figures = Arc::clone(&self.figures);
-                Ok(Arc::new(Self { input, shares, figures }))
+                let prefetched = Arc::clone(&self.prefetched);
+                Ok(Arc::new(Self { input, shares, figures, prefetched }))
             }
             _ => internal_err!("a network boundary must have exactly one input"),
         }
@@ -153,9 +188,7 @@ impl ExecutionPlan for ReceiveExec {
         let query = QueryContext::of(&task)?;
         let evaluations = evaluations_of(&task);
         let pool = Arc::clone(task.memory_pool());
-        // A task that only pads the list is never sent.
-        let is_needed = partition == 0 || !self.shares[partition].units.is_empty();
-        let records = is_needed.then(|| self.input.execute(partition, task)).transpose()?;
+        let records = self.records(partition, task)?;
         let task = partition;
         let worker = self.shares[task].worker.clone();
         let figures = Arc::clone(&self.figures);

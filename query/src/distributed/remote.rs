@@ -1,13 +1,14 @@
 //! Channels to remote workers over any byte transport.
 //!
 //! One `Request` opens each stream from a worker to the coordinator. A *run* stream carries the batches of a fragment in
-//! Arrow's IPC stream format, split into compressed frames. A *scan* stream carries the rows of a SQL table. `two_requests`
-//! runs fragments as the protocol versions before 9 do.
+//! Arrow's IPC stream format, split into compressed frames. A *scan* stream carries the rows of a SQL table, and a
+//! *bundle* stream those of several small fragments. `two_requests` runs fragments as the protocol versions before 9 do.
 //!
 //! A transport delivers the bytes in order. It may split and merge chunks, and may omit empty ones.
 //!
 //! An error ends a stream. A truncated stream cannot be mistaken for a complete result: see [`super::trailer`].
 
+mod bundles;
 mod message;
 #[cfg(test)]
 mod released_tests;
@@ -23,6 +24,7 @@ use pharos_model::Feature;
 
 use self::message::Request;
 pub(crate) use self::table::scan_on_worker;
+use super::bundle::{Bundle, BundleResponse};
 use super::channel::{Channels, FragmentBatches, PlannedFragment};
 use super::transport::{ByteStream, Transport, transport_error};
 use super::worker::Worker;
@@ -46,6 +48,11 @@ impl Channels for Remote {
         Ok(frames::read(pieces, Framing::Compressed).boxed())
     }
 
+    async fn run_bundle(&self, worker: &WorkerId, bundle: Bundle) -> Result<BundleResponse> {
+        let pieces = self.0.stream(worker, Request::Bundle(bundle).to_bytes()).await.map_err(transport_error)?;
+        bundles::read(pieces).await
+    }
+
     async fn call(&self, worker: &WorkerId, request: Vec<u8>) -> Result<Vec<u8>> {
         self.0.call(worker, request).await.map_err(transport_error)
     }
@@ -66,9 +73,14 @@ impl Worker {
     /// served, because they do not say that.
     pub async fn serve_unless_overloaded(&self, request: &[u8]) -> Result<ByteStream, String> {
         let request = Request::from_bytes(request).map_err(|error| error.to_string())?;
-        let Request::Run(run) = &request else { return self.start(request).await };
-        let running =
-            self.throttle.admit(run.read).ok_or_else(|| QueryError::Overloaded(Shed::OnWorker).to_string())?;
+        let read = match request {
+            Request::Run(ref run) => run.read,
+            Request::Bundle(bundle) => {
+                return bundles::write(self.run_bundle(bundle, Some(&self.throttle)).await).await;
+            }
+            _ => return self.start(request).await,
+        };
+        let running = self.throttle.admit(read).ok_or_else(|| QueryError::Overloaded(Shed::OnWorker).to_string())?;
         Ok(self.start(request).await?.map(move |piece| (piece, &running).0).boxed())
     }
 
@@ -77,6 +89,7 @@ impl Worker {
             Request::Run(request) => {
                 self.run(&request).map(|batches| frames::write(batches, Framing::Compressed).boxed())
             }
+            Request::Bundle(bundle) => return bundles::write(self.run_bundle(bundle, None).await).await,
             Request::Plan(request) => self.take_plan(request).await,
             Request::Task(request) => self.run_task(request).await,
             Request::Scan(request) => self.scan_table(request),

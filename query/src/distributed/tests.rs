@@ -1,3 +1,4 @@
+mod bundles;
 mod joins;
 mod layouts;
 mod requests;
@@ -515,6 +516,10 @@ impl Channels for Watched {
         let both = (self.inner.run(worker, fragment).await?, GivenUp(self.given_up.clone()));
         let next = |mut both: (FragmentBatches, GivenUp)| async move { Some((both.0.next().await?, both)) };
         Ok(futures::stream::unfold(both, next).boxed())
+    }
+
+    async fn run_bundle(&self, worker: &WorkerId, bundle: Bundle) -> datafusion::common::Result<BundleResponse> {
+        self.inner.run_bundle(worker, bundle).await
     }
 
     async fn call(&self, worker: &WorkerId, request: Vec<u8>) -> datafusion::common::Result<Vec<u8>> {

@@ -1,8 +1,9 @@
 //! The worker, which runs plan fragments for the coordinators of queries.
 
+mod bundles;
+
 use std::sync::Arc;
 
-use datafusion::common::internal_err;
 use datafusion::execution::{SendableRecordBatchStream, SessionState, SessionStateBuilder, TaskContext};
 use datafusion_distributed::{DistributedExt, WorkerQueryContext};
 use datafusion_proto::bytes::physical_plan_from_bytes_with_extension_codec;
@@ -16,13 +17,12 @@ use super::channel::RunRequest;
 use super::codec::PlanCodec;
 use super::fragment::{FragmentExec, WorkerContext};
 use super::recent_reads::RecentReads;
+use super::tracking::{Changes, Tracking, WorkerRevision};
 use super::trailer::Failure;
-use super::worker_request::{
-    Changes, PREPARE_PREFIX, Tracking, WorkerRequest, WorkerResponse, WorkerRevision, decode, encode,
-};
+use super::worker_request::{PREPARE_PREFIX, WorkerRequest, WorkerResponse, decode, encode};
 use super::worker_throttle::WorkerThrottle;
 use crate::error::QueryError;
-use crate::exec::check_units;
+use crate::exec::{Probe, check_units};
 use crate::source::{ChangesSince, ReadUnit, SeriesSource, estimate};
 
 /// A worker that runs plan fragments over the partitions that its node holds. Cheap to clone.
@@ -94,10 +94,7 @@ impl Worker {
     /// Starts a fragment. Dropping the stream cancels it.
     pub(super) fn run(&self, request: &RunRequest) -> datafusion::common::Result<SendableRecordBatchStream> {
         let plan = physical_plan_from_bytes_with_extension_codec(&request.plan, &self.task, &PlanCodec)?;
-        let Some(fragment) = plan.downcast_ref::<FragmentExec>() else {
-            return internal_err!("invalid plan: its root is {}", plan.name());
-        };
-        fragment.run_on(self.reads.view(request.read, &self.worker_context.source), &self.task)
+        FragmentExec::of(&plan)?.run_on(self.reads.view(request.read, &self.worker_context.source), &self.task)
     }
 
     /// Returns whether [`Self::respond`] needs less time for a request than a handoff to the query threads would take.
@@ -125,20 +122,7 @@ impl Worker {
             }
             WorkerRequest::Prepare { read, layout_epoch, tracking, probes } => {
                 let view = self.reads.view(read, source);
-                // Tracking starts first, so that a series which appears after its probe counts as a change.
-                let changes = match tracking {
-                    Some(tracking) => Some(self.track_changes(&*view, tracking).await?),
-                    None => None,
-                };
-
-                probes.iter().try_for_each(|probe| self.check(&probe.units))?;
-                let mut are_empty =
-                    try_join_all(probes.iter().map(|probe| view.has_nothing(&probe.units, &probe.request))).await?;
-                // If the layouts differ, the fragments find out which node has to refresh them.
-                if view.layout_epoch() != layout_epoch {
-                    are_empty.fill(false);
-                }
-
+                let (changes, are_empty) = self.prepare(&*view, layout_epoch, tracking, &probes).await?;
                 Ok(WorkerResponse::Prepared { changes, are_empty })
             }
             WorkerRequest::Estimate { request, units } => {
@@ -146,6 +130,31 @@ impl Worker {
                 Ok(WorkerResponse::Estimated(estimate(&**source, &units, &request).await?))
             }
         }
+    }
+
+    /// Returns the changes that `tracking` asks for, and whether each probe selects nothing.
+    async fn prepare(
+        &self,
+        view: &dyn SeriesSource,
+        layout_epoch: u64,
+        tracking: Option<Tracking>,
+        probes: &[Probe],
+    ) -> Result<(Option<Changes>, Vec<bool>), QueryError> {
+        // Tracking starts first, so that a series which appears after its probe counts as a change.
+        let changes = match tracking {
+            Some(tracking) => Some(self.track_changes(view, tracking).await?),
+            None => None,
+        };
+
+        probes.iter().try_for_each(|probe| self.check(&probe.units))?;
+        let mut are_empty =
+            try_join_all(probes.iter().map(|probe| view.has_nothing(&probe.units, &probe.request))).await?;
+        // If the layouts differ, the fragments find out which node has to refresh them.
+        if view.layout_epoch() != layout_epoch {
+            are_empty.fill(false);
+        }
+
+        Ok((changes, are_empty))
     }
 
     async fn track_changes(

@@ -5,6 +5,7 @@ use pharos_model::{TenantId, TimeRange};
 use pharos_storage::select::PartitionVersion;
 
 use super::channel::{Channels, error_of};
+use super::tracking::{Changes, Tracking, WorkerRevision};
 use super::trailer::Failure;
 use crate::error::QueryError;
 use crate::exec::{Probe, ReadId};
@@ -27,34 +28,12 @@ pub(super) enum WorkerRequest {
     Prepare { read: ReadId, layout_epoch: u64, tracking: Option<Tracking>, probes: Vec<Probe> },
 }
 
-/// Starts tracking changes, and asks for the changes since the revision of an earlier response.
-#[derive(Clone, Debug)]
-pub(super) struct Tracking {
-    pub tracked: TrackedRange,
-    pub since: Option<WorkerRevision>,
-}
-
-#[derive(Clone, Debug, PartialEq)]
-pub(super) struct Changes {
-    pub worker_revision: WorkerRevision,
-    pub changed: Vec<TimeRange>,
-}
-
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum WorkerResponse {
     Changes(Changes),
     Estimated(Estimate),
     Failed(Failure),
     Prepared { changes: Option<Changes>, are_empty: Vec<bool> },
-}
-
-/// A revision of a worker's series.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct WorkerRevision {
-    /// Identifies the worker process. A revision is meaningless to any other process, including the same worker after a
-    /// restart.
-    pub incarnation: u64,
-    pub revision: Revision,
 }
 
 wire_enum!(WorkerRequest {

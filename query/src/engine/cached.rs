@@ -175,8 +175,25 @@ impl QueryRun<'_> {
         let CacheableQuery { key, plan, reach, steps, until_ms, settled } = cacheable;
         let before = cache.store.lock().get(&key);
         let since = before.as_ref().map(|entry| &entry.basis);
-        let tracked = self.changes_since(context, &plan, until_ms, since).await?;
-        let known = before.map_or_else(Vec::new, |entry| entry.extents.clone());
+        let known = before.as_ref().map_or_else(Vec::new, |entry| entry.extents.clone());
+
+        // A dashboard usually lacks only its newest steps. They are needed whatever has changed, so the check can go
+        // with their fragments.
+        let mut computed = Vec::new();
+        let mut sorting = Duration::ZERO;
+        let tracked = if context.bundles_fragments
+            && let &[gap] = missing_ranges(&known, steps).as_slice()
+            && let Some(check) = self.check_on_workers(context, until_ms, since).map(Arc::new)
+        {
+            let run = QueryRun { check: Some(Arc::clone(&check)), memory: Arc::clone(&self.memory), ..*self };
+            let (extent, sorted_in) = Box::pin(run.evaluate_steps(&plan, gap, context)).await?;
+            computed.push(extent);
+            sorting += sorted_in;
+            check.outcome().expect("the first plan has made the check").clone()
+        } else {
+            self.changes_since(context, &plan, until_ms, since).await?
+        };
+
         let gone = tracked.changed.iter().filter_map(|samples| reach.steps_of(*samples));
         let known = gone.fold(known, extents::without);
 
@@ -184,9 +201,8 @@ impl QueryRun<'_> {
         let known = gaps.iter().fold(known, |known, gap| extents::without(known, range_of(*gap)));
         let used = extents::within(&known, steps);
         self.count(&used, &gaps);
-        let mut computed = Vec::with_capacity(gaps.len());
-        let mut sorting = Duration::ZERO;
-        for gap in gaps {
+        let left: Vec<Steps> = gaps.iter().flat_map(|gap| extents::missing(&computed, *gap)).collect();
+        for gap in left {
             let (extent, sorted_in) = self.evaluate_steps(&plan, gap, context).await?;
             computed.push(extent);
             sorting += sorted_in;

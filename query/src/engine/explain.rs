@@ -95,6 +95,7 @@ impl Engine {
                 options: &options,
                 registered: &registered,
                 memory,
+                check: None,
             };
 
             let explained = async {

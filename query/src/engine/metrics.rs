@@ -24,6 +24,7 @@ pub struct Metrics {
     pub(super) retries: IntCounter,
     pub(super) sequential_joins: IntCounter,
     pub(crate) limited_probes: IntCounter,
+    pub(crate) declined_fragments: IntCounter,
     pub(super) slice_retries: IntCounter,
     pub(crate) broadcast_joins: IntCounter,
     pub(crate) oversized_broadcasts: IntCounter,
@@ -104,6 +105,11 @@ impl Metrics {
             limited_probes: IntCounter::new(
                 "pharos_query_limited_probes_total",
                 "Selectors that may go to workers which cannot match, because they require over 16 labels or follow 32 others.",
+            )
+            .expect(VALID),
+            declined_fragments: IntCounter::new(
+                "pharos_query_declined_fragments_total",
+                "Fragments that needed a request of their own, because a worker found them too large to run with the others.",
             )
             .expect(VALID),
             slice_retries: IntCounter::new(
@@ -193,7 +199,7 @@ impl Metrics {
         self.samples.inc_by(samples);
     }
 
-    fn parts(&self) -> [&dyn Collector; 21] {
+    fn parts(&self) -> [&dyn Collector; 22] {
         [
             &self.queries,
             &self.concurrent_max,
@@ -203,6 +209,7 @@ impl Metrics {
             &self.retries,
             &self.sequential_joins,
             &self.limited_probes,
+            &self.declined_fragments,
             &self.slice_retries,
             &self.broadcast_joins,
             &self.oversized_broadcasts,

@@ -132,6 +132,7 @@ impl QueryRun<'_> {
             options: &options,
             registered: self.registered,
             memory: Arc::clone(&self.memory),
+            check: None,
         };
 
         let (context, evaluated) = Box::pin(run.run_with_retries(tree, &lowered)).await?;

@@ -51,6 +51,7 @@ impl Engine {
                 options: &options,
                 registered: &registered,
                 memory,
+                check: None,
             };
             let run_within_budget = || {
                 let waits = MemoryWaits::new(
@@ -171,6 +172,7 @@ impl QueryRun<'_> {
         let Assignment { partitions, snapshot } = assignment;
         let mut context = self.context(snapshot);
         context.broadcasts_joins = broadcasts_joins && self.workers_can_join(&context);
+        context.bundles_fragments = self.can_bundle(&context);
         context.slice_ms = slicing.length_ms;
         if let Some(bytes_max) = slicing.memory_bytes_max {
             context.limits.memory_bytes_max = context.limits.memory_bytes_max.min(bytes_max);

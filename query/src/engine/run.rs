@@ -16,7 +16,7 @@ use super::metrics::QueryPhase;
 use super::result::{self, ResultForm};
 use super::{Engine, Expression, QueryOptions, QueryOrigin, RegisteredQuery, Times, positive_ms};
 use crate::batch::{RowBatch, RowBuffer};
-use crate::distributed::{PlacementSnapshot, broadcast_joins, inline_shared};
+use crate::distributed::{ChangeCheck, PlacementSnapshot, broadcast_joins, inline_shared};
 use crate::error::QueryError;
 use crate::exec::{Limits, QueryContext, logical, unpack_raw};
 use crate::functions::Grid;
@@ -33,6 +33,8 @@ pub(super) struct QueryRun<'a> {
     pub(super) options: &'a QueryOptions,
     pub(super) registered: &'a RegisteredQuery,
     pub(super) memory: Arc<Account>,
+    /// The check of the results cache, if it goes with the first fragments of the query.
+    pub(super) check: Option<Arc<ChangeCheck>>,
 }
 
 /// A query that has been planned but not run yet.
@@ -224,7 +226,7 @@ impl QueryRun<'_> {
             let own = |error| QueryError::from_datafusion(&error, context.limits.memory_bytes_max);
             let logical = logical::bind(plan, grid, samples_max).map_err(own)?;
             let logical = self.prepare_workers(logical, context).await.map_err(own)?;
-            self.engine.session.physical(&logical, context).await.map_err(own)
+            self.plan_and_prefetch(&logical, context).await.map_err(own)
         })
     }
 

@@ -153,6 +153,7 @@ impl Statement {
             options,
             registered,
             memory,
+            check: None,
         }
     }
 

@@ -77,7 +77,7 @@ impl QueryRun<'_> {
     }
 
     pub(super) fn at_times(&self, times: Times) -> Self {
-        Self { times, memory: Arc::clone(&self.memory), ..*self }
+        Self { times, memory: Arc::clone(&self.memory), check: None, ..*self }
     }
 
     async fn outcome_of(&self, view: &Arc<View>, gathered: Gathered) -> Result<QueryOutcome, QueryError> {

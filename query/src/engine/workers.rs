@@ -1,18 +1,22 @@
-//! The parts of query execution that are specific to workers: tracking changes on them, and evaluating scalars
-//! before the plan is sent.
+//! The parts of query execution that are specific to workers: tracking changes on them, evaluating scalars before
+//! the plan is sent, and sending its small fragments.
 
 use std::sync::Arc;
 
 use datafusion::common::Result;
 use datafusion::logical_expr::LogicalPlan;
+use datafusion::physical_plan::ExecutionPlan;
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use pharos_model::{PartitionId, TimeRange, TimestampMs};
+use pharos_model::{Feature, PartitionId, TimeRange, TimestampMs};
 
 use super::broadcast::carried_bytes;
 use super::run::QueryRun;
+use super::task::on_task;
 use crate::distributed::boundary::must_precompute;
-use crate::distributed::{DataVersion, TrackedVersion, find_empty_reads, probes_of, track_changes_on_workers};
+use crate::distributed::{
+    ChangeCheck, DataVersion, Prefetch, TrackedVersion, find_empty_reads, probes_of, track_changes_on_workers,
+};
 use crate::error::QueryError;
 use crate::error::fail;
 use crate::exec::QueryContext;
@@ -30,23 +34,16 @@ impl QueryRun<'_> {
         until_ms: TimestampMs,
         since: Option<&DataVersion>,
     ) -> Result<TrackedVersion, QueryError> {
-        // The era is read first, so that the partitions which are chosen afterwards include all of it.
-        let era = self.engine.source.era_at(TimestampMs::MAX);
-        let units =
-            |partitions: Vec<PartitionId>| partitions.into_iter().map(move |partition| ReadUnit::new(era, partition));
-
-        if let (Some(snapshot), Some(workers)) = (&query.snapshot, &self.engine.workers) {
-            let own = partitions_since(&*self.engine.source, self.tenant, &[], TimestampMs::MIN);
-            let shares = snapshot.of_replicas().divide(units(own));
+        if let (Some(check), Some(workers)) = (self.check_on_workers(query, until_ms, since), &self.engine.workers) {
             // A plan that is too large for the whole range may still run in parts.
             let probes = bind(plan, self.times.grid(), query.limits.samples_max)
                 .map(|plan| probes_of(&plan, query, &self.engine.metrics.limited_probes))
                 .unwrap_or_default();
-            return track_changes_on_workers(&*workers.channels, &shares, probes, query, until_ms, since).await;
+            return track_changes_on_workers(&*workers.channels, &check, probes, query).await;
         }
 
         let tenant = self.tenant.clone();
-        let units = units(self.partitions_of_plan(plan)).collect();
+        let units = self.tracked_units(|| self.partitions_of_plan(plan));
         let earlier = match since {
             Some(DataVersion::Here(revision)) => Some(revision),
             _ => None,
@@ -60,13 +57,74 @@ impl QueryRun<'_> {
         Ok(TrackedVersion { basis: DataVersion::Here(tracked.revision), changed })
     }
 
+    /// Prepares the check of [`Self::changes_since`], if the query reads from workers.
+    pub(super) fn check_on_workers(
+        &self,
+        query: &QueryContext,
+        until_ms: TimestampMs,
+        since: Option<&DataVersion>,
+    ) -> Option<ChangeCheck> {
+        let replicas = query.snapshot.as_ref()?.of_replicas();
+        let units = self.tracked_units(|| partitions_since(&*self.engine.source, self.tenant, &[], TimestampMs::MIN));
+        Some(ChangeCheck::new(&replicas.divide(units.into_iter()), self.tenant, until_ms, since))
+    }
+
+    fn tracked_units(&self, partitions: impl FnOnce() -> Vec<PartitionId>) -> Vec<ReadUnit> {
+        // The era is read first, so that the partitions which are chosen afterwards include all of it.
+        let era = self.engine.source.era_at(TimestampMs::MAX);
+        partitions().into_iter().map(|partition| ReadUnit::new(era, partition)).collect()
+    }
+
+    /// Returns whether the attempt with this context sends its fragments in bundles.
+    pub(super) fn can_bundle(&self, context: &QueryContext) -> bool {
+        // Neither a query node nor a scope can tell that a read is small, and a broadcast join is known to be large.
+        let may_be_small = context.snapshot.as_ref().is_some_and(|snapshot| snapshot.is_on_replicas())
+            && context.scope().is_none()
+            && !context.broadcasts_joins;
+        may_be_small && self.engine.workers.as_ref().is_some_and(|it| it.channels.supports(Feature::SmallFragments))
+    }
+
+    /// Returns the physical plan, with the rows of its small fragments in place.
+    pub(super) async fn plan_and_prefetch(
+        &self,
+        plan: &LogicalPlan,
+        context: &Arc<QueryContext>,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        let session = &self.engine.session;
+        let Some(workers) = self.engine.workers.as_ref().filter(|_| context.bundles_fragments) else {
+            return session.physical(plan, context).await;
+        };
+
+        let physical = session.undivided(plan, context)?;
+        let prefetch = Prefetch {
+            channels: Arc::clone(&workers.channels),
+            local_worker: workers.placement.local_worker(),
+            query: Arc::clone(context),
+            check: self.check.clone().filter(|check| check.outcome().is_none()),
+            limited: self.engine.metrics.limited_probes.clone(),
+            declined: self.engine.metrics.declined_fragments.clone(),
+        };
+        if !prefetch.is_useful(&physical) {
+            return session.divide(plan, physical, context).await;
+        }
+
+        // The thread that sends a request determines its priority on the worker.
+        let run = prefetch.run(Arc::clone(&physical)).boxed();
+        let sent = on_task(self.engine.threads_of(self.registered), async move { Ok(run.await) });
+        let has_all_rows = sent.await.map_err(fail)??;
+
+        if has_all_rows { Ok(physical) } else { session.divide(plan, physical, context).await }
+    }
+
     /// Finds the workers that have nothing to read. Evaluates the scalars and the sides of joins that must be known
     /// before the plan can be sent to the others, and substitutes their values into the plan.
     pub(super) async fn prepare_workers(&self, plan: LogicalPlan, context: &Arc<QueryContext>) -> Result<LogicalPlan> {
         let (Some(workers), Some(_)) = (&self.engine.workers, &context.snapshot) else { return Ok(plan) };
-        find_empty_reads(&*workers.channels, &plan, context, &self.engine.metrics.limited_probes)
-            .await
-            .map_err(fail)?;
+        // Bundles have their own probes.
+        if !context.bundles_fragments {
+            let limited = &self.engine.metrics.limited_probes;
+            find_empty_reads(&*workers.channels, &plan, context, limited).await.map_err(fail)?;
+        }
         self.precompute_below(&plan, context).await
     }
 
@@ -101,7 +159,7 @@ impl QueryRun<'_> {
 
     /// Evaluates a scalar and returns a node with its values that replaces it.
     async fn known(&self, scalar: &LogicalPlan, context: &Arc<QueryContext>) -> Result<LogicalPlan> {
-        let physical = self.engine.session.physical(scalar, context).await?;
+        let physical = self.plan_and_prefetch(scalar, context).await?;
         let rows = self.rows(&physical, context).await.map_err(fail)?;
         context.release_samples(rows.points());
         let values = rows.rows().next().expect("a scalar has one row").values.iter().copied().map(FloatBits).collect();

@@ -77,6 +77,8 @@ pub struct QueryContext {
     pub snapshot: Option<PlacementSnapshot>,
     /// Set if the query reads from workers.
     pub(crate) concurrent_joins: Option<Arc<ConcurrentJoins>>,
+    /// Whether each plan sends its small fragments to the workers before it runs.
+    pub(crate) bundles_fragments: bool,
     /// Whether joins run on the workers where they can.
     pub(crate) broadcasts_joins: bool,
     /// What the broadcast joins have matched, until it is sent to the coordinator or checked.
@@ -134,6 +136,7 @@ impl QueryContext {
             slice_ms: None,
             snapshot: None,
             concurrent_joins: None,
+            bundles_fragments: false,
             broadcasts_joins: false,
             matches: MatchLog::default(),
             is_fragment: false,

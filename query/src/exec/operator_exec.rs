@@ -129,15 +129,24 @@ impl OperatorExec {
         &self.operator
     }
 
+    /// Returns whether another query of the group has left the rows of this node, so that its inputs need not run.
+    pub(crate) fn is_kept_by_group(&self, query: &QueryContext) -> bool {
+        query.shared_scans.as_ref().zip(self.scan_key(query, 0)).is_some_and(|(shared, key)| shared.contains(&key))
+    }
+
+    fn scan_key(&self, query: &QueryContext, partition: usize) -> Option<ScanKey> {
+        let ops = self.sharable_ops.clone()?;
+        let tenant = query.tenant.clone();
+        let scope = query.scope().map(|scope| scope.tenants().to_vec());
+        Some(ScanKey { tenant, scope, ops, grid: self.operator.grid, partition, partitions: self.operator.partitions })
+    }
+
     /// Starts the operator, unless another query of its group has left the rows.
     fn run(&self, call: OperatorContext) -> Result<RowStream> {
-        let Some((shared, ops)) = call.query.shared_scans.clone().zip(self.sharable_ops.clone()) else {
+        let Some((shared, key)) = call.query.shared_scans.clone().zip(self.scan_key(&call.query, call.partition))
+        else {
             return dispatch::run(call, self.shared.clone());
         };
-        let tenant = call.query.tenant.clone();
-        let scope = call.query.scope().map(|scope| scope.tenants().to_vec());
-        let key =
-            ScanKey { tenant, scope, ops, grid: call.grid, partition: call.partition, partitions: call.partitions };
         let query = Arc::clone(&call.query);
         let has_input_warning = Box::new(move || query.annotations.has_input_warning());
         // Later queries may need other labels.

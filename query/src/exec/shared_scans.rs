@@ -85,6 +85,10 @@ impl SharedScans {
         self.kept.lock().clear();
     }
 
+    pub(super) fn contains(&self, key: &ScanKey) -> bool {
+        self.kept.lock().contains_key(key)
+    }
+
     /// Returns the rows of a scan from the cache, or calls `read` on a miss.
     pub(super) fn rows(
         self: Arc<Self>,

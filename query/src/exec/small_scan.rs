@@ -33,14 +33,17 @@ pub(crate) fn is_small(leaf: &QueryNode, query: &QueryContext) -> bool {
 
 /// Returns the plan of a fragment, with a single execution partition if its scan is small. Only the worker can tell.
 pub(crate) async fn fit_fragment(plan: Arc<dyn ExecutionPlan>, query: &QueryContext) -> Result<Arc<dyn ExecutionPlan>> {
-    let Some(Operator { op, grid, share: Some(share), partitions: 2.., .. }) = leaf_of(&*plan).cloned() else {
-        return Ok(plan);
-    };
+    let has_several = leaf_of(&*plan).is_some_and(|leaf| leaf.partitions > 1);
+    Ok(if has_several && is_small_fragment(&plan, query).await? { with_one_partition(&plan) } else { plan })
+}
+
+/// Returns whether the scan of a fragment is known to be small.
+pub(crate) async fn is_small_fragment(plan: &Arc<dyn ExecutionPlan>, query: &QueryContext) -> Result<bool> {
+    let Some(Operator { op, grid, share: Some(share), .. }) = leaf_of(&**plan).cloned() else { return Ok(false) };
     check_units(&share.units, query.source.partitions()).map_err(fail)?;
     let request = leaf_request(&op, &grid, &query.tenant);
     query.source.prepare(&share.units, &request).await.map_err(fail)?;
-    let is_small = has_few_samples(query, &share.units, &request, grid.n);
-    Ok(if is_small { with_one_partition(&plan) } else { plan })
+    Ok(has_few_samples(query, &share.units, &request, grid.n))
 }
 
 fn leaf_of(plan: &dyn ExecutionPlan) -> Option<&Operator> {

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use arrow::array::RecordBatch;
 use async_trait::async_trait;
 use bytes::Bytes;
 use datafusion::common::{DataFusionError, Result, exec_datafusion_err};
@@ -16,8 +15,8 @@ use pharos_model::{Clock, PartitionId};
 
 use super::{SplitSource, random};
 use crate::distributed::{
-    ByteStream, Channels, FixedPlacement, FragmentBatches, InProcess, Placement, PlacementSnapshot, PlannedFragment,
-    Remote, Transport, Worker, WorkerId,
+    Bundle, BundleResponse, ByteStream, Channels, FixedPlacement, FragmentBatches, InProcess, Placement,
+    PlacementSnapshot, PlannedFragment, Remote, Transport, Worker, WorkerId,
 };
 use crate::engine::{Engine, EngineOptions};
 use crate::error::QueryError;
@@ -136,6 +135,12 @@ impl Channels for Cluster {
         Ok(batches.map(move |batch| cluster.sent(&worker, batch)).boxed())
     }
 
+    async fn run_bundle(&self, worker: &WorkerId, bundle: Bundle) -> Result<BundleResponse> {
+        self.check(worker)?;
+        let response = self.transport_to(worker).run_bundle(worker, bundle).await;
+        self.sent(worker, response)
+    }
+
     async fn call(&self, worker: &WorkerId, request: Vec<u8>) -> Result<Vec<u8>> {
         self.check(worker)?;
         self.transport_to(worker).call(worker, request).await
@@ -181,8 +186,8 @@ impl Cluster {
         }
     }
 
-    /// Passes on a batch that a worker is about to send, or returns an error if the worker dies at this point.
-    fn sent(&self, worker: &WorkerId, batch: Result<RecordBatch>) -> Result<RecordBatch> {
+    /// Passes on a batch or a response that a worker is about to send, or returns an error if the worker dies at this point.
+    fn sent<T>(&self, worker: &WorkerId, batch: Result<T>) -> Result<T> {
         let Some(victims) = &self.state.victims else { return batch };
         let mut current = victims.current.lock();
         let Some(victim) = current.as_mut().filter(|victim| victim.worker == *worker) else { return batch };

@@ -51,6 +51,11 @@ impl SeriesSource for SplitSource {
         self.memory.has_nothing(units, request).await
     }
 
+    /// Half of the sources call every read small, so that tests mix bundles with streams.
+    fn series_bound(&self, _units: &[ReadUnit], _request: &SelectRequest) -> Option<usize> {
+        self.seed.is_multiple_of(2).then_some(0)
+    }
+
     async fn select(
         &self,
         units: &[ReadUnit],

@@ -10,6 +10,7 @@ use pharos_model::ReadScope;
 use url::Url;
 use uuid::Uuid;
 
+use crate::distributed::bundle::Bundle;
 use crate::distributed::channel::RunRequest;
 use crate::distributed::fragment::Settings;
 use crate::source::ReadUnit;
@@ -24,6 +25,8 @@ pub(super) enum Request {
     Scan(ScanRequest),
     /// Replaces `Plan` and `Task` from protocol version 9.
     Run(RunRequest),
+    /// Added in protocol version 10.
+    Bundle(Bundle),
 }
 
 /// A request to read some partitions of a SQL table.
@@ -62,7 +65,7 @@ struct Header {
     value: Vec<u8>,
 }
 
-wire_enum!(Request { 0 = Plan(plan), 1 = Task(task), 2 = Scan(scan), 3 = Run(run) });
+wire_enum!(Request { 0 = Plan(plan), 1 = Task(task), 2 = Scan(scan), 3 = Run(run), 4 = Bundle(bundle) });
 wire_struct!(ScanRequest { settings, scope, scan, units });
 wire_struct!(PlanRequest { headers, key, task_count, plan, worker_url, started_ns });
 wire_struct!(TaskRequest { key, partition });

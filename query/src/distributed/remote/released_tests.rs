@@ -20,12 +20,16 @@ use crate::engine::{Engine, EngineOptions, ExplainRequest, ExplainTimes, QueryOp
 use crate::exec::ReadId;
 use crate::memory_source::{MemorySample, MemorySource};
 use crate::source::Revision;
+use crate::testing::SplitSource;
 use crate::value::Value;
 
 /// One recording for each version whose messages differ from those of earlier versions, with a protocol version
 /// that has them.
-const RECORDINGS: &[(u32, &[u8])] =
-    &[(8, include_bytes!("../../../testdata/wire/1.snappy")), (9, include_bytes!("../../../testdata/wire/9.snappy"))];
+const RECORDINGS: &[(u32, &[u8])] = &[
+    (8, include_bytes!("../../../testdata/wire/1.snappy")),
+    (9, include_bytes!("../../../testdata/wire/9.snappy")),
+    (10, include_bytes!("../../../testdata/wire/10.snappy")),
+];
 /// Environment variable that names a file to record this version's messages to.
 const KEEP: &str = "PHAROS_KEEP_WIRE";
 
@@ -91,7 +95,10 @@ fn evaluate(engine: &Engine, text: &str) -> Value {
                 engine.explain(&tenant, request, QueryOptions::default()).await.unwrap();
                 engine.instant(&tenant, text, 100_000, QueryOptions::default()).await
             }
-            false => engine.range(&tenant, text, range, QueryOptions::default()).await,
+            false => {
+                let options = QueryOptions { broadcasts_joins: text.contains("group_left"), ..QueryOptions::default() };
+                engine.range(&tenant, text, range, options).await
+            }
         }
     };
     block_on(requested).unwrap_or_else(|error| panic!("{text}: {error}")).value
@@ -107,6 +114,7 @@ enum Purpose {
     Plan { stage: usize, task: usize },
     Task { stage: usize, task: usize, partition: usize },
     Run { plan: Vec<u8> },
+    Bundle { bytes: Vec<u8> },
 }
 
 fn purpose(request: &[u8]) -> Purpose {
@@ -120,6 +128,9 @@ fn purpose(request: &[u8]) -> Purpose {
             Purpose::Task { stage: key.stage_id, task: key.task_number, partition }
         }
         Request::Run(run) => Purpose::Run { plan: run.plan.to_vec() },
+        Request::Bundle(bundle) => {
+            Purpose::Bundle { bytes: Bundle { read: ReadId { high: 0, low: 0 }, ..bundle }.to_bytes() }
+        }
         Request::Scan(_) => panic!("PromQL scans no tables"),
     }
 }
@@ -146,8 +157,12 @@ struct Recording {
 
 impl Recording {
     fn new(protocol: u32, instead: Vec<Exchange>) -> Self {
-        let worker = |name| (WorkerId::new(name).unwrap(), Worker::new(Arc::new(source()), clock(), 7));
-        Self { protocol, workers: ["a", "b"].map(worker).into(), exchanges: Mutex::default(), instead }
+        // The first worker runs the fragments of a bundle, and the second declines them.
+        let worker = |(name, seed)| {
+            let source = SplitSource::new(source(), vec![0, 1, 2, 3], seed);
+            (WorkerId::new(name).unwrap(), Worker::new(Arc::new(source), clock(), 7))
+        };
+        Self { protocol, workers: [("a", 0), ("b", 1)].map(worker).into(), exchanges: Mutex::default(), instead }
     }
 }
 

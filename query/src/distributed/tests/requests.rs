@@ -1,6 +1,6 @@
-//! Counts what a distributed query costs: requests to workers, and their waits for read indexes.
+//! Counts what a distributed query costs without bundles: requests to workers, and their waits for read indexes.
 
-use pharos_model::Schedule;
+use pharos_model::{Feature, Schedule};
 use pharos_storage::select::PartitionReader;
 
 use super::*;
@@ -38,7 +38,7 @@ struct CountedTransport {
 #[async_trait]
 impl Transport for CountedTransport {
     fn protocol(&self) -> u32 {
-        u32::MAX
+        Feature::SmallFragments.since() - 1
     }
 
     async fn call(&self, _: &WorkerId, request: Vec<u8>) -> Result<Vec<u8>, String> {

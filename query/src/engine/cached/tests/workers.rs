@@ -7,8 +7,8 @@ use pharos_model::partition::NoReplica;
 use super::*;
 use crate::QueryError;
 use crate::distributed::{
-    Channels, FixedPlacement, FragmentBatches, InProcess, Placement, PlacementSnapshot, PlannedFragment, Worker,
-    WorkerId,
+    Bundle, BundleResponse, Channels, FixedPlacement, FragmentBatches, InProcess, Placement, PlacementSnapshot,
+    PlannedFragment, Worker, WorkerId,
 };
 use crate::source::{
     ChangesSince, Projection, ReadError, ReadUnit, Revision, SelectRequest, Selection, SeriesSource, TrackedRange,
@@ -67,6 +67,11 @@ impl Channels for Movable {
     async fn run(&self, worker: &WorkerId, fragment: PlannedFragment) -> datafusion::common::Result<FragmentBatches> {
         let workers = self.workers.lock().clone();
         workers.run(worker, fragment).await
+    }
+
+    async fn run_bundle(&self, worker: &WorkerId, bundle: Bundle) -> datafusion::common::Result<BundleResponse> {
+        let workers = self.workers.lock().clone();
+        workers.run_bundle(worker, bundle).await
     }
 
     async fn call(&self, worker: &WorkerId, request: Vec<u8>) -> datafusion::common::Result<Vec<u8>> {

@@ -88,11 +88,11 @@ def send(servers: Sequence[Server], history: Sequence[Series]) -> None:
             write(server, *parts)
 
 
-def start_prometheus(group: Servers) -> Server:
+def start_prometheus(group: Servers, *more_flags: str) -> Server:
     """Its head takes samples of any age, and is never compacted."""
     flags = [f"--storage.tsdb.{name}=1000d" for name in ("min-block-duration", "max-block-duration", "retention.time")]
     features = "--enable-feature=native-histograms,promql-experimental-functions"
-    return group.prometheus("prometheus", *flags, features, "--web.enable-remote-write-receiver").ready()
+    return group.prometheus("prometheus", *flags, *more_flags, features, "--web.enable-remote-write-receiver").ready()
 
 
 def start_pharos(group: Servers, pharos: str, block: str, raw: str, five_minutes: str) -> Server:

@@ -32,7 +32,7 @@ def write_block(
     resolution: int = 0,
     flaws: Mapping[str, str] = {},
 ) -> Path:
-    """Writes the samples within `span`. In a downsampled block, the metric `native` becomes a native histogram.
+    """Writes the samples within `span`. In a downsampled block, the metric `native` becomes a damaged native histogram.
 
     A series is a metric name followed by labels, as in `up job=a`. `flaws` has one of `FLAWS` for the last chunk of a series.
     """

@@ -7,6 +7,7 @@
 mod counters;
 mod decode;
 mod encode;
+mod histograms;
 mod samples;
 mod windows;
 

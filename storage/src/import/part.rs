@@ -41,7 +41,7 @@ impl std::fmt::Debug for ImportPart {
 pub enum ReadSeries {
     /// Fills empty columns.
     Raw(Box<ReadSamples>),
-    /// Returns floats with their aggregates, which are stored at this resolution and all coarser ones.
+    /// Returns floats or histograms with their aggregates, which are stored at this resolution and all coarser ones.
     Downsampled { resolution_ms: i64, read: Box<ReadWindows> },
 }
 

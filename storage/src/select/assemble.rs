@@ -139,7 +139,7 @@ impl Assembly<'_> {
                 Some(copy) => {
                     let mut series = DecodedSeries::default();
                     read(at, &mut series)?;
-                    let first_ts = copy.file.index().row_range(source.row).start_ms;
+                    let first_ts = copy.row_times(source.row).start_ms;
                     let imported_from_ms = copy.has_imported_windows.then_some(first_ts);
                     layers.push(Layer { series, resolution_ms: copy.resolution_ms, imported_from_ms });
                 }
@@ -155,11 +155,10 @@ impl Assembly<'_> {
     fn downsampled_span(&self, source: &Source) -> Option<DownsampledSpan> {
         let is_listed = |file: &&SelectedFile| file.is_past_raw() || file.is_copy() && self.downsampling.for_estimates;
         let copy = self.files.get(source.origin as usize).filter(is_listed)?;
-        let index = copy.file.index();
         Some(DownsampledSpan {
-            times: index.row_range(source.row),
+            times: copy.row_times(source.row),
             resolution_ms: copy.resolution_ms,
-            tail_secs: index.row_layout(source.row).tail_secs,
+            tail_secs: copy.file.index().row_layout(source.row).tail_secs,
             is_imported: copy.has_imported_windows,
             is_past_raw: copy.is_past_raw(),
         })

@@ -63,6 +63,18 @@ impl SelectedFile {
         self.is_copy() && !self.has_original
     }
 
+    /// Returns the times of the samples that a row represents. A row stores its first sample, unless it has imported
+    /// histograms, which begin somewhere in their first window.
+    pub(super) fn row_times(&self, row: u32) -> TimeRange {
+        let index = self.file.index();
+        let stored = index.row_range(row);
+        if !(self.has_imported_windows && index.row_layout(row).histograms) {
+            return stored;
+        }
+        let start_ms = window_end(stored.start_ms, self.resolution_ms).saturating_sub(self.resolution_ms - 1);
+        TimeRange::new(start_ms, stored.end_ms)
+    }
+
     /// Returns the aggregate to read from this file. `Ends` falls back to `Last` if the file is coarser than requested,
     /// because a range that starts within a window would give wrong results.
     pub(super) fn aggregate(&self, requested: Option<Downsampling>) -> Aggregate {

@@ -45,7 +45,7 @@ impl Source {
     /// Returns a range that includes all samples of this source.
     pub(super) fn times(self, head: Option<&HeadSelection>, files: &[SelectedFile]) -> TimeRange {
         match files.get(self.origin as usize) {
-            Some(selected) => selected.file.index().row_range(self.row),
+            Some(selected) => selected.row_times(self.row),
             None => TimeRange::new(head.and_then(HeadSelection::min_ts).unwrap_or(i64::MIN), i64::MAX),
         }
     }

@@ -89,7 +89,8 @@ fn every_encoding_is_read_as_prometheus_reads_it() {
 #[test]
 fn a_folder_is_a_block() {
     assert_eq!(blocks_below(&folder()).unwrap(), [folder()]);
-    assert_eq!(blocks_below(folder().parent().unwrap()).unwrap(), [folder()]);
+    let other = folder().with_file_name("thanos-histograms");
+    assert_eq!(blocks_below(folder().parent().unwrap()).unwrap(), [folder(), other]);
     let block = Block::open(&folder()).unwrap();
     let BlockFiles { index, tombstones } = block.files().unwrap();
     let all: Vec<_> = index.series().map(|series| series.unwrap()).collect();

@@ -8,7 +8,7 @@
 use pharos_tsdb_block::chunk::aggregate::{AggregateChunk, Window};
 
 /// The relative error of a corrected value, to which Thanos adds the increase of each sample.
-const ROUNDING: f64 = 1e-11;
+pub(super) const ROUNDING: f64 = 1e-11;
 
 /// The course of a counter within one window.
 #[derive(Clone, Copy, Debug, PartialEq)]

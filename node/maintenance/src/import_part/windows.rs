@@ -2,18 +2,22 @@
 //!
 //! A window of Thanos ends one millisecond before ours, and its sample keeps that time. A gauge gets the mean as its
 //! value. As in our own files, the first sample of a row and the samples around a reset are kept apart from the rest.
+//! A native histogram gets one sample for each window whose [value is known](super::histograms).
 //!
 //! Invariant: the samples of a window together have its count, sum, minimum and maximum.
 
-use pharos_model::{BlockSpan, LabelSet, Sample, TimeRange, TimestampMs};
+use std::sync::Arc;
+
+use pharos_model::{BlockSpan, FloatHistogram, LabelSet, Sample, TimeRange, TimestampMs};
 use pharos_storage::datafile::Aggregates;
 use pharos_storage::downsample::may_be_counter;
 use pharos_storage::select::SampleColumns;
 use pharos_tsdb_block::RawChunk;
 use pharos_tsdb_block::chunk::ChunkError;
-use pharos_tsdb_block::chunk::aggregate::{AggregateChunk, Window};
+use pharos_tsdb_block::chunk::aggregate::{AggregateChunk, HistogramWindow, Window};
 
 use super::counters::{Course, Reset, courses};
+use super::histograms::{count_known, is_gauge, value_of};
 
 /// Bounds the memory of a series. A block would have to span ten years to reach it.
 const WINDOWS_MAX: usize = 1 << 20;
@@ -32,7 +36,11 @@ pub struct SeriesWindows<'a> {
     seen_falls: usize,
     restless_windows: usize,
     has_negative: bool,
-    has_histograms: bool,
+    /// The native histograms, each with a summary of its window in which its count stands for it.
+    histograms: Vec<(Window, FloatHistogram)>,
+    has_gauge_histograms: bool,
+    /// The timestamps of the windows of native histograms whose values are unknown.
+    unknown: Vec<TimestampMs>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -54,43 +62,80 @@ impl<'a> SeriesWindows<'a> {
             seen_falls: 0,
             restless_windows: 0,
             has_negative: false,
-            has_histograms: false,
+            histograms: Vec::new(),
+            has_gauge_histograms: false,
+            unknown: Vec::new(),
         }
     }
 
     pub fn add(&mut self, chunk: RawChunk<'_>) -> Result<(), ChunkError> {
-        let Some(chunk) = AggregateChunk::decode(chunk)? else {
-            self.has_histograms = true;
-            return Ok(());
-        };
-        for (at, (window, course)) in chunk.windows.iter().zip(courses(&chunk)).enumerate() {
+        match AggregateChunk::decode(chunk)? {
+            Some(floats) => self.add_floats(&floats),
+            None => self.add_histograms(HistogramWindow::decode_all(chunk)?),
+        }
+        let windows = self.selected.len() + self.histograms.len() + self.unknown.len();
+        if windows > WINDOWS_MAX { Err(ChunkError::Damaged) } else { Ok(()) }
+    }
+
+    fn add_floats(&mut self, chunk: &AggregateChunk) {
+        for (at, (window, course)) in chunk.windows.iter().zip(courses(chunk)).enumerate() {
             self.seen_windows += 1;
             self.seen_falls += course.falls(window);
             self.restless_windows += usize::from(course.falls(window) > 1);
             self.has_negative |= window.min < 0.0;
-            if self.span.contains(window.ts) && !self.is_deleted(window) {
+            if self.is_selected(window) {
                 self.selected.push(Selected { window: *window, course, first: chunk.first.filter(|_| at == 0) });
             }
         }
-        if self.selected.len() > WINDOWS_MAX { Err(ChunkError::Damaged) } else { Ok(()) }
     }
 
-    /// Returns whether chunks of native histograms were skipped.
-    pub fn has_histograms(&self) -> bool {
-        self.has_histograms
+    fn add_histograms(&mut self, windows: Vec<HistogramWindow>) {
+        let known = count_known(&windows);
+        for (at, window) in windows.into_iter().enumerate() {
+            self.has_gauge_histograms |= is_gauge(&window);
+            let HistogramWindow { ts, count, .. } = window;
+            let sum = window.sum.count;
+            let value = value_of(window);
+            let min = value.count.min(sum / f64::from(count));
+            let summary = Window { ts, count, sum, min, max: value.count, counter: f64::NAN };
+
+            if !self.is_selected(&summary) {
+                continue;
+            }
+            if at < known { self.histograms.push((summary, value)) } else { self.unknown.push(ts) }
+        }
+    }
+
+    /// Returns the summaries of the windows of native histograms that have known values.
+    pub fn histogram_windows(&self) -> impl Iterator<Item = &Window> {
+        self.histograms.iter().map(|(summary, _)| summary)
+    }
+
+    /// Returns the timestamps of the other windows of native histograms, which are not stored.
+    pub fn unknown_windows(&self) -> &[TimestampMs] {
+        &self.unknown
+    }
+
+    /// Returns whether the series has floats. Its histograms are then not stored, because a row that has both cannot hold
+    /// the aggregates of its floats.
+    pub fn has_floats(&self) -> bool {
+        !self.selected.is_empty()
     }
 
     /// Guesses the type of the series, which blocks do not record.
     pub fn is_counter(&self, labels: &LabelSet) -> bool {
+        if !self.has_floats() && !self.histograms.is_empty() {
+            return !self.has_gauge_histograms;
+        }
         let is_restless = self.restless_windows >= RESTLESS_WINDOWS_MIN.max(self.seen_windows / 2 + 1);
         !self.has_negative && !is_restless && may_be_counter(labels, || self.seen_falls, self.seen_windows)
     }
 
-    pub fn windows(&self) -> impl Iterator<Item = &Window> {
-        self.selected.iter().map(|selected| &selected.window)
-    }
-
     pub(super) fn into_row(mut self, labels: &LabelSet) -> (SampleColumns, Aggregates) {
+        if !self.has_floats() {
+            return self.into_histogram_row();
+        }
+
         // Chunks can overlap. As for raw samples, the first one wins.
         self.selected.sort_by_key(|selected| selected.window.ts);
         self.selected.dedup_by_key(|selected| selected.window.ts);
@@ -101,12 +146,27 @@ impl<'a> SeriesWindows<'a> {
         row.finish()
     }
 
+    fn into_histogram_row(mut self) -> (SampleColumns, Aggregates) {
+        self.histograms.sort_by_key(|(window, _)| window.ts);
+        self.histograms.dedup_by_key(|(window, _)| window.ts);
+
+        let mut samples = SampleColumns::default();
+        let mut aggregates = Aggregates::default();
+        for (window, value) in self.histograms {
+            samples.histogram_ts.push(window.ts);
+            samples.histograms.push(Arc::new(value));
+            aggregates.histogram_counts.push(window.count.into());
+        }
+        (samples, aggregates)
+    }
+
     fn start_of(&self, window: &Window) -> TimestampMs {
         BlockSpan::aligned(window.ts, self.resolution_ms).start_ms
     }
 
-    fn is_deleted(&self, window: &Window) -> bool {
-        self.deleted.iter().any(|range| range.overlaps(TimeRange::new(self.start_of(window), window.ts)))
+    fn is_selected(&self, window: &Window) -> bool {
+        let times = TimeRange::new(self.start_of(window), window.ts);
+        self.span.contains(window.ts) && !self.deleted.iter().any(|range| range.overlaps(times))
     }
 }
 

@@ -32,8 +32,12 @@ pub(super) struct Refusal {
 pub(super) enum Flaw {
     #[error("it is damaged: {0}")]
     Damaged(String),
-    #[error("downsampled native histograms cannot be imported")]
-    DownsampledHistograms,
+    #[error("downsampled native histograms are imported only once all nodes are upgraded")]
+    HistogramsBeforeUpgrade,
+    #[error("its downsampled native histograms are left out, because it has floats too")]
+    HistogramsBesideFloats,
+    #[error("its native histograms are left out {0}, because Thanos has not kept their values after a counter reset")]
+    HistogramsAfterReset(Spans),
     #[error("it would become one series with {0}: import its blocks into another tenant")]
     Collision(String),
     #[error(
@@ -139,7 +143,8 @@ impl Flaw {
     fn kind(&self) -> &'static str {
         match self {
             Self::Damaged(_) => "damaged series",
-            Self::DownsampledHistograms => "series of downsampled native histograms",
+            Self::HistogramsBeforeUpgrade | Self::HistogramsBesideFloats => "series of downsampled native histograms",
+            Self::HistogramsAfterReset(_) => "series of downsampled native histograms with resets",
             Self::Collision(_) | Self::OtherImport(_) => "series with the labels of another",
             Self::UnclearLabel(_) => "series with an unclear replica label",
             Self::Hole(_) => "series whose replicas disagree",

@@ -37,6 +37,8 @@ pub(super) struct OpenBlock<'a> {
     pub read: Spans,
     /// The times that a release up to 0.2.0 has imported.
     pub earlier: Spans,
+    /// Whether the cluster stores downsampled native histograms.
+    pub takes_histograms: bool,
 }
 
 #[derive(Debug)]
@@ -53,7 +55,8 @@ pub(super) struct Content {
     pub has_native_counter: bool,
     /// The remaining fields concern downsampled blocks.
     pub is_taken_for_counter: bool,
-    pub has_downsampled_histograms: bool,
+    /// Why some native histograms are not stored.
+    pub omission: Option<Flaw>,
     pub valueless_windows: usize,
 }
 
@@ -108,6 +111,7 @@ impl<'a> BlockReader<'a> {
         }
 
         content.is_taken_for_counter = resolution_ms > 0 && types.is_counter(labels);
+        content.add_histograms(&types, block);
         content.finish(&block.read, deleted, resolution_ms);
         Ok(content)
     }
@@ -136,10 +140,7 @@ impl Content {
 
     /// Adds each window as the millisecond of its timestamp. A window may be divided between two chunks.
     fn add_windows(&mut self, chunk: RawChunk<'_>) -> Result<(), chunk::ChunkError> {
-        let Some(chunk) = AggregateChunk::decode(chunk)? else {
-            self.has_downsampled_histograms = true;
-            return Ok(());
-        };
+        let Some(chunk) = AggregateChunk::decode(chunk)? else { return Ok(()) };
         self.valueless_windows += chunk.valueless_windows;
         for (at, window) in chunk.windows.iter().enumerate() {
             let last = match chunk.windows.get(at + 1) {
@@ -152,6 +153,28 @@ impl Content {
             self.track.windows.push(Window { span, count: window.count, min: window.min, max: window.max, last });
         }
         Ok(())
+    }
+
+    /// Adds the windows of native histograms that the cluster will store, and notes why it will not store the others.
+    fn add_histograms(&mut self, windows: &SeriesWindows<'_>, block: &OpenBlock<'_>) {
+        let unknown = windows.unknown_windows().iter().filter(|ts| block.wanted.contains(**ts));
+        let unknown: Spans = unknown.map(|ts| BlockSpan::aligned(*ts, block.planned.resolution_ms())).collect();
+        if unknown.is_empty() && !windows.histogram_windows().any(|window| block.wanted.contains(window.ts)) {
+            return;
+        }
+
+        self.omission = if !block.takes_histograms {
+            Some(Flaw::HistogramsBeforeUpgrade)
+        } else if windows.has_floats() {
+            Some(Flaw::HistogramsBesideFloats)
+        } else {
+            self.has_native_counter = self.is_taken_for_counter;
+            self.track.windows.extend(windows.histogram_windows().map(|window| {
+                let span = BlockSpan { start_ms: window.ts, end_ms: window.ts.saturating_add(1) };
+                Window { span, count: window.count, min: window.min, max: window.max, last: window.max }
+            }));
+            (!unknown.is_empty()).then_some(Flaw::HistogramsAfterReset(unknown))
+        };
     }
 
     /// Leaves what the cluster would store of the `read` times.

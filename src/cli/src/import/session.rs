@@ -227,7 +227,8 @@ impl<'a> Session<'a> {
         let ends = wanted.iter().chain(eras).flat_map(|span| [span.start_ms, span.end_ms]);
         let basis = Basis::new(ends.chain(recorded.cuts()));
         let files = Arc::new(files);
-        Ok(Some(OpenBlock { at, planned, files, naming, basis, rank: 0, wanted, read, earlier }))
+        let takes_histograms = state.supports(Feature::ImportedHistograms);
+        Ok(Some(OpenBlock { at, planned, files, naming, basis, rank: 0, wanted, read, earlier, takes_histograms }))
     }
 
     /// Fails with the reason if an earlier run has made a choice with which samples of this one would count twice.

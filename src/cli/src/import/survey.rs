@@ -142,8 +142,10 @@ fn candidate(entry: &Entry, reader: &mut BlockReader<'_>) -> Result<Candidate, B
     let series = reader.series(entry.series)?;
     let labels = reader.block.naming.labels(&series.labels);
     let (content, flaw) = match reader.content(entry.series, &series.chunks, &labels) {
-        Ok(content) if content.has_downsampled_histograms => (content, Some(Flaw::DownsampledHistograms)),
-        Ok(content) => (content, None),
+        Ok(mut content) => {
+            let flaw = content.omission.take();
+            (content, flaw)
+        }
         Err(flaw) => (Content::default(), Some(flaw)),
     };
     let replica = reader.block.naming.with_role(&series.labels, Role::names_replica);

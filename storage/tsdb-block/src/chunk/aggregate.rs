@@ -3,6 +3,10 @@
 //! Such a chunk has five ordinary chunks: the count, sum, minimum, maximum and counter of each window. Each is preceded
 //! by its length as a varint and, unless that is 0, by its encoding.
 
+mod histograms;
+
+pub use histograms::HistogramWindow;
+
 use pharos_model::binary::put_varint;
 use pharos_model::{Sample, TimestampMs};
 
@@ -96,8 +100,7 @@ impl AggregateChunk {
         let valueless_windows = counted_windows - counts.len();
 
         let has_same_times = |column: &Vec<Sample>| column.iter().map(|it| it.ts).eq(counts.iter().map(|it| it.ts));
-        let is_count = |sample: &Sample| sample.value >= 1.0 && f64::from(sample.value as u32) == sample.value;
-        if ![&sums, &mins, &maxs].into_iter().all(has_same_times) || !counts.iter().all(is_count) {
+        if ![&sums, &mins, &maxs].into_iter().all(has_same_times) || !counts.iter().all(|it| is_count(it.value)) {
             return Err(ChunkError::Damaged);
         }
 
@@ -117,6 +120,10 @@ impl AggregateChunk {
         };
         Ok(Self { first, windows: (0..counts.len()).map(window).collect(), last_value, valueless_windows })
     }
+}
+
+fn is_count(value: f64) -> bool {
+    value >= 1.0 && f64::from(value as u32) == value
 }
 
 /// Returns `None` for an aggregate that the chunk does not have.

@@ -73,16 +73,21 @@ impl Head {
 
     /// Frees the open chunk, the out-of-order samples and the tombstones of a series.
     pub(super) fn clear_samples(&mut self, slot: Slot) {
+        self.clear_open_chunk(slot);
+        self.out_of_order.remove(&slot);
+        self.out_of_order_histograms.remove(&slot);
+        self.start_timestamps.remove(slot);
+        self.tombstones.remove(&self.series[slot.0 as usize].series);
+    }
+
+    pub(super) fn clear_open_chunk(&mut self, slot: Slot) {
         self.set_activity(slot, Activity::Unknown);
         self.releases.keep_series(slot);
         let series = &mut self.series[slot.0 as usize];
         self.open_chunks -= usize::from(series.chunk.count() > 0);
         series.chunk.clear(&mut self.pool);
-        self.out_of_order.remove(&slot);
         self.open_chunks -= usize::from(self.histograms.remove(&slot).is_some());
-        self.out_of_order_histograms.remove(&slot);
-        self.start_timestamps.remove(slot);
-        self.tombstones.remove(&series.series);
+        self.start_timestamps.open.remove(&slot);
     }
 
     /// Deletes the existing samples of the matching series. A series that loses all its samples is removed if the

@@ -5,17 +5,17 @@
 
 use std::collections::BTreeMap;
 
-use pharos_model::TimestampMs;
 use pharos_model::histogram::packed::PackedHistogram;
+use pharos_model::{TimeRange, TimestampMs};
 
+use super::Head;
 use super::lookup::{ChunkWalk, SampleValue};
-use super::{Head, Shared};
 use crate::chunk::chunk_file::{ChunkBytes, ChunkKind, ChunkPtr};
 use crate::chunk::codec::{self, OpenChunk};
 use crate::chunk::files::{ChunkFileList, ChunkFiles};
 use crate::chunk::histogram;
 use crate::index::Slot;
-use crate::record::{NewValue, ReplaceCommand, ReplacedSeries};
+use crate::record::{NewValue, ReplaceCommand};
 use crate::start_timestamps;
 
 #[derive(Debug)]
@@ -46,20 +46,17 @@ impl StoredSamples {
         decoded.ok()
     }
 
-    /// Changes the samples that exist, and returns whether there were any.
-    fn replace(&mut self, changes: &[(TimestampMs, NewValue)]) -> bool {
-        let mut has_changed = false;
+    /// Changes the samples that exist, but does not remove the newest.
+    fn replace(&mut self, changes: &[(TimestampMs, NewValue)], newest_ms: TimestampMs) {
         for (ts, new) in changes {
-            let Some((_, start_ts)) = self.0.remove(ts) else { continue };
-            has_changed = true;
-            let value = match new {
-                NewValue::Removed => continue,
-                NewValue::Float(bits) => OwnedValue::Float(*bits),
-                NewValue::Histogram(histogram) => OwnedValue::Histogram(histogram.clone()),
-            };
-            self.0.insert(*ts, (value, start_ts));
+            let Some((value, _)) = self.0.get_mut(ts) else { continue };
+            match new {
+                NewValue::Removed if *ts == newest_ms => {}
+                NewValue::Removed => _ = self.0.remove(ts),
+                NewValue::Float(bits) => *value = OwnedValue::Float(*bits),
+                NewValue::Histogram(histogram) => *value = OwnedValue::Histogram(histogram.clone()),
+            }
         }
-        has_changed
     }
 }
 
@@ -74,42 +71,65 @@ impl Head {
     /// Rewrites a series without its deleted samples. The series may be left empty, so the caller must then append to
     /// it. Returns false, and changes nothing, if one of its chunks is corrupt.
     pub(super) fn purge_deleted(&mut self, slot: Slot, files: &mut ChunkFiles) -> bool {
-        let Some(samples) = self.visible_samples(slot, files.list()) else { return false };
+        let Some(mut samples) = self.stored_samples(slot, files.list()) else { return false };
+        samples.0.retain(|ts, _| !self.is_deleted(slot, *ts));
         self.rewrite(slot, &samples, files);
         true
     }
 
-    /// Changes those samples of the command that this head has, and removes the series that lose all their samples. A
-    /// series with a corrupt chunk stays as it is, and its readers get the error.
-    pub(crate) fn replace(&mut self, command: &ReplaceCommand, shared: &mut Shared<'_>) {
-        let mut emptied = Vec::new();
-        for ReplacedSeries { labels, samples: changes } in &command.series {
-            let Some(slot) = self.index.find(labels.as_bytes()) else { continue };
-            let Some(mut samples) = self.visible_samples(slot, shared.files.list()) else { continue };
-            if !samples.replace(changes) {
-                continue;
-            }
-
-            if samples.0.is_empty() {
-                emptied.push(slot);
-            } else {
-                self.rewrite(slot, &samples, shared.files);
+    /// Changes those samples of the command that this head has.
+    pub(crate) fn replace(&mut self, command: &ReplaceCommand, files: &mut ChunkFiles) {
+        for series in &command.series {
+            let Some(slot) = self.index.find(series.labels.as_bytes()) else { continue };
+            let newest_ms = self.series[slot.0 as usize].chunk.newest_ts();
+            let changes = series.within(TimeRange::new(self.min_ts.unwrap_or(TimestampMs::MAX), newest_ms));
+            if !changes.is_empty() {
+                self.replace_in_series(slot, changes, newest_ms, files);
             }
         }
-        self.remove_all(&emptied, shared);
     }
 
-    /// Returns the samples that are neither deleted nor dropped, or `None` if a chunk is corrupt.
-    fn visible_samples(&self, slot: Slot, files: &ChunkFileList) -> Option<StoredSamples> {
-        let mut samples = self.stored_samples(slot, files)?;
-        samples.0.retain(|ts, _| *ts >= self.dropped_until_ms && !self.is_deleted(slot, *ts));
-        Some(samples)
+    /// A full chunk may be corrupt on one replica. Whether the series exists, and what its newest sample is, decides
+    /// the results of later commands, so neither may depend on those chunks. A tombstone therefore hides a newest sample
+    /// that is removed.
+    fn replace_in_series(
+        &mut self,
+        slot: Slot,
+        changes: &[(TimestampMs, NewValue)],
+        newest_ms: TimestampMs,
+        files: &mut ChunkFiles,
+    ) {
+        let series = self.series_at(slot);
+        let mut deleted = self.tombstones.remove(&series).unwrap_or_default();
+        if changes.contains(&(newest_ms, NewValue::Removed)) {
+            deleted.insert(TimeRange::new(newest_ms, newest_ms));
+        }
+
+        if let Some(mut samples) = self.stored_samples(slot, files.list()) {
+            samples.replace(changes, newest_ms);
+            self.rewrite(slot, &samples, files);
+        } else if let Some(mut samples) = self.open_samples(slot) {
+            // The corrupt chunk stays, so that readers get its error.
+            samples.replace(changes, newest_ms);
+            self.clear_open_chunk(slot);
+            self.push_all(slot, &samples, files);
+        }
+
+        if !deleted.is_empty() {
+            self.tombstones.insert(series, deleted);
+        }
     }
 
-    fn rewrite(&mut self, slot: Slot, StoredSamples(samples): &StoredSamples, files: &mut ChunkFiles) {
+    /// Makes these the only samples of a series, and drops its tombstones.
+    fn rewrite(&mut self, slot: Slot, samples: &StoredSamples, files: &mut ChunkFiles) {
         self.clear_samples(slot);
-        let series = &mut self.series[slot.0 as usize];
-        (series.chunk, series.last_chunk) = (OpenChunk::EMPTY, ChunkPtr::NONE);
+        self.series[slot.0 as usize].last_chunk = ChunkPtr::NONE;
+        self.push_all(slot, samples, files);
+    }
+
+    /// Starts the open chunk of a series again, which must have been cleared.
+    fn push_all(&mut self, slot: Slot, StoredSamples(samples): &StoredSamples, files: &mut ChunkFiles) {
+        self.series[slot.0 as usize].chunk = OpenChunk::EMPTY;
         for (ts, (value, start_ts)) in samples {
             let value = match value {
                 OwnedValue::Float(bits) => SampleValue::Float(*bits),
@@ -119,6 +139,23 @@ impl Head {
         }
     }
 
+    fn open_samples(&self, slot: Slot) -> Option<StoredSamples> {
+        let count = self.open_count(slot);
+        let starts = self.start_timestamps.open.get(&slot);
+        let starts = starts.map_or_else(Vec::new, |column| column.clone().into_bytes(count.into()));
+
+        let mut samples = StoredSamples::default();
+        if let Some(open) = self.histograms.get(&slot) {
+            samples.add_chunk(open.stream(), count, ChunkKind::Histogram, &starts)?;
+        } else {
+            let mut stream = Vec::new();
+            self.series[slot.0 as usize].chunk.copy_to(&self.pool, &mut stream);
+            samples.add_chunk(&stream, count, ChunkKind::Float, &starts)?;
+        }
+        Some(samples)
+    }
+
+    /// Returns the samples that are not dropped, including deleted ones. Returns `None` if a chunk is corrupt.
     fn stored_samples(&self, slot: Slot, files: &ChunkFileList) -> Option<StoredSamples> {
         let series = &self.series[slot.0 as usize];
         let mut samples = StoredSamples::default();
@@ -127,17 +164,7 @@ impl Head {
         while let Some(header) = walk.next(&mut chunk).transpose().ok()? {
             samples.add_chunk(chunk.stream(), header.count, header.kind, chunk.start_timestamps())?;
         }
-
-        let count = self.open_count(slot);
-        let starts = self.start_timestamps.open.get(&slot);
-        let starts = starts.map_or_else(Vec::new, |column| column.clone().into_bytes(count.into()));
-        if let Some(open) = self.histograms.get(&slot) {
-            samples.add_chunk(open.stream(), count, ChunkKind::Histogram, &starts)?;
-        } else {
-            let mut stream = Vec::new();
-            series.chunk.copy_to(&self.pool, &mut stream);
-            samples.add_chunk(&stream, count, ChunkKind::Float, &starts)?;
-        }
+        samples.0.extend(self.open_samples(slot)?.0);
 
         let floats = self.out_of_order.get(&slot).into_iter().flatten();
         let floats = floats.map(|(ts, bits)| (*ts, OwnedValue::Float(*bits)));
@@ -146,6 +173,7 @@ impl Head {
         let starts = self.start_timestamps.out_of_order.get(&slot);
         let start_of = |ts| starts.and_then(|starts| starts.get(&ts).copied()).unwrap_or(0);
         samples.0.extend(floats.chain(histograms).map(|(ts, value)| (ts, (value, start_of(ts)))));
+        samples.0.retain(|ts, _| *ts >= self.dropped_until_ms);
         Some(samples)
     }
 }

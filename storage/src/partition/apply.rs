@@ -136,7 +136,7 @@ impl Partition {
             }
             Command::ReplaceSamples(command) => {
                 self.change_log.note_samples(&command.tenant, command.timestamps());
-                self.metrics.counters().series_removed.inc_by(state.replace(&command));
+                state.replace(&command);
                 Vec::new()
             }
             Command::FreezeLate { tenant, generation } => {

@@ -139,21 +139,12 @@ impl State {
         (touched, self.reclaim(head_number, before))
     }
 
-    /// Applies a replacement. Returns the number of series that were removed from the tenant's head.
-    pub(super) fn replace(&mut self, command: &ReplaceCommand) -> u64 {
-        let mut numbers = self.head_numbers(&command.tenant);
-        let removed = numbers.next().map_or(0, |number| self.replace_in(number, command));
-        for late in numbers {
-            self.replace_in(late, command);
+    /// Applies a replacement to the tenant's head and late heads.
+    pub(super) fn replace(&mut self, command: &ReplaceCommand) {
+        for number in self.head_numbers(&command.tenant) {
+            let (head, shared) = self.head_at(number);
+            head.replace(command, shared.files);
         }
-        removed
-    }
-
-    fn replace_in(&mut self, head_number: u32, command: &ReplaceCommand) -> u64 {
-        let (head, mut shared) = self.head_at(head_number);
-        let before = head.index().len();
-        head.replace(command, &mut shared);
-        self.reclaim(head_number, before)
     }
 
     /// Releases the chosen series of a tenant, and returns their number. See [`Head::release`].

@@ -8,6 +8,7 @@ mod memory;
 mod model;
 mod reading;
 mod relocation;
+mod replacing;
 mod start_timestamps;
 
 use std::path::Path;

@@ -2,9 +2,11 @@
 
 import json
 
-from nodes import cluster
+import pytest
+from nodes import cluster, owner_of, start_with, store_flag, store_of
 from samples import ADMIN, HOUR, MINUTE, ONE_PARTITION, QUICK_SEALS, metric, now, output, query, reload, run, series, total, url, write
 from servers import Server, eventually
+from test_old_disks import copy_disk, put_copy_back
 from test_replays import WINDOW, backfill, post, rule_file
 
 SUM = {"record": "total", "expr": "sum(orders)"}
@@ -100,3 +102,21 @@ def test_a_replacement_loses_nothing_when_its_node_is_killed(group, pharos):
     eventually("the job is done", is_done, 120)
     assert sum(metric(node, replaced) for node in nodes) > 0
     assert total(nodes[0], "sum_over_time(copy[5h])", end) == 2 * 1800
+
+
+@pytest.mark.parametrize("ship_interval", ["1s", "0"])
+def test_a_catch_up_from_an_old_disk_keeps_the_replaced_values(group, pharos, ship_interval):
+    flags = [ADMIN, ONE_PARTITION, store_flag(group), f"--object-store.ship-interval={ship_interval}"]
+    server, end = group.pharos(pharos, *flags, config=json.dumps(WINDOW)).ready(), now()
+    start = end - 10 * MINUTE
+    times = range(start - 5 * MINUTE, end, MINUTE)
+    write(server, series("orders", times, 1.0, region="eu"))
+    rules = rule_file("g", SUM, {"record": "silent", "expr": 'absent(orders{region="us"})'})
+    backfill(server, rules, start, end)
+    copy_disk(server)
+
+    write(server, series("orders", times, 2.0, region="us"))
+    backfill(server, rules, start, end, path="backfills/replace")
+    put_copy_back(server)
+    start_with(server, f"--object-store.restore-from={owner_of(store_of(group))}").ready()
+    assert [values(server, "total"), values(server, "silent")] == [[3] * 10, []]

@@ -21,8 +21,8 @@ def post(server, path, **form):
     return json.loads(body)["data"]
 
 
-def backfill(server, rules, start, end, state="done"):
-    job = post(server, "backfills", rules=rules, start=start / 1000, end=end / 1000)["id"]
+def backfill(server, rules, start, end, state="done", path="backfills", **form):
+    job = post(server, path, rules=rules, start=start / 1000, end=end / 1000, **form)["id"]
 
     def current():
         return next(it for it in server.data("/api/v1/rules/backfills") if it["id"] == job)

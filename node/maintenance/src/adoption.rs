@@ -85,13 +85,13 @@ impl Adopter {
         Ok(count)
     }
 
-    async fn replay_partition(&self, partition: PartitionId) -> Result<(), RestoreError> {
+    async fn replay_partition(&self, partition: PartitionId, target: ReplayTarget) -> Result<(), RestoreError> {
         let replay = Replay {
             bucket: self.bucket.clone(),
             partition,
             files: self.host.files(),
             scratch: self.storage_path.join(SCRATCH_DIR).join(partition.0.to_string()),
-            target: ReplayTarget::Group,
+            target,
             skips_damage: self.accepts_loss,
             protocol: self.cluster.protocol(),
         };

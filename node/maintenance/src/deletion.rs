@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use pharos_cluster::leader_router::{OnUnknownOutcome, SendOptions};
 use pharos_cluster::node::RaftNode;
 use pharos_cluster::tenant_ids;
@@ -155,10 +156,20 @@ async fn raise_mark(cluster: &RaftNode, partition: PartitionId, now_ms: i64) -> 
     if !cluster.supports(Feature::DeletionMarks) {
         return Ok(now_ms);
     }
+    let mark = propose_mark(cluster, partition, DeletionMark::raise(now_ms)).await?;
+    mark.ok_or_else(|| HeadLogError("the deletion mark was not raised".to_owned()))
+}
+
+/// Commits a command whose response is the partition's deletion mark.
+pub(crate) async fn propose_mark(
+    cluster: &RaftNode,
+    partition: PartitionId,
+    command: Bytes,
+) -> Result<Option<i64>, HeadLogError> {
     let sending = SendOptions { linger: Duration::ZERO, timeout: LEADER_MAX, repeat: OnUnknownOutcome::Retry };
-    let response = cluster.propose(partition, DeletionMark::raise(now_ms), sending).await;
+    let response = cluster.propose(partition, command, sending).await;
     let mark = DeletionMark::decode(&response.map_err(|error| HeadLogError(error.to_string()))?);
-    mark.ok().and_then(|mark| mark.get()).ok_or_else(|| HeadLogError("the deletion mark is malformed".to_owned()))
+    mark.map(|mark| mark.get()).map_err(|_| HeadLogError("the deletion mark is malformed".to_owned()))
 }
 
 pub(crate) fn serve_peers(handlers: &Handlers, local: &Arc<LocalPartitions>) {

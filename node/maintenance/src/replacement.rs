@@ -16,9 +16,11 @@ use pharos_replica::peers::client;
 use pharos_rpc::peers::CallError;
 use pharos_storage::record::{Command, ReplaceCommand, ReplacedSeries};
 use pharos_storage::replacement::{ReplaceError, Replacer};
+use pharos_storage::shipping::{DeletionMark, record_replacement};
 use serde::{Deserialize, Serialize};
 
 use crate::Admin;
+use crate::deletion::propose_mark;
 use crate::tasks::RaftHeadLog;
 
 /// Maximum time to search for a partition's leader.
@@ -74,7 +76,7 @@ impl Admin {
             ));
         }
         let meta = cluster.meta();
-        meta.refresh_layouts().await.map_err(|error| ReplaceFailure::Unavailable(with_causes(&error)))?;
+        meta.refresh_layouts().await.map_err(unavailable)?;
         let layouts = meta.layouts_of(tenant).unwrap_or_else(|| meta.schedule().of_wide_tenant(tenant));
 
         let mut partitions = Vec::new();
@@ -177,20 +179,52 @@ async fn respond(local: &LocalPartitions, request: ReplaceRequest, body: Bytes) 
         owner,
         now_ms: request.now_ms,
     };
-    let result = match Box::pin(replacer.run(&command)).await {
-        // Until the command is shipped, a restore would bring the old values back.
-        Ok(()) => local.shippers.flush(partition, SHIP_TIMEOUT).await.map_err(|reason| {
-            ReplaceFailure::Unavailable(format!("partition {partition} has not shipped its new values yet: {reason}"))
-        }),
-        Err(ReplaceError::Unavailable(error)) => Err(ReplaceFailure::Unavailable(with_causes(&error))),
-        Err(error @ ReplaceError::Downsampled(_)) => Err(ReplaceFailure::Refused(error.to_string())),
-    };
+    let result = Box::pin(run(local, partition, &replacer, &command)).await;
 
     // A new leader may have sealed the old values meanwhile, so it must repeat the work.
     if local.owner(partition) != Some(owner) {
         return ReplaceResponse::Elsewhere;
     }
     result.map_or_else(ReplaceResponse::Failed, |()| ReplaceResponse::Done)
+}
+
+/// Records the command for old disks, applies it, and ships it.
+async fn run(
+    local: &LocalPartitions,
+    partition: PartitionId,
+    replacer: &Replacer,
+    command: &Arc<ReplaceCommand>,
+) -> Result<(), ReplaceFailure> {
+    let cluster = &local.cluster;
+    // No disk has samples of a tenant that has never had a head.
+    let mut recorded_ms = None;
+    if replacer.partition.extent(&command.tenant).is_some() {
+        let mark_ms = propose_mark(cluster, partition, DeletionMark::read()).await.map_err(unavailable)?;
+        let time_ms = mark_ms.map_or(replacer.now_ms, |mark_ms| replacer.now_ms.max(mark_ms + 1));
+        record_replacement(&replacer.catalog, command, &cluster.cluster().id, time_ms).await.map_err(unavailable)?;
+        recorded_ms = Some(time_ms);
+    }
+
+    let outcome = match Box::pin(replacer.run(command)).await {
+        Ok(()) => Ok(()),
+        // The heads have their new values nevertheless.
+        Err(error @ ReplaceError::Downsampled(_)) => Err(ReplaceFailure::Refused(error.to_string())),
+        Err(ReplaceError::Unavailable(error)) => return Err(unavailable(error)),
+    };
+
+    // Until the command is shipped, a restore would bring the old values back.
+    local.shippers.flush(partition, SHIP_TIMEOUT).await.map_err(|reason| {
+        ReplaceFailure::Unavailable(format!("partition {partition} has not shipped its new values yet: {reason}"))
+    })?;
+    // This comes last, because the mark of an old disk must not pass the records that it lacks.
+    if let Some(time_ms) = recorded_ms {
+        propose_mark(cluster, partition, DeletionMark::raise(time_ms)).await.map_err(unavailable)?;
+    }
+    outcome
+}
+
+fn unavailable(error: impl std::error::Error + 'static) -> ReplaceFailure {
+    ReplaceFailure::Unavailable(with_causes(&error))
 }
 
 #[cfg(test)]

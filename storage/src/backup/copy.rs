@@ -314,8 +314,11 @@ impl Run<'_> {
         needed.extend(keys.iter().cloned());
         transfer.copy_chain(keys).await?;
         for key in transfer.from.list(&deletions_folder(partition)).await? {
-            transfer.put(&key, transfer.from.get(&key).await?).await?;
-            needed.insert(key);
+            // The record of a replacement may have expired since the listing.
+            if let Some(object) = transfer.from.get_optional(&key).await? {
+                transfer.put(&key, object).await?;
+                needed.insert(key);
+            }
         }
         let chain_end = chain.last().map(ObjectName::to_string);
         let forks = manifests.iter().flat_map(|(_, manifest)| manifest.fork_keys()).collect();

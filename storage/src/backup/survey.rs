@@ -32,7 +32,9 @@ use crate::object::{Bucket, ObjectError};
 use crate::read::run_blocking;
 use crate::receipt::PartitionReceipt;
 use crate::restore::stored_partitions;
-use crate::shipping::{LoadError, Loaded, ObjectName, lacks_end, load, recorded_deletions, recorded_end};
+use crate::shipping::{
+    LoadError, Loaded, ObjectName, RECORDS_AT_ONCE, lacks_end, list_records, load, read_records, recorded_end,
+};
 
 /// Maximum number of files of one manifest that are probed concurrently.
 const PROBES_AT_ONCE: usize = 8;
@@ -120,9 +122,11 @@ impl Survey<'_> {
         let heads = heads?;
         findings.with_heads.extend((!heads.is_empty()).then_some(partition.0));
 
-        for damage in recorded_deletions(self.bucket, partition, None, false).await?.into_iter().filter_map(Result::err)
-        {
-            findings.holes.push(Hole::new(HoleKind::State, describe(&damage)));
+        let records = list_records(self.bucket, partition).await?;
+        for batch in records.chunks(RECORDS_AT_ONCE) {
+            for damage in read_records(self.bucket, batch).await?.into_iter().filter_map(Result::err) {
+                findings.holes.push(Hole::new(HoleKind::State, describe(&damage)));
+            }
         }
 
         let catalog = &Catalog::of_store(partition, self.bucket);
@@ -317,7 +321,9 @@ impl Survey<'_> {
 fn describe(damage: &LoadError) -> String {
     match damage {
         LoadError::Damaged { key, reason } => format!("the shipped WAL is damaged at {key}: {reason}"),
-        LoadError::DamagedDeletion { key, reason } => format!("the record of a deletion is damaged at {key}: {reason}"),
+        LoadError::DamagedDeletion { key, reason } => {
+            format!("the record of a deletion or replacement is damaged at {key}: {reason}")
+        }
         other => other.to_string(),
     }
 }

@@ -53,7 +53,9 @@ fn without_owner(stem: &str) -> Option<&str> {
 
 fn is_deletion(name: &str) -> bool {
     let is_field = |field: &str| is_number(field.trim_start_matches('-')) || is_checksum(field);
-    name.strip_suffix(".deletion").is_some_and(|fields| fields.split('_').all(is_field))
+    name.strip_suffix(".deletion")
+        .or(name.strip_suffix(".replacement"))
+        .is_some_and(|fields| fields.split('_').all(is_field))
 }
 
 fn is_deletion_marker(name: &str) -> bool {
@@ -77,7 +79,7 @@ fn is_checksum(text: &str) -> bool {
 mod tests {
     use super::*;
 
-    const OWN: [&str; 11] = [
+    const OWN: [&str; 12] = [
         "v1/a/00007/data/-60000-0-l0-n1-t3.parquet",
         "v1/a/00007/data/0-60000-l0-v4-ilate_ended3-s1-w9-r300000-n1-t3.idx",
         "v1/a/00007/manifests/00000000000000000001-0615ec89-n1-t3.json",
@@ -85,6 +87,7 @@ mod tests {
         "v1/a/00007/pointers/00000000000000000001.json",
         "wal-v1/00007/deletions/a/-5_1700000000000_0615ec89.deletion",
         "wal-v1/00007/deletions/a/5_1700000000000_0615ec89_77_3_12.deletion",
+        "wal-v1/00007/deletions/a/5_1700000000000_0615ec89_77.replacement",
         "state/shipped/00007",
         "state/receipts/00007/00000000000000000005-00000000000000000003-00000000000000000001-00000000000000000001",
         "state/receipts/store/00000000000000000008-00001",

@@ -91,6 +91,12 @@ impl Manifest {
         &self.expired
     }
 
+    /// Returns a time up to which samples have expired, and no raw or downsampled file is left.
+    pub(crate) fn wholly_expired_until_ms(&self) -> Option<TimestampMs> {
+        let expired_ms = self.expired.records.iter().map(|record| record.max_ts).max()?;
+        Some(self.all_files().map(|file| file.min_ts.saturating_sub(1)).fold(expired_ms, i64::min))
+    }
+
     /// Returns whether every expiry has been recorded.
     pub fn knows_all_expiries(&self) -> bool {
         self.version == 0 || self.expired.is_complete

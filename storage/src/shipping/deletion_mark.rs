@@ -1,7 +1,7 @@
 //! The replicated state by which a partition knows which recorded deletions it has applied. A position in the Raft log
 //! cannot show that, because a log that continues from an old disk passes positions without having their entries.
 //!
-//! Invariant: a partition has applied every recorded deletion whose time is at most its mark.
+//! Invariant: a partition has applied every recorded deletion and finished replacement whose time is at most its mark.
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -12,6 +12,11 @@ use pharos_model::{RecordKind, TimestampMs};
 pub struct DeletionMark(Mutex<Option<TimestampMs>>);
 
 impl DeletionMark {
+    /// Encodes a command whose response is the mark. It needs version 10 of the cluster protocol.
+    pub fn read() -> Bytes {
+        Bytes::from(vec![RecordKind::DeletionMark as u8])
+    }
+
     /// Encodes a command that raises the mark to at least `to_ms`, and by at least 1. Its response is the new mark.
     pub fn raise(to_ms: TimestampMs) -> Bytes {
         Self::unless_reached(to_ms, &[])
@@ -25,10 +30,10 @@ impl DeletionMark {
         out.into()
     }
 
-    /// Applies a command of either form. `delete` applies a deletion to the heads.
+    /// Applies a command of any form. `delete` applies a deletion to the heads.
     pub fn apply(&self, command: &Bytes, delete: impl FnOnce(&Bytes) -> Bytes) -> Bytes {
         let mut reader = Reader::new(command.get(1..).unwrap_or_default());
-        let Ok(time_ms) = reader.signed("time of a deletion") else { return Bytes::new() };
+        let Ok(time_ms) = reader.signed("time of a deletion") else { return self.encode().into() };
         let (mark, deletion) = (*self.0.lock(), reader.rest());
         if deletion.is_empty() {
             *self.0.lock() = Some(time_ms).max(mark.map(|mark| mark.saturating_add(1)));
@@ -75,5 +80,6 @@ mod tests {
         assert_eq!((DeletionMark::raise(100), raise(100)), (b"\x96\xc8\x01"[..].into(), b"\xc8\x01"[..].into()));
         assert_eq!([99, 100, 101].map(is_applied), [false, false, true]);
         assert_eq!(DeletionMark::decode(&raise(7)).unwrap().get(), Some(101));
+        assert_eq!(DeletionMark::decode(&mark.apply(&DeletionMark::read(), Bytes::clone)).unwrap().get(), Some(101));
     }
 }

@@ -1,25 +1,27 @@
-//! Records deletions in the object store, for a replay into a replica that has missed them.
+//! Records deletions and replacements in the object store, for a replay into a replica that has missed them.
 //!
-//! A chain only lacks the deleted samples, and a replay of its samples removes nothing from a replica. The command
-//! itself disappears with the next base. Each deletion therefore has its own object.
+//! A replay of a chain only adds samples, so it neither removes nor changes those of a replica. The command itself
+//! disappears with the next base. Each one therefore has its own object.
 //!
-//! Invariant: a record stays until its tenant is deleted, because a disk of any age may still have the samples.
+//! Invariant: the record of a deletion stays until its tenant is deleted, because a disk of any age may still have the
+//! samples. That of a replacement is large, and stays until all data of its time has expired.
 
 use bytes::Bytes;
-use futures::{StreamExt, TryStreamExt, stream};
+use futures::future::try_join_all;
 use pharos_model::{PartitionId, TenantId, TimeRange, TimestampMs};
 
-use super::deletion_mark::DeletionMark;
 use super::encoding::{decode, encode};
 use super::load::LoadError;
 use super::names::folder;
 use crate::deletion::{DeleteError, Deletion};
 use crate::manifest::{Catalog, CommitError};
 use crate::object::{Bucket, ObjectError};
-use crate::record;
+use crate::record::{self, ReplaceCommand};
 
+const DELETION_SUFFIX: &str = ".deletion";
+const REPLACEMENT_SUFFIX: &str = ".replacement";
 /// Number of records that are downloaded concurrently.
-const RECORDS_AT_ONCE: usize = 16;
+pub(crate) const RECORDS_AT_ONCE: usize = 16;
 
 /// How far a replica has applied the Raft log of its partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,38 +77,65 @@ pub async fn record_deletion(
         let command = record::delete_and_remove_series(tenant, matchers, range)?;
         let crc = crc32fast::hash(&command);
         let LogPosition { cluster, term, index } = position;
-        let key = format!("{folder}/{}_{time_ms}_{crc:08x}_{cluster}_{term}_{index}{SUFFIX}", range.end_ms);
+        let key = format!("{folder}/{}_{time_ms}_{crc:08x}_{cluster}_{term}_{index}{DELETION_SUFFIX}", range.end_ms);
         bucket.put(&key, encode(&key, |out| out.extend_from_slice(&command))).await.map_err(CommitError::from)?;
     }
     Ok(())
 }
 
-/// Returns the commands that repeat a partition's recorded deletions. Repeating one that the partition has would delete
-/// the samples that were written into its range afterwards and are not shipped yet. Those that a replica at `applied`
-/// has are therefore left out, and with `has_marks` the partition skips the others that it has. A damaged record
-/// yields an error in its place.
-pub(crate) async fn recorded_deletions(
+/// Records a replacement that is about to be applied. `time_ms` must be above the partition's mark.
+///
+/// The record comes first, because a job that resumes after a crash does not repeat what it finds applied.
+pub async fn record_replacement(
+    catalog: &Catalog,
+    command: &ReplaceCommand,
+    cluster_id: &str,
+    time_ms: TimestampMs,
+) -> Result<(), CommitError> {
+    let Some(end_ms) = command.timestamps().max() else { return Ok(()) };
+    let bucket = catalog.bucket();
+    let folder = deletions_of_tenant(catalog.partition(), &command.tenant);
+    if let Some(gone_until_ms) = catalog.current(&command.tenant).await?.wholly_expired_until_ms() {
+        for record in list(bucket, &folder).await? {
+            if record.is_replacement && record.end_ms <= gone_until_ms {
+                bucket.delete(&record.key).await?;
+            }
+        }
+    }
+
+    let encoded = command.encode();
+    let crc = crc32fast::hash(&encoded);
+    let cluster = LogPosition::new(cluster_id, 0, 0).cluster;
+    let key = format!("{folder}/{end_ms}_{time_ms}_{crc:08x}_{cluster}{REPLACEMENT_SUFFIX}");
+    Ok(bucket.put(&key, encode(&key, |out| out.extend_from_slice(&encoded))).await?)
+}
+
+/// Returns a partition's records in the order in which they must be applied.
+pub(crate) async fn list_records(bucket: &Bucket, partition: PartitionId) -> Result<Vec<Record>, ObjectError> {
+    list(bucket, &deletions_folder(partition)).await
+}
+
+async fn list(bucket: &Bucket, folder: &str) -> Result<Vec<Record>, ObjectError> {
+    let mut records: Vec<Record> = bucket.list(folder).await?.into_iter().filter_map(Record::from_key).collect();
+    records.sort_by_key(|record| record.time_ms);
+    Ok(records)
+}
+
+/// Downloads records concurrently, and returns the time and the command of each that still exists. A damaged one yields
+/// an error in its place.
+pub(crate) async fn read_records(
     bucket: &Bucket,
-    partition: PartitionId,
-    applied: Option<LogPosition>,
-    has_marks: bool,
-) -> Result<Vec<Result<Bytes, LoadError>>, ObjectError> {
-    let keys = bucket.list(&deletions_folder(partition)).await?;
-    let mut records: Vec<_> = keys.into_iter().filter_map(|key| Some((RecordName::parse(&key)?, key))).collect();
-    let newest_ms = records.iter().map(|(name, _)| name.deleted_at_ms).max();
-    records.retain(|(name, _)| !applied.zip(name.position).is_some_and(|(applied, at)| applied.includes(at)));
-
-    let read = |(name, key): (RecordName, String)| async move {
-        Ok::<_, ObjectError>(match decode(&key, &bucket.get(&key).await?) {
-            Ok(command) if has_marks => Ok(DeletionMark::unless_reached(name.deleted_at_ms, &command)),
-            Ok(command) => Ok(command),
-            Err(error) => Err(LoadError::DamagedDeletion { key, reason: error.to_string() }),
+    records: &[Record],
+) -> Result<Vec<Result<(TimestampMs, Bytes), LoadError>>, ObjectError> {
+    let downloads: Vec<_> = records.iter().map(|record| bucket.get_optional(&record.key)).collect();
+    let objects = try_join_all(downloads).await?;
+    let decoded = records.iter().zip(objects).filter_map(|(Record { key, time_ms, .. }, object)| {
+        Some(match decode(key, &object?) {
+            Ok(command) => Ok((*time_ms, command)),
+            Err(error) => Err(LoadError::DamagedDeletion { key: key.clone(), reason: error.to_string() }),
         })
-    };
-    let mut commands: Vec<_> = stream::iter(records).map(read).buffered(RECORDS_AT_ONCE).try_collect().await?;
-
-    commands.extend(newest_ms.filter(|_| has_marks).map(DeletionMark::raise).map(Ok));
-    Ok(commands)
+    });
+    Ok(decoded.collect())
 }
 
 /// Deletes the records that a cluster has written for a partition.
@@ -116,15 +145,13 @@ pub(crate) async fn delete_records_of(
     cluster_id: &str,
 ) -> Result<(), ObjectError> {
     let cluster = LogPosition::new(cluster_id, 0, 0).cluster;
-    for key in bucket.list(&deletions_folder(partition)).await? {
-        if RecordName::parse(&key).and_then(|name| name.position).is_some_and(|at| at.cluster == cluster) {
-            bucket.delete(&key).await?;
+    for record in list_records(bucket, partition).await? {
+        if record.position.is_some_and(|at| at.cluster == cluster) {
+            bucket.delete(&record.key).await?;
         }
     }
     Ok(())
 }
-
-const SUFFIX: &str = ".deletion";
 
 pub(crate) fn deletions_folder(partition: PartitionId) -> String {
     format!("{}/deletions", folder(partition))
@@ -134,22 +161,37 @@ pub(crate) fn deletions_of_tenant(partition: PartitionId, tenant: &TenantId) -> 
     format!("{}/{tenant}", deletions_folder(partition))
 }
 
-/// The fields in the key of a record.
-pub(super) struct RecordName {
-    pub deleted_at_ms: TimestampMs,
+/// The key of a record, and its fields.
+#[derive(Debug)]
+pub(crate) struct Record {
+    key: String,
+    pub is_replacement: bool,
+    end_ms: TimestampMs,
+    pub time_ms: TimestampMs,
     /// `None` in a record of version 1.
     pub position: Option<LogPosition>,
 }
 
-impl RecordName {
-    pub(super) fn parse(key: &str) -> Option<Self> {
-        let mut fields = key.strip_suffix(SUFFIX)?.rsplit('/').next()?.split('_');
-        let deleted_at_ms = fields.nth(1)?.parse().ok()?;
-        let mut numbers = fields.skip(1).map(|field| field.parse::<u64>().ok());
-        let mut position = || {
-            let cluster = numbers.next()??.try_into().ok()?;
-            Some(LogPosition { cluster, term: numbers.next()??, index: numbers.next()?? })
+impl Record {
+    pub(super) fn from_key(key: String) -> Option<Self> {
+        let is_replacement = key.ends_with(REPLACEMENT_SUFFIX);
+        let name = key.strip_suffix(if is_replacement { REPLACEMENT_SUFFIX } else { DELETION_SUFFIX })?;
+        let mut fields = name.rsplit('/').next()?.split('_');
+        let end_ms = fields.next()?.parse().ok()?;
+        let time_ms = fields.next()?.parse().ok()?;
+
+        let numbers: Option<Vec<u64>> = fields.skip(1).map(|field| field.parse().ok()).collect();
+        let at = |cluster: u64, term, index| Some(LogPosition { cluster: cluster.try_into().ok()?, term, index });
+        let position = match numbers.as_deref() {
+            Some(&[cluster, term, index]) => at(cluster, term, index),
+            // A replacement is recorded before it has a position, so only the mark shows that a replica has it.
+            Some(&[cluster]) => at(cluster, u64::MAX, u64::MAX),
+            _ => None,
         };
-        Some(Self { deleted_at_ms, position: position() })
+        Some(Self { key, is_replacement, end_ms, time_ms, position })
+    }
+
+    pub(super) fn is_applied_at(&self, applied: LogPosition) -> bool {
+        self.position.is_some_and(|at| applied.includes(at))
     }
 }

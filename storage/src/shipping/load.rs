@@ -35,8 +35,8 @@ pub enum LoadError {
     )]
     Damaged { key: String, reason: String },
     #[error(
-        "the record of a deletion is damaged at {key}: {reason}. Put the object back, or delete it and repeat the \
-         deletion afterwards"
+        "the record of a deletion or replacement is damaged at {key}: {reason}. Put the object back, or delete it and \
+         repeat that change afterwards"
     )]
     DamagedDeletion { key: String, reason: String },
     #[error("{key} has a record that this release cannot read: use the release that wrote it")]

@@ -3,7 +3,7 @@
 //! The shipped commands cannot be proposed as they are, because their series references and their outcomes depend on
 //! the head that they were applied to. They are applied to scratch heads instead, whose samples are then proposed as
 //! ordinary append records. Samples that were rejected or deleted are therefore not replayed. The
-//! recorded deletions come first, because the partition may have samples from before a deletion that it missed.
+//! recorded deletions and replacements come first, because the partition may have samples from before one that it missed.
 
 mod misplaced;
 mod present;
@@ -21,7 +21,8 @@ use tokio::sync::mpsc;
 use tracing::warn;
 
 pub use self::misplaced::Misplaced;
-use super::deletions::{LogPosition, recorded_deletions};
+use super::deletion_mark::DeletionMark;
+use super::deletions::{LogPosition, RECORDS_AT_ONCE, list_records, read_records};
 use super::ledger::KnownChains;
 use super::load::{Intact, LoadError, Loaded, load};
 use super::names::protection_key;
@@ -86,6 +87,8 @@ pub async fn unprotect(bucket: &Bucket, partition: PartitionId) -> Result<(), Ob
 pub enum ReplayTarget {
     /// A running Raft group, from any node. Nothing is replayed if its ledger has the chain.
     Group,
+    /// Likewise, but the group is being restored, and so has no values from before a replacement.
+    NewGroup,
     /// A replica whose group is being restarted, with what it is known to have applied.
     Restarted { applied: Option<LogPosition> },
     /// The heads of a serving leader that has no ledger yet. They get only the series of which they lack samples, and no
@@ -122,7 +125,7 @@ impl Replay {
 
         let stored = StoredChains::read(bucket, *partition).await?;
         let uses_ledger = Feature::ChainLedger.is_in(self.protocol) && !stored.all().is_empty();
-        if uses_ledger && matches!(self.target, ReplayTarget::Group) {
+        if uses_ledger && matches!(self.target, ReplayTarget::Group | ReplayTarget::NewGroup) {
             let ledger = propose(KnownChains::default().command()).await.map_err(ReplayError::Propose)?;
             let ledger = KnownChains::decode(&ledger).map_err(RecordError::from)?;
             if stored.listing.live_ends().all(|end| ledger.contains(end)) {
@@ -157,9 +160,7 @@ impl Replay {
             }
 
             // The chain has whatever was written into the deleted ranges afterwards, and puts it back.
-            for command in self.deletions().await? {
-                propose(command).await.map_err(ReplayError::Propose)?;
-            }
+            self.repeat_records(propose).await?;
 
             let Some(intact) = intact else { return Ok(Replayed::default()) };
             self.propose_samples(intact, propose).await
@@ -170,18 +171,50 @@ impl Replay {
         replayed.and_then(|replayed| removed.map(|()| replayed))
     }
 
-    /// Returns the commands of the recorded deletions that the target may have missed.
-    async fn deletions(&self) -> Result<Vec<Bytes>, LoadError> {
-        let applied = match self.target {
-            // A Raft log that continues from an old disk passes the positions of deletions without having them.
-            ReplayTarget::Group => None,
-            ReplayTarget::Restarted { applied } => applied,
-            // A deletion changes a manifest, and a node that lacks that change does not get to ship.
-            ReplayTarget::Leader(_) => return Ok(Vec::new()),
-        };
+    /// Repeats the recorded deletions and replacements that the target may have missed. Repeating one that it has would
+    /// remove the samples that were written afterwards and are not shipped yet.
+    async fn repeat_records<F>(&self, propose: &impl Fn(Bytes) -> F) -> Result<(), ReplayError>
+    where
+        F: Future<Output = Result<Bytes, String>>,
+    {
+        // A deletion changes a manifest, and a node that lacks that change does not get to ship.
+        if matches!(self.target, ReplayTarget::Leader(_)) {
+            return Ok(());
+        }
+
+        let mut missed = list_records(&self.bucket, self.partition).await?;
+        let Some(newest_ms) = missed.last().map(|record| record.time_ms) else { return Ok(()) };
+        match self.target {
+            // A running group that continues from an old disk passes the positions of records without having them.
+            ReplayTarget::Restarted { applied: Some(applied) } => missed.retain(|it| !it.is_applied_at(applied)),
+            ReplayTarget::NewGroup => missed.retain(|record| !record.is_replacement),
+            _ => {}
+        }
+
+        // Replacements are large, so those that the partition would skip are not downloaded.
+        if Feature::ReplacedSamples.is_in(self.protocol) && missed.iter().any(|record| record.is_replacement) {
+            let mark = propose(DeletionMark::read()).await.map_err(ReplayError::Propose)?;
+            let mark_ms = DeletionMark::decode(&mark).map_err(RecordError::from)?.get();
+            missed.retain(|record| Some(record.time_ms) > mark_ms);
+        }
+
         let has_marks = Feature::DeletionMarks.is_in(self.protocol);
-        let commands = recorded_deletions(&self.bucket, self.partition, applied, has_marks).await?;
-        commands.into_iter().filter(|command| command.is_ok() || !self.skips_damage).collect()
+        for batch in missed.chunks(RECORDS_AT_ONCE) {
+            for read in read_records(&self.bucket, batch).await? {
+                let command = match read {
+                    Ok((time_ms, command)) if has_marks => DeletionMark::unless_reached(time_ms, &command),
+                    Ok((_, command)) => command,
+                    Err(_) if self.skips_damage => continue,
+                    Err(damage) => return Err(damage.into()),
+                };
+                propose(command).await.map_err(ReplayError::Propose)?;
+            }
+        }
+
+        if has_marks {
+            propose(DeletionMark::raise(newest_ms)).await.map_err(ReplayError::Propose)?;
+        }
+        Ok(())
     }
 
     async fn propose_samples<F>(&self, loaded: Intact, propose: &impl Fn(Bytes) -> F) -> Result<Replayed, ReplayError>

@@ -3,6 +3,7 @@
 mod backups;
 mod deletions;
 mod old_disks;
+mod replacements;
 mod replaying;
 mod shipper;
 

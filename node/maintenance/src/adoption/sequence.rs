@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use pharos_model::{Era, PartitionId};
 use pharos_storage::object::Claim;
+use pharos_storage::shipping::ReplayTarget;
 use tracing::info;
 
 use super::Adopter;
@@ -44,10 +45,14 @@ impl Adopter {
         SavedState::restore_layouts(&self.bucket, self.cluster.meta()).await?;
         self.apply_deletions().await?;
 
+        let target = match occasion {
+            Occasion::Restore { .. } => ReplayTarget::NewGroup,
+            Occasion::CatchUp { .. } => ReplayTarget::Group,
+        };
         // One at a time, so that only one partition is in memory twice.
         for partition in self.partitions() {
             self.check_occasion(&occasion).await?;
-            let replayed = self.replay_partition(partition).await;
+            let replayed = self.replay_partition(partition, target.clone()).await;
             if let (Err(_), Occasion::Restore { unfinished, .. }) = (&replayed, &mut occasion) {
                 unfinished.insert(partition);
             }

@@ -5,7 +5,7 @@ use pharos_model::{MatchOp, Matcher};
 use super::*;
 use crate::deletion::Deletion;
 use crate::record::{self, AppendLimits, AppendRecordBuilder};
-use crate::shipping::deletions::{Applied, RecordName};
+use crate::shipping::deletions::{Applied, Record};
 use crate::test_node::{BLOCK_MS, tenant};
 
 /// Deletes all samples of a metric, as a leader does.
@@ -87,7 +87,7 @@ async fn a_deletion_is_repeated_only_on_a_replica_that_may_have_missed_it() {
 
 #[test]
 fn the_names_of_both_versions_are_read() {
-    let position = |name| RecordName::parse(name).map(|name| (name.deleted_at_ms, name.position));
+    let position = |key: &str| Record::from_key(key.to_owned()).map(|record| (record.time_ms, record.position));
     assert_eq!(position("t/10_20_0000abcd.deletion"), Some((20, None)));
     assert_eq!(position("t/10_20_0000abcd_3904355907_2_7.deletion"), Some((20, Some(LogPosition::new("a", 2, 7)))));
 }

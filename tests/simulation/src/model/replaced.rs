@@ -8,7 +8,7 @@ const REWRITTEN_OFFSET: u64 = 1 << 20;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Replaced {
     old_value: u64,
-    /// Whether the replacement has not been acknowledged, or a disk from before it may have come back.
+    /// Whether the replacement has not been acknowledged.
     may_be_undone: bool,
 }
 
@@ -51,10 +51,5 @@ impl Model {
     /// Returns whether a sample may still have the value that it had before its replacement.
     pub(crate) fn may_be_old(&self, key: &Key) -> bool {
         self.0.get(key).and_then(|expected| expected.replaced).is_some_and(|replaced| replaced.may_be_undone)
-    }
-
-    pub(crate) fn allow_undoing_replacements(&mut self) {
-        let replaced = self.0.values_mut().filter_map(|expected| expected.replaced.as_mut());
-        replaced.for_each(|replaced| replaced.may_be_undone = true);
     }
 }

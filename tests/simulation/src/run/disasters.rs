@@ -54,10 +54,7 @@ impl Run {
         match self.cluster.server(survivor)? {
             // A query makes the node catch up. In a larger cluster, it lacks some partitions.
             Some(server) if machines == 3 => self.check(&server).await?,
-            _ => {
-                self.model.allow_loss_of_unshipped();
-                self.model.allow_undoing_replacements();
-            }
+            _ => self.model.allow_loss_of_unshipped(),
         }
         (0..machines).filter(|machine| *machine != survivor).for_each(|machine| self.cluster.lose_disk(machine));
         self.cluster.crash(Crash { machine: survivor, loses_power: false });

@@ -24,17 +24,18 @@ const BACKLOG_OFFSET_MS: i64 = 37;
 /// Copies of all disks. They are of use only as long as the cluster has the same members.
 pub(super) struct DiskCopies {
     disks: Vec<Sim>,
-    /// Whether the copies lack a deletion, which also applies to what they accept before a catch-up (D4).
-    lack_deletion: bool,
-    lack_replacement: bool,
+    /// Whether the copies lack a deletion or a replacement, which also applies to what they accept before a catch-up (D4).
+    lack_change: bool,
 }
 
 impl DiskCopies {
     pub(super) fn note(&mut self, step: Step) {
-        self.lack_replacement |= matches!(step, Step::ReplaceSamples { .. });
-        self.lack_deletion |= matches!(
+        self.lack_change |= matches!(
             step,
-            Step::Delete { .. } | Step::DeleteTenant | Step::TakeAndGiveBack { during_tenant_deletion: true, .. }
+            Step::Delete { .. }
+                | Step::ReplaceSamples { .. }
+                | Step::DeleteTenant
+                | Step::TakeAndGiveBack { during_tenant_deletion: true, .. }
         );
     }
 }
@@ -44,7 +45,7 @@ impl Run {
         self.cluster.heal_fully().await?;
         self.cluster.crash_all(false);
         let disks = self.cluster.machines.iter().map(|machine| machine.disk.kill()).collect();
-        self.disk_copies = Some(DiskCopies { disks, lack_deletion: false, lack_replacement: false });
+        self.disk_copies = Some(DiskCopies { disks, lack_change: false });
         self.cluster.heal().await?;
         sleep(COUNT_WAIT).await;
         Ok(())
@@ -86,7 +87,7 @@ impl Run {
         self.name_owner_of_store().await?;
         let owner = self.cluster.restore_from.take();
         self.cluster.world.clock.set_ahead(Duration::ZERO);
-        if let Some(back) = backlog.filter(|_| self.disk_copies.as_ref().is_some_and(|it| !it.lack_deletion)) {
+        if let Some(back) = backlog.filter(|_| self.disk_copies.as_ref().is_some_and(|it| !it.lack_change)) {
             self.cluster.set_store_down(true);
             self.cluster.start_all();
             until("all nodes are ready", async || Ok(self.cluster.servers()?.len() == self.cluster.machines.len()))
@@ -116,10 +117,7 @@ impl Run {
 
     /// Stops all machines and gives them the copies of their disks. Returns whether there are any.
     async fn put_copies_back(&mut self) -> Result<bool, Violation> {
-        let Some(DiskCopies { disks, lack_replacement, .. }) = &self.disk_copies else { return Ok(false) };
-        if *lack_replacement {
-            self.model.allow_undoing_replacements();
-        }
+        let Some(DiskCopies { disks, .. }) = &self.disk_copies else { return Ok(false) };
         self.cluster.crash_all(false);
         self.cluster.machines.iter_mut().zip(disks).for_each(|(machine, copy)| machine.disk = copy.kill());
         self.lacks_replicas = false;

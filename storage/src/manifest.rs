@@ -39,7 +39,7 @@ pub(crate) use catalog::{Adoptable, NO_TERM, Origin, VERSION_GAP};
 pub use catalog::{COMMIT_ATTEMPTS_MAX, Catalog, Change, CommitError, ManifestPeers, MissingManifest, newer_version};
 pub(crate) use catalog::{CompactionFailure, SummaryCheck};
 pub(crate) use copies::Copies;
-pub use expired::{Expired, Expiry, ExpiryRules};
+pub use expired::{DeletedSamples, Expired, Expiry, ExpiryRules};
 pub use file_entry::FileEntry;
 pub use format::ManifestFormat;
 pub(crate) use imports::imported_span;

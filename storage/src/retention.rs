@@ -4,6 +4,7 @@
 //! handles retention by tenant and selector.
 
 mod by_series;
+mod deleted;
 mod expiry;
 mod size;
 mod unreplaced;
@@ -19,6 +20,7 @@ use crate::downsample::RESOLUTIONS_MS;
 use crate::manifest::{FileEntry, Manifest};
 
 pub use self::by_series::{SelectorRetention, SeriesCutoff, SeriesRetention, longer};
+pub use self::deleted::PastDeletions;
 pub use self::expiry::{ExpiryContext, READS_MAX, RetainedFile, SeriesExpiry};
 pub use self::size::{Excess, FileSizes};
 pub use self::watermark::ExpiryWatermarks;

@@ -1,6 +1,7 @@
 """`pharos rules backfill --replace`. The release kept every value that a rule had once recorded."""
 
 import json
+from urllib.parse import urlencode
 
 import pytest
 from nodes import cluster, owner_of, start_with, store_flag, store_of
@@ -120,3 +121,34 @@ def test_a_catch_up_from_an_old_disk_keeps_the_replaced_values(group, pharos, sh
     put_copy_back(server)
     start_with(server, f"--object-store.restore-from={owner_of(store_of(group))}").ready()
     assert [values(server, "total"), values(server, "silent")] == [[3] * 10, []]
+
+
+def test_nothing_is_computed_from_deleted_input_unless_the_user_asks_for_it(group, pharos, tmp_path):
+    server, end = group.pharos(pharos, ADMIN, ONE_PARTITION, config=json.dumps(WINDOW)).ready(), now()
+    start = end - 20 * MINUTE
+    write(server, *(series(name, range(start - 5 * MINUTE, end, MINUTE), region=region) for name in ["orders", "other"] for region in ["eu", "us"]))
+    recorded = [SUM, {"record": "double", "expr": "2 * total"}, {"record": "copy", "expr": "orders"}]
+    rules = rule_file("g", *recorded)
+    backfill(server, rules, start, end)
+
+    def stored(*names: str) -> list[list[float]]:
+        return [[float(value) for one in query(server, f"{name}[20m]", end) for _, value in one["values"]] for name in names]
+
+    def delete(selector: str) -> None:
+        assert server.ask("POST", f"/api/v1/admin/tsdb/delete_series?{urlencode({'match[]': selector})}")[0] == 204
+
+    # A job computes the deleted results of its own rules again.
+    delete('{__name__=~"total|double"}')
+    assert backfill(server, rules, start, end)["skipped"] == []
+
+    delete('orders{region="us"}')
+    job = backfill(server, rules, start, end, path="backfills/replace")
+    assert stored("total", "double", "copy") == [[2] * 20, [4] * 20, [1] * 40]
+    assert {period["reason"] for period in job["skipped"]} == {"a deletion may have removed its input"}
+    backfill(server, rule_file("g", {"record": "new", "expr": "count(orders)"}, {"record": "unaffected", "expr": "count(other)"}), start, end)
+    assert stored("new", "unaffected") == [[], [2] * 20]
+
+    (tmp_path / "rules.yml").write_text(rules)
+    period = [f"--start={start / 1000}", f"--end={end / 1000}"]
+    output(pharos, "rules", "backfill", tmp_path / "rules.yml", "--name=", *period, "--replace", "--yes", "--ignore-deleted", f"--url={url(server)}")
+    assert stored("total", "double", "copy") == [[1] * 20, [2] * 20, [1] * 20]

@@ -35,6 +35,9 @@ pub struct Backfill {
     /// Whether the user vouches for the times at which samples have once expired, as after importing them again.
     #[serde(default, skip_serializing_if = "is_default")]
     pub ignores_expiry: bool,
+    /// Whether the user wants the results without the samples that were deleted.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub ignores_deletions: bool,
     pub progress: BackfillProgress,
 }
 
@@ -144,6 +147,11 @@ impl Backfill {
 
     pub fn is_repair(&self) -> bool {
         self.mode == BackfillMode::Repair
+    }
+
+    /// Returns whether the job has a setting that protocol version 9 lacks.
+    pub(super) fn has_options(&self) -> bool {
+        self.mode != BackfillMode::Fill || self.ignores_expiry || self.ignores_deletions
     }
 }
 

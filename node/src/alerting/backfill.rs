@@ -35,6 +35,7 @@ pub struct Request<'a> {
     pub range: TimeRange,
     pub mode: BackfillMode,
     pub ignores_expiry: bool,
+    pub ignores_deletions: bool,
 }
 
 /// Starts a job that computes all loaded recording rules of a tenant again, from `from_ms` until now, and replaces what
@@ -53,6 +54,7 @@ pub async fn repair(app: &App, tenant: &TenantId, id: &str, from_ms: TimestampMs
         schedules: BTreeMap::new(),
         mode: BackfillMode::Repair,
         ignores_expiry: false,
+        ignores_deletions: false,
         progress: BackfillProgress { next_ms: start_ms, ..BackfillProgress::default() },
     };
     app.node.meta().change_backfill(BackfillChange::Create(Arc::new(job))).await.map(drop)
@@ -60,7 +62,7 @@ pub async fn repair(app: &App, tenant: &TenantId, id: &str, from_ms: TimestampMs
 
 /// Validates a request, and returns its job and warnings about it. Nothing is stored yet.
 pub async fn prepare(app: &Arc<App>, request: Request<'_>) -> Result<(Backfill, Vec<String>), ReplayRefused> {
-    let Request { tenant, file, rules, range, mode, ignores_expiry } = request;
+    let Request { tenant, file, rules, range, mode, ignores_expiry, ignores_deletions } = request;
     let RuleSet { groups, not_loaded } = RuleSet::uploaded(app, &tenant, file, Arc::clone(&rules)).await?;
 
     let id = random_bytes().map_err(|error| ReplayError::Unavailable(error.to_string()))?;
@@ -75,6 +77,7 @@ pub async fn prepare(app: &Arc<App>, request: Request<'_>) -> Result<(Backfill, 
         schedules: groups.iter().filter(|it| plan::has_recording_rules(&it.group)).map(|it| schedule(it)).collect(),
         mode,
         ignores_expiry,
+        ignores_deletions,
         progress: BackfillProgress { next_ms: range.start_ms, ..BackfillProgress::default() },
     };
 

@@ -1,16 +1,22 @@
-//! Records which samples the retention has removed, because the retention in effect later says nothing about that.
+//! Records which samples the retention and users have removed, because the retention in effect later says nothing about
+//! that, and tombstones disappear.
 //!
-//! Invariant: a record may overstate what has expired, and never understates it.
+//! Invariant: a record may overstate what was removed, and never understates it.
 
-use pharos_model::TimestampMs;
+use pharos_model::{Matcher, TimeRange, TimestampMs};
 use serde::{Deserialize, Serialize};
 
-use super::{Edit, Manifest, MatcherText};
+use super::{Edit, Manifest, MatcherText, Retired};
 
 /// Maximum number of records. Beyond it, the oldest is taken to concern all series.
 const RECORDS_MAX: usize = 8;
+/// Maximum number of deletions. Beyond it, the oldest two are joined, and taken to concern all series.
+const DELETIONS_MAX: usize = 32;
+/// A deletion is recorded without its further and its longer matchers.
+const MATCHERS_MAX: usize = 8;
+const MATCHER_BYTES_MAX: usize = 256;
 
-/// What has expired from a manifest.
+/// What has been removed from a manifest.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Expired {
@@ -18,6 +24,47 @@ pub struct Expired {
     pub is_complete: bool,
     /// One for each set of rules, oldest first.
     pub records: Vec<Expiry>,
+    /// Oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub deletions: Vec<DeletedSamples>,
+    /// The time of the last change before the records began, unless they are complete.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    unrecorded_until_ms: Option<TimestampMs>,
+}
+
+/// The samples that a user has deleted.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct DeletedSamples {
+    pub matchers: Vec<MatcherText>,
+    /// Both ends are inclusive. The range ends at the time of the deletion or earlier.
+    pub start_ms: TimestampMs,
+    pub end_ms: TimestampMs,
+}
+
+impl DeletedSamples {
+    fn new(matchers: &[Matcher], range: TimeRange, now_ms: TimestampMs) -> Self {
+        let short = matchers.iter().filter(|matcher| matcher.name.len() + matcher.value.len() <= MATCHER_BYTES_MAX);
+        let matchers = short.take(MATCHERS_MAX).map(MatcherText::from).collect();
+        Self { matchers, start_ms: range.start_ms, end_ms: range.end_ms.min(now_ms) }
+    }
+
+    pub fn range(&self) -> TimeRange {
+        TimeRange::new(self.start_ms, self.end_ms)
+    }
+
+    fn extend(&mut self, other: &Self) {
+        self.start_ms = self.start_ms.min(other.start_ms);
+        self.end_ms = self.end_ms.max(other.end_ms);
+    }
+
+    /// Adds this to a list, or extends an overlapping entry with the same matchers.
+    pub(crate) fn add_to(self, list: &mut Vec<Self>) {
+        match list.iter_mut().find(|known| known.matchers == self.matchers && known.range().overlaps(self.range())) {
+            Some(known) => known.extend(&self),
+            None => list.push(self),
+        }
+    }
 }
 
 /// The samples that have expired under one set of rules.
@@ -48,9 +95,14 @@ impl Expired {
     }
 
     /// Records what an edit removes from the manifest `before`.
-    pub(super) fn record(&mut self, before: &Manifest, edit: &Edit) {
+    pub(super) fn record(&mut self, before: &Manifest, edit: &Edit, now_ms: TimestampMs) {
         self.is_complete |= before.version == 0;
+        self.unrecorded_until_ms = before.unrecorded_until_ms(now_ms);
+
         let (keys, rules) = match edit {
+            Edit::Delete { matchers, range } => {
+                return self.add_deletion(DeletedSamples::new(matchers, *range, now_ms));
+            }
             Edit::RemoveRaw(keys) => (keys, None),
             Edit::RemoveByRules { keys, rules } | Edit::Replace { keys, expired_by: Some(rules), .. } => {
                 (keys, Some(rules))
@@ -59,6 +111,17 @@ impl Expired {
         };
         for file in before.all_files().filter(|file| keys.contains(&file.key)) {
             self.add(Expiry { min_ts: file.min_ts, max_ts: file.max_ts, rules: rules.cloned() });
+        }
+    }
+
+    pub(super) fn add_deletion(&mut self, new: DeletedSamples) {
+        if !new.range().is_empty() {
+            new.add_to(&mut self.deletions);
+        }
+        if self.deletions.len() > DELETIONS_MAX {
+            let oldest = self.deletions.remove(0);
+            self.deletions[0].extend(&oldest);
+            self.deletions[0].matchers.clear();
         }
     }
 
@@ -100,5 +163,15 @@ impl Manifest {
     /// Returns whether every expiry has been recorded.
     pub fn knows_all_expiries(&self) -> bool {
         self.version == 0 || self.expired.is_complete
+    }
+
+    /// Returns the time up to which any sample may have expired or been deleted without a record.
+    pub fn unrecorded_until_ms(&self, now_ms: TimestampMs) -> Option<TimestampMs> {
+        if self.knows_all_expiries() {
+            return None;
+        }
+        // Every removal is a commit, and every commit but the first retires the version before it.
+        let commits = self.retired.iter().map(|retired| retired.since_ms).filter(|ms| *ms != Retired::NEVER_DELETED);
+        Some(self.expired.unrecorded_until_ms.or(commits.max()).unwrap_or(now_ms))
     }
 }

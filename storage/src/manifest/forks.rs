@@ -37,5 +37,6 @@ impl Manifest {
         }
         self.tombstones.sort_by_key(|tombstone| tombstone.version);
         fork.expired.records.iter().for_each(|record| self.expired.add(record.clone()));
+        fork.expired.deletions.iter().for_each(|deleted| self.expired.add_deletion(deleted.clone()));
     }
 }

@@ -15,8 +15,9 @@ use super::plan::{Plan, PlannedRule, selects};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum GapKind {
     Expired,
-    /// The samples are older than all data files, and a size limit deletes the oldest files.
-    BeyondSizeLimit,
+    /// The samples are from before the manifests recorded what is removed.
+    BeforeRecords,
+    Deleted,
     Lost,
     Downsampled,
     /// An earlier job has skipped the times of a recorded series, and they have no samples.
@@ -29,7 +30,8 @@ impl fmt::Display for GapKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Expired => "its input is past the retention",
-            Self::BeyondSizeLimit => "the size limit may have deleted its input",
+            Self::BeforeRecords => "an earlier release may have removed its input",
+            Self::Deleted => "a deletion may have removed its input",
             Self::Lost => "a data file with its input was lost",
             Self::Downsampled => "only downsampled data is left of its input",
             Self::Skipped => "an earlier backfill has skipped its input",

@@ -44,7 +44,7 @@ fn protocol_10_keeps_the_mode_of_a_job_and_the_age_of_each_rule_that_has_not_bee
     let state = State::from_json(&state.to_json()).unwrap();
     assert_eq!(["01", "02", "03"].map(|rule| state.rule_ages.since_ms("a", rule)), [Some(1000), Some(3000), None]);
     let job = state.backfills.get("a", "1").unwrap();
-    assert!(job.is_repair() && job.ignores_expiry && job.progress.changes[0].removed == 3);
+    assert!(job.is_repair() && job.ignores_expiry && job.ignores_deletions && job.progress.changes[0].removed == 3);
     assert!(!serde_json::to_string(&checkpoint().backfills).unwrap().contains("mode"));
 }
 

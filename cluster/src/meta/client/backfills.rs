@@ -7,7 +7,7 @@ use pharos_watch::Latest;
 use tokio::sync::watch;
 
 use super::{MetaClient, MetaError};
-use crate::meta::backfills::{BackfillChange, BackfillMode, Backfills};
+use crate::meta::backfills::{BackfillChange, Backfills};
 use crate::meta::command::Command;
 use crate::meta::rule_ages::{LoadedRules, RuleAges};
 
@@ -26,7 +26,7 @@ impl MetaClient {
     /// Applies a change, and returns the jobs once this node has applied it too.
     pub async fn change_backfill(&self, change: BackfillChange) -> Result<Arc<Backfills>, MetaError> {
         self.require(Feature::Backfills)?;
-        if matches!(&change, BackfillChange::Create(job) if job.mode != BackfillMode::Fill || job.ignores_expiry) {
+        if matches!(&change, BackfillChange::Create(job) if job.has_options()) {
             self.require(Feature::ReplacedSamples)?;
         }
         self.change(Command::ChangeBackfill(change)).await?;

@@ -47,8 +47,21 @@ impl Pass<'_> {
     }
 
     async fn read_gaps(&self) -> Result<StoredGaps, ReplayError> {
-        let gaps = StoredGaps::read(self.app, self.tenant).await?;
-        Ok(if self.job.ignores_expiry { gaps.without_past_expiry() } else { gaps })
+        let mut gaps = StoredGaps::read(self.app, self.tenant).await?;
+        match self.job.mode {
+            BackfillMode::Fill => {}
+            BackfillMode::Replace | BackfillMode::Preview => gaps.suspect_unrecorded(),
+            // A repair covers only evaluations since the records began, which have read the same holes.
+            BackfillMode::Repair => gaps.ignore_unrecorded(),
+        }
+
+        if self.job.ignores_expiry {
+            gaps.ignore_past_expiry();
+        }
+        if self.job.ignores_deletions {
+            gaps.ignore_deletions();
+        }
+        Ok(gaps)
     }
 
     /// Returns the metrics that the plan reads from storage, with the periods that earlier jobs have skipped of them.

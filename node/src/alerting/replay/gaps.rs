@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use pharos_memory::MemoryKind;
 use pharos_model::causes::with_causes;
+use pharos_model::selector::names_of;
 use pharos_model::{Matcher, TenantId, TimeRange, TimestampMs};
 use pharos_rules::replay::{Gap, GapKind, Gaps, IncompleteSlots, Plan, ReplayError, selects_metric};
 use pharos_storage::manifest::Manifest;
-use pharos_storage::retention::{ExpiryWatermarks, SeriesRetention};
+use pharos_storage::retention::{ExpiryWatermarks, PastDeletions, SeriesRetention};
 
 use super::replay_error;
 use crate::{App, IndexRequest};
@@ -21,6 +22,9 @@ pub(crate) struct StoredGaps {
     /// The periods that earlier backfills have left empty, by metric.
     skipped: Vec<(String, TimeRange)>,
     expired: ExpiryWatermarks,
+    deleted: PastDeletions,
+    /// The time up to which an earlier release may have removed any sample.
+    unrecorded_until_ms: Option<TimestampMs>,
     retention: Arc<SeriesRetention>,
     /// From the tenant's oldest sample to the latest time from which a leader may measure the age of samples. `None` if
     /// the tenant has no samples.
@@ -35,9 +39,11 @@ impl StoredGaps {
         let heads = heads_range(app, tenant).await?;
 
         let mut of_all_series: Vec<Gap> = manifests.iter().flat_map(|manifest| gaps_in(manifest)).collect();
-        if policy.rule().bytes.is_some() && !manifests.iter().all(|manifest| manifest.knows_all_expiries()) {
+        let now_ms = app.clock.now_ms();
+        let unrecorded_until_ms = manifests.iter().filter_map(|manifest| manifest.unrecorded_until_ms(now_ms)).max();
+        if unrecorded_until_ms.is_some() {
             let range = complete_from(&manifests, heads).map(|from_ms| TimeRange::new(TimestampMs::MIN, from_ms - 1));
-            of_all_series.extend(range.map(|range| Gap { kind: GapKind::BeyondSizeLimit, range }));
+            of_all_series.extend(range.map(|range| Gap { kind: GapKind::BeforeRecords, range }));
         }
 
         let files = manifests.iter().flat_map(|manifest| manifest.all_files());
@@ -46,6 +52,8 @@ impl StoredGaps {
             of_all_series,
             skipped: Vec::new(),
             expired: ExpiryWatermarks::from_manifests(manifests.iter().map(|manifest| &**manifest)),
+            deleted: PastDeletions::from_manifests(manifests.iter().map(|manifest| &**manifest)),
+            unrecorded_until_ms,
             retention: policy.of_tenant(tenant),
             stored: stored.map(|stored| TimeRange::new(stored.start_ms, stored.end_ms.min(app.clock.settled_ms()))),
         })
@@ -60,10 +68,24 @@ impl StoredGaps {
         self
     }
 
+    /// Assumes that an earlier release has removed all that it could have, and not only the oldest data files.
+    pub(crate) fn suspect_unrecorded(&mut self) {
+        let range = self.unrecorded_until_ms.map(|until_ms| TimeRange::new(TimestampMs::MIN, until_ms));
+        self.of_all_series.extend(range.map(|range| Gap { kind: GapKind::BeforeRecords, range }));
+    }
+
+    pub(crate) fn ignore_unrecorded(&mut self) {
+        self.of_all_series.retain(|gap| gap.kind != GapKind::BeforeRecords);
+    }
+
     /// Assumes that what has expired earlier is stored again. The retention in effect still counts.
-    pub(crate) fn without_past_expiry(mut self) -> Self {
-        self.of_all_series.retain(|gap| gap.kind != GapKind::BeyondSizeLimit);
-        Self { expired: ExpiryWatermarks::default(), ..self }
+    pub(crate) fn ignore_past_expiry(&mut self) {
+        self.ignore_unrecorded();
+        self.expired = ExpiryWatermarks::default();
+    }
+
+    pub(crate) fn ignore_deletions(&mut self) {
+        self.deleted = PastDeletions::default();
     }
 
     pub(crate) fn add_skipped(&mut self, metric: &str, periods: &[TimeRange]) {
@@ -72,7 +94,12 @@ impl StoredGaps {
 
     /// Returns the slots whose input is incomplete. `begun_ms` is the start of the whole replay.
     pub(crate) fn incomplete_slots(&self, plan: &Plan, begun_ms: TimestampMs) -> IncompleteSlots {
-        let gaps = Gaps { of_all_series: &self.of_all_series, of_selector: &|matchers| self.of_selector(matchers) };
+        let of_selector = |matchers: &[Matcher]| {
+            let mut gaps = self.of_selector(matchers);
+            gaps.extend(self.not_computed_again(matchers, plan, begun_ms));
+            gaps
+        };
+        let gaps = Gaps { of_all_series: &self.of_all_series, of_selector: &of_selector };
         IncompleteSlots::from_inputs(plan, &gaps, begun_ms)
     }
 
@@ -81,6 +108,23 @@ impl StoredGaps {
         let expired = until_ms.map(|ms| Gap { kind: GapKind::Expired, range: TimeRange::new(TimestampMs::MIN, ms) });
         let skipped = self.skipped.iter().filter(|(metric, _)| selects_metric(matchers, metric));
         skipped.map(|(_, range)| Gap { kind: GapKind::Skipped, range: *range }).chain(expired).collect()
+    }
+
+    /// Returns the deleted times of a selector, without those for which the replay itself computes its metric.
+    fn not_computed_again(&self, matchers: &[Matcher], plan: &Plan, begun_ms: TimestampMs) -> Vec<Gap> {
+        let deleted = self.deleted.of_selector(matchers).into_iter().map(|range| Gap { kind: GapKind::Deleted, range });
+        let mut gaps: Vec<Gap> = deleted.collect();
+
+        if !gaps.is_empty()
+            && let Some([name]) = names_of(matchers)
+            && let Some(until_ms) = plan.reads_stored_until(name)
+        {
+            // A job that has resumed has already stored the results before its plan.
+            let until_ms = until_ms - (plan.range.start_ms - begun_ms);
+            gaps.iter_mut().for_each(|gap| gap.range.end_ms = gap.range.end_ms.min(until_ms));
+            gaps.retain(|gap| !gap.range.is_empty());
+        }
+        gaps
     }
 
     /// Returns the time up to which a selector's samples may be deleted at any moment, if the tenant has any that old.
@@ -109,8 +153,8 @@ fn gaps_in(manifest: &Manifest) -> Vec<Gap> {
     lost.chain(downsampled).collect()
 }
 
-/// Returns a time from which a size limit has deleted nothing, or `None` if no data file has ever been written. The
-/// limit deletes the files that end first, in all partitions. Only manifests that lack records of expiry need this.
+/// Returns a time from which no whole file has expired, or `None` if no data file has ever been written. The
+/// retention deletes the files that end first, in all partitions. Only manifests that lack records of expiry need this.
 fn complete_from(manifests: &[Arc<Manifest>], heads: Option<TimeRange>) -> Option<TimestampMs> {
     let written = || manifests.iter().filter(|manifest| manifest.version > 0);
     let files = written().flat_map(|manifest| manifest.files.iter().chain(&manifest.downsampled));

@@ -72,11 +72,10 @@ pub(super) fn command() -> Command {
         .args(request::args())
         .arg(switch("replace").requires("file").help("Also replace the stored samples that differ, after a preview."))
         .args(confirm::args().map(|arg| arg.requires("replace")))
-        .arg(
-            switch("ignore-expired")
-                .requires("file")
-                .help("Trust times whose samples have expired and were imported again."),
-        )
+        .arg(switch("ignore-expired").requires("file").help(
+            "Trust times whose samples were imported again after they expired, or that an earlier release stored.",
+        ))
+        .arg(switch("ignore-deleted").requires("file").help("Compute results without the samples that were deleted."))
         .arg(switch("detach").help("Print the job's id, and do not wait for the job."))
         .arg(switch("list").help("List the tenant's jobs."))
         .arg(Arg::new("wait").long("wait").value_name("ID").help("Show the progress of a job until it ends."))
@@ -104,7 +103,9 @@ pub(super) async fn run(client: Client, matches: &ArgMatches) -> anyhow::Result<
 async fn run_file(client: &Client, file: &Path, matches: &ArgMatches) -> anyhow::Result<()> {
     let mut form = request::file_form(matches, file, file)?;
     form.extend(request::options(matches, &["since", "start", "end"]));
-    form.extend(matches.get_flag("ignore-expired").then(|| ("ignore_expired", "true".to_owned())));
+    for (flag, parameter) in [("ignore-expired", "ignore_expired"), ("ignore-deleted", "ignore_deleted")] {
+        form.extend(matches.get_flag(flag).then(|| (parameter, "true".to_owned())));
+    }
 
     let mut path = "rules/backfills";
     if matches.get_flag("replace") {
@@ -176,6 +177,10 @@ async fn follow(client: &Client, id: &str, matches: &ArgMatches) -> anyhow::Resu
     for SkippedPeriod { rule, start, end, reason } in &job.skipped {
         let subject = if rule.is_empty() { "other rules at times" } else { rule.as_str() };
         eprint_line(format_args!("skipped {subject} from {} to {}: {reason}", time(*start), time(*end)));
+    }
+
+    if !job.skipped.is_empty() {
+        eprint_line("To compute such times anyway, see the options in `pharos rules backfill --help`.");
     }
 
     if job.mode.as_deref().is_some_and(|mode| mode != "fill") && !Output::of(matches).is_json() {

@@ -43,8 +43,10 @@ async fn start(app: &Arc<App>, tenant: TenantId, params: &Params, mode: Backfill
     let rules = params.get("rules").ok_or_else(|| ApiError::invalid_parameter("rules", "must be a rule file"))?;
     let file = params.get("file").unwrap_or_default();
     let ignores_expiry = params.flag("ignore_expired")?;
+    let ignores_deletions = params.flag("ignore_deleted")?;
 
-    let request = backfill::Request { tenant, file, rules: rules.into(), range, mode, ignores_expiry };
+    let request =
+        backfill::Request { tenant, file, rules: rules.into(), range, mode, ignores_expiry, ignores_deletions };
     let (job, warnings) = backfill::prepare(app, request).await?;
     let job = Arc::new(job);
     let jobs = app.node.meta().change_backfill(BackfillChange::Create(Arc::clone(&job))).await?;

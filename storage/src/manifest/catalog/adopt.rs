@@ -227,6 +227,7 @@ pub(super) fn keep_deletions(rebuilt: &mut Manifest, older: Manifest) {
     rebuilt.lost = older.lost;
     // The lost versions may have recorded more.
     rebuilt.expired.records = older.expired.records;
+    rebuilt.expired.deletions = older.expired.deletions;
     rebuilt.imports = older.imports;
     // The files of a span may be among those that are missing.
     rebuilt.imports.retain(|name, _| crate::manifest::ProgressName::decode(name).is_none());

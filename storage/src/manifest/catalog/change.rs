@@ -69,7 +69,7 @@ impl<'a> Change<'a> {
             }
 
             if catalog.manifest_format() >= ManifestFormat::V3 {
-                next.expired.record(&current, edit);
+                next.expired.record(&current, edit, now_ms);
             }
             next.leader = Some(owner);
             let before = pointer

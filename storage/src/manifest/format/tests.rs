@@ -17,6 +17,7 @@ const IMPORTED_AND_LOST: &[u8] = include_bytes!("../../../testdata/manifests/v1-
 const V2: &[u8] = include_bytes!("../../../testdata/manifests/v2.json");
 /// A manifest whose files have expired, first by the rules for their series and then by a size limit.
 const V3: &[u8] = include_bytes!("../../../testdata/manifests/v3.json");
+const V3_DELETIONS: &[u8] = include_bytes!("../../../testdata/manifests/v3-deletions.json");
 
 const BLOCK: &str = "01HF8Q2ZZZ000000000000TEST";
 const POSITION: ImportPosition = ImportPosition { until_ms: 1_700_035_200_000, series: 0 };
@@ -28,7 +29,7 @@ fn decode(bytes: &[u8]) -> Result<Manifest, ManifestError> {
 
 #[test]
 fn kept_manifests_open_and_encode_to_the_same_bytes() {
-    for bytes in [FIRST_RELEASE, IMPORTED_AND_LOST, V2, V3] {
+    for bytes in [FIRST_RELEASE, IMPORTED_AND_LOST, V2, V3, V3_DELETIONS] {
         assert_eq!(decode(bytes).unwrap().encode(), bytes);
     }
     let first = decode(FIRST_RELEASE).unwrap();

@@ -5,6 +5,7 @@ mod fill;
 mod pass;
 mod plan;
 mod replace;
+mod retries;
 mod rule_ages;
 mod skipped;
 mod worker;

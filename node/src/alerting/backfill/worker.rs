@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use pharos_cluster::meta::{Backfill, BackfillChange, BackfillMode, BackfillProgress, BackfillState, RuleChanges};
 use pharos_model::causes::with_causes;
 use pharos_model::supervisor::{Need, catch_panic};
@@ -21,13 +22,13 @@ use tracing::{info, warn};
 
 use super::fill::{DISPLACED_WARNING, RECORDED_WARNING};
 use super::pass::Pass;
+use super::retries::{PAUSE_MIN, STALL_MAX, Stalls};
 use super::{fill, plan, replace, rule_ages, skipped};
 use crate::App;
 use crate::alerting::replay::{ClusterHistory, context, on_own_thread};
 
 /// How long a job runs before it lets the job of another tenant run.
 const TURN: Duration = Duration::from_secs(60);
-const RETRY_PAUSE: Duration = Duration::from_secs(2);
 /// Maximum length of an error in the metadata.
 const ERROR_CHARS_MAX: usize = 500;
 /// Maximum number of passes in one turn. Each covers only the time that the one before it took.
@@ -44,6 +45,7 @@ enum PassEnd {
 struct Worker {
     app: Arc<App>,
     led: Arc<OwnedPartitions>,
+    stalls: Arc<Mutex<Stalls>>,
     jobs: IntGauge,
     samples: IntCounter,
     replaced: IntCounter,
@@ -58,6 +60,7 @@ pub(crate) fn start(app: &Arc<App>, led: Arc<OwnedPartitions>) -> prometheus::Re
     let worker = Worker {
         app: Arc::clone(app),
         led,
+        stalls: Arc::default(),
         jobs: metrics::gauge(registry, "pharos_backfill_jobs", "Backfill jobs that this node is running in turns.")?,
         samples: metrics::counter(
             registry,
@@ -109,6 +112,7 @@ impl Worker {
         loop {
             let jobs = self.own_jobs();
             self.jobs.set(jobs.len() as i64);
+            self.stalls.lock().keep_only(&jobs);
             if holds(&jobs) {
                 return jobs;
             }
@@ -125,8 +129,18 @@ impl Worker {
         let result = catch_panic(self.work(&job, &mut progress)).await;
         let Err(error) = result.unwrap_or_else(|panic| Err(ReplayError::Failed(panic))) else { return };
         self.errors.inc();
-        progress.error = shortened(&error.to_string());
-        let will_retry = matches!(error, ReplayError::Unavailable(_));
+
+        let mut reason = error.to_string();
+        let mut pause = None;
+        if matches!(error, ReplayError::Unavailable(_)) {
+            pause = self.stalls.lock().record(&job.tenant, &job.id, progress.next_ms, Instant::now());
+            if pause.is_none() {
+                reason = format!("the job has made no progress for {} hours: {reason}", STALL_MAX.as_secs() / 3600);
+            }
+        }
+
+        progress.error = shortened(&reason);
+        let will_retry = pause.is_some();
         if !will_retry {
             progress.state = BackfillState::Failed;
         }
@@ -135,7 +149,7 @@ impl Worker {
             // If this fails too, the next turn meets the error again.
             let _ = self.report(&job, &progress).await;
         }
-        tokio::time::sleep(RETRY_PAUSE).await;
+        tokio::time::sleep(pause.unwrap_or(PAUSE_MIN)).await;
     }
 
     /// Stores slices until the job is done or its turn is over.

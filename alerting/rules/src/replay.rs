@@ -35,7 +35,7 @@ pub use self::coverage::{Coverage, MissingData, empty_periods};
 pub use self::gaps::{Gap, GapKind, Gaps, IncompletePeriod, IncompleteSlots};
 pub use self::history::{History, Inputs, RangeResult, ReplayError, Steps, StoredSamples, Window};
 pub use self::output::{Output, OutputSeries, Overlay};
-pub use self::plan::{Plan, PlannedRule, Request, selects_metric};
+pub use self::plan::{Plan, PlannedRule, REPLACED_RULES_MAX, Request, selects_metric};
 pub use self::replacing::Replacing;
 pub use self::rule::RuleCounts;
 use self::rule::{Evaluated, Evaluator, RuleState, SliceMemory};

@@ -11,10 +11,19 @@ use super::history::{History, Inputs, Window};
 use crate::configured_group::ConfiguredGroup;
 use crate::group::Rule;
 
-const RULES_MAX: usize = 1000;
-const DEPENDENCIES_MAX: usize = 10_000;
+/// Maximum number of rules of a replacement, which includes loaded rules. A repair has all of them.
+pub const REPLACED_RULES_MAX: usize = 20_000;
+pub(super) const FILE_LIMITS: Limits = Limits { rules: 1000, dependencies: 10_000 };
+pub(super) const REPLACING_LIMITS: Limits = Limits { rules: REPLACED_RULES_MAX, dependencies: 200_000 };
 /// Maximum number of slots of all rules together.
 const EVALUATIONS_MAX: i64 = 200_000_000;
+
+/// The maximum size of a plan.
+#[derive(Clone, Copy)]
+pub(super) struct Limits {
+    pub rules: usize,
+    dependencies: usize,
+}
 
 /// What to replay.
 #[derive(Debug)]
@@ -98,7 +107,7 @@ impl Plan {
         is_wanted: impl Fn(&ConfiguredGroup, &Rule) -> bool,
         history: &dyn History,
     ) -> Result<Self, String> {
-        let mut plan = Self::unscheduled(request, is_wanted, history)?;
+        let mut plan = Self::unscheduled(request, FILE_LIMITS, is_wanted, history)?;
         plan.assign_starts();
         plan.checked()
     }
@@ -106,10 +115,11 @@ impl Plan {
     /// Returns a plan in which all rules start and end with the request.
     pub(super) fn unscheduled(
         request: &Request,
+        limits: Limits,
         is_wanted: impl Fn(&ConfiguredGroup, &Rule) -> bool,
         history: &dyn History,
     ) -> Result<Self, String> {
-        let rules = needed_rules(request, is_wanted, history)?;
+        let rules = needed_rules(request, limits, is_wanted, history)?;
         let mut plan = Self { range: request.range, stepwise: (0..rules.len()).collect(), rules, levels: Vec::new() };
         plan.assign_levels();
         Ok(plan)
@@ -204,6 +214,7 @@ impl Plan {
 
 fn needed_rules(
     request: &Request,
+    limits: Limits,
     is_wanted: impl Fn(&ConfiguredGroup, &Rule) -> bool,
     history: &dyn History,
 ) -> Result<Vec<PlannedRule>, String> {
@@ -228,9 +239,10 @@ fn needed_rules(
         let reads: BTreeMap<usize, i64> = (0..all.len()).filter_map(read).collect();
 
         dependencies += reads.len();
-        if needed.len() == RULES_MAX || dependencies > DEPENDENCIES_MAX {
+        if needed.len() == limits.rules || dependencies > limits.dependencies {
             return Err(format!(
-                "there are more than {RULES_MAX} rules or {DEPENDENCIES_MAX} dependencies between them: split the file"
+                "there are more than {} rules or {} dependencies between them: split the file",
+                limits.rules, limits.dependencies
             ));
         }
 

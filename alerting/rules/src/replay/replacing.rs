@@ -8,7 +8,7 @@ use pharos_model::{TimeRange, TimestampMs};
 
 use super::claim::{Claim, Writer};
 use super::history::History;
-use super::plan::{Plan, Request, reach_ms};
+use super::plan::{FILE_LIMITS, Plan, REPLACING_LIMITS, Request, reach_ms};
 use crate::configured_group::ConfiguredGroup;
 use crate::group::Rule;
 
@@ -36,13 +36,17 @@ impl Plan {
         history: &dyn History,
     ) -> Result<Self, String> {
         let own = recording_rules(&replacing.groups);
+        if !replacing.is_automatic && own.len() > FILE_LIMITS.rules {
+            return Err(format!("there are more than {} rules: split the file", FILE_LIMITS.rules));
+        }
+
         let (readers, others) = split_readers(&own, without(recording_rules(&replacing.loaded), &own), history)?;
         let groups = [with_only(&own), with_only(&readers)].concat();
 
         let interval_ms = groups.iter().map(|group| group.interval_ms).max().unwrap_or(0);
         let overlap_ms = interval_ms.min(replacing.range.start_ms - replacing.begun_ms);
         let request = Request { groups, other_groups: Vec::new(), range: replacing.range, overlap_ms };
-        let mut plan = Self::unscheduled(&request, |_, _| true, history)?;
+        let mut plan = Self::unscheduled(&request, REPLACING_LIMITS, |_, _| true, history)?;
 
         let planned: Vec<Writer> =
             plan.rules.iter().map(|rule| Writer { group: Arc::clone(&rule.group), position: rule.position }).collect();

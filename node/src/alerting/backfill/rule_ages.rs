@@ -11,10 +11,12 @@ use pharos_cluster::meta::LoadedRules;
 use pharos_model::causes::with_causes;
 use pharos_model::supervisor::Need;
 use pharos_model::{Feature, TenantId};
+use pharos_replica::off_thread;
 use pharos_replica::ownership::OwnedPartitions;
 use pharos_rules::configured_group::ConfiguredGroup;
 use pharos_rules::group::Rule;
 use pharos_rules::manager::Leadership;
+use pharos_rules::replay::REPLACED_RULES_MAX;
 use serde_json::json;
 use tracing::debug;
 use twox_hash::XxHash64;
@@ -22,8 +24,6 @@ use twox_hash::XxHash64;
 use crate::App;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
-/// Maximum number of rules that are recorded for a tenant. A replay takes fewer.
-const RULES_MAX: usize = 2000;
 
 /// Identifies what determines the samples of a rule. It is stored, so it must be the same in every release.
 ///
@@ -83,7 +83,11 @@ async fn record_changes(app: &App, led: &OwnedPartitions, computed: &mut HashMap
         let may_be_repaired = app.node.sources().rules(&tenant).is_some();
         if may_be_repaired && led.of_tenant(tenant.clone()).is_leader("backfill", "") {
             let unchanged = earlier.remove(&tenant).filter(|fingerprints| fingerprints.are_of(&groups));
-            computed.insert(tenant, unchanged.unwrap_or_else(|| Fingerprints::from_groups(groups)));
+            let fingerprints = match unchanged {
+                Some(unchanged) => unchanged,
+                None => off_thread(move || Fingerprints::from_groups(groups)).await,
+            };
+            computed.insert(tenant, fingerprints);
         }
     }
 
@@ -111,7 +115,7 @@ impl Fingerprints {
     fn from_groups(groups: Vec<Arc<ConfiguredGroup>>) -> Self {
         let rules =
             groups.iter().flat_map(|configured| configured.group.rules.iter().map(move |rule| (configured, rule)));
-        let recording = rules.filter(|(_, rule)| matches!(rule, Rule::Recording(_))).take(RULES_MAX);
+        let recording = rules.filter(|(_, rule)| matches!(rule, Rule::Recording(_))).take(REPLACED_RULES_MAX);
         let of_rules = recording.map(|(configured, rule)| fingerprint(&groups, configured, rule)).collect();
         Self { groups, of_rules }
     }

@@ -153,3 +153,18 @@ fn loaded_readers_are_planned_for_as_long_as_they_read_replaced_samples() {
     let planned = plan.rules.iter().map(|it| (it.rule().name(), minutes(it.start_ms), minutes(it.end_ms)));
     assert_eq!(Vec::from_iter(planned), [("r", 1, 6), ("second", 1, 26), ("first", 1, 11), ("far", 1, 60)]);
 }
+
+#[test]
+fn a_repair_plans_more_rules_than_a_file_may_have() {
+    let rules: Vec<String> = (0..1001).map(|at| format!("{{record: r{at}, expr: m}}")).collect();
+    let groups = vec![group("f", &format!("rules: [{}]", rules.join(",")))];
+    let planned = |is_automatic: bool| {
+        let range = TimeRange::new(FIRST_MS, FIRST_MS + MINUTE_MS);
+        let loaded = groups.clone();
+        let replacing =
+            Replacing { groups: groups.clone(), loaded, range, end_ms: range.end_ms, begun_ms: FIRST_MS, is_automatic };
+        Plan::for_replacing(&replacing, |_, _| 0, &TestHistory::default()).map(|plan| plan.rules.len())
+    };
+    assert_eq!(planned(true), Ok(1001));
+    assert!(planned(false).unwrap_err().contains("split the file"));
+}
